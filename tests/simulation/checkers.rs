@@ -185,6 +185,11 @@ impl Checkers {
         }
     }
 
+    /// Who reigned last before this epoch.
+    pub fn master_before(&self, epoch: u64) -> Option<usize> {
+        self.masters.range(..epoch).next_back().map(|(_, node)| *node)
+    }
+
     /// I3c: `had` is what the old master had, fenced for this epoch.
     pub fn handed_over(&mut self, epoch: u64, had: &[u64], has: &[u64]) {
         if !self.bundled || !self.planned.contains(&epoch) {

@@ -74,8 +74,12 @@ impl World {
 
     /// A planned switchover: what a master acknowledged before it was fenced for this epoch, its successor has.
     fn check_handover(&mut self, successor: usize, epoch: u64) {
-        let fenced = self.nodes.iter().position(|host| host.node.fenced_at == Some(epoch) && host.node.alive);
-        let Some(old) = fenced.filter(|old| *old != successor) else { return };
+        // Others are fenced too where the master dies meanwhile, among them one of an earlier reign with writes that were
+        // lost then.
+        let Some(old) = self.checkers.master_before(epoch).filter(|old| *old != successor) else { return };
+        if !self.nodes[old].node.alive || self.nodes[old].node.fenced_at != Some(epoch) {
+            return;
+        }
         let (had, has) = (self.nodes[old].node.data.clone(), self.nodes[successor].node.data.clone());
         self.checkers.handed_over(epoch, &had, &has);
     }
