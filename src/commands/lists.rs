@@ -237,7 +237,7 @@ fn lrange(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     };
     let range = span(start, stop, list.len());
     reply.array(range.len());
-    list.range(range.start, range.len()).for_each(|item| reply.bulk(&item));
+    list.visit(range.start, range.len(), |item| reply.bulk(item));
     Ok(())
 }
 

@@ -139,8 +139,8 @@ fn elements(
         None => (Vec::new(), false),
         Some(Value::List(list)) => {
             let range = wanted(list.len());
-            let mut items: Vec<SmallBytes> =
-                list.range(range.start, range.len()).map(|item| item.to_small()).collect();
+            let mut items = Vec::with_capacity(range.len());
+            list.visit(range.start, range.len(), |item| items.push(SmallBytes::new(item)));
             if backwards {
                 items.reverse();
             }

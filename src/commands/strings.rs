@@ -4,7 +4,7 @@ use super::args::{int, is, owned};
 use super::{CommandError, DataCommand, Done, Unit, long_double, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, KEYS_ALL, KEYS_PAIRS, READONLY, WRITE};
-use crate::store::{Place, Str, Value};
+use crate::store::{AHEAD_MAX, Place, Str, Value};
 
 pub(super) fn reply_str(reply: &mut Writer<'_>, string: &Str) {
     match string.as_int() {
@@ -257,19 +257,25 @@ fn getex(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
 
 fn mget(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     reply.array(argv.len() - 1);
-    for key in &argv[1..] {
-        match unit.read(key) {
-            Some(Value::Str(string)) => reply_str(reply, string),
-            _ => reply.null(),
+    for some in argv[1..].chunks(AHEAD_MAX) {
+        unit.keyspace.look_ahead_strings(unit.db, some.iter().copied());
+        for key in some {
+            match unit.read(key) {
+                Some(Value::Str(string)) => reply_str(reply, string),
+                _ => reply.null(),
+            }
         }
     }
     Ok(())
 }
 
 fn mset_all(unit: &mut Unit<'_>, pairs: &[&[u8]]) {
-    for pair in pairs.chunks_exact(2) {
-        let place = unit.place(pair[0]);
-        put(unit, place, pair[0], pair[1], None, false);
+    for some in pairs.chunks(2 * AHEAD_MAX) {
+        unit.keyspace.look_ahead_strings(unit.db, some.iter().step_by(2).copied());
+        for pair in some.chunks_exact(2) {
+            let place = unit.place(pair[0]);
+            put(unit, place, pair[0], pair[1], None, false);
+        }
     }
     unit.effects.dirty += pairs.len() as u64 / 2;
 }

@@ -152,7 +152,9 @@ fn to_store(decoded: Decoded, seed: &HashSeed) -> Value {
             }
             Value::Hash(hash)
         }
-        Decoded::SortedSet(pairs) => {
+        Decoded::SortedSet(mut pairs) => {
+            // Redis writes them falling, we a large one in no order; rising they fill the tree quickly, and its leaves.
+            pairs.sort_unstable_by(|one, other| one.1.total_cmp(&other.1).then_with(|| one.0.cmp(&other.0)));
             let mut zset = ZSet::default();
             for (member, score) in pairs {
                 zset.insert(seed, score, &member);

@@ -5,6 +5,7 @@
 //! names the byte where it was found, and a type that is not kept here is refused by its name
 //! instead of dropped. Has never heard of a file, a socket or a role.
 
+mod encode;
 mod error;
 mod functions;
 mod load;
@@ -12,6 +13,7 @@ mod lzf;
 mod output;
 mod packed;
 mod primitive;
+mod queue;
 mod read;
 mod source;
 mod stream;
@@ -21,12 +23,13 @@ mod value;
 mod write;
 mod zipmap;
 
+pub use encode::dump;
 pub use error::RdbError;
 pub use functions::{dump_functions, restore_functions};
 pub use load::{DUMP_FOOT_BYTES, Ground, Loaded, load, load_front, restore};
 pub use read::{Entry, Item, Reader};
 pub use value::Decoded;
-pub use write::{ImageWriter, Manner, PART_BYTES, Packing, Part, Position, dump};
+pub use write::{ImageWriter, Manner, PART_BYTES, Packing, Part, Position};
 
 /// What we write: the version of Redis 7.0.
 pub const VERSION_WRITTEN: u16 = 10;

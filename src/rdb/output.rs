@@ -87,6 +87,22 @@ impl Output {
         self.bytes.capacity() + self.long.capacity() * size_of::<LongString>()
     }
 
+    /// An empty one for what is to follow this one later.
+    pub(super) fn sequel(&self) -> Self {
+        Output::new(Vec::new(), self.packs)
+    }
+
+    pub(super) fn join(&mut self, sequel: Output) {
+        let by = self.bytes.len();
+        let moved = |long: LongString| LongString {
+            head: long.head + by,
+            begin: long.begin + by,
+            end: long.end + by,
+        };
+        self.long.extend(sequel.long.into_iter().map(moved));
+        self.bytes.extend_from_slice(&sequel.bytes);
+    }
+
     /// All of it, packed here and now.
     pub(super) fn into_bytes(self) -> Vec<u8> {
         let plain = Plain { bytes: self.bytes, long: self.long };

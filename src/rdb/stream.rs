@@ -8,6 +8,7 @@ use super::primitive::put_length;
 use super::source::Source;
 use crate::store::stream::StreamMarks;
 use crate::store::stream_group::{Group, Pending};
+use crate::store::stream_node::Node;
 use crate::store::{Stream, StreamId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -21,15 +22,22 @@ fn put_id(out: &mut Vec<u8>, id: StreamId) {
 }
 
 pub(super) fn put(out: &mut Output, stream: &Stream) {
-    let nodes = stream.nodes();
-    put_length(out, nodes.len() as u64);
+    put_length(out, stream.nodes().len() as u64);
+    put_nodes(out, stream.nodes().iter());
+    put_marks_and_groups(out, stream);
+}
+
+pub(super) fn put_nodes<'a>(out: &mut Output, nodes: impl Iterator<Item = &'a Node>) {
     let mut written = Vec::new();
-    for node in nodes.iter() {
+    for node in nodes {
         out.put_string(&node.id().to_bytes());
         written.clear();
         node.write(&mut written);
         out.put_string(&written);
     }
+}
+
+pub(super) fn put_marks_and_groups(out: &mut Output, stream: &Stream) {
     let marks = stream.marks();
     put_length(out, stream.len());
     put_id(out, marks.last_id);

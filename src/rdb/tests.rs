@@ -1,5 +1,7 @@
 //! Round trips, and what happens to an image that was damaged on its way.
 
+mod large;
+
 use super::*;
 use crate::store::stream_group::{Group, Pending};
 use crate::store::{Hash, Keyspace, List, Set, SnapshotSink, Str, Stream, StreamId, Value, ZSet};
@@ -73,9 +75,9 @@ fn image(keyspace: &mut Keyspace, position: Option<&Position>) -> Vec<u8> {
 #[test]
 fn whoever_packs_a_part_may_step_aside_in_the_middle_of_it() {
     let mut image = ImageWriter::new(Manner::default(), None, 0);
-    let value = Value::Str(Str::new(&[b'a'; 100]));
+    let mut value = Value::Str(Str::new(&[b'a'; 100]));
     for number in 0..1_000 {
-        image.entry(0, format!("key:{number}").as_bytes(), &value, None, None);
+        image.entry(0, format!("key:{number}").as_bytes(), &mut value, None, None);
     }
     let mut times = 0;
     Packing::default().pack(image.take_part(), &mut || times += 1);

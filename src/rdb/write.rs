@@ -1,12 +1,14 @@
 //! The keyspace as an image that Redis 7.0 loads: the sink of a snapshot walk, drained in chunks.
 
+use super::encode::{kind_of, put_value};
 use super::lzf::Packer;
 use super::output::{Output, Plain};
 use super::primitive::put_length;
-use super::{VERSION_WRITTEN, kind, opcode};
+use super::queue::Queue;
+use super::{VERSION_WRITTEN, opcode, stream};
 use crate::model::Offset;
 use crate::store::access::Used;
-use crate::store::listpack::Elements;
+use crate::store::loan::Retained;
 use crate::store::{SnapshotSink, Value};
 use crc_fast::{CrcAlgorithm, Digest};
 
@@ -72,7 +74,8 @@ impl Packing {
 }
 
 pub struct ImageWriter {
-    out: Output,
+    queue: Queue,
+    retained: Retained,
     manner: Manner,
     packing: Packing,
     db: Option<usize>,
@@ -121,22 +124,28 @@ impl ImageWriter {
             aux("repl-offset", &position.offset.to_string());
         }
         aux("aof-base", if is_base { "1" } else { "0" });
-        ImageWriter { out, manner, packing: Packing::default(), db: None }
+        ImageWriter {
+            queue: Queue::new(out),
+            retained: Retained::default(),
+            manner,
+            packing: Packing::default(),
+            db: None,
+        }
     }
 
     /// Libraries of functions; they stand in front of the keys.
     #[must_use]
     pub fn with_functions<'a>(mut self, texts: impl Iterator<Item = &'a [u8]>) -> Self {
         for text in texts {
-            self.out.push(opcode::FUNCTION);
-            self.out.put_string(text);
+            self.queue.front.push(opcode::FUNCTION);
+            self.queue.front.put_string(text);
         }
         self
     }
 
     /// What was written since the last one, for a [`Packing`] elsewhere.
     pub fn take_part(&mut self) -> Part {
-        Part { plain: self.out.take(), manner: self.manner, is_last: false }
+        Part { plain: self.queue.front.take(), manner: self.manner, is_last: false }
     }
 
     /// The rest and the end.
@@ -145,7 +154,8 @@ impl ImageWriter {
     }
 
     fn end(&mut self) -> Part {
-        self.out.push(opcode::EOF);
+        assert!(!self.is_behind(), "an image ends when its walk has");
+        self.queue.front.push(opcode::EOF);
         Part { is_last: true, ..self.take_part() }
     }
 
@@ -164,125 +174,54 @@ impl ImageWriter {
 
 impl SnapshotSink for ImageWriter {
     fn held_bytes(&self) -> usize {
-        self.out.len()
+        self.queue.front.len()
     }
 
     fn allocated_bytes(&self) -> usize {
-        self.out.allocated_bytes()
+        self.queue.allocated_bytes() + self.retained.bytes()
     }
 
-    fn entry(&mut self, db: usize, key: &[u8], value: &Value, expire_at_ms: Option<u64>, used: Option<Used>) {
+    fn is_behind(&self) -> bool {
+        self.queue.is_behind()
+    }
+
+    fn catch_up(&mut self) {
+        self.queue.step();
+    }
+
+    fn entry(
+        &mut self,
+        db: usize,
+        key: &[u8],
+        value: &mut Value,
+        expire_at_ms: Option<u64>,
+        used: Option<Used>,
+    ) {
+        let out = self.queue.end();
         if self.db != Some(db) {
-            self.out.push(opcode::SELECT_DB);
-            put_length(&mut self.out, db as u64);
+            out.push(opcode::SELECT_DB);
+            put_length(out, db as u64);
             self.db = Some(db);
         }
         if let Some(at_ms) = expire_at_ms {
-            self.out.push(opcode::EXPIRE_MS);
-            self.out.extend_from_slice(&at_ms.to_le_bytes());
+            out.push(opcode::EXPIRE_MS);
+            out.extend_from_slice(&at_ms.to_le_bytes());
         }
         match used {
             Some(Used::IdleS(idle_s)) => {
-                self.out.push(opcode::IDLE);
-                put_length(&mut self.out, u64::from(idle_s));
+                out.push(opcode::IDLE);
+                put_length(out, u64::from(idle_s));
             }
-            Some(Used::Count(count)) => self.out.extend_from_slice(&[opcode::FREQUENCY, count]),
+            Some(Used::Count(count)) => out.extend_from_slice(&[opcode::FREQUENCY, count]),
             None => {}
         }
-        self.out.push(kind_of(value));
-        self.out.put_string(key);
-        put_value(&mut self.out, value);
+        out.push(kind_of(value));
+        out.put_string(key);
+        let Some(pieces) = value.lend(&self.retained) else { return put_value(out, value) };
+        put_length(out, value.parts() as u64);
+        self.queue.push_pieces(pieces);
+        if let Value::Stream(stream) = value {
+            stream::put_marks_and_groups(self.queue.end(), stream);
+        }
     }
-}
-
-/// Small collections go as one listpack, as Redis keeps them: that is one string, which a packer sees whole.
-fn kind_of(value: &Value) -> u8 {
-    match value {
-        Value::Str(_) => kind::STRING,
-        Value::List(_) => kind::LIST_QUICKLIST_2,
-        Value::Set(_) => kind::SET,
-        Value::Hash(hash) if hash.is_small() => kind::HASH_LISTPACK,
-        Value::Hash(_) => kind::HASH,
-        Value::ZSet(zset) if zset.is_small() => kind::SORTED_SET_LISTPACK,
-        Value::ZSet(_) => kind::SORTED_SET_2,
-        Value::Stream(_) => kind::STREAM_2,
-    }
-}
-
-/// Of a list's node, as LIST_QUICKLIST_2 has it: many elements in one piece.
-const NODE_PACKED: u64 = 2;
-
-fn put_pack(out: &mut Output, elements: &Elements) {
-    let mut bytes = Vec::new();
-    elements.write(&mut bytes);
-    out.put_string(&bytes);
-}
-
-fn put_value(out: &mut Output, value: &Value) {
-    match value {
-        Value::Str(string) => out.put_string(string.bytes(&mut itoa::Buffer::new())),
-        Value::List(list) => {
-            put_length(out, list.parts() as u64);
-            let mut pack = Vec::new();
-            for node in list.nodes() {
-                put_length(out, NODE_PACKED);
-                pack.clear();
-                node.write(&mut pack);
-                out.put_string(&pack);
-            }
-        }
-        Value::Set(set) => {
-            put_length(out, set.len() as u64);
-            for member in set.iter() {
-                out.put_string(&member);
-            }
-        }
-        Value::Hash(hash) if hash.is_small() => {
-            let mut elements = Elements::default();
-            for (field, value) in hash.iter() {
-                elements.push(&field);
-                elements.push(&value);
-            }
-            put_pack(out, &elements);
-        }
-        Value::Hash(hash) => {
-            put_length(out, hash.len() as u64);
-            for (field, value) in hash.iter() {
-                out.put_string(&field);
-                out.put_string(&value);
-            }
-        }
-        Value::ZSet(zset) if zset.is_small() => {
-            let mut elements = Elements::default();
-            zset.visit(0..zset.len(), &mut |scored| {
-                elements.push(&scored.member);
-                elements.push(crate::stdx::c_number::general(scored.score, 17).as_bytes());
-            });
-            put_pack(out, &elements);
-        }
-        Value::ZSet(zset) => {
-            put_length(out, zset.len() as u64);
-            // From the highest down, as Redis writes: its loader then appends.
-            zset.visit_back(0..zset.len(), &mut |scored| {
-                out.put_string(&scored.member);
-                out.extend_from_slice(&scored.score.to_le_bytes());
-            });
-        }
-        Value::Stream(stream) => super::stream::put(out, stream),
-    }
-}
-
-/// One value as DUMP gives it: type, value, version, checksum.
-pub fn dump(value: &Value) -> Vec<u8> {
-    let mut out = plain(value, true);
-    out.extend_from_slice(&VERSION_WRITTEN.to_le_bytes());
-    let sum = crc_fast::checksum(CrcAlgorithm::Crc64Redis, &out);
-    out.extend_from_slice(&sum.to_le_bytes());
-    out
-}
-
-fn plain(value: &Value, compress: bool) -> Vec<u8> {
-    let mut out = Output::new(vec![kind_of(value)], compress);
-    put_value(&mut out, value);
-    out.into_bytes()
 }

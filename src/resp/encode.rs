@@ -90,6 +90,7 @@ impl<'a> Writer<'a> {
         self.number(b':', value);
     }
 
+    #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {
         if self.out.len() > self.bytes_max {
             self.is_full = true;
@@ -178,7 +179,19 @@ impl<'a> Writer<'a> {
         }
     }
 
+    /// Most are short lengths, one for each element of a reply: those take one write of a known size.
+    #[inline]
     fn number(&mut self, kind: u8, value: i64) {
+        match u8::try_from(value) {
+            Ok(digit @ 0..10) => self.out.extend_from_slice(&[kind, b'0' + digit, b'\r', b'\n']),
+            Ok(two @ 10..100) => {
+                self.out.extend_from_slice(&[kind, b'0' + two / 10, b'0' + two % 10, b'\r', b'\n'])
+            }
+            _ => self.long_number(kind, value),
+        }
+    }
+
+    fn long_number(&mut self, kind: u8, value: i64) {
         let mut buffer = itoa::Buffer::new();
         self.out.push(kind);
         self.out.extend_from_slice(buffer.format(value).as_bytes());

@@ -56,6 +56,19 @@ impl<'t> Far<'t> {
 }
 
 impl Keyspace {
+    /// For one request about many strings; of the keys beyond [`AHEAD_MAX`] none.
+    pub fn look_ahead_strings<'k>(&self, db: usize, keys: impl Iterator<Item = &'k [u8]>) {
+        let (table, mut seen) = (&self.dbs[db].table, 0);
+        if table.is_far() {
+            table.look_ahead(keys.enumerate(), |_, entry| {
+                if let Value::Str(string) = entry.value() {
+                    seen ^= string.far_bytes().map_or(0, read);
+                }
+            });
+        }
+        black_box(seen);
+    }
+
     /// `word` gives the words of [`AHEAD_MAX`] requests or fewer.
     pub fn look_ahead<'k>(
         &self,

@@ -56,6 +56,10 @@ impl Entry {
         &self.value
     }
 
+    pub(super) fn key_and_value_mut(&mut self) -> (&[u8], &mut Value) {
+        (self.key.bytes(), &mut self.value)
+    }
+
     /// [`NEVER`] when it has none.
     #[inline]
     pub(super) fn expire_or_never_ms(&self) -> u64 {

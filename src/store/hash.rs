@@ -4,7 +4,7 @@ use super::bytes::SmallBytes;
 use super::footprint::estimate;
 use super::packed::{PAIRS_MAX, Packed, Word, encode};
 use super::seed::HashSeed;
-use super::table::{Keyed, Table};
+use super::table::{Keyed, Lent, Table};
 use crate::stdx::Rng;
 
 #[derive(Clone, Debug)]
@@ -16,6 +16,12 @@ pub struct Field {
 impl Keyed for Field {
     fn key(&self) -> &[u8] {
         &self.name
+    }
+}
+
+impl Lent for Field {
+    fn heap_bytes(&self) -> usize {
+        self.name.heap_bytes() + self.value.heap_bytes()
     }
 }
 
@@ -62,6 +68,14 @@ impl Hash {
         match &self.0 {
             Repr::Large(table) if table.is_far() => Some(table),
             _ => None,
+        }
+    }
+
+    /// To be lent, not to be changed.
+    pub(super) fn table_mut(&mut self) -> Option<&mut Table<Field>> {
+        match &mut self.0 {
+            Repr::Large(table) => Some(table),
+            Repr::Small(_) => None,
         }
     }
 

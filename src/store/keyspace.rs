@@ -16,7 +16,7 @@ use super::entry::{Entry, NEVER};
 use super::garbage::{Counters, Garbage, Lazy};
 use super::limits::Limits;
 use super::seed::HashSeed;
-use super::snapshot::{Early, Snapshot};
+use super::snapshot::{Settled, Snapshot};
 use super::table::{Spot, Table};
 use super::value::Value;
 use crate::stdx::Rng;
@@ -34,13 +34,13 @@ pub(super) struct Mark {
     pub(super) generation: u32,
     /// Nothing in it expires earlier; may be too early, never too late.
     pub(super) earliest_expire_ms: u64,
-    /// Of a segment that the running snapshot has not reached: who was written out before being changed.
-    pub(super) early: Option<Box<Early>>,
+    /// Of a segment that the running snapshot is not done with.
+    pub(super) settled: Option<Box<Settled>>,
 }
 
 impl Default for Mark {
     fn default() -> Self {
-        Mark { generation: 0, earliest_expire_ms: NEVER, early: None }
+        Mark { generation: 0, earliest_expire_ms: NEVER, settled: None }
     }
 }
 

@@ -2,7 +2,8 @@
 //! short, then a chain of nodes of a few kilobytes.
 
 use super::bytes::SmallBytes;
-use super::list_node::{Item, Node};
+use super::list_node::{Item, LentNode, Node};
+use super::loan::Retained;
 use super::packed::Word;
 use super::seed::HashSeed;
 use std::collections::VecDeque;
@@ -62,6 +63,10 @@ impl List {
     /// As many as [`List::parts`] says.
     pub fn nodes(&self) -> impl Iterator<Item = &Node> {
         (0..self.parts()).filter_map(|number| self.node(number))
+    }
+
+    pub(super) fn lend(&mut self, retained: &Retained) -> impl Iterator<Item = LentNode> {
+        self.many().nodes.iter_mut().map(|node| node.lend(retained))
     }
 
     /// About how many pieces of memory it is made of.
@@ -300,17 +305,8 @@ impl List {
         self.drop_front(start.min(self.len()));
     }
 
-    fn walk_from(&self, index: usize) -> Walk<'_> {
-        match self.seek(index) {
-            Some((node, place)) => {
-                Walk { list: self, node, at: self.node(node).map_or(0, |n| n.seek(place)) }
-            }
-            None => Walk { list: self, node: self.parts(), at: 0 },
-        }
-    }
-
     pub fn iter(&self) -> impl Iterator<Item = Word<'_>> {
-        self.walk_from(0)
+        Walk { list: self, node: 0, at: self.node(0).map_or(0, Node::first) }
     }
 
     /// From the last to the first.
@@ -332,9 +328,21 @@ impl List {
         })
     }
 
-    /// `count` items from `start` on.
-    pub fn range(&self, start: usize, count: usize) -> impl Iterator<Item = Word<'_>> {
-        self.walk_from(start).take(count)
+    /// Visits `count` items from `start` on; node by node, where an iterator looks its node up for each.
+    #[inline]
+    pub fn visit(&self, start: usize, mut count: usize, mut visit: impl FnMut(&[u8])) {
+        let Some((first, mut place)) = self.seek(start) else { return };
+        let mut digits = itoa::Buffer::new();
+        for node in (first..).map_while(|number| self.node(number)) {
+            let mut at = node.seek(std::mem::take(&mut place));
+            while let Some((element, next)) = node.get(at) {
+                if count == 0 {
+                    return;
+                }
+                visit(element.bytes(&mut digits));
+                (at, count) = (next, count - 1);
+            }
+        }
     }
 }
 
@@ -441,8 +449,9 @@ mod tests {
                     assert!(list.iter().map(|word| word.to_vec()).eq(model.iter().cloned()));
                     assert!(list.iter_back().map(|word| word.to_vec()).eq(model.iter().rev().cloned()));
                     let start = rng.usize(..=model.len());
-                    let range = list.range(start, 10).map(|word| word.to_vec());
-                    assert!(range.eq(model[start..].iter().take(10).cloned()));
+                    let mut range = Vec::new();
+                    list.visit(start, 10, |word| range.push(word.to_vec()));
+                    assert!(range.iter().eq(model[start..].iter().take(10)));
                     if start < model.len() {
                         assert_eq!(list.get(start).map(|word| word.to_vec()).as_ref(), model.get(start));
                     }

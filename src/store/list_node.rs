@@ -3,6 +3,7 @@
 //! the chain that nodes stand in.
 
 use super::listpack::{self, Element, Head};
+use super::loan::{Lendable, Loan, Retained};
 use crate::stdx::number::parse_i64;
 
 /// Up to here no room is kept in advance: most lists are short.
@@ -10,10 +11,24 @@ const EXACT_BYTES: usize = 128;
 
 #[derive(Clone, Default)]
 pub struct Node {
-    bytes: Vec<u8>,
+    bytes: Lendable<Vec<u8>>,
     /// Where the first item stands.
     head: u32,
     count: u32,
+}
+
+/// A node as it was when it was lent.
+pub struct LentNode {
+    bytes: Loan<Vec<u8>>,
+    head: u32,
+    count: u32,
+}
+
+impl LentNode {
+    /// As [`Node::write`].
+    pub fn write(&self, out: &mut Vec<u8>) {
+        listpack::write_whole(&self.bytes[self.head as usize..], self.count as usize, out);
+    }
 }
 
 /// An item on its way in.
@@ -74,6 +89,10 @@ impl Node {
         listpack::write_whole(&self.bytes[self.first()..], self.len(), out);
     }
 
+    pub(super) fn lend(&mut self, retained: &Retained) -> LentNode {
+        LentNode { bytes: self.bytes.lend(retained, Vec::capacity), head: self.head, count: self.count }
+    }
+
     /// What the items take.
     pub fn used_bytes(&self) -> usize {
         self.bytes.len() - self.first()
@@ -120,7 +139,7 @@ impl Node {
             let mut bytes = Vec::with_capacity(front + used);
             bytes.resize(front, 0);
             bytes.extend_from_slice(&self.bytes[self.first()..]);
-            self.bytes = bytes;
+            self.bytes = bytes.into();
             self.head = front as u32;
         }
         let at = self.first() - needed;
@@ -199,7 +218,7 @@ impl Node {
     /// No more memory than the items need.
     pub fn shrink(&mut self) {
         if self.bytes.capacity() > self.used_bytes() {
-            self.bytes = self.bytes[self.first()..].to_vec();
+            self.bytes = self.bytes[self.first()..].to_vec().into();
             self.head = 0;
         }
     }
@@ -229,7 +248,8 @@ impl Node {
     pub fn split(&mut self) -> Node {
         let keep = self.len() / 2;
         let at = self.seek(keep);
-        let upper = Node { bytes: self.bytes[at..].to_vec(), head: 0, count: self.count - keep as u32 };
+        let upper =
+            Node { bytes: self.bytes[at..].to_vec().into(), head: 0, count: self.count - keep as u32 };
         self.bytes.truncate(at);
         self.count = keep as u32;
         self.shrink();
@@ -261,7 +281,7 @@ impl Node {
             from = next;
         }
         kept.extend_from_slice(&self.bytes[from..]);
-        self.bytes = kept;
+        self.bytes = kept.into();
         self.head = 0;
         self.count -= gone.len() as u32;
         gone.len()

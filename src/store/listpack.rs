@@ -204,6 +204,7 @@ impl Listpack {
 }
 
 /// The element at the front and its length; `None` at the end and where it is cut off.
+#[inline]
 pub(super) fn decode(bytes: &[u8]) -> Option<(Element<'_>, usize)> {
     let &head = bytes.first()?;
     let number = |count: usize| -> Option<(Element<'_>, usize)> {

@@ -2,7 +2,8 @@
 //!
 //! Reading order: [`bytes`] and [`seed`] are the ground, [`table`] is the one hash table of the
 //! house (many small ones, so that no insert stalls), the value types stand one a file, `entry` puts a
-//! name and a time on a value, [`keyspace`] holds them by name, and [`snapshot`] writes one point in time while the data changes.
+//! name and a time on a value, [`keyspace`] holds them by name, and [`snapshot`] writes one point in time while the data changes,
+//! large collections as [`pieces`] on [`loan`].
 
 pub mod access;
 mod ahead;
@@ -20,7 +21,9 @@ pub mod limits;
 pub mod list;
 pub mod list_node;
 pub mod listpack;
+pub mod loan;
 pub mod packed;
+pub mod pieces;
 mod rows;
 pub mod seed;
 pub mod set;

@@ -5,13 +5,19 @@ use super::footprint::estimate;
 use super::ints::Ints;
 use super::packed::{Packed, encode, encode_integer};
 use super::seed::HashSeed;
-use super::table::{Keyed, Table};
+use super::table::{Keyed, Lent, Table};
 use crate::stdx::Rng;
 use crate::stdx::number::parse_i64;
 
 impl Keyed for SmallBytes {
     fn key(&self) -> &[u8] {
         self
+    }
+}
+
+impl Lent for SmallBytes {
+    fn heap_bytes(&self) -> usize {
+        SmallBytes::heap_bytes(self)
     }
 }
 
@@ -114,6 +120,17 @@ impl Set {
             Repr::Words(words) => match &**words {
                 Words::Many(table) if table.is_far() => Some(table),
                 _ => None,
+            },
+            Repr::Ints(_) => None,
+        }
+    }
+
+    /// To be lent, not to be changed.
+    pub(super) fn table_mut(&mut self) -> Option<&mut Table<SmallBytes>> {
+        match &mut self.0 {
+            Repr::Words(words) => match &mut **words {
+                Words::Many(table) => Some(table),
+                Words::Few(_) => None,
             },
             Repr::Ints(_) => None,
         }

@@ -1,22 +1,38 @@
 //! One point in time, written while the data changes, without a fork.
 //!
 //! The walk goes entry by entry, in slices between commands. Before an entry that the walk has not reached
-//! is changed, it is written out, and before entries come or go in a segment, all of it is; so what the
-//! sink gets is the data set exactly as it was when the snapshot began, each entry once, in no
-//! particular order.
+//! is changed or removed, it is written out, and one that comes meanwhile is passed over; so what the sink
+//! gets is the data set exactly as it was when the snapshot began, each entry once, in no particular order.
+//! No write costs it more than the one entry.
 
 use super::access::{Ages, Used};
 use super::entry::Entry;
 use super::keyspace::{DbTable, Mark};
-use super::table::{SEGMENT_ENTRIES_MAX, Segment};
+use super::table::{SEGMENT_ENTRIES_MAX, Segment, SegmentMark};
 use super::value::Value;
+use smallvec::SmallVec;
 use std::any::Any;
 
 /// Takes the entries of a running snapshot. Several replicas share one snapshot: who fans it out is
 /// the sink's business.
 pub trait SnapshotSink: Any + Send {
-    /// `used`: where that decides which keys go.
-    fn entry(&mut self, db: usize, key: &[u8], value: &Value, expire_at_ms: Option<u64>, used: Option<Used>);
+    /// `used`: where that decides which keys go. The value is not to be changed, only [lent](Value::lend).
+    fn entry(
+        &mut self,
+        db: usize,
+        key: &[u8],
+        value: &mut Value,
+        expire_at_ms: Option<u64>,
+        used: Option<Used>,
+    );
+
+    /// Whether it has put off writing some of what it was given. The walk waits meanwhile; writes do not.
+    fn is_behind(&self) -> bool {
+        false
+    }
+
+    /// Writes a little of that.
+    fn catch_up(&mut self) {}
 
     /// Bytes that were written to it and not taken yet: a slice that writes many ends early.
     fn held_bytes(&self) -> usize;
@@ -38,12 +54,8 @@ pub(super) struct Slice {
 }
 
 impl Slice {
-    fn endless() -> Self {
-        Slice { entries: usize::MAX, held_bytes: usize::MAX }
-    }
-
     fn is_over(&self, sink: &dyn SnapshotSink) -> bool {
-        self.entries == 0 || sink.held_bytes() >= self.held_bytes
+        self.entries == 0 || sink.held_bytes() >= self.held_bytes || sink.is_behind()
     }
 }
 
@@ -62,105 +74,108 @@ pub(super) struct Snapshot {
     pub(super) detached: Vec<(usize, DbTable)>,
 }
 
-/// Entries of one segment by their places, which none leaves while this stands.
+/// The places of one segment that the walk is to pass over: their entries are written, or came too late.
 #[derive(Clone)]
-pub(super) struct Early {
-    /// The snapshot that has them; those of an earlier one mean nothing.
+pub(super) struct Settled {
+    /// Of which snapshot; those of an earlier one mean nothing.
     generation: u32,
-    places: [u64; SEGMENT_ENTRIES_MAX.div_ceil(64)],
+    places: SmallVec<[u64; SEGMENT_ENTRIES_MAX.div_ceil(64)]>,
 }
 
-impl Early {
-    fn new(generation: u32) -> Box<Early> {
-        Box::new(Early { generation, places: Default::default() })
+impl SegmentMark for Mark {
+    #[inline]
+    fn is_flagged(&self, place: usize) -> bool {
+        let bits = self.settled.as_ref().and_then(|settled| settled.places.get(place / 64));
+        bits.is_some_and(|bits| bits >> (place % 64) & 1 == 1)
     }
 
-    fn holds(&self, place: usize) -> bool {
-        self.places.get(place / 64).is_some_and(|bits| bits >> (place % 64) & 1 == 1)
-    }
-
-    fn add(&mut self, place: usize) {
-        self.places[place / 64] |= 1 << (place % 64);
+    #[inline]
+    fn set_flag(&mut self, place: usize, is_set: bool) {
+        let Some(settled) = &mut self.settled else { return };
+        if settled.places.len() <= place / 64 {
+            settled.places.resize(place / 64 + 1, 0);
+        }
+        let bits = &mut settled.places[place / 64];
+        *bits = *bits & !(1 << (place % 64)) | u64::from(is_set) << (place % 64);
     }
 }
 
 impl Snapshot {
-    /// The next slice, of at most so many entries.
-    pub(super) fn slice(&self, entries: usize) -> Slice {
-        Slice { entries: entries.max(1), held_bytes: self.sink.held_bytes() + SLICE_BYTES }
+    /// The next slice, of at most so many entries. What the sink has put off is the first that it is spent on.
+    pub(super) fn begin_slice(&mut self, entries: usize) -> Slice {
+        let held_bytes = self.sink.held_bytes() + SLICE_BYTES;
+        while self.sink.is_behind() && self.sink.held_bytes() < held_bytes {
+            self.sink.catch_up();
+        }
+        Slice { entries: entries.max(1), held_bytes }
     }
 
-    /// Writes all of a segment, unless it was.
-    pub(super) fn write_segment(&mut self, db: usize, table: &mut DbTable, segment: usize) {
-        self.write(db, table.segment_mut(segment), &mut Slice::endless());
+    /// Whether some of the segment is still to be written; its flags are this snapshot's then.
+    fn open(&self, mark: &mut Mark) -> bool {
+        let generation = self.generation;
+        if mark.generation == generation {
+            return false;
+        }
+        if mark.settled.as_ref().is_none_or(|settled| settled.generation != generation) {
+            mark.settled = Some(Box::new(Settled { generation, places: SmallVec::new() }));
+        }
+        true
     }
 
     /// Writes what is missing of a segment, as far as the slice goes; whether nothing is missing any more.
     pub(super) fn write(&mut self, db: usize, segment: &mut Segment<Entry, Mark>, slice: &mut Slice) -> bool {
-        if segment.mark.generation == self.generation {
+        if !self.open(&mut segment.mark) {
             return true;
         }
-        let early = segment.mark.early.take().filter(|early| early.generation == self.generation);
-        let mut reached = None;
-        for (place, entry) in segment.iter().enumerate() {
-            if early.as_ref().is_some_and(|early| early.holds(place)) {
+        for place in 0..segment.len() {
+            if segment.mark.is_flagged(place) {
                 continue;
             }
-            // Places beyond are of hashes that would not part, and cannot be noted.
-            if slice.is_over(&*self.sink) && place < SEGMENT_ENTRIES_MAX {
-                reached = Some(place);
-                break;
-            }
-            let used = self.ages.map(|ages| ages.tell(entry.access()));
-            self.sink.entry(db, entry.key(), &entry.value, entry.expire_at_ms(), used);
-            self.written += 1;
-            slice.entries = slice.entries.saturating_sub(1);
-        }
-        if let Some(reached) = reached {
-            let mut early = early.unwrap_or_else(|| Early::new(self.generation));
-            (0..reached).for_each(|place| early.add(place));
-            segment.mark.early = Some(early);
-        } else {
-            segment.mark.generation = self.generation;
-        }
-        reached.is_none()
-    }
-
-    /// Writes one entry unless it or its segment was.
-    pub(super) fn write_early(&mut self, db: usize, table: &mut DbTable, segment: usize, place: usize) {
-        let segment = table.segment_mut(segment);
-        if segment.mark.generation == self.generation {
-            return;
-        }
-        if place >= SEGMENT_ENTRIES_MAX {
-            // Of hashes that would not part.
-            self.write(db, segment, &mut Slice::endless());
-            return;
-        }
-        let mut early = segment.mark.early.take().filter(|early| early.generation == self.generation);
-        let seen = early.get_or_insert_with(|| Early::new(self.generation));
-        if let Some(entry) = segment.get(place).filter(|_| !seen.holds(place)) {
-            seen.add(place);
-            let used = self.ages.map(|ages| ages.tell(entry.access()));
-            self.sink.entry(db, entry.key(), &entry.value, entry.expire_at_ms(), used);
-            self.written += 1;
-        }
-        segment.mark.early = early;
-    }
-
-    /// Writes what was detached, segment by segment; whether all of it is written.
-    pub(super) fn write_detached(&mut self, slice: &mut Slice) -> bool {
-        while let Some((db, table)) = self.detached.last_mut() {
             if slice.is_over(&*self.sink) {
                 return false;
             }
-            let Some(mut segment) = table.pop_segment() else {
-                self.detached.pop();
-                continue;
-            };
-            let db = *db;
-            self.write(db, &mut segment, &mut Slice::endless());
-            slice.entries = slice.entries.saturating_sub(segment.len().max(1));
+            self.write_entry(db, segment, place);
+            slice.entries -= 1;
+        }
+        (segment.mark.generation, segment.mark.settled) = (self.generation, None);
+        true
+    }
+
+    /// Writes one entry unless it or its segment was.
+    pub(super) fn write_early(&mut self, db: usize, segment: &mut Segment<Entry, Mark>, place: usize) {
+        if self.open(&mut segment.mark) && !segment.mark.is_flagged(place) {
+            self.write_entry(db, segment, place);
+        }
+    }
+
+    /// An entry that has just come is no part of it.
+    pub(super) fn pass_over(&self, segment: &mut Segment<Entry, Mark>, place: usize) {
+        if self.open(&mut segment.mark) {
+            segment.mark.set_flag(place, true);
+        }
+    }
+
+    fn write_entry(&mut self, db: usize, segment: &mut Segment<Entry, Mark>, place: usize) {
+        let Some(entry) = segment.get_mut(place) else { return };
+        let (expire_at_ms, used) = (entry.expire_at_ms(), self.ages.map(|ages| ages.tell(entry.access())));
+        let (key, value) = entry.key_and_value_mut();
+        self.sink.entry(db, key, value, expire_at_ms, used);
+        self.written += 1;
+        segment.mark.set_flag(place, true);
+    }
+
+    /// Writes what was detached, and frees it segment by segment; whether all of it is written.
+    pub(super) fn write_detached(&mut self, slice: &mut Slice) -> bool {
+        while let Some((db, mut table)) = self.detached.pop() {
+            while let Some(last) = table.segment_count().checked_sub(1) {
+                if slice.is_over(&*self.sink) || !self.write(db, table.segment_mut(last), slice) {
+                    self.detached.push((db, table));
+                    return false;
+                }
+                // Freeing takes its time too.
+                let freed = table.pop_segment().map_or(0, |segment| segment.len());
+                slice.entries = slice.entries.saturating_sub(freed.max(1));
+            }
         }
         true
     }

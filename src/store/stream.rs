@@ -2,6 +2,7 @@
 //! groups. Promises: ids only grow; a range costs what it yields and one node at either end. Knows
 //! no clock and no command.
 
+use super::loan::{Loan, Retained};
 use super::stream_group::Group;
 use super::stream_id::StreamId;
 use super::stream_node::{EntryView, Node, NodeLimits};
@@ -47,6 +48,10 @@ pub struct StreamMarks {
 }
 
 impl Stream {
+    pub(super) fn lend(&mut self, retained: &Retained) -> impl Iterator<Item = Loan<Vec<Node>>> {
+        self.nodes.lend(retained)
+    }
+
     pub fn len(&self) -> u64 {
         self.len
     }

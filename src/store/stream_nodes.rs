@@ -1,6 +1,7 @@
 //! The nodes of a stream, oldest first, in runs: a node is added behind all others and found by its id,
 //! and only what stands in the same run ever moves. A node costs what it is and no place in a tree.
 
+use super::loan::{Lendable, Loan, Retained};
 use super::stream_id::StreamId;
 use super::stream_node::Node;
 use std::collections::VecDeque;
@@ -13,7 +14,7 @@ type Place = (usize, usize);
 #[derive(Clone, Default)]
 pub struct Nodes {
     /// None of them is empty.
-    runs: VecDeque<Vec<Node>>,
+    runs: VecDeque<Lendable<Vec<Node>>>,
     len: usize,
 }
 
@@ -27,12 +28,17 @@ impl Nodes {
     }
 
     pub fn heap_bytes(&self) -> usize {
-        let run = |run: &Vec<Node>| run.capacity() * size_of::<Node>() + size_of::<Vec<Node>>();
+        let run = |run: &Lendable<Vec<Node>>| run.capacity() * size_of::<Node>() + size_of::<Vec<Node>>();
         self.runs.iter().map(run).sum::<usize>() + self.iter().map(Node::heap_bytes).sum::<usize>()
     }
 
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Node> {
-        self.runs.iter().flatten()
+        self.runs.iter().flat_map(|run| run.iter())
+    }
+
+    pub(super) fn lend(&mut self, retained: &Retained) -> impl Iterator<Item = Loan<Vec<Node>>> {
+        let heap_bytes = |run: &Vec<Node>| run.iter().map(|node| size_of::<Node>() + node.heap_bytes()).sum();
+        self.runs.iter_mut().map(move |run| run.lend(retained, heap_bytes))
     }
 
     pub fn first(&self) -> Option<&Node> {
@@ -56,7 +62,8 @@ impl Nodes {
         self.len += 1;
         if let Some(run) = self.runs.back_mut().filter(|run| run.len() < RUN_NODES) {
             if run.len() == run.capacity() {
-                run.reserve_exact(run.len().min(RUN_NODES - run.len()));
+                let more = run.len().min(RUN_NODES - run.len());
+                run.reserve_exact(more);
             }
             run.push(node);
             return;
@@ -65,7 +72,7 @@ impl Nodes {
             // Most streams are short.
             self.runs.reserve_exact(1);
         }
-        self.runs.push_back(vec![node]);
+        self.runs.push_back(vec![node].into());
     }
 
     pub fn remove_first(&mut self) {

@@ -7,14 +7,17 @@
 //! the table must remember of a segment it keeps in the segment's mark `M`.
 
 mod ahead;
+mod lend;
 mod scan;
 
 use super::index::{Index, PLACES_MAX};
+use super::loan::Lendable;
 use super::rows::Rows;
 use super::seed::HashSeed;
 use crate::stdx::Rng;
 
 pub use ahead::AHEAD_MAX;
+pub use lend::Lent;
 
 /// What an index can tell apart.
 pub const SEGMENT_ENTRIES_MAX: usize = PLACES_MAX;
@@ -28,6 +31,18 @@ const DEPTH_MAX: u32 = 40;
 pub trait Keyed {
     fn key(&self) -> &[u8];
 }
+
+/// What a user of the table remembers of a segment. It may hold a flag for each place; the table moves the flag
+/// whenever it moves the entry. What stands at the place of a new entry is the user's to set.
+pub trait SegmentMark: Clone + Default {
+    fn is_flagged(&self, _place: usize) -> bool {
+        false
+    }
+
+    fn set_flag(&mut self, _place: usize, _is_set: bool) {}
+}
+
+impl SegmentMark for () {}
 
 /// Where an entry is, or would be. Good until the table next changes shape.
 #[derive(Clone, Copy, Debug)]
@@ -45,7 +60,7 @@ const UNINDEXED_MAX: usize = 8;
 /// table of the entries themselves would be half empty most of the time.
 #[derive(Clone)]
 pub struct Segment<T, M> {
-    entries: Rows<T>,
+    entries: Lendable<Rows<T>>,
     /// Absent until there are more than [`UNINDEXED_MAX`]; then of the first [`SEGMENT_ENTRIES_MAX`].
     index: Index,
     depth: u32,
@@ -54,7 +69,7 @@ pub struct Segment<T, M> {
 
 impl<T, M> Segment<T, M> {
     fn new(index: Index, depth: u32, mark: M) -> Self {
-        Segment { entries: Rows::default(), index, depth, mark }
+        Segment { entries: Lendable::default(), index, depth, mark }
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &T> {
@@ -74,13 +89,18 @@ impl<T, M> Segment<T, M> {
         self.entries.get(at)
     }
 
+    /// The key must not be changed.
+    pub fn get_mut(&mut self, at: usize) -> Option<&mut T> {
+        self.entries.get_mut(at)
+    }
+
     /// Memory set aside for it beside its own.
     pub fn heap_bytes(&self) -> usize {
         self.entries.heap_bytes() + self.index.heap_bytes()
     }
 }
 
-impl<T: Keyed, M> Segment<T, M> {
+impl<T: Keyed, M: SegmentMark> Segment<T, M> {
     /// For half as many again as there are.
     fn build_index(&mut self, seed: &HashSeed) {
         self.index = Index::with_room(self.len());
@@ -134,6 +154,7 @@ impl<T: Keyed, M> Segment<T, M> {
                 }
             }
         }
+        self.mark.set_flag(at, self.mark.is_flagged(last));
         self.entries.swap_remove(at)
     }
 }
@@ -148,7 +169,7 @@ pub struct Table<T, M = ()> {
     len: usize,
 }
 
-impl<T: Keyed, M: Clone + Default> Table<T, M> {
+impl<T: Keyed, M: SegmentMark> Table<T, M> {
     pub fn new(seed: HashSeed) -> Self {
         let first = Segment::new(Index::default(), 0, M::default());
         Table { seed, directory: vec![0], depth: 0, segments: vec![first], len: 0 }
@@ -187,7 +208,8 @@ impl<T: Keyed, M: Clone + Default> Table<T, M> {
     /// The key must not be changed.
     #[inline]
     pub fn at_mut(&mut self, spot: Spot) -> Option<&mut T> {
-        self.segments[spot.segment].entries.get_mut(spot.bucket?)
+        let bucket = spot.bucket?;
+        self.segments[spot.segment].get_mut(bucket)
     }
 
     pub fn get(&self, key: &[u8]) -> Option<&T> {
@@ -248,12 +270,15 @@ impl<T: Keyed, M: Clone + Default> Table<T, M> {
         let mark = self.segments[segment].mark.clone();
         let mut upper = Segment::new(Index::with_room(half), depth + 1, mark.clone());
         let lower = Segment::new(Index::with_room(half), depth + 1, mark);
-        let old = std::mem::replace(&mut self.segments[segment], lower);
+        let mut old = std::mem::replace(&mut self.segments[segment], lower);
         let lower = &mut self.segments[segment];
-        old.entries.take_apart(|entry| {
+        let mut from = 0;
+        std::mem::take(&mut *old.entries).take_apart(|entry| {
             let hash = self.seed.hash(entry.key());
             let side = if hash >> bit & 1 == 1 { &mut upper } else { &mut *lower };
-            side.push(hash, entry, &self.seed);
+            let to = side.push(hash, entry, &self.seed);
+            side.mark.set_flag(to, old.mark.is_flagged(from));
+            from += 1;
         });
         let new = self.segments.len() as u32;
         if self.segments.len() == self.segments.capacity() {

@@ -15,7 +15,14 @@ type Image = BTreeMap<(usize, Vec<u8>), (Vec<u8>, Option<u64>)>;
 struct Collect(Image);
 
 impl SnapshotSink for Collect {
-    fn entry(&mut self, db: usize, key: &[u8], value: &Value, expire_at_ms: Option<u64>, _: Option<Used>) {
+    fn entry(
+        &mut self,
+        db: usize,
+        key: &[u8],
+        value: &mut Value,
+        expire_at_ms: Option<u64>,
+        _: Option<Used>,
+    ) {
         let twice = self.0.insert((db, key.to_vec()), (bytes(value), expire_at_ms));
         assert!(twice.is_none(), "{db} {} written twice", key.escape_ascii());
     }
@@ -117,6 +124,11 @@ fn a_snapshot_is_one_point_in_time_under_any_writes() {
             change(&mut keyspace, &mut model, &mut rng, keys, false);
         }
         for _ in 0..2 {
+            // What one that was given up has noted means nothing to the next.
+            keyspace.begin_snapshot(Box::<Collect>::default());
+            keyspace.step_snapshot(50);
+            (0..50).for_each(|_| change(&mut keyspace, &mut model, &mut rng, keys * 2, false));
+            keyspace.take_snapshot_sink();
             let expected = model.clone();
             assert!(keyspace.begin_snapshot(Box::<Collect>::default()));
             assert!(!keyspace.begin_snapshot(Box::<Collect>::default()), "one at a time");
@@ -140,6 +152,7 @@ fn a_write_costs_a_snapshot_one_entry() {
     for n in 0..2000 {
         keyspace.insert(0, format!("{n}").as_bytes(), value(n), None);
     }
+    let expected = image(&keyspace);
     keyspace.begin_snapshot(Box::<Collect>::default());
     let mut written = || {
         *keyspace.get_mut(0, b"7").unwrap() = value(1);
@@ -149,10 +162,16 @@ fn a_write_costs_a_snapshot_one_entry() {
         sink.downcast_mut::<Collect>().unwrap().0.len()
     };
     assert_eq!((written(), written()), (2, 2));
-    // Where entries come or go, places no longer say who is who.
+    // Nor more where entries go, and nothing where so many come that every segment is split.
     keyspace.remove(0, b"9");
-    let sink: &mut dyn std::any::Any = keyspace.snapshot_sink().unwrap();
-    assert!(sink.downcast_mut::<Collect>().unwrap().0.len() > 20);
+    for n in 2000..10_000 {
+        keyspace.insert(0, format!("{n}").as_bytes(), value(n), None);
+    }
+    keyspace.remove(0, b"2001");
+    assert_eq!(keyspace.snapshot_written(), 3);
+    while !keyspace.step_snapshot(100) {}
+    let sink: Box<dyn std::any::Any> = keyspace.take_snapshot_sink().unwrap();
+    assert!(sink.downcast::<Collect>().unwrap().0 == expected);
 }
 
 /// A client waits for a slice, whatever stands side by side in a segment.

@@ -142,6 +142,33 @@ impl Tree {
     }
 }
 
+/// How many of `sorted` stand before a member of this score; of those with the same, the ones that are `is_before`. Scores
+/// are counted, not bisected: a node is seldom in the cache, and reads that do not depend on each other wait together.
+#[inline]
+fn count_before<T>(
+    sorted: &[T],
+    scored: impl Fn(&T) -> &Scored,
+    score: f64,
+    is_before: impl Fn(&Scored) -> bool,
+) -> usize {
+    let lower = sorted.iter().filter(|item| scored(item).score < score).count();
+    match sorted.get(lower) {
+        Some(next) if is_before(scored(next)) => {
+            lower + sorted[lower..].partition_point(|item| is_before(scored(item)))
+        }
+        _ => lower,
+    }
+}
+
+fn place_in_leaf(entries: &[Scored], score: f64, member: &[u8]) -> usize {
+    count_before(entries, |entry| entry, score, |entry| entry.order(score, member).is_lt())
+}
+
+fn branch_of(branches: &[Branch], score: f64, member: &[u8]) -> usize {
+    count_before(branches, |branch| &branch.least, score, |least| least.order(score, member).is_le())
+        .saturating_sub(1)
+}
+
 impl Branch {
     /// `None` for an empty node, which has no place in a tree.
     fn over(node: Node) -> Option<Branch> {
@@ -182,8 +209,7 @@ impl Node {
     fn insert(&mut self, entry: Scored) -> Option<Branch> {
         match self {
             Node::Leaf(entries) => {
-                let place =
-                    entries.partition_point(|e| e.order(entry.score, &entry.member) == Ordering::Less);
+                let place = place_in_leaf(entries, entry.score, &entry.member);
                 let at_end = place == entries.len();
                 if entries.len() == entries.capacity() {
                     let more = (entries.len() / 4).max(4).min(LEAF_MAX + 1 - entries.len());
@@ -200,9 +226,7 @@ impl Node {
                 Branch::over(Node::Leaf(right))
             }
             Node::Inner(branches) => {
-                let next = branches
-                    .partition_point(|b| b.least.order(entry.score, &entry.member) != Ordering::Greater)
-                    .saturating_sub(1);
+                let next = branch_of(branches, entry.score, &entry.member);
                 let branch = &mut branches[next];
                 if branch.least.order(entry.score, &entry.member) == Ordering::Greater {
                     branch.least = entry.clone();
@@ -226,7 +250,7 @@ impl Node {
     fn remove(&mut self, score: f64, member: &[u8]) -> bool {
         match self {
             Node::Leaf(entries) => {
-                let place = entries.partition_point(|e| e.order(score, member) == Ordering::Less);
+                let place = place_in_leaf(entries, score, member);
                 let found = entries.get(place).is_some_and(|e| e.member.as_slice() == member);
                 if found {
                     entries.remove(place);
@@ -234,9 +258,7 @@ impl Node {
                 found
             }
             Node::Inner(branches) => {
-                let next = branches
-                    .partition_point(|b| b.least.order(score, member) != Ordering::Greater)
-                    .saturating_sub(1);
+                let next = branch_of(branches, score, member);
                 let branch = &mut branches[next];
                 if !branch.node.remove(score, member) {
                     return false;

@@ -37,7 +37,7 @@ impl Value {
         }
     }
 
-    /// About how many pieces of memory it is made of: what freeing it takes.
+    /// The nodes of a list or a stream, the elements of a table, else one: about what freeing it takes.
     pub fn parts(&self) -> usize {
         match self {
             Value::Str(_) => 1,

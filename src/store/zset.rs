@@ -5,7 +5,7 @@ use super::footprint::estimate;
 use super::listpack::Element;
 use super::packed::{self, Encoded, PAIRS_MAX, Packed, Word};
 use super::seed::HashSeed;
-use super::table::{Keyed, Table};
+use super::table::{Keyed, Lent, Table};
 use super::tree::{Scored, Tree};
 use crate::stdx::Rng;
 use std::cmp::Ordering;
@@ -14,6 +14,12 @@ use std::ops::Range;
 impl Keyed for Scored {
     fn key(&self) -> &[u8] {
         &self.member
+    }
+}
+
+impl Lent for Scored {
+    fn heap_bytes(&self) -> usize {
+        self.member.heap_bytes()
     }
 }
 
@@ -106,6 +112,14 @@ impl ZSet {
         match &self.0 {
             Repr::Large(large) if large.scores.is_far() => Some(&large.scores),
             _ => None,
+        }
+    }
+
+    /// To be lent, not to be changed.
+    pub(super) fn table_mut(&mut self) -> Option<&mut Table<Scored>> {
+        match &mut self.0 {
+            Repr::Large(large) => Some(&mut large.scores),
+            Repr::Small(_) => None,
         }
     }
 

@@ -44,10 +44,27 @@ impl FileWriter {
 }
 
 impl SnapshotSink for FileWriter {
-    fn entry(&mut self, db: usize, key: &[u8], value: &Value, expire_at_ms: Option<u64>, used: Option<Used>) {
+    fn entry(
+        &mut self,
+        db: usize,
+        key: &[u8],
+        value: &mut Value,
+        expire_at_ms: Option<u64>,
+        used: Option<Used>,
+    ) {
         match self {
             FileWriter::Image(image) => image.entry(db, key, value, expire_at_ms, used),
             FileWriter::Commands(commands) => commands.entry(db, key, value, expire_at_ms, used),
+        }
+    }
+
+    fn is_behind(&self) -> bool {
+        matches!(self, FileWriter::Image(image) if image.is_behind())
+    }
+
+    fn catch_up(&mut self) {
+        if let FileWriter::Image(image) = self {
+            image.catch_up();
         }
     }
 
@@ -186,7 +203,14 @@ impl SnapshotSink for CommandWriter {
         self.out.capacity()
     }
 
-    fn entry(&mut self, db: usize, key: &[u8], value: &Value, expire_at_ms: Option<u64>, _: Option<Used>) {
+    fn entry(
+        &mut self,
+        db: usize,
+        key: &[u8],
+        value: &mut Value,
+        expire_at_ms: Option<u64>,
+        _: Option<Used>,
+    ) {
         if self.db != Some(db) {
             self.put(&[b"SELECT", db.to_string().as_bytes()]);
             self.db = Some(db);

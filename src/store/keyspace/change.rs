@@ -1,7 +1,7 @@
 //! Every change of a key, its value or its time.
 //!
-//! Promises: a running snapshot writes first what is about to change, the entry alone or, before entries
-//! come or go, its whole segment, and there is no other way to a value; keys with a time are counted, and no
+//! Promises: a running snapshot writes first what is about to change or to go and passes over what
+//! comes, and there is no other way to a value; keys with a time are counted, and no
 //! segment takes its earliest time for later than it is. Has never heard of why anything changes.
 
 use super::{Keyspace, Place};
@@ -11,21 +11,12 @@ use crate::store::seed::HashSeed;
 use crate::store::value::Value;
 
 impl Keyspace {
-    /// Entries come or go: a running snapshot takes the whole segment first.
-    #[inline]
-    fn before_move(&mut self, place: Place) {
-        if let Some(snapshot) = &mut self.snapshot {
-            let db = &mut self.dbs[place.db];
-            snapshot.write_segment(db.image_db, &mut db.table, place.spot.segment);
-        }
-    }
-
-    /// One entry changes where it stands: a running snapshot takes that one first.
+    /// One entry changes or goes: a running snapshot takes that one first.
     #[inline]
     fn before_change(&mut self, place: Place) {
         if let (Some(snapshot), Some(bucket)) = (&mut self.snapshot, place.spot.bucket) {
             let db = &mut self.dbs[place.db];
-            snapshot.write_early(db.image_db, &mut db.table, place.spot.segment, bucket);
+            snapshot.write_early(db.image_db, db.table.segment_mut(place.spot.segment), bucket);
         }
     }
 
@@ -57,7 +48,6 @@ impl Keyspace {
     /// Puts a key where [`Keyspace::locate`] found none; where it is now.
     pub fn insert_at(&mut self, place: Place, key: &[u8], value: Value, expire_at_ms: Option<u64>) -> Place {
         debug_assert!(!place.is_found());
-        self.before_move(place);
         let expire_at_ms = expire_at_ms.unwrap_or(NEVER);
         let entry = Entry::new(key, value, expire_at_ms, self.fresh_access());
         let db = &mut self.dbs[place.db];
@@ -65,6 +55,9 @@ impl Keyspace {
             self.opened.insert(place.db);
         }
         let spot = db.table.insert_at(place.spot, entry);
+        if let (Some(snapshot), Some(bucket)) = (&self.snapshot, spot.bucket) {
+            snapshot.pass_over(db.table.segment_mut(spot.segment), bucket);
+        }
         if expire_at_ms != NEVER {
             db.expires += 1;
             let mark = &mut db.table.segment_mut(spot.segment).mark;
@@ -137,7 +130,7 @@ impl Keyspace {
         if !place.is_found() {
             return None;
         }
-        self.before_move(place);
+        self.before_change(place);
         let db = &mut self.dbs[place.db];
         let entry = db.table.remove_at(place.spot)?;
         db.expires -= usize::from(entry.has_expire());

@@ -35,13 +35,13 @@ impl Keyspace {
     /// Writes some more, at most `entries`; whether all is written. True when none is running.
     pub fn step_snapshot(&mut self, entries: usize) -> bool {
         let Some(snapshot) = &mut self.snapshot else { return true };
-        let mut slice = snapshot.slice(entries);
+        let mut slice = snapshot.begin_slice(entries);
         while let Some(&number) = self.opened.range(snapshot.db..).next() {
             if number != snapshot.db {
                 (snapshot.db, snapshot.segment) = (number, 0);
             }
             let db = &mut self.dbs[number];
-            // Segments that come up meanwhile stand behind, and are written already.
+            // Segments that come up meanwhile stand behind, and say what of them is written.
             if snapshot.segment >= db.table.segment_count() {
                 (snapshot.db, snapshot.segment) = (snapshot.db + 1, 0);
             } else if snapshot.write(db.image_db, db.table.segment_mut(snapshot.segment), &mut slice) {
@@ -50,7 +50,7 @@ impl Keyspace {
                 return false;
             }
         }
-        snapshot.write_detached(&mut slice)
+        snapshot.write_detached(&mut slice) && !snapshot.sink.is_behind()
     }
 
     /// Memory that the sink of the running snapshot takes.

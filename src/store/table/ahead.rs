@@ -4,7 +4,7 @@
 //!
 //! Nothing is decided here: what is read may be of another key of the same hash bits, and is thrown away.
 
-use super::{Keyed, Table};
+use super::{Keyed, SegmentMark, Table};
 use smallvec::SmallVec;
 use std::hint::black_box;
 
@@ -14,7 +14,7 @@ pub const AHEAD_MAX: usize = 16;
 /// A table with fewer entries is near all the time.
 const ENTRIES_MIN: usize = 4096;
 
-impl<T: Keyed, M: Clone + Default> Table<T, M> {
+impl<T: Keyed, M: SegmentMark> Table<T, M> {
     /// Whether it is large enough for that to be worth its instructions.
     #[inline]
     pub fn is_far(&self) -> bool {

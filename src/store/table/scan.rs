@@ -4,7 +4,7 @@
 //! with as few leading bits as will do, and the cursor is these bits reversed, as in Redis. So it is about
 //! as large as the table is long, and whoever keeps it as a double (node-redis, Lua) or as an `int` has all of it.
 
-use super::{Keyed, PREFIX_BITS, PREFIX_MASK, Table};
+use super::{Keyed, PREFIX_BITS, PREFIX_MASK, SegmentMark, Table};
 
 /// A cursor has no more bits: Lua writes a number with 14 digits. Entries whose places differ only behind
 /// them come in one page; with a secret seed there are none.
@@ -25,7 +25,7 @@ fn boundary(last: u64, next: u64) -> u64 {
     if coarsest >= finest { next >> coarsest << coarsest } else { ((last >> finest) + 1) << finest }
 }
 
-impl<T: Keyed, M: Clone + Default> Table<T, M> {
+impl<T: Keyed, M: SegmentMark> Table<T, M> {
     /// Visits `count` entries or a few more in hash order from `cursor` on; the cursor of the next page. Zero
     /// begins; zero returned ends.
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&T)) -> u64 {

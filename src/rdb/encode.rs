@@ -1,0 +1,124 @@
+//! One value as Redis 7.0 loads it: whole, for DUMP and for most of an image, or piece by piece.
+
+use super::output::Output;
+use super::primitive::put_length;
+use super::{VERSION_WRITTEN, kind, stream};
+use crate::store::Value;
+use crate::store::listpack::Elements;
+use crate::store::pieces::Piece;
+use crate::store::table::Keyed;
+use crate::store::tree::Scored;
+use crc_fast::CrcAlgorithm;
+
+/// Small collections go as one listpack, as Redis keeps them: that is one string, which a packer sees whole.
+pub(super) fn kind_of(value: &Value) -> u8 {
+    match value {
+        Value::Str(_) => kind::STRING,
+        Value::List(_) => kind::LIST_QUICKLIST_2,
+        Value::Set(_) => kind::SET,
+        Value::Hash(hash) if hash.is_small() => kind::HASH_LISTPACK,
+        Value::Hash(_) => kind::HASH,
+        Value::ZSet(zset) if zset.is_small() => kind::SORTED_SET_LISTPACK,
+        Value::ZSet(_) => kind::SORTED_SET_2,
+        Value::Stream(_) => kind::STREAM_2,
+    }
+}
+
+/// Of a list's node, as LIST_QUICKLIST_2 has it: many elements in one piece.
+const NODE_PACKED: u64 = 2;
+
+fn put_pack(out: &mut Output, elements: &Elements) {
+    let mut bytes = Vec::new();
+    elements.write(&mut bytes);
+    out.put_string(&bytes);
+}
+
+pub(super) fn put_value(out: &mut Output, value: &Value) {
+    match value {
+        Value::Str(string) => out.put_string(string.bytes(&mut itoa::Buffer::new())),
+        Value::List(list) => {
+            put_length(out, list.parts() as u64);
+            let mut pack = Vec::new();
+            for node in list.nodes() {
+                put_length(out, NODE_PACKED);
+                pack.clear();
+                node.write(&mut pack);
+                out.put_string(&pack);
+            }
+        }
+        Value::Set(set) => {
+            put_length(out, set.len() as u64);
+            for member in set.iter() {
+                out.put_string(&member);
+            }
+        }
+        Value::Hash(hash) if hash.is_small() => {
+            let mut elements = Elements::default();
+            for (field, value) in hash.iter() {
+                elements.push(&field);
+                elements.push(&value);
+            }
+            put_pack(out, &elements);
+        }
+        Value::Hash(hash) => {
+            put_length(out, hash.len() as u64);
+            for (field, value) in hash.iter() {
+                out.put_string(&field);
+                out.put_string(&value);
+            }
+        }
+        Value::ZSet(zset) if zset.is_small() => {
+            let mut elements = Elements::default();
+            zset.visit(0..zset.len(), &mut |scored| {
+                elements.push(&scored.member);
+                elements.push(crate::stdx::c_number::general(scored.score, 17).as_bytes());
+            });
+            put_pack(out, &elements);
+        }
+        Value::ZSet(zset) => {
+            put_length(out, zset.len() as u64);
+            // From the highest down, as Redis writes: its loader then appends.
+            zset.visit_back(0..zset.len(), &mut |scored| put_scored(out, scored));
+        }
+        Value::Stream(stream) => stream::put(out, stream),
+    }
+}
+
+fn put_scored(out: &mut Output, scored: &Scored) {
+    out.put_string(&scored.member);
+    out.extend_from_slice(&scored.score.to_le_bytes());
+}
+
+/// Some of what follows the number of a value's parts.
+pub(super) fn put_piece(out: &mut Output, piece: &Piece) {
+    match piece {
+        Piece::List(node) => {
+            let mut pack = Vec::new();
+            node.write(&mut pack);
+            put_length(out, NODE_PACKED);
+            out.put_string(&pack);
+        }
+        Piece::Set(members) => members.iter().for_each(|member| out.put_string(member)),
+        Piece::Hash(fields) => fields.iter().for_each(|field| {
+            out.put_string(field.key());
+            out.put_string(&field.value);
+        }),
+        Piece::ZSet(members) => members.iter().for_each(|scored| put_scored(out, scored)),
+        Piece::Stream(nodes) => stream::put_nodes(out, nodes.iter()),
+    }
+}
+
+/// One value as DUMP gives it: type, value, version, checksum.
+pub fn dump(value: &Value) -> Vec<u8> {
+    let mut out = plain(value, true);
+    out.extend_from_slice(&VERSION_WRITTEN.to_le_bytes());
+    let sum = crc_fast::checksum(CrcAlgorithm::Crc64Redis, &out);
+    out.extend_from_slice(&sum.to_le_bytes());
+    out
+}
+
+fn plain(value: &Value, compress: bool) -> Vec<u8> {
+    let mut out = Output::new(vec![kind_of(value)], compress);
+    put_value(&mut out, value);
+    out.into_bytes()
+}

@@ -1,0 +1,100 @@
+//! An image between the walk and whoever takes it. The elements of a collection stand together in it, so while
+//! a large one is written piece by piece, whatever else comes has to wait behind it.
+//!
+//! Promises: everything leaves in the order in which it came; one step moves one piece, or a few parts.
+
+use super::encode::put_piece;
+use super::output::Output;
+use super::write::PART_BYTES;
+use crate::store::pieces::Piece;
+use std::collections::VecDeque;
+
+/// Bytes that are written already need only be moved, and have to leave faster than writes add to them.
+const STEP_PARTS_MAX: usize = 8;
+
+pub(super) struct Queue {
+    /// What can be taken.
+    pub(super) front: Output,
+    waiting: VecDeque<Waiting>,
+    /// Their memory, but for what the pieces are loans of.
+    waiting_bytes: usize,
+    /// What is written to while anything waits.
+    back: Output,
+}
+
+enum Waiting {
+    Pieces(VecDeque<Piece>),
+    Bytes(Output),
+}
+
+impl Waiting {
+    fn allocated_bytes(&self) -> usize {
+        match self {
+            Waiting::Pieces(pieces) => pieces.capacity() * size_of::<Piece>(),
+            Waiting::Bytes(bytes) => bytes.allocated_bytes(),
+        }
+    }
+}
+
+impl Queue {
+    pub(super) fn new(front: Output) -> Self {
+        Queue { back: front.sequel(), front, waiting: VecDeque::new(), waiting_bytes: 0 }
+    }
+
+    pub(super) fn is_behind(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    pub(super) fn allocated_bytes(&self) -> usize {
+        self.front.allocated_bytes() + self.waiting_bytes + self.back.allocated_bytes()
+    }
+
+    /// Where the next bytes go.
+    pub(super) fn end(&mut self) -> &mut Output {
+        if !self.is_behind() {
+            return &mut self.front;
+        }
+        if self.back.len() >= PART_BYTES {
+            self.close_back();
+        }
+        &mut self.back
+    }
+
+    pub(super) fn push_pieces(&mut self, pieces: Vec<Piece>) {
+        self.close_back();
+        self.push(Waiting::Pieces(pieces.into()));
+    }
+
+    fn close_back(&mut self) {
+        if !self.back.is_empty() {
+            self.back.shrink_to_fit();
+            let closed = std::mem::replace(&mut self.back, self.front.sequel());
+            self.push(Waiting::Bytes(closed));
+        }
+    }
+
+    fn push(&mut self, waiting: Waiting) {
+        self.waiting_bytes += waiting.allocated_bytes();
+        self.waiting.push_back(waiting);
+    }
+
+    /// Moves the next of what waits to the front.
+    pub(super) fn step(&mut self) {
+        if let Some(Waiting::Pieces(pieces)) = self.waiting.front_mut()
+            && let Some(piece) = pieces.pop_front()
+        {
+            return put_piece(&mut self.front, &piece);
+        }
+        for _ in 0..STEP_PARTS_MAX {
+            let is_ready = |first: &mut Waiting| !matches!(first, Waiting::Pieces(left) if !left.is_empty());
+            let Some(first) = self.waiting.pop_front_if(is_ready) else { break };
+            self.waiting_bytes -= first.allocated_bytes();
+            if let Waiting::Bytes(bytes) = first {
+                self.front.join(bytes);
+            }
+        }
+        if self.waiting.is_empty() {
+            self.close_back();
+        }
+    }
+}

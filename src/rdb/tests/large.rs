@@ -1,0 +1,138 @@
+//! Large collections leave piece by piece, and as they were when the snapshot began.
+
+use super::*;
+use crate::stdx::Rng;
+use std::any::Any;
+
+const KEYS: [&str; 5] = ["list", "set", "hash", "zset", "stream"];
+const ELEMENTS: u64 = 20_000;
+
+fn word(number: u64) -> Vec<u8> {
+    format!("element number {number:025}").into_bytes()
+}
+
+fn add(keyspace: &mut Keyspace, key: &str, number: u64) {
+    let Some((value, seed)) = keyspace.value_and_seed_mut(keyspace.locate(0, key.as_bytes())) else { return };
+    let word = word(number);
+    match value {
+        Value::List(list) => list.push_front(&word),
+        Value::Set(set) => _ = set.insert(seed, &word),
+        Value::Hash(hash) => _ = hash.set(seed, &word, &number.to_le_bytes()),
+        Value::ZSet(zset) => _ = zset.insert(seed, (number % 977) as f64, &word),
+        Value::Stream(stream) => {
+            _ = stream.push(StreamId::new(number, 1), &[b"f", &word], Default::default())
+        }
+        Value::Str(_) => {}
+    }
+}
+
+fn take_out(keyspace: &mut Keyspace, key: &str, number: u64) {
+    match keyspace.get_mut(0, key.as_bytes()) {
+        Some(Value::List(list)) => _ = (list.set(number as usize, b"changed"), list.pop_back()),
+        Some(Value::Set(set)) => _ = set.remove(&word(number)),
+        Some(Value::Hash(hash)) => _ = hash.remove(&word(number)),
+        Some(Value::ZSet(zset)) => _ = zset.remove(&word(number)),
+        Some(Value::Stream(stream)) => _ = stream.delete(StreamId::new(number, 1)),
+        Some(Value::Str(_)) | None => {}
+    }
+}
+
+/// Small keys in three databases, and a large collection of each kind.
+fn with_large_ones() -> Keyspace {
+    let mut keyspace = sample();
+    let mut stream = Stream::default();
+    stream.add_group(b"group", Group::new(StreamId::new(9, 0), None));
+    let empty = [
+        Value::List(Box::new(List::new(keyspace.seed()))),
+        Value::Set(Set::default()),
+        Value::Hash(Hash::default()),
+        Value::ZSet(ZSet::default()),
+        Value::Stream(Box::new(stream)),
+    ];
+    for (key, value) in KEYS.into_iter().zip(empty) {
+        keyspace.insert(0, key.as_bytes(), value, Some(9_000));
+        (0..ELEMENTS).for_each(|number| add(&mut keyspace, key, number));
+    }
+    keyspace
+}
+
+/// What a snapshot writes in each slice, with `between` before each.
+fn slices(keyspace: &mut Keyspace, compress: bool, mut between: impl FnMut(&mut Keyspace)) -> Vec<Vec<u8>> {
+    assert!(keyspace.begin_snapshot(Box::new(ImageWriter::new(Manner { compress, sum: true }, None, 0))));
+    let mut slices = Vec::new();
+    loop {
+        between(keyspace);
+        if keyspace.step_snapshot(50) {
+            let sink: Box<dyn Any> = keyspace.take_snapshot_sink().unwrap();
+            slices.push(sink.downcast::<ImageWriter>().unwrap().finish());
+            return slices;
+        }
+        let sink: &mut dyn Any = keyspace.snapshot_sink().unwrap();
+        slices.push(sink.downcast_mut::<ImageWriter>().unwrap().drain());
+    }
+}
+
+fn change(keyspace: &mut Keyspace, rng: &mut Rng) {
+    let (key, small) = (KEYS[rng.usize(..KEYS.len())], rng.usize(..200));
+    match rng.u32(..400) {
+        0 => _ = keyspace.remove(0, key.as_bytes()),
+        1 => keyspace.swap_dbs(0, 1),
+        2..100 => _ = keyspace.remove(small % 3, format!("key:{small}").as_bytes()),
+        100..250 => add(keyspace, key, rng.u64(..3 * ELEMENTS)),
+        _ => take_out(keyspace, key, rng.u64(..ELEMENTS)),
+    }
+}
+
+#[test]
+fn they_are_written_as_they_were_and_their_owners_notice_nothing() {
+    for seed in 0..6 {
+        let (mut keyspace, mut never_saved) = (with_large_ones(), with_large_ones());
+        let (mut rng, mut same_rng) = (Rng::with_seed(seed), Rng::with_seed(seed));
+        for compress in [true, false] {
+            let expected = content(&keyspace);
+            let image = slices(&mut keyspace, compress, |keyspace| {
+                for _ in 0..seed {
+                    change(keyspace, &mut rng);
+                    change(&mut never_saved, &mut same_rng);
+                }
+            });
+            assert!(
+                content(&load(&image.concat()[..], 2, None).unwrap().keyspace) == expected,
+                "seed {seed}"
+            );
+            assert!(content(&keyspace) == content(&never_saved), "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn no_slice_holds_one_whole_whether_it_is_left_alone_changed_or_flushed() {
+    let meanwhile: [fn(&mut Keyspace); 3] = [
+        |_| (),
+        |keyspace| KEYS.iter().for_each(|key| take_out(keyspace, key, 7)),
+        |keyspace| _ = keyspace.clear_all(),
+    ];
+    for between in meanwhile {
+        let mut keyspace = with_large_ones();
+        let expected = content(&keyspace);
+        let slices = slices(&mut keyspace, false, between);
+        let longest = slices.iter().map(Vec::len).max().unwrap();
+        assert!(longest < ELEMENTS as usize * word(0).len() / 2, "{longest}");
+        assert!(content(&load(&slices.concat()[..], 2, None).unwrap().keyspace) == expected);
+    }
+}
+
+/// Or a cache at its limit would evict for it.
+#[test]
+fn what_only_the_snapshot_still_holds_counts_as_its_memory() {
+    let mut keyspace = with_large_ones();
+    keyspace.begin_snapshot(Box::new(ImageWriter::new(Manner::default(), None, 0)));
+    let elements_bytes = ELEMENTS as usize * word(0).len();
+    for key in KEYS {
+        let before = keyspace.snapshot_bytes();
+        take_out(&mut keyspace, key, 7);
+        assert!(keyspace.snapshot_bytes() - before < elements_bytes / 2, "{key}");
+        keyspace.remove(0, key.as_bytes());
+        assert!(keyspace.snapshot_bytes() - before > elements_bytes, "{key}");
+    }
+}

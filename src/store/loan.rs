@@ -1,0 +1,165 @@
+//! Copy on write for the pieces of a large collection: what a fork gets from the kernel page by page.
+//!
+//! Promises: a [`Loan`] reads as its piece did when it was lent, whatever the owner does since; a piece that
+//! is not lent costs no memory and no atomic operation for being lendable; what only a loan keeps alive is
+//! counted, so that nobody's keys are evicted for it. Has never heard of what a piece holds.
+
+use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+/// The memory of lent pieces that their owners have changed or dropped since.
+#[derive(Clone, Default)]
+pub struct Retained(Arc<AtomicUsize>);
+
+impl Retained {
+    pub fn bytes(&self) -> usize {
+        self.0.load(Relaxed)
+    }
+}
+
+/// A piece as its owner has it. Reached mutably while a loan of it lasts, it is copied first.
+pub struct Lendable<T>(State<T>);
+
+enum State<T> {
+    Own(T),
+    Lent(Lender<T>),
+}
+
+/// A piece as it was when it was lent.
+pub struct Loan<T>(Arc<Shared<T>>);
+
+/// The owner's end of a loan.
+struct Lender<T>(Arc<Shared<T>>);
+
+struct Shared<T> {
+    piece: T,
+    // Not bounds on `T`: the keyspace has its entries in the same table as a hash its fields, and cannot copy them.
+    copy: fn(&T) -> T,
+    heap_bytes: fn(&T) -> usize,
+    retained: Retained,
+    /// Its part of `retained`.
+    counted_bytes: AtomicUsize,
+}
+
+impl<T: Clone + Default> Lendable<T> {
+    /// Takes one small allocation, however large the piece is.
+    pub fn lend(&mut self, retained: &Retained, heap_bytes: fn(&T) -> usize) -> Loan<T> {
+        let shared = Arc::new(Shared {
+            piece: std::mem::take(&mut **self),
+            copy: T::clone,
+            heap_bytes,
+            retained: retained.clone(),
+            counted_bytes: AtomicUsize::new(0),
+        });
+        self.0 = State::Lent(Lender(shared.clone()));
+        Loan(shared)
+    }
+}
+
+impl<T: Default> Lendable<T> {
+    #[cold]
+    fn take_back(&mut self) {
+        if let State::Lent(Lender(shared)) = &mut self.0 {
+            self.0 = State::Own(match Arc::get_mut(shared) {
+                Some(returned) => std::mem::take(&mut returned.piece),
+                None => (shared.copy)(&shared.piece),
+            });
+        }
+    }
+}
+
+impl<T> Drop for Lender<T> {
+    fn drop(&mut self) {
+        if Arc::strong_count(&self.0) > 1 {
+            let bytes = (self.0.heap_bytes)(&self.0.piece);
+            self.0.counted_bytes.store(bytes, Relaxed);
+            self.0.retained.0.fetch_add(bytes, Relaxed);
+        }
+    }
+}
+
+impl<T> Drop for Shared<T> {
+    fn drop(&mut self) {
+        self.retained.0.fetch_sub(*self.counted_bytes.get_mut(), Relaxed);
+    }
+}
+
+impl<T> Deref for Loan<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.0.piece
+    }
+}
+
+impl<T> Deref for Lendable<T> {
+    type Target = T;
+
+    #[inline]
+    fn deref(&self) -> &T {
+        match &self.0 {
+            State::Own(piece) => piece,
+            State::Lent(lender) => &lender.0.piece,
+        }
+    }
+}
+
+impl<T: Default> DerefMut for Lendable<T> {
+    #[inline]
+    fn deref_mut(&mut self) -> &mut T {
+        if matches!(self.0, State::Lent(_)) {
+            self.take_back();
+        }
+        let State::Own(piece) = &mut self.0 else { unreachable!("taken back above") };
+        piece
+    }
+}
+
+impl<T> From<T> for Lendable<T> {
+    fn from(piece: T) -> Self {
+        Lendable(State::Own(piece))
+    }
+}
+
+impl<T: Default> Default for Lendable<T> {
+    fn default() -> Self {
+        T::default().into()
+    }
+}
+
+/// A copy is nobody's loan.
+impl<T: Clone> Clone for Lendable<T> {
+    fn clone(&self) -> Self {
+        T::clone(self).into()
+    }
+}
+
+const _: () = assert!(size_of::<Lendable<Vec<u8>>>() == size_of::<Vec<u8>>());
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_loan_outlasts_change_and_owner_and_is_counted_from_then_on() {
+        let retained = Retained::default();
+        let (mut changed, mut dropped) = (Lendable::from(vec![1_u8; 100]), Lendable::from(vec![2_u8; 10]));
+        let loans = [changed.lend(&retained, Vec::len), dropped.lend(&retained, Vec::len)];
+        assert_eq!((changed.as_ptr(), retained.bytes()), (loans[0].as_ptr(), 0));
+        changed[0] = 9;
+        drop(dropped);
+        assert_eq!((changed[0], loans[0][0], loans[1][0], retained.bytes()), (9, 1, 2, 110));
+        drop(loans);
+        assert_eq!(retained.bytes(), 0);
+    }
+
+    #[test]
+    fn what_was_given_back_is_not_copied() {
+        let mut piece = Lendable::from(vec![1_u8; 100]);
+        let place = piece.as_ptr();
+        drop(piece.lend(&Retained::default(), Vec::len));
+        piece[0] = 9;
+        assert_eq!(piece.as_ptr(), place);
+    }
+}
