@@ -18,6 +18,7 @@ use super::shutdown::Signals;
 use super::surroundings::Outside;
 use super::systemd::Notifier;
 use crate::config::server::ServerConfig;
+use crate::net::courtesy::Courtesy;
 use crate::net::io_threads::IoThreads;
 use crate::net::listener;
 use crate::net::unix;
@@ -157,6 +158,7 @@ async fn turn(
     let mut memory_at = Instant::ZERO;
     let mut oom = engine.server.lock().oom_standing();
     let mut is_ending = false;
+    let mut walk: Option<Courtesy> = None;
     loop {
         let now = clock::now();
         notifier.beat(now.mono);
@@ -182,6 +184,7 @@ async fn turn(
             }
             let (wakeup, oom) = (server.next_wakeup(now), server.oom_standing());
             is_ending = server.is_ending();
+            walk = (server.is_walking() && !is_ending).then(|| walk.unwrap_or_else(Courtesy::begin));
             // Slices of a walk follow each other closely: whoever waits for the engine comes in between.
             MutexGuard::unlock_fair(server);
             (wakeup, oom)
@@ -196,6 +199,9 @@ async fn turn(
             finish_log(engine);
             tokio::time::sleep(FAREWELL).await;
             return if code == 0 { Ok(()) } else { Err(ServerError(format!("ended with code {code}"))) };
+        }
+        if let Some(courtesy) = &mut walk {
+            courtesy.step_aside();
         }
         let wakeup = wakeup.map_or(memory_at, |wakeup| wakeup.min(memory_at));
         let nap = wakeup.since(clock::mono());

@@ -3,41 +3,25 @@
 //! What it has to say goes to the loop as inputs of the engine.
 
 use crate::disk::snapshot::SnapshotFile;
+use crate::net::courtesy::{Courtesy, lower_priority};
 use crate::rdb::{Packing, Part};
 use crate::server::Input;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Sender, channel};
 use std::time::{Duration, Instant};
 
-/// Below everything that a client waits for: packing takes a whole core for seconds, and on a busy machine every
-/// hundredth request waited for that core. A quarter of one is left to it in any case.
-const NICE: i32 = 5;
-
 /// It rests as long as it worked, while nobody waits for it. A machine or a container that may use so much of its processors
 /// and no more is stopped for tens of milliseconds when one thread more runs without a break, and every request with it.
 const REST_MAX: Duration = Duration::from_millis(20);
 
-/// Gives the processor to whoever waits for it, in the middle of a part: the kernel lets a thread that is at work keep
-/// it for milliseconds, even from one that is worth more. Not `SCHED_IDLE`: such a thread can be left standing with a lock
-/// of the kernel's in its hands, which a write or a new page elsewhere then waits for.
-struct Courtesy {
-    began: Instant,
-    waited: Duration,
-}
+/// And it writes no faster than this, about the pace of Redis' fork. The host of a virtual machine charges what its disk does to
+/// the same allowance, and the append-only file has to get its syncs through the same disk.
+const BYTES_PER_SECOND_MAX: u64 = 125_000_000;
 
-impl Courtesy {
-    fn begin() -> Self {
-        Courtesy { began: Instant::now(), waited: Duration::ZERO }
-    }
-
-    /// On a machine without idle time this takes long; never more than half of all time.
-    fn step_aside(&mut self) {
-        let asked = Instant::now();
-        if self.waited * 2 <= asked - self.began {
-            std::thread::yield_now();
-            self.waited += asked.elapsed();
-        }
-    }
+/// After a part of so many bytes. Parts grow when writes outrun the walk, and the rest does not grow with them.
+fn rest(worked: Duration, bytes: usize) -> Duration {
+    let paced = Duration::from_micros(bytes as u64 * 1_000_000 / BYTES_PER_SECOND_MAX);
+    paced.saturating_sub(worked).max(worked).min(REST_MAX)
 }
 
 pub enum Order {
@@ -59,8 +43,7 @@ pub fn start(
 ) -> std::io::Result<Sender<Order>> {
     let (orders, inbox) = channel();
     std::thread::Builder::new().name("snapshot".into()).spawn(move || {
-        // Of this thread alone, on Linux. Where it may not be, all is as quick as it was.
-        let _ = rustix::process::setpriority_process(None, NICE);
+        lower_priority();
         let mut file: Option<SnapshotFile> = None;
         let mut current = &path;
         let mut packing = Packing::default();
@@ -86,11 +69,11 @@ pub fn start(
                             courtesy.step_aside()
                         }
                     };
-                    let result =
-                        file.as_mut().map_or(Ok(()), |file| file.append(&packing.pack(part, &mut between)));
+                    let bytes = packing.pack(part, &mut between);
+                    let result = file.as_mut().map_or(Ok(()), |file| file.append(&bytes));
                     tell(Input::SnapshotPartWritten);
                     if !in_haste {
-                        std::thread::sleep(began.elapsed().min(REST_MAX));
+                        std::thread::sleep(rest(began.elapsed(), bytes.len()));
                     }
                     result
                 }
@@ -119,4 +102,17 @@ fn create_base(path: &Path) -> std::io::Result<SnapshotFile> {
 
 fn complaint(path: &Path, error: &std::io::Error) -> String {
     format!("{} cannot be written ({error}); free space or give this user access", path.display())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn it_rests_for_the_processor_or_for_the_disk_and_never_for_long() {
+        let ms = Duration::from_millis;
+        assert_eq!(rest(ms(3), 1000), ms(3));
+        assert_eq!(rest(ms(1), 1_000_000), ms(7));
+        assert_eq!(rest(ms(1), 1 << 30), REST_MAX);
+    }
 }

@@ -1,12 +1,16 @@
 //! The snapshot file: written beside its name, synced, then renamed over it; whoever reads the name
 //! finds a whole file, the old one or the new one.
 
+use rustix::fs::{Advice, fadvise};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 /// Synced this often on the way: the sync at the end then stalls nobody who shares the disk.
 const SYNC_BYTES: usize = 32 << 20;
+/// Sent to the disk this often, and what has arrived there is dropped from the page cache. A second copy of the data set
+/// there would count against a container's memory, and a sync of many megabytes at once holds a core for milliseconds.
+const WRITEBACK_BYTES: usize = 1 << 20;
 
 pub struct SnapshotFile {
     file: File,
@@ -28,7 +32,12 @@ impl SnapshotFile {
 
     pub fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.file.write_all(bytes)?;
+        let before = self.unsynced;
         self.unsynced += bytes.len();
+        if before / WRITEBACK_BYTES != self.unsynced / WRITEBACK_BYTES {
+            // Advice, and Linux takes it for both. What the disk fails to write, the next sync says.
+            let _ = fadvise(&self.file, 0, None, Advice::DontNeed);
+        }
         if self.unsynced >= SYNC_BYTES {
             self.unsynced = 0;
             self.file.sync_data()?;

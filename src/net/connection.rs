@@ -25,8 +25,10 @@ const IDLE_BYTES_MAX: usize = 64 * 1024;
 const AHEAD_BYTES_MAX: usize = 64 * 1024;
 /// Replies that wait for their peer get room in steps from here on.
 const UNTAKEN_BYTES_EXACT: usize = 1 << 20;
-/// Of what others send to one client, a replica above all, so much leaves in one turn: in the same turn each of the others
-/// is read from, and what all of them wrote has to leave too.
+/// Of what others send to one client, a replica above all, so much leaves in one turn besides what is due: it
+/// keeps up with whatever they write, and catches up without their waiting for it.
+const CATCH_UP_BYTES: usize = 128 * 1024;
+/// Both together.
 const TURN_BYTES_MAX: usize = 4 << 20;
 const OUTPUT_BYTES_MAX_BEFORE_AUTH: usize = 1024;
 const AUTH_DEADLINE: Duration = Duration::from_secs(10);
@@ -270,14 +272,15 @@ impl Connection {
         if matches!(error, ProtocolError::Http | ProtocolError::Tls) {
             // No answer: a forged request must not learn that it was understood.
             service.suspect(self.peer, &said);
-        } else {
+        } else if !self.outbox.has_pending() {
+            // Else what has left may end in the middle of a message.
             Writer::new(&mut self.out, Protocol::Resp2).error(&format!("ERR {said}"));
         }
     }
 
     /// Writes what waits, as far as that works now, and what others have sent meanwhile.
     pub(super) fn flush(&mut self, service: &impl Service, desk: &mut Desk) -> Result<(), Ended> {
-        let mut left = TURN_BYTES_MAX;
+        let mut left = (self.outbox.due_bytes() + CATCH_UP_BYTES).min(TURN_BYTES_MAX);
         loop {
             self.write_out(service, desk)?;
             if !self.out.is_empty() || self.is_closed || left == 0 || !self.outbox.has_pending() {
@@ -372,6 +375,11 @@ impl Connection {
     /// Whether as much waits to be written as one may have who has not logged in.
     fn is_strangers_share(&self) -> bool {
         !self.authenticated && self.out.len() - self.written > OUTPUT_BYTES_MAX_BEFORE_AUTH
+    }
+
+    /// Whether it has more to catch up on than one turn sends.
+    pub(super) fn is_behind(&self) -> bool {
+        self.outbox.has_pending() && self.outbox.len() > self.outbox.due_bytes() + CATCH_UP_BYTES
     }
 
     /// Whether there is more to do without any news.

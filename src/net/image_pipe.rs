@@ -3,15 +3,13 @@
 //! Promises: what waits is bounded, so a slow decoder slows the master down; an image that ends early is an
 //! error of the decoder; the thread ends when the link does.
 
+use super::courtesy::{Courtesy, lower_priority};
 use crate::rdb::{self, Ground, Loaded, RdbError};
 use std::io::Read;
 use tokio::sync::{mpsc, oneshot};
 
 /// Pieces that wait; each is what was read from the master at once.
 const PIECES_MAX: usize = 64;
-
-/// Below what clients of this machine wait for: decoding takes a whole core for seconds.
-const NICE: i32 = 5;
 
 /// What became of an image.
 type Outcome = Result<Loaded, RdbError>;
@@ -28,10 +26,10 @@ impl ImagePipe {
         let (pieces, inbox) = mpsc::channel(PIECES_MAX);
         let (tell, outcome) = oneshot::channel();
         std::thread::Builder::new().name("load-image".into()).spawn(move || {
-            // Of this thread alone, on Linux. Where it may not be, all is as quick as it was.
-            let _ = rustix::process::setpriority_process(None, NICE);
+            lower_priority();
+            let pieces = Pieces { inbox, piece: Vec::new(), used: 0, courtesy: Courtesy::begin() };
             // A link that is gone needs no answer.
-            let _ = tell.send(rdb::load(Pieces { inbox, piece: Vec::new(), used: 0 }, ground, None));
+            let _ = tell.send(rdb::load(pieces, ground, None));
         })?;
         Ok(ImagePipe { pieces: Some(pieces), outcome })
     }
@@ -67,11 +65,13 @@ struct Pieces {
     inbox: mpsc::Receiver<Vec<u8>>,
     piece: Vec<u8>,
     used: usize,
+    courtesy: Courtesy,
 }
 
 impl Read for Pieces {
     fn read(&mut self, out: &mut [u8]) -> std::io::Result<usize> {
         if self.used == self.piece.len() {
+            self.courtesy.step_aside();
             let Some(piece) = self.inbox.blocking_recv() else { return Ok(0) };
             (self.piece, self.used) = (piece, 0);
         }

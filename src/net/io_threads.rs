@@ -5,6 +5,7 @@
 //! them, and one who serves many sockets himself (a proxy, a pool) wakes up once for many answers.
 
 use super::connection::{Connection, Desk};
+use super::courtesy::Courtesy;
 use super::ready::Ready;
 use super::service::Service;
 use super::socket::{INTEREST, Socket};
@@ -152,10 +153,17 @@ impl<S: Service> Thread<S> {
 
     fn run(mut self) {
         let mut events = Vec::with_capacity(EVENTS_MAX);
+        let mut catching_up = None;
         while self.errands() {
             self.sleep(&mut events);
             self.serve();
             self.end_late();
+            // Turn after turn for a replica that is behind is long work like any other, while no client asks.
+            if !self.turn.iter().any(|&number| self.connections[number].is_behind()) {
+                catching_up = None;
+            } else if events.is_empty() {
+                catching_up.get_or_insert_with(Courtesy::begin).step_aside();
+            }
         }
     }
 

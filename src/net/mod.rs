@@ -2,6 +2,7 @@
 
 pub mod client;
 pub mod connection;
+pub mod courtesy;
 pub mod dial;
 pub mod http;
 mod image_pipe;

@@ -6,8 +6,8 @@ use super::{Action, Level, Server};
 use crate::commands::{CommandError, Unit};
 use crate::resp::spec::{MAY_REPLICATE, READONLY, WRITE};
 use crate::resp::{Batch, Writer};
-use crate::session::outbox::Hold;
-use crate::session::{ReplyMode, Session, SessionId, Stop, Turn};
+use crate::session::outbox::{Drained, Hold};
+use crate::session::{Class, Close, ReplyMode, Session, SessionId, Stop, Turn};
 use crate::stdx::time::{Instant, Now};
 use crate::store::AHEAD_MAX;
 
@@ -38,10 +38,12 @@ impl Server {
         let mut lap = now.mono;
         let out_before = out.len();
         // What others sent to this session before stands before its replies.
-        let drained = session.outbox.drain(out);
+        let drained = drain_before_reply(&session, out);
         session.close |= drained.close.is_some();
         let mut gated = drained.gated;
-        let (mut executed, mut stop) = (0, Stop::No);
+        // One that was cut off may have been given half a message: nothing follows that.
+        let mut stop = if drained.close == Some(Close::Now) { Stop::Close } else { Stop::No };
+        let mut executed = 0;
         while executed < batch.len() && stop == Stop::No {
             if executed.is_multiple_of(AHEAD_MAX) && batch.len() - executed >= AHEAD_MIN {
                 let ahead = (batch.len() - executed).min(AHEAD_MAX);
@@ -54,7 +56,7 @@ impl Server {
             if argv.is_empty() {
                 continue;
             }
-            let mark = out.len();
+            let (mark, is_replica) = (out.len(), session.class == Class::Replica);
             let room_bytes = self.reply_bytes_max(session.class);
             let mut writer = Writer::with_room(out, session.protocol, room_bytes);
             let ran = if self.renames.translate(&mut argv) {
@@ -83,6 +85,10 @@ impl Server {
             }
             session.close |= session.leaves;
             silence(&mut session, out, mark);
+            if is_replica {
+                // It would stand in the middle of an image, or count as bytes of the stream.
+                out.truncate(mark);
+            }
             if is_cut || out.len() - mark > room_bytes {
                 out.truncate(mark);
                 session.close = true;
@@ -97,7 +103,7 @@ impl Server {
             if session.outbox.has_pending() {
                 let publishes = matches!(session.last_command, "publish" | "spublish");
                 let reply = if publishes { out.split_off(mark) } else { Vec::new() };
-                let drained = session.outbox.drain(out);
+                let drained = drain_before_reply(&session, out);
                 out.extend_from_slice(&reply);
                 gated = Hold::join(gated, drained.gated);
                 session.close |= drained.close.is_some();
@@ -121,7 +127,7 @@ impl Server {
     }
 
     /// Where nothing is configured, half of the machine's memory: a few bytes can ask for any number of random members.
-    fn reply_bytes_max(&self, class: crate::session::Class) -> usize {
+    fn reply_bytes_max(&self, class: Class) -> usize {
         let half = match self.eviction.machine_bytes {
             0 => usize::MAX,
             bytes => usize::try_from(bytes / 2).unwrap_or(usize::MAX),
@@ -148,7 +154,7 @@ impl Server {
         }
         if self.hub.pause.is_some() {
             let flags = self.transactions.flags(session.id) | self.flags_of_request(&spec, argv);
-            let exempt = session.class == crate::session::Class::Replica || spec.name == "client";
+            let exempt = session.class == Class::Replica || spec.name == "client";
             if !exempt && self.hub.is_paused(now.mono, flags & (WRITE | MAY_REPLICATE) != 0) {
                 return Ran::Paused;
             }
@@ -320,6 +326,15 @@ impl Server {
             let keys = super::admin::keys::positions(&spec, argv);
             self.hub.keys_were_read(session.id, keys.into_iter().map(|at| argv[at]));
         }
+    }
+}
+
+/// A reply must not stand in the middle of a message, nor before an invalidation that is older. A replica is given
+/// none, and its acknowledgements must not cost a copy of all that it is behind.
+fn drain_before_reply(session: &Session, out: &mut Vec<u8>) -> Drained {
+    match session.class {
+        Class::Replica => session.outbox.drain(out),
+        _ => session.outbox.drain_all(out),
     }
 }
 

@@ -28,6 +28,11 @@ impl Server {
         .min()
     }
 
+    /// Whether its ticks are slices of a snapshot, for a file or for replicas.
+    pub fn is_walking(&self) -> bool {
+        self.keyspace.is_snapshot_running() && !self.scripting.is_busy()
+    }
+
     pub(in crate::server) fn tick(&mut self, now: Now) {
         if self.loading {
             self.tick_loading(now);

@@ -56,6 +56,8 @@ pub struct Outbox {
 struct Inner {
     queue: VecDeque<Bytes>,
     bytes: usize,
+    /// See [`Outbox::due_bytes`].
+    due_bytes: usize,
     /// What the gated bytes in the queue wait for.
     gated: Option<Hold>,
     resumed: bool,
@@ -89,6 +91,19 @@ impl Outbox {
             } else {
                 inner.append(bytes);
             }
+        });
+    }
+
+    /// As [`Outbox::push`] of everything in `held`, in no more time for its being much.
+    pub fn push_all(&self, held: Outbox, bytes_max: usize) {
+        let Inner { mut queue, bytes, .. } = held.inner.into_inner();
+        self.change(|inner| {
+            if inner.bytes + bytes > bytes_max || inner.closed == Some(Close::Now) {
+                return inner.overrun();
+            }
+            inner.queue.drain(..).rev().for_each(|earlier| queue.push_front(earlier));
+            inner.queue = queue;
+            inner.bytes += bytes;
         });
     }
 
@@ -138,24 +153,39 @@ impl Outbox {
         if self.has_pending() { self.inner.lock().bytes + untaken } else { untaken }
     }
 
+    /// So many have to be drained to keep up with whoever pushes: what waits, less the arrears of [`Outbox::push_all`].
+    pub fn due_bytes(&self) -> usize {
+        if self.has_pending() { self.inner.lock().due_bytes } else { 0 }
+    }
+
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
     /// Moves what waits to the end of `out`, up to about [`DRAIN_BYTES`]: who pushes meanwhile waits for the
-    /// copy, with the engine in its hand. The rest is still pending.
+    /// copy, with the engine in its hand. The rest is still pending, and may begin in the middle of a message.
     pub fn drain(&self, out: &mut Vec<u8>) -> Drained {
+        self.drain_up_to(DRAIN_BYTES, out)
+    }
+
+    /// Moves all that waits, so that a reply may follow.
+    pub fn drain_all(&self, out: &mut Vec<u8>) -> Drained {
+        self.drain_up_to(usize::MAX, out)
+    }
+
+    fn drain_up_to(&self, bytes_max: usize, out: &mut Vec<u8>) -> Drained {
         if !self.has_pending() {
             return Drained::default();
         }
         let mut inner = self.inner.lock();
         let begin = out.len();
-        while out.len() - begin < DRAIN_BYTES
+        while out.len() - begin < bytes_max
             && let Some(bytes) = inner.queue.pop_front()
         {
             out.extend_from_slice(&bytes);
         }
         inner.bytes -= out.len() - begin;
+        inner.due_bytes = inner.due_bytes.saturating_sub(out.len() - begin).min(inner.bytes);
         if !inner.queue.is_empty() {
             // What is said of the queue is said of its end, but for the hold, which must not come late.
             let close = inner.closed.filter(|how| *how == Close::Now);
@@ -211,6 +241,7 @@ impl Inner {
             return;
         }
         self.bytes += bytes.len();
+        self.due_bytes += bytes.len();
         while bytes.len() > DRAIN_BYTES {
             self.queue.push_back(bytes.split_to(DRAIN_BYTES));
         }
@@ -236,6 +267,20 @@ impl std::fmt::Debug for Outbox {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn what_was_held_comes_behind_what_waits_and_counts_for_the_limit() {
+        let of = |words: [&'static str; 2]| {
+            let outbox = Outbox::default();
+            words.into_iter().for_each(|word| outbox.push(word.into(), usize::MAX));
+            outbox
+        };
+        let (roomy, tight) = (of(["a", "b"]), of(["a", "b"]));
+        roomy.push_all(of(["c", "d"]), 4);
+        assert_eq!((roomy.due_bytes(), roomy.len(), roomy.take().0), (2, 4, "abcd".into()));
+        tight.push_all(of(["c", "d"]), 3);
+        assert!(tight.is_closed_now());
+    }
 
     #[test]
     fn keeps_order_and_reports_a_resume_once() {

@@ -127,7 +127,8 @@ fn a_reply_is_not_made_beyond_the_hard_limit() {
         assert_eq!(wire.line("PING").as_str(), Some("PONG"), "{request:.30}");
     }
     assert_eq!(wire.line("GET done").as_str(), Some("1"), "what a transaction writes is written");
-    let refused = wire.ask(&["EVAL", "return #redis.call('srandmember', 'set', '-4611686018427387903')", "0"]);
+    let refused =
+        wire.ask(&["EVAL", "return #redis.call('srandmember', 'set', '-4611686018427387903')", "0"]);
     assert!(refused.error().is_some_and(|why| why.contains("larger than a script may hold")), "{refused:?}");
 }
 

@@ -110,3 +110,31 @@ fn who_publishes_to_itself_hears_the_message_first() {
     assert_eq!(said[0], said[1]);
     assert_eq!(said[0][1], Reply::Integer(1));
 }
+
+/// Messages leave in pieces, and the answer to a health check once stood between two of them.
+#[test]
+fn no_reply_stands_in_the_middle_of_a_long_message() {
+    // More than sockets hold.
+    let message = "x".repeat(20_000_000);
+    for server in both(&[]) {
+        let mut subscriber = server.connect();
+        subscriber.line("SUBSCRIBE news");
+        server.connect().ask(&["PUBLISH", "news", &message]);
+        let heard = subscriber.line("PING");
+        assert!(heard.as_array().unwrap()[2].as_str() == Some(&message));
+        assert_eq!(subscriber.next().unwrap().as_array().unwrap()[0].as_str(), Some("pong"));
+    }
+}
+
+#[test]
+fn no_reply_stands_in_the_stream_of_a_replica() {
+    let server = Process::vedette(&[]);
+    let (mut replica, mut writer) = (server.connect(), server.connect());
+    replica.send(&["PSYNC", "?", "-1"]);
+    let mut says = |section, what| writer.ask(&["INFO", section]).as_str().unwrap().contains(what);
+    eventually("it streams", || says("replication", "state=online"));
+    replica.send(&["ECHO", "a stray reply"]);
+    eventually("that was run", || says("commandstats", "cmdstat_echo"));
+    writer.line("SET the end");
+    assert!(!String::from_utf8_lossy(&replica.bytes_until(b"end\r\n")).contains("a stray reply"));
+}

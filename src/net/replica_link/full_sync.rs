@@ -7,6 +7,7 @@
 use super::wire::Wire;
 use super::{ACK_PERIOD, End, Follower, Link, fault_of};
 use crate::model::{Offset, ReplId};
+use crate::net::courtesy::Courtesy;
 use crate::net::image_pipe::ImagePipe;
 use crate::rdb::{self, Loaded};
 use crate::server::replication::arrival::{Arrival, Form};
@@ -26,6 +27,7 @@ impl<F: Follower> Link<'_, F> {
         let mut arrival = Arrival::new(form);
         let mut told = Instant::now();
         let mut early = None;
+        let mut courtesy = Courtesy::begin();
         loop {
             let took = arrival.take(&wire.buffer);
             wire.buffer.clear();
@@ -43,6 +45,7 @@ impl<F: Follower> Link<'_, F> {
                 let (received, total) = (arrival.received(), arrival.total());
                 self.follower.phase(self.generation, LinkPhase::Sync { received, total })?;
             }
+            courtesy.step_aside();
             wire.fill().await?;
         }
         let (received, total) = (arrival.received(), arrival.total());

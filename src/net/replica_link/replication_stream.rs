@@ -6,6 +6,7 @@
 use super::wire::{READ_BYTES, Wire};
 use super::{ACK_PERIOD, End, Follower, Link, fault_of};
 use crate::model::Offset;
+use crate::net::courtesy::Courtesy;
 use crate::resp::encode;
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
@@ -14,6 +15,10 @@ use tokio::time::Instant;
 /// Until the stream begins, for a second at most. A stock master whose child gave the image away has not noticed yet that
 /// the child is done when the first acknowledgement comes, and sends nothing before the next.
 const FIRST_ACK_PERIOD: Duration = Duration::from_millis(100);
+
+/// What the master kept for us during a sync comes at once, and is taken as courteously as the image; for so long at most,
+/// because a replica must keep up.
+const CATCH_UP: Duration = Duration::from_secs(1);
 
 /// Room that one large command took is given back beyond this.
 const IDLE_BYTES_MAX: usize = 1 << 20;
@@ -42,6 +47,7 @@ impl<F: Follower> Link<'_, F> {
         let (mut next_ack, mut heard) = (begun + FIRST_ACK_PERIOD, begun);
         // How much of a transaction was looked at in vain.
         let mut vain = 0_usize;
+        let mut courtesy = Courtesy::begin();
         loop {
             // A long transaction is not cut into words again for every piece of it that comes.
             let from = std::mem::take(&mut vain);
@@ -59,6 +65,9 @@ impl<F: Follower> Link<'_, F> {
                 }
                 if let Some(offset) = applied.acknowledge {
                     self.send_ack(&mut wire, offset).await?;
+                }
+                if applied.consumed >= READ_BYTES / 2 && heard - begun < CATCH_UP {
+                    courtesy.step_aside();
                 }
             }
             wire.buffer.reserve(READ_BYTES);

@@ -192,7 +192,10 @@ impl Server {
         }
         if let Some(part) = part {
             running.ahead_bytes = part.bytes().max(1);
-            let in_haste = running.is_last || !running.waiting.is_empty() || !running.flushers.is_empty();
+            let in_haste = running.is_last
+                || !running.waiting.is_empty()
+                || !running.flushers.is_empty()
+                || self.replication.replicas.is_any_waiting();
             self.actions.push(Action::SnapshotPart { part, in_haste });
         }
         if done {

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use std::collections::VecDeque;
 
 /// What may wait on one connection; the rest stays here, where it is shared.
-const OUTBOX_BYTES: usize = 1024 * 1024;
+const OUTBOX_BYTES: usize = 512 * 1024;
 const CHUNK_BYTES_MAX: usize = 128 * 1024;
 /// How far the walk may be ahead of its slowest reader.
 const AHEAD_BYTES: usize = 16 * 1024 * 1024;

@@ -4,7 +4,6 @@ use crate::model::{Address, Epoch, Offset};
 use crate::session::{Close, Outbox, SessionId};
 use crate::stdx::time::{Duration, Instant};
 use bytes::Bytes;
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 /// How far it is.
@@ -50,6 +49,12 @@ pub struct OutputLimit {
     pub soft_period: Duration,
 }
 
+impl OutputLimit {
+    fn bytes_max(&self) -> usize {
+        if self.hard_bytes == 0 { usize::MAX } else { self.hard_bytes }
+    }
+}
+
 #[derive(Debug)]
 pub struct Replica {
     pub session: SessionId,
@@ -73,8 +78,7 @@ pub struct Replica {
     /// When it asked for all data.
     pub asked_at: Instant,
     /// Stream bytes that wait until the image is through.
-    held: VecDeque<Bytes>,
-    held_bytes: usize,
+    held: Outbox,
     pub acked: Offset,
     /// On its disk, as it says; `None`: it keeps no log.
     pub synced: Option<Offset>,
@@ -107,8 +111,7 @@ impl Replica {
             epoch: None,
             phase: Phase::Handshake,
             asked_at: now,
-            held: VecDeque::new(),
-            held_bytes: 0,
+            held: Outbox::default(),
             acked: 0,
             synced: None,
             heard_at: now,
@@ -132,7 +135,7 @@ impl Replica {
 
     /// Bytes that wait for it here.
     pub fn waiting_bytes(&self) -> usize {
-        self.held_bytes + self.outbox.len()
+        self.held.len() + self.outbox.len()
     }
 
     pub fn outbox_bytes(&self) -> usize {
@@ -141,9 +144,8 @@ impl Replica {
 
     /// Puts bytes on its connection.
     pub fn send(&mut self, bytes: Bytes, limit: &OutputLimit) {
-        let max = if limit.hard_bytes == 0 { usize::MAX } else { limit.hard_bytes };
         self.sent_bytes += bytes.len() as u64;
-        self.outbox.push(bytes, max);
+        self.outbox.push(bytes, limit.bytes_max());
         self.is_closed |= self.outbox.is_closed_now();
     }
 
@@ -169,8 +171,7 @@ impl Replica {
             _ if self.reads_image_only => {}
             Phase::Online => self.send(bytes.clone(), limit),
             Phase::Image { .. } | Phase::Loading => {
-                self.held_bytes += bytes.len();
-                self.held.push_back(bytes.clone());
+                self.held.push(bytes.clone(), usize::MAX);
                 if limit.hard_bytes != 0 && self.waiting_bytes() > limit.hard_bytes {
                     self.close();
                 }
@@ -182,10 +183,9 @@ impl Replica {
     /// From now on the stream flows.
     pub fn go_online(&mut self, limit: &OutputLimit) {
         self.phase = Phase::Online;
-        self.held_bytes = 0;
-        for bytes in std::mem::take(&mut self.held) {
-            self.send(bytes, limit);
-        }
+        self.sent_bytes += self.held.len() as u64;
+        self.outbox.push_all(std::mem::take(&mut self.held), limit.bytes_max());
+        self.is_closed |= self.outbox.is_closed_now();
     }
 
     /// The image is through. Who wanted nothing else is sent home; with a mark at its end, the stream
@@ -205,8 +205,7 @@ impl Replica {
     pub fn close(&mut self) {
         self.outbox.close(Close::Now);
         self.is_closed = true;
-        self.held = VecDeque::new();
-        self.held_bytes = 0;
+        self.held = Outbox::default();
     }
 
     /// Ends its stream where it is: what stands in it still reaches the replica, and then the connection
