@@ -226,6 +226,17 @@ class Fleet:
         finally:
             connection.close()
 
+    def delete_round(self, round_name):
+        """Takes the keys of that round's clients away."""
+        keys = list(self.holds(round_name)["keys"])
+        connection = Connection(self.address(self.master()), 20, PASSWORD)
+        try:
+            for begin in range(0, len(keys), 1000):
+                connection.call("DEL", *keys[begin:begin + 1000])
+            connection.call("WAIT", len(self.data) - 1, 10000)
+        finally:
+            connection.close()
+
 
 class Watcher:
     """Samples what the sentinels publish, subscribes to their events, and receives their webhooks."""

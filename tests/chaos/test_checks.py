@@ -6,6 +6,7 @@ import checks
 import masters
 import promises
 import tables
+import usage
 
 
 def record(kind, key, value, invoked, returned, outcome="ok", server="A", waited=False):
@@ -160,6 +161,17 @@ class Promises(unittest.TestCase):
         lines = tables.summary(results, ["a", "b", "c", "power-cut"], ["x", "y"]).splitlines()
         self.assertEqual([lines[0], lines[2]], ["| over 2 scenarios, without power-cut | x | y |", "| acknowledged writes lost | 2 | 2 |"])
         self.assertEqual(lines[-1], "| slowest convergence | 1.0 s | never |")
+
+
+class Needs(unittest.TestCase):
+    def test_a_leak_is_named_and_a_sawtooth_is_not(self):
+        def hour(name, needs):
+            return [(second, name, needs(second)) for second in range(0, 3600, 10)]
+
+        level = hour("d1", lambda second: (30000 + second % 300 * 30, 20, second * 500, second << 14))
+        self.assertEqual(usage.grown(level), [])
+        leaking = hour("s1", lambda second: (20000 + second * 3, 20 + second // 100, second ** 2, second << 10))
+        self.assertEqual(usage.grown(level + leaking), ["%s of s1" % title for title, _, _ in usage.LEVELS])
 
 
 if __name__ == "__main__":

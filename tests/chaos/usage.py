@@ -1,14 +1,16 @@
-"""What the processes of a fleet need over hours: sampled, drawn and tabulated."""
+"""What the processes of a fleet need over hours: sampled, judged, drawn and tabulated."""
 
 import os
 import threading
 import time
 
-from wire import info
-
 COLOURS = ["#1f77b4", "#2ca02c", "#17becf", "#d62728", "#ff7f0e", "#9467bd"]
 # (title, divisor of the sampled value)
 CHARTS = (("resident memory, MiB", 1024), ("file descriptors", 1), ("log, MiB", 1 << 20), ("disk, MiB", 1 << 20))
+# Of each chart: (title in the table, by which factor and by how much more the last third may be above the first). Who is master
+# has some twenty connections more, and an append-only file is not rewritten below 64 MiB; a sentinel has no such file.
+LEVELS = (("resident MiB", 1.1, 2), ("descriptors", 1, 12), ("log MiB an hour", 2, 0.1), ("disk MiB", 1.25, 1))
+REWRITTEN_FROM_MIB = 64
 WIDTH, HEIGHT, GAP = 900, 150, 40
 
 
@@ -16,7 +18,7 @@ def used(machine, lab):
     """(resident KiB, descriptors, log bytes, disk bytes) of a machine's one process."""
     pid = machine.processes[machine.name].pid
     with open("/proc/%d/status" % pid) as file:
-        resident = next((int(line.split()[1]) for line in file if line.startswith("VmRSS")), 0)
+        resident = next(int(line.split()[1]) for line in file if line.startswith("VmRSS"))
     disk = 0
     for folder, _, names in os.walk(machine.dir):
         for name in names:
@@ -29,17 +31,15 @@ def used(machine, lab):
 
 
 class Sampler(threading.Thread):
-    """`samples`: (seconds since the start, machine, used); `held`: (machine, used_memory)."""
+    """`samples`: (seconds since the start, machine, used)."""
 
     def __init__(self, fleet, every_s):
         super().__init__()
         self.fleet, self.every_s, self.over = fleet, every_s, threading.Event()
-        self.begin, self.samples, self.held = time.monotonic(), [], []
+        self.begin, self.samples = time.monotonic(), []
 
     def run(self):
         while not self.over.wait(self.every_s):
-            for machine in self.fleet.data:
-                self.held.append((machine.name, int(info(self.fleet.address(machine), "memory").get("used_memory", 0))))
             for machine in self.fleet.data + self.fleet.sentinels:
                 try:
                     self.samples.append((time.monotonic() - self.begin, machine.name, used(machine, self.fleet.lab)))
@@ -58,6 +58,9 @@ def plot(path, samples, faults):
     names = sorted({name for _, name, _ in samples})
     parts = ['<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" font-size="12">' % (
         WIDTH + 120, len(CHARTS) * (HEIGHT + GAP) + 10)]
+    parts.append('<rect width="100%" height="100%" fill="white"/>')
+    parts.append('<text x="%d" y="%d" text-anchor="end">%.0f minutes; a grey line for each fault</text>' % (
+        WIDTH + 5, len(CHARTS) * (HEIGHT + GAP) + 2, length / 60))
     for chart, (title, scale) in enumerate(CHARTS):
         top, highest = chart * (HEIGHT + GAP) + 25, max(values[chart] for _, _, values in samples) / scale or 1
         parts.append('<text x="5" y="%d">%s, up to %.1f</text>' % (top - 8, title, highest))
@@ -74,20 +77,34 @@ def plot(path, samples, faults):
         file.write("\n".join(parts + ["</svg>\n"]))
 
 
-def thirds(rows):
-    """The means of the first and of the last third, column by column."""
-    third = max(1, len(rows) // 3)
-    return [[sum(column) / len(part) for column in zip(*part)] for part in (rows[:third], rows[-third:])]
+def thirds(samples):
+    """For each process its needs in the first and in the last third, as LEVELS names them: means, and the pace of its log,
+    which is its standard error and kept by whoever runs it."""
+    def needs(part):
+        means = [sum(values[chart] for _, values in part) / len(part) / scale for chart, (_, scale) in enumerate(CHARTS)]
+        (began, first), (ended, last) = part[0], part[-1]
+        means[2] = (last[2] - first[2]) / CHARTS[2][1] * 3600 / (ended - began or 1)
+        return means
 
-
-def table(samples, held):
-    text = "| process | resident MiB, first third | last third | used_memory MiB, first third | last third | descriptors | last "
-    text += "| log MiB | disk MiB |\n|---|--:|--:|--:|--:|--:|--:|--:|--:|\n"
     for name in sorted({name for _, name, _ in samples}):
-        mine = [values for _, who, values in samples if who == name]
-        first, last = thirds(mine)
-        own = [(value / 2**20,) for who, value in held if who == name and value]
-        words = "| %.1f | %.1f" % tuple(part[0] for part in thirds(own)) if own else "| |"
-        text += "| %s | %.1f | %.1f %s | %.0f | %.0f | %.2f | %.2f |\n" % (
-            name, first[0] / 1024, last[0] / 1024, words, first[1], last[1], mine[-1][2] / 2**20, mine[-1][3] / 2**20)
+        mine = [(when, values) for when, who, values in samples if who == name]
+        third = max(1, len(mine) // 3)
+        yield name, needs(mine[:third]), needs(mine[-third:])
+
+
+def grown(samples):
+    """What is not level, in words."""
+    found = []
+    for name, first, last in thirds(samples):
+        for (title, factor, more), before, after in zip(LEVELS, first, last):
+            is_rewritten_later = title == "disk MiB" and name.startswith("d") and after < REWRITTEN_FROM_MIB
+            if after > before * factor + more and not is_rewritten_later:
+                found.append("%s of %s" % (title, name))
+    return found
+
+
+def table(samples):
+    text = "| first third, last third | %s |\n|---|%s\n" % (" | ".join(title for title, _, _ in LEVELS), "--:|" * len(LEVELS))
+    for name, first, last in thirds(samples):
+        text += "| %s | %s |\n" % (name, " | ".join("%.1f, %.1f" % pair for pair in zip(first, last)))
     return text
