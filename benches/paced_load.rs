@@ -1,14 +1,16 @@
 //! So many requests a second, half GET and half SET of random keys, sent when they are due whatever the
 //! server does: how long each took since it was due. `benches/big_dataset` runs it beside snapshots and
-//! full syncs. Usage: `paced_load PORT REQUESTS_PER_SECOND KEYS VALUE_BYTES`; ends when its input does and
-//! prints one line of JSON, in microseconds.
+//! full syncs. Usage: `paced_load PORT REQUESTS_PER_SECOND KEYS VALUE_BYTES TICK_US overwrite|churn`. The
+//! requests of one tick are due together at its begin; with `churn` a
+//! third of the writes delete a key and a third make a new one. Prints a line when it begins, ends when its
+//! input does and prints one line of JSON, in microseconds.
 
 #![expect(clippy::expect_used, clippy::panic, reason = "a measurement that cannot set up may fail loudly")]
 
 #[path = "answers.rs"]
 mod answers;
 
-use rustix::event::epoll;
+use rustix::event::{PollFd, PollFlags, Timespec, epoll};
 use rustix::io::Errno;
 use std::collections::VecDeque;
 use std::io::{ErrorKind, Read, Write};
@@ -18,8 +20,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 const CONNECTIONS: usize = 50;
-/// Between two looks at what is due: a fifth of the shortest latency that matters here.
-const TICK: rustix::event::Timespec = rustix::event::Timespec { tv_sec: 0, tv_nsec: 100_000 };
 
 struct Connection {
     stream: TcpStream,
@@ -28,10 +28,16 @@ struct Connection {
     unparsed: Vec<u8>,
 }
 
-fn request(random: &mut fastrand::Rng, keys: u64, value: &[u8]) -> Vec<u8> {
-    let key = format!("key:{}", random.u64(..keys));
-    if random.bool() {
-        return format!("*2\r\n$3\r\nGET\r\n${}\r\n{key}\r\n", key.len()).into_bytes();
+fn request(random: &mut fastrand::Rng, keys: u64, value: &[u8], churns: bool) -> Vec<u8> {
+    let (command, number) = match random.u8(..6) {
+        0..3 => ("GET", random.u64(..keys)),
+        3 if churns => ("DEL", random.u64(..keys)),
+        4 if churns => ("SET", random.u64(keys..keys * 1000)),
+        _ => ("SET", random.u64(..keys)),
+    };
+    let key = format!("key:{number}");
+    if command != "SET" {
+        return format!("*2\r\n$3\r\n{command}\r\n${}\r\n{key}\r\n", key.len()).into_bytes();
     }
     let mut bytes =
         format!("*3\r\n$3\r\nSET\r\n${}\r\n{key}\r\n${}\r\n", key.len(), value.len()).into_bytes();
@@ -42,10 +48,13 @@ fn request(random: &mut fastrand::Rng, keys: u64, value: &[u8]) -> Vec<u8> {
 
 fn main() {
     let mut words = std::env::args().skip(1);
-    let mut number =
-        || words.next().and_then(|word| word.parse::<u64>().ok()).expect("PORT RATE KEYS VALUE_BYTES");
-    let (port, rate, keys, value_bytes) = (number(), number(), number(), number());
-    let mut random = fastrand::Rng::with_seed(7);
+    let mut number = || {
+        words.next().and_then(|word| word.parse::<u64>().ok()).expect("PORT RATE KEYS VALUE_BYTES TICK_US")
+    };
+    let (port, rate, keys, value_bytes, tick_us) = (number(), number(), number(), number(), number());
+    let churns = words.next().is_some_and(|word| word == "churn");
+    // Other keys each time: those of the run before are deleted or made already.
+    let mut random = fastrand::Rng::new();
     let value: Vec<u8> = (0..value_bytes).map(|_| random.u8(..)).collect();
     let ended = Arc::new(AtomicBool::new(false));
     let told = Arc::clone(&ended);
@@ -59,22 +68,30 @@ fn main() {
     for index in 0..CONNECTIONS {
         let stream = TcpStream::connect(("127.0.0.1", port as u16)).expect("the server listens");
         stream.set_nodelay(true).expect("nodelay");
+        // To be accepted is no part of a request's time.
+        (&stream).write_all(b"PING\r\n").expect("the server takes it");
+        (&stream).read_exact(&mut [0; b"+PONG\r\n".len()]).expect("the server answers");
         let data = epoll::EventData::new_u64(index as u64);
         epoll::add(&poll, &stream, data, epoll::EventFlags::IN).expect("a descriptor is watched");
         connections.push(Connection { stream, due: VecDeque::new(), unparsed: Vec::new() });
     }
+    println!("begins");
     let (begin, mut sent, mut took) = (Instant::now(), 0u64, Vec::<u32>::new());
     let (mut buffer, mut events) = (vec![0; 65536], Vec::with_capacity(CONNECTIONS));
-    let due_at = |index: u64| begin + Duration::from_nanos(index * 1_000_000_000 / rate);
+    let due_at = |index: u64| begin + Duration::from_micros(index * 1_000_000 / rate / tick_us * tick_us);
     while !ended.load(Ordering::Relaxed) || connections.iter().any(|connection| !connection.due.is_empty()) {
         while !ended.load(Ordering::Relaxed) && due_at(sent) <= Instant::now() {
             let connection = &mut connections[sent as usize % CONNECTIONS];
             connection.due.push_back(due_at(sent));
-            connection.stream.write_all(&request(&mut random, keys, &value)).expect("the server takes it");
+            let request = request(&mut random, keys, &value, churns);
+            connection.stream.write_all(&request).expect("the server takes it");
             sent += 1;
         }
         events.clear();
-        match epoll::wait(&poll, rustix::buffer::spare_capacity(&mut events), Some(&TICK)) {
+        let patience = Timespec::try_from(due_at(sent).saturating_duration_since(Instant::now())).ok();
+        // The time limit of epoll itself is rounded up to a millisecond, which every request would be late by.
+        let _ = rustix::event::poll(&mut [PollFd::new(&poll, PollFlags::IN)], patience.as_ref());
+        match epoll::wait(&poll, rustix::buffer::spare_capacity(&mut events), Some(&Timespec::default())) {
             Ok(_) | Err(Errno::INTR) => {}
             Err(error) => panic!("epoll: {error}"),
         }
