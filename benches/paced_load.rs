@@ -1,9 +1,9 @@
 //! So many requests a second, half GET and half SET of random keys, sent when they are due whatever the
 //! server does: how long each took since it was due. `benches/big_dataset` runs it beside snapshots and
 //! full syncs. Usage: `paced_load PORT REQUESTS_PER_SECOND KEYS VALUE_BYTES TICK_US overwrite|churn`. The
-//! requests of one tick are due together at its begin; with `churn` a
-//! third of the writes delete a key and a third make a new one. Prints a line when it begins, ends when its
-//! input does and prints one line of JSON, in microseconds.
+//! requests of one tick are due together at its begin; with `churn` a third of the writes delete a key and a
+//! third make a new one. Prints a line when it begins, ends when its input does and prints one line of JSON,
+//! in microseconds.
 
 #![expect(clippy::expect_used, clippy::panic, reason = "a measurement that cannot set up may fail loudly")]
 
