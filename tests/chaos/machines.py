@@ -164,9 +164,10 @@ class Lab:
             command("ip", "link", "add", "br0", "type", "bridge")
             command("ip", "addr", "add", self.net + ".1/24", "dev", "br0")
             command("ip", "link", "set", "br0", "up")
+            # Not `add`: beside the rules of an earlier lab, a packet would take its chance of being lost once for each.
             nft(
-                "add table bridge chaos\nadd chain bridge chaos pass { type filter hook forward priority 0; }\n"
-                "add chain bridge chaos refuse\nadd rule bridge chaos pass jump refuse\nflush chain bridge chaos refuse\n"
+                "create table bridge chaos\nadd chain bridge chaos pass { type filter hook forward priority 0; }\n"
+                "add chain bridge chaos refuse\nadd rule bridge chaos pass jump refuse\n"
             )
 
     def between_them(self):
@@ -199,6 +200,7 @@ class Lab:
                 command("ip", "netns", "del", machine.name, check=False)
                 command("umount", "-l", machine.dir, check=False)
             command("ip", "link", "del", "br0", check=False)
+            nft("delete table bridge chaos\n")
         if keep:
             print("kept:", self.dir)
         else:

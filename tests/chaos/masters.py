@@ -74,12 +74,13 @@ def outage_s(history, side, begin, end):
 
 
 def told_twice(events):
-    """Switches of the master that one sentinel told twice running to the same subscriber."""
+    """Switches of the master that one sentinel told twice running. Not where others told of another switch between the two:
+    it was dead meanwhile, and the master went back and forth."""
+    switches = [(sentinel, payload) for _, sentinel, channel, payload in events if channel == "+switch-master"]
     last, twice = {}, 0
-    for _, sentinel, channel, payload in events:
-        if channel == "+switch-master":
-            twice += last.get(sentinel) == payload
-            last[sentinel] = payload
+    for place, (sentinel, payload) in enumerate(switches):
+        twice += sentinel in last and all(between == payload for _, between in switches[last[sentinel]:place])
+        last[sentinel] = place
     return twice
 
 

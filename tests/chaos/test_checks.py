@@ -124,6 +124,8 @@ class Masters(unittest.TestCase):
         self.assertEqual(masters.outage_s(writes, "c1", 0, 7), 4)
         event = (0, "s1", "+switch-master", "g A B")
         self.assertEqual((masters.told_twice([event]), masters.told_twice([event, event])), (0, 1))
+        same, back = (0, "s2", "+switch-master", "g A B"), (0, "s2", "+switch-master", "g B A")
+        self.assertEqual([masters.told_twice([event, between, event]) for between in (same, back)], [1, 0])
         self.assertEqual(masters.webhook_faults([event], [("1", '{"type":"+switch-master"}')]), 0)
         self.assertEqual(masters.webhook_faults([event], [("1", "a"), ("1", "b")]), 2)
 
