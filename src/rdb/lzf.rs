@@ -79,7 +79,8 @@ impl Packer {
     /// As `pack`; `None` also where those before give no reason to try.
     pub(super) fn pack_if_promising(&mut self, bytes: &[u8], bytes_max: usize) -> Option<&[u8]> {
         self.barren = self.barren.saturating_add(1);
-        if self.barren > BARREN_MAX && self.barren % SPARING != 0 && bytes.len() <= SPARED_BYTES_MAX {
+        if self.barren > BARREN_MAX && !self.barren.is_multiple_of(SPARING) && bytes.len() <= SPARED_BYTES_MAX
+        {
             return None;
         }
         let fits = self.pack(bytes, bytes_max).is_some();

@@ -106,13 +106,13 @@ impl Server {
             return true;
         };
         self.replication.outlives_reign = !run.obeys && matches!(self.replication.role, Role::Awaiting);
-        let stands = self.end_standing(now, run, outcome);
+        let stands = self.end_standing(now, *run, outcome);
         self.replication.outlives_reign = false;
         stands
     }
 
     /// Whether another one of the same transaction stands now.
-    fn end_standing(&mut self, now: Now, mut run: Box<Run>, outcome: Outcome) -> bool {
+    fn end_standing(&mut self, now: Now, mut run: Run, outcome: Outcome) -> bool {
         let (caller, protocol) = (run.caller, run.protocol);
         let mut wrote = run.wrote;
         let rest = run.rest.take();
@@ -121,7 +121,7 @@ impl Server {
         if let Some(rest) = &rest {
             out.raw(&rest.replies);
         }
-        self.finish_script(*run, outcome, &mut out);
+        self.finish_script(run, outcome, &mut out);
         if let Some(rest) = rest {
             wrote = true;
             self.finish_transaction(now, caller, rest, &mut out);

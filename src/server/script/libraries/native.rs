@@ -115,6 +115,9 @@ unsafe extern "C-unwind" fn call(state: *mut ffi::lua_State) -> c_int {
 }
 
 /// The string at an index of the stack, for as long as it is there. A number is none: reading it as text would change it.
+///
+/// # Safety
+/// `state` is a living Lua state, `index` is acceptable to it, and the value stays there while the answer is used.
 pub unsafe fn text_at<'a>(state: *mut ffi::lua_State, index: c_int) -> Option<&'a [u8]> {
     // SAFETY: the caller keeps the value where it is.
     unsafe {
