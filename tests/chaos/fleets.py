@@ -22,8 +22,9 @@ DISK_MB = 48
 
 
 class Fleet:
-    def __init__(self, lab, system, extra=""):
-        self.lab, self.extra = lab, extra
+    def __init__(self, lab, system, extra="", directives=()):
+        """`extra`: more YAML for the group; `directives`: more lines for the data servers."""
+        self.lab, self.extra, self.directives = lab, extra, directives
         self.vedette, self.bundled = SYSTEMS[system]
         self.data = [lab.add("d%d" % n, 10 + n) for n in (1, 2, 3)]
         self.sentinels = [lab.add("s%d" % n, 20 + n) for n in (1, 2, 3)]
@@ -58,7 +59,7 @@ class Fleet:
         """Redis rewrites its file at run time, so it is written once and kept over restarts."""
         lines = [
             "port %d" % DATA_PORT, "bind " + machine.ip, "dir " + machine.dir, "protected-mode no", 'save ""', "appendonly yes",
-            "requirepass " + PASSWORD, "masterauth " + PASSWORD, "replica-announce-ip " + machine.ip,
+            "requirepass " + PASSWORD, "masterauth " + PASSWORD, "replica-announce-ip " + machine.ip, *self.directives,
         ]
         if not self.bundled:
             lines.append("repl-diskless-sync-delay 0")

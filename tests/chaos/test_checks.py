@@ -170,7 +170,7 @@ class Needs(unittest.TestCase):
         def hour(name, needs):
             return [(second, name, needs(second)) for second in range(0, 3600, 10)]
 
-        level = hour("d1", lambda second: (30000 + second % 300 * 30, 20, second * 500, second << 14))
+        level = hour("d1", lambda second: (30000 + second % 300 * 30, 20, second * 500, second % 300 << 14))
         self.assertEqual(usage.grown(level), [])
         leaking = hour("s1", lambda second: (20000 + second * 3, 20 + second // 100, second ** 2, second << 10))
         self.assertEqual(usage.grown(level + leaking), ["%s of s1" % title for title, _, _ in usage.LEVELS])

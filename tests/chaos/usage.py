@@ -1,17 +1,14 @@
-"""What the processes of a fleet need over hours: sampled, judged, drawn and tabulated."""
+"""What the processes of a fleet need over hours: sampled, judged and tabulated."""
 
 import os
 import threading
 import time
 
-COLOURS = ["#1f77b4", "#2ca02c", "#17becf", "#d62728", "#ff7f0e", "#9467bd"]
 # (title, divisor of the sampled value)
-CHARTS = (("resident memory, MiB", 1024), ("file descriptors", 1), ("log, MiB", 1 << 20), ("disk, MiB", 1 << 20))
+CHARTS = (("resident memory, MiB", 1024), ("file descriptors", 1), ("log written so far, MiB", 1 << 20), ("disk, MiB", 1 << 20))
 # Of each chart: (title in the table, by which factor and by how much more the last third may be above the first). Who is master
-# has some twenty connections more, and an append-only file is not rewritten below 64 MiB; a sentinel has no such file.
-LEVELS = (("resident MiB", 1.1, 2), ("descriptors", 1, 12), ("log MiB an hour", 2, 0.1), ("disk MiB", 1.25, 1))
-REWRITTEN_FROM_MIB = 64
-WIDTH, HEIGHT, GAP = 900, 150, 40
+# has some twenty connections more.
+LEVELS = (("resident MiB", 1.1, 2), ("descriptors", 1, 12), ("log MiB an hour", 2, 0.1), ("disk MiB", 1.25, 0.5))
 
 
 def used(machine, lab):
@@ -52,31 +49,6 @@ class Sampler(threading.Thread):
             self.join()
 
 
-def plot(path, samples, faults):
-    """Four small charts, one line a process, written by hand."""
-    length = max(when for when, _, _ in samples) or 1
-    names = sorted({name for _, name, _ in samples})
-    parts = ['<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" font-size="12">' % (
-        WIDTH + 120, len(CHARTS) * (HEIGHT + GAP) + 10)]
-    parts.append('<rect width="100%" height="100%" fill="white"/>')
-    parts.append('<text x="%d" y="%d" text-anchor="end">%.0f minutes; a grey line for each fault</text>' % (
-        WIDTH + 5, len(CHARTS) * (HEIGHT + GAP) + 2, length / 60))
-    for chart, (title, scale) in enumerate(CHARTS):
-        top, highest = chart * (HEIGHT + GAP) + 25, max(values[chart] for _, _, values in samples) / scale or 1
-        parts.append('<text x="5" y="%d">%s, up to %.1f</text>' % (top - 8, title, highest))
-        parts.append('<rect x="5" y="%d" width="%d" height="%d" fill="none" stroke="#999"/>' % (top, WIDTH, HEIGHT))
-        for when in faults:
-            across = 5 + WIDTH * when / length
-            parts.append('<line x1="%.1f" x2="%.1f" y1="%d" y2="%d" stroke="#eee"/>' % (across, across, top, top + HEIGHT))
-        for index, name in enumerate(names):
-            points = " ".join("%.1f,%.1f" % (5 + WIDTH * when / length, top + HEIGHT - HEIGHT * values[chart] / scale / highest)
-                              for when, who, values in samples if who == name)
-            parts.append('<polyline fill="none" stroke="%s" points="%s"/>' % (COLOURS[index % 6], points))
-            parts.append('<text x="%d" y="%d" fill="%s">%s</text>' % (WIDTH + 15, top + 15 * (index + 1), COLOURS[index % 6], name))
-    with open(path, "w") as file:
-        file.write("\n".join(parts + ["</svg>\n"]))
-
-
 def thirds(samples):
     """For each process its needs in the first and in the last third, as LEVELS names them: means, and the pace of its log,
     which is its standard error and kept by whoever runs it."""
@@ -97,8 +69,7 @@ def grown(samples):
     found = []
     for name, first, last in thirds(samples):
         for (title, factor, more), before, after in zip(LEVELS, first, last):
-            is_rewritten_later = title == "disk MiB" and name.startswith("d") and after < REWRITTEN_FROM_MIB
-            if after > before * factor + more and not is_rewritten_later:
+            if after > before * factor + more:
                 found.append("%s of %s" % (title, name))
     return found
 
