@@ -237,7 +237,7 @@ fn lrange(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     };
     let range = span(start, stop, list.len());
     reply.array(range.len());
-    list.visit(range.start, range.len(), |item| reply.bulk(item));
+    reply.bulks(|bulks| list.visit(range.start, range.len(), |item| bulks.push(item)));
     Ok(())
 }
 

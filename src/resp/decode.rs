@@ -4,6 +4,7 @@
 //! bytes that arrived, never a length that was announced; line ends are CRLF (inline commands may
 //! end with LF alone, as telnet sends them). After an error the connection is of no more use.
 
+use super::glance::short_bulk;
 pub use crate::stdx::words::split_words;
 use std::ops::Range;
 
@@ -123,6 +124,7 @@ impl Parser {
             self.position = next;
             self.missing = Some(count.max(0) as usize);
         }
+        self.cut_short_bulks(buffer, limits);
         while let Some(missing) = self.missing.filter(|&missing| missing > 0) {
             if !self.cut_bulk(buffer, limits)? {
                 if buffer.len() > limits.request_bytes_max {
@@ -159,6 +161,20 @@ impl Parser {
     /// The words of the inline command just cut; empty for an array.
     pub(super) fn inline_words(&self) -> &[Vec<u8>] {
         &self.inline
+    }
+
+    /// As many as follow each other, which is all of most requests.
+    #[inline]
+    fn cut_short_bulks(&mut self, buffer: &[u8], limits: &Limits) {
+        let (mut missing, mut position) = (self.missing.unwrap_or(0), self.position);
+        while missing > 0
+            && let Some(word) = short_bulk(buffer, position)
+            && word.len() <= limits.bulk_bytes_max
+        {
+            (missing, position) = (missing - 1, word.end + 2);
+            self.words.push(word);
+        }
+        (self.missing, self.position) = (Some(missing), position);
     }
 
     fn cut_bulk(&mut self, buffer: &[u8], limits: &Limits) -> Result<bool, ProtocolError> {

@@ -29,7 +29,8 @@ impl<'a> Writer<'a> {
         Writer { out, protocol, bytes_max: usize::MAX, is_full: false }
     }
 
-    /// For a reply of `room_bytes` and one string more at most; what comes then is dropped, and the reply worthless.
+    /// For a reply of `room_bytes` and one string more at most, or 2 KiB of short ones;
+    /// what comes then is dropped, and the reply worthless.
     pub fn with_room(out: &'a mut Vec<u8>, protocol: Protocol, room_bytes: usize) -> Self {
         let bytes_max = out.len().saturating_add(room_bytes);
         Writer { out, protocol, bytes_max, is_full: false }
@@ -92,8 +93,7 @@ impl<'a> Writer<'a> {
 
     #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {
-        if self.out.len() > self.bytes_max {
-            self.is_full = true;
+        if !self.takes_more() {
             return;
         }
         if bytes.len() >= LARGE_BYTES {
@@ -103,6 +103,16 @@ impl<'a> Writer<'a> {
         self.number(b'$', bytes.len() as i64);
         self.raw(bytes);
         self.raw(b"\r\n");
+    }
+
+    /// Asked before strings are written; if not, they count as dropped.
+    #[inline]
+    pub(super) fn takes_more(&mut self) -> bool {
+        if self.out.len() > self.bytes_max {
+            self.is_full = true;
+            return false;
+        }
+        true
     }
 
     pub fn bulk_integer(&mut self, value: i64) {

@@ -1,8 +1,10 @@
 //! The wire language: RESP2, RESP3 and inline commands. Knows no command and no socket.
 
 pub mod batch;
+pub mod bulks;
 pub mod decode;
 pub mod encode;
+pub mod glance;
 pub mod reply;
 pub mod spec;
 

@@ -8,6 +8,7 @@ pub mod geohash;
 pub mod glob;
 pub mod markup;
 pub mod number;
+pub mod prefetch;
 pub mod sha1;
 pub mod tally;
 pub mod time;

@@ -1,5 +1,5 @@
-//! Reading ahead for the requests of a pipeline: keys first, then what of their values is asked for. See
-//! [`super::table`] for why. Changes nothing, and has never heard of a command: the second word of a
+//! Reading ahead for the requests that came together: keys first, then what of their values is asked for.
+//! See [`super::table`] for why. Changes nothing, and has never heard of a command: the second word of a
 //! request counts as its key, and where that holds a large collection the next words as its members; a
 //! guess that is wrong costs some nanoseconds.
 
@@ -9,14 +9,27 @@ use super::keyspace::Keyspace;
 use super::table::{AHEAD_MAX, Keyed, Table};
 use super::tree::Scored;
 use super::value::Value;
+use crate::stdx::prefetch::prefetch_front;
 use smallvec::SmallVec;
-use std::hint::black_box;
 
 /// Of longer strings the processor itself reads on once they are begun.
-const LINE_BYTES: usize = 64;
+const FRONT_BYTES: usize = 256;
 
-fn read(bytes: &[u8]) -> u8 {
-    bytes.first().copied().unwrap_or(0) ^ bytes.get(LINE_BYTES).copied().unwrap_or(0)
+#[inline]
+fn read(bytes: &[u8]) {
+    prefetch_front(bytes, FRONT_BYTES);
+}
+
+impl Value {
+    /// Asks for so much of a string that lies elsewhere.
+    #[inline]
+    pub(super) fn prefetch_string(&self, bytes_max: usize) {
+        if let Value::Str(string) = self
+            && let Some(bytes) = string.far_bytes()
+        {
+            prefetch_front(bytes, bytes_max);
+        }
+    }
 }
 
 /// The collections whose members are found by hash, when they are large.
@@ -37,36 +50,32 @@ impl<'t> Far<'t> {
     }
 
     /// Reads what these requests are about.
-    fn read<'k>(&self, of: &[usize], word: impl Fn(usize, usize) -> Option<&'k [u8]>) -> u8 {
-        let mut seen = 0;
+    fn read<'k>(&self, of: &[usize], word: impl Fn(usize, usize) -> Option<&'k [u8]>) {
         let second = of.iter().filter_map(|&request| Some((request, word(request, 2)?)));
         match self {
             Far::Hash(table) => {
-                table.look_ahead(second, |_, field| seen ^= read(field.key()) ^ read(&field.value));
+                table.look_ahead(second, |_, field| {
+                    read(field.key());
+                    read(&field.value);
+                });
             }
-            Far::Set(table) => table.look_ahead(second, |_, member| seen ^= read(member)),
+            Far::Set(table) => table.look_ahead(second, |_, member| read(member)),
             Far::ZSet(table) => {
                 // Behind its score, or alone.
                 let member = |&n: &usize| Some((n, word(n, 3).or_else(|| word(n, 2))?));
-                table.look_ahead(of.iter().filter_map(member), |_, scored| seen ^= read(&scored.member));
+                table.look_ahead(of.iter().filter_map(member), |_, scored| read(&scored.member));
             }
         }
-        seen
     }
 }
 
 impl Keyspace {
     /// For one request about many strings; of the keys beyond [`AHEAD_MAX`] none.
     pub fn look_ahead_strings<'k>(&self, db: usize, keys: impl Iterator<Item = &'k [u8]>) {
-        let (table, mut seen) = (&self.dbs[db].table, 0);
+        let table = &self.dbs[db].table;
         if table.is_far() {
-            table.look_ahead(keys.enumerate(), |_, entry| {
-                if let Value::Str(string) = entry.value() {
-                    seen ^= string.far_bytes().map_or(0, read);
-                }
-            });
+            table.look_ahead(keys.enumerate(), |_, entry| entry.value().prefetch_string(FRONT_BYTES));
         }
-        black_box(seen);
     }
 
     /// `word` gives the words of [`AHEAD_MAX`] requests or fewer.
@@ -82,15 +91,14 @@ impl Keyspace {
             // The key is near, or will be: only a collection that they are about is worth a look.
             if let Some(far) = self.get(db, first).and_then(Far::of) {
                 let same = (0..requests).filter(|&request| word(request, 1) == Some(first));
-                black_box(far.read(&same.collect::<SmallVec<[usize; AHEAD_MAX]>>(), word));
+                far.read(&same.collect::<SmallVec<[usize; AHEAD_MAX]>>(), word);
             }
             return;
         }
-        let mut seen = 0;
         let mut collections: SmallVec<[(usize, &Value); AHEAD_MAX]> = SmallVec::new();
         let keys = (0..requests).filter_map(|request| Some((request, word(request, 1)?)));
         table.look_ahead(keys, |request, entry| match entry.value() {
-            Value::Str(string) => seen ^= string.far_bytes().map_or(0, read),
+            string @ Value::Str(_) => string.prefetch_string(FRONT_BYTES),
             other => collections.push((request, other)),
         });
         while let Some(&(_, value)) = collections.first() {
@@ -99,10 +107,9 @@ impl Keyspace {
             collections = others;
             if let Some(far) = Far::of(value) {
                 let of: SmallVec<[usize; AHEAD_MAX]> = of.into_iter().map(|(request, _)| request).collect();
-                seen ^= far.read(&of, &word);
+                far.read(&of, &word);
             }
         }
-        black_box(seen);
     }
 }
 

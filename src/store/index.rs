@@ -3,6 +3,8 @@
 //! a branch, before an entry is looked at. Holds no keys; who asks says whether an entry is the one that
 //! is meant.
 
+use crate::stdx::prefetch::prefetch;
+
 /// Places that can be told apart.
 pub const PLACES_MAX: usize = 448;
 
@@ -59,6 +61,16 @@ fn read(group: &Group, (number, slot): (usize, usize)) -> u16 {
     (group[number] >> (16 * slot)) as u16
 }
 
+/// Number and slot of the first that is empty or gone.
+#[inline]
+fn first_free(group: &Group) -> Option<(usize, usize)> {
+    // Both marks become zero. A borrow runs upwards only, so the lowest slot that is found is a true one.
+    let free = group.map(|slots| !(slots | ONES)).map(|left| left.wrapping_sub(ONES) & !left & (ONES << 15));
+    let numbers = (0..4).fold(0_u8, |bits, number| bits | u8::from(free[number] != 0) << number);
+    let number = numbers.trailing_zeros() as usize;
+    Some((number, free.get(number)?.trailing_zeros() as usize / 16))
+}
+
 #[inline]
 fn was_full(group: &Group) -> bool {
     read(group, (3, 3)) != EMPTY
@@ -104,7 +116,7 @@ impl Index {
         *number = *number & !(0xffff << (16 * slot)) | u64::from(value) << (16 * slot);
     }
 
-    #[inline]
+    #[inline(always)]
     fn seek(&self, hash: u64, mut is_it: impl FnMut(usize) -> bool) -> Option<(usize, Slot)> {
         let (tag, mut number) = (tag(hash), self.home(hash));
         loop {
@@ -132,10 +144,12 @@ impl Index {
         self.seek(hash, is_it).map(|(place, _)| place)
     }
 
-    /// The begin of where a search for this hash begins.
+    /// Asks for the memory where a search for this hash begins.
     #[inline]
-    pub fn first_word(&self, hash: u64) -> u64 {
-        self.groups.get(self.home(hash)).map_or(0, |group| group[0])
+    pub fn prefetch(&self, hash: u64) {
+        if let Some(group) = self.groups.get(self.home(hash)) {
+            prefetch(&group[0]);
+        }
     }
 
     /// The place that is most likely meant, without asking anybody.
@@ -151,10 +165,9 @@ impl Index {
         let mut number = self.home(hash);
         loop {
             let group = &self.groups[number];
-            let free = (0..GROUP).find(|at| read(group, (at / 4, at % 4)) >= GONE);
-            if let Some(at) = free {
-                self.taken += u16::from(read(group, (at / 4, at % 4)) == EMPTY);
-                return self.write((number, at / 4, at % 4), tag(hash) | place as u16);
+            if let Some((word, slot)) = first_free(group) {
+                self.taken += u16::from(read(group, (word, slot)) == EMPTY);
+                return self.write((number, word, slot), tag(hash) | place as u16);
             }
             number = self.next(number);
         }

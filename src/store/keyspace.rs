@@ -197,7 +197,7 @@ impl Keyspace {
     }
 
     /// Notes a use, for idle times and eviction. No change in the sense of a snapshot.
-    #[inline]
+    #[inline(always)]
     pub fn touch(&mut self, place: Place, now_s: u32) {
         if let Some(entry) = self.dbs[place.db].table.at_mut(place.spot) {
             entry.set_access(match self.tracking {

@@ -329,18 +329,17 @@ impl List {
     }
 
     /// Visits `count` items from `start` on; node by node, where an iterator looks its node up for each.
-    #[inline]
+    #[inline(always)]
     pub fn visit(&self, start: usize, mut count: usize, mut visit: impl FnMut(&[u8])) {
         let Some((first, mut place)) = self.seek(start) else { return };
         let mut digits = itoa::Buffer::new();
         for node in (first..).map_while(|number| self.node(number)) {
-            let mut at = node.seek(std::mem::take(&mut place));
-            while let Some((element, next)) = node.get(at) {
+            for element in node.items(node.seek(std::mem::take(&mut place))) {
                 if count == 0 {
                     return;
                 }
                 visit(element.bytes(&mut digits));
-                (at, count) = (next, count - 1);
+                count -= 1;
             }
         }
     }

@@ -155,6 +155,17 @@ impl Node {
         Some((element, at + length + listpack::back_length_bytes(length)))
     }
 
+    /// The items from the one at `at` on.
+    #[inline]
+    pub fn items(&self, at: usize) -> impl Iterator<Item = Element<'_>> {
+        let mut rest = self.bytes.get(at..).unwrap_or_default();
+        std::iter::from_fn(move || {
+            let (element, length) = listpack::decode(rest)?;
+            rest = rest.get(length + listpack::back_length_bytes(length)..)?;
+            Some(element)
+        })
+    }
+
     /// Where the item stands that ends at `end`; `None` at the front.
     pub fn before(&self, end: usize) -> Option<usize> {
         if end <= self.first() {

@@ -18,6 +18,7 @@ pub enum Element<'a> {
 
 impl<'a> Element<'a> {
     /// As a client wrote it; `buffer` serves integers.
+    #[inline]
     pub fn bytes<'b>(&'b self, buffer: &'b mut itoa::Buffer) -> &'b [u8] {
         match self {
             Element::Integer(value) => buffer.format(*value).as_bytes(),
@@ -204,7 +205,7 @@ impl Listpack {
 }
 
 /// The element at the front and its length; `None` at the end and where it is cut off.
-#[inline]
+#[inline(always)]
 pub(super) fn decode(bytes: &[u8]) -> Option<(Element<'_>, usize)> {
     let &head = bytes.first()?;
     let number = |count: usize| -> Option<(Element<'_>, usize)> {
@@ -297,6 +298,7 @@ pub(super) fn encoded_bytes(bytes: &[u8]) -> Option<usize> {
 
 /// How many bytes an element's own length takes behind it, seven bits each; the odd bounds are
 /// Redis'.
+#[inline]
 pub(crate) fn back_length_bytes(length: usize) -> usize {
     match length {
         0..=127 => 1,

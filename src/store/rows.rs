@@ -2,6 +2,8 @@
 //! good until something is removed. No entry moves because others are added, and the room that is kept
 //! in advance is that of a few entries. Has never heard of keys and hashes.
 
+use crate::stdx::prefetch::prefetch;
+
 /// Entries of a full chunk. Of every size of entry this is a size that the allocator has, so nothing
 /// is lost to rounding.
 const CHUNK: usize = 32;
@@ -44,6 +46,12 @@ impl<T> Rows<T> {
             Some(chunk) => Some(&mut chunk[at % CHUNK]),
             None => self.tail.get_mut(at - before),
         }
+    }
+
+    /// Asks for the memory that says where any entry stands.
+    #[inline]
+    pub fn prefetch(&self) {
+        prefetch(&*self.full);
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &T> {

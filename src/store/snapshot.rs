@@ -59,6 +59,10 @@ impl Slice {
     }
 }
 
+/// The values of neighbours lie anywhere: the walk asks for so much of the one that comes so much later.
+const AHEAD_BYTES: usize = 1024;
+const AHEAD_ENTRIES: usize = 3;
+
 /// The walk's place.
 pub(super) struct Snapshot {
     pub(super) sink: Box<dyn SnapshotSink>,
@@ -133,6 +137,9 @@ impl Snapshot {
             }
             if slice.is_over(&*self.sink) {
                 return false;
+            }
+            if let Some(soon) = segment.get(place + AHEAD_ENTRIES) {
+                soon.value().prefetch_string(AHEAD_BYTES);
             }
             self.write_entry(db, segment, place);
             slice.entries -= 1;

@@ -53,6 +53,20 @@ pub struct Spot {
     pub bucket: Option<usize>,
 }
 
+/// Most keys are compared in less time than a call of `memcmp` takes.
+#[inline(always)]
+fn is_same(one: &[u8], other: &[u8]) -> bool {
+    fn ends<const N: usize>(bytes: &[u8]) -> (Option<&[u8; N]>, Option<&[u8; N]>) {
+        (bytes.first_chunk(), bytes.last_chunk())
+    }
+    match one.len() {
+        length if length != other.len() => false,
+        8..=16 => ends::<8>(one) == ends(other),
+        17..=32 => ends::<16>(one) == ends(other),
+        _ => one == other,
+    }
+}
+
 /// Up to here a segment is searched from its begin: one or two cache lines, and no index to keep.
 const UNINDEXED_MAX: usize = 8;
 
@@ -109,18 +123,26 @@ impl<T: Keyed, M: SegmentMark> Segment<T, M> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn find(&self, hash: u64, key: &[u8]) -> Option<usize> {
         if self.index.is_absent() {
             return self.entries.iter().position(|entry| entry.key() == key);
         }
-        let is_it = |at| self.entries.get(at).is_some_and(|entry| entry.key() == key);
-        let found = self.index.find(hash, is_it);
+        let found = self.index.find(
+            hash,
+            #[inline(always)]
+            |at| self.holds(at, key),
+        );
         if found.is_some() || self.len() <= SEGMENT_ENTRIES_MAX {
             return found;
         }
         // Hashes that would not part: never with a secret seed.
-        (SEGMENT_ENTRIES_MAX..self.len()).find(|&at| is_it(at))
+        (SEGMENT_ENTRIES_MAX..self.len()).find(|&at| self.holds(at, key))
+    }
+
+    #[inline(always)]
+    fn holds(&self, at: usize, key: &[u8]) -> bool {
+        matches!(self.entries.get(at), Some(entry) if is_same(entry.key(), key))
     }
 
     fn push(&mut self, hash: u64, entry: T, seed: &HashSeed) -> usize {
@@ -365,6 +387,19 @@ mod tests {
 
     fn key(n: u32) -> SmallBytes {
         SmallBytes::new(format!("key:{n}").as_bytes())
+    }
+
+    #[test]
+    fn keys_that_differ_in_any_one_byte_are_not_the_same() {
+        for length in 1..40 {
+            let key = vec![7; length];
+            assert!(is_same(&key, &key.clone()) && !is_same(&key, &key[1..]));
+            for at in 0..length {
+                let mut other = key.clone();
+                other[at] = 8;
+                assert!(!is_same(&key, &other), "byte {at} of {length}");
+            }
+        }
     }
 
     #[test]

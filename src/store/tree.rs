@@ -7,6 +7,8 @@ use std::ops::Range;
 
 const LEAF_MAX: usize = 64;
 const FANOUT_MAX: usize = 32;
+/// A node is searched by the last of every so many, then among those.
+const STRIDE: usize = 8;
 
 /// One member with its score; never NaN.
 #[derive(Clone, Debug, PartialEq)]
@@ -37,7 +39,7 @@ struct Branch {
     /// Nothing below is less; everything before is.
     least: Scored,
     count: usize,
-    node: Box<Node>,
+    node: Node,
 }
 
 #[derive(Clone, Debug)]
@@ -86,7 +88,7 @@ impl Tree {
             while let Node::Inner(branches) = &mut self.root
                 && branches.len() <= 1
             {
-                self.root = branches.pop().map_or(Node::Leaf(Vec::new()), |branch| *branch.node);
+                self.root = branches.pop().map_or(Node::Leaf(Vec::new()), |branch| branch.node);
             }
         }
         removed
@@ -120,7 +122,7 @@ impl Tree {
                     let mut next = None;
                     for branch in branches {
                         if rank < branch.count {
-                            next = Some(&*branch.node);
+                            next = Some(&branch.node);
                             break;
                         }
                         rank -= branch.count;
@@ -151,7 +153,9 @@ fn count_before<T>(
     score: f64,
     is_before: impl Fn(&Scored) -> bool,
 ) -> usize {
-    let lower = sorted.iter().filter(|item| scored(item).score < score).count();
+    let is_lower = |item: &T| scored(item).score < score;
+    let passed = STRIDE * sorted.chunks_exact(STRIDE).filter(|run| is_lower(&run[STRIDE - 1])).count();
+    let lower = passed + sorted[passed..].iter().take(STRIDE - 1).filter(|item| is_lower(item)).count();
     match sorted.get(lower) {
         Some(next) if is_before(scored(next)) => {
             lower + sorted[lower..].partition_point(|item| is_before(scored(item)))
@@ -176,7 +180,7 @@ impl Branch {
             Node::Leaf(entries) => entries.first()?.clone(),
             Node::Inner(branches) => branches.first()?.least.clone(),
         };
-        Some(Branch { least, count: node.count(), node: Box::new(node) })
+        Some(Branch { least, count: node.count(), node })
     }
 }
 
@@ -192,7 +196,7 @@ impl Node {
         match self {
             Node::Leaf(entries) => entries.capacity() * size_of::<Scored>(),
             Node::Inner(branches) => {
-                let below = branches.iter().map(|branch| size_of::<Node>() + branch.node.heap_bytes());
+                let below = branches.iter().map(|branch| branch.node.heap_bytes());
                 branches.capacity() * size_of::<Branch>() + below.sum::<usize>()
             }
         }
@@ -276,7 +280,7 @@ impl Node {
 
     /// Joins a branch that has become thin with a neighbour that has room for it.
     fn merge(branches: &mut Vec<Branch>, index: usize) {
-        let full = |branch: &Branch| match *branch.node {
+        let full = |branch: &Branch| match branch.node {
             Node::Leaf(_) => LEAF_MAX,
             Node::Inner(_) => FANOUT_MAX,
         };
@@ -292,7 +296,7 @@ impl Node {
             }
             let right = branches.remove(left + 1);
             branches[left].count += right.count;
-            match (&mut *branches[left].node, *right.node) {
+            match (&mut branches[left].node, right.node) {
                 (Node::Leaf(into), Node::Leaf(from)) => into.extend(from),
                 (Node::Inner(into), Node::Inner(from)) => into.extend(from),
                 _ => unreachable!("all leaves are at one depth"),

@@ -20,7 +20,7 @@ impl Keyspace {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn value_mut(&mut self, place: Place) -> Option<&mut Value> {
         self.before_change(place);
         self.dbs[place.db].table.at_mut(place.spot).map(|entry| &mut entry.value)
@@ -105,8 +105,13 @@ impl Keyspace {
     }
 
     /// Whether a time was changed or taken away.
+    #[inline]
     pub fn set_expire(&mut self, place: Place, expire_at_ms: Option<u64>) -> bool {
-        let at_ms = expire_at_ms.unwrap_or(NEVER);
+        let may_differ = expire_at_ms.is_some() || self.dbs[place.db].expires > 0;
+        may_differ && self.change_expire(place, expire_at_ms.unwrap_or(NEVER))
+    }
+
+    fn change_expire(&mut self, place: Place, at_ms: u64) -> bool {
         if self.at(place).is_none_or(|entry| entry.expire_or_never_ms() == at_ms) {
             return false;
         }

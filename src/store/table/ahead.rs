@@ -5,8 +5,7 @@
 //! Nothing is decided here: what is read may be of another key of the same hash bits, and is thrown away.
 
 use super::{Keyed, SegmentMark, Table};
-use smallvec::SmallVec;
-use std::hint::black_box;
+use crate::stdx::prefetch::prefetch;
 
 /// Ways that are walked together: about as many as a processor can wait for.
 pub const AHEAD_MAX: usize = 16;
@@ -28,26 +27,30 @@ impl<T: Keyed, M: SegmentMark> Table<T, M> {
         keys: impl Iterator<Item = (usize, &'k [u8])>,
         mut look: impl FnMut(usize, &'t T),
     ) {
-        let mut ways: SmallVec<[(usize, u64, usize); AHEAD_MAX]> = SmallVec::new();
-        for (number, key) in keys.take(AHEAD_MAX) {
+        let Some(any) = self.segments.first() else { return };
+        let (mut ways, mut count) = ([(0, 0, any); AHEAD_MAX], 0);
+        for (way, (number, key)) in ways.iter_mut().zip(keys) {
             let hash = self.seed.hash(key);
-            ways.push((number, hash, self.directory[self.slot_of(hash)] as usize));
+            let segment = &self.segments[self.directory[self.slot_of(hash)] as usize];
+            prefetch(segment);
+            *way = (number, hash, segment);
+            count += 1;
         }
-        let mut read = 0;
-        for &(_, hash, segment) in &ways {
-            let segment = &self.segments[segment];
-            read ^= segment.index.first_word(hash) ^ segment.entries.len() as u64;
+        let ways = &ways[..count];
+        for &(_, hash, segment) in ways {
+            segment.index.prefetch(hash);
+            segment.entries.prefetch();
         }
-        black_box(read);
-        let mut found: SmallVec<[(usize, &T); AHEAD_MAX]> = SmallVec::new();
-        for &(number, hash, segment) in &ways {
-            let segment = &self.segments[segment];
-            found.extend(
-                segment.index.guess(hash).and_then(|at| segment.entries.get(at)).map(|it| (number, it)),
-            );
+        let mut found = [None; AHEAD_MAX];
+        for (entry, &(_, hash, segment)) in found.iter_mut().zip(ways) {
+            *entry = segment.index.guess(hash).and_then(|at| segment.get(at));
         }
-        for (number, entry) in found {
-            look(number, entry);
+        // In a loop of its own: a page that has to be looked up holds up all but the next hundred instructions.
+        found[..count].iter().flatten().for_each(|entry| prefetch(*entry));
+        for (entry, &(number, ..)) in found.into_iter().zip(ways) {
+            if let Some(entry) = entry {
+                look(number, entry);
+            }
         }
     }
 }

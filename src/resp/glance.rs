@@ -1,0 +1,65 @@
+//! The usual shape of a request, read quickly and without state. Finds no fault: whatever is unusual, incomplete
+//! or wrong is left to [`super::decode`].
+
+use std::ops::Range;
+
+/// The number of a line like `$64`, of up to four digits, and the length of the line.
+#[inline(always)]
+fn short_header(bytes: &[u8], kind: u8) -> Option<(usize, usize)> {
+    let digit = |byte: u8| byte.is_ascii_digit().then(|| usize::from(byte - b'0'));
+    match *bytes.first_chunk::<7>()? {
+        [other, ..] if other != kind => None,
+        [_, a, b'\r', b'\n', ..] => Some((digit(a)?, 4)),
+        [_, a, b, b'\r', b'\n', ..] => Some((digit(a)? * 10 + digit(b)?, 5)),
+        [_, a, b, c, b'\r', b'\n', _] => Some((digit(a)? * 100 + digit(b)? * 10 + digit(c)?, 6)),
+        [_, a, b, c, d, b'\r', b'\n'] => {
+            Some((digit(a)? * 1000 + digit(b)? * 100 + digit(c)? * 10 + digit(d)?, 7))
+        }
+        _ => None,
+    }
+}
+
+/// Where the bytes of the whole, short bulk string at `at` stand; the next begins two bytes behind them.
+#[inline(always)]
+pub(super) fn short_bulk(buffer: &[u8], at: usize) -> Option<Range<usize>> {
+    let (length, header_bytes) = short_header(buffer.get(at..)?, b'$')?;
+    let word = at + header_bytes..at + header_bytes + length;
+    (buffer.get(word.end..word.end + 2)? == b"\r\n").then_some(word)
+}
+
+/// The words of the request at the front of `buffer`, up to the first that is not whole and short.
+#[inline]
+pub fn first_words(buffer: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let (count, mut at) = short_header(buffer, b'*').unwrap_or_default();
+    (0..count).map_while(move |_| {
+        let word = short_bulk(buffer, at)?;
+        at = word.end + 2;
+        Some(&buffer[word])
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn gives_the_whole_words_of_the_first_request_wherever_it_is_cut() {
+        let words = [1, 0, 9, 10, 99, 100, 999, 1000, 9999].map(|length| vec![b'$'; length]);
+        let mut bytes = Vec::new();
+        crate::resp::encode::command(&mut bytes, &words);
+        for end in 0..bytes.len() {
+            let seen: Vec<_> = first_words(&bytes[..end]).map(<[u8]>::to_vec).collect();
+            assert!(words[..words.len() - 1].starts_with(&seen), "cut at {end}");
+        }
+        assert!(first_words(&bytes.repeat(2)).eq(&words));
+    }
+
+    #[test]
+    fn takes_nothing_that_the_parser_would_refuse() {
+        for wrong in
+            ["$-1\r\nab\r\n", "$1\r\nab\r\n", "$\r\n\r\n\r\n", ":2\r\nab\r\n", "$:\r\n0123456789\r\n"]
+        {
+            assert_eq!(short_bulk(wrong.as_bytes(), 0), None, "{wrong:?}");
+        }
+    }
+}

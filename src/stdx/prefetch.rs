@@ -1,0 +1,44 @@
+//! Asking the processor for memory that will be read soon. Unlike a read it holds up nothing that follows, so many
+//! lines are on their way at once. Changes nothing that a program can see.
+
+const LINE_BYTES: usize = 64;
+
+/// The first and the last line of `what`, which is all of it up to 64 bytes.
+#[inline(always)]
+pub fn prefetch<T: ?Sized>(what: &T) {
+    let first = std::ptr::from_ref(what).cast::<u8>();
+    line(first);
+    line(first.wrapping_add(size_of_val(what).saturating_sub(1)));
+}
+
+/// Every line of `bytes`, or of so many at their front.
+#[inline]
+pub fn prefetch_front(bytes: &[u8], bytes_max: usize) {
+    let front = &bytes[..bytes.len().min(bytes_max)];
+    prefetch(front);
+    let mut at = LINE_BYTES;
+    while let Some(byte) = front.get(at) {
+        line(byte);
+        at += LINE_BYTES;
+    }
+}
+
+#[cfg(target_arch = "x86_64")]
+#[inline(always)]
+fn line(address: *const u8) {
+    use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
+    // SAFETY: every x86-64 has SSE, and the instruction faults at no address.
+    unsafe { _mm_prefetch::<_MM_HINT_T0>(address.cast()) }
+}
+
+#[cfg(target_arch = "aarch64")]
+#[inline(always)]
+fn line(address: *const u8) {
+    // SAFETY: the instruction faults at no address and changes no register.
+    unsafe {
+        std::arch::asm!("prfm pldl1keep, [{}]", in(reg) address, options(nostack, readonly, preserves_flags))
+    }
+}
+
+#[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+fn line(_: *const u8) {}
