@@ -9,12 +9,12 @@ use crate::resp::{Batch, Limits};
 use crate::server::{Gate, Input, Server};
 use crate::session::outbox::Hold;
 use crate::session::{Outbox, Passage, Refusal, SessionId, Turn};
-use crate::stdx::time::{Duration, Instant};
+use crate::stdx::time::{Duration, Instant, Now};
 use parking_lot::Mutex;
 use slog::{Logger, error, warn};
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 use std::task::Waker;
 use tokio::sync::Notify;
@@ -34,6 +34,8 @@ pub(super) struct Engine {
     request_bytes_max: AtomicUsize,
     /// Seconds; 0: never.
     keepalive_s: AtomicU64,
+    /// As the loop last saw it; spares connections the lock when there is no full sync.
+    pub(super) is_making_image: AtomicBool,
     /// When it was last told that connections cannot be accepted.
     told_accept: Mutex<Instant>,
     /// And that a stranger knocked.
@@ -54,6 +56,7 @@ impl Engine {
             bulk_bytes_max: AtomicUsize::new(0),
             request_bytes_max: AtomicUsize::new(0),
             keepalive_s: AtomicU64::new(0),
+            is_making_image: AtomicBool::new(false),
             told_accept: Mutex::new(Instant::ZERO),
             told_suspect: Mutex::new(Instant::ZERO),
             stirred: Notify::new(),
@@ -65,6 +68,20 @@ impl Engine {
     pub(super) fn tell(&self, input: Input) {
         self.inbox.lock().push(input);
         self.stirred.notify_one();
+    }
+
+    /// Does something with the engine held, and wakes the loop if that left work for it.
+    #[inline]
+    fn act<T>(&self, work: impl FnOnce(&mut Server, Now) -> T) -> T {
+        let mut server = self.server.lock();
+        // Read under the lock: time never goes back from one batch to the next.
+        let result = work(&mut server, clock::now());
+        let stirred = server.is_stirred();
+        drop(server);
+        if stirred {
+            self.stirred.notify_one();
+        }
+        result
     }
 
     /// What connections go by, as configured.
@@ -90,37 +107,30 @@ impl Service for Engine {
         local: SocketAddr,
         outbox: Arc<Outbox>,
     ) -> Result<(SessionId, bool), Refusal> {
-        let mut server = self.server.lock();
-        let opened = server.open(clock::now(), peer, local, outbox);
-        let stirred = server.is_stirred();
-        drop(server);
-        if stirred {
-            self.stirred.notify_one();
-        }
-        opened
+        self.act(|server, now| server.open(now, peer, local, outbox))
     }
 
     fn open_unix(&self, path: &Arc<str>, outbox: Arc<Outbox>) -> Result<(SessionId, bool), Refusal> {
-        let mut server = self.server.lock();
-        let opened = server.open_unix(clock::now(), path, outbox);
-        let stirred = server.is_stirred();
-        drop(server);
-        if stirred {
-            self.stirred.notify_one();
-        }
-        opened
+        self.act(|server, now| server.open_unix(now, path, outbox))
     }
 
     fn run(&self, id: SessionId, batch: &Batch, buffer: &[u8], out: &mut Vec<u8>) -> Turn {
-        let mut server = self.server.lock();
-        // Read under the lock: time never goes back from one batch to the next.
-        let turn = server.execute_batch(clock::now(), id, batch, buffer, &clock::mono, out);
-        let stirred = server.is_stirred();
-        drop(server);
-        if stirred {
-            self.stirred.notify_one();
+        self.act(|server, now| server.execute_batch(now, id, batch, buffer, &clock::mono, out))
+    }
+
+    fn look_ahead(&self, first: SessionId, inputs: &[&[u8]]) {
+        // Not worth waiting for another thread.
+        if let Some(server) = self.server.try_lock() {
+            server.look_ahead(first, inputs);
         }
-        turn
+    }
+
+    fn wants_lull(&self) -> bool {
+        self.is_making_image.load(Relaxed)
+    }
+
+    fn use_lull(&self) -> bool {
+        self.act(Server::feed_image_in_lull)
     }
 
     fn close(&self, id: SessionId) {

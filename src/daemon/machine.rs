@@ -9,7 +9,9 @@ use std::path::PathBuf;
 use std::sync::OnceLock;
 
 /// For files, links and listening sockets.
-const OTHER_DESCRIPTORS: u64 = 64;
+const OTHER_DESCRIPTORS: u64 = 61;
+/// Its epoll, its alarm and its ring.
+const IO_THREAD_DESCRIPTORS: usize = 3;
 
 /// User and system time of this process, and of its first thread alone.
 pub(super) fn cpu_seconds() -> [[f64; 2]; 2] {
@@ -51,7 +53,7 @@ pub(super) fn resident_bytes() -> u64 {
 /// Every client needs a descriptor; so do files and links.
 fn descriptors_wanted(config: &ServerConfig) -> u64 {
     let handshakes = if config.tls_port == 0 { 0 } else { listener::handshakes_max(config.clients_max) };
-    (config.clients_max + handshakes) as u64 + OTHER_DESCRIPTORS
+    (config.clients_max + handshakes + config.io_threads * IO_THREAD_DESCRIPTORS) as u64 + OTHER_DESCRIPTORS
 }
 
 /// How many there are now, after as many as are wanted were asked for.

@@ -30,6 +30,7 @@ use parking_lot::MutexGuard;
 use slog::{Logger, error, info, warn};
 use start::{equip, open_state, start_hands};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// How long clients have to take what waits for them when the process ends.
 const FAREWELL: Duration = Duration::from_millis(50);
@@ -95,6 +96,14 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
     engine.set_limits(&config);
     let threads = IoThreads::start(config.io_threads, "io", &engine)
         .map_err(|error| ServerError(format!("cannot start I/O threads: {error}")))?;
+    if config.io_uring
+        && let Err(error) = threads.use_rings()
+    {
+        slog::info!(
+            engine.logger,
+            "io_uring is not to be had ({error}): each socket takes its own system calls"
+        );
+    }
     let hands = start_hands(&config, state, &engine, &threads, &material)?;
     let clients_max = config.clients_max;
     // Found again wherever the process goes.
@@ -184,6 +193,7 @@ async fn turn(
             }
             let (wakeup, oom) = (server.next_wakeup(now), server.oom_standing());
             is_ending = server.is_ending();
+            engine.is_making_image.store(server.is_making_image(), Relaxed);
             walk = (server.is_walking() && !is_ending).then(|| walk.unwrap_or_else(Courtesy::begin));
             // Slices of a walk follow each other closely: whoever waits for the engine comes in between.
             MutexGuard::unlock_fair(server);

@@ -6,12 +6,16 @@
 //! Whoever owns it calls [`Connection::run`] and then [`Connection::flush`] whenever its waker or its
 //! socket says that there is news. Knows no command.
 
-use super::service::Service;
+mod replies;
+pub(super) mod together;
+
+use super::ring::Ring;
+use super::service::{Service, TOGETHER_MAX};
 use super::socket::Socket;
 use crate::resp::batch::BATCH_REQUESTS_MAX;
 use crate::resp::{Batch, Limits, Parser, Protocol, ProtocolError, Writer};
 use crate::session::outbox::Hold;
-use crate::session::{Close, Outbox, Passage, SessionId, Stop};
+use crate::session::{Close, Outbox, SessionId, Stop};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -25,15 +29,8 @@ const IDLE_BYTES_MAX: usize = 64 * 1024;
 const AHEAD_BYTES_MAX: usize = 64 * 1024;
 /// Replies that wait for their peer get room in steps from here on.
 const UNTAKEN_BYTES_EXACT: usize = 1 << 20;
-/// Of what others send to one client, a replica above all, so much leaves in one turn besides what is due: it
-/// keeps up with whatever they write, and catches up without their waiting for it.
-const CATCH_UP_BYTES: usize = 128 * 1024;
-/// Both together.
-const TURN_BYTES_MAX: usize = 4 << 20;
 const OUTPUT_BYTES_MAX_BEFORE_AUTH: usize = 1024;
 const AUTH_DEADLINE: Duration = Duration::from_secs(10);
-/// So long the peer may take to close after us.
-const CLOSING_PATIENCE: Duration = Duration::from_secs(1);
 
 pub(super) struct Connection {
     pub(super) socket: Socket,
@@ -76,10 +73,25 @@ pub(super) struct Ended;
 #[derive(Default)]
 pub(super) struct Desk {
     batch: Batch,
-    /// Requests are read into it, and stay only while they are incomplete or have to wait.
-    input: Vec<u8>,
+    /// Requests are read into them, and stay only while they are incomplete or have to wait.
+    inputs: Vec<Vec<u8>>,
     /// For replies: everybody in a turn has some.
     outs: Vec<Vec<u8>>,
+    pub(super) ring: Ring,
+    /// Somebody has asked something since this was cleared.
+    pub(super) was_asked: bool,
+}
+
+impl Desk {
+    fn take_back(&mut self, input: &mut Vec<u8>) {
+        let input = emptied(input);
+        // They count as memory in use: one that has grown is kept only for want of another.
+        let is_worth_keeping =
+            input.capacity() == READ_BYTES || (self.inputs.is_empty() && input.capacity() > 0);
+        if is_worth_keeping && self.inputs.len() < TOGETHER_MAX {
+            self.inputs.push(input);
+        }
+    }
 }
 
 impl Connection {
@@ -149,9 +161,10 @@ impl Connection {
         if !goes_on && !self.read(desk)? {
             return Ok(());
         }
+        desk.was_asked = true;
         self.requests(service, &mut desk.batch)?;
         if self.input.is_empty() {
-            desk.input = emptied(&mut self.input);
+            desk.take_back(&mut self.input);
         }
         if self.told_input != self.input.capacity() {
             self.told_input = self.input.capacity();
@@ -176,10 +189,15 @@ impl Connection {
             return Ok(false);
         }
         if self.input.is_empty() {
-            self.input = std::mem::take(&mut desk.input);
+            self.input = desk.inputs.pop().unwrap_or_default();
         }
         self.make_room();
-        match self.socket.read(&mut self.input) {
+        let read = self.socket.read(&mut self.input);
+        self.has_read(read)
+    }
+
+    fn has_read(&mut self, read: io::Result<usize>) -> Result<bool, Ended> {
+        match read {
             // Not before he has his answers.
             Ok(0) if !self.out.is_empty() => {
                 self.has_said_all = true;
@@ -278,66 +296,6 @@ impl Connection {
         }
     }
 
-    /// Writes what waits, as far as that works now, and what others have sent meanwhile.
-    pub(super) fn flush(&mut self, service: &impl Service, desk: &mut Desk) -> Result<(), Ended> {
-        let mut left = (self.outbox.due_bytes() + CATCH_UP_BYTES).min(TURN_BYTES_MAX);
-        loop {
-            self.write_out(service, desk)?;
-            if !self.out.is_empty() || self.is_closed || left == 0 || !self.outbox.has_pending() {
-                return Ok(());
-            }
-            self.drain_outbox()?;
-            left = left.saturating_sub(self.out.len());
-        }
-    }
-
-    fn write_out(&mut self, service: &impl Service, desk: &mut Desk) -> Result<(), Ended> {
-        let was_untaken = std::mem::take(&mut self.is_untaken);
-        while self.written < self.out.len() || self.socket.holds_back() {
-            // What has left needs no passage: asked about that, one who stood still after his last answer would
-            // wait for a lease, and so would everything that his client asks next.
-            if let Some(hold) = self.gated
-                && !self.passes(service, hold)?
-            {
-                return self.waits();
-            }
-            let wrote = match &self.out[self.written..] {
-                // What TLS holds back has not left, so the passage was asked before this too.
-                [] => self.socket.flush().map(|()| 0),
-                rest => self.socket.write(rest),
-            };
-            match wrote {
-                Ok(count) => self.written += count,
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    self.is_untaken = true;
-                    self.outbox.note_untaken(self.out.len() - self.written);
-                    return self.waits();
-                }
-                Err(_) => return Err(Ended),
-            }
-        }
-        if was_untaken {
-            self.outbox.note_untaken(0);
-        }
-        if self.has_said_all {
-            return Err(Ended);
-        }
-        self.written = 0;
-        self.gated = None;
-        if self.outbox.has_pending() {
-            // A replica's stream: its next piece takes the same place.
-            self.out.clear();
-        } else if self.out.capacity() > 0 {
-            desk.outs.push(emptied(&mut self.out));
-        }
-        if self.closing && !self.is_closed {
-            self.socket.shutdown();
-            self.is_closed = true;
-            self.deadline = Some(Instant::now() + CLOSING_PATIENCE);
-        }
-        Ok(())
-    }
-
     /// Whoever closes with bytes unread makes the kernel reset the connection, and the peer loses the end of what
     /// he was sent: a replica that acknowledges all the time would miss the end of the stream.
     fn read_out(&mut self) -> Result<(), Ended> {
@@ -348,38 +306,9 @@ impl Connection {
         }
     }
 
-    /// Whether replies that acknowledge writes may leave; if not, the waker is told when to ask again.
-    fn passes(&self, service: &impl Service, hold: Hold) -> Result<bool, Ended> {
-        let mut passage = service.passage(hold);
-        if passage == Passage::Unwritten {
-            service.write_log();
-            passage = service.passage(hold);
-        }
-        if matches!(passage, Passage::Wait | Passage::Unwritten) {
-            service.on_passage(&self.waker);
-            // It may have opened before the waker was known.
-            passage = service.passage(hold);
-        }
-        match passage {
-            Passage::Open => Ok(true),
-            Passage::Never => Err(Ended),
-            Passage::Wait | Passage::Unwritten => Ok(false),
-        }
-    }
-
-    /// Who cannot be written to may have to go meanwhile: too much waits, or it was killed.
-    fn waits(&self) -> Result<(), Ended> {
-        if self.outbox.is_closed_now() || self.is_strangers_share() { Err(Ended) } else { Ok(()) }
-    }
-
     /// Whether as much waits to be written as one may have who has not logged in.
     fn is_strangers_share(&self) -> bool {
         !self.authenticated && self.out.len() - self.written > OUTPUT_BYTES_MAX_BEFORE_AUTH
-    }
-
-    /// Whether it has more to catch up on than one turn sends.
-    pub(super) fn is_behind(&self) -> bool {
-        self.outbox.has_pending() && self.outbox.len() > self.outbox.due_bytes() + CATCH_UP_BYTES
     }
 
     /// Whether there is more to do without any news.

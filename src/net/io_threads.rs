@@ -1,13 +1,15 @@
-//! The threads that serve clients, and do nothing else; connections are dealt out among them.
+//! The threads that serve clients; connections are dealt out among them.
 //!
 //! Each sleeps until something happens to any of its connections, and serves in one turn what came together:
 //! everybody's requests are run before the first reply is written. So the log is written once for all of
-//! them, and one who serves many sockets himself (a proxy, a pool) wakes up once for many answers.
+//! them, and one who serves many sockets himself (a proxy, a pool) wakes up once for many answers. The lull
+//! after a turn is offered to the service step by step, with a look at the sockets before each.
 
-use super::connection::{Connection, Desk};
+use super::connection::{Connection, Desk, together};
 use super::courtesy::Courtesy;
 use super::ready::Ready;
-use super::service::Service;
+use super::ring::Ring;
+use super::service::{Service, TOGETHER_MAX};
 use super::socket::{INTEREST, Socket};
 use crate::session::Outbox;
 use parking_lot::Mutex;
@@ -27,6 +29,8 @@ use std::time::{Duration, Instant};
 
 /// Sockets served in one turn: the first reply waits until the last request has run.
 const EVENTS_MAX: usize = 256;
+/// Most steps of other work after one turn.
+const LULL_STEPS: usize = 3;
 /// Numbers that no connection has.
 const ALARM: usize = usize::MAX;
 const DOOR: usize = usize::MAX - 1;
@@ -55,6 +59,14 @@ impl IoThreads {
         Ok(IoThreads { doors, next: AtomicUsize::new(0) })
     }
 
+    /// Has each thread read and write several sockets in one system call from now on. The error says why the host
+    /// does not allow that; all works without.
+    pub fn use_rings(&self) -> io::Result<()> {
+        Ring::open()?;
+        self.doors.iter().for_each(|door| door.hand_in(Errand::OpenRing));
+        Ok(())
+    }
+
     /// What has work done by each of the threads, for as long as they run.
     pub fn everywhere(&self) -> impl Fn(fn()) + Send + use<> {
         let doors = self.doors.clone();
@@ -78,6 +90,7 @@ impl Drop for IoThreads {
 enum Errand {
     Serve(Accepted),
     Do(fn()),
+    OpenRing,
     End,
 }
 
@@ -125,6 +138,8 @@ struct Thread<S> {
     /// Whose turn it is next.
     turn: Vec<usize>,
     desk: Desk,
+    /// What is left of [`LULL_STEPS`].
+    lull_steps: usize,
     /// The earliest moment by which a client must have logged in.
     deadline: Option<Instant>,
 }
@@ -147,6 +162,7 @@ impl<S: Service> Thread<S> {
             connections: Slab::new(),
             turn: Vec::new(),
             desk: Desk::default(),
+            lull_steps: 0,
             deadline: None,
         })
     }
@@ -174,6 +190,7 @@ impl<S: Service> Thread<S> {
             match errand {
                 Errand::Serve(accepted) => self.welcome(accepted),
                 Errand::Do(work) => work(),
+                Errand::OpenRing => self.desk.ring = Ring::open().unwrap_or_default(),
                 Errand::End => return false,
             }
         }
@@ -215,7 +232,7 @@ impl<S: Service> Thread<S> {
         self.alarm.asleep.store(true, Ordering::Release);
         let mut woken = Vec::new();
         let has_news = self.ready.poll(&mut Context::from_waker(&self.waker), &mut woken).is_ready();
-        let patience = if has_news || !self.turn.is_empty() {
+        let patience = if has_news || !self.turn.is_empty() || self.lull_steps > 0 {
             Some(Duration::ZERO)
         } else {
             self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()))
@@ -240,29 +257,48 @@ impl<S: Service> Thread<S> {
     }
 
     fn serve(&mut self) {
+        if self.turn.is_empty() && self.lull_steps > 0 {
+            self.lull_steps = if self.service.use_lull() { self.lull_steps - 1 } else { 0 };
+        }
         let mut turn = std::mem::take(&mut self.turn);
-        for &number in &turn {
-            if self.connections[number].run(&*self.service, &mut self.desk).is_err() {
-                self.end(number);
+        for some in turn.chunks(TOGETHER_MAX) {
+            for ended in together::read(&mut self.connections, some, &*self.service, &mut self.desk) {
+                self.end(ended);
+            }
+            for &number in some {
+                if let Some(connection) = self.connections.get_mut(number)
+                    && connection.run(&*self.service, &mut self.desk).is_err()
+                {
+                    self.end(number);
+                }
             }
         }
-        for &number in &turn {
-            // Some have ended.
-            let Some(connection) = self.connections.get_mut(number) else { continue };
-            connection.has_turn = false;
-            if connection.flush(&*self.service, &mut self.desk).is_err() {
-                self.end(number);
-                continue;
-            }
-            if connection.wants_turn(&*self.service) {
-                give_turn(&mut self.turn, number, connection);
-            }
-            self.deadline = [self.deadline, connection.deadline].into_iter().flatten().min();
+        for some in turn.chunks(TOGETHER_MAX) {
+            together::write(&mut self.connections, some, &*self.service, &mut self.desk);
+            some.iter().for_each(|&number| self.flush(number));
         }
         turn.clear();
         // Its memory is used again.
         turn.append(&mut self.turn);
         self.turn = turn;
+        if std::mem::take(&mut self.desk.was_asked) && self.service.wants_lull() {
+            self.lull_steps = LULL_STEPS;
+        }
+    }
+
+    fn flush(&mut self, number: usize) {
+        // Some have ended.
+        let Some(connection) = self.connections.get_mut(number) else { return };
+        connection.has_turn = false;
+        if connection.flush(&*self.service, &mut self.desk).is_err() {
+            return self.end(number);
+        }
+        if connection.wants_turn(&*self.service) {
+            give_turn(&mut self.turn, number, connection);
+        }
+        if let Some(deadline) = connection.deadline {
+            self.deadline = Some(self.deadline.map_or(deadline, |earliest| earliest.min(deadline)));
+        }
     }
 
     /// Ends those that should have logged in by now.

@@ -1,9 +1,13 @@
 //! One thread driven by hand, with a service that repeats what it is told.
 
+#[path = "together_tests.rs"]
+mod crowds;
+
 use super::*;
 use crate::resp::{Batch, Protocol, Writer};
 use crate::session::outbox::Hold;
 use crate::session::{Close, Passage, Refusal, SessionId, Stop, Turn};
+use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 
@@ -19,6 +23,13 @@ struct Repeater {
     /// Every reply acknowledges a write, and waits.
     is_shut: AtomicBool,
     waiting: Mutex<Vec<Waker>>,
+    /// Sessions whose replies have another passage than an open one.
+    passages: Mutex<BTreeMap<SessionId, Passage>>,
+    /// What becomes of those while the log is written.
+    passages_after_log: Mutex<BTreeMap<SessionId, Passage>>,
+    /// How many were read together, each time.
+    looked_ahead: Mutex<Vec<usize>>,
+    lull_steps: AtomicUsize,
 }
 
 impl Service for Repeater {
@@ -28,8 +39,13 @@ impl Service for Repeater {
         Ok((outboxes.len() as u64 - 1, !self.has_password.load(Ordering::Relaxed)))
     }
 
+    fn open_unix(&self, _: &Arc<str>, outbox: Arc<Outbox>) -> Result<(SessionId, bool), Refusal> {
+        let nowhere = (Ipv4Addr::LOCALHOST, 0).into();
+        self.open(nowhere, nowhere, outbox)
+    }
+
     /// `BLOCK` has no reply but a late one.
-    fn run(&self, _: SessionId, batch: &Batch, buffer: &[u8], out: &mut Vec<u8>) -> Turn {
+    fn run(&self, id: SessionId, batch: &Batch, buffer: &[u8], out: &mut Vec<u8>) -> Turn {
         let (mut executed, mut stop) = (0, Stop::No);
         while executed < batch.len() && stop == Stop::No {
             match batch.argv(executed, buffer)[0] {
@@ -40,15 +56,33 @@ impl Service for Repeater {
             executed += 1;
         }
         let authenticated = !self.has_password.load(Ordering::Relaxed);
-        Turn { executed, stop, gated: Some(Hold::default()), authenticated }
+        Turn { executed, stop, gated: Some(Hold { generation: id, logged: 0 }), authenticated }
     }
 
     fn close(&self, id: SessionId) {
         self.ended.lock().push(id);
     }
 
-    fn passage(&self, _: Hold) -> Passage {
-        if self.is_shut.load(Ordering::Relaxed) { Passage::Wait } else { Passage::Open }
+    fn passage(&self, hold: Hold) -> Passage {
+        let usual = if self.is_shut.load(Ordering::Relaxed) { Passage::Wait } else { Passage::Open };
+        self.passages.lock().get(&hold.generation).copied().unwrap_or(usual)
+    }
+
+    fn write_log(&self) {
+        self.passages.lock().append(&mut self.passages_after_log.lock());
+    }
+
+    fn look_ahead(&self, _: SessionId, inputs: &[&[u8]]) {
+        self.looked_ahead.lock().push(inputs.len());
+    }
+
+    fn wants_lull(&self) -> bool {
+        true
+    }
+
+    fn use_lull(&self) -> bool {
+        self.lull_steps.fetch_add(1, Ordering::Relaxed);
+        true
     }
 
     fn untaken_bytes_max(&self) -> usize {

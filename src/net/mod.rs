@@ -13,6 +13,7 @@ pub mod names;
 pub mod peer_link;
 pub(crate) mod ready;
 pub mod replica_link;
+mod ring;
 pub mod served;
 pub mod service;
 mod socket;

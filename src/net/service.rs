@@ -9,6 +9,9 @@ use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
 
+/// Most connections that are read before the first of them is run.
+pub const TOGETHER_MAX: usize = 16;
+
 pub trait Service: Send + Sync + 'static {
     /// A connection came: its session and whether it may speak already, or why it is not taken.
     fn open(
@@ -26,6 +29,20 @@ pub trait Service: Send + Sync + 'static {
     /// Runs the requests of `batch`, cut from `buffer`; what was in the session's outbox goes before
     /// their replies. How late replies come: through the outbox.
     fn run(&self, id: SessionId, batch: &Batch, buffer: &[u8], out: &mut Vec<u8>) -> Turn;
+
+    /// What several sessions have sent, of which `first` is one, is about to be run. A hint: it may not be.
+    fn look_ahead(&self, _first: SessionId, _inputs: &[&[u8]]) {}
+
+    /// Whether [`Service::use_lull`] is worth a call; asked after every turn.
+    fn wants_lull(&self) -> bool {
+        false
+    }
+
+    /// Clients have just been answered and nobody waits: the moment for some tens of microseconds of other work.
+    /// Whether there was any.
+    fn use_lull(&self) -> bool {
+        false
+    }
 
     /// The connection is gone.
     fn close(&self, id: SessionId);

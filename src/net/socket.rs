@@ -7,6 +7,7 @@
 
 use rustix::buffer::{Buffer, spare_capacity};
 use rustix::event::epoll::EventFlags;
+use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendFlags, recv, send};
 use rustls::ServerConnection;
 use std::io::{self, BufRead, Read, Write};
@@ -90,6 +91,16 @@ impl Socket {
         wrote
     }
 
+    /// Without TLS: others may write to its descriptor, and read from it if they tell what came of that.
+    pub(super) fn is_plain(&self) -> bool {
+        self.tls.is_none()
+    }
+
+    /// Somebody has read into so much room; what [`Socket::read`] would have said.
+    pub(super) fn was_read(&mut self, received: Result<usize, Errno>, room: usize) -> io::Result<usize> {
+        self.wire.received(received, room)
+    }
+
     /// Whether bytes that were taken for writing have not gone to the kernel yet.
     pub(super) fn holds_back(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.wants_write())
@@ -133,6 +144,10 @@ impl Wire {
             return Err(io::ErrorKind::WouldBlock.into());
         }
         let received = recv(&self.socket, buffer, RecvFlags::empty()).map(|(_, count)| count);
+        self.received(received, room)
+    }
+
+    fn received(&mut self, received: Result<usize, Errno>, room: usize) -> io::Result<usize> {
         // Less than there was room for was all.
         self.readable = self.over || received.is_ok_and(|count| count == room);
         Ok(received?)

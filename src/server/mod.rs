@@ -8,6 +8,7 @@
 
 pub mod admin;
 pub mod admit;
+mod ahead;
 pub mod aof;
 pub mod blocking;
 mod connections;

@@ -3,6 +3,7 @@
 
 mod bad_images;
 mod failover;
+mod lulls;
 mod migrate;
 mod older_masters;
 mod restart;

@@ -141,6 +141,7 @@ const GENERAL: &[Directive] = &[
         |c| c.io_threads.to_string(),
         |c, w| number(w, 1, 128).map(|v| c.io_threads = v as usize),
     ),
+    start("io-uring", |c| yes_no_text(c.io_uring), |c, w| yes_no(w).map(|v| c.io_uring = v)),
     start(
         "databases",
         |c| c.databases.to_string(),

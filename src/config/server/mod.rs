@@ -59,6 +59,8 @@ pub struct ServerConfig {
     /// Idle clients are closed after this; 0: never.
     pub timeout_s: u64,
     pub io_threads: usize,
+    /// Several sockets are read or written in one system call, where the host allows it.
+    pub io_uring: bool,
     pub databases: usize,
     pub dir: PathBuf,
     pub dbfilename: String,
@@ -143,6 +145,7 @@ impl Default for ServerConfig {
             tcp_keepalive_s: 300,
             timeout_s: 0,
             io_threads: 1,
+            io_uring: true,
             databases: 16,
             dir: PathBuf::from("."),
             dbfilename: "dump.rdb".into(),

@@ -1,5 +1,8 @@
 //! Full syncs: one walk through the keyspace feeds all replicas that asked before it began, slice by slice between
 //! commands.
+//!
+//! Slices are taken in two ways. Ticks take them in bursts, whenever those are due. While clients ask, whoever has
+//! just answered them takes a few, and each of these puts the ticks off: then no request waits for another thread.
 
 use super::image::{Image, MARK_BYTES};
 use super::replica::{Phase, Replica, WithoutKeys};
@@ -7,7 +10,7 @@ use super::{IMAGE_PERIOD, Role, Settings};
 use crate::rdb::{ImageWriter, Manner};
 use crate::server::{Level, Server};
 use crate::session::SessionId;
-use crate::stdx::time::Now;
+use crate::stdx::time::{Duration, Now};
 use crate::store::SnapshotSink;
 use bytes::Bytes;
 use std::any::Any;
@@ -16,8 +19,49 @@ use std::any::Any;
 const SLICE_ENTRIES: usize = 512;
 /// So many follow each other closely, with whoever waits for the engine in between; then there is a pause.
 const SLICES: usize = 8;
+/// By so much a slice in a lull puts the ticks off, which makes the pace: about two thirds of theirs.
+const LULL_SLICE_WORTH: Duration = Duration::from_micros(475);
+/// And by no more than this in all: so soon they take over when clients fall silent.
+const LULL_LEAD_MAX: Duration = Duration::from_millis(10);
+/// The stream waits in memory until the image is sent. Unless that grows so many times as fast, ticks are not put off.
+const IMAGE_PER_STREAM_MIN: u64 = 11;
+/// Nor from this part of what may wait for a replica on: a sync that is cut off begins again.
+const LIMIT_PER_STREAM_MIN: u64 = 3;
 
 impl Server {
+    /// Whether [`Server::feed_image_in_lull`] may have something to do.
+    pub fn is_making_image(&self) -> bool {
+        self.replication.image.as_ref().is_some_and(|image| !image.is_complete())
+    }
+
+    /// Takes a slice of a full sync if one is due, and says so; for whoever has just answered all who asked. Nothing
+    /// depends on its being called.
+    pub fn feed_image_in_lull(&mut self, now: Now) -> bool {
+        let put_off = self.replication.next_image.max(now.mono) + LULL_SLICE_WORTH;
+        let stands_still = self.loading || self.scripting.is_busy() || self.admin.snapshot.is_ending();
+        if stands_still || put_off > now.mono + LULL_LEAD_MAX {
+            return false;
+        }
+        let Some(mut image) = self.replication.image.take() else { return false };
+        let is_due = self.is_wanted_further(&image) && !self.is_urgent(&image);
+        if is_due {
+            self.walk_on(&mut image);
+            self.replication.next_image = put_off;
+        }
+        self.hand_out(image);
+        is_due
+    }
+
+    fn is_urgent(&self, image: &Image) -> bool {
+        let held_bytes = self.replication.stream.offset().saturating_sub(image.offset);
+        let limit_bytes = self.replication.settings.limit.bytes_max() as u64;
+        held_bytes > (image.produced_bytes() / IMAGE_PER_STREAM_MIN).min(limit_bytes / LIMIT_PER_STREAM_MIN)
+    }
+
+    fn is_wanted_further(&self, image: &Image) -> bool {
+        image.is_hungry(self.replication.replicas.is_whole_image_needed())
+    }
+
     /// Begins, feeds and ends the image as far as its readers want it.
     pub(in crate::server) fn pump_image(&mut self, now: Now) {
         if self.replication.image.is_none() && !self.replication.replicas.is_any_waiting() {
@@ -33,13 +77,18 @@ impl Server {
         }
         self.join_or_begin_image(now);
         let Some(mut image) = self.replication.image.take() else { return };
-        if image.is_hungry(self.replication.replicas.is_whole_image_needed()) {
+        if self.is_wanted_further(&image) {
             self.walk_on(&mut image);
             self.replication.image_slices += 1;
             if !self.replication.image_slices.is_multiple_of(SLICES) {
                 self.replication.next_image = now.mono;
             }
         }
+        self.hand_out(image);
+    }
+
+    /// Gives its readers what they can take, and keeps the image as long as one of them needs it.
+    fn hand_out(&mut self, mut image: Image) {
         let limit = self.replication.settings.limit;
         if image.is_beyond_whole() {
             self.replication.replicas.close_where(|replica| {

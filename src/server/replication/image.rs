@@ -64,6 +64,10 @@ impl Image {
         self.complete = true;
     }
 
+    pub fn produced_bytes(&self) -> u64 {
+        self.produced_bytes
+    }
+
     pub fn is_complete(&self) -> bool {
         self.complete
     }

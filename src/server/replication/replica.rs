@@ -50,7 +50,7 @@ pub struct OutputLimit {
 }
 
 impl OutputLimit {
-    fn bytes_max(&self) -> usize {
+    pub(super) fn bytes_max(&self) -> usize {
         if self.hard_bytes == 0 { usize::MAX } else { self.hard_bytes }
     }
 }

@@ -1,0 +1,107 @@
+//! Single requests of many clients get what a pipeline gets: one system call reads them, they wait for memory
+//! together, and one system call writes their replies.
+//!
+//! Promise: this only does early what [`Connection::run`] and [`Connection::flush`] would do next, and only in the
+//! ordinary case. Those are called all the same, and see to the rest: errors, and what a socket did not take.
+
+use super::{Connection, Desk, Ended, READ_BYTES};
+use crate::net::service::{Service, TOGETHER_MAX};
+use crate::session::Passage;
+use slab::Slab;
+use smallvec::SmallVec;
+use std::os::fd::AsFd;
+
+/// Fewer are served one by one.
+const TOGETHER_MIN: usize = 3;
+/// A longer reply is worth its own system call, and would stand between others' passage and their leaving.
+const REPLY_BYTES_MAX: usize = 16 * 1024;
+
+type Few<T> = SmallVec<[T; TOGETHER_MAX]>;
+
+/// Reads the connections of these numbers, [`TOGETHER_MAX`] at most; those that are over.
+pub(in crate::net) fn read(
+    connections: &mut Slab<Connection>,
+    numbers: &[usize],
+    service: &impl Service,
+    desk: &mut Desk,
+) -> Few<usize> {
+    let mut ended = Few::new();
+    let Some(numbers) = enough(connections, numbers, Connection::has_only_to_read) else { return ended };
+    let mut buffers: Few<_> = numbers.iter().map(|_| desk.inputs.pop().unwrap_or_default()).collect();
+    buffers.iter_mut().for_each(|buffer| buffer.reserve_exact(READ_BYTES));
+    let sockets = numbers.iter().map(|&number| connections[number].socket.as_fd());
+    let moved = desk.ring.receive(&sockets.collect::<Few<_>>(), &mut buffers);
+    for ((&number, buffer), moved) in numbers.iter().zip(buffers).zip(moved) {
+        let connection = &mut connections[number];
+        connection.input = buffer;
+        let read = match moved {
+            Some(received) => connection.socket.was_read(received, connection.input.capacity()),
+            None => connection.socket.read(&mut connection.input),
+        };
+        match connection.has_read(read) {
+            Ok(came) => connection.goes_on = came,
+            Err(Ended) => ended.push(number),
+        }
+    }
+    let inputs: Few<_> = numbers.iter().map(|&number| &connections[number].input[..]).collect();
+    service.look_ahead(connections[numbers[0]].id, &inputs);
+    ended
+}
+
+/// Writes the replies of those of these numbers that are still there, [`TOGETHER_MAX`] at most.
+pub(in crate::net) fn write(
+    connections: &mut Slab<Connection>,
+    numbers: &[usize],
+    service: &impl Service,
+    desk: &mut Desk,
+) {
+    if !desk.ring.is_open() {
+        return;
+    }
+    let Some(mut numbers) = enough(connections, numbers, Connection::has_only_to_write) else { return };
+    let passage =
+        |number: usize| connections[number].gated.map_or(Passage::Open, |hold| service.passage(hold));
+    // The log may take any time, so no passage that was open before it counts.
+    if numbers.iter().any(|&number| passage(number) == Passage::Unwritten) {
+        service.write_log();
+    }
+    numbers.retain(|number| passage(*number) == Passage::Open);
+    let writes =
+        numbers.iter().map(|&number| (connections[number].socket.as_fd(), &connections[number].out[..]));
+    let moved = desk.ring.send(&writes.collect::<Few<_>>());
+    for (number, moved) in numbers.into_iter().zip(moved) {
+        if let Some(Ok(count)) = moved {
+            connections[number].written = count;
+        }
+    }
+}
+
+/// Those that `fits` holds for, unless they are too few.
+fn enough(
+    connections: &Slab<Connection>,
+    numbers: &[usize],
+    fits: impl Fn(&Connection) -> bool,
+) -> Option<Few<usize>> {
+    if numbers.len() < TOGETHER_MIN {
+        return None;
+    }
+    let fit: Few<_> =
+        numbers.iter().copied().filter(|&number| connections.get(number).is_some_and(&fits)).collect();
+    (fit.len() >= TOGETHER_MIN).then_some(fit)
+}
+
+impl Connection {
+    fn has_only_to_read(&self) -> bool {
+        let is_at_rest = self.input.is_empty() && self.out.is_empty() && !self.blocked && !self.goes_on;
+        is_at_rest
+            && self.authenticated
+            && self.socket.is_plain()
+            && self.listens()
+            && !self.outbox.has_pending()
+    }
+
+    fn has_only_to_write(&self) -> bool {
+        let is_new = self.written == 0 && !self.is_untaken;
+        is_new && self.socket.is_plain() && (1..=REPLY_BYTES_MAX).contains(&self.out.len())
+    }
+}

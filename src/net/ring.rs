@@ -1,0 +1,136 @@
+//! Reads or writes of several sockets in one system call, by io_uring(7).
+//!
+//! Promises: each does what a non-blocking `recv` or `send` would, and is over when the call returns: the kernel
+//! keeps no buffer and no socket, and nothing leaves later. What is not done here is left to plain system calls, which
+//! is everything where the host forbids rings. Has never heard of connections.
+
+use super::service::TOGETHER_MAX;
+use io_uring::{IoUring, opcode, squeue, types::Fd};
+use rustix::io::Errno;
+use rustix::net::{RecvFlags, SendFlags};
+use std::io;
+use std::os::fd::{AsRawFd, BorrowedFd};
+
+/// For each socket the bytes that were moved; `None`: it was not tried.
+pub(super) type Moved = [Option<Result<usize, Errno>>; TOGETHER_MAX];
+
+/// The default is closed, and tries nothing.
+#[derive(Default)]
+pub(super) struct Ring(Option<IoUring>);
+
+impl Ring {
+    /// For the calling thread alone. Fails before Linux 6.1, and where seccomp or `kernel.io_uring_disabled` forbid it.
+    pub(super) fn open() -> io::Result<Ring> {
+        let ring =
+            IoUring::builder().setup_single_issuer().setup_defer_taskrun().build(TOGETHER_MAX as u32)?;
+        Ok(Ring(Some(ring)))
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Appends to each buffer what its socket has, as far as its capacity goes.
+    pub(super) fn receive(&mut self, sockets: &[BorrowedFd<'_>], buffers: &mut [Vec<u8>]) -> Moved {
+        let reads = sockets.iter().zip(&mut *buffers).map(|(socket, buffer)| {
+            let room = buffer.spare_capacity_mut();
+            let read = opcode::Recv::new(Fd(socket.as_raw_fd()), room.as_mut_ptr().cast(), length(room));
+            read.flags(RecvFlags::DONTWAIT.bits() as i32).build()
+        });
+        // SAFETY: sockets and buffers are borrowed for longer than the call.
+        let moved = unsafe { self.complete(reads) };
+        for (buffer, moved) in buffers.iter_mut().zip(moved) {
+            if let Some(Ok(count)) = moved {
+                // SAFETY: the kernel has written so many bytes at the front of the spare capacity.
+                unsafe { buffer.set_len(buffer.len() + count) };
+            }
+        }
+        moved
+    }
+
+    /// Gives each socket as many of its bytes as it takes.
+    pub(super) fn send(&mut self, writes: &[(BorrowedFd<'_>, &[u8])]) -> Moved {
+        let writes = writes.iter().map(|(socket, bytes)| {
+            let write = opcode::Send::new(Fd(socket.as_raw_fd()), bytes.as_ptr(), length(bytes));
+            write.flags((SendFlags::DONTWAIT | SendFlags::NOSIGNAL).bits() as i32).build()
+        });
+        // SAFETY: sockets and bytes are borrowed for longer than the call.
+        unsafe { self.complete(writes) }
+    }
+
+    /// Returns when every operation is over or will never begin.
+    ///
+    /// # Safety
+    /// What the operations point to must be valid until then.
+    unsafe fn complete(&mut self, operations: impl Iterator<Item = squeue::Entry>) -> Moved {
+        let mut moved = [None; TOGETHER_MAX];
+        let Some(ring) = &mut self.0 else { return moved };
+        let (mut queue, mut open) = (ring.submission(), 0);
+        for (number, operation) in (0..TOGETHER_MAX as u64).zip(operations) {
+            // SAFETY: the caller's promise, and the loop below.
+            open += usize::from(unsafe { queue.push(&operation.user_data(number)) }.is_ok());
+        }
+        drop(queue);
+        while open > 0 {
+            let entered = ring.submit_and_wait(open);
+            for done in ring.completion() {
+                let count =
+                    usize::try_from(done.result()).map_err(|_| Errno::from_raw_os_error(-done.result()));
+                moved[done.user_data() as usize] = Some(count);
+                open -= 1;
+            }
+            let is_refused = entered.is_err_and(|error| error.kind() != io::ErrorKind::Interrupted);
+            if is_refused && open == ring.submission().len() {
+                // The kernel has not taken the rest, and must not find it with a later call.
+                self.0 = None;
+                break;
+            }
+        }
+        moved
+    }
+}
+
+/// The kernel moves no more at once in any case.
+fn length<T>(bytes: &[T]) -> u32 {
+    bytes.len().min(i32::MAX as usize) as u32
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Write;
+    use std::os::fd::AsFd;
+    use std::os::unix::net::UnixStream;
+
+    fn ring() -> Option<Ring> {
+        Ring::open().inspect_err(|error| eprintln!("skipped: this host has no io_uring ({error})")).ok()
+    }
+
+    #[test]
+    fn each_socket_has_its_own_outcome_and_none_is_waited_for() {
+        let Some(mut ring) = ring() else { return };
+        let [(talker, mut peer), (silent, _peer), (left, gone)] =
+            [(); 3].map(|()| UnixStream::pair().unwrap());
+        gone.shutdown(std::net::Shutdown::Both).unwrap();
+        peer.write_all(b"more than fits").unwrap();
+        let mut buffers = [(); 3].map(|()| Vec::with_capacity(5));
+        buffers[0].push(b'>');
+        let moved = ring.receive(&[talker.as_fd(), silent.as_fd(), left.as_fd()], &mut buffers);
+        assert_eq!(moved[..4], [Some(Ok(4)), Some(Err(Errno::AGAIN)), Some(Ok(0)), None]);
+        assert_eq!(buffers, [&b">more"[..], b"", b""]);
+
+        let flood = vec![0; 32 << 20];
+        let moved = ring.send(&[(silent.as_fd(), &flood), (silent.as_fd(), &flood), (left.as_fd(), b"x")]);
+        assert!(matches!(moved[0], Some(Ok(count)) if count < flood.len()));
+        assert_eq!(moved[1..3], [Some(Err(Errno::AGAIN)), Some(Err(Errno::PIPE))]);
+    }
+
+    #[test]
+    fn one_that_the_kernel_refuses_is_closed_and_has_tried_nothing() {
+        // It is another thread's.
+        let Some(mut ring) = std::thread::spawn(ring).join().unwrap() else { return };
+        let (socket, _peer) = UnixStream::pair().unwrap();
+        assert_eq!(ring.send(&[(socket.as_fd(), b"x")])[0], None);
+        assert!(!ring.is_open());
+    }
+}

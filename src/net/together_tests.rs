@@ -1,0 +1,98 @@
+//! Many clients in one turn of a thread, with a ring and without. Over sockets in the file system: what is written
+//! to those is there at once.
+
+use super::*;
+use std::os::unix::net::UnixStream;
+
+fn crowd(count: usize, has_ring: bool) -> (Stage, Vec<UnixStream>) {
+    let mut stage = Stage::new();
+    if has_ring {
+        stage.thread.door.hand_in(Errand::OpenRing);
+    }
+    let join = |_| {
+        let (client, served) = UnixStream::pair().unwrap();
+        [&client, &served].into_iter().for_each(|end| end.set_nonblocking(true).unwrap());
+        socket2::SockRef::from(&served).set_send_buffer_size(4096).unwrap();
+        stage.thread.door.hand_in(Errand::Serve(Accepted::Unix(served, "crowd".into())));
+        client
+    };
+    let clients = (0..count).map(join).collect();
+    stage.turn();
+    (stage, clients)
+}
+
+fn say(mut client: &UnixStream, words: &str) {
+    client.write_all(words.as_bytes()).unwrap();
+}
+
+fn arrived(mut client: &UnixStream) -> String {
+    let mut bytes = Vec::new();
+    let end = if client.read_to_end(&mut bytes).is_ok() { "(closed)" } else { "" };
+    String::from_utf8(bytes).unwrap() + end
+}
+
+#[test]
+fn each_gets_his_own_reply_while_one_leaves_and_one_hesitates() {
+    for has_ring in [false, true] {
+        let (mut stage, clients) = crowd(20, has_ring);
+        clients[0].shutdown(std::net::Shutdown::Write).unwrap();
+        say(&clients[1], "*1\r\n$2\r\n0");
+        (2..20).for_each(|number| say(&clients[number], &format!("{number:02}\r\n")));
+        stage.turn();
+        assert_eq!(*stage.thread.service.looked_ahead.lock(), [16, 4]);
+        assert_eq!(*stage.thread.service.ended.lock(), [0]);
+        say(&clients[1], "1\r\n");
+        stage.turn();
+        (1..20).for_each(|number| assert_eq!(arrived(&clients[number]), format!("$2\r\n{number:02}\r\n")));
+    }
+}
+
+#[test]
+fn nobody_slips_through_the_gate_beside_others() {
+    use Passage::{Never, Open, Unwritten, Wait};
+    for has_ring in [false, true] {
+        let (mut stage, clients) = crowd(5, has_ring);
+        let service = stage.thread.service.clone();
+        service.passages.lock().extend([(1, Wait), (2, Never), (3, Unwritten)]);
+        // The lease ends while the log is written.
+        service.passages_after_log.lock().extend([(3, Open), (4, Wait)]);
+        clients.iter().for_each(|client| say(client, "x\r\n"));
+        stage.turn();
+        let replies = || clients.iter().map(arrived).collect::<Vec<_>>();
+        assert_eq!(replies(), ["$1\r\nx\r\n", "", "(closed)", "$1\r\nx\r\n", ""]);
+        service.passages.lock().clear();
+        service.waiting.lock().drain(..).for_each(Waker::wake);
+        stage.turn();
+        assert_eq!(replies(), ["", "$1\r\nx\r\n", "(closed)", "", "$1\r\nx\r\n"]);
+    }
+}
+
+#[test]
+fn what_sockets_do_not_take_at_once_follows() {
+    let (mut stage, clients) = crowd(4, true);
+    let word: String = (10_000..13_000).map(|number| number.to_string()).collect();
+    // More than one read takes, too.
+    clients.iter().for_each(|client| say(client, &format!("{word}\r\n").repeat(2)));
+    stage.turn();
+    let mut heard: Vec<_> = clients.iter().map(arrived).collect();
+    assert!(heard.iter().all(|part| (1..word.len()).contains(&part.len())));
+    for _ in 0..20 {
+        stage.turn();
+        heard.iter_mut().zip(&clients).for_each(|(heard, client)| *heard += &arrived(client));
+    }
+    assert!(heard.iter().all(|whole| *whole == format!("$15000\r\n{word}\r\n").repeat(2)));
+}
+
+/// Found by a reader: slices of a full sync stood between an acknowledgement and the stream to the other replicas.
+#[test]
+fn a_lull_begins_when_nothing_is_left_to_send_and_ends_by_itself() {
+    let (mut stage, clients) = crowd(2, true);
+    let service = stage.thread.service.clone();
+    say(&clients[0], "write\r\n");
+    stage.turn();
+    service.outboxes.lock()[1].push("stream".into(), 100);
+    stage.turn();
+    assert_eq!((arrived(&clients[1]), service.lull_steps.load(Ordering::Relaxed)), ("stream".into(), 0));
+    (0..10).for_each(|_| stage.turn());
+    assert_eq!(service.lull_steps.load(Ordering::Relaxed), LULL_STEPS);
+}

@@ -1,0 +1,86 @@
+//! Who takes the slices of a full sync, in virtual time: whoever has answered clients, or the ticks.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use vedette::config::server::ServerConfig;
+use vedette::resp::{Batch, Limits, Parser};
+use vedette::server::{Input, Server};
+use vedette::session::{Outbox, SessionId};
+use vedette::stdx::time::{Duration, Now};
+
+/// A master of 20 MB that has begun to send them.
+struct Master {
+    server: Server,
+    now: Now,
+    client: SessionId,
+    to_replica: Arc<Outbox>,
+}
+
+impl Master {
+    fn syncing(directives: &str) -> Self {
+        let (mut config, now) = (ServerConfig::default(), Now::at_millis(1_700_000_000_000));
+        config.apply_text(directives, "test").unwrap();
+        let (mut server, to_replica) = (Server::new(config, 7, now), Arc::new(Outbox::default()));
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 5));
+        let [client, replica] = [Arc::default(), to_replica.clone()]
+            .map(|outbox| server.open(now, address, address, outbox).unwrap().0);
+        let mut master = Master { server, now, client, to_replica };
+        master.write_kilobytes(20_000);
+        master.run(replica, "REPLCONF capa eof capa psync2\r\nPSYNC ? -1\r\n");
+        master.sent_bytes();
+        master
+    }
+
+    fn run(&mut self, session: SessionId, requests: &str) {
+        let (mut batch, bytes, now) = (Batch::default(), requests.as_bytes(), self.now);
+        batch.fill(&mut Parser::default(), bytes, &Limits::AFTER_AUTH, 2).unwrap();
+        self.server.execute_batch(now, session, &batch, bytes, &|| now.mono, &mut Vec::new());
+    }
+
+    fn write_kilobytes(&mut self, count: usize) {
+        (0..count).for_each(|key| self.run(self.client, &format!("SET {key} {}\r\n", "x".repeat(1000))));
+    }
+
+    fn sent_bytes(&self) -> usize {
+        let mut sent = Vec::new();
+        self.to_replica.drain_all(&mut sent);
+        sent.len()
+    }
+
+    /// Bytes sent in lulls and by ticks in so many milliseconds, each of which has so many steps of a lull.
+    fn pass(&mut self, milliseconds: usize, lull_steps: usize) -> (usize, usize) {
+        let (mut in_lulls, mut by_ticks) = (0, 0);
+        for _ in 0..milliseconds {
+            self.now.mono = self.now.mono + Duration::from_millis(1);
+            for _ in 0..lull_steps {
+                self.server.feed_image_in_lull(self.now);
+                in_lulls += self.sent_bytes();
+            }
+            self.server.handle(self.now, Input::Tick, &mut Vec::new());
+            by_ticks += self.sent_bytes();
+        }
+        (in_lulls, by_ticks)
+    }
+}
+
+#[test]
+fn lulls_keep_a_pace_however_many_there_are_and_ticks_take_over_when_they_end() {
+    let mut master = Master::syncing("");
+    let (in_lulls, by_ticks) = master.pass(50, 100);
+    assert!((6_000_000..10_000_000).contains(&in_lulls) && by_ticks == 0, "{in_lulls} and {by_ticks}");
+    assert!(master.pass(11, 0).1 > 0);
+    master.pass(200, 3);
+    assert!(!master.server.is_making_image());
+}
+
+/// Found by a reader: at the gentler pace a large sync passed the replica's limit, and began again for ever.
+#[test]
+fn ticks_are_not_put_off_while_much_of_the_stream_is_held() {
+    let narrow = "client-output-buffer-limit replica 2mb 0 0\n";
+    for (directives, kilobytes, is_urgent) in [("", 800, false), ("", 3000, true), (narrow, 800, true)] {
+        let mut master = Master::syncing(directives);
+        master.pass(80, 3);
+        master.write_kilobytes(kilobytes);
+        assert_eq!(master.pass(15, 3).1 > 0, is_urgent, "{kilobytes} kB, {directives}");
+    }
+}
