@@ -27,17 +27,14 @@ impl Unit<'_> {
         self.place_in(self.db, key)
     }
 
-    #[inline]
+    /// Inlined, for loops over many keys: a place that goes through memory costs as much as finding it.
+    #[inline(always)]
     pub fn place_in(&mut self, db: usize, key: &[u8]) -> Place {
         let now_s = self.now_s();
         self.keyspace.set_clock(now_s);
         let place = self.keyspace.locate(db, key);
         match self.keyspace.at(place) {
-            Some(entry) if self.hides(entry) && !self.keep_expired => {
-                self.keyspace.remove_at(place);
-                self.effects.expired.push((db, key.into()));
-                self.keyspace.locate(db, key)
-            }
+            Some(entry) if self.hides(entry) && !self.keep_expired => self.expire(db, key),
             Some(_) => {
                 if !self.no_touch {
                     self.keyspace.touch(place, now_s);
@@ -48,14 +45,21 @@ impl Unit<'_> {
         }
     }
 
+    /// Deletes a key that is past its time; where it would be.
+    #[cold]
+    fn expire(&mut self, db: usize, key: &[u8]) -> Place {
+        self.keyspace.remove(db, key);
+        self.effects.expired.push((db, key.into()));
+        self.keyspace.locate(db, key)
+    }
+
     /// Where a key is for a reader; `None` when there is none, or it is past its time.
     #[inline]
     pub fn peek(&mut self, key: &[u8]) -> Option<Place> {
         let place = self.keyspace.locate(self.db, key);
         if self.hides(self.keyspace.at(place)?) {
             if !self.keep_expired {
-                self.keyspace.remove_at(place);
-                self.effects.expired.push((self.db, key.into()));
+                self.expire(self.db, key);
             }
             return None;
         }

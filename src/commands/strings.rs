@@ -23,7 +23,7 @@ fn get(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
 
 /// Writes a string where the key is or would be, in its old memory if that fits. The time goes
 /// unless `keep_expire`.
-#[inline]
+#[inline(always)]
 fn put(unit: &mut Unit<'_>, place: Place, key: &[u8], bytes: &[u8], expire: Option<u64>, keep_expire: bool) {
     match unit.keyspace.value_mut(place) {
         Some(Value::Str(string)) => string.assign(bytes),
@@ -273,7 +273,7 @@ fn mset_all(unit: &mut Unit<'_>, pairs: &[&[u8]]) {
     for some in pairs.chunks(2 * AHEAD_MAX) {
         unit.keyspace.look_ahead_strings(unit.db, some.iter().step_by(2).copied());
         for pair in some.chunks_exact(2) {
-            let place = unit.place(pair[0]);
+            let place = unit.place_in(unit.db, pair[0]);
             put(unit, place, pair[0], pair[1], None, false);
         }
     }

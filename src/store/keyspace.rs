@@ -154,7 +154,7 @@ impl Keyspace {
         &self.seed
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn locate(&self, db: usize, key: &[u8]) -> Place {
         Place { db, spot: self.dbs[db].table.locate(key) }
     }

@@ -214,7 +214,7 @@ impl<T: Keyed, M: SegmentMark> Table<T, M> {
         ((hash & PREFIX_MASK) >> (PREFIX_BITS - self.depth)) as usize
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn locate(&self, key: &[u8]) -> Spot {
         let hash = self.seed.hash(key);
         let segment = self.directory[self.slot_of(hash)] as usize;
