@@ -167,3 +167,23 @@ fn a_byte_flipped_anywhere_changes_nothing_or_is_refused() {
         assert!(refused.count() > 10);
     }
 }
+
+/// A soak of hours sees a handful of compactions; these are a day's, of its sizes.
+#[test]
+fn the_file_does_not_grow_from_one_compaction_to_the_next() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut log, ..) = open(dir.path(), 1).unwrap();
+    let (mut rng, mut largest_bytes) = (crate::stdx::Rng::with_seed(1), 0);
+    for index in (256..=48 * 4096).step_by(256) {
+        let entries =
+            (index - 255..=index).map(|at| LogEntry { data: vec![1; rng.usize(50..400)], ..entry(at, 1) });
+        log.append(&Persist { entries: entries.collect(), ..Persist::default() }).unwrap();
+        if index % 4096 == 0 {
+            let state = vec![7; rng.usize(150_000..250_000)];
+            let snapshot = SnapshotRecord { index, term: 1, voters: vec![1], learners: Vec::new(), state };
+            log.append(&Persist { snapshot: Some(snapshot), ..Persist::default() }).unwrap();
+        }
+        largest_bytes = largest_bytes.max(log.path.metadata().unwrap().len());
+    }
+    assert!(largest_bytes < 3 << 20, "{largest_bytes} bytes, after 50 MB were written");
+}
