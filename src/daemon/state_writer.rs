@@ -1,12 +1,19 @@
 //! A thread that keeps what the sentinels told this server. Each change of its replicas is kept too, and the loop
 //! also takes new clients in: it must not wait for a disk that stands still.
 //!
-//! Promise: in order, and what was kept is told to the engine only when it is on the disk.
+//! Promises: in order, and what was kept is told to the engine only when it is on the disk; the file's lock is gone with
+//! the [`StateWriter`], unless the disk stands still.
 
 use crate::disk::state_file::StateFile;
 use crate::server::Input;
 use crate::server::supervised::Record;
-use std::sync::mpsc::{Sender, channel};
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::sync::mpsc::{SendError, Sender, channel};
+use std::time::Duration;
+
+/// How long the end of the process waits for a write under way.
+const LAST_WRITE_MAX: Duration = Duration::from_secs(1);
 
 /// What is to be kept, and under which number the engine waits for it.
 pub struct Order {
@@ -14,13 +21,65 @@ pub struct Order {
     pub record: Record,
 }
 
-/// Starts the thread; it ends with the sender.
-pub fn start(mut file: StateFile, tell: impl Fn(Input) + Send + 'static) -> std::io::Result<Sender<Order>> {
-    let (orders, inbox) = channel();
-    std::thread::Builder::new().name("state".into()).spawn(move || {
-        for Order { ticket, record } in inbox {
-            tell(Input::Kept { ticket, result: file.keep(&record) });
+/// The loop's end of the thread. Orders not begun when it is dropped are neither kept nor answered.
+pub struct StateWriter {
+    orders: Sender<Order>,
+    /// Locked during a write. `None`: given up.
+    file: Arc<Mutex<Option<StateFile>>>,
+}
+
+impl StateWriter {
+    pub fn start(file: StateFile, tell: impl Fn(Input) + Send + 'static) -> std::io::Result<StateWriter> {
+        let (orders, inbox) = channel();
+        let file = Arc::new(Mutex::new(Some(file)));
+        let lent = file.clone();
+        std::thread::Builder::new().name("state".into()).spawn(move || {
+            for Order { ticket, record } in inbox {
+                let Some(result) = lent.lock().as_mut().map(|file| file.keep(&record)) else { return };
+                tell(Input::Kept { ticket, result });
+            }
+        })?;
+        Ok(StateWriter { orders, file })
+    }
+
+    /// Never waits. An error: the thread is gone.
+    pub fn send(&self, order: Order) -> Result<(), SendError<()>> {
+        self.orders.send(order).map_err(|_| SendError(()))
+    }
+}
+
+impl Drop for StateWriter {
+    /// Not left to the thread, which may never run again before the process ends.
+    fn drop(&mut self) {
+        if let Some(mut file) = self.file.try_lock_for(LAST_WRITE_MAX) {
+            *file = None;
         }
-    })?;
-    Ok(orders)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::supervised::Told;
+
+    /// On a busy machine a server that ended in order left its lock file behind.
+    #[test]
+    fn the_lock_file_goes_although_the_thread_does_not_run_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let (file, _) = StateFile::open(dir.path(), 6379, String::new()).unwrap();
+        let ((tell, told), (_go_on, held)) = (channel(), channel::<()>());
+        let stand_still = move |_| {
+            tell.send(()).unwrap();
+            let _ = held.recv();
+        };
+        let writer = StateWriter::start(file, stand_still).unwrap();
+        let (node, group, peers, known) = ("n".into(), "g".into(), Vec::new(), Vec::new());
+        let record = Record { node, group, epoch: 1, told: Told::Master, peers, known, history: None };
+        writer.send(Order { ticket: 1, record }).unwrap();
+        told.recv().unwrap();
+        assert!(dir.path().join("vedette-6379.state.lock").exists());
+        drop(writer);
+        assert!(!dir.path().join("vedette-6379.state.lock").exists());
+        assert!(dir.path().join("vedette-6379.state").exists());
+    }
 }

@@ -28,7 +28,7 @@ pub(super) struct Hands {
     pub(super) log_folder: String,
     pub(super) link: ReplicaLink,
     pub(super) orders: Sender<Order>,
-    pub(super) state: Sender<state_writer::Order>,
+    pub(super) state: state_writer::StateWriter,
     pub(super) garbage: Sender<Vec<Garbage>>,
     /// Has the threads of connections do something.
     pub(super) everywhere: Box<dyn Fn(fn()) + Send>,

@@ -83,7 +83,8 @@ pub(super) fn start_hands(
     };
     let state = {
         let engine = engine.clone();
-        state_writer::start(state, move |input| engine.tell(input)).map_err(cannot_start("state"))?
+        state_writer::StateWriter::start(state, move |input| engine.tell(input))
+            .map_err(cannot_start("state"))?
     };
     let (to_target, to_master) = (material.clone(), material.clone());
     let carrier = migration::carrier(move || to_target.to_target());
