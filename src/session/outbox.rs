@@ -4,9 +4,9 @@
 //! Promises: bounded (who falls behind is cut off, never waited for); what is pushed comes out in
 //! order; nothing is lost between a push and a wait.
 
+use crate::stdx::queue::Queue;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use std::collections::VecDeque;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::Waker;
@@ -54,7 +54,7 @@ pub struct Outbox {
 
 #[derive(Default)]
 struct Inner {
-    queue: VecDeque<Bytes>,
+    queue: Queue<Bytes>,
     bytes: usize,
     /// See [`Outbox::due_bytes`].
     due_bytes: usize,
@@ -96,13 +96,12 @@ impl Outbox {
 
     /// As [`Outbox::push`] of everything in `held`, in no more time for its being much.
     pub fn push_all(&self, held: Outbox, bytes_max: usize) {
-        let Inner { mut queue, bytes, .. } = held.inner.into_inner();
+        let Inner { queue, bytes, .. } = held.inner.into_inner();
         self.change(|inner| {
             if inner.bytes + bytes > bytes_max || inner.closed == Some(Close::Now) {
                 return inner.overrun();
             }
-            inner.queue.drain(..).rev().for_each(|earlier| queue.push_front(earlier));
-            inner.queue = queue;
+            inner.queue.append(queue);
             inner.bytes += bytes;
         });
     }
@@ -204,7 +203,7 @@ impl Outbox {
     pub fn take(&self) -> (Bytes, Drained) {
         let whole = {
             let mut inner = self.inner.lock();
-            let whole = if inner.queue.len() == 1 { inner.queue.pop_front() } else { None };
+            let whole = if inner.queue.has_just_one() { inner.queue.pop_front() } else { None };
             inner.bytes -= whole.as_ref().map_or(0, Bytes::len);
             whole
         };
@@ -253,7 +252,7 @@ impl Inner {
     /// Ends it and frees what waits.
     fn overrun(&mut self) {
         self.closed = Some(Close::Now);
-        self.queue = VecDeque::new();
+        self.queue = Queue::default();
         self.bytes = 0;
     }
 }

@@ -9,6 +9,7 @@ pub mod glob;
 pub mod markup;
 pub mod number;
 pub mod prefetch;
+pub mod queue;
 pub mod sha1;
 pub mod tally;
 pub mod time;
