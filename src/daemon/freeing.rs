@@ -1,11 +1,16 @@
-//! The thread that frees what the engine took out of sight, so that no client waits for it.
+//! The thread that frees what the engine took out of sight, and gives free memory back to the machine, so that no
+//! client waits for either.
 
 use super::memory_meter;
 use crate::store::garbage::Garbage;
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::time::Duration;
 
 /// Less than this is not worth a look at all that the threads hold.
 const PURGE_BYTES_MIN: u64 = 4 << 20;
+/// mimalloc has no thread of its own: pages that have been free for a second (its `purge_delay`) are given back by
+/// whoever calls it next, 7 MB a millisecond, and by nobody in an idle server. This thread comes first.
+const PURGE_PERIOD: Duration = Duration::from_millis(800);
 
 /// Starts the thread; it ends with the sender. `freed` is called when nothing more waits, `everywhere`
 /// with what those threads are to do that made most of the garbage: memory goes back to the machine
@@ -17,7 +22,7 @@ pub fn start(
     let (sender, inbox) = channel::<Vec<Garbage>>();
     std::thread::Builder::new().name("freeing".into()).spawn(move || {
         let mut freed_bytes = 0;
-        while let Ok(garbage) = inbox.recv() {
+        while let Some(garbage) = purge_until_next(&inbox) {
             let before = memory_meter::allocated_bytes();
             drop(garbage);
             inbox.try_iter().for_each(drop);
@@ -34,4 +39,13 @@ pub fn start(
         }
     })?;
     Ok(sender)
+}
+
+fn purge_until_next(inbox: &Receiver<Vec<Garbage>>) -> Option<Vec<Garbage>> {
+    loop {
+        match inbox.recv_timeout(PURGE_PERIOD) {
+            Err(RecvTimeoutError::Timeout) => memory_meter::purge(),
+            next => return next.ok(),
+        }
+    }
 }

@@ -417,6 +417,25 @@ fn what_a_flushed_data_set_took_goes_back_to_the_machine() {
     eventually("most of it was given back", || resident(&mut wire) < at_rest + (full - at_rest) / 3);
 }
 
+/// Found in a trace: it stayed with the process until a later request came by, which then waited for its return.
+#[test]
+fn what_was_freed_in_passing_goes_back_to_the_machine_without_a_request() {
+    let server = Process::vedette(&[]);
+    let mut wire = server.connect();
+    let path = format!("/proc/{}/status", field(&mut wire, "server", "process_id"));
+    let resident_bytes = || {
+        let status = std::fs::read_to_string(&path).unwrap();
+        let kib = status.split_whitespace().skip_while(|word| *word != "RssAnon:").nth(1).unwrap();
+        kib.parse::<u64>().unwrap() * 1024
+    };
+    let value = "v".repeat(1_000_000);
+    (0..100).for_each(|key| assert!(wire.ask(&["SET", &key.to_string(), &value]).is_ok()));
+    let full = resident_bytes();
+    // Too small a part for the engine to ask for a purge.
+    assert_eq!(number(&wire.line("DEL 0 1 2 3 4 5 6 7")), 8);
+    eventually("most of it was given back", || resident_bytes() < full - 4_000_000);
+}
+
 /// Found by a reviewer: what is on its way was held several times over, and the whole data set was evicted for it.
 #[test]
 fn a_large_value_on_its_way_takes_the_room_that_it_needs() {
