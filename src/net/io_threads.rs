@@ -6,7 +6,6 @@
 //! after a turn is offered to the service step by step, with a look at the sockets before each.
 
 use super::connection::{Connection, Desk, together};
-use super::courtesy::Courtesy;
 use super::ready::Ready;
 use super::ring::Ring;
 use super::service::{Service, TOGETHER_MAX};
@@ -19,6 +18,7 @@ use rustix::event::{EventfdFlags, eventfd};
 use rustix::time::Timespec;
 use rustls::ServerConnection;
 use slab::Slab;
+use std::collections::VecDeque;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::OwnedFd;
@@ -31,6 +31,9 @@ use std::time::{Duration, Instant};
 const EVENTS_MAX: usize = 256;
 /// Most steps of other work after one turn.
 const LULL_STEPS: usize = 3;
+/// Between two turns of a replica that catches up after a full sync. Without it every turn of every client would carry a
+/// share of the arrears, and the replica would want a whole core for them.
+const CATCH_UP_REST: Duration = Duration::from_micros(900);
 /// Numbers that no connection has.
 const ALARM: usize = usize::MAX;
 const DOOR: usize = usize::MAX - 1;
@@ -137,6 +140,8 @@ struct Thread<S> {
     connections: Slab<Connection>,
     /// Whose turn it is next.
     turn: Vec<usize>,
+    /// Whose turn comes at that moment, whatever their news; the earliest first.
+    resting: VecDeque<(Instant, usize)>,
     desk: Desk,
     /// What is left of [`LULL_STEPS`].
     lull_steps: usize,
@@ -161,6 +166,7 @@ impl<S: Service> Thread<S> {
             ready,
             connections: Slab::new(),
             turn: Vec::new(),
+            resting: VecDeque::new(),
             desk: Desk::default(),
             lull_steps: 0,
             deadline: None,
@@ -169,17 +175,10 @@ impl<S: Service> Thread<S> {
 
     fn run(mut self) {
         let mut events = Vec::with_capacity(EVENTS_MAX);
-        let mut catching_up = None;
         while self.errands() {
             self.sleep(&mut events);
             self.serve();
             self.end_late();
-            // Turn after turn for a replica that is behind is long work like any other, while no client asks.
-            if !self.turn.iter().any(|&number| self.connections[number].is_behind()) {
-                catching_up = None;
-            } else if events.is_empty() {
-                catching_up.get_or_insert_with(Courtesy::begin).step_aside();
-            }
         }
     }
 
@@ -235,7 +234,12 @@ impl<S: Service> Thread<S> {
         let patience = if has_news || !self.turn.is_empty() || self.lull_steps > 0 {
             Some(Duration::ZERO)
         } else {
-            self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()))
+            let rested = self.resting.front().map(|&(until, _)| until);
+            self.deadline
+                .into_iter()
+                .chain(rested)
+                .min()
+                .map(|moment| moment.saturating_duration_since(Instant::now()))
         };
         let patience = patience.and_then(|patience| Timespec::try_from(patience).ok());
         events.clear();
@@ -248,6 +252,12 @@ impl<S: Service> Thread<S> {
                 connection.socket.heard(event.flags);
                 give_turn(&mut self.turn, number, connection);
             }
+        }
+        while let Some(&(until, number)) = self.resting.front()
+            && until <= Instant::now()
+        {
+            self.resting.pop_front();
+            self.turn.push(number);
         }
         for number in woken {
             if let Some(connection) = self.connections.get_mut(number) {
@@ -294,7 +304,12 @@ impl<S: Service> Thread<S> {
             return self.end(number);
         }
         if connection.wants_turn(&*self.service) {
-            give_turn(&mut self.turn, number, connection);
+            connection.has_turn = true;
+            if connection.is_behind() {
+                self.resting.push_back((Instant::now() + CATCH_UP_REST, number));
+            } else {
+                self.turn.push(number);
+            }
         }
         if let Some(deadline) = connection.deadline {
             self.deadline = Some(self.deadline.map_or(deadline, |earliest| earliest.min(deadline)));
@@ -314,6 +329,7 @@ impl<S: Service> Thread<S> {
         late.into_iter().for_each(|(number, _)| self.end(number));
         // Who speaks on after he was told to go has a turn coming, and his number is given to the next who comes.
         self.turn.retain(|&number| self.connections.contains(number));
+        self.resting.retain(|&(_, number)| self.connections.contains(number));
     }
 
     fn end(&mut self, number: usize) {

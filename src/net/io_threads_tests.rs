@@ -298,3 +298,36 @@ fn who_speaks_on_after_an_error_is_ended_with_a_turn_still_his() {
     other.write_all(b"one\r\n").unwrap();
     assert_eq!(stage.heard(&mut other, 9), "$3\r\none\r\n");
 }
+
+#[test]
+fn arrears_leave_between_rests_which_end_by_themselves() {
+    const ARREARS_BYTES: usize = 2 << 20;
+    let mut stage = Stage::new();
+    let mut replica = stage.client();
+    replica.set_read_timeout(None).unwrap();
+    stage.turn();
+    let (outbox, held) = (stage.thread.service.outboxes.lock()[0].clone(), Outbox::default());
+    held.push(vec![b'x'; ARREARS_BYTES].into(), usize::MAX);
+    outbox.push_all(held, usize::MAX);
+    let reader = std::thread::spawn(move || {
+        let mut heard = Vec::new();
+        replica.read_to_end(&mut heard).map(|_| heard)
+    });
+    while stage.thread.resting.is_empty() {
+        assert!(outbox.has_pending(), "all has left without a rest");
+        stage.turn();
+    }
+    stage.thread.resting[0].0 += Duration::from_secs(3600);
+    outbox.push("news".into(), usize::MAX);
+    let waiting_bytes = outbox.len();
+    stage.turn();
+    assert_eq!(outbox.len(), waiting_bytes, "news do not end a rest");
+    stage.thread.resting[0].0 = Instant::now();
+    outbox.close(Close::AfterFlush);
+    // Nobody rings from here on.
+    while !stage.thread.connections.is_empty() {
+        stage.thread.sleep(&mut stage.events);
+        stage.thread.serve();
+    }
+    assert_eq!(&reader.join().unwrap().unwrap()[ARREARS_BYTES..], b"news");
+}

@@ -84,3 +84,21 @@ fn ticks_are_not_put_off_while_much_of_the_stream_is_held() {
         assert_eq!(master.pass(15, 3).1 > 0, is_urgent, "{kilobytes} kB, {directives}");
     }
 }
+
+#[test]
+fn one_long_lull_takes_only_a_few_slices() {
+    let (in_lulls, _) = Master::syncing("").pass(1, 100);
+    assert!((100_000..300_000).contains(&in_lulls), "{in_lulls}");
+}
+
+#[test]
+fn the_walk_stays_close_to_a_replica_that_does_not_read() {
+    let (mut master, mut slices) = (Master::syncing(""), 0);
+    for _ in 0..100 {
+        master.now.mono = master.now.mono + Duration::from_millis(1);
+        slices += usize::from(master.server.feed_image_in_lull(master.now));
+    }
+    assert!((8..32).contains(&slices), "{slices}");
+    master.pass(200, 3);
+    assert!(!master.server.is_making_image());
+}

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 /// Of what others send to one client, a replica above all, so much leaves in one turn besides what is due: it
 /// keeps up with whatever they write, and catches up without their waiting for it.
-const CATCH_UP_BYTES: usize = 128 * 1024;
+const CATCH_UP_BYTES: usize = 64 * 1024;
 /// Both together.
 const TURN_BYTES_MAX: usize = 4 << 20;
 /// So long the peer may take to close after us.

@@ -23,6 +23,11 @@ const SLICES: usize = 8;
 const LULL_SLICE_WORTH: Duration = Duration::from_micros(475);
 /// And by no more than this in all: so soon they take over when clients fall silent.
 const LULL_LEAD_MAX: Duration = Duration::from_millis(10);
+/// A lead that a stall has used up is won back slowly, for clients have their own arrears then: slices in lulls are so far
+/// apart on average,
+const LULL_SLICE_GAP: Duration = Duration::from_micros(380);
+/// and those of so much time may come together.
+const LULL_BURST: Duration = Duration::from_micros(1200);
 /// The stream waits in memory until the image is sent. Unless that grows so many times as fast, ticks are not put off.
 const IMAGE_PER_STREAM_MIN: u64 = 11;
 /// Nor from this part of what may wait for a replica on: a sync that is cut off begins again.
@@ -38,15 +43,20 @@ impl Server {
     /// depends on its being called.
     pub fn feed_image_in_lull(&mut self, now: Now) -> bool {
         let put_off = self.replication.next_image.max(now.mono) + LULL_SLICE_WORTH;
+        let spaced = self.replication.next_lull_slice.max(now.mono) + LULL_SLICE_GAP;
         let stands_still = self.loading || self.scripting.is_busy() || self.admin.snapshot.is_ending();
-        if stands_still || put_off > now.mono + LULL_LEAD_MAX {
+        if stands_still || put_off > now.mono + LULL_LEAD_MAX || spaced > now.mono + LULL_BURST {
             return false;
         }
         let Some(mut image) = self.replication.image.take() else { return false };
-        let is_due = self.is_wanted_further(&image) && !self.is_urgent(&image);
+        let is_gentle = !self.is_urgent(&image);
+        let is_due = is_gentle && self.is_wanted_further(&image);
+        if is_gentle {
+            // Also while the readers are behind: ticks would be no quicker.
+            (self.replication.next_image, self.replication.next_lull_slice) = (put_off, spaced);
+        }
         if is_due {
             self.walk_on(&mut image);
-            self.replication.next_image = put_off;
         }
         self.hand_out(image);
         is_due
@@ -137,6 +147,8 @@ impl Server {
                 }
                 let announce = format!("+FULLRESYNC {} {}\r\n", stream.replid(), stream.offset());
                 self.replication.image = Some(Image::new(stream.offset(), mark, transit));
+                // A pause after the first slice, in which lulls can take over.
+                self.replication.image_slices = SLICES - 1;
                 self.replication.replicas.join_image(&Bytes::from(announce), &limit);
                 self.log(
                     Level::Info,

@@ -13,8 +13,9 @@ use std::collections::VecDeque;
 /// What may wait on one connection; the rest stays here, where it is shared.
 const OUTBOX_BYTES: usize = 512 * 1024;
 const CHUNK_BYTES_MAX: usize = 128 * 1024;
-/// How far the walk may be ahead of its slowest reader.
-const AHEAD_BYTES: usize = 16 * 1024 * 1024;
+/// How far the walk may be ahead of its slowest reader. A lead is fresh memory, which clients wait for, and makes no
+/// reader quicker.
+const AHEAD_BYTES: usize = 1024 * 1024;
 /// The largest image for a reader that must be told its length first (no `capa eof`).
 const WHOLE_BYTES: usize = 256 * 1024 * 1024;
 /// Of the mark that ends an image whose length was not announced.

@@ -133,6 +133,7 @@ pub struct Replication {
     next_getack: Instant,
     next_check: Instant,
     next_image: Instant,
+    next_lull_slice: Instant,
     /// Of all images so far.
     image_slices: usize,
     /// WAIT came: acknowledgements are asked for at the end of this batch.
@@ -168,6 +169,7 @@ impl Replication {
             next_getack: Instant::ZERO,
             next_check: Instant::ZERO,
             next_image: Instant::ZERO,
+            next_lull_slice: Instant::ZERO,
             image_slices: 0,
             getack_wanted: false,
         }
