@@ -133,8 +133,9 @@ pub struct Replication {
     next_getack: Instant,
     next_check: Instant,
     next_image: Instant,
+    /// When a slice in a lull would be due if none came together.
     next_lull_slice: Instant,
-    /// Of all images so far.
+    /// Taken by ticks; says where in a burst they are.
     image_slices: usize,
     /// WAIT came: acknowledgements are asked for at the end of this batch.
     getack_wanted: bool,
