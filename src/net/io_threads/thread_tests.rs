@@ -9,7 +9,8 @@ use crate::session::outbox::Hold;
 use crate::session::{Close, Passage, Refusal, SessionId, Stop, Turn};
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::atomic::AtomicUsize;
 
 /// Far more than a socket holds.
 const UNTAKEN_BYTES_MAX: usize = 24 << 20;
