@@ -34,8 +34,8 @@ pub(super) struct Engine {
     request_bytes_max: AtomicUsize,
     /// Seconds; 0: never.
     keepalive_s: AtomicU64,
-    /// As the loop last saw it; spares connections the lock when there is no full sync.
-    pub(super) is_making_image: AtomicBool,
+    /// As the loop last saw it; spares connections the lock when no snapshot is being made.
+    pub(super) is_walking: AtomicBool,
     /// When it was last told that connections cannot be accepted.
     told_accept: Mutex<Instant>,
     /// And that a stranger knocked.
@@ -56,7 +56,7 @@ impl Engine {
             bulk_bytes_max: AtomicUsize::new(0),
             request_bytes_max: AtomicUsize::new(0),
             keepalive_s: AtomicU64::new(0),
-            is_making_image: AtomicBool::new(false),
+            is_walking: AtomicBool::new(false),
             told_accept: Mutex::new(Instant::ZERO),
             told_suspect: Mutex::new(Instant::ZERO),
             stirred: Notify::new(),
@@ -126,11 +126,11 @@ impl Service for Engine {
     }
 
     fn wants_lull(&self) -> bool {
-        self.is_making_image.load(Relaxed)
+        self.is_walking.load(Relaxed)
     }
 
     fn use_lull(&self) -> bool {
-        self.act(Server::feed_image_in_lull)
+        self.act(Server::walk_in_lull)
     }
 
     fn close(&self, id: SessionId) {

@@ -193,7 +193,7 @@ async fn turn(
             }
             let (wakeup, oom) = (server.next_wakeup(now), server.oom_standing());
             is_ending = server.is_ending();
-            engine.is_making_image.store(server.is_making_image(), Relaxed);
+            engine.is_walking.store(server.is_walking(), Relaxed);
             walk = (server.is_walking() && !is_ending).then(|| walk.unwrap_or_else(Courtesy::begin));
             // Slices of a walk follow each other closely: whoever waits for the engine comes in between.
             MutexGuard::unlock_fair(server);

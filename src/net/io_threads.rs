@@ -1,7 +1,8 @@
 //! The threads that serve clients; connections are dealt out among them. `thread` is what each of them does, `door` how
-//! others reach it.
+//! others reach it, `lull` when it has time for other work.
 
 mod door;
+mod lull;
 mod thread;
 
 use super::ring::Ring;

@@ -38,7 +38,7 @@ pub trait Service: Send + Sync + 'static {
         false
     }
 
-    /// Clients have just been answered and nobody waits: the moment for some tens of microseconds of other work.
+    /// Clients have just been answered and nobody waits: the moment for a tenth of a millisecond of other work.
     /// Whether there was any.
     fn use_lull(&self) -> bool {
         false

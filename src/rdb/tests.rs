@@ -4,7 +4,7 @@ mod large;
 
 use super::*;
 use crate::store::stream_group::{Group, Pending};
-use crate::store::{Hash, Keyspace, List, Set, SnapshotSink, Str, Stream, StreamId, Value, ZSet};
+use crate::store::{Hash, Keyspace, List, Set, SliceSize, SnapshotSink, Str, Stream, StreamId, Value, ZSet};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
@@ -67,7 +67,7 @@ fn sample() -> Keyspace {
 
 fn image(keyspace: &mut Keyspace, position: Option<&Position>) -> Vec<u8> {
     assert!(keyspace.begin_snapshot(Box::new(ImageWriter::new(Manner::default(), position, 0))));
-    while !keyspace.step_snapshot(7) {}
+    while !keyspace.step_snapshot(SliceSize::of_entries(7)) {}
     let sink: Box<dyn std::any::Any> = keyspace.take_snapshot_sink().unwrap();
     sink.downcast::<ImageWriter>().unwrap().finish()
 }

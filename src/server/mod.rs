@@ -19,6 +19,7 @@ pub mod function;
 pub mod gate;
 pub mod latency;
 pub mod loading;
+mod lull;
 pub mod migrate;
 pub mod monitor;
 pub mod notify;
@@ -246,7 +247,7 @@ impl Server {
             }
             Input::SnapshotPartWritten => {
                 self.snapshot_part_written();
-                self.tick_snapshot();
+                self.tick_snapshot(now);
             }
             Input::SnapshotEnded { result } => self.snapshot_ended(now, result),
             Input::Terminate { by_interrupt } if self.scripting.is_busy() => {

@@ -47,7 +47,7 @@ impl Server {
         self.hub.end_pause(Some(now.mono));
         self.expire_blocked(now);
         self.tick_replication(now);
-        self.tick_snapshot();
+        self.tick_snapshot(now);
         self.end_log_waits(now);
         if self.is_evicting() {
             self.evict(now);

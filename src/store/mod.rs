@@ -53,7 +53,7 @@ pub use list::List;
 pub use packed::Word;
 pub use seed::HashSeed;
 pub use set::Set;
-pub use snapshot::SnapshotSink;
+pub use snapshot::{SliceSize, SnapshotSink};
 pub use stream::Stream;
 pub use stream_id::StreamId;
 pub use string::Str;

@@ -43,10 +43,21 @@ pub trait SnapshotSink: Any + Send {
     }
 }
 
-/// Copied in some tens of microseconds, which is what a client may have to wait for a slice.
-const SLICE_BYTES: usize = 64 * 1024;
+/// How much is written before others have their turn: a slice ends at whichever it reaches first.
+#[derive(Clone, Copy, Debug)]
+pub struct SliceSize {
+    pub entries: usize,
+    pub bytes: usize,
+}
 
-/// How much is written before others have their turn.
+impl SliceSize {
+    /// So many, or what is copied in some tens of microseconds, which a client may have to wait.
+    pub const fn of_entries(entries: usize) -> Self {
+        SliceSize { entries, bytes: 64 * 1024 }
+    }
+}
+
+/// What is left of a slice.
 pub(super) struct Slice {
     entries: usize,
     /// What the sink holds when it ends.
@@ -105,13 +116,13 @@ impl SegmentMark for Mark {
 }
 
 impl Snapshot {
-    /// The next slice, of at most so many entries. What the sink has put off is the first that it is spent on.
-    pub(super) fn begin_slice(&mut self, entries: usize) -> Slice {
-        let held_bytes = self.sink.held_bytes() + SLICE_BYTES;
+    /// The next slice. What the sink has put off is the first that it is spent on.
+    pub(super) fn begin_slice(&mut self, size: SliceSize) -> Slice {
+        let held_bytes = self.sink.held_bytes() + size.bytes;
         while self.sink.is_behind() && self.sink.held_bytes() < held_bytes {
             self.sink.catch_up();
         }
-        Slice { entries: entries.max(1), held_bytes }
+        Slice { entries: size.entries.max(1), held_bytes }
     }
 
     /// Whether some of the segment is still to be written; its flags are this snapshot's then.

@@ -5,6 +5,7 @@ use super::keyspace::{Keyspace, NoDatabase};
 use super::snapshot::SnapshotSink;
 use super::{Str, Value};
 use crate::stdx::Rng;
+use crate::store::SliceSize;
 use std::collections::BTreeMap;
 
 const START_MS: u64 = 1_000_000;
@@ -126,13 +127,13 @@ fn a_snapshot_is_one_point_in_time_under_any_writes() {
         for _ in 0..2 {
             // What one that was given up has noted means nothing to the next.
             keyspace.begin_snapshot(Box::<Collect>::default());
-            keyspace.step_snapshot(50);
+            keyspace.step_snapshot(SliceSize::of_entries(50));
             (0..50).for_each(|_| change(&mut keyspace, &mut model, &mut rng, keys * 2, false));
             keyspace.take_snapshot_sink();
             let expected = model.clone();
             assert!(keyspace.begin_snapshot(Box::<Collect>::default()));
             assert!(!keyspace.begin_snapshot(Box::<Collect>::default()), "one at a time");
-            while !keyspace.step_snapshot(rng.usize(1..200)) {
+            while !keyspace.step_snapshot(SliceSize::of_entries(rng.usize(1..200))) {
                 for _ in 0..rng.u32(..60) {
                     change(&mut keyspace, &mut model, &mut rng, keys * 2, seed % 3 == 0);
                 }
@@ -169,7 +170,7 @@ fn a_write_costs_a_snapshot_one_entry() {
     }
     keyspace.remove(0, b"2001");
     assert_eq!(keyspace.snapshot_written(), 3);
-    while !keyspace.step_snapshot(100) {}
+    while !keyspace.step_snapshot(SliceSize::of_entries(100)) {}
     let sink: Box<dyn std::any::Any> = keyspace.take_snapshot_sink().unwrap();
     assert!(sink.downcast::<Collect>().unwrap().0 == expected);
 }
@@ -185,7 +186,7 @@ fn a_slice_of_large_values_is_short() {
     keyspace.begin_snapshot(Box::<Collect>::default());
     let mut lengths = Vec::new();
     loop {
-        let done = keyspace.step_snapshot(1000);
+        let done = keyspace.step_snapshot(SliceSize::of_entries(1000));
         let sink: &mut dyn std::any::Any = keyspace.snapshot_sink().unwrap();
         lengths.push(sink.downcast_mut::<Collect>().unwrap().0.len());
         if done {
@@ -205,11 +206,11 @@ fn a_snapshot_survives_a_full_sync() {
     }
     let expected = image(&keyspace);
     keyspace.begin_snapshot(Box::<Collect>::default());
-    keyspace.step_snapshot(500);
+    keyspace.step_snapshot(SliceSize::of_entries(500));
     let mut other = Keyspace::new(2);
     other.insert(0, b"new", value(1), None);
     keyspace.replace_data(other);
-    while !keyspace.step_snapshot(100) {}
+    while !keyspace.step_snapshot(SliceSize::of_entries(100)) {}
     let sink: Box<dyn std::any::Any> = keyspace.take_snapshot_sink().unwrap();
     assert!(sink.downcast::<Collect>().unwrap().0 == expected);
     assert_eq!(keyspace.total_len(), 1);
@@ -247,7 +248,7 @@ fn thousands_of_empty_databases_are_in_nobodys_way() {
     keyspace.swap_dbs(7, 40_000);
     assert_eq!(keyspace.occupied().collect::<Vec<_>>(), [300, 40_000, LAST]);
     assert_eq!((keyspace.clear(7), keyspace.clear(40_000)), (0, 1));
-    while !keyspace.step_snapshot(1) {}
+    while !keyspace.step_snapshot(SliceSize::of_entries(1)) {}
     let sink: Box<dyn std::any::Any> = keyspace.take_snapshot_sink().unwrap();
     assert!(sink.downcast::<Collect>().unwrap().0 == expected);
     let (gone, is_cut_short) = keyspace.expire_some(START_MS + 1, 100);

@@ -1,14 +1,14 @@
-//! Who takes the slices of a full sync, in virtual time: whoever has answered clients, or the ticks.
+//! Who takes the slices of a full sync or a save, in virtual time: whoever has answered clients, or the ticks.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use vedette::config::server::ServerConfig;
 use vedette::resp::{Batch, Limits, Parser};
-use vedette::server::{Input, Server};
+use vedette::server::{Action, Input, Server};
 use vedette::session::{Outbox, SessionId};
 use vedette::stdx::time::{Duration, Now};
 
-/// A master of 20 MB that has begun to send them.
+/// A master of 20 MB that has begun to send or to save them.
 struct Master {
     server: Server,
     now: Now,
@@ -18,6 +18,10 @@ struct Master {
 
 impl Master {
     fn syncing(directives: &str) -> Self {
+        Master::asked(directives, "REPLCONF capa eof capa psync2\r\nPSYNC ? -1\r\n")
+    }
+
+    fn asked(directives: &str, requests: &str) -> Self {
         let (mut config, now) = (ServerConfig::default(), Now::at_millis(1_700_000_000_000));
         config.apply_text(directives, "test").unwrap();
         let (mut server, to_replica) = (Server::new(config, 7, now), Arc::new(Outbox::default()));
@@ -26,7 +30,7 @@ impl Master {
             .map(|outbox| server.open(now, address, address, outbox).unwrap().0);
         let mut master = Master { server, now, client, to_replica };
         master.write_kilobytes(20_000);
-        master.run(replica, "REPLCONF capa eof capa psync2\r\nPSYNC ? -1\r\n");
+        master.run(replica, requests);
         master.sent_bytes();
         master
     }
@@ -53,7 +57,7 @@ impl Master {
         for _ in 0..milliseconds {
             self.now.mono = self.now.mono + Duration::from_millis(1);
             for _ in 0..lull_steps {
-                self.server.feed_image_in_lull(self.now);
+                self.server.walk_in_lull(self.now);
                 in_lulls += self.sent_bytes();
             }
             self.server.handle(self.now, Input::Tick, &mut Vec::new());
@@ -67,10 +71,10 @@ impl Master {
 fn lulls_keep_a_pace_however_many_there_are_and_ticks_take_over_when_they_end() {
     let mut master = Master::syncing("");
     let (in_lulls, by_ticks) = master.pass(50, 100);
-    assert!((6_000_000..10_000_000).contains(&in_lulls) && by_ticks == 0, "{in_lulls} and {by_ticks}");
+    assert!((5_000_000..8_000_000).contains(&in_lulls) && by_ticks == 0, "{in_lulls} and {by_ticks}");
     assert!(master.pass(11, 0).1 > 0);
     master.pass(200, 3);
-    assert!(!master.server.is_making_image());
+    assert!(!master.server.is_walking());
 }
 
 /// Found by a reader: at the gentler pace a large sync passed the replica's limit, and began again for ever.
@@ -96,9 +100,60 @@ fn the_walk_stays_close_to_a_replica_that_does_not_read() {
     let (mut master, mut slices) = (Master::syncing(""), 0);
     for _ in 0..100 {
         master.now.mono = master.now.mono + Duration::from_millis(1);
-        slices += usize::from(master.server.feed_image_in_lull(master.now));
+        slices += usize::from(master.server.walk_in_lull(master.now));
     }
     assert!((8..32).contains(&slices), "{slices}");
     master.pass(200, 3);
-    assert!(!master.server.is_making_image());
+    assert!(!master.server.is_walking());
+}
+
+#[test]
+fn a_sync_that_would_pass_the_limit_in_the_end_hurries_early() {
+    for (limit, is_urgent) in [("3mb", true), ("6mb", false)] {
+        let mut master = Master::syncing(&format!("client-output-buffer-limit replica {limit} 0 0\n"));
+        // A fifth of the walk, and about a fifth of the lower limit.
+        master.pass(30, 3);
+        master.write_kilobytes(630);
+        assert_eq!(master.pass(15, 3).1 > 0, is_urgent, "{limit}");
+    }
+}
+
+/// Parts made in lulls and by ticks in so many milliseconds, with a disk that takes each at once.
+fn parts(master: &mut Master, milliseconds: usize, has_lulls: bool) -> (usize, usize) {
+    let count =
+        |actions: Vec<Action>| actions.iter().filter(|it| matches!(it, Action::SnapshotPart { .. })).count();
+    let (mut in_lulls, mut by_ticks) = (Vec::new(), Vec::new());
+    for _ in 0..milliseconds {
+        master.now.mono = master.now.mono + Duration::from_millis(1);
+        if has_lulls {
+            master.server.walk_in_lull(master.now);
+            in_lulls.extend(master.server.take_actions());
+        }
+        master.server.handle(master.now, Input::SnapshotPartWritten, &mut by_ticks);
+    }
+    (count(in_lulls), count(by_ticks))
+}
+
+#[test]
+fn a_save_in_the_background_goes_on_in_lulls_and_ends_without_them() {
+    let mut master = Master::asked("", "BGSAVE\r\n");
+    assert_eq!(parts(&mut master, 50, true), (50, 0));
+    parts(&mut master, 300, false);
+    assert!(!master.server.is_walking());
+}
+
+#[test]
+fn lulls_do_not_slow_a_save_that_somebody_waits_for() {
+    let (in_lulls, by_ticks) = parts(&mut Master::asked("", "SAVE\r\n"), 50, true);
+    assert!(in_lulls == 0 && by_ticks > 0, "{in_lulls} and {by_ticks}");
+}
+
+#[test]
+fn lulls_do_not_run_ahead_of_the_disk() {
+    let (mut master, mut slices) = (Master::asked("", "BGSAVE\r\n"), 0);
+    for _ in 0..100 {
+        master.now.mono = master.now.mono + Duration::from_millis(1);
+        slices += usize::from(master.server.walk_in_lull(master.now));
+    }
+    assert_eq!(slices, 1);
 }

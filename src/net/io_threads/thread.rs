@@ -4,6 +4,7 @@
 //! after a turn is offered to the service step by step, with a look at the sockets before each.
 
 use super::door::{Accepted, Alarm, Door, Errand};
+use super::lull::{self, Lull};
 use crate::net::connection::{Connection, Desk, together};
 use crate::net::ready::Ready;
 use crate::net::ring::Ring;
@@ -13,7 +14,7 @@ use crate::session::Outbox;
 use parking_lot::Mutex;
 use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, Event, EventData, EventFlags};
-use rustix::event::{EventfdFlags, eventfd};
+use rustix::event::{EventfdFlags, PollFd, PollFlags, eventfd};
 use rustix::time::Timespec;
 use slab::Slab;
 use std::collections::VecDeque;
@@ -27,11 +28,11 @@ use std::time::{Duration, Instant};
 
 /// Sockets served in one turn: the first reply waits until the last request has run.
 const EVENTS_MAX: usize = 256;
-/// Most steps of other work after one turn.
-const LULL_STEPS: usize = 3;
 /// Between two turns of a replica that catches up after a full sync. Without it every turn of every client would carry a
 /// share of the arrears, and the replica would want a whole core for them.
-const CATCH_UP_REST: Duration = Duration::from_micros(900);
+const CATCH_UP_REST: Duration = Duration::from_micros(1500);
+/// A lull may end a rest so much earlier.
+const CATCH_UP_LEEWAY: Duration = Duration::from_millis(1);
 /// Numbers that no connection has.
 const ALARM: usize = usize::MAX;
 const DOOR: usize = usize::MAX - 1;
@@ -51,8 +52,7 @@ pub(super) struct Thread<S> {
     /// Whose turn comes at that moment, whatever their news; the earliest first.
     resting: VecDeque<(Instant, usize)>,
     desk: Desk,
-    /// What is left of [`LULL_STEPS`].
-    lull_steps: usize,
+    lull: Lull,
     /// The earliest moment by which a client must have logged in.
     deadline: Option<Instant>,
 }
@@ -76,7 +76,7 @@ impl<S: Service> Thread<S> {
             turn: Vec::new(),
             resting: VecDeque::new(),
             desk: Desk::default(),
-            lull_steps: 0,
+            lull: Lull::Unwanted,
             deadline: None,
         })
     }
@@ -139,7 +139,11 @@ impl<S: Service> Thread<S> {
         self.alarm.asleep.store(true, Ordering::Release);
         let mut woken = Vec::new();
         let has_news = self.ready.poll(&mut Context::from_waker(&self.waker), &mut woken).is_ready();
-        let patience = if has_news || !self.turn.is_empty() || self.lull_steps > 0 {
+        let is_idle = !has_news && self.turn.is_empty();
+        let wants_lull = self.lull != Lull::Unwanted;
+        let lull_begins =
+            is_idle && wants_lull && self.lull.begins(Instant::now(), || stays_silent(&self.poll));
+        let patience = if !is_idle || wants_lull {
             Some(Duration::ZERO)
         } else {
             let rested = self.resting.front().map(|&(until, _)| until);
@@ -161,8 +165,9 @@ impl<S: Service> Thread<S> {
                 give_turn(&mut self.turn, number, connection);
             }
         }
+        let leeway = if lull_begins { CATCH_UP_LEEWAY } else { Duration::ZERO };
         while let Some(&(until, number)) = self.resting.front()
-            && until <= Instant::now()
+            && until <= Instant::now() + leeway
         {
             self.resting.pop_front();
             self.turn.push(number);
@@ -175,8 +180,8 @@ impl<S: Service> Thread<S> {
     }
 
     fn serve(&mut self) {
-        if self.turn.is_empty() && self.lull_steps > 0 {
-            self.lull_steps = if self.service.use_lull() { self.lull_steps - 1 } else { 0 };
+        if self.turn.is_empty() {
+            self.lull.step(|| self.service.use_lull());
         }
         let mut turn = std::mem::take(&mut self.turn);
         for some in turn.chunks(TOGETHER_MAX) {
@@ -199,8 +204,9 @@ impl<S: Service> Thread<S> {
         // Its memory is used again.
         turn.append(&mut self.turn);
         self.turn = turn;
-        if std::mem::take(&mut self.desk.was_asked) && self.service.wants_lull() {
-            self.lull_steps = LULL_STEPS;
+        if std::mem::take(&mut self.desk.was_asked) && (self.service.wants_lull() || !self.resting.is_empty())
+        {
+            self.lull.want(Instant::now());
         }
     }
 
@@ -244,6 +250,12 @@ impl<S: Service> Thread<S> {
         let connection = self.connections.remove(number);
         self.service.close(connection.id());
     }
+}
+
+/// Whether nothing happens for a moment. The time limit of epoll itself would be rounded up to a millisecond.
+fn stays_silent(poll: &OwnedFd) -> bool {
+    let silence = Timespec::try_from(lull::SILENCE).unwrap_or_default();
+    rustix::event::poll(&mut [PollFd::new(poll, PollFlags::IN)], Some(&silence)) == Ok(0)
 }
 
 fn give_turn(turn: &mut Vec<usize>, number: usize, connection: &mut Connection) {

@@ -138,6 +138,17 @@ impl Stage {
         String::from_utf8(heard).unwrap()
     }
 
+    /// Turns for which the thread has to wake up by itself.
+    fn unrung_until(&mut self, is_done: impl Fn(&Thread<Repeater>) -> bool) {
+        let given_up = Instant::now() + Duration::from_secs(30);
+        while !is_done(&self.thread) {
+            self.thread.deadline = Some(given_up);
+            self.thread.sleep(&mut self.events);
+            assert!(Instant::now() < given_up, "the thread does not get there by itself");
+            self.thread.serve();
+        }
+    }
+
     /// As `Thread::run` has it, but without sleep: the kernel may be slow to tell the client.
     fn turn(&mut self) {
         self.thread.door.bell.wake_by_ref();
@@ -325,10 +336,6 @@ fn arrears_leave_between_rests_which_end_by_themselves() {
     assert_eq!(outbox.len(), waiting_bytes, "news do not end a rest");
     stage.thread.resting[0].0 = Instant::now();
     outbox.close(Close::AfterFlush);
-    // Nobody rings from here on.
-    while !stage.thread.connections.is_empty() {
-        stage.thread.sleep(&mut stage.events);
-        stage.thread.serve();
-    }
+    stage.unrung_until(|thread| thread.connections.is_empty());
     assert_eq!(&reader.join().unwrap().unwrap()[ARREARS_BYTES..], b"news");
 }

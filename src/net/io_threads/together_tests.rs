@@ -93,6 +93,6 @@ fn a_lull_begins_when_nothing_is_left_to_send_and_ends_by_itself() {
     service.outboxes.lock()[1].push("stream".into(), 100);
     stage.turn();
     assert_eq!((arrived(&clients[1]), service.lull_steps.load(Ordering::Relaxed)), ("stream".into(), 0));
-    (0..10).for_each(|_| stage.turn());
-    assert_eq!(service.lull_steps.load(Ordering::Relaxed), LULL_STEPS);
+    stage.unrung_until(|thread| thread.lull == Lull::Unwanted);
+    assert_eq!(service.lull_steps.load(Ordering::Relaxed), lull::STEPS);
 }

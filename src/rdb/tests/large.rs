@@ -62,7 +62,7 @@ fn slices(keyspace: &mut Keyspace, compress: bool, mut between: impl FnMut(&mut 
     let mut slices = Vec::new();
     loop {
         between(keyspace);
-        if keyspace.step_snapshot(50) {
+        if keyspace.step_snapshot(SliceSize::of_entries(50)) {
             let sink: Box<dyn Any> = keyspace.take_snapshot_sink().unwrap();
             slices.push(sink.downcast::<ImageWriter>().unwrap().finish());
             return slices;

@@ -8,18 +8,20 @@ mod flushed;
 
 use super::super::{Action, Level, Server};
 use crate::commands::CommandError;
-use crate::rdb::{ImageWriter, Manner};
+use crate::rdb::{ImageWriter, Manner, PART_BYTES};
 use crate::resp::Writer;
 use crate::server::aof::base::FileWriter;
+use crate::server::lull::{self, Pace};
 use crate::session::{Session, SessionId};
 use crate::stdx::time::{Duration, Instant, Now, Wall};
+use crate::store::{SliceSize, SnapshotSink};
 use bytes::Bytes;
 use std::any::Any;
 
 type Done = Result<(), CommandError>;
 
-/// Entries of one slice: some tens of microseconds of small values. One of larger values has fewer.
-const SLICE_ENTRIES: usize = 500;
+/// Some tens of microseconds.
+const TICK_SLICE: SliceSize = SliceSize::of_entries(500);
 /// Writes wait so long for the end of the process, however long its snapshot takes.
 const ENDING_MAX: Duration = Duration::from_secs(24 * 3600);
 /// After a failure the next automatic attempt waits.
@@ -57,6 +59,7 @@ struct Running {
     flushers: Vec<SessionId>,
     /// A part is being written.
     ahead_bytes: usize,
+    pace: Pace,
     walked: bool,
     /// It holds all that was ever acknowledged: writes were held back when it began.
     is_last: bool,
@@ -109,7 +112,7 @@ impl Snapshot {
     /// When the next slice is due.
     pub fn next_wakeup(&self, now: Instant) -> Option<Instant> {
         let running = self.running.as_ref()?;
-        (!running.walked && running.ahead_bytes == 0).then_some(now)
+        (!running.walked && running.ahead_bytes == 0).then_some(running.pace.next_tick.max(now))
     }
 }
 
@@ -140,6 +143,7 @@ impl Server {
             waiting: waiting.into_iter().collect(),
             flushers: std::mem::take(&mut self.admin.snapshot.flushed.waiting),
             ahead_bytes: 0,
+            pace: Pace::default(),
             walked: false,
             is_last: self.admin.snapshot.then_exit,
         });
@@ -162,6 +166,7 @@ impl Server {
             waiting: Vec::new(),
             flushers: Vec::new(),
             ahead_bytes: 0,
+            pace: Pace::default(),
             walked: false,
             is_last: false,
         });
@@ -171,13 +176,39 @@ impl Server {
         true
     }
 
-    /// Walks one slice of the running snapshot.
-    pub(in crate::server) fn tick_snapshot(&mut self) {
-        let Some(running) = &mut self.admin.snapshot.running else { return };
-        if running.walked || running.ahead_bytes > 0 {
-            return;
+    /// Walks one slice of the running snapshot, unless lulls do.
+    pub(in crate::server) fn tick_snapshot(&mut self, now: Now) {
+        if self.admin.snapshot.next_wakeup(now.mono) == Some(now.mono) {
+            self.save_slice(TICK_SLICE, PART_BYTES);
         }
-        let done = self.keyspace.step_snapshot(SLICE_ENTRIES);
+    }
+
+    /// Whether a slice was taken. Ticks are put off also while the disk is behind: they would be no quicker.
+    pub(in crate::server) fn save_in_lull(&mut self, now: Now) -> bool {
+        let is_due = !self.is_save_awaited()
+            && self.admin.snapshot.running.as_mut().is_some_and(|running| {
+                !running.walked && running.pace.take_lull(now.mono) && running.ahead_bytes == 0
+            });
+        if is_due {
+            self.save_slice(lull::SLICE, lull::SLICE.bytes);
+        }
+        is_due
+    }
+
+    fn is_save_awaited(&self) -> bool {
+        self.admin.snapshot.running.as_ref().is_some_and(|running| {
+            running.is_last
+                || !running.waiting.is_empty()
+                || !running.flushers.is_empty()
+                || self.replication.replicas.is_any_waiting()
+        })
+    }
+
+    /// What the walk has written leaves as a part from `part_bytes` on.
+    fn save_slice(&mut self, size: SliceSize, part_bytes: usize) {
+        let in_haste = self.is_save_awaited();
+        let Some(running) = &mut self.admin.snapshot.running else { return };
+        let done = self.keyspace.step_snapshot(size);
         let mut part = None;
         if done {
             running.walked = true;
@@ -188,14 +219,10 @@ impl Server {
             }
         } else if let Some(sink) = self.keyspace.snapshot_sink() {
             let writer = (sink as &mut dyn Any).downcast_mut::<FileWriter>();
-            part = writer.filter(|writer| writer.is_full()).map(FileWriter::take_part);
+            part = writer.filter(|writer| writer.held_bytes() >= part_bytes).map(FileWriter::take_part);
         }
         if let Some(part) = part {
             running.ahead_bytes = part.bytes().max(1);
-            let in_haste = running.is_last
-                || !running.waiting.is_empty()
-                || !running.flushers.is_empty()
-                || self.replication.replicas.is_any_waiting();
             self.actions.push(Action::SnapshotPart { part, in_haste });
         }
         if done {

@@ -4,7 +4,7 @@
 //! Promise: nothing in it depends on when it is read; times are absolute. Its last lines say where in
 //! which history it stands, so they count only when all of it is there.
 
-use crate::rdb::{ImageWriter, PART_BYTES, Part, Position};
+use crate::rdb::{ImageWriter, Part, Position};
 use crate::resp::encode;
 use crate::store::access::Used;
 use crate::store::stream_group::Group;
@@ -27,11 +27,6 @@ impl FileWriter {
             FileWriter::Image(image) => image.take_part(),
             FileWriter::Commands(commands) => Part::of(std::mem::take(&mut commands.out)),
         }
-    }
-
-    /// There is enough for a part.
-    pub fn is_full(&self) -> bool {
-        self.held_bytes() >= PART_BYTES
     }
 
     /// The rest and the end.

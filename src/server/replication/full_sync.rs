@@ -1,71 +1,51 @@
 //! Full syncs: one walk through the keyspace feeds all replicas that asked before it began, slice by slice between
 //! commands.
 //!
-//! Slices are taken in two ways. Ticks take them in bursts, whenever those are due. While clients ask, whoever has
-//! just answered them takes a few, and each of these puts the ticks off: then no request waits for another thread.
+//! Ticks take slices in bursts, unless [lulls](crate::server::lull) put them off.
 
 use super::image::{Image, MARK_BYTES};
 use super::replica::{Phase, Replica, WithoutKeys};
 use super::{IMAGE_PERIOD, Role, Settings};
 use crate::rdb::{ImageWriter, Manner};
+use crate::server::lull;
 use crate::server::{Level, Server};
 use crate::session::SessionId;
-use crate::stdx::time::{Duration, Now};
-use crate::store::SnapshotSink;
+use crate::stdx::time::Now;
+use crate::store::{SliceSize, SnapshotSink};
 use bytes::Bytes;
 use std::any::Any;
 
-/// Entries of one slice, which holds the engine for some tens of microseconds.
-const SLICE_ENTRIES: usize = 512;
+/// Holds the engine for some tens of microseconds.
+const TICK_SLICE: SliceSize = SliceSize::of_entries(512);
 /// So many follow each other closely, with whoever waits for the engine in between; then there is a pause.
 const SLICES: usize = 8;
-/// By so much a slice in a lull puts the ticks off, which makes the pace: about two thirds of theirs.
-const LULL_SLICE_WORTH: Duration = Duration::from_micros(475);
-/// And by no more than this in all: so soon they take over when clients fall silent.
-const LULL_LEAD_MAX: Duration = Duration::from_millis(10);
-/// A lead that a stall has used up is won back slowly, for clients have their own arrears then: slices in lulls are so far
-/// apart on average,
-const LULL_SLICE_GAP: Duration = Duration::from_micros(380);
-/// and those of so much time may come together.
-const LULL_BURST: Duration = Duration::from_micros(1200);
 /// The stream waits in memory until the image is sent. Unless that grows so many times as fast, ticks are not put off.
-const IMAGE_PER_STREAM_MIN: u64 = 11;
-/// Nor from this part of what may wait for a replica on: a sync that is cut off begins again.
-const LIMIT_PER_STREAM_MIN: u64 = 3;
+const IMAGE_PER_STREAM_MIN: u64 = 10;
+/// Nor if by the end it would fill this part of what may wait for a replica: a sync that is cut off begins again.
+const LIMIT_PER_STREAM_MIN: u64 = 2;
+/// So little of it says nothing about how it grows.
+const STREAM_BYTES_IGNORED: u64 = 256 * 1024;
 
 impl Server {
-    /// Whether [`Server::feed_image_in_lull`] may have something to do.
-    pub fn is_making_image(&self) -> bool {
-        self.replication.image.as_ref().is_some_and(|image| !image.is_complete())
-    }
-
-    /// Takes a slice of a full sync if one is due, and says so; for whoever has just answered all who asked. Nothing
-    /// depends on its being called.
-    pub fn feed_image_in_lull(&mut self, now: Now) -> bool {
-        let put_off = self.replication.next_image.max(now.mono) + LULL_SLICE_WORTH;
-        let spaced = self.replication.next_lull_slice.max(now.mono) + LULL_SLICE_GAP;
-        let stands_still = self.loading || self.scripting.is_busy() || self.admin.snapshot.is_ending();
-        if stands_still || put_off > now.mono + LULL_LEAD_MAX || spaced > now.mono + LULL_BURST {
-            return false;
-        }
+    /// Whether a slice was taken. Ticks are put off also while the readers are behind: they would be no quicker.
+    pub(in crate::server) fn feed_image_in_lull(&mut self, now: Now) -> bool {
         let Some(mut image) = self.replication.image.take() else { return false };
-        let is_gentle = !self.is_urgent(&image);
-        let is_due = is_gentle && self.is_wanted_further(&image);
-        if is_gentle {
-            // Also while the readers are behind: ticks would be no quicker.
-            (self.replication.next_image, self.replication.next_lull_slice) = (put_off, spaced);
-        }
+        let is_due = !self.is_urgent(&image)
+            && self.replication.image_pace.take_lull(now.mono)
+            && self.is_wanted_further(&image);
         if is_due {
-            self.walk_on(&mut image);
+            self.walk_on(&mut image, lull::SLICE);
         }
         self.hand_out(image);
         is_due
     }
 
     fn is_urgent(&self, image: &Image) -> bool {
-        let held_bytes = self.replication.stream.offset().saturating_sub(image.offset);
-        let limit_bytes = self.replication.settings.limit.bytes_max() as u64;
-        held_bytes > (image.produced_bytes() / IMAGE_PER_STREAM_MIN).min(limit_bytes / LIMIT_PER_STREAM_MIN)
+        let held_bytes = self.replication.stream.offset().saturating_sub(image.offset + STREAM_BYTES_IGNORED);
+        let written = self.keyspace.snapshot_written().max(1) as u64;
+        let final_bytes = held_bytes.saturating_mul(written.max(self.keyspace.total_len() as u64)) / written;
+        held_bytes > image.produced_bytes() / IMAGE_PER_STREAM_MIN
+            || final_bytes > self.replication.settings.limit.bytes_max() as u64 / LIMIT_PER_STREAM_MIN
     }
 
     fn is_wanted_further(&self, image: &Image) -> bool {
@@ -77,10 +57,10 @@ impl Server {
         if self.replication.image.is_none() && !self.replication.replicas.is_any_waiting() {
             return;
         }
-        if now.mono < self.replication.next_image {
+        if now.mono < self.replication.image_pace.next_tick {
             return;
         }
-        self.replication.next_image = now.mono + IMAGE_PERIOD;
+        self.replication.image_pace.next_tick = now.mono + IMAGE_PERIOD;
         if self.admin.snapshot.is_ending() {
             // Nobody would be there to finish it.
             return;
@@ -88,10 +68,10 @@ impl Server {
         self.join_or_begin_image(now);
         let Some(mut image) = self.replication.image.take() else { return };
         if self.is_wanted_further(&image) {
-            self.walk_on(&mut image);
+            self.walk_on(&mut image, TICK_SLICE);
             self.replication.image_slices += 1;
             if !self.replication.image_slices.is_multiple_of(SLICES) {
-                self.replication.next_image = now.mono;
+                self.replication.image_pace.next_tick = now.mono;
             }
         }
         self.hand_out(image);
@@ -194,8 +174,8 @@ impl Server {
         }
     }
 
-    fn walk_on(&mut self, image: &mut Image) {
-        let done = self.keyspace.step_snapshot(SLICE_ENTRIES);
+    fn walk_on(&mut self, image: &mut Image, size: SliceSize) {
+        let done = self.keyspace.step_snapshot(size);
         let sink = self.keyspace.snapshot_sink().map(|sink| sink as &mut dyn Any);
         if let Some(writer) = sink.and_then(|sink| sink.downcast_mut::<ImageWriter>()) {
             image.push(writer.drain());

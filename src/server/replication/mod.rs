@@ -32,6 +32,7 @@ use super::{Gate, Server, ServerCommand};
 use crate::commands::CommandError;
 use crate::config::server::ServerConfig;
 use crate::model::{Offset, ReplId};
+use crate::server::lull::Pace;
 use crate::server::transit::Transit;
 use crate::session::SessionId;
 use crate::stdx::Rng;
@@ -132,9 +133,7 @@ pub struct Replication {
     next_ping: Instant,
     next_getack: Instant,
     next_check: Instant,
-    next_image: Instant,
-    /// When a slice in a lull would be due if none came together.
-    next_lull_slice: Instant,
+    image_pace: Pace,
     /// Taken by ticks; says where in a burst they are.
     image_slices: usize,
     /// WAIT came: acknowledgements are asked for at the end of this batch.
@@ -169,8 +168,7 @@ impl Replication {
             next_ping: Instant::ZERO,
             next_getack: Instant::ZERO,
             next_check: Instant::ZERO,
-            next_image: Instant::ZERO,
-            next_lull_slice: Instant::ZERO,
+            image_pace: Pace::default(),
             image_slices: 0,
             getack_wanted: false,
         }
@@ -298,7 +296,7 @@ impl Replication {
 
     pub fn next_wakeup(&self) -> Option<Instant> {
         if self.image.is_some() || self.replicas.is_any_waiting() {
-            return Some(self.next_check.min(self.next_image).min(self.next_getack_due()));
+            return Some(self.next_check.min(self.image_pace.next_tick).min(self.next_getack_due()));
         }
         let busy = self.stream.is_active() || self.supervision.is_supervised();
         let mut wakeup = busy.then_some(self.next_check.min(self.next_getack_due()));

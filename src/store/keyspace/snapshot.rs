@@ -4,7 +4,7 @@
 
 use super::Keyspace;
 use crate::store::garbage::{Content, Garbage};
-use crate::store::snapshot::{Snapshot, SnapshotSink};
+use crate::store::snapshot::{SliceSize, Snapshot, SnapshotSink};
 
 impl Keyspace {
     /// Begins a snapshot of this moment; false when one is running (share it or wait).
@@ -32,10 +32,10 @@ impl Keyspace {
         self.snapshot.as_ref().map_or(0, |snapshot| snapshot.written)
     }
 
-    /// Writes some more, at most `entries`; whether all is written. True when none is running.
-    pub fn step_snapshot(&mut self, entries: usize) -> bool {
+    /// Writes one more slice; whether all is written. True when none is running.
+    pub fn step_snapshot(&mut self, size: SliceSize) -> bool {
         let Some(snapshot) = &mut self.snapshot else { return true };
-        let mut slice = snapshot.begin_slice(entries);
+        let mut slice = snapshot.begin_slice(size);
         while let Some(&number) = self.opened.range(snapshot.db..).next() {
             if number != snapshot.db {
                 (snapshot.db, snapshot.segment) = (number, 0);
