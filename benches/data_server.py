@@ -106,9 +106,15 @@ def in_turns(names, run):
     return names[run % len(names):] + names[:run % len(names)]
 
 
-def caption(command):
-    return "\n`%s`, %s, %d cores shared with the clients, %s." % (
-        command, time.strftime("%Y-%m-%d"), os.cpu_count(), ", ".join(peers()))
+def caption(command, with_peers=True):
+    machine = "%d cores shared with the clients" % os.cpu_count()
+    return "\n`%s`, %s, %s." % (command, time.strftime("%Y-%m-%d"), ", ".join([machine, *(peers() if with_peers else ())]))
+
+
+def table(heads, rows):
+    """Of medians, to follow a caption."""
+    first, *others = ("| %s |\n" % " | ".join(cells) for cells in (heads, *rows))
+    return " Medians (smallest to largest).\n\n" + first + "|" + "---|" * len(heads) + "\n" + "".join(others)
 
 
 class Figures:
@@ -124,11 +130,10 @@ class Figures:
     def median(self, name, row):
         return statistics.median(self.rows[row][name])
 
-    def table(self):
-        def cell(values):
-            figures = (statistics.median(values), min(values), max(values))
-            return "%g (%g to %g)" % tuple(float("%.3g" % figure) for figure in figures)
+    def cell(self, name, row):
+        values = self.rows[row][name]
+        figures = (statistics.median(values), min(values), max(values))
+        return "%g (%g to %g)" % tuple(float("%.3g" % figure) for figure in figures)
 
-        lines = ["| | %s |" % " | ".join(self.names), "|" + "---|" * (len(self.names) + 1)]
-        lines += ["| %s | %s |" % (row, " | ".join(cell(of[name]) for name in self.names)) for row, of in self.rows.items()]
-        return " Medians (smallest to largest).\n\n" + "\n".join(lines) + "\n"
+    def table(self):
+        return table(["", *self.names], ([row, *(self.cell(name, row) for name in self.names)] for row in self.rows))
