@@ -11,16 +11,21 @@ pub fn prefetch<T: ?Sized>(what: &T) {
     line(first.wrapping_add(size_of_val(what).saturating_sub(1)));
 }
 
+/// Every line of `items`.
+#[inline]
+pub fn prefetch_all<T>(items: &[T]) {
+    prefetch(items);
+    let (first, mut at) = (items.as_ptr().cast::<u8>(), LINE_BYTES);
+    while at < size_of_val(items) {
+        line(first.wrapping_add(at));
+        at += LINE_BYTES;
+    }
+}
+
 /// Every line of `bytes`, or of so many at their front.
 #[inline]
 pub fn prefetch_front(bytes: &[u8], bytes_max: usize) {
-    let front = &bytes[..bytes.len().min(bytes_max)];
-    prefetch(front);
-    let mut at = LINE_BYTES;
-    while let Some(byte) = front.get(at) {
-        line(byte);
-        at += LINE_BYTES;
-    }
+    prefetch_all(&bytes[..bytes.len().min(bytes_max)]);
 }
 
 #[cfg(target_arch = "x86_64")]

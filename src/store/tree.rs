@@ -2,6 +2,7 @@
 //! branch. Every range question is a question about ranks, answered in O(log n).
 
 use super::bytes::SmallBytes;
+use crate::stdx::prefetch::prefetch_all;
 use std::cmp::Ordering;
 use std::ops::Range;
 
@@ -164,7 +165,10 @@ fn count_before<T>(
     }
 }
 
+/// For a change, which moves all that stands behind the place: the whole leaf is asked for at once, so that both steps of
+/// the search and the move wait for memory together.
 fn place_in_leaf(entries: &[Scored], score: f64, member: &[u8]) -> usize {
+    prefetch_all(entries);
     count_before(entries, |entry| entry, score, |entry| entry.order(score, member).is_lt())
 }
 
