@@ -45,6 +45,12 @@ impl Unit<'_> {
         }
     }
 
+    /// Where a key is now, for a request that has asked [`Unit::place`] for it before: a second look is no second use.
+    #[inline]
+    pub fn place_again(&self, key: &[u8]) -> Place {
+        self.keyspace.locate(self.db, key)
+    }
+
     /// Deletes a key that is past its time; where it would be.
     #[cold]
     fn expire(&mut self, db: usize, key: &[u8]) -> Place {
@@ -174,7 +180,7 @@ impl Unit<'_> {
 
 /// For one type: reading by key, changing at a place, and changing what may have to be made first.
 macro_rules! typed_access {
-    ($kind:ty, $variant:ident, $read:ident, $at:ident, $change:ident, $make:ident, $new:expr) => {
+    ($kind:ty, $variant:ident, $read:ident, $at:ident, $change:ident, $make:ident, $make_at:ident, $new:expr) => {
         impl Unit<'_> {
             #[inline]
             pub fn $read(&mut self, key: &[u8]) -> Result<Option<&$kind>, CommandError> {
@@ -205,7 +211,17 @@ macro_rules! typed_access {
 
             /// With the seed that collections grow by.
             pub fn $make(&mut self, key: &[u8]) -> Result<(&mut $kind, &HashSeed), CommandError> {
-                let mut place = self.place(key);
+                let place = self.place(key);
+                self.$make_at(place, key)
+            }
+
+            /// The same for one who has the place of `key` already.
+            #[inline]
+            pub fn $make_at(
+                &mut self,
+                mut place: Place,
+                key: &[u8],
+            ) -> Result<(&mut $kind, &HashSeed), CommandError> {
                 if !place.is_found() {
                     #[allow(clippy::redundant_closure_call)]
                     let value = ($new)(&*self.keyspace);
@@ -224,13 +240,24 @@ macro_rules! typed_access {
 }
 
 use crate::store::{HashSeed, Keyspace};
-typed_access!(Str, Str, read_str, str_at, change_str, make_str, |_: &Keyspace| Str::text(b""));
-typed_access!(List, List, read_list, list_at, change_list, make_list, |k: &Keyspace| Box::new(List::new(
-    k.seed()
-)));
-typed_access!(Hash, Hash, read_hash, hash_at, change_hash, make_hash, |_: &Keyspace| Hash::default());
-typed_access!(Set, Set, read_set, set_at, change_set, make_set, |_: &Keyspace| Set::default());
-typed_access!(ZSet, ZSet, read_zset, zset_at, change_zset, make_zset, |_: &Keyspace| ZSet::default());
-typed_access!(Stream, Stream, read_stream, stream_at, change_stream, make_stream, |_: &Keyspace| {
-    Box::default()
+typed_access!(Str, Str, read_str, str_at, change_str, make_str, make_str_at, |_: &Keyspace| Str::text(b""));
+typed_access!(List, List, read_list, list_at, change_list, make_list, make_list_at, |k: &Keyspace| Box::new(
+    List::new(k.seed())
+));
+typed_access!(Hash, Hash, read_hash, hash_at, change_hash, make_hash, make_hash_at, |_: &Keyspace| {
+    Hash::default()
 });
+typed_access!(Set, Set, read_set, set_at, change_set, make_set, make_set_at, |_: &Keyspace| Set::default());
+typed_access!(ZSet, ZSet, read_zset, zset_at, change_zset, make_zset, make_zset_at, |_: &Keyspace| {
+    ZSet::default()
+});
+typed_access!(
+    Stream,
+    Stream,
+    read_stream,
+    stream_at,
+    change_stream,
+    make_stream,
+    make_stream_at,
+    |_: &Keyspace| Box::default()
+);

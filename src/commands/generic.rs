@@ -4,7 +4,7 @@ use super::args::{db, db_at, int32, is};
 use super::{CommandError, DataCommand, Done, Unit, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, KEY_1_2, KEYS_ALL, NO_KEYS, READONLY, WRITE};
-use crate::store::Value;
+use crate::store::{Entry, Value};
 
 const SAME_OBJECT: &str = "ERR source and destination objects are the same";
 
@@ -87,10 +87,12 @@ fn rename_to(unit: &mut Unit<'_>, argv: &[&[u8]], only_if_absent: bool) -> Resul
     if only_if_absent && unit.exists(to) {
         return Ok(false);
     }
-    let place = unit.place(from);
+    let place = unit.place_again(from);
+    let access = unit.keyspace.at(place).map(Entry::access);
     if let Some((value, expire_at_ms)) = unit.keyspace.remove_at(place) {
         let replaces = unit.exists(to);
         unit.store(to, value, expire_at_ms);
+        unit.keyspace.keep_access(unit.db, to, access);
         // Redis deletes what stood there and makes it anew.
         if replaces {
             unit.note_new(unit.db, to);
@@ -129,9 +131,8 @@ fn copy(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     if to_db == unit.db && argv[1] == argv[2] {
         return Err(SAME_OBJECT.into());
     }
-    let place = unit.peek(argv[1]).or_else(|| unit.keep_expired.then(|| unit.place(argv[1])));
-    unit.count_read(argv[1], place.is_some_and(|place| place.is_found()));
-    let Some(source) = place.and_then(|place| unit.keyspace.at(place)) else {
+    let place = unit.source(argv[1]);
+    let Some(source) = unit.keyspace.at(place) else {
         reply.integer(0);
         return Ok(());
     };
@@ -155,9 +156,11 @@ fn move_key(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done
     }
     let moved = unit.exists(argv[1]) && !unit.place_in(to_db, argv[1]).is_found();
     if moved {
-        let place = unit.place(argv[1]);
+        let place = unit.place_again(argv[1]);
+        let access = unit.keyspace.at(place).map(Entry::access);
         if let Some((value, expire_at_ms)) = unit.keyspace.remove_at(place) {
             unit.keyspace.insert(to_db, argv[1], value, expire_at_ms);
+            unit.keyspace.keep_access(to_db, argv[1], access);
             unit.note_new(to_db, argv[1]);
             unit.effects.dirty += 1;
         }

@@ -131,7 +131,7 @@ fn hincrby(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done 
         None => 0,
     };
     let sum = value.checked_add(increment).ok_or("ERR increment or decrement would overflow")?;
-    let (hash, seed) = unit.make_hash(argv[1])?;
+    let (hash, seed) = unit.make_hash_at(place, argv[1])?;
     hash.set(seed, argv[2], itoa::Buffer::new().format(sum).as_bytes());
     unit.effects.dirty += 1;
     reply.integer(sum);
@@ -152,7 +152,7 @@ fn hincrbyfloat(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> 
         None => b"0".to_vec(),
     };
     let sum = long_double::add(&value, argv[3]).ok_or("ERR increment would produce NaN or Infinity")?;
-    let (hash, seed) = unit.make_hash(argv[1])?;
+    let (hash, seed) = unit.make_hash_at(place, argv[1])?;
     hash.set(seed, argv[2], sum.as_bytes());
     unit.effects.dirty += 1;
     unit.effects.rewrite(owned(&[b"HSET", argv[1], argv[2], sum.as_bytes()]));

@@ -73,7 +73,7 @@ pub fn move_item(
     let target = unit.place(to);
     unit.list_at(target)?;
     // The target was reached last and may have removed an expired key: look the source up anew.
-    let source = unit.place(from);
+    let source = unit.place_again(from);
     let Some(item) = unit.change_list(source)?.and_then(|list| from_side.pop(list)) else { return Ok(None) };
     if from == to {
         if let Some(list) = unit.change_list(source)? {
@@ -81,7 +81,7 @@ pub fn move_item(
         }
     } else {
         unit.delete_if_empty(source);
-        let (list, _) = unit.make_list(to)?;
+        let (list, _) = unit.make_list_at(unit.place_again(to), to)?;
         to_side.push(list, &item);
     }
     unit.effects.dirty += 1;
@@ -95,14 +95,12 @@ fn push(
     side: Side,
     only_existing: bool,
 ) -> Done {
-    if only_existing {
-        let place = unit.place(argv[1]);
-        if unit.list_at(place)?.is_none() {
-            reply.integer(0);
-            return Ok(());
-        }
+    let place = unit.place(argv[1]);
+    if only_existing && unit.list_at(place)?.is_none() {
+        reply.integer(0);
+        return Ok(());
     }
-    let (list, _) = unit.make_list(argv[1])?;
+    let (list, _) = unit.make_list_at(place, argv[1])?;
     for item in &argv[2..] {
         side.push(list, item);
     }

@@ -177,13 +177,13 @@ fn smove(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     let target = unit.place(argv[2]);
     unit.set_at(target)?;
     if found && argv[1] != argv[2] {
-        let place = unit.place(argv[1]);
+        let place = unit.place_again(argv[1]);
         if let Some(set) = unit.change_set(place)? {
             set.remove(argv[3]);
         }
         unit.delete_if_empty(place);
         unit.effects.dirty += 1;
-        let (set, seed) = unit.make_set(argv[2])?;
+        let (set, seed) = unit.make_set_at(unit.place_again(argv[2]), argv[2])?;
         if set.insert(seed, argv[3]) {
             unit.effects.dirty += 1;
         }

@@ -224,7 +224,7 @@ fn deliver(
     commands: &mut Vec<Vec<Vec<u8>>>,
 ) -> Done {
     let now_ms = unit.now_ms();
-    let place = unit.place(key);
+    let place = unit.place_again(key);
     let Some(stream) = unit.change_stream(place)? else { return Ok(()) };
     let Some(group) = stream.group(name) else { return Ok(()) };
     let start = group.last_id.next().unwrap_or(StreamId::ZERO);
@@ -273,7 +273,7 @@ fn history(
     commands: &mut Vec<Vec<Vec<u8>>>,
 ) -> Done {
     let now_ms = unit.now_ms();
-    let place = unit.place(key);
+    let place = unit.place_again(key);
     let Some(stream) = unit.change_stream(place)? else { return Ok(()) };
     let Some(group) = stream.group_mut(name) else { return Ok(()) };
     let (consumer_id, is_new) = group.meet(consumer, now_ms);

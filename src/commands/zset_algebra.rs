@@ -131,7 +131,7 @@ impl<'a> Query<'a> {
         }
         let hidden: Vec<bool> =
             self.keys.iter().map(|key| !self.storing && unit.peek(key).is_none()).collect();
-        let places: Vec<Place> = self.keys.iter().map(|key| unit.place(key)).collect();
+        let places: Vec<Place> = self.keys.iter().map(|key| unit.place_again(key)).collect();
         let unit = &*unit;
         let found = places.into_iter().zip(hidden).map(|(place, hidden)| match unit.value_at(place) {
             Some(_) if hidden => Ok(None),

@@ -8,6 +8,7 @@ use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, NO_KEYS, READONLY, WRITE};
 use crate::resp::{Protocol, Writer};
 use crate::store::tree::Scored;
 use crate::store::{HashSeed, ZSet};
+use smallvec::SmallVec;
 
 /// An end of a sorted set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,13 +106,13 @@ fn add_one(
 pub(super) fn zadd(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     let (mut options, mut counts_changed, mut at) = (AddOptions::default(), false, 2);
     while let Some(word) = argv.get(at) {
-        match word.to_ascii_lowercase().as_slice() {
-            b"nx" => options.if_absent = true,
-            b"xx" => options.if_present = true,
-            b"gt" => options.if_greater = true,
-            b"lt" => options.if_less = true,
-            b"ch" => counts_changed = true,
-            b"incr" => options.increment = true,
+        match word {
+            _ if is(word, "nx") => options.if_absent = true,
+            _ if is(word, "xx") => options.if_present = true,
+            _ if is(word, "gt") => options.if_greater = true,
+            _ if is(word, "lt") => options.if_less = true,
+            _ if is(word, "ch") => counts_changed = true,
+            _ if is(word, "incr") => options.increment = true,
             _ => break,
         }
         at += 1;
@@ -139,16 +140,19 @@ fn add_all(
     if options.increment && pairs.len() > 2 {
         return Err("ERR INCR option supports a single increment-element pair".into());
     }
-    let scores = pairs.iter().step_by(2).map(|word| float(word)).collect::<Result<Vec<f64>, _>>()?;
+    let mut scores = SmallVec::<[f64; 8]>::new();
+    for word in pairs.iter().step_by(2) {
+        scores.push(float(word)?);
+    }
     let place = unit.place(key);
-    if unit.zset_at(place)?.is_none() && options.if_present {
+    if options.if_present && unit.zset_at(place)?.is_none() {
         match options.increment {
             true => reply.null(),
             false => reply.integer(0),
         }
         return Ok(());
     }
-    let (zset, seed) = unit.make_zset(key)?;
+    let (zset, seed) = unit.make_zset_at(place, key)?;
     let (mut added, mut updated, mut last) = (0, 0, None);
     for (score, member) in scores.into_iter().zip(pairs.iter().skip(1).step_by(2)) {
         last = None;

@@ -43,6 +43,13 @@ impl Keyspace {
         }
     }
 
+    /// For a value that was moved to `key`: what [`Entry::access`] said where it stood before.
+    pub fn keep_access(&mut self, db: usize, key: &[u8], access: Option<u32>) {
+        if let (Some(entry), Some(access)) = (self.dbs[db].table.get_mut(key), access) {
+            entry.set_access(access);
+        }
+    }
+
     pub(super) fn table(&self, db: usize) -> &DbTable {
         &self.dbs[db].table
     }

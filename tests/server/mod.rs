@@ -23,4 +23,5 @@ mod story;
 mod strangers;
 mod streams;
 mod unix;
+mod uses;
 mod waiting;

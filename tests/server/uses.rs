@@ -1,0 +1,81 @@
+//! How often a key counts as used, which decides what an LFU policy evicts.
+
+use crate::support::{Process, Wire};
+use vedette::resp::Reply;
+
+/// Every use counts, and none is forgotten.
+const COUNTING: [&str; 6] =
+    ["--maxmemory-policy", "allkeys-lfu", "--lfu-log-factor", "0", "--lfu-decay-time", "0"];
+
+const DATA: [&str; 11] = [
+    "FLUSHALL",
+    "SET text words",
+    "RPUSH list 1 2",
+    "RPUSH queue 1 2",
+    "HSET hash field 1",
+    "SADD set 1 2",
+    "SADD others 3",
+    "ZADD ranks 1 a",
+    "ZADD scores 2 a",
+    "XADD stream 1-1 a b",
+    "XGROUP CREATE stream group 0",
+];
+
+/// The counter of `key` after `requests`, over that of `known` before them.
+fn uses(wire: &mut Wire, known: &str, requests: &[&str], key: &str) -> i64 {
+    let count = |wire: &mut Wire, key| match wire.ask(&["OBJECT", "FREQ", key]) {
+        Reply::Integer(count) => count,
+        other => panic!("{key}: {other:?}"),
+    };
+    let run = |wire: &mut Wire, lines: &[&str]| {
+        lines.iter().for_each(|line| assert_eq!(wire.line(line).error(), None, "{line}"));
+    };
+    run(wire, &["SELECT 0"]);
+    run(wire, &DATA);
+    let before = count(wire, known);
+    run(wire, requests);
+    count(wire, key) - before
+}
+
+/// A request that looked for its key twice counted twice, and one that copied it not at all.
+#[test]
+fn a_request_is_as_much_of_a_use_as_in_redis() {
+    let servers = [Process::vedette(&COUNTING), Process::redis(&COUNTING)];
+    let mut wires = servers.each_ref().map(Process::connect);
+    for (request, keys) in [
+        ("LPUSHX list 3", "list"),
+        ("LMOVE list queue LEFT LEFT", "list queue"),
+        ("HINCRBY hash field 1", "hash"),
+        ("HINCRBYFLOAT hash field 1", "hash"),
+        ("SMOVE set others 1", "set others"),
+        ("ZADD ranks 2 b", "ranks"),
+        ("ZINCRBY ranks 2 a", "ranks"),
+        ("ZUNIONSTORE sum 2 ranks scores", "ranks scores"),
+        ("XADD stream * a b", "stream"),
+        ("XGROUP CREATE stream another 0", "stream"),
+        ("XREADGROUP GROUP group reader STREAMS stream >", "stream"),
+        ("COPY text twin", "text"),
+    ] {
+        for key in keys.split(' ') {
+            let [ours, theirs] = wires.each_mut().map(|wire| uses(wire, key, &[request], key));
+            assert_eq!(ours, theirs, "{key} in {request}");
+        }
+    }
+}
+
+/// It began as a new key does, and was among the first to be evicted.
+#[test]
+fn a_favourite_stays_one_under_another_name_and_in_another_database() {
+    let servers = [Process::vedette(&COUNTING), Process::redis(&COUNTING)];
+    let mut wires = servers.each_ref().map(Process::connect);
+    for (moves, key) in [
+        (&["RENAME text new"][..], "new"),
+        (&["RENAME text list"], "list"),
+        (&["RENAMENX text new"], "new"),
+        (&["MOVE text 1", "SELECT 1"], "text"),
+    ] {
+        let requests = [&["GET text"; 20], moves].concat();
+        let [ours, theirs] = wires.each_mut().map(|wire| uses(wire, "text", &requests, key));
+        assert_eq!((ours, theirs), (21, 21), "{moves:?}");
+    }
+}
