@@ -10,6 +10,19 @@ const GATHERED_BYTES_MAX: usize = 2048;
 const SHORT_BYTES_MAX: usize = 99;
 const ENCODED_BYTES_MAX: usize = SHORT_BYTES_MAX + b"$99\r\n\r\n".len();
 
+/// What stands before a string of each length, filled up to be one store.
+const HEADERS: [[u8; 8]; SHORT_BYTES_MAX + 1] = {
+    let (mut headers, mut length) = ([[0; 8]; SHORT_BYTES_MAX + 1], 0);
+    while length <= SHORT_BYTES_MAX {
+        headers[length] = match length as u8 {
+            digit @ 0..10 => [b'$', b'0' + digit, b'\r', b'\n', 0, 0, 0, 0],
+            two => [b'$', b'0' + two / 10, b'0' + two % 10, b'\r', b'\n', 0, 0, 0],
+        };
+        length += 1;
+    }
+    headers
+};
+
 /// The strings of one call of [`Writer::bulks`].
 pub struct Bulks<'b, 'w> {
     writer: &'b mut Writer<'w>,
@@ -37,13 +50,10 @@ impl Bulks<'_, '_> {
         if self.length > GATHERED_BYTES_MAX - ENCODED_BYTES_MAX {
             self.hand_on();
         }
-        let (header, begin) = match bytes.len() as u8 {
-            digit @ 0..10 => ([b'$', b'0' + digit, b'\r', b'\n', 0], 4),
-            two => ([b'$', b'0' + two / 10, b'0' + two % 10, b'\r', b'\n'], 5),
-        };
+        let (header, begin) = (HEADERS[bytes.len()], if bytes.len() < 10 { 4 } else { 5 });
         let (room, end) = (&mut self.gathered[self.length..][..ENCODED_BYTES_MAX], begin + bytes.len());
         room[..header.len()].copy_from_slice(&header);
-        room[begin..end].copy_from_slice(bytes);
+        copy_short(&mut room[begin..end], bytes);
         room[end..end + 2].copy_from_slice(b"\r\n");
         self.length += end + 2;
     }
@@ -57,6 +67,25 @@ impl Bulks<'_, '_> {
     }
 }
 
+/// Front and back in a fixed size each, which may overlap: a call of `memcpy` would take longer than the copy.
+#[inline(always)]
+fn copy_short(to: &mut [u8], from: &[u8]) {
+    #[inline(always)]
+    fn ends<const N: usize>(to: &mut [u8], from: &[u8]) {
+        let back = from.len() - N;
+        to[..N].copy_from_slice(&from[..N]);
+        to[back..][..N].copy_from_slice(&from[back..][..N]);
+    }
+    match from.len() {
+        65..=128 => ends::<64>(to, from),
+        33..=64 => ends::<32>(to, from),
+        17..=32 => ends::<16>(to, from),
+        8..=16 => ends::<8>(to, from),
+        4..=7 => ends::<4>(to, from),
+        _ => to.copy_from_slice(from),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -64,7 +93,8 @@ mod tests {
 
     #[test]
     fn strings_of_every_length_are_written_as_one_by_one() {
-        let strings: Vec<_> = (0..400).map(|number| vec![number as u8; number % 103]).collect();
+        let string = |number: usize| (number..).take(number % 103).map(|byte| byte as u8).collect();
+        let strings: Vec<Vec<u8>> = (0..400).map(string).collect();
         let (mut together, mut singly) = (Vec::new(), Vec::new());
         Writer::new(&mut together, Protocol::Resp2)
             .bulks(|bulks| strings.iter().for_each(|it| bulks.push(it)));

@@ -159,11 +159,14 @@ impl Node {
     #[inline]
     pub fn items(&self, at: usize) -> impl Iterator<Item = Element<'_>> {
         let mut rest = self.bytes.get(at..).unwrap_or_default();
-        std::iter::from_fn(move || {
-            let (element, length) = listpack::decode(rest)?;
-            rest = rest.get(length + listpack::back_length_bytes(length)..)?;
-            Some(element)
-        })
+        std::iter::from_fn(
+            #[inline(always)]
+            move || {
+                let (element, length) = listpack::decode(rest)?;
+                rest = rest.get(length + listpack::back_length_bytes(length)..)?;
+                Some(element)
+            },
+        )
     }
 
     /// Where the item stands that ends at `end`; `None` at the front.
