@@ -40,12 +40,8 @@ pub fn read_f64(text: &[u8]) -> Option<f64> {
         return None;
     }
     let unsigned = text.trim_start_matches(['+', '-']);
-    match unsigned.to_ascii_lowercase().as_str() {
-        "inf" | "infinity" => {
-            return Some(if text.starts_with('-') { f64::NEG_INFINITY } else { f64::INFINITY });
-        }
-        "nan" => return None,
-        _ => {}
+    if unsigned.eq_ignore_ascii_case("inf") || unsigned.eq_ignore_ascii_case("infinity") {
+        return Some(if text.starts_with('-') { f64::NEG_INFINITY } else { f64::INFINITY });
     }
     match unsigned.strip_prefix("0x").or_else(|| unsigned.strip_prefix("0X")) {
         // As C's `strtod` reads it; whole hexadecimal numbers only.
