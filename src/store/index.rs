@@ -17,6 +17,8 @@ const GONE: u16 = u16::MAX - 1;
 /// Four slots in each number, the first in the lowest bits.
 type Group = [u64; 4];
 const GROUP: usize = 16;
+/// Of an index with room for [`PLACES_MAX`].
+const GROUPS_MAX: usize = 48;
 /// One in each slot.
 const ONES: u64 = 0x0001_0001_0001_0001;
 
@@ -83,6 +85,24 @@ impl Index {
         let step = (bytes.next_power_of_two() / 8).max(size_of::<Group>());
         let groups = bytes.next_multiple_of(step) / size_of::<Group>();
         Index { groups: vec![[u64::MAX; 4]; groups].into(), taken: 0 }
+    }
+
+    /// Of the entries with these hashes, which stand at the places from 0 on, [`PLACES_MAX`] at most. The same as
+    /// inserting each; but slots are counted off, and none is sought.
+    pub fn of(hashes: &[u64]) -> Self {
+        let mut index = Index::with_room(hashes.len());
+        let mut filled = [0_u8; GROUPS_MAX];
+        for (place, &hash) in hashes.iter().take(PLACES_MAX).enumerate() {
+            let mut number = index.home(hash);
+            while usize::from(filled[number]) == GROUP {
+                number = index.next(number);
+            }
+            let slot = usize::from(filled[number]);
+            index.write((number, slot / 4, slot % 4), tag(hash) | place as u16);
+            filled[number] += 1;
+            index.taken += 1;
+        }
+        index
     }
 
     /// It was never made: nothing is indexed.
@@ -152,14 +172,6 @@ impl Index {
         }
     }
 
-    /// The place that is most likely meant, without asking anybody.
-    #[inline]
-    pub fn guess(&self, hash: u64) -> Option<usize> {
-        let group = self.groups.get(self.home(hash))?;
-        let bits = matching(group, tag(hash));
-        (bits != 0).then(|| usize::from(read(group, lowest(bits)) & PLACE_MASK))
-    }
-
     /// There must be room, and the place below [`PLACES_MAX`].
     pub fn insert(&mut self, hash: u64, place: usize) {
         let mut number = self.home(hash);
@@ -221,6 +233,19 @@ mod tests {
                     assert!(usize::from(index.taken) >= model.len());
                 }
             }
+        }
+    }
+
+    #[test]
+    fn made_in_one_go_it_is_what_insertions_make() {
+        let mut rng = Rng::with_seed(5);
+        for count in 0..PLACES_MAX + 3 {
+            // Few homes, the last among them: groups run over, and round the end.
+            let hashes: Vec<u64> = (0..count).map(|_| rng.u64(..) | 0xcfff_ffff).collect();
+            let mut singly = Index::with_room(count);
+            hashes.iter().take(PLACES_MAX).enumerate().for_each(|(place, &hash)| singly.insert(hash, place));
+            let together = Index::of(&hashes);
+            assert_eq!((together.groups, together.taken), (singly.groups, singly.taken), "of {count}");
         }
     }
 

@@ -15,6 +15,7 @@ use super::loan::Lendable;
 use super::rows::Rows;
 use super::seed::HashSeed;
 use crate::stdx::Rng;
+use smallvec::SmallVec;
 
 pub use ahead::AHEAD_MAX;
 pub use lend::Lent;
@@ -27,6 +28,9 @@ pub const SEGMENT_ENTRIES_MAX: usize = PLACES_MAX;
 const PREFIX_BITS: u32 = 57;
 const PREFIX_MASK: u64 = (1 << PREFIX_BITS) - 1;
 const DEPTH_MAX: u32 = 40;
+
+/// Of the entries of one segment.
+type Hashes = SmallVec<[u64; 512]>;
 
 pub trait Keyed {
     fn key(&self) -> &[u8];
@@ -82,8 +86,8 @@ pub struct Segment<T, M> {
 }
 
 impl<T, M> Segment<T, M> {
-    fn new(index: Index, depth: u32, mark: M) -> Self {
-        Segment { entries: Lendable::default(), index, depth, mark }
+    fn new(depth: u32, mark: M) -> Self {
+        Segment { entries: Lendable::default(), index: Index::default(), depth, mark }
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &T> {
@@ -117,10 +121,9 @@ impl<T, M> Segment<T, M> {
 impl<T: Keyed, M: SegmentMark> Segment<T, M> {
     /// For half as many again as there are.
     fn build_index(&mut self, seed: &HashSeed) {
-        self.index = Index::with_room(self.len());
-        for (at, entry) in self.entries.iter().take(SEGMENT_ENTRIES_MAX).enumerate() {
-            self.index.insert(seed.hash(entry.key()), at);
-        }
+        let mut hashes = Hashes::new();
+        self.entries.iter().for_each(|entry| hashes.push(seed.hash(entry.key())));
+        self.index = Index::of(&hashes);
     }
 
     #[inline(always)]
@@ -193,7 +196,7 @@ pub struct Table<T, M = ()> {
 
 impl<T: Keyed, M: SegmentMark> Table<T, M> {
     pub fn new(seed: HashSeed) -> Self {
-        let first = Segment::new(Index::default(), 0, M::default());
+        let first = Segment::new(0, M::default());
         Table { seed, directory: vec![0], depth: 0, segments: vec![first], len: 0 }
     }
 
@@ -288,20 +291,24 @@ impl<T: Keyed, M: SegmentMark> Table<T, M> {
             self.depth += 1;
         }
         let bit = PREFIX_BITS - depth - 1;
-        let half = self.segments[segment].len() / 2;
         let mark = self.segments[segment].mark.clone();
-        let mut upper = Segment::new(Index::with_room(half), depth + 1, mark.clone());
-        let lower = Segment::new(Index::with_room(half), depth + 1, mark);
+        let mut upper = Segment::new(depth + 1, mark.clone());
+        let lower = Segment::new(depth + 1, mark);
         let mut old = std::mem::replace(&mut self.segments[segment], lower);
         let lower = &mut self.segments[segment];
-        let mut from = 0;
+        let (mut from, mut lower_hashes, mut upper_hashes) = (0, Hashes::new(), Hashes::new());
         std::mem::take(&mut *old.entries).take_apart(|entry| {
             let hash = self.seed.hash(entry.key());
-            let side = if hash >> bit & 1 == 1 { &mut upper } else { &mut *lower };
-            let to = side.push(hash, entry, &self.seed);
+            let (side, hashes) = match hash >> bit & 1 {
+                0 => (&mut *lower, &mut lower_hashes),
+                _ => (&mut upper, &mut upper_hashes),
+            };
+            hashes.push(hash);
+            let to = side.entries.push(entry);
             side.mark.set_flag(to, old.mark.is_flagged(from));
             from += 1;
         });
+        (lower.index, upper.index) = (Index::of(&lower_hashes), Index::of(&upper_hashes));
         let new = self.segments.len() as u32;
         if self.segments.len() == self.segments.capacity() {
             self.segments.reserve_exact(self.segments.len() / 8 + 1);

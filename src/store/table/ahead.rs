@@ -10,6 +10,8 @@ use crate::stdx::prefetch::prefetch;
 /// Ways that are walked together: about as many as a processor can wait for.
 pub const AHEAD_MAX: usize = 16;
 
+const CANDIDATES_MAX: usize = 2 * AHEAD_MAX;
+
 /// A table with fewer entries is near all the time.
 const ENTRIES_MIN: usize = 4096;
 
@@ -20,8 +22,8 @@ impl<T: Keyed, M: SegmentMark> Table<T, M> {
         self.len >= ENTRIES_MIN
     }
 
-    /// Hands to `look` what probably stands under these keys, with the number of the key; of the keys
-    /// beyond [`AHEAD_MAX`] none.
+    /// Hands to `look` what stands under these keys, and now and then another entry too, each with the number of the
+    /// key; of the keys beyond [`AHEAD_MAX`] none.
     pub fn look_ahead<'t, 'k>(
         &'t self,
         keys: impl Iterator<Item = (usize, &'k [u8])>,
@@ -41,17 +43,22 @@ impl<T: Keyed, M: SegmentMark> Table<T, M> {
             segment.index.prefetch(hash);
             segment.entries.prefetch();
         }
-        let mut found = [None; AHEAD_MAX];
-        for (entry, &(_, hash, segment)) in found.iter_mut().zip(ways) {
-            *entry = segment.index.guess(hash).and_then(|at| segment.get(at));
+        // All that may be meant: the first is the wrong one for one key in twenty, which would then wait alone, twice.
+        let (mut found, mut count) = ([None; CANDIDATES_MAX], 0);
+        for &(number, hash, segment) in ways {
+            segment.index.find(hash, |at| {
+                // To one hash in 128 the empty slots look like its own.
+                if let (Some(entry), Some(free)) = (segment.get(at), found.get_mut(count)) {
+                    *free = Some((number, entry));
+                    count += 1;
+                }
+                false
+            });
         }
+        let found = found[..count].iter().flatten();
         // In a loop of its own: a page that has to be looked up holds up all but the next hundred instructions.
-        found[..count].iter().flatten().for_each(|entry| prefetch(*entry));
-        for (entry, &(number, ..)) in found.into_iter().zip(ways) {
-            if let Some(entry) = entry {
-                look(number, entry);
-            }
-        }
+        found.clone().for_each(|(_, entry)| prefetch(*entry));
+        found.for_each(|&(number, entry)| look(number, entry));
     }
 }
 
@@ -70,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn nearly_always_guesses_right_and_never_fails() {
+    fn finds_every_key_and_few_others() {
         let name = |n: usize| format!("key:{n}").into_bytes();
         let mut table: Table<Name> = Table::new(HashSeed::new(5));
         let empty: Vec<_> = (0..3).map(name).collect();
@@ -79,13 +86,14 @@ mod tests {
             table.insert(Name(name(n).into()));
         }
         assert!(table.is_far());
-        let mut right = 0;
+        let (mut right, mut wrong) = (0, 0);
         for from in (0..24_000).step_by(AHEAD_MAX) {
             let keys: Vec<_> = (from..from + AHEAD_MAX).map(name).collect();
             table.look_ahead(keys.iter().map(|key| &key[..]).enumerate(), |n, it| {
-                right += usize::from(it.key() == keys[n]);
+                *(if it.key() == keys[n] { &mut right } else { &mut wrong }) += 1;
             });
         }
-        assert!((18_000..=20_000).contains(&right), "{right} of 20000");
+        assert_eq!(right, 20_000);
+        assert!(wrong < 4000, "{wrong} others");
     }
 }
