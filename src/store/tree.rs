@@ -1,15 +1,15 @@
 //! Members in order of score, then bytes, with ranks: a B+tree that counts what is below each
 //! branch. Every range question is a question about ranks, answered in O(log n).
 
+mod search;
+
 use super::bytes::SmallBytes;
-use crate::stdx::prefetch::prefetch_all;
+use search::{Inner, place_in_leaf};
 use std::cmp::Ordering;
 use std::ops::Range;
 
 const LEAF_MAX: usize = 64;
 const FANOUT_MAX: usize = 32;
-/// A node is searched by the last of every so many, then among those.
-const STRIDE: usize = 8;
 
 /// One member with its score; never NaN.
 #[derive(Clone, Debug, PartialEq)]
@@ -32,7 +32,7 @@ impl Scored {
 #[derive(Clone, Debug)]
 enum Node {
     Leaf(Vec<Scored>),
-    Inner(Vec<Branch>),
+    Inner(Inner),
 }
 
 #[derive(Clone, Debug)]
@@ -73,12 +73,8 @@ impl Tree {
     pub fn insert(&mut self, entry: Scored) {
         self.len += 1;
         if let Some(right) = self.root.insert(entry) {
-            let left = std::mem::replace(&mut self.root, Node::Inner(Vec::with_capacity(FANOUT_MAX)));
-            let left = Branch::over(left);
-            if let (Node::Inner(branches), Some(left)) = (&mut self.root, left) {
-                branches.push(left);
-                branches.push(right);
-            }
+            let left = Branch::over(std::mem::replace(&mut self.root, Node::Leaf(Vec::new())));
+            self.root = Node::Inner(Inner::of(left.into_iter().chain([right]).collect()));
         }
     }
 
@@ -86,7 +82,7 @@ impl Tree {
         let removed = self.root.remove(score, member);
         if removed {
             self.len -= 1;
-            while let Node::Inner(branches) = &mut self.root
+            while let Node::Inner(Inner { branches, .. }) = &mut self.root
                 && branches.len() <= 1
             {
                 self.root = branches.pop().map_or(Node::Leaf(Vec::new()), |branch| branch.node);
@@ -101,7 +97,7 @@ impl Tree {
         loop {
             match node {
                 Node::Leaf(entries) => return count + entries.partition_point(&before),
-                Node::Inner(branches) => {
+                Node::Inner(Inner { branches, .. }) => {
                     let next = branches.partition_point(|branch| before(&branch.least)).saturating_sub(1);
                     count += branches[..next].iter().map(|branch| branch.count).sum::<usize>();
                     node = &branches[next].node;
@@ -119,7 +115,7 @@ impl Tree {
         loop {
             match node {
                 Node::Leaf(entries) => return entries.get(rank),
-                Node::Inner(branches) => {
+                Node::Inner(Inner { branches, .. }) => {
                     let mut next = None;
                     for branch in branches {
                         if rank < branch.count {
@@ -145,44 +141,12 @@ impl Tree {
     }
 }
 
-/// How many of `sorted` stand before a member of this score; of those with the same, the ones that are `is_before`. Scores
-/// are counted, not bisected: a node is seldom in the cache, and reads that do not depend on each other wait together.
-#[inline]
-fn count_before<T>(
-    sorted: &[T],
-    scored: impl Fn(&T) -> &Scored,
-    score: f64,
-    is_before: impl Fn(&Scored) -> bool,
-) -> usize {
-    let is_lower = |item: &T| scored(item).score < score;
-    let passed = STRIDE * sorted.chunks_exact(STRIDE).filter(|run| is_lower(&run[STRIDE - 1])).count();
-    let lower = passed + sorted[passed..].iter().take(STRIDE - 1).filter(|item| is_lower(item)).count();
-    match sorted.get(lower) {
-        Some(next) if is_before(scored(next)) => {
-            lower + sorted[lower..].partition_point(|item| is_before(scored(item)))
-        }
-        _ => lower,
-    }
-}
-
-/// For a change, which moves all that stands behind the place: the whole leaf is asked for at once, so that both steps of
-/// the search and the move wait for memory together.
-fn place_in_leaf(entries: &[Scored], score: f64, member: &[u8]) -> usize {
-    prefetch_all(entries);
-    count_before(entries, |entry| entry, score, |entry| entry.order(score, member).is_lt())
-}
-
-fn branch_of(branches: &[Branch], score: f64, member: &[u8]) -> usize {
-    count_before(branches, |branch| &branch.least, score, |least| least.order(score, member).is_le())
-        .saturating_sub(1)
-}
-
 impl Branch {
     /// `None` for an empty node, which has no place in a tree.
     fn over(node: Node) -> Option<Branch> {
         let least = match &node {
             Node::Leaf(entries) => entries.first()?.clone(),
-            Node::Inner(branches) => branches.first()?.least.clone(),
+            Node::Inner(Inner { branches, .. }) => branches.first()?.least.clone(),
         };
         Some(Branch { least, count: node.count(), node })
     }
@@ -192,16 +156,16 @@ impl Node {
     fn count(&self) -> usize {
         match self {
             Node::Leaf(entries) => entries.len(),
-            Node::Inner(branches) => branches.iter().map(|branch| branch.count).sum(),
+            Node::Inner(Inner { branches, .. }) => branches.iter().map(|branch| branch.count).sum(),
         }
     }
 
     fn heap_bytes(&self) -> usize {
         match self {
             Node::Leaf(entries) => entries.capacity() * size_of::<Scored>(),
-            Node::Inner(branches) => {
+            Node::Inner(Inner { branches, .. }) => {
                 let below = branches.iter().map(|branch| branch.node.heap_bytes());
-                branches.capacity() * size_of::<Branch>() + below.sum::<usize>()
+                branches.capacity() * size_of::<Branch>() + size_of::<search::Fences>() + below.sum::<usize>()
             }
         }
     }
@@ -209,7 +173,7 @@ impl Node {
     fn width(&self) -> usize {
         match self {
             Node::Leaf(entries) => entries.len(),
-            Node::Inner(branches) => branches.len(),
+            Node::Inner(Inner { branches, .. }) => branches.len(),
         }
     }
 
@@ -233,24 +197,24 @@ impl Node {
                 entries.shrink_to(if at_end { cut } else { cut + cut / 4 });
                 Branch::over(Node::Leaf(right))
             }
-            Node::Inner(branches) => {
-                let next = branch_of(branches, entry.score, &entry.member);
-                let branch = &mut branches[next];
-                if branch.least.order(entry.score, &entry.member) == Ordering::Greater {
+            Node::Inner(inner) => {
+                let next = inner.branch_of(entry.score, &entry.member);
+                let branch = &mut inner.branches[next];
+                if next == 0 && branch.least.order(entry.score, &entry.member) == Ordering::Greater {
                     branch.least = entry.clone();
                 }
                 let right = branch.node.insert(entry);
                 branch.count += 1;
-                if let Some(right) = right {
-                    branch.count -= right.count;
-                    branches.insert(next + 1, right);
-                    if branches.len() > FANOUT_MAX {
-                        let right = branches.split_off(FANOUT_MAX / 2);
-                        branches.shrink_to(FANOUT_MAX);
-                        return Branch::over(Node::Inner(right));
-                    }
-                }
-                None
+                let right = right?;
+                branch.count -= right.count;
+                inner.branches.insert(next + 1, right);
+                let parted = (inner.branches.len() > FANOUT_MAX).then(|| {
+                    let right = inner.branches.split_off(FANOUT_MAX / 2);
+                    inner.branches.shrink_to(FANOUT_MAX);
+                    Node::Inner(Inner::of(right))
+                });
+                inner.set_fences();
+                Branch::over(parted?)
             }
         }
     }
@@ -265,17 +229,20 @@ impl Node {
                 }
                 found
             }
-            Node::Inner(branches) => {
-                let next = branch_of(branches, score, member);
-                let branch = &mut branches[next];
+            Node::Inner(inner) => {
+                let (next, width) = (inner.branch_of(score, member), inner.branches.len());
+                let branch = &mut inner.branches[next];
                 if !branch.node.remove(score, member) {
                     return false;
                 }
                 branch.count -= 1;
                 if branch.count == 0 {
-                    branches.remove(next);
+                    inner.branches.remove(next);
                 } else {
-                    Node::merge(branches, next);
+                    Node::merge(&mut inner.branches, next);
+                }
+                if inner.branches.len() != width {
+                    inner.set_fences();
                 }
                 true
             }
@@ -302,7 +269,10 @@ impl Node {
             branches[left].count += right.count;
             match (&mut branches[left].node, right.node) {
                 (Node::Leaf(into), Node::Leaf(from)) => into.extend(from),
-                (Node::Inner(into), Node::Inner(from)) => into.extend(from),
+                (Node::Inner(into), Node::Inner(from)) => {
+                    into.branches.extend(from.branches);
+                    into.set_fences();
+                }
                 _ => unreachable!("all leaves are at one depth"),
             }
             return;
@@ -312,7 +282,7 @@ impl Node {
     fn visit<'a>(&'a self, start: usize, end: usize, visit: &mut impl FnMut(&'a Scored)) {
         match self {
             Node::Leaf(entries) => entries[start.min(end)..end].iter().for_each(visit),
-            Node::Inner(branches) => {
+            Node::Inner(Inner { branches, .. }) => {
                 let mut offset = 0;
                 for branch in branches {
                     let (low, high) = (start.max(offset), end.min(offset + branch.count));
@@ -331,7 +301,7 @@ impl Node {
     fn visit_back<'a>(&'a self, start: usize, end: usize, visit: &mut impl FnMut(&'a Scored)) {
         match self {
             Node::Leaf(entries) => entries[start.min(end)..end].iter().rev().for_each(visit),
-            Node::Inner(branches) => {
+            Node::Inner(Inner { branches, .. }) => {
                 let mut offset: usize = branches.iter().map(|branch| branch.count).sum();
                 for branch in branches.iter().rev() {
                     offset -= branch.count;
@@ -352,6 +322,26 @@ impl Node {
 mod tests {
     use super::*;
     use crate::stdx::Rng;
+
+    /// Three levels, filled and emptied, with runs of one score that are longer than a node.
+    #[test]
+    fn finds_its_way_among_equal_and_infinite_scores() {
+        const SCORES: [f64; 6] = [f64::NEG_INFINITY, -1.5, -0.0, 0.0, 7.0, f64::INFINITY];
+        let mut rng = Rng::with_seed(1);
+        let scored = |n: usize| Scored {
+            score: SCORES[n % SCORES.len()],
+            member: SmallBytes::new(n.to_string().as_bytes()),
+        };
+        let mut all: Vec<_> = (0..20_000).map(scored).collect();
+        rng.shuffle(&mut all);
+        let mut tree = Tree::default();
+        all.iter().for_each(|entry| tree.insert(entry.clone()));
+        all.sort_by(|one, other| one.order(other.score, &other.member));
+        assert!(all.iter().enumerate().all(|(rank, entry)| tree.get(rank) == Some(entry)));
+        rng.shuffle(&mut all);
+        assert!(all.iter().all(|entry| tree.remove(entry.score, &entry.member)));
+        assert!(tree.is_empty());
+    }
 
     #[test]
     fn keeps_order_and_ranks_like_a_sorted_vector() {
