@@ -33,7 +33,6 @@ fn hmset(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
 
 fn hsetnx(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     let (hash, seed) = unit.make_hash(argv[1])?;
-    hash.grow_for(seed, argv[2].len().max(argv[3].len()));
     let is_new = hash.get(argv[2]).is_none();
     if is_new {
         hash.set(seed, argv[2], argv[3]);

@@ -59,7 +59,7 @@ fn put_scored(reply: &mut Writer<'_>, entry: &Scored, with_scores: bool) {
     }
 }
 
-#[derive(Default)]
+#[derive(Default, PartialEq)]
 struct AddOptions {
     if_absent: bool,
     if_present: bool,
@@ -80,6 +80,9 @@ fn add_one(
     score: f64,
     member: &[u8],
 ) -> Result<Added, CommandError> {
+    if *o == AddOptions::default() {
+        return Ok(Added::Done(zset.insert(seed, score, member), score));
+    }
     let old = zset.score(member);
     let refused = match old {
         Some(_) => o.if_absent,

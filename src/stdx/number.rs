@@ -24,6 +24,10 @@ pub fn parse_i64(text: &[u8]) -> Option<i64> {
 /// A finite or infinite double as Redis' `getDoubleFromObject` takes it; NaN, spaces, and what C's `strtod` calls out of
 /// range are refused: more than the largest, or so little that nothing is left of it.
 pub fn parse_f64(text: &[u8]) -> Option<f64> {
+    // Most scores are counts or times, and a double holds fifteen digits exactly.
+    if (1..=15).contains(&text.len()) && text.iter().all(u8::is_ascii_digit) {
+        return Some(text.iter().fold(0, |number, digit| number * 10 + i64::from(digit - b'0')) as f64);
+    }
     read_f64(text).filter(|value| {
         let mantissa = text.split(|byte| matches!(byte, b'e' | b'E')).next().unwrap_or_default();
         match value.is_infinite() {
@@ -70,6 +74,16 @@ pub fn format_f64(value: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn digits_alone_mean_what_they_mean_to_the_long_way() {
+        for length in 0..25 {
+            for digits in ["0", "9", "07", "123456789"].map(|some| some.repeat(25)) {
+                let digits = &digits.as_bytes()[..length];
+                assert_eq!(parse_f64(digits), read_f64(digits), "{}", digits.escape_ascii());
+            }
+        }
+    }
 
     #[test]
     fn doubles_beyond_the_range_are_refused() {

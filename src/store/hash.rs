@@ -90,18 +90,16 @@ impl Hash {
         match &mut self.0 {
             Repr::Small(pairs) => {
                 let (name, value) = (encode(name), encode(value));
-                if let Some((at, _)) = pairs.find_pair(&name) {
-                    let from = at + name.len();
-                    let end = pairs.skip(from, 1).unwrap_or(from);
-                    pairs.replace(from, end, &[&value], 0);
-                    return false;
+                let found = pairs.find_pair(&name).map(|(at, _)| at + name.len());
+                match found {
+                    Some(from) => pairs.replace(from, pairs.skip(from, 1).unwrap_or(from), &[&value], 0),
+                    None => pairs.replace(pairs.end(), pairs.end(), &[&name, &value], 2),
                 }
-                let end = pairs.end();
-                pairs.replace(end, end, &[&name, &value], 2);
+                // Also without a new field, as in Redis: the limit may have been lowered.
                 if pairs.len() / 2 > (seed.limits().get().hash_entries as usize).min(PAIRS_MAX) {
                     self.grow(seed);
                 }
-                true
+                found.is_none()
             }
             Repr::Large(table) => {
                 let value = SmallBytes::new(value);

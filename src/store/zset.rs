@@ -135,7 +135,9 @@ impl ZSet {
 
     /// Sets a member's score, which must not be NaN; the score it had.
     pub fn insert(&mut self, seed: &HashSeed, score: f64, member: &[u8]) -> Option<f64> {
-        if matches!(self.0, Repr::Small(_)) && member.len() > seed.limits().get().zset_bytes as usize {
+        let is_small = matches!(self.0, Repr::Small(_));
+        if is_small && member.len() > seed.limits().get().zset_bytes as usize && self.score(member).is_none()
+        {
             self.grow(seed);
         }
         self.insert_as_it_is(seed, score, member)
@@ -163,7 +165,8 @@ impl ZSet {
                 let place = place.map_or(small.end(), |pair| pair.at);
                 drop(after);
                 small.replace(place, place, &[&encoded, &encode_score(score)], 2);
-                if small.len() / 2 > (seed.limits().get().zset_entries as usize).min(PAIRS_MAX) {
+                let pairs_max = (seed.limits().get().zset_entries as usize).min(PAIRS_MAX);
+                if old.is_none() && small.len() / 2 > pairs_max {
                     self.grow(seed);
                 }
                 old
@@ -173,8 +176,9 @@ impl ZSet {
                 let spot = scores.locate(member);
                 if let Some(entry) = scores.at_mut(spot) {
                     let old = entry.score;
-                    entry.score = score;
+                    // Zero does not replace minus zero, nor the other way round.
                     if old != score {
+                        entry.score = score;
                         tree.remove(old, member);
                         tree.insert(Scored { score, member: SmallBytes::new(member) });
                     }
