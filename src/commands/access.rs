@@ -2,7 +2,7 @@
 
 use super::effects::Note;
 use super::{CommandError, Unit};
-use crate::store::{Entry, Hash, List, Place, Set, Str, Stream, Value, ZSet};
+use crate::store::{Entry, Hash, List, Place, Seen, Set, Str, Stream, Value, ZSet};
 
 impl Unit<'_> {
     pub fn now_ms(&self) -> u64 {
@@ -27,12 +27,22 @@ impl Unit<'_> {
         self.place_in(self.db, key)
     }
 
-    /// Inlined, for loops over many keys: a place that goes through memory costs as much as finding it.
     #[inline(always)]
     pub fn place_in(&mut self, db: usize, key: &[u8]) -> Place {
-        let now_s = self.now_s();
+        self.for_writer(self.keyspace.locate(db, key), key)
+    }
+
+    /// For a key that was read ahead. Inlined, for loops over many: a place that goes through memory costs as much as
+    /// finding it.
+    #[inline(always)]
+    pub fn place_near(&mut self, key: &[u8], seen: Seen) -> Place {
+        self.for_writer(self.keyspace.locate_near(self.db, key, seen), key)
+    }
+
+    #[inline(always)]
+    fn for_writer(&mut self, place: Place, key: &[u8]) -> Place {
+        let (db, now_s) = (place.db(), self.now_s());
         self.keyspace.set_clock(now_s);
-        let place = self.keyspace.locate(db, key);
         match self.keyspace.at(place) {
             Some(entry) if self.hides(entry) && !self.keep_expired => self.expire(db, key),
             Some(_) => {

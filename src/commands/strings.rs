@@ -271,9 +271,9 @@ fn mget(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
 
 fn mset_all(unit: &mut Unit<'_>, pairs: &[&[u8]]) {
     for some in pairs.chunks(2 * AHEAD_MAX) {
-        unit.keyspace.look_ahead_strings(unit.db, some.iter().step_by(2).copied());
-        for pair in some.chunks_exact(2) {
-            let place = unit.place_in(unit.db, pair[0]);
+        let seen = unit.keyspace.look_ahead_strings(unit.db, some.iter().step_by(2).copied());
+        for (pair, &seen) in some.chunks_exact(2).zip(&seen) {
+            let place = unit.place_near(pair[0], seen);
             put(unit, place, pair[0], pair[1], None, false);
         }
     }

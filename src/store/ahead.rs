@@ -5,8 +5,8 @@
 
 use super::bytes::SmallBytes;
 use super::hash::Field;
-use super::keyspace::Keyspace;
-use super::table::{AHEAD_MAX, Keyed, Table};
+use super::keyspace::{Keyspace, Place};
+use super::table::{AHEAD_MAX, Keyed, Spot, Table};
 use super::tree::Scored;
 use super::value::Value;
 use crate::stdx::prefetch::prefetch_front;
@@ -54,28 +54,47 @@ impl<'t> Far<'t> {
         let second = of.iter().filter_map(|&request| Some((request, word(request, 2)?)));
         match self {
             Far::Hash(table) => {
-                table.look_ahead(second, |_, field| {
+                table.look_ahead(second, |_, _, field| {
                     read(field.key());
                     read(&field.value);
                 });
             }
-            Far::Set(table) => table.look_ahead(second, |_, member| read(member)),
+            Far::Set(table) => table.look_ahead(second, |_, _, member| read(member)),
             Far::ZSet(table) => {
                 // Behind its score, or alone.
                 let member = |&n: &usize| Some((n, word(n, 3).or_else(|| word(n, 2))?));
-                table.look_ahead(of.iter().filter_map(member), |_, scored| read(&scored.member));
+                table.look_ahead(of.iter().filter_map(member), |_, _, scored| read(&scored.member));
             }
         }
     }
 }
 
+/// Where a key seemed to stand when it was read ahead.
+#[derive(Clone, Copy, Debug)]
+pub struct Seen(Option<Spot>);
+
 impl Keyspace {
-    /// For one request about many strings; of the keys beyond [`AHEAD_MAX`] none.
-    pub fn look_ahead_strings<'k>(&self, db: usize, keys: impl Iterator<Item = &'k [u8]>) {
-        let table = &self.dbs[db].table;
+    /// For one request about many strings; of the keys beyond [`AHEAD_MAX`] none. Where each seems to stand.
+    #[inline]
+    pub fn look_ahead_strings<'k>(
+        &self,
+        db: usize,
+        keys: impl Iterator<Item = &'k [u8]>,
+    ) -> [Seen; AHEAD_MAX] {
+        let (table, mut seen) = (&self.dbs[db].table, [Seen(None); AHEAD_MAX]);
         if table.is_far() {
-            table.look_ahead(keys.enumerate(), |_, entry| entry.value().prefetch_string(FRONT_BYTES));
+            table.look_ahead(keys.enumerate(), |number, spot, entry| {
+                seen[number] = Seen(Some(spot));
+                entry.value().prefetch_string(FRONT_BYTES);
+            });
         }
+        seen
+    }
+
+    /// As [`Keyspace::locate`], and quicker if this key still stands where it was seen.
+    #[inline(always)]
+    pub fn locate_near(&self, db: usize, key: &[u8], seen: Seen) -> Place {
+        Place { db, spot: self.dbs[db].table.locate_near(key, seen.0) }
     }
 
     /// `word` gives the words of [`AHEAD_MAX`] requests or fewer.
@@ -97,7 +116,7 @@ impl Keyspace {
         }
         let mut collections: SmallVec<[(usize, &Value); AHEAD_MAX]> = SmallVec::new();
         let keys = (0..requests).filter_map(|request| Some((request, word(request, 1)?)));
-        table.look_ahead(keys, |request, entry| match entry.value() {
+        table.look_ahead(keys, |request, _, entry| match entry.value() {
             string @ Value::Str(_) => string.prefetch_string(FRONT_BYTES),
             other => collections.push((request, other)),
         });

@@ -43,6 +43,7 @@ pub mod zset;
 #[cfg(test)]
 mod tests;
 
+pub use ahead::Seen;
 pub use bytes::SmallBytes;
 pub use entry::Entry;
 pub use garbage::Lazy;
