@@ -3,7 +3,7 @@
 //!
 //! Holds positions, not bytes: the allocation is reused however long the connection lives.
 
-use super::{Limits, Parser, ProtocolError};
+use super::{Limits, Parser, ProtocolError, glance};
 use smallvec::SmallVec;
 use std::ops::Range;
 
@@ -59,8 +59,15 @@ impl Batch {
         self.requests.clear();
         let mut at = 0;
         while self.requests.len() < max {
-            let Some(used) = parser.cut(&buffer[at..], limits)? else { return Ok(()) };
             let first = self.words.len();
+            if parser.is_between_requests()
+                && let Some(end) = glance::whole_request(buffer, at, limits, &mut self.words)
+            {
+                at = end;
+                self.requests.push(Request { words: first..self.words.len(), inline: false, end });
+                continue;
+            }
+            let Some(used) = parser.cut(&buffer[at..], limits)? else { return Ok(()) };
             let inline = parser.inline_words();
             if inline.is_empty() {
                 self.words.extend(parser.word_ranges().iter().map(|word| at + word.start..at + word.end));
@@ -80,9 +87,15 @@ impl Batch {
 
     /// The words of request `index`; empty for a request without words, which is to be skipped.
     pub fn argv<'b>(&'b self, index: usize, buffer: &'b [u8]) -> Argv<'b> {
+        self.words(index, buffer).collect()
+    }
+
+    /// The same, one by one.
+    #[inline]
+    pub fn words<'b>(&'b self, index: usize, buffer: &'b [u8]) -> impl Iterator<Item = &'b [u8]> {
         let request = &self.requests[index];
         let from = if request.inline { &self.unquoted[..] } else { buffer };
-        self.words[request.words.clone()].iter().map(|word| &from[word.clone()]).collect()
+        self.words[request.words.clone()].iter().map(|word| &from[word.clone()])
     }
 
     /// One word of one request, if both are there.
@@ -101,6 +114,31 @@ impl Batch {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The usual request goes past the parser, which must make no difference.
+    #[test]
+    fn gives_what_the_parser_alone_would_whatever_byte_is_changed_or_missing() {
+        let good = b"*2\r\n$3\r\nGET\r\n$10\r\n0123456789\r\n*0\r\n*01\r\n$0\r\n\r\n*1\r\n$4\r\nPING\r\n";
+        let tight = |args_max, bulk_bytes_max| Limits { args_max, bulk_bytes_max, ..Limits::AFTER_AUTH };
+        let cut = (0..=good.len()).map(|end| good[..end].to_vec());
+        let changed = (0..good.len())
+            .flat_map(|at| b"*$-+019 \r\n".map(|byte| [&good[..at], &[byte], &good[at + 1..]].concat()));
+        for bytes in cut.chain(changed) {
+            for limits in [Limits::AFTER_AUTH, tight(1, 100), tight(100, 9)] {
+                let mut batch = Batch::default();
+                let fault = batch.fill(&mut Parser::default(), &bytes, &limits, usize::MAX).err();
+                let (mut parser, mut at) = (Parser::default(), 0);
+                for index in 0..batch.len() {
+                    let (used, mut words) =
+                        (parser.cut(&bytes[at..], &limits).unwrap().unwrap(), Argv::new());
+                    parser.words(&bytes[at..], &mut words);
+                    at += used;
+                    assert_eq!((batch.argv(index, &bytes), batch.bytes_of(index + 1)), (words, at));
+                }
+                assert_eq!(parser.cut(&bytes[at..], &limits), fault.map_or(Ok(None), Err));
+            }
+        }
+    }
 
     #[test]
     fn cuts_what_is_complete_and_no_more() {

@@ -138,6 +138,11 @@ impl Parser {
         Ok(Some(self.position))
     }
 
+    /// Whether it remembers nothing of a request that is not whole yet.
+    pub(super) fn is_between_requests(&self) -> bool {
+        self.missing.is_none()
+    }
+
     /// How long the buffer must be for the word that is not whole yet, as far as that was announced; 0 otherwise.
     pub fn reach(&self) -> usize {
         self.reach

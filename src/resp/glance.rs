@@ -1,6 +1,7 @@
 //! The usual shape of a request, read quickly and without state. Finds no fault: whatever is unusual, incomplete
 //! or wrong is left to [`super::decode`].
 
+use super::Limits;
 use std::ops::Range;
 
 /// The number of a line like `$64`, of up to four digits, and the length of the line.
@@ -25,6 +26,28 @@ pub(super) fn short_bulk(buffer: &[u8], at: usize) -> Option<Range<usize>> {
     let (length, header_bytes) = short_header(buffer.get(at..)?, b'$')?;
     let word = at + header_bytes..at + header_bytes + length;
     (buffer.get(word.end..word.end + 2)? == b"\r\n").then_some(word)
+}
+
+/// Appends where the words of the request at `at` stand, if all are whole, short and allowed; where it ends.
+#[inline]
+pub(super) fn whole_request(
+    buffer: &[u8],
+    at: usize,
+    limits: &Limits,
+    words: &mut Vec<Range<usize>>,
+) -> Option<usize> {
+    let (count, header_bytes) =
+        short_header(buffer.get(at..)?, b'*').filter(|&(count, _)| count <= limits.args_max)?;
+    let (before, mut end) = (words.len(), at + header_bytes);
+    for _ in 0..count {
+        let Some(word) = short_bulk(buffer, end).filter(|word| word.len() <= limits.bulk_bytes_max) else {
+            words.truncate(before);
+            return None;
+        };
+        end = word.end + 2;
+        words.push(word);
+    }
+    Some(end)
 }
 
 /// The words of the request at the front of `buffer`, up to the first that is not whole and short.
