@@ -9,14 +9,14 @@ use crate::resp::{Batch, Writer};
 use crate::session::outbox::{Drained, Hold};
 use crate::session::{Class, Close, ReplyMode, Session, SessionId, Stop, Turn};
 use crate::stdx::time::{Instant, Now};
-use crate::store::AHEAD_MAX;
+use smallvec::SmallVec;
 
 /// Replies beyond this are written before more requests run, so that a pipeline of large reads
 /// costs its own connection time and not the process memory.
 const REPLY_BYTES_MAX: usize = 1 << 20;
 
-/// A pipeline of fewer requests is run as it comes.
-const AHEAD_MIN: usize = 3;
+/// A request of so many words needs no allocation.
+const WORDS_NEAR: usize = 32;
 
 impl Server {
     /// Runs the requests of `batch`, cut from `buffer`, and appends their replies to `out`. `now` is
@@ -43,15 +43,11 @@ impl Server {
         let mut gated = drained.gated;
         // One that was cut off may have been given half a message: nothing follows that.
         let mut stop = if drained.close == Some(Close::Now) { Stop::Close } else { Stop::No };
-        let mut executed = 0;
+        let (mut executed, mut argv) = (0, SmallVec::<[_; WORDS_NEAR]>::new());
         while executed < batch.len() && stop == Stop::No {
-            if executed.is_multiple_of(AHEAD_MAX) && batch.len() - executed >= AHEAD_MIN {
-                let ahead = (batch.len() - executed).min(AHEAD_MAX);
-                self.keyspace.look_ahead(session.db, ahead, |request, word| {
-                    batch.word(executed + request, word, buffer)
-                });
-            }
-            let mut argv = batch.argv(executed, buffer);
+            self.look_ahead_in(session.db, batch, executed, buffer);
+            argv.clear();
+            argv.extend(batch.words(executed, buffer));
             executed += 1;
             if argv.is_empty() {
                 continue;

@@ -3,7 +3,6 @@
 
 use super::Server;
 use super::table::Table;
-use crate::resp::Argv;
 use std::collections::BTreeMap;
 
 /// By what is said, in lower case: the command's own name, or none for a name that was taken away.
@@ -33,7 +32,7 @@ impl Renames {
 
     /// Gives a request its command's own name; `false`: what was said is the name of none any more.
     #[inline]
-    pub fn translate(&self, argv: &mut Argv<'_>) -> bool {
+    pub fn translate(&self, argv: &mut [&[u8]]) -> bool {
         if self.0.is_empty() {
             return true;
         }
@@ -71,7 +70,7 @@ mod tests {
     fn names_are_given_taken_away_and_exchanged() {
         let (table, mut renames) = (Table::new(), Renames::default());
         let meant = |renames: &Renames, said: &'static str| {
-            let mut argv = Argv::from_slice(&[said.as_bytes()]);
+            let mut argv = [said.as_bytes()];
             renames.translate(&mut argv).then(|| String::from_utf8_lossy(argv[0]).into_owned())
         };
         for (old, new) in

@@ -108,6 +108,7 @@ impl Server {
                 }
             }
             for index in progress.done..end {
+                self.look_ahead_in(session.db, batch, index, buffer);
                 let argv = batch.argv(index, buffer);
                 if let Some(command) = self.apply_one(now, session, &argv, &mut scratch, progress)? {
                     let done_at = clock();
