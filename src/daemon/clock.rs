@@ -2,6 +2,7 @@
 
 use crate::stdx::time::{Instant, Now, Wall};
 use rustix::time::{ClockId, clock_gettime};
+use std::cell::Cell;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Microseconds since boot, counting suspension.
@@ -16,8 +17,33 @@ pub fn wall_micros() -> u64 {
 }
 
 /// The moment on both clocks. The wall clock is asked by way of the C library, as most programs do: so a test can
-/// set it for one process (`tests/chaos/clock.c`), which the kernel cannot.
+/// set it for one process (`tests/chaos/clock.c`), which the kernel cannot. It is not asked again before its
+/// millisecond can be over, so a step of it is noticed that much later at most.
 pub fn now() -> Now {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Now { mono: mono(), wall: Wall(since.as_millis() as u64) }
+    thread_local! {
+        /// The wall clock's last word, and until when that is true.
+        static SAID: Cell<(Wall, Instant)> = const { Cell::new((Wall(0), Instant::ZERO)) };
+    }
+    let (mono, (wall, until)) = (mono(), SAID.get());
+    if mono < until {
+        return Now { mono, wall };
+    }
+    let wall_us = wall_micros();
+    let wall = Wall(wall_us / 1000);
+    // Less the microsecond that is under way, of which both clocks say nothing.
+    SAID.set((wall, Instant::from_micros(mono.as_micros() + 999 - wall_us % 1000)));
+    Now { mono, wall }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_remembered_millisecond_is_the_true_one() {
+        for _ in 0..100_000 {
+            let (before_ms, said, after_ms) = (wall_micros() / 1000, now().wall, wall_micros() / 1000);
+            assert!((before_ms..=after_ms).contains(&said.as_millis()), "{before_ms} {said:?} {after_ms}");
+        }
+    }
 }
