@@ -15,5 +15,5 @@ pub mod vouching;
 pub mod webhook;
 
 pub use address::Address;
-pub use ids::{EPOCH_MAX, Epoch, NodeId, Offset, ReplId, RunId};
+pub use ids::{EPOCH_MAX, Epoch, GroupId, NodeId, Offset, ReplId, RunId};
 pub use tls_fault::TlsFault;

@@ -4,7 +4,7 @@
 mod group;
 
 use super::scribe::{Scribe, detail};
-use super::{EVENTS_MAX, GROUPS_MAX, Group, Ledger, REPLICAS_MAX, Voter};
+use super::{EVENTS_MAX, Group, Ledger, REPLICAS_MAX, Voter, groups_max};
 use crate::model::event::{Event, EventKind, Subject};
 use crate::model::{Address, Epoch};
 use crate::sentinel::decision::{Decision, Entry, WebhookWish};
@@ -79,7 +79,7 @@ impl Ledger {
                     self.configured.insert(group.clone());
                 }
                 let taken = self.group_of(address).is_some() || self.groups.contains_key(group);
-                if !taken && self.groups.len() < GROUPS_MAX {
+                if !taken && self.groups.len() < groups_max(self.feature_level()) {
                     let made = Group::new(group, address, settings, epoch);
                     let extra = format!("quorum {}", settings.quorum);
                     scribe.master(EventKind::Monitor, &made, address, &extra);

@@ -6,9 +6,11 @@
 mod abort;
 mod apply;
 mod drills;
+mod features;
 mod gone;
 mod group;
 mod incidents;
+mod limits;
 mod membership;
 mod plans;
 mod policy;
@@ -29,8 +31,10 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+pub use features::{BASE_LEVEL, IDENTITY_LEVEL};
 pub use group::{Ancestor, Failover, Group, Managed, Phase, Rule, Scheduled, StandBy, SyncSet, gist};
 pub use incidents::{INCIDENTS_MAX, Incidents};
+pub(crate) use limits::groups_max;
 pub use membership::{Job, Member, MemberDecision, Membership};
 pub use policy::{FleetHeld, Handover, Held, Pause, Policy};
 
@@ -84,6 +88,9 @@ pub struct Ledger {
     pub webhook_cares: BTreeMap<String, webhooks::Care>,
     #[serde(default)]
     pub drills: Drills,
+    /// Absent until it first rises, so that the first release reads the snapshot and computes the same digest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    feature_level: Option<u16>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
