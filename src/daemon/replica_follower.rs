@@ -2,12 +2,12 @@
 
 use super::clock;
 use super::engine::Engine;
-use crate::model::{Offset, ReplId};
+use crate::model::{Address, Offset, ReplId};
 use crate::net::replica_link::Follower;
 use crate::rdb::Loaded;
 use crate::server::Server;
 use crate::server::replication::apply::Applied;
-use crate::server::replication::handshake::{Fault, Terms};
+use crate::server::replication::handshake::{Fault, Membership, Terms};
 use crate::server::replication::upstream::{LinkFault, LinkPhase};
 use crate::stdx::time::{Duration, Now};
 
@@ -81,5 +81,17 @@ impl Follower for Engine {
 
     fn hash_seed(&self) -> crate::rdb::Ground {
         self.with(|server, _| server.link_seed())
+    }
+
+    fn membership(&self) -> Option<Membership> {
+        self.with(|server, _| server.link_membership())
+    }
+
+    fn presence_peers(&self, generation: u64) -> Vec<Address> {
+        self.with(|server, _| server.presence_peers(generation))
+    }
+
+    fn presence_failed(&self, generation: u64, peer: &Address, why: &str) {
+        self.with(|server, _| server.presence_failed(generation, peer, why));
     }
 }

@@ -90,7 +90,8 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
         listeners.first().and_then(|listener| listener.local_addr().ok()).map_or(0, |at| at.port())
     };
     let (state, kept) = open_state(&config)?;
-    let (server, progress) = equip(&config, kept, [port_of(&listeners), port_of(&tls_listeners)])?;
+    let (server, progress) =
+        equip(&config, kept, state.group_id().cloned(), [port_of(&listeners), port_of(&tls_listeners)])?;
     let queue = server.log_queue();
     let engine = Arc::new(Engine::new(server, logger.clone()));
     engine.set_limits(&config);

@@ -5,6 +5,7 @@
 //! the [`StateWriter`], unless the disk stands still.
 
 use crate::disk::state_file::StateFile;
+use crate::model::GroupId;
 use crate::server::Input;
 use crate::server::supervised::Record;
 use parking_lot::Mutex;
@@ -23,7 +24,7 @@ pub struct Order {
 
 /// The loop's end of the thread. Orders not begun when it is dropped are neither kept nor answered.
 pub struct StateWriter {
-    orders: Sender<Order>,
+    orders: Sender<(Order, Option<GroupId>)>,
     /// Locked during a write. `None`: given up.
     file: Arc<Mutex<Option<StateFile>>>,
 }
@@ -34,8 +35,12 @@ impl StateWriter {
         let file = Arc::new(Mutex::new(Some(file)));
         let lent = file.clone();
         std::thread::Builder::new().name("state".into()).spawn(move || {
-            for Order { ticket, record } in inbox {
-                let Some(result) = lent.lock().as_mut().map(|file| file.keep(&record)) else { return };
+            for (Order { ticket, record }, group_id) in inbox {
+                let keep = |file: &mut StateFile| {
+                    file.set_group_id(group_id);
+                    file.keep(&record)
+                };
+                let Some(result) = lent.lock().as_mut().map(keep) else { return };
                 tell(Input::Kept { ticket, result });
             }
         })?;
@@ -44,7 +49,12 @@ impl StateWriter {
 
     /// Never waits. An error: the thread is gone.
     pub fn send(&self, order: Order) -> Result<(), SendError<()>> {
-        self.orders.send(order).map_err(|_| SendError(()))
+        self.orders.send((order, None)).map_err(|_| SendError(()))
+    }
+
+    /// Like [`StateWriter::send`], for a server that has a group id.
+    pub(crate) fn send_with_group_id(&self, order: Order, group_id: GroupId) -> Result<(), SendError<()>> {
+        self.orders.send((order, Some(group_id))).map_err(|_| SendError(()))
     }
 }
 

@@ -6,7 +6,8 @@
 
 use super::atomic_file;
 use super::claim::Claim;
-use crate::server::supervised::Record;
+use crate::model::GroupId;
+use crate::server::supervised::{Record, record};
 use std::path::{Path, PathBuf};
 
 /// What the file was called when a directory could belong to one server only.
@@ -23,13 +24,22 @@ pub struct StateFile {
     data: String,
     /// `None`: another running server has it, or there can be no locks here.
     claim: Option<Claim>,
+    /// Written with every record once it is known.
+    group_id: Option<GroupId>,
+}
+
+/// The content of a state file.
+struct Stored {
+    record: Record,
+    group_id: Option<GroupId>,
 }
 
 impl StateFile {
     /// The file of the server that is to listen on `port` and keeps `data`, and what was kept in it: `None` if nothing ever
     /// was. A file that cannot be understood is an error: to start without it would be to forget an epoch.
     pub fn open(dir: &Path, port: u16, data: String) -> Result<(StateFile, Option<Record>), String> {
-        let mut file = StateFile { path: dir.join(format!("vedette-{port}.state")), data, claim: None };
+        let mut file =
+            StateFile { path: dir.join(format!("vedette-{port}.state")), data, claim: None, group_id: None };
         file.claim = claim(&file.path);
         if !file.path.exists()
             && let Some(moved) = file.of_another_port(dir)
@@ -37,14 +47,24 @@ impl StateFile {
             std::fs::rename(&moved, &file.path)
                 .map_err(|error| format!("{} cannot be renamed: {error}", moved.display()))?;
         }
-        let record = read(&file.path)?;
-        Ok((file, record.map(|(record, _)| record)))
+        let Some(stored) = read(&file.path)? else { return Ok((file, None)) };
+        file.group_id = stored.group_id;
+        Ok((file, Some(stored.record)))
+    }
+
+    pub(crate) fn group_id(&self) -> Option<&GroupId> {
+        self.group_id.as_ref()
+    }
+
+    /// Takes effect with the next [`StateFile::keep`].
+    pub(crate) fn set_group_id(&mut self, group_id: Option<GroupId>) {
+        self.group_id = group_id;
     }
 
     /// On the disk when this returns.
     pub fn keep(&mut self, record: &Record) -> Result<(), String> {
         self.claim = self.claim.take().or_else(|| claim(&self.path));
-        let text = format!("{}{DATA}{}\n", record.encode(), self.data);
+        let text = format!("{}{DATA}{}\n", record.encode_with(self.group_id.as_ref()), self.data);
         atomic_file::replace(&self.path, text.as_bytes())
             .map_err(|error| format!("{} cannot be written: {error}", self.path.display()))
     }
@@ -54,14 +74,19 @@ impl StateFile {
         let is_ours = |path: &PathBuf| {
             let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
             let is_one = name.starts_with("vedette-") && name.ends_with(".state");
-            (name == FORMER_NAME || is_one)
-                && read(path)
-                    .is_ok_and(|kept| kept.is_some_and(|(_, data)| data.is_none_or(|data| data == self.data)))
-                && claim(path).is_some()
+            (name == FORMER_NAME || is_one) && self.may_describe_our_data(path) && claim(path).is_some()
         };
         let entries = std::fs::read_dir(dir).ok()?.filter_map(|entry| Some(entry.ok()?.path()));
         let mut ours = entries.filter(is_ours);
         ours.next().filter(|_| ours.next().is_none())
+    }
+
+    /// A file of a newer version counts too: ignoring it would start a supervised server as an unsupervised master.
+    fn may_describe_our_data(&self, path: &Path) -> bool {
+        let Ok(Some(text)) = read_text(path) else { return false };
+        let (record, data) = split_data(&text);
+        (newer_version(record).is_some() || Record::decode(record).is_some())
+            && data.is_none_or(|data| data == self.data)
     }
 }
 
@@ -69,18 +94,38 @@ fn claim(path: &Path) -> Option<Claim> {
     Claim::take(&path.with_extension("state.lock")).ok().flatten()
 }
 
-/// With the data set that it speaks of.
-fn read(path: &Path) -> Result<Option<(Record, Option<String>)>, String> {
+fn read_text(path: &Path) -> Result<Option<String>, String> {
     let bytes = atomic_file::read(path, BYTES_MAX)
         .map_err(|error| format!("{} cannot be read: {error}", path.display()))?;
-    let Some(bytes) = bytes else { return Ok(None) };
-    let text = std::str::from_utf8(&bytes).unwrap_or_default();
-    let (text, data) = match text.strip_suffix('\n').and_then(|whole| whole.rsplit_once(&format!("\n{DATA}")))
-    {
-        Some((record, data)) => (format!("{record}\n"), Some(data.to_owned())),
-        None => (text.to_owned(), None),
-    };
-    Record::decode(&text).map(|record| Some((record, data))).ok_or_else(|| {
+    Ok(bytes.map(|bytes| String::from_utf8(bytes).unwrap_or_else(|error| first_line(error.as_bytes()))))
+}
+
+/// Of a file that is not text, only the version can be used.
+fn first_line(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).lines().next().unwrap_or_default().to_owned()
+}
+
+/// Splits at the first `data` line, because the file names in it may contain any character.
+fn split_data(text: &str) -> (&str, Option<&str>) {
+    let data = text.strip_suffix('\n').and_then(|whole| whole.split_once(&format!("\n{DATA}")));
+    data.map_or((text, None), |(record, data)| (&text[..=record.len()], Some(data)))
+}
+
+fn newer_version(text: &str) -> Option<u64> {
+    record::version_of(text).filter(|&version| version > record::VERSION_MAX)
+}
+
+fn read(path: &Path) -> Result<Option<Stored>, String> {
+    let Some(text) = read_text(path)? else { return Ok(None) };
+    if let Some(version) = newer_version(&text) {
+        return Err(format!(
+            "{} was written by a newer Vedette: it has format version {version}, and this program reads up to version {}. Start the newer program again",
+            path.display(),
+            record::VERSION_MAX
+        ));
+    }
+    let (text, _) = split_data(&text);
+    Record::decode_with_id(text).map(|(record, group_id)| Some(Stored { record, group_id })).ok_or_else(|| {
         format!(
             "{} is damaged. It says which reign this server has seen. If its sentinels know another master, move the whole directory away and start again: the server then takes its data from the master",
             path.display()

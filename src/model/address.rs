@@ -4,6 +4,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use std::str::FromStr;
 
+/// The longest DNS name.
+const HOST_BYTES_MAX: usize = 253;
+
 /// A host (name or IP) and a port. Two addresses are the same when their text is: nothing is
 /// resolved here.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -19,6 +22,15 @@ pub struct BadAddress;
 impl Address {
     pub fn new(host: impl Into<String>, port: u16) -> Self {
         Address { host: host.into(), port }
+    }
+
+    /// Whether `host` is an IP address or can be a host name. Hosts are written unquoted into INFO, logs and
+    /// comma-separated lists, so none may contain a line break, a space or a delimiter of those formats.
+    pub(crate) fn is_valid_host(host: &str) -> bool {
+        let is_plain = |byte: u8| byte.is_ascii_graphic() && !b",=[]:".contains(&byte);
+        let (address, zone) = host.split_once('%').unwrap_or((host, ""));
+        let unchecked = if address.parse::<std::net::Ipv6Addr>().is_ok() { zone } else { host };
+        (1..=HOST_BYTES_MAX).contains(&host.len()) && unchecked.bytes().all(is_plain)
     }
 
     /// Whether the host is an address and no name.
@@ -59,7 +71,7 @@ impl FromStr for Address {
             None => host,
         };
         let printable = host.bytes().all(|b| b.is_ascii_graphic());
-        if host.is_empty() || host.len() > 253 || !printable {
+        if host.is_empty() || host.len() > HOST_BYTES_MAX || !printable {
             return Err(BadAddress);
         }
         let port = port.parse().ok().filter(|&port| port != 0).ok_or(BadAddress)?;

@@ -8,15 +8,16 @@
 
 mod full_sync;
 mod handshake;
+mod presence;
 mod replication_stream;
 mod wire;
 
 use super::dial::Ways;
 use super::tls::Connector;
-use crate::model::{Offset, ReplId};
+use crate::model::{Address, Offset, ReplId};
 use crate::rdb::{self, Loaded};
 use crate::server::replication::apply::Applied;
-use crate::server::replication::handshake::{Fault, Terms};
+use crate::server::replication::handshake::{Fault, Membership, Terms};
 use crate::server::replication::upstream::{LinkFault, LinkPhase};
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,6 +45,16 @@ pub trait Follower: Send + Sync + 'static {
     fn synced(&self, generation: u64) -> Result<Option<Offset>, LinkFault>;
     /// Seeds the hashing of a keyspace that is read from a stranger.
     fn hash_seed(&self) -> rdb::Ground;
+    /// The group to compare with the master's in the handshake.
+    fn membership(&self) -> Option<Membership> {
+        None
+    }
+    /// The servers that are to list this one while it waits for a role. Empty if the order is to follow a master.
+    fn presence_peers(&self, _generation: u64) -> Vec<Address> {
+        Vec::new()
+    }
+    /// One of those servers cannot be reached, or refuses.
+    fn presence_failed(&self, _generation: u64, _peer: &Address, _why: &str) {}
 }
 
 /// The thread; ends when this is dropped.
@@ -121,6 +132,10 @@ fn fault_of(why: impl std::fmt::Display) -> End {
 }
 
 async fn follow<F: Follower>(link: Link<'_, F>) {
+    let peers = link.follower.presence_peers(link.generation);
+    if !peers.is_empty() {
+        return link.announce_to_all(&peers).await;
+    }
     let mut pause = RETRY_FIRST;
     while let Some(terms) = link.follower.terms(link.generation) {
         let End::Fault { why, synced } = link.attempt(terms).await else { return };

@@ -40,7 +40,7 @@ use crate::commands::{CommandError, Effects};
 use crate::config::Secret;
 use crate::config::server::ServerConfig;
 use crate::config::server::oom::OomConfig;
-use crate::model::RunId;
+use crate::model::{GroupId, RunId};
 use crate::resp::Writer;
 use crate::resp::spec::CommandSpec;
 use crate::session::acl::Order;
@@ -141,6 +141,12 @@ pub enum Action {
     Keep {
         ticket: u64,
         record: supervised::Record,
+    },
+    /// `Keep` for a server that has a group id, which is stored with the record.
+    KeepWithGroupId {
+        ticket: u64,
+        record: supervised::Record,
+        group_id: GroupId,
     },
     /// Put this under the report's file name into the data directory; told with
     /// `Input::DivergentKept`. What is asked for behind it waits until it is on the disk.

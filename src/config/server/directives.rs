@@ -8,6 +8,8 @@ use crate::config::Secret;
 use crate::model::Address;
 use std::path::PathBuf;
 
+const INVALID_HOST: &str = "expected a host name or an IP address, without port or brackets";
+
 #[derive(Clone, Copy)]
 pub struct Directive {
     pub name: &'static str,
@@ -281,6 +283,7 @@ const GENERAL: &[Directive] = &[
                     [host, port] if host.eq_ignore_ascii_case("no") && port.eq_ignore_ascii_case("one") => {
                         None
                     }
+                    [host, _] if !Address::is_valid_host(host) => return Err(INVALID_HOST.into()),
                     [host, port] => match port.parse() {
                         Ok(port) if port != 0 => Some(Address::new(host.as_str(), port)),
                         _ => return Err("Invalid master port".into()),
@@ -326,7 +329,13 @@ const GENERAL: &[Directive] = &[
         live(
             "replica-announce-ip",
             |c| c.replica_announce_ip.clone().unwrap_or_default(),
-            |c, w| maybe(w).map(|v| c.replica_announce_ip = v),
+            |c, w| match maybe(w)? {
+                Some(host) if !Address::is_valid_host(&host) => Err(INVALID_HOST.into()),
+                host => {
+                    c.replica_announce_ip = host;
+                    Ok(())
+                }
+            },
         ),
         "slave-announce-ip",
     ),

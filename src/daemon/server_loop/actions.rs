@@ -78,6 +78,9 @@ pub(super) fn carry_out(engine: &Arc<Engine>, hands: &Hands, actions: Vec<Action
                 engine.server.lock().acl_file_done(session, &order, result);
             }
             Action::Keep { ticket, record } => drop(hands.state.send(state_writer::Order { ticket, record })),
+            Action::KeepWithGroupId { ticket, record, group_id } => {
+                let _ = hands.state.send_with_group_id(state_writer::Order { ticket, record }, group_id);
+            }
             Action::KeepDivergent { report, content } => {
                 // Before the link to the new master: the loop waits for the disk.
                 let result = match &content {

@@ -11,6 +11,7 @@ use crate::daemon::{
     acl_file, aof_start, clock, freeing, memory_meter, migration, snapshot_writer, state_writer,
 };
 use crate::disk::state_file::StateFile;
+use crate::model::GroupId;
 use crate::net::io_threads::IoThreads;
 use crate::net::replica_link::ReplicaLink;
 use crate::server::Server;
@@ -23,6 +24,7 @@ use std::sync::Arc;
 pub(super) fn equip(
     config: &ServerConfig,
     kept: Option<Record>,
+    group_id: Option<GroupId>,
     [port, tls_port]: [u16; 2],
 ) -> Result<(Server, Arc<Progress>), ServerError> {
     let seed =
@@ -51,6 +53,7 @@ pub(super) fn equip(
         }
     }
     server.restore(clock::now(), kept);
+    server.restore_group_id(group_id);
     let progress = server.loading_begins(clock::now());
     server.introduce(port, tls_port, std::process::id());
     server.settle_in(place_of(config));

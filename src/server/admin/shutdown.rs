@@ -104,6 +104,9 @@ impl Server {
 
     /// `at_once`: replicas are not waited for.
     pub(in crate::server) fn begin_ending(&mut self, now: Now, save: Option<bool>, at_once: bool) {
+        if !self.is_ending() {
+            self.announce_stopping();
+        }
         let timeout = Duration::from_secs(self.config.ending.timeout_s);
         let waits = !at_once && !self.loading && !timeout.is_zero() && self.has_replicas_behind();
         if !waits || self.admin.snapshot.is_ending() {

@@ -9,7 +9,7 @@ use crate::resp::Writer;
 use crate::resp::spec::{
     ADMIN, Arity, BLOCKING, CommandSpec, FAST, Flags, LOADING, NO_KEYS, NO_MULTI, STALE,
 };
-use crate::server::supervised::Told;
+use crate::server::supervised::{GroupIdentity, Told};
 use crate::server::{Level, Server, ServerCommand};
 use crate::session::{Class, Session};
 use crate::stdx::number::parse_i64;
@@ -23,6 +23,46 @@ fn text(word: &[u8]) -> String {
     String::from_utf8_lossy(word).into_owned()
 }
 
+/// The host argument of REPLICAOF and VEDETTE FOLLOW.
+pub(in crate::server) fn master_host(word: &[u8]) -> Result<&str, CommandError> {
+    let host = std::str::from_utf8(word).ok().filter(|host| Address::is_valid_host(host));
+    host.ok_or_else(|| {
+        "ERR Invalid master host: expected a host name or an IP address, without port or brackets".into()
+    })
+}
+
+/// `REPLCONF vedette-group <name> [vedette-group-id <id>] [vedette-run-id <id>]`: answers with this server's group.
+fn exchange_groups(
+    server: &mut Server,
+    session: &Session,
+    now: Now,
+    argv: &[&[u8]],
+    out: &mut Writer<'_>,
+) -> Done {
+    let option = |name: &[u8]| {
+        let pair = argv[1..].chunks_exact(2).find(|pair| pair[0].eq_ignore_ascii_case(name));
+        pair.map(|pair| text(pair[1]))
+    };
+    let theirs = GroupIdentity::parse(&text(argv[2]), option(b"vedette-group-id").as_deref())
+        .ok_or("ERR REPLCONF vedette-group takes a group name, and vedette-group-id 32 hex digits")?;
+    let own = server.replication.supervision.identity();
+    let replica =
+        server.replication.replicas.entry(session.id, &session.outbox, peer_address(session), now.mono);
+    // Remembered even if it conflicts, so that a PSYNC on this connection is refused too.
+    replica.group = Some(theirs);
+    replica.is_self = option(b"vedette-run-id").is_some_and(|id| id == server.run_id.as_str());
+    replica.check_group(own.as_ref())?;
+    match own {
+        Some(own) => out.simple(&own.to_reply()),
+        None => out.ok(),
+    }
+    Ok(())
+}
+
+fn peer_address(session: &Session) -> Address {
+    Address::new(session.peer.ip().to_canonical().to_string(), session.peer.port())
+}
+
 /// What a replica says of itself, and its acknowledgements (which get no answer).
 fn replconf(
     server: &mut Server,
@@ -34,8 +74,10 @@ fn replconf(
     if argv.len().is_multiple_of(2) {
         return Err(CommandError::Syntax);
     }
+    if argv.get(1).is_some_and(|option| option.eq_ignore_ascii_case(b"vedette-group")) {
+        return exchange_groups(server, session, now, argv, out);
+    }
     let own_epoch = server.replication.supervision.epoch;
-    let came_from = Address::new(session.peer.ip().to_canonical().to_string(), session.peer.port());
     for pair in argv[1..].chunks_exact(2) {
         let (option, value) = (pair[0].to_ascii_lowercase(), pair[1]);
         match option.as_slice() {
@@ -57,6 +99,9 @@ fn replconf(
                     replication.replicas.synced(session.id, synced);
                 }
                 replication.refresh_gate();
+                if server.gate.is_vouched(now.mono) {
+                    replication.replicas.confirm_under_lease(session.id);
+                }
                 server.end_waits(now);
                 server.end_log_waits(now);
                 server.blocking.stirred |= server.replication.failover.is_running();
@@ -66,7 +111,7 @@ fn replconf(
             _ => {}
         }
         let replica =
-            server.replication.replicas.entry(session.id, &session.outbox, came_from.clone(), now.mono);
+            server.replication.replicas.entry(session.id, &session.outbox, peer_address(session), now.mono);
         match option.as_slice() {
             b"listening-port" => {
                 let port = parse_i64(value).and_then(|port| u16::try_from(port).ok());
@@ -74,8 +119,7 @@ fn replconf(
             }
             b"ip-address" => {
                 // It is shown in INFO, a line for each replica.
-                if value.is_empty() || value.len() > HOST_BYTES_MAX || !value.iter().all(u8::is_ascii_graphic)
-                {
+                if !Address::is_valid_host(&text(value)) {
                     return Err("ERR REPLCONF ip-address is no address or name".into());
                 }
                 replica.address.host = text(value);
@@ -92,11 +136,12 @@ fn replconf(
                 return Ok(());
             }
             b"vedette-awaits" => {
-                let group = &server.replication.supervision.group;
-                if !group.is_empty() && group.as_bytes() != value {
-                    return Err(CommandError::Text(format!(
-                        "WRONGGROUP this server belongs to group '{group}'"
-                    )));
+                // Older versions send no `vedette-group`, and name their group only here.
+                let id = replica.group.take().and_then(|group| group.id);
+                replica.group = Some(GroupIdentity { name: text(value), id });
+                replica.check_group(server.replication.supervision.identity().as_ref())?;
+                if replica.is_self {
+                    return Err("ERR this address leads to the waiting server itself".into());
                 }
                 replica.awaits_role = true;
             }
@@ -160,7 +205,7 @@ fn replicaof(server: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out
         return Ok(());
     }
     let port = parse_i64(argv[2]).and_then(|port| u16::try_from(port).ok()).filter(|&port| port != 0);
-    let master = Address::new(text(argv[1]), port.ok_or("ERR Invalid master port")?);
+    let master = Address::new(master_host(argv[1])?, port.ok_or("ERR Invalid master port")?);
     if server.replication.upstream().is_some_and(|upstream| upstream.master == master && !upstream.stock) {
         out.simple("OK Already connected to specified master");
         return Ok(());
@@ -198,8 +243,6 @@ fn role(server: &mut Server, _: &mut Session, _: Now, _: &[&[u8]], out: &mut Wri
     Ok(())
 }
 
-/// A longer name is none (RFC 1035, 2.3.4).
-const HOST_BYTES_MAX: usize = 253;
 const STANDS_STILL: &str = "NOMASTERLINK Can't SYNC while not connected with my master";
 
 impl Server {
@@ -218,7 +261,7 @@ impl Server {
 
     /// Fenced, with the data and the stream it had then: it may be all that is left of the newest writes.
     /// One of its own epoch, whom the fleet has sent, gets what it lacks of them, and nobody gets more.
-    fn stands_still(&self) -> bool {
+    pub(in crate::server) fn is_fenced_with_data(&self) -> bool {
         let replication = &self.replication;
         let fenced = replication.supervision.told == Some(Told::Still);
         fenced && replication.synced && replication.stream.is_active()
@@ -226,14 +269,19 @@ impl Server {
 
     /// `wanted`: the history and the first byte lacking, numbered from 1; `None` for the old SYNC.
     fn attach_replica(&mut self, session: &mut Session, now: Now, wanted: Option<(&str, u64)>) -> Done {
-        let still = self.stands_still();
+        let own_group = self.replication.supervision.identity();
+        if let Some(replica) = self.replication.replicas.get_mut(session.id) {
+            replica.check_group(own_group.as_ref())?;
+        }
+        let still = self.is_fenced_with_data();
+        let is_supplying = self.replication.supervision.is_supplying();
         match &self.replication.role {
             Role::Master => {}
             Role::Replica(upstream) if upstream.is_up() => {}
             _ if still => {}
             _ => return Err(STANDS_STILL.into()),
         }
-        let came_from = Address::new(session.peer.ip().to_canonical().to_string(), session.peer.port());
+        let came_from = peer_address(session);
         let own_epoch = self.replication.supervision.epoch;
         self.replication.flush(now);
         let fresh_id = ReplId::random(&mut self.rng);
@@ -253,10 +301,11 @@ impl Server {
         // full image would take from it what only it and the master have: it is told of the new one soon.
         let demoted = own_epoch > 0 && !matches!(self.replication.role, Role::Master);
         let sent = replica.epoch.is_some_and(|epoch| epoch > 0);
-        if demoted && sent && resume == Resume::Full {
+        let is_supplied = is_supplying && replica.epoch.is_none_or(|epoch| epoch == own_epoch);
+        if !is_supplied && demoted && sent && resume == Resume::Full {
             return Err(STANDS_STILL.into());
         }
-        if still && (replica.epoch != Some(own_epoch) || resume == Resume::Full) {
+        if !is_supplied && still && (replica.epoch != Some(own_epoch) || resume == Resume::Full) {
             return Err(STANDS_STILL.into());
         }
         session.class = Class::Replica;

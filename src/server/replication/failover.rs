@@ -201,6 +201,14 @@ impl Server {
         self.hub.end_pause(None);
     }
 
+    /// A FAILOVER that began before sentinels took charge must not change the role afterwards.
+    pub(in crate::server) fn cancel_failover(&mut self) {
+        if self.replication.failover.0.take().is_some() {
+            self.log(Level::Warning, "FAILOVER is cancelled: this server is supervised now");
+            self.hub.end_pause(None);
+        }
+    }
+
     /// The link stands, to whom the role went; or this server's role is no longer its own to give.
     pub(in crate::server) fn end_failover(&mut self) {
         if self.replication.failover.0.take().is_some() {
@@ -228,7 +236,7 @@ impl Server {
             return Err(CommandError::Text(format!("ERR {IS_MASTER}.")));
         }
         if self.replication.supervision.is_supervised() {
-            return Err("ERR this server is supervised: its role is its sentinels' to change".into());
+            return Err("ERR this server is supervised and refuses PSYNC FAILOVER: ask its sentinels, with SENTINEL FAILOVER or vedette failover".into());
         }
         if replid != self.replication.stream.replid().as_str() || !self.replication.synced {
             return Err("ERR PSYNC FAILOVER replid must match my replid.".into());

@@ -2,7 +2,7 @@
 //! set that was read. The link's task, with its socket, is a shell's; each call names the generation of its
 //! order, and a task of an earlier order is told that it is over.
 
-use super::handshake::Terms;
+use super::handshake::{Membership, Terms};
 use super::upstream::{LinkFault, LinkPhase};
 use crate::model::{Address, Offset, ReplId};
 use crate::resp::Parser;
@@ -21,6 +21,12 @@ impl Server {
     /// A master that says nothing for so long is gone.
     pub fn link_silence_max(&self) -> Duration {
         self.replication.settings.timeout
+    }
+
+    /// `None` for a server that has never been supervised.
+    pub fn link_membership(&self) -> Option<Membership> {
+        let group = self.replication.supervision.identity()?;
+        Some(Membership { group, run_id: self.run_id.clone() })
     }
 
     /// What the task needs for its next attempt, or `None`: end.
@@ -90,7 +96,9 @@ impl Server {
     /// The link is lost, or could not be made; it will be tried again.
     pub fn link_down(&mut self, now: Now, generation: u64, why: &str) -> Result<(), LinkFault> {
         if self.replication.shows_itself(generation) {
-            self.not_shown(why);
+            if let Some(peer) = self.presence_peers(generation).first() {
+                self.presence_failed(generation, peer, why);
+            }
             return Ok(());
         }
         let upstream = self.replication.current(generation)?;

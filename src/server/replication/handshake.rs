@@ -2,7 +2,8 @@
 //! answer of PSYNC. Used by the link's task; knows no socket and no engine.
 
 use crate::config::Secret;
-use crate::model::{Address, Epoch, Offset, ReplId};
+use crate::model::{Address, Epoch, Offset, ReplId, RunId};
+use crate::server::supervised::GroupIdentity;
 use std::net::IpAddr;
 
 /// All that the handshake needs to know beforehand.
@@ -27,6 +28,14 @@ pub struct Terms {
     pub hands_over: bool,
     /// The history we hold and how much of it; `None`: nothing.
     pub position: Option<(ReplId, Offset)>,
+}
+
+/// What a supervised server tells the other side about itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Membership {
+    pub(crate) group: GroupIdentity,
+    /// Lets a server recognize a connection from itself.
+    pub(crate) run_id: RunId,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +63,8 @@ pub enum Fault {
         shown.map_or_else(|| "no epoch".to_owned(), |epoch| format!("epoch {epoch}"))
     )]
     Epoch { shown: Option<Epoch>, own: Epoch },
+    #[error("the server at this address belongs to another group, so nothing is taken from it: {0}")]
+    OtherGroup(String),
     #[error("it does not list servers that wait for a role: {0}")]
     Presence(String),
     #[error("the master refused PSYNC: {0}")]
@@ -71,6 +82,7 @@ enum Step {
     Ip,
     Capabilities,
     Version,
+    Group,
     Epoch,
     Presence,
     Psync,
@@ -79,12 +91,19 @@ enum Step {
 #[derive(Debug)]
 pub struct Handshake {
     terms: Terms,
+    membership: Option<Membership>,
     step: Step,
 }
 
 impl Handshake {
     pub fn new(terms: Terms) -> Self {
-        Handshake { terms, step: Step::Start }
+        Handshake { terms, membership: None, step: Step::Start }
+    }
+
+    /// Makes the handshake compare groups with the other side.
+    #[must_use]
+    pub fn with_membership(self, membership: Option<Membership>) -> Self {
+        Handshake { membership, ..self }
     }
 
     pub fn start(&mut self) -> Outcome {
@@ -121,10 +140,11 @@ impl Handshake {
                 self.step = Step::Version;
                 words(&["REPLCONF", "version", env!("CARGO_PKG_VERSION")])
             }
-            Step::Version => {
-                self.step = Step::Epoch;
-                words(&["REPLCONF", "vedette-epoch", &self.terms.epoch.to_string()])
-            }
+            Step::Version => self.group(),
+            Step::Group => match self.other_group(&text) {
+                Some(why) => Outcome::Failed(Fault::OtherGroup(why)),
+                None => self.epoch(),
+            },
             Step::Epoch if self.terms.presence_in.is_some() => {
                 self.step = Step::Presence;
                 words(&["REPLCONF", "vedette-awaits", self.terms.presence_in.as_deref().unwrap_or_default()])
@@ -166,6 +186,30 @@ impl Handshake {
     fn capabilities(&mut self) -> Outcome {
         self.step = Step::Capabilities;
         words(&["REPLCONF", "capa", "eof", "capa", "psync2"])
+    }
+
+    fn group(&mut self) -> Outcome {
+        let Some(Membership { group, run_id }) = &self.membership else { return self.epoch() };
+        self.step = Step::Group;
+        let mut command = vec!["REPLCONF", "vedette-group", &group.name, "vedette-run-id", run_id.as_str()];
+        if let Some(id) = &group.id {
+            command.extend(["vedette-group-id", id.as_str()]);
+        }
+        words(&command)
+    }
+
+    /// Any other error means a stock server or an older version, which cannot be checked.
+    fn other_group(&self, reply: &str) -> Option<String> {
+        if let Some(why) = reply.strip_prefix("-WRONGGROUP") {
+            return Some(format!("WRONGGROUP{why}"));
+        }
+        let (own, theirs) = (&self.membership.as_ref()?.group, GroupIdentity::from_reply(reply)?);
+        own.conflicts_with(&theirs).then(|| format!("it is in {theirs}, and this server is in {own}"))
+    }
+
+    fn epoch(&mut self) -> Outcome {
+        self.step = Step::Epoch;
+        words(&["REPLCONF", "vedette-epoch", &self.terms.epoch.to_string()])
     }
 
     /// A supervised replica takes nothing, neither stream nor image, from a reign before its own:

@@ -1,6 +1,8 @@
-//! A server that waits for a role after its start shows itself to others of its group, one after the other until one
-//! lists it. Sentinels that do not know its address, because it has a new one or because they lost their disks, find
-//! it there in INFO.
+//! A server that waits for a role after its start asks other servers of its group to list it in INFO. Sentinels that
+//! do not know its address, because it has a new one or because they lost their disks, find it there.
+//!
+//! It asks all known peers at the same time. After a restart at new addresses, a peer that lists it may be one that no
+//! sentinel watches, and the waiting server cannot tell.
 //!
 //! Promises: nothing is taken from that server, neither its stream nor its data: which of the two holds more is for
 //! the sentinels to weigh. Ends with the first order.
@@ -8,13 +10,14 @@
 use super::{Replication, Role};
 use crate::model::Address;
 use crate::server::{Action, Level, Server};
+use std::collections::BTreeMap;
 
 #[derive(Debug)]
 pub struct Presence {
-    /// Who may list us; the first one is asked next.
+    /// The servers that are asked to list this one.
     peers: Vec<Address>,
-    /// Why that fails, as it was last told.
-    told: Option<String>,
+    /// The last failure that was logged for each peer.
+    logged: BTreeMap<Address, String>,
 }
 
 impl Presence {
@@ -39,20 +42,25 @@ impl Server {
         if peers.is_empty() || !matches!(self.replication.role, Role::Awaiting) {
             return;
         }
-        self.replication.presence = Some(Presence { peers, told: None });
+        self.replication.presence = Some(Presence { peers, logged: BTreeMap::new() });
         self.replication.generation += 1;
         let generation = self.replication.generation;
         self.actions.push(Action::Follow { generation });
     }
 
-    /// The next one is tried, a second later at the latest. One after the other may say the same: it is told once.
-    pub(super) fn not_shown(&mut self, why: &str) {
-        let Some(presence) = &mut self.replication.presence else { return };
-        let at = presence.at().map(Address::to_string).unwrap_or_default();
-        presence.peers.rotate_left(1);
-        if presence.told.as_deref() != Some(why) {
-            presence.told = Some(why.to_owned());
-            self.log(Level::Info, format!("waiting for a role; {at} does not list this server: {why}"));
+    /// Empty unless `generation` is the link order that announces a waiting server.
+    pub(crate) fn presence_peers(&self, generation: u64) -> Vec<Address> {
+        let presence =
+            self.replication.presence.as_ref().filter(|_| self.replication.generation == generation);
+        presence.map_or_else(Vec::new, |presence| presence.peers.clone())
+    }
+
+    /// Each peer is retried every second, so only a changed reason is logged.
+    pub(crate) fn presence_failed(&mut self, generation: u64, peer: &Address, why: &str) {
+        let is_current = self.replication.generation == generation;
+        let Some(presence) = self.replication.presence.as_mut().filter(|_| is_current) else { return };
+        if presence.logged.insert(peer.clone(), why.to_owned()).as_deref() != Some(why) {
+            self.log(Level::Info, format!("waiting for a role; {peer} does not list this server: {why}"));
         }
     }
 }

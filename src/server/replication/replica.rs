@@ -1,6 +1,8 @@
 //! One replica that takes its stream from this server.
 
+use crate::commands::CommandError;
 use crate::model::{Address, Epoch, Offset};
+use crate::server::supervised::GroupIdentity;
 use crate::session::{Close, Outbox, SessionId};
 use crate::stdx::time::{Duration, Instant};
 use bytes::Bytes;
@@ -55,6 +57,14 @@ impl OutputLimit {
     }
 }
 
+/// How much of the stream a replica has confirmed.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Progress {
+    pub(super) applied: Offset,
+    /// `None`: it has no append-only file.
+    pub(super) on_disk: Option<Offset>,
+}
+
 #[derive(Debug)]
 pub struct Replica {
     pub session: SessionId,
@@ -74,6 +84,12 @@ pub struct Replica {
     pub awaits_role: bool,
     /// The epoch it showed in its handshake.
     pub epoch: Option<Epoch>,
+    /// The group it named in its handshake.
+    pub(crate) group: Option<GroupIdentity>,
+    /// The connection comes from this very process.
+    pub(crate) is_self: bool,
+    /// `acked` and `synced` as of its last acknowledgement that arrived while this master held the write lease.
+    pub(super) under_lease: Progress,
     pub phase: Phase,
     /// When it asked for all data.
     pub asked_at: Instant,
@@ -109,6 +125,9 @@ impl Replica {
             version: String::new(),
             awaits_role: false,
             epoch: None,
+            group: None,
+            is_self: false,
+            under_lease: Progress::default(),
             phase: Phase::Handshake,
             asked_at: now,
             held: Outbox::default(),
@@ -121,6 +140,34 @@ impl Replica {
             image_bytes: 0,
             sent_bytes: 0,
             is_closed: false,
+        }
+    }
+
+    pub(crate) fn belongs_to_other_group(&self, own: &GroupIdentity) -> bool {
+        self.group.as_ref().is_some_and(|group| group.conflicts_with(own))
+    }
+
+    /// `own`: the group of this server, if it has one.
+    pub(super) fn check_group(&self, own: Option<&GroupIdentity>) -> Result<(), CommandError> {
+        match own.filter(|own| self.belongs_to_other_group(own)) {
+            Some(own) => Err(CommandError::Text(own.wrong_group_error())),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn progress(&self) -> Progress {
+        Progress { applied: self.acked, on_disk: self.synced }
+    }
+
+    /// What counts for WAIT and WAITAOF on a supervised master at `epoch`.
+    ///
+    /// A bundled replica proves with its epoch that no failover has fenced it. A stock replica cannot: after a
+    /// failover it may reconnect to the old master and confirm a write that the new master lacks. No successor is
+    /// promoted while the write lease runs, so only what it confirms during the lease counts.
+    pub(super) fn progress_at(&self, epoch: Epoch) -> Option<Progress> {
+        match self.epoch {
+            Some(shown) => (shown == epoch).then(|| self.progress()),
+            None => Some(self.under_lease),
         }
     }
 

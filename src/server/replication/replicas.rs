@@ -2,7 +2,7 @@
 
 use super::freshness::Freshness;
 use super::image::Image;
-use super::replica::{OutputLimit, Phase, Replica};
+use super::replica::{OutputLimit, Phase, Progress, Replica};
 use crate::model::{Address, Epoch, Offset};
 use crate::session::{Outbox, SessionId};
 use crate::stdx::time::{Duration, Instant};
@@ -107,22 +107,31 @@ impl Replicas {
         }
     }
 
-    /// How many have the first `offset` bytes. With `members`, only those in the set that showed
-    /// this epoch: an acknowledgement of an older reign proves nothing about the next failover.
+    /// How many have the first `offset` bytes. With `members`, only those in the sync set, and no bundled
+    /// replica of another epoch: its acknowledgement proves nothing about the next failover.
     pub fn count_acknowledged(&self, offset: Offset, members: Option<(&[Address], Epoch)>) -> usize {
-        self.count(members, |replica| replica.acked >= offset)
+        self.count(members, |progress| progress.applied >= offset)
     }
 
     /// How many have the first `offset` bytes on their disks, of the same ones.
     pub fn count_synced(&self, offset: Offset, members: Option<(&[Address], Epoch)>) -> usize {
-        self.count(members, |replica| replica.synced.is_some_and(|synced| synced >= offset))
+        self.count(members, |progress| progress.on_disk.is_some_and(|synced| synced >= offset))
     }
 
     /// A member counts once, also while a connection that broke on its side only still stands here beside the new one.
-    fn count(&self, members: Option<(&[Address], Epoch)>, has: impl Fn(&Replica) -> bool) -> usize {
-        let Some((set, epoch)) = members else { return self.online().filter(|replica| has(replica)).count() };
-        let follows = |replica: &Replica| replica.epoch == Some(epoch) && has(replica);
+    fn count(&self, members: Option<(&[Address], Epoch)>, has: impl Fn(Progress) -> bool) -> usize {
+        let Some((set, epoch)) = members else {
+            return self.online().filter(|replica| has(replica.progress())).count();
+        };
+        let follows = |replica: &Replica| replica.progress_at(epoch).is_some_and(&has);
         set.iter().filter(|member| self.online().any(|r| r.address == **member && follows(r))).count()
+    }
+
+    /// The latest acknowledgement of this replica arrived while the master held the write lease.
+    pub(super) fn confirm_under_lease(&mut self, session: SessionId) {
+        if let Some(replica) = self.by_session.get_mut(&session) {
+            replica.under_lease = replica.progress();
+        }
     }
 
     /// What a replica says of its disk.

@@ -8,6 +8,9 @@ use crate::server::supervised::VouchedBy;
 use crate::server::supervised::record::list;
 use crate::stdx::time::{Instant, Now};
 
+/// Protocol extensions that a sentinel may use with this server.
+const CAPABILITIES: &str = "group-id,supply";
+
 impl Replication {
     /// Sections Replication and Vedette of INFO.
     pub fn info(&self, now: Now, out: &mut InfoWriter) {
@@ -117,6 +120,8 @@ impl Replication {
         out.field("vedette_version", env!("CARGO_PKG_VERSION"));
         out.field("vedette_node", &supervision.node);
         out.field("vedette_group", &supervision.group);
+        out.field("vedette_group_id", supervision.group_id.as_ref().map_or("", |id| id.as_str()));
+        out.field("vedette_capabilities", CAPABILITIES);
         out.field("vedette_epoch", supervision.epoch);
         out.field(
             "vedette_role",

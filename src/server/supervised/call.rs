@@ -15,7 +15,23 @@ use bytes::Bytes;
 /// The first word of the push message.
 pub const CALL: &str = "vedette-lease-wanted";
 
+/// The push message of a master that begins a clean shutdown.
+const STOPPING: &[u8] = b">1\r\n$16\r\nvedette-stopping\r\n";
+
 impl Server {
+    /// Lets sentinels tell a clean stop of their master from a crash.
+    pub(in crate::server) fn announce_stopping(&mut self) {
+        if !self.is_supervised() || self.replication.is_replica() {
+            return;
+        }
+        let bytes_max = self.hub.settings.output_bytes_max(Class::Normal);
+        for &id in &self.replication.supervision.supervisors {
+            if let Some(session) = self.hub.session_mut(id) {
+                session.outbox.push(Bytes::from_static(STOPPING), bytes_max);
+            }
+        }
+    }
+
     /// Looked after whenever the vouching is, ten times a second.
     pub(in crate::server) fn call_for_lease(&mut self, now: Instant) {
         let replication = &self.replication;

@@ -1,19 +1,21 @@
-//! VEDETTE LEASE, FENCE, PROMOTE, FOLLOW: docs/protocol.md, word for word.
+//! VEDETTE LEASE, FENCE, PROMOTE, FOLLOW, SUPPLY: docs/protocol.md, word for word.
 //!
 //! An order that changes what should outlive the process goes out as an action, is carried out when it
 //! was kept, and answered after that. Only silencing a fenced master does not wait for a disk. A disk that takes nothing
 //! stops no order: see docs/decisions.md, "A server obeys though its disk is full".
 
-use super::{Grant, Record, Refusal, Told};
+use super::identity::is_valid_name;
+use super::{Grant, GroupIdentity, Record, Refusal, Told};
 use crate::commands::CommandError;
-use crate::model::{Address, EPOCH_MAX, Epoch, ReplId};
+use crate::model::{Address, EPOCH_MAX, Epoch, GroupId, ReplId};
 use crate::resp::spec::{ADMIN, Arity, CommandSpec, NO_KEYS, NO_MULTI, STALE, SUPERVISOR};
 use crate::resp::{Protocol, Writer};
 use crate::server::replication::Role;
+use crate::server::replication::commands::master_host;
 use crate::server::replication::divergent::Fork;
 use crate::server::{Action, Level, Server, ServerCommand};
 use crate::session::{Session, SessionId};
-use crate::stdx::time::{Duration, Now};
+use crate::stdx::time::{Duration, Instant, Now};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
@@ -21,7 +23,8 @@ type Done = Result<(), CommandError>;
 
 /// The longest a lease may be: one that nobody could wait out protects nothing.
 const TTL_MAX: Duration = Duration::from_secs(60);
-const GROUP_BYTES_MAX: usize = 128;
+/// Delay before a failed write of the group id is repeated. Each failure is logged.
+const GROUP_ID_RETRY: Duration = Duration::from_secs(10);
 const MEMBERS_MAX: usize = 128;
 
 #[derive(Clone, Debug)]
@@ -32,6 +35,7 @@ enum Order {
         on_call: bool,
     },
     Fence,
+    Supply,
     Promote,
     Follow {
         master: Address,
@@ -44,7 +48,7 @@ impl Order {
     fn told(&self) -> Told {
         match self {
             Order::Lease { .. } | Order::Promote => Told::Master,
-            Order::Fence => Told::Still,
+            Order::Fence | Order::Supply => Told::Still,
             Order::Follow { .. } => Told::Replica,
         }
     }
@@ -54,7 +58,7 @@ impl Order {
         match self {
             Order::Follow { master, .. } => Some(vec![master.clone()]),
             Order::Lease { grant, .. } => Some(grant.members.clone()),
-            Order::Fence | Order::Promote => None,
+            Order::Fence | Order::Supply | Order::Promote => None,
         }
     }
 }
@@ -64,6 +68,7 @@ struct Pending {
     session: SessionId,
     protocol: Protocol,
     group: String,
+    group_id: Option<GroupId>,
     epoch: Epoch,
     order: Order,
 }
@@ -73,6 +78,8 @@ struct Pending {
 pub struct Orders {
     pending: BTreeMap<u64, Pending>,
     next_ticket: u64,
+    /// Set while the group id is in memory only: the earliest time to write it.
+    group_id_write_at: Option<Instant>,
 }
 
 impl Orders {
@@ -95,6 +102,21 @@ fn refused(refusal: Refusal) -> CommandError {
     CommandError::Text(refusal.to_string())
 }
 
+type Words<'a, 'b> = &'a [&'b [u8]];
+
+/// Takes a trailing `GROUPID <id>` off a command of at least four words.
+fn split_group_id<'a, 'b>(argv: Words<'a, 'b>) -> Result<(Words<'a, 'b>, Option<GroupId>), CommandError> {
+    // The word before the port of FOLLOW is a host, whatever it says.
+    let fixed_words = if argv[1].eq_ignore_ascii_case(b"FOLLOW") { 6 } else { 4 };
+    match argv {
+        [rest @ .., keyword, id] if rest.len() >= fixed_words && keyword.eq_ignore_ascii_case(b"GROUPID") => {
+            let id = std::str::from_utf8(id).ok().and_then(GroupId::parse);
+            Ok((rest, Some(id.ok_or("ERR a group id is 32 hex digits")?)))
+        }
+        _ => Ok((argv, None)),
+    }
+}
+
 fn vedette(
     server: &mut Server,
     session: &mut Session,
@@ -110,14 +132,24 @@ fn vedette(
     if argv.len() < 4 {
         return Err(CommandError::Arity("vedette".into()));
     }
+    let (argv, group_id) = split_group_id(argv)?;
     let (group, epoch) = (word(2)?.to_owned(), number(3)?);
     if epoch > EPOCH_MAX {
         return Err(CommandError::Text(format!("ERR an epoch is at most {EPOCH_MAX}")));
     }
-    if group.is_empty() || group.len() > GROUP_BYTES_MAX || !group.bytes().all(|b| b.is_ascii_graphic()) {
+    if !is_valid_name(&group) {
         return Err("ERR a group's name is 1 to 128 printable characters without spaces".into());
     }
-    if argv[1].eq_ignore_ascii_case(b"DRILL") {
+    let is_drill = argv[1].eq_ignore_ascii_case(b"DRILL");
+    // `vedette drill` knows a group by its name only.
+    if (!is_drill || group_id.is_some())
+        && let Err(refusal) = server.check_identity(&group, group_id.as_ref())
+    {
+        // A sentinel of another group must not be told of a shutdown, nor be treated as ours in a switchover.
+        server.replication.supervision.supervisors.remove(&session.id);
+        return Err(refusal);
+    }
+    if is_drill {
         let words: Result<Vec<&str>, _> = (4..argv.len()).map(word).collect();
         super::drill::drill(server, session, &group, epoch, &words?)?;
         out.ok();
@@ -131,7 +163,10 @@ fn vedette(
             }
             let members: Result<Vec<Address>, _> =
                 word(8)?.split(',').filter(|text| !text.is_empty()).map(str::parse).collect();
-            let members = members.map_err(|_| "ERR the set is a list of host:port, separated by commas")?;
+            let members = members
+                .ok()
+                .filter(|members| members.iter().all(|member| Address::is_valid_host(&member.host)))
+                .ok_or("ERR the set is a list of host:port, separated by commas")?;
             if members.len() > MEMBERS_MAX {
                 return Err("ERR the set has too many members".into());
             }
@@ -141,6 +176,7 @@ fn vedette(
             Order::Lease { grant, on_call }
         }
         (b"FENCE", 4) => Order::Fence,
+        (b"SUPPLY", 4) => Order::Supply,
         (b"PROMOTE", 4) => Order::Promote,
         (b"FOLLOW", 6..=10) => {
             let (mut stock, mut fork) = (false, None);
@@ -160,31 +196,59 @@ fn vedette(
                 }
             }
             let port = u16::try_from(number(5)?).ok().filter(|&port| port != 0);
-            let master = Address::new(word(4)?, port.ok_or("ERR Invalid master port")?);
+            let master = Address::new(master_host(argv[4])?, port.ok_or("ERR Invalid master port")?);
             Order::Follow { master, stock, fork }
         }
-        (b"LEASE" | b"FENCE" | b"PROMOTE" | b"FOLLOW", _) => {
+        (b"LEASE" | b"FENCE" | b"SUPPLY" | b"PROMOTE" | b"FOLLOW", _) => {
             return Err(CommandError::Arity("vedette".into()));
         }
         _ => {
             return Err(
-                "ERR unknown subcommand of VEDETTE; it has LEASE, FENCE, PROMOTE, FOLLOW, DRILL".into()
+                "ERR unknown subcommand of VEDETTE; it has LEASE, FENCE, PROMOTE, FOLLOW, SUPPLY, DRILL"
+                    .into(),
             );
         }
     };
     server.take_order(
         session,
         now,
-        Pending { session: session.id, protocol: session.protocol, group, epoch, order },
+        Pending { session: session.id, protocol: session.protocol, group, group_id, epoch, order },
         out,
     )
 }
 
 impl Server {
+    /// Orders that are still being written count too: otherwise two groups could each pass the check, and the
+    /// state file would name the one that was refused later.
+    fn check_identity(&self, group: &str, group_id: Option<&GroupId>) -> Done {
+        let supervision = &self.replication.supervision;
+        let current = (!supervision.group.is_empty()).then_some((&supervision.group, &supervision.group_id));
+        let pending = self.replication.orders.pending.values().map(|order| (&order.group, &order.group_id));
+        let mut known = current.into_iter().chain(pending);
+        let Some((name, id)) =
+            known.find(|(name, id)| *name != group || (id.is_some() && id.as_ref() != group_id))
+        else {
+            return Ok(());
+        };
+        let own = GroupIdentity { name: name.clone(), id: id.clone() };
+        Err(CommandError::Text(if name == group && group_id.is_none() {
+            format!(
+                "WRONGGROUP this server belongs to {own} and the order has no GROUPID; if the sentinel is of this \
+                 group, upgrade it; to move the server to another group, stop it and remove its vedette-PORT.state"
+            )
+        } else {
+            own.wrong_group_error()
+        }))
+    }
+
     fn take_order(&mut self, session: &mut Session, now: Now, asked: Pending, out: &mut Writer<'_>) -> Done {
-        let must_keep = self.must_keep(&asked).map_err(refused)?;
+        let must_keep = self.must_keep(&asked)?;
         self.replication.orders.check(asked.epoch, asked.order.told()).map_err(refused)?;
         if !must_keep {
+            if self.adopt_group_id(&asked) {
+                // Only a LEASE gets here with a new id. It is answered at once, so that a slow disk cannot let the lease expire.
+                self.replication.orders.group_id_write_at = Some(now.mono);
+            }
             self.carry_out_order(now, &asked);
             out.raw(&self.order_reply(now, &asked));
             return Ok(());
@@ -195,34 +259,69 @@ impl Server {
         }
         let (told, peers) = (asked.order.told(), self.peers_after(&asked.order));
         let record = self.replication.supervision.record_of(&asked.group, asked.epoch, told, peers);
-        let orders = &mut self.replication.orders;
-        orders.next_ticket += 1;
-        let ticket = orders.next_ticket;
-        orders.pending.insert(ticket, asked);
-        self.actions.push(Action::Keep { ticket, record });
+        let ticket = self.write_record(record, asked.group_id.clone());
+        self.replication.orders.pending.insert(ticket, asked);
         self.block(session);
         Ok(())
     }
 
+    /// Asks the shell to write the state file. Returns the ticket under which it reports the result.
+    fn write_record(&mut self, record: Record, group_id: Option<GroupId>) -> u64 {
+        let orders = &mut self.replication.orders;
+        orders.next_ticket += 1;
+        orders.group_id_write_at = None;
+        let ticket = orders.next_ticket;
+        self.actions.push(match group_id {
+            Some(group_id) => Action::KeepWithGroupId { ticket, record, group_id },
+            None => Action::Keep { ticket, record },
+        });
+        ticket
+    }
+
     /// Whether the state file would change; an error when the order may not be carried out.
-    fn must_keep(&self, asked: &Pending) -> Result<bool, Refusal> {
+    fn must_keep(&self, asked: &Pending) -> Result<bool, CommandError> {
         let supervision = &self.replication.supervision;
-        supervision.check(&asked.group, asked.epoch)?;
+        supervision.check(&asked.group, asked.epoch).map_err(refused)?;
         if let Order::Lease { .. } = asked.order {
             // A server that never had a supervisor takes the one that comes; any other master
             // must have been told to be one in the reign that the lease is for, or continue it.
             let is_master = matches!(self.replication.role, Role::Master);
-            return if is_master { Ok(asked.epoch > supervision.epoch) } else { Err(Refusal::NotMaster) };
+            return if is_master {
+                Ok(asked.epoch > supervision.epoch)
+            } else {
+                Err(refused(Refusal::NotMaster))
+            };
         }
-        let new = supervision.check_order(&asked.group, asked.epoch, asked.order.told())?;
+        if let Order::Supply = asked.order {
+            self.check_supply(asked.epoch)?;
+        }
+        let id_is_stored =
+            supervision.group_id.is_some() && self.replication.orders.group_id_write_at.is_none();
+        let brings_id = asked.group_id.is_some() && !id_is_stored;
+        let new = supervision.check_order(&asked.group, asked.epoch, asked.order.told()).map_err(refused)?;
         let told = Some(asked.order.told());
         let elsewhere = asked.order.peers().is_some_and(|peers| supervision.peers != peers);
-        Ok(new && (asked.epoch > supervision.epoch || supervision.told != told || elsewhere))
+        Ok(brings_id || (new && (asked.epoch > supervision.epoch || supervision.told != told || elsewhere)))
+    }
+
+    fn check_supply(&self, epoch: Epoch) -> Done {
+        if !self.replication.supervision.is_fenced_at(epoch) {
+            return Err(CommandError::Text(format!(
+                "NOTFENCED this server is not fenced at epoch {epoch}; send VEDETTE FENCE first"
+            )));
+        }
+        if !self.is_fenced_with_data() {
+            return Err(
+                "NOTSYNCED this server holds no complete copy of the data, so it cannot supply one".into()
+            );
+        }
+        Ok(())
     }
 
     /// The record of an order was kept, or could not be.
     pub(in crate::server) fn order_kept(&mut self, now: Now, ticket: u64, result: Result<(), String>) {
         let Some(asked) = self.replication.orders.pending.remove(&ticket) else {
+            self.retry_group_id_if(result.is_err(), now);
             if let Err(why) = result {
                 self.log(Level::Error, format!("cannot keep what it was told: {why}"));
             }
@@ -237,15 +336,17 @@ impl Server {
                 Err(CommandError::Text(format!("ERR cannot keep what it was told: {why}")))
             }
             result => {
-                if let Err(why) = result {
+                if let Err(why) = &result {
                     let text = format!(
                         "cannot keep what it was told: {why}; the order is carried out, and forgotten by a restart"
                     );
                     self.log(Level::Error, text);
                 }
                 // While it was on its way to the disk a newer order may have overtaken it.
-                self.must_keep(&asked).map_err(refused).map(|_| {
+                self.must_keep(&asked).map(|_| {
+                    self.adopt_group_id(&asked);
                     self.carry_out_order(now, &asked);
+                    self.retry_group_id_if(result.is_err(), now);
                     self.order_reply(now, &asked)
                 })
             }
@@ -258,7 +359,29 @@ impl Server {
         self.unblock(asked.session, Bytes::from(bytes), None);
     }
 
+    /// Returns whether the id is new to this server.
+    fn adopt_group_id(&mut self, asked: &Pending) -> bool {
+        let supervision = &mut self.replication.supervision;
+        let is_new = supervision.group_id.is_none() && asked.group_id.is_some();
+        if is_new {
+            supervision.group_id.clone_from(&asked.group_id);
+        }
+        if is_new || supervision.group.is_empty() {
+            // These servers were accepted while there was nothing to compare their group with.
+            let own = GroupIdentity { name: asked.group.clone(), id: asked.group_id.clone() };
+            self.replication.replicas.close_where(|replica| replica.belongs_to_other_group(&own));
+        }
+        is_new
+    }
+
+    fn retry_group_id_if(&mut self, write_failed: bool, now: Now) {
+        if write_failed && self.replication.supervision.group_id.is_some() {
+            self.replication.orders.group_id_write_at = Some(now.mono + GROUP_ID_RETRY);
+        }
+    }
+
     fn carry_out_order(&mut self, now: Now, asked: &Pending) {
+        self.cancel_failover();
         let (group, epoch) = (asked.group.as_str(), asked.epoch);
         let supervision = &self.replication.supervision;
         let same = supervision.epoch == epoch && supervision.told == Some(asked.order.told());
@@ -269,7 +392,7 @@ impl Server {
                     self.enter_master(group, epoch);
                 }
                 self.replication.supervision.renew(now.mono, grant.clone());
-                self.know_peers();
+                self.know_peers(now);
                 if first {
                     // Until now it acknowledged without any vouching; the first supervisor to come
                     // has nothing to wait for, so clients need not notice the change.
@@ -284,6 +407,11 @@ impl Server {
                 self.replication.supervision.enter(group, epoch, Told::Still);
                 self.replication.silence();
                 self.log(Level::Warning, format!("fenced at epoch {epoch} of '{group}'"));
+            }
+            Order::Supply if supervision.is_supplying() => {}
+            Order::Supply => {
+                self.replication.supervision.supply_epoch = Some(epoch);
+                self.log(Level::Info, format!("fenced at epoch {epoch}, and serving syncs to replicas"));
             }
             Order::Promote if same => {}
             Order::Promote => {
@@ -338,21 +466,22 @@ impl Server {
     }
 
     /// Who counts for WAIT is written down, for sentinels that forgot everything; no lease waits for the disk.
-    fn know_peers(&mut self) {
+    fn know_peers(&mut self, now: Now) {
         let peers = self.peers_of_master();
         let history = Some(self.replication.stream.replid().clone());
         let supervision = &mut self.replication.supervision;
-        let orders = &mut self.replication.orders;
+        let orders = &self.replication.orders;
         // Behind an order that is on its way to the disk it would be the older record: the next lease brings it again.
         let is_known = supervision.peers == peers && supervision.history == history;
-        if is_known || !orders.pending.is_empty() {
+        let id_is_due = orders.group_id_write_at.is_some_and(|at| at <= now.mono);
+        if (is_known && !id_is_due) || !orders.pending.is_empty() {
             return;
         }
         supervision.know(peers);
         supervision.history = history;
-        orders.next_ticket += 1;
         let record = supervision.record_of(&supervision.group, supervision.epoch, Told::Master, None);
-        self.actions.push(Action::Keep { ticket: orders.next_ticket, record });
+        let group_id = supervision.group_id.clone();
+        self.write_record(record, group_id);
     }
 
     /// The reign of this master begins; nobody vouches for it yet.
@@ -389,7 +518,7 @@ impl Server {
                 out.integer(replication.silence_ms(now.mono));
                 out.integer(i64::from(replication.synced));
             }
-            Order::Promote | Order::Follow { .. } => out.ok(),
+            Order::Supply | Order::Promote | Order::Follow { .. } => out.ok(),
         }
         bytes
     }
@@ -399,6 +528,11 @@ impl Server {
         self.become_awaiting(now);
         self.replication.supervision.restore(record);
         self.replication.silence();
+    }
+
+    /// At the start: the group id from the state file.
+    pub(crate) fn restore_group_id(&mut self, group_id: Option<GroupId>) {
+        self.replication.supervision.group_id = group_id;
     }
 
     /// Under supervision, or once was.

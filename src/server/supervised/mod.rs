@@ -7,11 +7,13 @@
 mod call;
 pub mod commands;
 mod drill;
+pub(crate) mod identity;
 pub mod record;
 
-use crate::model::{Address, Epoch, ReplId, vouching};
+use crate::model::{Address, Epoch, GroupId, ReplId, vouching};
 use crate::session::SessionId;
 use crate::stdx::time::{Duration, Instant};
+pub use identity::GroupIdentity;
 pub use record::{Record, Told};
 use std::collections::BTreeSet;
 
@@ -27,6 +29,10 @@ pub enum VouchedBy {
 pub struct Supervision {
     pub node: String,
     pub group: String,
+    /// Set by the first accepted order that carries one, and never changed afterwards.
+    pub(crate) group_id: Option<GroupId>,
+    /// The epoch of the last SUPPLY. It has an effect only while the server is fenced at that epoch.
+    supply_epoch: Option<Epoch>,
     /// 0: never supervised.
     pub epoch: Epoch,
     pub told: Option<Told>,
@@ -82,6 +88,8 @@ impl Supervision {
         Supervision {
             node,
             group: String::new(),
+            group_id: None,
+            supply_epoch: None,
             epoch: 0,
             told: None,
             told_before: None,
@@ -105,6 +113,21 @@ impl Supervision {
 
     pub fn is_supervised(&self) -> bool {
         self.epoch > 0
+    }
+
+    /// `None` until the server has been supervised.
+    pub(crate) fn identity(&self) -> Option<GroupIdentity> {
+        (!self.group.is_empty())
+            .then(|| GroupIdentity { name: self.group.clone(), id: self.group_id.clone() })
+    }
+
+    pub(crate) fn is_fenced_at(&self, epoch: Epoch) -> bool {
+        self.epoch == epoch && self.told == Some(Told::Still)
+    }
+
+    /// Whether this fenced server may serve full syncs and stock replicas (`VEDETTE SUPPLY`).
+    pub(crate) fn is_supplying(&self) -> bool {
+        self.supply_epoch.is_some_and(|epoch| self.is_fenced_at(epoch))
     }
 
     /// What the state file said at the start: the epoch holds, the role does not.

@@ -1,6 +1,6 @@
 //! What of the supervisor's word must outlive the process: `vedette.state`, as text.
 
-use crate::model::{Address, Epoch, ReplId};
+use crate::model::{Address, Epoch, GroupId, ReplId};
 
 /// The role it was last told.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,25 +53,47 @@ impl Record {
     }
 }
 
-const HEAD: &str = "vedette-state 1";
+/// Starts the first line; the format version follows.
+const HEAD: &str = "vedette-state ";
+/// Version 2 adds the line `group-id`. A file without an id stays at version 1, which older releases can read.
+pub(crate) const VERSION_MAX: u64 = 2;
+
+/// The format version that the first line of a state file declares.
+pub(crate) fn version_of(text: &str) -> Option<u64> {
+    text.lines().next()?.strip_prefix(HEAD)?.parse().ok()
+}
 
 impl Record {
     pub fn encode(&self) -> String {
+        self.encode_with(None)
+    }
+
+    pub(crate) fn encode_with(&self, group_id: Option<&GroupId>) -> String {
+        let head = match group_id {
+            Some(id) => format!("{HEAD}2\ngroup-id {id}"),
+            None => format!("{HEAD}1"),
+        };
         let Record { node, group, epoch, told, peers, known, history } = self;
         let history = history.as_ref().map_or("", ReplId::as_str);
         let (told, peers, known) = (told.name(), list(peers), list(known));
         format!(
-            "{HEAD}\nnode {node}\ngroup {group}\nepoch {epoch}\nrole {told}\npeers {peers}\nknown {known}\nhistory {history}\nend\n"
+            "{head}\nnode {node}\ngroup {group}\nepoch {epoch}\nrole {told}\npeers {peers}\nknown {known}\nhistory {history}\nend\n"
         )
     }
 
     /// `None` unless it is whole: a torn file must not pass for an older reign.
     pub fn decode(text: &str) -> Option<Record> {
-        let mut lines = text.strip_suffix("end\n")?.lines();
-        if lines.next()? != HEAD {
-            return None;
-        }
+        Record::decode_with_id(text).map(|(record, _)| record)
+    }
+
+    pub(crate) fn decode_with_id(text: &str) -> Option<(Record, Option<GroupId>)> {
+        let mut lines = text.strip_suffix("end\n")?.lines().skip(1);
         let mut field = |name: &str| lines.next()?.strip_prefix(name)?.strip_prefix(' ').map(str::to_owned);
+        let group_id = match version_of(text)? {
+            1 => None,
+            2 => Some(GroupId::parse(&field("group-id")?)?),
+            _ => return None,
+        };
         let node = field("node")?;
         let group = field("group")?;
         let epoch = field("epoch")?.parse().ok()?;
@@ -88,7 +110,7 @@ impl Record {
         };
         let (peers, known) = (addresses("peers").ok()?, addresses("known").ok()?);
         let history = field("history").and_then(|id| ReplId::parse(&id));
-        Some(Record { node, group, epoch, told, peers, known, history })
+        Some((Record { node, group, epoch, told, peers, known, history }, group_id))
     }
 }
 

@@ -1,0 +1,38 @@
+//! The connections on which a server that waits for a role is listed by its peers, one for each peer.
+
+use super::{End, Follower, Link, RETRY_FIRST, RETRY_MAX};
+use crate::model::Address;
+use crate::server::replication::handshake::Terms;
+use std::task::Poll;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// A connection is renewed this often, because the peer's host name may lead to another server by then.
+const RECONNECT_PERIOD: Duration = Duration::from_secs(10);
+
+impl<F: Follower> Link<'_, F> {
+    /// Runs until the order is replaced.
+    pub(super) async fn announce_to_all(&self, peers: &[Address]) {
+        let mut tasks: Vec<_> = peers.iter().map(|peer| Box::pin(self.announce_to(peer))).collect();
+        std::future::poll_fn(|context| {
+            tasks.retain_mut(|task| task.as_mut().poll(context).is_pending());
+            if tasks.is_empty() { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+    }
+
+    async fn announce_to(&self, peer: &Address) {
+        let mut pause = RETRY_FIRST;
+        while let Some(terms) = self.follower.terms(self.generation) {
+            match timeout(RECONNECT_PERIOD, self.attempt(Terms { master: peer.clone(), ..terms })).await {
+                Ok(End::Stale) => return,
+                Ok(End::Fault { why, .. }) => {
+                    self.follower.presence_failed(self.generation, peer, &why);
+                    sleep(pause).await;
+                    pause = (pause * 2).min(RETRY_MAX);
+                }
+                Err(_) => pause = RETRY_FIRST,
+            }
+        }
+    }
+}
