@@ -21,6 +21,7 @@ mod locks;
 mod page;
 mod processes;
 mod programs;
+mod released;
 mod replication;
 mod security;
 mod sentinel;

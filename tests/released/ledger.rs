@@ -1,0 +1,49 @@
+//! Log entries and ledger snapshots. They are the serde JSON of Rust names, so a renamed field would
+//! otherwise lose its value without an error.
+
+use super::{assert_same_bytes, fixture, fixture_text};
+use vedette::sentinel::decision::Entry;
+use vedette::sentinel::ledger::Ledger;
+
+fn entries() -> Vec<Vec<u8>> {
+    let entries: Vec<Vec<u8>> = fixture_text("entries.bin").lines().map(Vec::from).collect();
+    assert_eq!(entries.len(), 128);
+    entries
+}
+
+#[test]
+fn every_decision_is_encoded_again_to_the_same_bytes() {
+    for (index, bytes) in (1..).zip(entries()) {
+        let entry = Entry::decode(&bytes).unwrap_or_else(|error| panic!("entry {index}: {error}"));
+        assert_same_bytes(&format!("entry {index}"), &entry.encode().unwrap(), &bytes);
+    }
+}
+
+#[test]
+fn snapshots_are_encoded_again_to_the_same_bytes() {
+    for name in ["ledger-empty.bin", "ledger-full.bin", "ledger-replayed.bin", "raft-ledger.bin"] {
+        let bytes = fixture(name);
+        let ledger = Ledger::decode(&bytes).unwrap_or_else(|error| panic!("{name}: {error}"));
+        assert_same_bytes(name, &ledger.encode(), &bytes);
+    }
+    assert_eq!(Ledger::decode(&fixture("ledger-empty.bin")).unwrap(), Ledger::default());
+}
+
+/// Old and new sentinels apply the same log, so the apply rules and event texts are part of the format.
+#[test]
+fn replaying_the_log_gives_the_same_ledger_after_every_entry() {
+    let mut ledger = Ledger::default();
+    let mut digests = Vec::new();
+    for (index, bytes) in (1..).zip(entries()) {
+        ledger.apply(index, &Entry::decode(&bytes).unwrap());
+        digests.push(format!("{:016x}", ledger.digest()));
+    }
+    assert_same_bytes("the replayed ledger", &ledger.encode(), &fixture("ledger-replayed.bin"));
+    // A state that no snapshot holds would make a restored sentinel differ from one that replayed.
+    assert_eq!(Ledger::decode(&ledger.encode()).unwrap(), ledger);
+    let released = fixture_text("entries.digests");
+    assert_eq!(released.lines().count(), digests.len());
+    for (index, (digest, released)) in (1..).zip(digests.iter().zip(released.lines())) {
+        assert_eq!(digest, released, "the ledger differs after line {index} of entries.bin");
+    }
+}

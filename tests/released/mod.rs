@@ -1,0 +1,51 @@
+//! Compatibility with commit 0395119: what it stored or sent is read completely, and what is sent to it
+//! keeps its exact bytes. README.md in this directory describes the fixtures.
+
+mod ledger;
+mod peers;
+mod public_paths;
+mod raft_log;
+mod server;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+fn fixture_path(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/0395119").join(name)
+}
+
+fn fixture(name: &str) -> Vec<u8> {
+    fs::read(fixture_path(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
+}
+
+fn fixture_text(name: &str) -> String {
+    String::from_utf8(fixture(name)).unwrap()
+}
+
+/// Copies a file, or a directory of files, because opening it may write to it.
+fn copy_fixture(name: &str, to: &Path) {
+    let from = fixture_path(name);
+    if from.is_dir() {
+        fs::create_dir_all(to).unwrap();
+        for file in fs::read_dir(from).unwrap().map(Result::unwrap) {
+            fs::copy(file.path(), to.join(file.file_name())).unwrap();
+        }
+    } else {
+        fs::copy(from, to).unwrap();
+    }
+}
+
+/// Shows only the first difference: some fixtures are one very long line.
+#[track_caller]
+fn assert_same_bytes(what: &str, actual: &[u8], expected: &[u8]) {
+    let at = actual.iter().zip(expected).take_while(|(a, b)| a == b).count();
+    let near = |bytes: &[u8]| {
+        String::from_utf8_lossy(&bytes[at.saturating_sub(80)..bytes.len().min(at + 80)]).into_owned()
+    };
+    assert!(
+        actual == expected,
+        "{what} differs from commit 0395119 at byte {at}\n     now: {}\nreleased: {}",
+        near(actual),
+        near(expected)
+    );
+}
