@@ -206,6 +206,7 @@ pub(super) mod tests {
             raft_leader: Some(2),
             peers: (1..=3).map(peer).collect(),
             groups: vec![GroupStatus {
+                master_withheld: false,
                 name: "mymaster".into(),
                 epoch: 2,
                 mode: "safe".into(),

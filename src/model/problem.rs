@@ -35,6 +35,7 @@ const NEWS: &[EventKind] = &[
     EventKind::ScriptTimeout,
     EventKind::SentinelDuplicate,
     EventKind::SentinelGone,
+    EventKind::SyncQuorumRaised,
 ];
 
 /// What a switch of the master also ends: the dead one is no longer the master.
@@ -85,7 +86,10 @@ impl EventKind {
 
     /// The problem concerns one instance, not the group's mastership.
     pub fn per_instance(self) -> bool {
-        matches!(self, EventKind::SDown | EventKind::SDownEnd)
+        matches!(
+            self,
+            EventKind::SDown | EventKind::SDownEnd | EventKind::ApplyError | EventKind::ApplyErrorEnd
+        )
     }
 }
 

@@ -22,6 +22,9 @@ pub struct Status {
     pub raft_term: u64,
     pub raft_leader: Option<NodeId>,
     pub raft_applied: u64,
+    /// The newest log version that the fleet uses; 0 from a sentinel that does not report it.
+    #[serde(default)]
+    pub feature_level: u16,
     #[serde(default)]
     pub commits: CommitStatus,
     /// Every name that a group's situation can have, for those who count.
@@ -143,6 +146,9 @@ pub struct GroupStatus {
     /// Nobody vouches for a bundled master, as agreed: it refuses writes.
     #[serde(default)]
     pub lease_lost: bool,
+    /// Clients are given no master: the server at its address has lost the group's data or is not the group's.
+    #[serde(default)]
+    pub master_withheld: bool,
 }
 
 impl GroupStatus {
@@ -155,6 +161,7 @@ impl GroupStatus {
             master if master.role == "slave" && !is_new => {
                 Some("it does not have that role now and refuses writes")
             }
+            _ if self.master_withheld => Some("the server at its address does not have the group's data"),
             _ if self.lease_lost => Some("nobody vouches for it and it refuses writes"),
             _ => None,
         }

@@ -36,6 +36,7 @@ pub(crate) fn group(name: &str, subnet: &str) -> GroupStatus {
     let replicas: Vec<InstanceStatus> =
         (2..=3).map(|host| instance(&format!("{subnet}.{host}:6379"), "slave", 48_213_377)).collect();
     GroupStatus {
+        master_withheld: false,
         name: name.into(),
         epoch: 4,
         mode: "safe".into(),

@@ -188,7 +188,12 @@ impl Sentinel {
         self.tell_credentials(name, actions);
         let auth = self.auth_of(name);
         let Some(group) = self.ledger.group(name) else { return };
-        self.groups.entry(name.to_owned()).or_insert_with(|| Box::new(Supervision::new(now.mono)));
+        self.groups.entry(name.to_owned()).or_insert_with(|| {
+            let in_file = self.config.masters.iter().filter(|master| master.name == name);
+            let configured =
+                in_file.flat_map(|master| std::iter::once(&master.address).chain(&master.replicas));
+            Box::new(Supervision::new(now.mono, configured.cloned().collect()))
+        });
         for address in group.instances() {
             if self.registry.get(address).is_none() {
                 actions.push(Action::Watch { instance: address.clone(), auth: auth.clone() });

@@ -14,22 +14,21 @@ pub use failover::{AbortKind, Cause, Stage};
 use crate::model::event::EventKind;
 use crate::model::incident::{Copy, Evidence};
 use crate::model::webhook::DeadLetter;
-use crate::model::{Address, Epoch, NodeId, Offset, ReplId, RunId};
+use crate::model::{Address, Epoch, GroupId, NodeId, Offset, ReplId, RunId};
 use crate::sentinel::drill::DrillDecision;
 use crate::sentinel::ledger::Ancestor;
 use crate::sentinel::ledger::Managed;
 use crate::sentinel::ledger::MemberDecision;
+use crate::sentinel::ledger::{IDENTITY_LEVEL, ServerRecord};
 use crate::sentinel::policy::PolicyDecision;
 use crate::sentinel::scripts::Purpose;
 use crate::sentinel::settings::Settings;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// To be raised with every new decision, and with every new field that changes what is applied: a sentinel ends at an
-/// entry that it cannot read, and one that reads half of it would hold another state than the others. So with every new
-/// field of the state: members of one version compare theirs (`same_state`). While members of
-/// an older version are connected, one of them leads (`office`).
-pub const LOG_VERSION: u16 = 5;
+/// The highest feature level that this build supports; sent in the peer handshake. Raise it with every new decision,
+/// event or ledger field, and with every change to how an entry is applied (see `ledger::features`).
+pub const LOG_VERSION: u16 = IDENTITY_LEVEL;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -310,6 +309,26 @@ pub enum Decision {
     },
     /// Failover drills: their lease and what they found.
     Drill(DrillDecision),
+    /// Every sentinel supports this feature level.
+    FeatureLevel {
+        level: u16,
+    },
+    /// Gives a group its id, unless it has one.
+    GroupId {
+        group: String,
+        id: GroupId,
+    },
+    /// Replaces the record of one address of a group. Ignored if the group has another epoch by now.
+    Server {
+        group: String,
+        epoch: Epoch,
+        address: Address,
+        record: ServerRecord,
+    },
+    /// The open failover was not caused by a fault, so it does not count towards the failover limit.
+    Uncounted {
+        group: String,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

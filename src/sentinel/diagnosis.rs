@@ -32,6 +32,9 @@ impl Work<'_> {
             return if serves { Situation::MasterUnconfirmed(reason) } else { Situation::Refused(reason) };
         }
         let Some(master) = self.master() else { return Situation::Unknown };
+        if let Some(reason) = master.ownership.foreign().filter(|_| master.up()) {
+            return Situation::MasterForeign(reason.to_owned());
+        }
         match verdict {
             Verdict::Unreachable => return Situation::MasterUnreachable,
             Verdict::Down { .. } => return Situation::MasterDown,
@@ -94,7 +97,7 @@ impl Work<'_> {
         }
     }
 
-    /// Replicas that do not stand behind the master, but for those in maintenance.
+    /// Replicas that do not stand behind the master, except those in maintenance and those that were replaced.
     fn away(&self) -> Vec<(Address, Lack)> {
         let members = &self.group.sync_set().members;
         let lack = |address: &Address| {
@@ -108,6 +111,7 @@ impl Work<'_> {
             }
             let Some(replica) = known.filter(answers) else { return Some(Lack::Answer) };
             match replica.current() {
+                Some(facts) if facts.apply_error().is_some() => Some(Lack::Apply),
                 Some(facts) if facts.loading => Some(Lack::Loads),
                 Some(facts) if facts.syncing => Some(Lack::Sync),
                 Some(facts) if facts.cannot_persist => Some(Lack::Disk),
@@ -115,7 +119,10 @@ impl Work<'_> {
                 _ => (!members.contains_key(address)).then_some(Lack::Sync),
             }
         };
-        let watched = self.group.replicas.iter().filter(|address| !self.in_maintenance(address));
+        let watched = self.group.replicas.iter().filter(|address| {
+            let is_alias = self.registry.get(address).is_some_and(|known| known.ownership.is_alias());
+            !self.in_maintenance(address) && !is_alias && !self.group.is_replaced(address)
+        });
         watched.filter_map(|address| Some((address.clone(), lack(address)?))).collect()
     }
 }

@@ -5,18 +5,61 @@ use super::decision::Decision;
 use super::facts::{Facts, Listed};
 use super::lead::Work;
 use super::registry::Instance;
+use super::servers::records;
+use super::subjective;
+use crate::model::Address;
 use crate::stdx::time::Duration;
+use std::collections::BTreeSet;
 
 /// Later the master has named it itself.
 const TAKEN_BACK_WITHIN: Duration = Duration::from_secs(2);
 
 impl Work<'_> {
     pub(super) fn discover(&mut self) {
-        let master = self.registry.get(&self.group.master).and_then(Instance::current);
-        let listed = master.filter(|_| self.master_is_sound()).map_or(&[][..], |facts| &facts.replicas[..]);
-        let new = self.unknown(listed.iter());
-        self.decisions.extend(new);
+        // A restarted stock master serves at once, and its replicas may have restarted with it at new addresses.
+        let serves = |facts: &&Facts| self.master_is_sound() || (facts.bundled.is_none() && self.restarted());
+        let master = self.master().and_then(Instance::current).filter(serves);
+        let new = self.undiscovered(master.iter().flat_map(|facts| &facts.replicas));
+        self.add_replicas(new);
         self.discover_waiting();
+        self.try_configured_addresses();
+    }
+
+    /// When no bundled server answers where it was, the file may name a place where one is now. The group id tells whether
+    /// it is ours.
+    fn try_configured_addresses(&mut self) {
+        let gone =
+            |address| self.registry.get(address).is_some_and(|i| subjective::down(i, self.group, self.now));
+        if !self.group.bundled || self.group.id.is_none() || !self.group.instances().all(gone) {
+            return;
+        }
+        let unwatched = |address: &&Address| self.registry.get(address).is_none();
+        let seeds: Vec<Address> = self.own.configured.iter().filter(unwatched).cloned().collect();
+        for address in seeds {
+            self.decisions
+                .push(Decision::AddReplica { group: self.group.name.clone(), address: address.clone() });
+            self.commit_records(vec![(address, records::of_seed())]);
+        }
+    }
+
+    fn add_replicas(&mut self, new: Vec<Address>) {
+        // An IP address that turns out to be one of our host names replaces nobody.
+        let unlisted_name = |address: &&Address| {
+            let facts = self.registry.get(address).and_then(Instance::current).filter(|_| !address.is_ip());
+            let master = self.master().and_then(Instance::current);
+            facts
+                .and_then(|facts| facts.run_id.as_ref())
+                .zip(master)
+                .is_some_and(|(run_id, master)| !master.lists(self.group.listed_address(address, run_id)))
+        };
+        if new.is_empty() {
+            return;
+        }
+        let joining = new.len().saturating_sub(self.group.replicas.iter().filter(unlisted_name).count());
+        self.commit_records(records::replaced(self.group, self.registry, joining, self.now));
+        let group = &self.group.name;
+        self.decisions
+            .extend(new.into_iter().map(|address| Decision::AddReplica { group: group.clone(), address }));
     }
 
     /// Whether somebody is known again who was forgotten while he came back. Nothing else is decided before: with him
@@ -42,20 +85,28 @@ impl Work<'_> {
     pub(super) fn discover_waiting(&mut self) -> bool {
         let all = self.group.instances().filter_map(|address| self.registry.get(address)?.current());
         let listed = all.flat_map(|facts: &Facts| &facts.replicas).filter(|listed| listed.awaiting);
-        let new = self.unknown(listed);
+        let new = self.undiscovered(listed);
         let any = !new.is_empty();
-        self.decisions.extend(new);
+        self.add_replicas(new);
         any
     }
 
-    fn unknown<'a>(&self, listed: impl Iterator<Item = &'a Listed>) -> Vec<Decision> {
-        let known = |listed: &Listed| {
-            self.group.knows(&listed.address) || self.registry.get(&listed.address).is_some()
+    pub(super) fn undiscovered<'a>(&self, listed: impl Iterator<Item = &'a Listed>) -> Vec<Address> {
+        // The host name stands for the address for as long as it leads to the same process.
+        let has_a_name = |address: &Address| {
+            let named =
+                self.group.servers.iter().filter(|(_, record)| record.listed_as.as_ref() == Some(address));
+            named.filter_map(|(name, record)| Some((self.registry.get(name)?, record))).any(
+                |(instance, record)| match instance.current() {
+                    Some(facts) => facts.run_id == record.run_id,
+                    None => !subjective::suspect(instance, self.group, self.now),
+                },
+            )
         };
-        let add = |listed: &Listed| Decision::AddReplica {
-            group: self.group.name.clone(),
-            address: listed.address.clone(),
+        let known = |address: &Address| {
+            self.group.knows(address) || self.registry.get(address).is_some() || has_a_name(address)
         };
-        listed.filter(|listed| !known(listed)).map(add).collect()
+        let new: BTreeSet<&Address> = listed.map(|listed| &listed.address).filter(|at| !known(at)).collect();
+        new.into_iter().cloned().collect()
     }
 }

@@ -61,6 +61,8 @@ pub struct Facts {
     /// How long ago it started with nothing, where that is certain: no data came from its disk and none from a
     /// master, so all it holds was written to it since. In whole seconds, cut down.
     pub began_empty: Option<Duration>,
+    /// Only the full INFO reports it.
+    pub connected_clients: Option<u64>,
     pub bundled: Option<Bundled>,
     /// Older ones take one section at most.
     takes_sections: bool,
@@ -76,6 +78,23 @@ impl Facts {
 
     pub fn awaiting(&self) -> bool {
         self.bundled.as_ref().is_some_and(|bundled| bundled.role == BundledRole::Awaiting)
+    }
+
+    /// A bundled server that has taken an order from some fleet.
+    pub fn supervised(&self) -> Option<&Bundled> {
+        self.bundled.as_ref().filter(|bundled| bundled.epoch > 0)
+    }
+
+    pub fn node(&self) -> Option<&str> {
+        self.bundled.as_ref()?.node.as_deref().filter(|node| !node.is_empty())
+    }
+
+    pub fn apply_error(&self) -> Option<&str> {
+        self.bundled.as_ref()?.apply_error.as_deref()
+    }
+
+    pub fn lists(&self, replica: &Address) -> bool {
+        self.replicas.iter().any(|listed| listed.address == *replica)
     }
 
     pub fn follows(&self, master: &Address) -> bool {

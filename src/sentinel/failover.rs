@@ -4,6 +4,7 @@
 //! Freeze before reading: an offset read from a replica that still streams may be behind a write
 //! that WAIT has promised. The old master's own offset never competes.
 
+pub(super) mod external;
 mod freeze;
 mod selection;
 
@@ -19,6 +20,7 @@ use super::veto::Veto;
 use crate::model::{Address, Epoch};
 use crate::resp::Reply;
 use crate::stdx::time::{Duration, Instant};
+use external::Change;
 use std::collections::BTreeMap;
 
 const ASK_AGAIN: Duration = Duration::from_millis(100);
@@ -155,6 +157,9 @@ impl Work<'_> {
                 "the master answers again as it was",
             );
         }
+        if !failover.cause.planned() && self.adopt_new_master(failover) {
+            return;
+        }
         // Writes are not held back while the hook thinks.
         if self.hook_holds(failover, conduct, failover.cause.planned()) {
             return;
@@ -170,6 +175,27 @@ impl Work<'_> {
         }
         self.freeze(conduct);
         self.choose(failover, conduct);
+    }
+
+    /// Commits a role change that somebody else made. Nobody is frozen: the new master is serving clients.
+    fn adopt_new_master(&mut self, failover: &Failover) -> bool {
+        let Some(Change::Done(new)) = external::change(self.group, self.registry) else { return false };
+        let (group, epoch) = (self.group.name.clone(), failover.epoch);
+        self.decisions.push(Decision::Promote {
+            group: group.clone(),
+            epoch,
+            successor: new.address.clone(),
+            run_id: new.run_id.clone(),
+            offset: new.fork.unwrap_or(0),
+            equals: BTreeMap::new(),
+            offsets: new.offsets,
+            risk: new.risk,
+            branch: None,
+            apart: new.fork.is_none(),
+        });
+        let (run_id, history) = (new.run_id, new.history);
+        self.decisions.push(Decision::Switch { group, epoch, run_id, history, bundled: new.bundled });
+        true
     }
 
     /// Alive, the same process, and still master: no reason for a failover is left.

@@ -8,7 +8,7 @@
 //! no id, and neither did Redis 6: there the number of keys decides, which was the same a moment ago.
 //! One that lost its disk begins with nothing, and clients write to it before anybody has looked: what an
 //! address took in the first seconds of a process is no data set of anybody's.
-//! Bundled servers know their group's name themselves. Promises: nothing is proposed here but the
+//! Bundled servers, and stock servers with links outside the group, are judged before this (`servers`). Promises: nothing is proposed here but the
 //! telling; a server that cannot be judged counts as foreign when it has keys.
 
 use super::facts::Facts;
@@ -115,8 +115,15 @@ impl Work<'_> {
 
     /// Told once, and again when it is over: it follows the master, is empty, or is another server.
     pub(super) fn tell_foreign(&mut self) {
-        for address in self.group.replicas.clone() {
+        for address in self.group.instances().cloned().collect::<Vec<_>>() {
             let told = self.group.foreign.contains(&address);
+            if let Some(reason) = self.registry.get(&address).and_then(|known| known.ownership.foreign()) {
+                if !told {
+                    let text = format!("#not a server of {}, and left alone: {reason}", self.group.name);
+                    self.flag(&address, EventKind::ForeignData, text);
+                }
+                continue;
+            }
             let facts = self.registry.get(&address).and_then(Instance::current);
             // Somebody made it follow, and until it is in sync it shows what it had before.
             let follows = facts.is_some_and(|facts| facts.follows(&self.group.master));

@@ -12,7 +12,9 @@ use super::lead::Work;
 use super::registry::Instance;
 use super::subjective;
 use crate::model::Address;
+use crate::model::event::EventKind;
 use crate::stdx::time::Duration;
+use std::collections::BTreeMap;
 
 /// Redis lists a replica that fell silent for another minute, and a bundled master for less: what is
 /// still listed so soon after it went down is not worth an entry of the log.
@@ -22,50 +24,100 @@ const LIST_AGE_MAX: Duration = Duration::from_secs(30);
 /// The leader itself has seen it silent for so long: the agreed time is by wall clocks, and a leader
 /// whose clock is ahead must not act on it at first sight.
 const SILENCE_MIN: Duration = Duration::from_secs(30);
+/// A replaced address is watched for this long, in case its server was only slow to return.
+const REPLACED_KEPT_FOR: Duration = Duration::from_secs(600);
 
 impl Work<'_> {
     /// Another address of the group answers with its node: it was started there with its directory.
     pub(super) fn has_moved(&self, replica: &Address) -> bool {
-        let node = |instance: &Instance| {
-            instance.facts.as_ref()?.bundled.as_ref()?.node.clone().filter(|node| !node.is_empty())
+        let Some(left) = self.registry.get(replica).filter(|left| left.current().is_none()) else {
+            return false;
         };
-        let Some(left) = self.registry.get(replica).filter(|instance| !instance.up()) else { return false };
-        let Some(gone) = node(left) else { return false };
+        let committed = self.group.servers.get(replica).and_then(|record| record.node.as_deref());
+        let seen = left.facts.as_ref().filter(|_| left.ownership.is_ours()).and_then(Facts::node);
+        let Some(node) = committed.or(seen).filter(|_| !left.up() || !left.ownership.is_ours()) else {
+            return false;
+        };
         // One that was here before that one fell silent is a copy of it, and not the same.
         let here = |other: &Address| {
-            let since = |i: &&Instance| i.current().is_some() && i.link_since >= left.valid_at;
-            self.registry.get(other).filter(since).and_then(node).is_some_and(|node| node == gone)
+            let other = self.registry.get(other).filter(|other| other.link_since >= left.valid_at);
+            other.and_then(Instance::current).and_then(Facts::node) == Some(node)
         };
         self.group.instances().any(|other| other != replica && here(other))
     }
 
-    /// One that moved would count twice, and the old address never answers; so would one with two names.
-    fn dismiss_the_moved(&mut self) {
-        let counts = |address: &Address| self.group.sets.iter().any(|set| set.members.contains_key(address));
-        let moved = |address: &&Address| !counts(address) && self.has_moved(address);
-        let replicas: Vec<Address> = self.group.replicas.iter().filter(moved).cloned().collect();
-        if !replicas.is_empty() {
-            let (group, reason) = (self.group.name.clone(), "it has another address now".to_owned());
-            self.decisions.push(Decision::Dismiss { group, replicas, reason });
+    /// A host name from the file may lead to the group's servers when no address does any more.
+    fn is_kept_for_good(&self, replica: &Address) -> bool {
+        !replica.is_ip() && self.own.configured.contains(replica)
+    }
+
+    /// Why this address has nothing more to do with the group.
+    fn obsolete(&self, replica: &Address) -> Option<&'static str> {
+        let instance = self.registry.get(replica)?;
+        if self.group.in_open_set(replica) || self.is_kept_for_good(replica) {
+            return None;
         }
-        let alias = |address: &&Address| !counts(address) && self.is_alias(address);
-        let replicas: Vec<Address> = self.group.replicas.iter().filter(alias).cloned().collect();
-        if !replicas.is_empty() {
-            let (group, reason) = (self.group.name.clone(), "it is known by another name".to_owned());
+        if instance.ownership.is_alias() {
+            let recorded =
+                self.group.servers.values().any(|record| record.listed_as.as_ref() == Some(replica));
+            // The master's list would bring it back.
+            let unneeded = recorded || (self.list_is_fresh() && !self.is_listed(replica));
+            return (replica.is_ip() && unneeded).then_some("it is known by another name");
+        }
+        if self.has_moved(replica) {
+            return Some("it has another address now");
+        }
+        let covered = self.group.absence(replica).is_some_and(|absence| absence.covered);
+        if !covered || !self.group.down.contains(replica) || self.in_maintenance(replica) {
+            return None;
+        }
+        let reason = match instance.ownership.foreign() {
+            Some(_) if self.group.foreign.contains(replica) => {
+                "a server of another installation has the address now"
+            }
+            None if self.group.is_replaced(replica)
+                && self.group.settings.policy.forget_replicas_after_ms > 0
+                && instance.silence(self.now) >= REPLACED_KEPT_FOR =>
+            {
+                "it was replaced"
+            }
+            _ => return None,
+        };
+        (self.list_is_fresh() && !self.is_listed(replica)).then_some(reason)
+    }
+
+    fn dismiss_the_obsolete(&mut self) {
+        let mut by_reason: BTreeMap<&str, Vec<Address>> = BTreeMap::new();
+        // One that may still be served by an old master stays until it was told of the new one.
+        for replica in self.group.replicas.iter().filter(|replica| !self.group.unheard.contains(*replica)) {
+            if let Some(reason) = self.obsolete(replica) {
+                by_reason.entry(reason).or_default().push(replica.clone());
+            }
+        }
+        for (reason, replicas) in by_reason {
+            for replica in replicas.iter().filter(|replica| self.group.foreign.contains(*replica)) {
+                self.flag(replica, EventKind::ForeignDataEnd, "");
+            }
+            let (group, reason) = (self.group.name.clone(), reason.to_owned());
             self.decisions.push(Decision::Dismiss { group, replicas, reason });
         }
     }
 
     pub(super) fn forget_the_gone(&mut self) {
         if self.group.failover.is_none() {
-            self.dismiss_the_moved();
+            self.dismiss_the_obsolete();
         }
         if self.group.failover.is_some() || self.group.down.is_empty() || !self.list_is_fresh() {
             return;
         }
         let after_ms = self.group.settings.policy.forget_replicas_after_ms;
         let mut decisions = Vec::new();
-        for replica in self.group.replicas.iter().filter(|replica| self.group.down.contains(*replica)) {
+        for replica in self
+            .group
+            .down
+            .iter()
+            .filter(|at| self.group.replicas.contains(*at) && !self.is_kept_for_good(at))
+        {
             let group = self.group.name.clone();
             let listed = self.master().and_then(Instance::current).is_some_and(|facts| lists(facts, replica));
             match (self.group.gone_since.get(replica), listed || self.in_maintenance(replica)) {
@@ -112,5 +164,5 @@ impl Work<'_> {
 }
 
 fn lists(facts: &Facts, replica: &Address) -> bool {
-    facts.is_master() && facts.replicas.iter().any(|listed| listed.address == *replica)
+    facts.is_master() && facts.lists(replica)
 }

@@ -84,6 +84,8 @@ mod tests {
     #[test]
     fn an_attempt_in_which_somebody_was_late_proves_nothing() {
         let frozen = Frozen {
+            node: None,
+            may_branch: false,
             run_id: RunId::parse("a").unwrap(),
             history: None,
             offset: 1,

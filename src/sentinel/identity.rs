@@ -5,9 +5,10 @@ use super::decision::Decision;
 use super::facts::BundledRole;
 use super::guard::Hold;
 use super::lead::Work;
-use super::ledger::Ancestor;
+use super::ledger::{Ancestor, IDENTITY_LEVEL, ServerRecord};
 use super::policy::Guard;
 use super::registry::Instance;
+use super::servers::{group_id, records};
 use crate::model::{Address, EPOCH_MAX, Epoch};
 use crate::stdx::time::{Duration, Instant};
 
@@ -82,6 +83,31 @@ impl Work<'_> {
         };
         let own = reign(&self.group.master);
         own.is_some() && self.group.replicas.iter().filter_map(reign).all(|other| Some(other) <= own)
+    }
+
+    /// Commits the group's id, and what has changed about the server behind each address.
+    pub(super) fn keep_records(&mut self) {
+        if self.level < IDENTITY_LEVEL {
+            return;
+        }
+        let master = self.master().and_then(Instance::current).filter(|_| self.master_is_sound());
+        let changed = records::changed(self.group, self.registry, master, self.now);
+        let all_known = master.is_some_and(|master| {
+            master.bundled.is_some() || self.undiscovered(master.replicas.iter()).is_empty()
+        });
+        if self.group.id.is_none()
+            && all_known
+            && let Some(id) = group_id::choose(self.group, self.registry, self.now)
+        {
+            self.decisions.push(Decision::GroupId { group: self.group.name.clone(), id });
+        }
+        self.commit_records(changed);
+    }
+
+    pub(super) fn commit_records(&mut self, records: Vec<(Address, ServerRecord)>) {
+        let (group, epoch) = (&self.group.name, self.group.epoch);
+        let decision = |(address, record)| Decision::Server { group: group.clone(), epoch, address, record };
+        self.decisions.extend(records.into_iter().map(decision));
     }
 
     /// Which process is the master, with which history: agreed once, and again when it was told a new

@@ -50,6 +50,8 @@ pub(super) struct Work<'a> {
     pub now: Instant,
     /// As entries are stamped; for what people set by the clock.
     pub wall_ms: u64,
+    /// The ledger's feature level. Decisions that need a higher one are dropped after the look.
+    pub level: u16,
     pub fleet: FleetView,
     /// That vote.
     pub sentinels: usize,
@@ -126,6 +128,8 @@ impl Sentinel {
             confirmed_at.filter(|_| may_act).map(|confirmed_at| Office { confirmed_at, lease, longest });
         let failing_over = self.ledger.groups.get(name).is_some_and(Group::failing_over);
         let hook = self.hook_of(name, HookKind::PreFailover).filter(|_| failing_over).cloned();
+        self.identify_servers(now.mono, name, actions);
+        let level = self.ledger.feature_level();
         let Some(mut own) = self.groups.remove(name) else { return };
         let Some(group) = self.ledger.groups.get(name) else { return };
         let was_urgent = own.urgent;
@@ -140,6 +144,7 @@ impl Sentinel {
         let mut work = Work {
             now: now.mono,
             wall_ms: now.wall.as_millis(),
+            level,
             fleet: self.guard.view(now.mono, &self.ledger, self.blast_radius_percent()),
             sentinels: self.consensus.members().voters.len(),
             hold: None,
@@ -195,6 +200,7 @@ impl Sentinel {
         let free = own.in_flight.is_none() && !self.agenda.iter().any(|(of, _)| of == name);
         self.groups.insert(name.to_owned(), own);
         let mut decisions = decisions;
+        decisions.retain(|decision| decision.feature_level() <= level);
         self.welcome_back(now, name, &mut decisions);
         let timer = Timer::Group(name.to_owned());
         self.schedule.set(&timer, next.max(now.mono + Duration::from_millis(1)));
@@ -208,8 +214,7 @@ impl Sentinel {
 impl Work<'_> {
     pub(super) fn send(&mut self, address: &Address, request: Request) -> bool {
         self.registry.get_mut(address).is_some_and(|instance| {
-            let renames = &self.group.settings.renames;
-            probe::send(instance, address, self.now, request, renames, self.next_request, self.actions)
+            probe::send(instance, address, self.now, request, self.group, self.next_request, self.actions)
         })
     }
 
@@ -238,7 +243,6 @@ impl Work<'_> {
 
     /// Judges, for this sentinel and for the report to the leader.
     fn watch(&mut self) -> Verdict {
-        self.see_through_names();
         let verdict = match objective::judge(self.group, self.registry, self.peers, self.now) {
             Verdict::Unreachable if self.bugs.witnesses_ignored => {
                 Verdict::Down { votes: self.group.settings.quorum }
@@ -248,7 +252,7 @@ impl Work<'_> {
         };
         let suspect = |i: &Instance| subjective::suspect(i, self.group, self.now);
         let master_suspect = self.master().is_some_and(suspect);
-        let cared_for = |a: &&Address| !self.in_maintenance(a);
+        let cared_for = |a: &&Address| !self.in_maintenance(a) && !self.group.is_replaced(a);
         let watched = || self.group.instances().filter(cared_for).filter_map(|a| self.registry.get(a));
         let any_suspect = watched().any(suspect);
         let limit = subjective::suspicion(self.group);
@@ -260,15 +264,19 @@ impl Work<'_> {
         let members = &self.group.sync_set().members;
         let unsettled = self.group.sets.len() > 1
             || self.group.replicas.iter().any(|a| {
-                let live = self.registry.get(a).is_some_and(|i| i.up() && !suspect(i));
+                let may_join = |i: &Instance| {
+                    i.ownership.is_ours() && i.current().is_none_or(|facts| facts.apply_error().is_none())
+                };
+                let live = self.registry.get(a).is_some_and(|i| i.up() && !suspect(i) && may_join(i));
                 live && !members.contains_key(a)
             });
         let restarted = self.restarted();
         self.own.suspected_since = master_suspect.then(|| self.own.suspected_since.unwrap_or(self.now));
         self.own.countdown.note(self.now, self.wall_ms, self.group);
         self.own.uneasy = any_suspect || restarted;
-        self.own.urgent =
-            master_suspect || restarted || unsettled || self.group.confirm || self.group.failover.is_some();
+        let demoted = self.master().and_then(Instance::current).is_some_and(|facts| !facts.is_master());
+        let acting = self.group.confirm || self.group.failover.is_some();
+        self.own.urgent = master_suspect || restarted || demoted || unsettled || acting;
         self.own.situation = self.situation(verdict, restarted);
         self.note_trail();
         self.note_own_data();
@@ -300,9 +308,18 @@ impl Work<'_> {
 
     /// Another process than the agreed one answers at the master's address, or one without a role.
     pub(super) fn restarted(&self) -> bool {
+        if self.master_is_foreign() {
+            return true;
+        }
         let Some(facts) = self.master().and_then(Instance::current) else { return false };
         let other = self.group.run_id.is_some() && facts.run_id != self.group.run_id;
         other || (facts.awaiting() && !self.group.confirm)
+    }
+
+    /// A server of another installation answers at the master's address.
+    pub(super) fn master_is_foreign(&self) -> bool {
+        self.master()
+            .is_some_and(|master| master.answering().is_some() && master.ownership.foreign().is_some())
     }
 
     /// The order matters: facts first, then the open failover or the need for one, then upkeep.
@@ -331,10 +348,12 @@ impl Work<'_> {
             self.identify();
             self.consider_failover(verdict);
             self.hold_replicas(verdict);
+            self.fence_emptied_master();
             self.keep_schedule(verdict);
         }
         self.grant_lease();
         if !self.group.failing_over() {
+            self.keep_records();
             self.discover();
             self.keep_sync_set();
             self.manage_min_replicas();

@@ -26,6 +26,8 @@ use crate::stdx::time::{Duration, Instant};
 pub(super) const RENEWALS_PER_LEASE: u32 = 4;
 /// The first word of what a master says when it needs a lease.
 const CALL: &str = "vedette-lease-wanted";
+/// What a master says before a clean shutdown.
+const STOPPING: &str = "vedette-stopping";
 /// One that answers at all does so within this part of a lease, or another way is tried.
 pub(super) fn patience(lease: Duration) -> Duration {
     lease * 3 / 10
@@ -280,7 +282,11 @@ impl Work<'_> {
             // it did not freeze could go on doing so.
             quorum: if self.group.settings.safe() { set.quorum } else { 0 },
             version: set.version,
-            members: set.members.keys().cloned().collect(),
+            members: set
+                .members
+                .iter()
+                .map(|(at, run_id)| self.group.listed_address(at, run_id).clone())
+                .collect(),
             on_call,
         };
         self.send_lease(path, request);
@@ -316,14 +322,18 @@ impl Sentinel {
 
     /// An instance spoke unasked. What a master says to one that does not lease it is for nobody.
     pub(super) fn called(&mut self, now: Instant, from: &Address, message: &[Reply]) {
-        let Some((CALL, rest)) = message.split_first().and_then(|(word, rest)| Some((word.as_str()?, rest)))
+        let Some((word, rest)) = message.split_first().and_then(|(word, rest)| Some((word.as_str()?, rest)))
         else {
             return;
         };
         let Some(instance) = self.registry.get(from) else { return };
         let (group, generation) = (instance.group.clone(), instance.generation);
         let Some(own) = self.groups.get_mut(&group) else { return };
-        if Stamped::of(rest).is_some_and(|stamped| own.lease.called(now, from, generation, stamped)) {
+        if word == STOPPING && self.ledger.group(&group).is_some_and(|group| group.master == *from) {
+            own.stopping = instance.current().and_then(|facts| facts.run_id.clone());
+        }
+        let stamped = Stamped::of(rest).filter(|_| word == CALL);
+        if stamped.is_some_and(|stamped| own.lease.called(now, from, generation, stamped)) {
             self.wake_group(&group, now);
         }
     }

@@ -97,8 +97,7 @@ impl Sentinel {
             for (address, managed) in &group.managed {
                 let Some(instance) = self.registry.get_mut(address) else { continue };
                 for request in setting(managed.own) {
-                    let (renames, next) = (&group.settings.renames, &mut self.next_request);
-                    probe::send(instance, address, now, request, renames, next, actions);
+                    probe::send(instance, address, now, request, group, &mut self.next_request, actions);
                 }
             }
         }

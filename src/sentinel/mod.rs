@@ -42,7 +42,8 @@
 //! | `standstill` | replicas of a lost stock master, while the limit of failovers holds |
 //! | `tail` | what a replica alone has that may not be master |
 //! | `relay` | a lease by way of another sentinel |
-//! | `foreign`, `aliases` | whose data it is that answers at an address; a server that goes by two names |
+//! | `servers`, `foreign` | which server answers at an address and whether it belongs to the group; unexplained data |
+//! | `feature_level` | when the fleet may use a newer log version |
 //! | `other_sentinels` | somebody else who watches a group too |
 //! | `identity` | who the servers are, as the log is to know them |
 //! | `min_replicas` | the bound on what a stock master acknowledges when it is cut off |
@@ -56,7 +57,6 @@
 //! | `status` | the snapshot for people |
 
 mod agenda;
-mod aliases;
 pub mod api;
 mod apply;
 mod beat;
@@ -73,6 +73,7 @@ pub mod errands;
 mod explain;
 mod facts;
 mod failover;
+mod feature_level;
 mod first_master;
 pub mod fleet_settings;
 mod foreign;
@@ -117,6 +118,7 @@ mod schedule;
 mod scheduled;
 mod script_kill;
 pub mod scripts;
+mod servers;
 pub mod settings;
 mod silence;
 mod simulated;

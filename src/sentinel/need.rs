@@ -3,6 +3,7 @@
 
 use super::decision::{Cause, Decision};
 use super::facts::Role;
+use super::failover::external::{self, Change};
 use super::fruitless;
 use super::lead::Work;
 use super::ledger::{Rule, gist};
@@ -10,6 +11,7 @@ use super::objective::Verdict;
 use super::prospect::prospect;
 use super::rebooting::waited_for;
 use super::registry::Instance;
+use super::servers::copies::{self, Unread};
 use super::subjective;
 use super::successor::{self, Frozen};
 use crate::model::Address;
@@ -28,9 +30,13 @@ impl Work<'_> {
         }
         let wrong_for = self.own.wrong_role_since.map(|at| self.now.since(at));
         let restarted = self.restarted();
+        if wrong_role && self.follow_role_change() {
+            return;
+        }
         let cause = match verdict {
             Verdict::Down { .. } => Cause::Silent,
             Verdict::Crashed { .. } => Cause::Crashed,
+            _ if self.master_is_foreign() && self.master_has_witness() => return,
             _ if restarted && self.master().is_some_and(|m| waited_for(m, self.group, self.now)) => return,
             _ if restarted => Cause::Restarted,
             _ if wrong_for.is_some_and(|long| long > self.group.settings.down_after()) => Cause::WrongRole,
@@ -57,10 +63,12 @@ impl Work<'_> {
         let hopeful = rule == Rule::Met || (!self.group.settings.safe() && !reachable.is_empty());
         let unknown = self.unknown_master();
         let hopeful = hopeful && too_much.is_none();
-        let all_here = reachable.len() == self.group.replicas.len();
+        let master = self.master().and_then(Instance::current).and_then(Frozen::from_facts);
+        let all_here = Unread::of(self.group, master.as_ref(), &prospect.candidates).awaited.is_empty();
         // A restarted master may turn out to be the best there is; that too is decided in a failover.
         let may_stay = self.master_may_stay(cause) && (all_here || !self.group.settings.safe());
-        if unknown.is_some() || !(hopeful || may_stay) {
+        let moved = all_here && copies::master_moved(self.group, &prospect.candidates);
+        if unknown.is_some() || !(hopeful || may_stay || moved) {
             let by_loss = too_much.filter(|_| rule == Rule::Met || !self.group.settings.safe());
             let short = || self.refusal(&rule, &prospect.candidates, cause);
             let reason = unknown.or(by_loss).unwrap_or_else(short);
@@ -69,26 +77,56 @@ impl Work<'_> {
             }
             return;
         }
-        if cause == Cause::Restarted {
+        if cause == Cause::Restarted && !self.master_is_foreign() {
             let empty = self.master().and_then(Instance::current).is_some_and(|f| !f.loading && f.is_empty());
             let kind = if empty { EventKind::RebootEmpty } else { EventKind::Reboot };
             let master = self.group.master.clone();
             self.flag(&master, kind, "");
         }
-        self.hurry = true;
         self.own.tried = Some(inputs);
         self.own.fruitless = false;
+        let stopped_cleanly = self.own.stopping.is_some() && self.own.stopping == self.group.run_id;
+        self.begin_failover(cause, !stopped_cleanly);
+    }
+
+    fn begin_failover(&mut self, cause: Cause, counts: bool) {
+        self.hurry = true;
+        let group = self.group.name.clone();
         if let Some(failover) = &self.group.failover {
-            let (group, epoch) = (self.group.name.clone(), failover.epoch);
-            self.decisions.push(Decision::End { group, epoch, timeout: true });
+            self.decisions.push(Decision::End { group: group.clone(), epoch: failover.epoch, timeout: true });
         }
+        let after = self.group.last_epoch;
         self.decisions.push(Decision::Begin {
-            group: self.group.name.clone(),
-            after: self.group.last_epoch,
+            group: group.clone(),
+            after,
             cause,
             target: None,
             timeout_ms: 0,
         });
+        if !counts {
+            self.decisions.push(Decision::Uncounted { group });
+        }
+    }
+
+    /// The master handed its role over without us. That has happened already, so no guard holds it back. Returns whether
+    /// something was proposed.
+    fn follow_role_change(&mut self) -> bool {
+        match external::change(self.group, self.registry) {
+            Some(Change::Done(_)) => self.begin_failover(Cause::WrongRole, false),
+            Some(Change::ToUnknown(address)) => {
+                self.decisions.push(Decision::AddReplica { group: self.group.name.clone(), address });
+            }
+            None => return false,
+        }
+        true
+    }
+
+    /// A replica still streams the group's history from the master's address, so that address leads elsewhere only for us.
+    fn master_has_witness(&self) -> bool {
+        self.group.replicas.iter().filter_map(|address| self.registry.get(address)).any(|replica| {
+            let ours = replica.current().is_some_and(|facts| facts.history == self.group.history);
+            ours && subjective::witness(replica, self.group, self.now)
+        })
     }
 
     /// Why the rule refuses a promotion when these stand still, or would, and what an operator can do about it.
@@ -120,7 +158,10 @@ impl Work<'_> {
         };
         if frozen.is_empty() && !self.group.replicas.iter().any(answers) {
             // No loss that an operator takes helps there, but where the master itself waits for its role.
-            let gone = |address: &&Address| self.registry.get(address).is_none_or(|instance| !instance.up());
+            let gone = |address: &&Address| {
+                let answers = |instance: &Instance| instance.up() && instance.ownership.counts_as_alive();
+                !self.registry.get(address).is_some_and(answers)
+            };
             let servers: Vec<String> =
                 self.group.replicas.iter().chain(away).filter(gone).take(4).map(Address::to_string).collect();
             let start = match servers.is_empty() {

@@ -2,8 +2,9 @@
 //! it. Sentinels that come are written down here.
 
 use super::decision::{Decision, LOG_VERSION};
+use super::feature_level;
 use super::fleet_settings::{BLAST_RADIUS, LONGEST_LEASE, RESOLVE_HOSTNAMES};
-use super::ledger::MemberDecision;
+use super::ledger::{BASE_LEVEL, MemberDecision, groups_max};
 use super::node::{Peer, Sentinel, Timer};
 use super::propose::{UNKNOWN_FATE, respond};
 use super::settings::Settings;
@@ -78,6 +79,7 @@ impl Sentinel {
             self.tell_state(now.mono, actions);
         }
         if self.in_office() {
+            self.raise_feature_level(now, actions);
             self.tend_members(now, actions);
             self.tell_last_words(now, actions);
             self.tell_silence(now, actions);
@@ -95,10 +97,29 @@ impl Sentinel {
         self.tend_held(now, actions);
     }
 
-    /// What this version writes ends those that cannot read it, so as long as some are there one of them is to lead. Not
-    /// for long if none does: a fleet without a leader watches nobody.
+    fn higher_feature_level(&self) -> Option<Decision> {
+        if self.ledger.feature_level() >= LOG_VERSION {
+            return None;
+        }
+        let members = self.consensus.members().ids().into_iter();
+        let others = members.chain(self.ledger.membership.members.keys().copied());
+        feature_level::raise(&self.ledger, others.filter(|id| *id != self.config.id), &self.peers)
+    }
+
+    /// Groups of the file that did not fit below the new level are taken over with it.
+    fn raise_feature_level(&mut self, now: Now, actions: &mut Vec<Action>) {
+        let Some(raise) = self.higher_feature_level() else { return };
+        // With nothing in flight, an earlier proposal of this is either applied or lost.
+        if self.consensus.applied() == self.consensus.last_index() {
+            let decisions = std::iter::once(raise).chain(self.configured_groups(LOG_VERSION));
+            self.propose_in_parts(now, decisions.collect(), actions);
+        }
+    }
+
+    /// Log versions below the base level have no feature level to protect them, so as long as such a sentinel is there it
+    /// is to lead. Not for long if it does not: a fleet without a leader watches nobody.
     fn yields_to_older(&mut self, now: Now, actions: &mut Vec<Action>) -> bool {
-        let older = |peer: &Peer| peer.connected && !peer.learner && peer.log_version < LOG_VERSION;
+        let older = |peer: &Peer| peer.connected && !peer.learner && peer.log_version < BASE_LEVEL;
         let older: BTreeSet<NodeId> =
             self.peers.iter().filter(|(_, peer)| older(peer)).map(|(id, _)| *id).collect();
         let offers = self.leader_since.is_some_and(|since| now.mono.since(since) < OFFER_LIMIT);
@@ -142,23 +163,13 @@ impl Sentinel {
             let members = founders.map(|peer| (peer.id, peer.address.clone())).collect();
             decisions.push(Decision::Member(MemberDecision::Founded { members }));
         }
-        // Runtime truth is never overridden by a file: a name is taken over from it once.
-        let fresh = self.config.masters.iter().filter(|master| {
-            !self.ledger.configured.contains(&master.name) && self.ledger.group(&master.name).is_none()
-        });
-        decisions.extend(fresh.flat_map(|master| {
-            let monitor = Decision::Monitor {
-                group: master.name.clone(),
-                address: master.address.clone(),
-                settings: Settings::from_config(master),
-                configured: true,
-            };
-            let named = master.replicas.iter().map(move |address| Decision::AddReplica {
-                group: master.name.clone(),
-                address: address.clone(),
-            });
-            std::iter::once(monitor).chain(named)
-        }));
+        let raise = self.higher_feature_level();
+        let level = match &raise {
+            Some(Decision::FeatureLevel { level }) => *level,
+            _ => self.ledger.feature_level(),
+        };
+        decisions.extend(raise);
+        decisions.extend(self.configured_groups(level));
         decisions.extend(self.voter_decision(
             self.config.id,
             &self.identity.uuid,
@@ -186,6 +197,36 @@ impl Sentinel {
             decisions.push(Decision::Configure { options: first });
         }
         let term = self.consensus.term();
+        if self.propose_in_parts(now, decisions, actions) {
+            self.office_term = term;
+        }
+    }
+
+    /// Takes over the groups of the file that fit into the ledger at this level. Runtime truth is never overridden by a
+    /// file: a name is taken over from it once.
+    fn configured_groups(&self, level: u16) -> Vec<Decision> {
+        let fresh = self.config.masters.iter().filter(|master| {
+            !self.ledger.configured.contains(&master.name) && self.ledger.group(&master.name).is_none()
+        });
+        let room = groups_max(level).saturating_sub(self.ledger.groups.len());
+        let decisions = fresh.take(room).flat_map(|master| {
+            let monitor = Decision::Monitor {
+                group: master.name.clone(),
+                address: master.address.clone(),
+                settings: Settings::from_config(master),
+                configured: true,
+            };
+            let named = master.replicas.iter().map(move |address| Decision::AddReplica {
+                group: master.name.clone(),
+                address: address.clone(),
+            });
+            std::iter::once(monitor).chain(named)
+        });
+        decisions.collect()
+    }
+
+    /// Whether all entries were proposed.
+    fn propose_in_parts(&mut self, now: Now, decisions: Vec<Decision>, actions: &mut Vec<Action>) -> bool {
         let mut entries: Vec<Vec<Decision>> = Vec::new();
         for decision in decisions {
             // A name is taken over once, so with all the servers that its file names, or not at all.
@@ -195,12 +236,7 @@ impl Sentinel {
                 None => entries.push(vec![decision]),
             }
         }
-        for entry in entries {
-            if self.propose(now, entry, actions).is_err() {
-                return;
-            }
-        }
-        self.office_term = term;
+        entries.into_iter().all(|entry| self.propose(now, entry, actions).is_ok())
     }
 
     pub(super) fn voter_decision(

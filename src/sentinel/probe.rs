@@ -77,7 +77,8 @@ impl Sentinel {
         let instances = self.registry.len();
         let soon = |pace| schedule::shared(now, pace, address, instances);
         let slack = if instance.next_ping <= now { ping_pace / 2 } else { Duration::ZERO };
-        let hello_due = instance.up() && instance.next_hello <= now + slack && !silent;
+        // Nothing is published on a server before INFO has shown whose it is.
+        let hello_due = instance.answering().is_some() && instance.next_hello <= now + slack && !silent;
         // Sentinels of Redis believe the highest epoch that they hear there: one that may be behind would
         // lead them to a master of before.
         let hello = (hello_due && self.is_fresh(now)).then(|| {
@@ -94,7 +95,6 @@ impl Sentinel {
                 group.epoch
             )
         });
-        let renames = &group.settings.renames;
         let next_request = &mut self.next_request;
         let Some(instance) = self.registry.get_mut(address) else { return };
         let next = match instance.link {
@@ -117,9 +117,9 @@ impl Sentinel {
                 if let Some(payload) = hello {
                     instance.next_hello = soon(fleet.publish_period());
                     if instance.audience.heard {
-                        send(instance, address, now, Request::CountListeners, renames, next_request, actions);
+                        send(instance, address, now, Request::CountListeners, group, next_request, actions);
                     }
-                    send(instance, address, now, Request::Hello { payload }, renames, next_request, actions);
+                    send(instance, address, now, Request::Hello { payload }, group, next_request, actions);
                 } else if hello_due {
                     instance.next_hello = now + HELLO_WHEN_FRESH;
                 }
@@ -131,7 +131,7 @@ impl Sentinel {
                     };
                     instance.next_info = soon(pace.min(fleet.info_period()));
                     if !instance.awaits(|request| *request == Request::Info) {
-                        send(instance, address, now, Request::Info, renames, next_request, actions);
+                        send(instance, address, now, Request::Info, group, next_request, actions);
                     }
                 }
                 if instance.next_ping <= now {
@@ -143,7 +143,7 @@ impl Sentinel {
                             let open = instance.asked.front().map_or(now, |asked| asked.at);
                             instance.presumed_at = open.earlier_by(leeway(down_after));
                         }
-                        send(instance, address, now, Request::Ping, renames, next_request, actions);
+                        send(instance, address, now, Request::Ping, group, next_request, actions);
                     }
                 }
                 let limit = patience(down_after);

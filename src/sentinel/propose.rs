@@ -35,6 +35,12 @@ pub(super) fn respond(session: SessionId, error: Option<&str>) -> Action {
 impl Sentinel {
     /// The bytes of one entry, with what this sentinel saw that bears on it.
     pub(super) fn entry(&mut self, now: Now, mut decisions: Vec<Decision>) -> Result<Vec<u8>, String> {
+        let level = self.ledger.feature_level();
+        if let Some(needed) = decisions.iter().map(Decision::feature_level).find(|needed| *needed > level) {
+            return Err(format!(
+                "ERR this needs feature level {needed} and the fleet is at {level}: upgrade every sentinel"
+            ));
+        }
         self.testify(now, &mut decisions);
         let entry = Entry { at_ms: now.wall.as_millis(), by: self.config.id, decisions };
         entry.encode().map_err(|error| {

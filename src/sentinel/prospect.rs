@@ -44,7 +44,7 @@ pub(super) fn prospect(group: &Group, registry: &Registry, trail: &Trail, now: I
     let rule = group.promotion_rule(&reachable);
     let choice = match successor::choose(group, &candidates, None, !group.settings.safe()) {
         // It would first take over what only one has that may not be master.
-        Choice::Nobody(reason) if group.bundled => successor::tail_apart(group, &candidates, None)
+        Choice::Nobody(reason) => successor::tail_apart(group, &candidates, None)
             .and_then(|(source, heir)| Some((heir, candidates.get(&source)?.holds(group)?)))
             .map_or(Choice::Nobody(reason), |(heir, offset)| Choice::Promote(heir, offset)),
         choice => choice,

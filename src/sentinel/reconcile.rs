@@ -93,7 +93,8 @@ impl Work<'_> {
         let spared = self.spare_the_richer();
         for address in self.group.replicas.clone() {
             let Some(replica) = self.registry.get(&address) else { continue };
-            let reachable = !subjective::suspect(replica, self.group, self.now);
+            let reachable =
+                replica.ownership.is_ours() && !subjective::suspect(replica, self.group, self.now);
             let Some(facts) = replica.current() else {
                 all_done &= !reachable;
                 continue;
@@ -109,12 +110,19 @@ impl Work<'_> {
                     .as_ref()
                     .is_none_or(|b| b.role == BundledRole::Replica && b.epoch == self.group.epoch);
             let done = placed && facts.link_up && !facts.syncing;
+            let stuck = placed && facts.apply_error().is_some();
             let foreign = self.is_foreign(&address);
             if switched.is_some() {
                 stages.extend(passed(stage, placed, done).map(|stage| (address.clone(), stage)));
-                all_done &= done || !reachable || foreign;
+                all_done &= done || stuck || !reachable || foreign;
             }
             if placed {
+                // Repeating its order gives it the group id.
+                let lacks_id =
+                    facts.bundled.as_ref().is_some_and(|b| b.takes_group_id && b.group_id.is_none());
+                if lacks_id && self.group.id.is_some() {
+                    self.act(&address, self.to_follow(facts));
+                }
                 self.own.corrected.remove(&address);
                 self.settle_demoted(&address);
                 continue;

@@ -7,6 +7,7 @@ use crate::sentinel::facts::Facts;
 use crate::sentinel::foreign::Own;
 use crate::sentinel::other_sentinels::Audience;
 use crate::sentinel::request::{Request, RequestId};
+use crate::sentinel::servers::Ownership;
 use crate::stdx::time::{Duration, Instant};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -72,6 +73,8 @@ pub struct Instance {
     /// We closed the link ourselves: its end proves nothing.
     pub hanging_up: bool,
     pub facts: Option<Facts>,
+    /// Whether the server that answers here belongs to the group.
+    pub(crate) ownership: Ownership,
     /// The last question for all of INFO, and when it was asked.
     pub whole_info: Option<(u64, Instant)>,
     /// What was here when it last held its group's data.
@@ -125,6 +128,7 @@ impl Instance {
             refused_since: None,
             hanging_up: false,
             facts: None,
+            ownership: Ownership::default(),
             whole_info: None,
             own: None,
             info: None,
@@ -146,14 +150,25 @@ impl Instance {
         self.link == Link::Up
     }
 
+    /// Connected, and not known to be an alias or somebody else's server.
+    pub(crate) fn may_answer(&self) -> bool {
+        self.up() && !self.ownership.is_alias() && self.ownership.foreign().is_none()
+    }
+
     /// Since the last valid answer; of one that answered every question so far, no longer than the
     /// open question is old and a little more: it cannot answer what it was not asked.
     pub fn silence(&self, now: Instant) -> Duration {
         now.since(self.valid_at.max(self.presumed_at))
     }
 
-    /// Facts of the process at the other end of the connection that is up now.
+    /// Facts of the process at the other end of the connection that is up now, if it belongs to the group. To every rule
+    /// that reads this, an address that another server has taken looks like one that does not answer.
     pub fn current(&self) -> Option<&Facts> {
+        self.answering().filter(|_| self.ownership.is_ours())
+    }
+
+    /// Facts of the process at the other end of the connection that is up now, whoever it belongs to.
+    pub(crate) fn answering(&self) -> Option<&Facts> {
         self.facts.as_ref().filter(|facts| self.up() && facts.generation == self.generation)
     }
 

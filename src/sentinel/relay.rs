@@ -139,8 +139,7 @@ impl Sentinel {
         if sound && same {
             let request = Request::RelayedLease { to: from, argv: asked.argv };
             let master = group.master.clone();
-            let renames = &group.settings.renames;
-            probe::send(instance, &master, now, request, renames, &mut self.next_request, actions);
+            probe::send(instance, &master, now, request, group, &mut self.next_request, actions);
         }
     }
 

@@ -81,6 +81,13 @@ pub enum Request {
     SetMinReplicasLag {
         lag_s: u64,
     },
+    /// Shows whether sentinels of another fleet are connected.
+    ListClients,
+    /// Lets a fenced server serve partial and full syncs.
+    Supply {
+        group: String,
+        epoch: Epoch,
+    },
 }
 
 impl Request {
@@ -103,6 +110,24 @@ impl Request {
             Request::SetMinReplicas { .. } | Request::SetMinReplicasLag { .. } => "config|set",
             _ => return None,
         })
+    }
+
+    /// It changes nothing, so it may be sent to a server that is not known to belong to the group.
+    pub(crate) fn is_probe(&self) -> bool {
+        matches!(self, Request::Ping | Request::Info | Request::ListClients)
+    }
+
+    /// A `VEDETTE` command.
+    pub(crate) fn is_bundled_order(&self) -> bool {
+        matches!(
+            self,
+            Request::Lease { .. }
+                | Request::RelayedLease { .. }
+                | Request::Fence { .. }
+                | Request::Promote { .. }
+                | Request::Follow { .. }
+                | Request::Supply { .. }
+        )
     }
 
     /// The commands to send, in order; each gets one reply.
@@ -135,6 +160,10 @@ impl Request {
             }
             Request::Fence { group, epoch } => {
                 vec!["VEDETTE".into(), "FENCE".into(), group.clone(), epoch.to_string()]
+            }
+            Request::ListClients => vec!["CLIENT".into(), "LIST".into(), "TYPE".into(), "normal".into()],
+            Request::Supply { group, epoch } => {
+                vec!["VEDETTE".into(), "SUPPLY".into(), group.clone(), epoch.to_string()]
             }
             Request::Promote { group, epoch } => {
                 vec!["VEDETTE".into(), "PROMOTE".into(), group.clone(), epoch.to_string()]

@@ -11,7 +11,11 @@ use super::lead::Work;
 use super::policy::{Guard, PolicyDecision};
 use super::registry::Instance;
 use crate::model::{Address, ReplId};
+use crate::stdx::time::Duration;
 use std::collections::BTreeSet;
+
+/// An unchanged INFO wakes nobody, so the group is checked again after this time.
+const ANSWER_EXPECTED: Duration = Duration::from_millis(5);
 
 /// Whether a server that nobody elected has more than the elected master.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -33,12 +37,13 @@ impl Work<'_> {
                 Some(facts) if facts.loading => known,
                 Some(facts) if !facts.is_master() || facts.awaiting() => false,
                 Some(facts) if known => facts.keys > 0,
-                Some(facts) => match self.has_more(facts) {
+                Some(facts) => match self.has_more(&address, facts) {
                     More::Yes => true,
                     More::No => false,
                     More::Unknown => {
                         let master = self.group.master.clone();
                         self.ask_anew(&master);
+                        self.next = self.next.min(self.now + ANSWER_EXPECTED);
                         untouched.insert(address);
                         continue;
                     }
@@ -63,8 +68,13 @@ impl Work<'_> {
     /// A server of no epoch that was made master by somebody, not by us, after it followed the agreed
     /// master. An old master that returns is none of these: its epoch is over, and it is known by its history. Neither
     /// is a replica that was restarted from its snapshot: its own history is new, and holds no write.
-    fn has_more(&self, rogue: &Facts) -> More {
+    fn has_more(&self, address: &Address, rogue: &Facts) -> More {
         let Some(master) = self.master().and_then(Instance::current) else { return More::No };
+        // The master may have handed its role over with FAILOVER since it was last asked.
+        let promoted_at = self.registry.get(address).map(|instance| instance.role_since);
+        if !self.group.bundled && promoted_at.is_some_and(|at| master.asked_at < at) {
+            return More::Unknown;
+        }
         // Of two that went on from the same history before this fleet was there, either may be the older one.
         let before = |id: &ReplId| self.group.ancestors.iter().any(|ancestor| ancestor.history == *id);
         let before_us = self.group.failovers == 0 && rogue.history2.as_ref().is_some_and(before);

@@ -16,6 +16,7 @@ pub enum Lack {
     Loads,
     Busy,
     RefusesUs,
+    Apply,
 }
 
 impl Lack {
@@ -28,6 +29,7 @@ impl Lack {
             Lack::Loads => "is loading its data set",
             Lack::Busy => "is busy with a script (SCRIPT KILL, or SHUTDOWN NOSAVE if that has written)",
             Lack::RefusesUs => "wants other credentials than ours",
+            Lack::Apply => "cannot apply what it sends",
         }
     }
 
@@ -83,6 +85,8 @@ pub enum Situation {
     MasterRefusesUs,
     /// It takes orders from the sentinels of this other group only.
     MasterOfOtherGroup(String),
+    /// A server of another installation answers at the master's address, for this reason.
+    MasterForeign(String),
     /// There is no TLS session with the master.
     MasterTls(TlsFault),
     /// A promotion is needed and may not be done.
@@ -149,7 +153,7 @@ impl Situation {
             Situation::MasterBusy => "master-busy",
             Situation::MasterCannotPersist => "master-cannot-persist",
             Situation::MasterRefusesUs => "master-refuses-us",
-            Situation::MasterOfOtherGroup(_) => "master-of-other-group",
+            Situation::MasterOfOtherGroup(_) | Situation::MasterForeign(_) => "master-of-other-group",
             Situation::MasterTls(_) => "master-tls",
             Situation::Refused(_) => "failover-refused",
             Situation::FailingOver(_) => "failing-over",
@@ -218,6 +222,9 @@ impl Situation {
             Situation::MasterOfOtherGroup(other) => format!(
                 "The master takes orders for the group '{other}' only: monitor it under that name. To rename a group, stop each \
                  of its servers and remove its vedette-PORT.state."
+            ),
+            Situation::MasterForeign(reason) => format!(
+                "The server at the master's address is not this group's, and clients are not sent there: {reason}."
             ),
             Situation::MasterTls(fault) => format!("There is no TLS session with the master: {fault}."),
             Situation::Refused(reason) => format!("A failover is needed and refused: {reason}."),

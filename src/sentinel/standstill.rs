@@ -15,6 +15,7 @@ use super::objective::Verdict;
 use super::policy::Guard;
 use super::registry::Instance;
 use super::request::Request;
+use super::servers::naming;
 use super::subjective;
 use crate::model::Address;
 
@@ -43,6 +44,23 @@ impl Work<'_> {
             } else if self.may_be_stopped(&address, facts) {
                 self.act(&address, Request::Freeze);
             }
+        }
+    }
+
+    /// A bundled master that lost its directory takes writes like a new server. While its failover is held back or
+    /// refused, clients that kept its address would write to it, and those writes would be discarded.
+    pub(super) fn fence_emptied_master(&mut self) {
+        let master = self.master().and_then(Instance::current);
+        let unsupervised =
+            master.is_some_and(|facts| facts.bundled.is_some() && facts.supervised().is_none());
+        let waits = self.group.policy.held.is_some() || self.group.refused.is_some();
+        if unsupervised
+            && waits
+            && self.group.policy.pause.is_none()
+            && naming::is_emptied(self.group, self.registry)
+        {
+            let fence = Request::Fence { group: self.group.name.clone(), epoch: self.group.epoch };
+            self.act(&self.group.master, fence);
         }
     }
 

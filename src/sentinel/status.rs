@@ -7,8 +7,9 @@ use super::fleet_settings::FleetSettings;
 use super::ledger::{Group, Pause};
 use super::node::Sentinel;
 use super::policy::Guard;
-use super::registry::Instance;
+use super::registry::{Instance, Registry};
 use super::scripts::Script;
+use super::servers::naming;
 use super::settings::mode_name;
 use super::situation::Situation;
 use super::{fleet_settings, probe, reconcile, subjective};
@@ -53,9 +54,25 @@ fn policy_status(group: &Group) -> PolicyStatus {
     }
 }
 
-/// The situation, and that nothing would be done about a worse one.
-fn sentence(group: &Group, situation: &Situation) -> String {
+/// The situation, then what an operator must know besides: why a replica cannot apply, a quorum above 1, maintenance.
+fn sentence(group: &Group, registry: &Registry, situation: &Situation) -> String {
     let mut text = situation.sentence();
+    if let Some(why) =
+        naming::withheld(group, registry).filter(|_| !matches!(situation, Situation::MasterForeign(_)))
+    {
+        text.push_str(&format!(" Clients are not sent to {}: {why}.", group.master));
+    }
+    for address in &group.replicas {
+        if let Some(error) = registry.get(address).and_then(Instance::current).and_then(|f| f.apply_error()) {
+            text.push_str(&format!(" {address} acknowledges nothing: {error}."));
+        }
+    }
+    let quorum = group.sync_set().quorum;
+    if quorum > 1 && group.settings.policy.sync_quorum.is_none() {
+        text.push_str(&format!(
+            " The sync quorum is {quorum}: a write needs WAIT {quorum} to be sure to survive a failover."
+        ));
+    }
     let said = group.policy.held.as_ref().is_some_and(|held| held.guard == Guard::Pause);
     if let Some(pause) = group.policy.pause.as_ref().filter(|_| !said) {
         text.push_str(&format!(" In maintenance{}: no automatic failover.", pause.describe()));
@@ -64,6 +81,20 @@ fn sentence(group: &Group, situation: &Situation) -> String {
 }
 
 impl Sentinel {
+    /// The address to give to a client that asks for this group's master. `None`: there is no such group, this sentinel
+    /// may be out of date (P7), or the server at that address has lost the group's data or is not the group's.
+    pub fn master_for_clients(&self, now: Instant, name: &str) -> Option<&Address> {
+        let group = self.ledger.group(name)?;
+        let current = !group.settings.safe() || self.is_fresh(now);
+        (current && naming::withheld(group, &self.registry).is_none()).then_some(&group.master)
+    }
+
+    /// The replicas without second addresses of the same server.
+    fn distinct_replicas<'a>(&'a self, group: &'a Group) -> impl Iterator<Item = &'a Address> {
+        let is_alias = |address: &Address| self.registry.get(address).is_some_and(|i| i.ownership.is_alias());
+        group.replicas.iter().filter(move |address| !is_alias(address))
+    }
+
     pub fn status(&self, now: Now) -> Status {
         let mono = now.mono;
         let newest = self.ledger.events.len().saturating_sub(EVENTS_SHOWN);
@@ -78,6 +109,7 @@ impl Sentinel {
             raft_term: self.consensus.term(),
             raft_leader: self.consensus.leader(),
             raft_applied: self.consensus.applied(),
+            feature_level: self.ledger.feature_level(),
             commits: self.commits.status(),
             situations: super::situation::Situation::NAMES,
             fresh: self.is_fresh(mono),
@@ -122,10 +154,13 @@ impl Sentinel {
             mode: mode_name(group.settings.mode).to_owned(),
             quorum: group.settings.quorum,
             down_after_ms: group.settings.down_after_ms,
-            replicas: group.replicas.iter().map(|a| self.instance_status(group, a, lead, now)).collect(),
+            replicas: self
+                .distinct_replicas(group)
+                .map(|a| self.instance_status(group, a, lead, now))
+                .collect(),
             master,
             situation: situation.name().to_owned(),
-            summary: sentence(group, &situation),
+            summary: sentence(group, &self.registry, &situation),
             policy: policy_status(group),
             sync_set: set.members.keys().cloned().collect(),
             sync_quorum: set.quorum,
@@ -140,6 +175,7 @@ impl Sentinel {
             last_switch_ms: group.last_switch_ms,
             scheduled_ms: group.scheduled.as_ref().map(|scheduled| scheduled.at_ms),
             lease_lost: group.lease_lost,
+            master_withheld: naming::withheld(group, &self.registry).is_some(),
         }
     }
 
@@ -151,7 +187,8 @@ impl Sentinel {
         now: Instant,
     ) -> InstanceStatus {
         let instance = self.registry.get(address);
-        let facts = instance.and_then(|instance| instance.facts.as_ref());
+        let ours = instance.filter(|instance| instance.ownership.foreign().is_none());
+        let facts = ours.and_then(|instance| instance.facts.as_ref());
         let is_master = *address == group.master;
         let own = self.groups.get(&group.name);
         InstanceStatus {
@@ -277,7 +314,7 @@ impl Sentinel {
             notification_script: self.script_of(group, Script::Notification),
             client_reconfig_script: self.script_of(group, Script::ClientReconfig),
             master: self.instance_facts(group, &group.master, now),
-            replicas: group.replicas.iter().map(replica).collect(),
+            replicas: self.distinct_replicas(group).map(replica).collect(),
             in_sync: set.members.keys().cloned().collect(),
             sync_quorum: set.quorum,
             lease_ms: own
@@ -297,7 +334,14 @@ impl Sentinel {
         let facts = instance.facts.as_ref();
         let info_age = facts.map(|facts| ms(now.since(facts.asked_at)));
         let down_after = group.settings.down_after();
-        let down = subjective::down(instance, group, now);
+        // Clients that choose from SENTINEL MASTERS or REPLICAS skip an instance that is flagged as down.
+        let unfit = match *address == group.master {
+            true => naming::withheld(group, &self.registry).is_some(),
+            false => {
+                !instance.ownership.counts_as_alive() || facts.is_some_and(|f| f.apply_error().is_some())
+            }
+        };
+        let down = unfit || subjective::down(instance, group, now);
         let s_down_ms = down.then(|| ms(instance.silence(now).saturating_sub(down_after)));
         let is_master = *address == group.master;
         api::InstanceFacts {

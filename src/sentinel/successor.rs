@@ -3,6 +3,7 @@
 
 use super::facts::Facts;
 use super::ledger::Group;
+use super::servers::copies::Unread;
 use crate::model::incident::bytes_of;
 use crate::model::{Address, Offset, ReplId, RunId};
 use crate::resp::Reply;
@@ -27,6 +28,10 @@ pub struct Frozen {
     pub at: Instant,
     /// When it had last heard from its master, at the latest.
     pub heard_at: Option<Instant>,
+    /// The node uuid of a bundled server.
+    pub node: Option<String>,
+    /// It may have taken writes as a master that no fleet promoted, or from one.
+    pub may_branch: bool,
 }
 
 impl Frozen {
@@ -35,12 +40,20 @@ impl Frozen {
         let [_, history, offset, history2, second, silence, synced] = reply.as_array()? else { return None };
         let number = |reply: &Reply| reply.as_integer().and_then(|n| u64::try_from(n).ok());
         let silence = number(silence).map(Duration::from_millis);
+        let (history, shown) = (replid(history), replid(history2));
+        // After a full sync the server does not know which history its own continues; the facts may.
+        let (history2, offset2) = match shown {
+            None if history == facts.history => (facts.history2.clone(), facts.offset2),
+            shown => (shown, number(second).unwrap_or(0).saturating_sub(1)),
+        };
         Some(Frozen {
             run_id: facts.run_id.clone()?,
-            history: replid(history),
+            history,
             offset: number(offset)?,
-            history2: replid(history2),
-            offset2: number(second).unwrap_or(0).saturating_sub(1),
+            history2,
+            offset2,
+            node: facts.node().map(str::to_owned),
+            may_branch: !facts.untouched,
             synced: synced.as_integer() == Some(1),
             priority: facts.priority,
             keys: facts.keys,
@@ -65,6 +78,8 @@ impl Frozen {
             cannot_persist: facts.cannot_persist,
             at: facts.asked_at,
             heard_at: None,
+            node: facts.node().map(str::to_owned),
+            may_branch: !facts.untouched,
         })
     }
 
@@ -76,6 +91,22 @@ impl Frozen {
         }
         let own = group.share(self.history.as_ref()?, self.offset);
         own.or_else(|| group.share(self.history2.as_ref()?, self.offset.min(self.offset2)))
+    }
+
+    /// How many bytes it holds of a history that continues the agreed one and that somebody else began, with FAILOVER or
+    /// REPLICAOF NO ONE. A supervised bundled server takes neither command.
+    pub fn beyond(&self, group: &Group) -> Offset {
+        let unknown = self.history.as_ref().is_some_and(|history| !group.has_had(history));
+        let continues = unknown && self.history2.is_some() && self.history2 == group.history;
+        match continues && self.may_branch && self.synced && !group.bundled {
+            true => self.offset.saturating_sub(self.offset2),
+            false => 0,
+        }
+    }
+
+    /// Orders copies from the oldest to the newest.
+    pub fn recency(&self, group: &Group) -> Option<(Offset, Offset)> {
+        Some((self.holds(group)?, self.beyond(group)))
     }
 }
 
@@ -113,7 +144,7 @@ pub fn choose(
             .min_by_key(|(a, f, offset)| {
                 (
                     wanted != Some(*a),
-                    std::cmp::Reverse(*offset),
+                    std::cmp::Reverse((*offset, f.beyond(group))),
                     f.cannot_persist,
                     preference(group, a, f.priority),
                     (*a).clone(),
@@ -150,7 +181,8 @@ pub fn tail_apart(
     frozen: &BTreeMap<Address, Frozen>,
     wanted: Option<&Address>,
 ) -> Option<(Address, Address)> {
-    let held = |f: &Frozen| f.holds(group).filter(|_| f.history.as_ref() == group.history.as_ref());
+    // A replica whose full sync was interrupted holds nothing any more, and can take it all again.
+    let held = |f: &Frozen| f.holds(group).or_else(|| (!f.synced).then_some(0));
     let best = |may: bool| {
         let fit = |a: &Address, f: &Frozen| {
             barred(group, a, f).is_none() == may && (!may || wanted.is_none_or(|w| w == a))
@@ -168,7 +200,7 @@ pub fn tail_apart(
 pub fn may_stay(group: &Group, master: &Frozen, frozen: &BTreeMap<Address, Frozen>) -> bool {
     let had = if master.synced { master.holds(group) } else { None };
     let may_miss_some = !group.settings.safe() && had.is_some_and(|offset| offset > 0);
-    if !may_miss_some && !group.replicas.iter().all(|address| frozen.contains_key(address)) {
+    if !may_miss_some && !Unread::of(group, Some(master), frozen).awaited.is_empty() {
         return false;
     }
     !frozen.values().any(|replica| match (replica.holds(group), had) {
@@ -200,6 +232,20 @@ pub fn passed_over(group: &Group, frozen: &BTreeMap<Address, Frozen>, offset: Of
     let why = barred(group, address, holder).filter(|_| most > offset)?;
     let bytes = bytes_of(most - offset);
     Some(format!("{address} holds {bytes} more and may not be master ({why})"))
+}
+
+/// What is lost with this successor although it was read: writes on a branch of the history that the successor is not on.
+pub fn other_branch<'a>(
+    group: &Group,
+    mut copies: impl Iterator<Item = (&'a Address, &'a Frozen)>,
+    chosen: &Frozen,
+) -> Option<String> {
+    let (address, copy) =
+        copies.find(|(_, copy)| copy.beyond(group) > 0 && copy.history != chosen.history)?;
+    Some(format!(
+        "{address} holds {} that were written under a master that somebody else promoted",
+        bytes_of(copy.beyond(group))
+    ))
 }
 
 /// Why it holds nothing of the group's history, if it does not.

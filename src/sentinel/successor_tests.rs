@@ -30,6 +30,8 @@ fn group() -> Group {
 
 fn frozen(port: u16, history: &str, offset: Offset) -> (Address, Frozen) {
     let frozen = Frozen {
+        node: None,
+        may_branch: false,
         run_id: run(port),
         history: ReplId::parse(history),
         offset,

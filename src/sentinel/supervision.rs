@@ -12,7 +12,7 @@ use super::refusals::Refusals;
 use super::situation::Situation;
 use super::sync_set::Settling;
 use super::testimony::Homecoming;
-use crate::model::{Address, Epoch, Offset, ReplId};
+use crate::model::{Address, Epoch, Offset, ReplId, RunId};
 use crate::stdx::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -82,10 +82,14 @@ pub(super) struct Supervision {
     pub passed: Option<Passed>,
     /// Nobody knows who was master last, and an operator takes the loss of what is away.
     pub takes_loss: bool,
+    /// The addresses that this sentinel's file gives for the group.
+    pub configured: Vec<Address>,
+    /// The process that last announced a clean shutdown.
+    pub stopping: Option<RunId>,
 }
 
 impl Supervision {
-    pub fn new(now: Instant) -> Self {
+    pub fn new(now: Instant, configured: Vec<Address>) -> Self {
         Supervision {
             urgent: false,
             uneasy: false,
@@ -120,6 +124,8 @@ impl Supervision {
             trail: Trail::default(),
             passed: None,
             takes_loss: false,
+            configured,
+            stopping: None,
         }
     }
 
@@ -185,7 +191,7 @@ mod tests {
     #[test]
     fn an_attempt_that_failed_counts_once_however_often_it_is_said() {
         let at = Instant::from_millis;
-        let mut own = Supervision::new(at(0));
+        let mut own = Supervision::new(at(0), Vec::new());
         for ms in [1000, 1020, 1040, 1500] {
             own.put_off(at(ms));
         }

@@ -1,9 +1,13 @@
-//! Which replicas count for WAIT and for promotion. A replica is admitted once it caught up, and
-//! leaves when it is gone for down-after; an older version of the set stops counting only after
-//! whatever it promised is held by enough members of the new one (see `ledger::Group::promotion_rule`).
+//! Which replicas count for WAIT and for promotion. A replica is admitted once it has caught up. It leaves when it has
+//! been away for down-after, or sooner when it is certain not to count again. An older version of the set stops counting
+//! only after whatever it promised is held by enough members of the new one (see `ledger::Group::promotion_rule`).
+//!
+//! The sync quorum follows the replicas that are alive: an address that was left behind would void `WAIT 1`.
 
 use super::decision::Decision;
 use super::lead::Work;
+use super::ledger::quorum_for;
+use super::registry::Instance;
 use super::subjective;
 use crate::model::{Address, Offset, RunId};
 use crate::stdx::time::{Duration, Instant};
@@ -11,6 +15,9 @@ use std::collections::BTreeMap;
 
 /// Versions that may wait to be settled at once.
 const OPEN_MAX: usize = 4;
+/// After a member's connection was refused, the master is asked at this pace, for this long, whether it lost it too.
+const CONFIRM_PACE: Duration = Duration::from_millis(50);
+const CONFIRM_FOR: Duration = Duration::from_secs(1);
 
 /// What this leader knows about the newest version's way to being settled.
 #[derive(Clone, Copy, Debug, Default)]
@@ -34,10 +41,10 @@ impl Work<'_> {
         if self.group.sets.len() >= OPEN_MAX && !self.is_stuck() {
             return;
         }
-        let members = self.wanted_members();
+        let mut members = self.wanted_members();
+        self.drop_the_absent(&mut members);
         let set = self.group.sync_set();
-        // Between a promotion and the first admissions the set may be empty; n stays what it was.
-        let quorum = self.group.wanted_quorum();
+        let quorum = self.wanted_quorum(members.len());
         if members != set.members || quorum != set.quorum {
             self.decisions.push(Decision::SyncSet {
                 group: self.group.name.clone(),
@@ -47,6 +54,58 @@ impl Work<'_> {
                 members,
             });
         }
+    }
+
+    /// Only members raise it. A live replica that is catching up keeps it from falling, so that it does not fall and rise
+    /// again with every failover.
+    fn wanted_quorum(&self, members: usize) -> usize {
+        let alive = |replica: &&Address| {
+            let answers =
+                |i: &Instance| i.current().is_some() && !subjective::suspect(i, self.group, self.now);
+            self.registry.get(replica).is_some_and(answers) && !self.is_foreign(replica)
+        };
+        let kept =
+            quorum_for(self.group.replicas.iter().filter(alive).count()).min(self.group.sync_set().quorum);
+        self.group.settings.policy.sync_quorum.unwrap_or(quorum_for(members).max(kept))
+    }
+
+    /// A member that does not answer is needed for every promotion and helps with none. It leaves before down-after if its
+    /// process has ended, if another replica is admitted, or if it holds the quorum up. The last members stay: an empty set
+    /// allows no promotion either.
+    fn drop_the_absent(&mut self, members: &mut BTreeMap<Address, RunId>) {
+        let suspect = |at: &&Address| {
+            self.registry.get(at).is_some_and(|i| subjective::suspect(i, self.group, self.now))
+        };
+        let absent: Vec<Address> = members.keys().filter(suspect).cloned().collect();
+        let present = members.len() - absent.len();
+        if absent.is_empty() || present == 0 {
+            return;
+        }
+        let admits = members.keys().any(|address| !self.group.sync_set().members.contains_key(address));
+        let by_default = self.group.settings.policy.sync_quorum.is_none();
+        let holds_quorum_up = by_default && quorum_for(present) < quorum_for(members.len());
+        for address in absent {
+            if admits || holds_quorum_up || self.has_ended(&address, &members[&address]) {
+                members.remove(&address);
+            }
+        }
+    }
+
+    /// Its port refuses connections, and the master has lost it since.
+    fn has_ended(&mut self, address: &Address, run_id: &RunId) -> bool {
+        let Some(refused_at) = self.registry.get(address).and_then(|i| i.refused_since) else { return false };
+        let Some(master) = self.master().and_then(Instance::current) else { return false };
+        if master.asked_at >= refused_at && !master.lists(self.group.listed_address(address, run_id)) {
+            return true;
+        }
+        if self.now.since(refused_at) < CONFIRM_FOR {
+            let due = master.asked_at + CONFIRM_PACE;
+            if due <= self.now {
+                self.ask_anew(&self.group.master);
+            }
+            self.next = self.next.min(self.now + CONFIRM_PACE);
+        }
+        false
     }
 
     /// Members of the newest version went before it was settled, so it never is: those that are there now have to settle
@@ -64,7 +123,8 @@ impl Work<'_> {
         let mut wanted = BTreeMap::new();
         for address in &self.group.replicas {
             let Some(replica) = self.registry.get(address) else { continue };
-            if self.is_alias(address) {
+            let cannot_apply = replica.current().is_some_and(|facts| facts.apply_error().is_some());
+            if replica.ownership.is_alias() || replica.ownership.foreign().is_some() || cannot_apply {
                 continue;
             }
             let member = current.get(address);

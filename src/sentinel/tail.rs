@@ -1,45 +1,43 @@
-//! The newest writes are with a replica alone that may not be master (priority 0, in maintenance). A
-//! replica that may is pointed at that one, which stands still and gives what it has; when both hold
-//! as much, this attempt ends and the next one finds two that hold everything.
+//! Only a replica that may not be master (priority 0, in maintenance) has the newest writes. An eligible replica is
+//! pointed at it and takes them, by a full sync if the backlog is too short. When both hold as much this attempt ends, and
+//! the next one finds two complete copies. It takes two attempts because an epoch gives a bundled server one role.
 //!
-//! Two attempts, because one epoch gives a server one role: who followed in it is not promoted in it.
-//! The source is never told to be master, takes no write and gets no byte more. Bundled servers only: a
-//! stock one serves nobody while it is frozen. Bounded by failover-timeout; whatever goes wrong ends as
-//! it did before, in a refusal that names who has how much.
+//! A bundled source stays fenced while it serves the sync. A stock server serves none while it is frozen, so it is a
+//! master for that time; clients are never told of it, and the next attempt freezes it again.
 
 use super::decision::AbortKind;
+use super::facts::Facts;
 use super::failover::Conduct;
 use super::lead::Work;
 use super::ledger::Failover;
 use super::registry::Instance;
 use super::request::Request;
-use super::successor;
+use super::successor::{self, Frozen};
 use crate::model::Address;
 
 impl Work<'_> {
     /// Whether the attempt is to go on (or was ended for the next one) instead of being refused.
     pub(super) fn fetch_tail(&mut self, failover: &Failover, conduct: &mut Conduct) -> bool {
-        let bundled = |address: &Address| {
-            self.registry.get(address).and_then(Instance::current).is_some_and(|f| f.bundled.is_some())
-        };
         let Some((source, heir)) = successor::tail_apart(self.group, &conduct.frozen, failover.wanted())
         else {
             return false;
         };
-        let timeout = self.group.settings.failover_timeout();
-        if !(bundled(&source) && bundled(&heir)) || self.now.since(conduct.since) > timeout {
-            return false;
-        }
         let (Some(goal), Some(known)) = (conduct.frozen.get(&source), conduct.frozen.get(&heir)) else {
             return false;
         };
-        let Some(facts) = self.registry.get(&heir).and_then(Instance::current) else { return true };
-        // One that restarted is frozen again first.
-        if facts.run_id.as_ref() != Some(&known.run_id) {
-            return true;
+        let current = |address: &Address| self.registry.get(address).and_then(Instance::current);
+        let (from, to) = (current(&source), current(&heir));
+        // A full sync that is under way may take longer: a new attempt would start it from the beginning.
+        let syncing = from.is_some() && to.is_some_and(|facts| facts.syncing || facts.loading);
+        if !syncing && self.now.since(conduct.since) > self.group.settings.failover_timeout() {
+            return false;
         }
-        if facts.history == goal.history && facts.offset >= goal.offset {
-            // Nobody repeats an operator's wish while the master is there to go on.
+        // One that restarted is frozen again first.
+        let from = from.filter(|facts| facts.run_id.as_ref() == Some(&goal.run_id));
+        let to = to.filter(|facts| facts.run_id.as_ref() == Some(&known.run_id));
+        let (Some(from), Some(to)) = (from, to) else { return true };
+        if Frozen::from_facts(to).and_then(|copy| copy.holds(self.group)) >= goal.holds(self.group) {
+            // Nobody repeats an operator's request while the master is there to go on.
             let there = self.master().is_some_and(|master| master.current().is_some());
             let next =
                 if failover.cause.planned() && there { "ask again" } else { "the failover begins anew" };
@@ -47,18 +45,47 @@ impl Work<'_> {
             self.abort(failover, conduct, AbortKind::CaughtUp, reason);
             return true;
         }
-        let epoch = self.acting_epoch(failover.epoch);
-        if self.due(conduct, &heir) {
-            let request = Request::Follow {
-                group: self.group.name.clone(),
-                epoch,
-                master: source,
-                stock_master: false,
-                fork: None,
-            };
-            self.send(&heir, request);
-            self.ask(&heir);
+        let Some(orders) = self.tail_orders(failover, &source, from, to) else { return false };
+        for (address, order) in [source, heir].into_iter().zip(orders) {
+            if self.due(conduct, &address) {
+                if let Some(order) = order {
+                    self.send(&address, order);
+                }
+                self.ask_anew(&address);
+            }
         }
         true
+    }
+
+    /// What to send to the source and to the replica that is behind. `None`: the source cannot serve this replica.
+    fn tail_orders(
+        &self,
+        failover: &Failover,
+        source: &Address,
+        from: &Facts,
+        to: &Facts,
+    ) -> Option<[Option<Request>; 2]> {
+        let (group, epoch) = (self.group.name.clone(), self.acting_epoch(failover.epoch));
+        let open = match &from.bundled {
+            Some(bundled) if bundled.can_supply => Some(Request::Supply { group: group.clone(), epoch }),
+            // An older version serves a partial sync to a bundled replica of its epoch, and nothing else.
+            Some(_) => to.bundled.as_ref().map(|_| None)?,
+            // A sync that is refused is not retried for a second, so the source goes first.
+            None if !from.is_master() => return Some([Some(Request::ReplicaOfNoOne), None]),
+            None => None,
+        };
+        let master = source.clone();
+        let follow = match to.bundled {
+            _ if to.follows(source) => None,
+            Some(_) => Some(Request::Follow {
+                group,
+                epoch,
+                master,
+                stock_master: from.bundled.is_none(),
+                fork: None,
+            }),
+            None => Some(Request::ReplicaOf { master }),
+        };
+        Some([open, follow])
     }
 }

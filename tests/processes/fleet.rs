@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
+use vedette::model::status::{GroupStatus, Status};
 use vedette::resp::Reply;
 
 use super::wire::Wire;
@@ -47,6 +48,11 @@ impl Process {
         let at = self.args.iter().position(|word| word == "--port").expect("its port is an argument");
         self.args[at + 1] = port.to_string();
         self.port = port;
+    }
+
+    /// Further directives, from its next start on.
+    pub fn add_arguments(&mut self, arguments: &[&str]) {
+        self.args.extend(arguments.iter().map(|word| (*word).to_owned()));
     }
 
     pub fn start(&mut self) {
@@ -237,6 +243,44 @@ impl Fleet {
             }
             std::thread::sleep(Duration::from_millis(10));
         }
+    }
+
+    /// Starts one more data server, with a new directory, and returns its index.
+    pub fn add_server(&mut self, plan: &Plan, port: u16, master: Option<u16>) -> usize {
+        let folders = fs::read_dir(self.dir.path()).unwrap().count();
+        let mut process = data_process(self.dir.path(), plan, 100 + folders, port, master);
+        process.start();
+        self.data.push(process);
+        self.data.len() - 1
+    }
+
+    /// The group in SENTINEL STATUS of the first sentinel that answers.
+    pub fn group_status(&self) -> GroupStatus {
+        self.status().groups.remove(0)
+    }
+
+    pub fn status(&self) -> Status {
+        let mut status = None;
+        self.wait("a sentinel reports the group", PATIENCE, || {
+            let ask = |sentinel: &Process| Wire::once(sentinel.port, &["SENTINEL", "STATUS"]);
+            let reply = self.sentinels.iter().find_map(ask);
+            status = reply.and_then(|reply| serde_json::from_str::<Status>(reply.as_str()?).ok());
+            status.as_ref().is_some_and(|status| !status.groups.is_empty())
+        });
+        status.unwrap()
+    }
+
+    /// Whether any sentinel has logged this event.
+    pub fn has_logged(&self, event: &str) -> bool {
+        self.sentinels.iter().any(|sentinel| sentinel.log().contains(event))
+    }
+
+    /// Waits until exactly the servers at these ports are in the sync set.
+    pub fn await_sync_set(&self, ports: &[u16]) {
+        self.wait(&format!("the sync set is {ports:?}"), PATIENCE, || {
+            let set = self.group_status().sync_set;
+            set.len() == ports.len() && set.iter().all(|member| ports.contains(&member.port))
+        });
     }
 
     /// Writes to this data server until it is taken: a master that nobody vouched for in time refuses for a

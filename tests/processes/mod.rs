@@ -1,5 +1,6 @@
 //! Real processes, real sockets, real signals: what the README promises, watched from outside.
 
+mod addresses;
 mod bootstrap;
 mod clients;
 mod dropin;
@@ -10,6 +11,7 @@ mod languages;
 mod listening;
 mod members;
 mod mistakes;
+mod newest_copy;
 mod patience;
 mod rebuilt;
 mod replace;

@@ -3,6 +3,7 @@
 //! told now, for a person to read before it is committed.
 
 mod asking;
+mod feature_level;
 mod illness;
 mod incidents;
 mod node;
@@ -61,6 +62,17 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
         ["show", port] => world.nodes.get_mut(&address(port)).unwrap().hidden = false,
         ["restart", port] => world.nodes.get_mut(&address(port)).unwrap().restart(false),
         ["restart", port, "empty"] => world.nodes.get_mut(&address(port)).unwrap().restart(true),
+        // Its directory was lost, and with it the state file of a bundled server.
+        ["restart", port, "wiped"] => {
+            let node = world.nodes.get_mut(&address(port)).unwrap();
+            (node.epoch, node.master) = (0, true);
+            node.group.clear();
+            node.restart(true);
+        }
+        ["named"] => {
+            let line = world.named();
+            world.transcript.push(line);
+        }
         ["restart", port, "alone", how] => {
             world.nodes.get_mut(&address(port)).unwrap().restart_alone(*how == "append-only");
         }
@@ -222,6 +234,9 @@ fn play(script: &str) -> String {
 fn stories_end_as_they_are_told() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts/sentinel");
     let mut paths: Vec<_> = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+    // `VEDETTE_STORY=held` plays only the stories with that in their name.
+    let wanted = std::env::var("VEDETTE_STORY").unwrap_or_default();
+    paths.retain(|path| path.file_name().unwrap().to_string_lossy().contains(&wanted));
     paths.sort();
     assert!(!paths.is_empty());
     let mut different = Vec::new();
@@ -287,7 +302,7 @@ fn while_one_is_of_an_older_version_it_leads() {
     let mut world = World::new(3, 2, true, "safe", 1, 0);
     world.run(3000);
     let old = (1..=3).find(|id| *id != world.leader()).unwrap();
-    world.old.insert(old);
+    world.versions.insert(old, 0);
     world.restart_fleet(&[1, 2, 3]);
     world.run(3000);
     assert_eq!(world.leader(), old);

@@ -33,8 +33,8 @@ pub struct World {
     /// What somebody has set every wall clock off by.
     wall_off_ms: i64,
     configs: BTreeMap<u64, SentinelConfig>,
-    /// Sentinels that the others take for an older version.
-    pub old: BTreeSet<u64>,
+    /// The log version that a sentinel reports, where it is not the current one.
+    pub versions: BTreeMap<u64, u16>,
     disks: BTreeMap<u64, Stored>,
     /// A copy of them that somebody made, and up to which event it tells.
     backup: (BTreeMap<u64, Stored>, u64),
@@ -78,7 +78,7 @@ impl World {
             blind: BTreeSet::new(),
             wall_off_ms: 0,
             configs: BTreeMap::new(),
-            old: BTreeSet::new(),
+            versions: BTreeMap::new(),
             disks: BTreeMap::new(),
             backup: Default::default(),
             hellos: BTreeSet::new(),
@@ -141,7 +141,7 @@ impl World {
             uuid: format!("uuid-{other}"),
             run_id: format!("{other:040x}"),
             address: None,
-            log_version: if self.old.contains(&other) { 0 } else { LOG_VERSION },
+            log_version: self.versions.get(&other).copied().unwrap_or(LOG_VERSION),
         };
         self.push(1, id, Message::Input(up));
     }
@@ -362,6 +362,7 @@ impl World {
                     }
                     let routine = ["PING", "INFO", "PUBLISH", "PUBSUB"].contains(&words[0].as_str())
                         || words.get(1).is_some_and(|word| word == "LEASE")
+                        || words.starts_with(&["CLIENT".into(), "LIST".into()])
                         || words.starts_with(&["CONFIG".into(), "GET".into()]);
                     if !routine {
                         self.tell(format!("  {} <- {}", instance.port, words.join(" ")));
@@ -479,6 +480,15 @@ impl World {
             lines.push(format!("  s{id}: {line}"));
         }
         lines
+    }
+
+    /// The master that each sentinel gives to clients.
+    pub fn named(&self) -> String {
+        let port = |sentinel: &Sentinel| {
+            let master = sentinel.master_for_clients(self.moment().mono, "m");
+            master.map_or("nobody".to_owned(), |master| master.port.to_string())
+        };
+        format!("  named: {}", self.sentinels.values().map(port).collect::<Vec<_>>().join(" "))
     }
 
     /// What each sentinel says is the matter; once, when all say the same.

@@ -11,7 +11,11 @@ fn a_held_group_gets_no_clients_and_an_operator_helps_it() {
     let mut fleet = Fleet::start(&Plan::default());
     let (sentinel, http) = (fleet.sentinels[0].port, http_port(&fleet, 0));
     fleet.order(sentinel, &["SENTINEL", "SET", GROUP, "failovers-max", "1"]);
-    fleet.fail_over(PATIENCE);
+    // A hang counts towards the limit; a restart after which the group is whole again does not.
+    fleet.data[0].stop();
+    let (first, _) = fleet.await_switch(fleet.data[0].port, PATIENCE);
+    fleet.data[0].resume();
+    fleet.await_replicas(first);
     fleet.await_ready(2);
     let master = fleet.master().unwrap();
     let index = fleet.index_of(master);

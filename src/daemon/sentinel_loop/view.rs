@@ -103,17 +103,18 @@ impl Source for Answers<'_> {
     }
 
     fn master_of(&self, group: &[u8]) -> Option<Cow<'_, Address>> {
-        let group = self.core.ledger().group(std::str::from_utf8(group).ok()?)?;
-        let shown = !group.settings.safe() || self.core.is_fresh(self.now.mono);
-        shown.then(|| match self.cache.hidden_by(self.core) {
-            None => Cow::Borrowed(&group.master),
-            Some(names) => Cow::Owned(announce::address(&group.master, names)),
+        let master = self.core.master_for_clients(self.now.mono, std::str::from_utf8(group).ok()?)?;
+        Some(match self.cache.hidden_by(self.core) {
+            None => Cow::Borrowed(master),
+            Some(names) => Cow::Owned(announce::address(master, names)),
         })
     }
 
     fn may_soon_tell(&self, group: &[u8]) -> bool {
         let known = std::str::from_utf8(group).is_ok_and(|name| self.core.ledger().group(name).is_some());
-        known && !self.core.is_removed() && self.now.mono < self.cache.in_touch_at + TOUCH_PATIENCE
+        let waits =
+            !self.core.is_fresh(self.now.mono) && self.now.mono < self.cache.in_touch_at + TOUCH_PATIENCE;
+        known && !self.core.is_removed() && waits
     }
 
     fn ledger(&self) -> &Ledger {

@@ -1,8 +1,18 @@
-//! What a decision is about: which group, and whether deliveries are touched.
+//! What a decision is about: which group, whether deliveries are touched, and which feature level it needs.
 
 use super::Decision;
+use crate::sentinel::ledger::{BASE_LEVEL, IDENTITY_LEVEL};
 
 impl Decision {
+    /// The feature level from which on it may be proposed.
+    pub(crate) fn feature_level(&self) -> u16 {
+        match self {
+            Decision::GroupId { .. } | Decision::Server { .. } | Decision::Uncounted { .. } => IDENTITY_LEVEL,
+            // `FeatureLevel` itself is proposed only when every sentinel can read it.
+            _ => BASE_LEVEL,
+        }
+    }
+
     /// Whoever delivers a webhook must hear of it.
     pub fn changes_webhooks(&self) -> bool {
         match self {
@@ -25,6 +35,7 @@ impl Decision {
             | Decision::Errands { .. }
             | Decision::Webhooks { .. }
             | Decision::Webhook { .. }
+            | Decision::FeatureLevel { .. }
             | Decision::Drill(_) => None,
             Decision::Monitor { group, .. }
             | Decision::Set { group, .. }
@@ -55,6 +66,9 @@ impl Decision {
             | Decision::Evidence { group, .. }
             | Decision::Copies { group, .. }
             | Decision::Returned { group, .. }
+            | Decision::GroupId { group, .. }
+            | Decision::Server { group, .. }
+            | Decision::Uncounted { group }
             | Decision::Reconfirm { group, .. } => Some(group),
         }
     }

@@ -3,8 +3,11 @@
 
 use super::LISTED_MAX;
 use crate::model::info::Info;
-use crate::model::{Address, Epoch, Offset, ReplId};
+use crate::model::{Address, Epoch, GroupId, Offset, ReplId};
 use crate::stdx::time::Duration;
+
+/// An apply error goes into the log and into events.
+const ERROR_CHARS_MAX: usize = 300;
 
 /// The section `# Vedette` of a bundled server.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +31,13 @@ pub struct Bundled {
     pub diverged: Option<Diverged>,
     /// Of a master: where its newest write ended.
     pub wrote: Option<Offset>,
+    pub group_id: Option<GroupId>,
+    /// It accepts `GROUPID` at the end of an order.
+    pub takes_group_id: bool,
+    /// It knows `VEDETTE SUPPLY`.
+    pub can_supply: bool,
+    /// Why it cannot apply its master's stream.
+    pub apply_error: Option<String>,
 }
 
 /// What a returned master kept of what only it had.
@@ -57,7 +67,16 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
         _ => BundledRole::Unsupervised,
     };
     let silence = info.number("vedette_link_silence_ms").and_then(|ms| u64::try_from(ms).ok());
+    let capable = |name: &str| {
+        info.get("vedette_capabilities").is_some_and(|all| all.split(',').any(|one| one == name))
+    };
     Some(Bundled {
+        group_id: info.get("vedette_group_id").and_then(GroupId::parse),
+        takes_group_id: capable("group-id"),
+        can_supply: capable("supply"),
+        apply_error: info
+            .get("vedette_apply_error")
+            .map(|text| text.chars().filter(|c| !c.is_control()).take(ERROR_CHARS_MAX).collect()),
         node: info.get("vedette_node").map(Into::into),
         group: info.get("vedette_group").unwrap_or_default().to_owned(),
         epoch: info.offset("vedette_epoch").unwrap_or(0),

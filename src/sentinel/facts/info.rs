@@ -75,6 +75,7 @@ impl Facts {
             untouched: info.number("rdb_changes_since_last_save") == Some(0)
                 && info.number("rdb_saves") == Some(0),
             began_empty: by_itself.then(|| began_empty(&info, keys)).flatten(),
+            connected_clients: info.offset("connected_clients"),
             takes_sections: bundled.is_some()
                 || info.get("redis_version").is_some_and(|version| !old(version)),
             bundled,

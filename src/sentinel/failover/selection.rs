@@ -13,10 +13,11 @@ use crate::sentinel::lease::with_margin;
 use crate::sentinel::ledger::{Failover, Rule};
 use crate::sentinel::registry::Instance;
 use crate::sentinel::request::Request;
+use crate::sentinel::servers::copies::{self, Unread};
 use crate::sentinel::successor::{self, Choice, Frozen};
 use crate::sentinel::{loss, subjective};
 use crate::stdx::time::{Duration, Instant};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// Once enough have answered, how long those that could still answer are waited for.
 const LATECOMERS: Duration = Duration::from_millis(500);
@@ -72,7 +73,7 @@ impl Work<'_> {
             let reachable = self
                 .registry
                 .get(address)
-                .is_some_and(|i| i.up() && !subjective::down(i, self.group, self.now));
+                .is_some_and(|i| i.may_answer() && !subjective::down(i, self.group, self.now));
             reachable && !conduct.frozen.contains_key(address)
         });
         let take_risk = !self.group.settings.safe() || failover.cause == Cause::Forced;
@@ -86,7 +87,9 @@ impl Work<'_> {
                 if (silent_ones || silent_master) && self.now.since(met_at) < LATECOMERS {
                     return;
                 }
-                if restarted && self.reconfirm(failover, conduct) {
+                // So may a master that was made a replica by mistake.
+                let ahead = self.master_may_stay(failover.cause) && self.master_is_newest(conduct);
+                if (restarted || ahead) && self.reconfirm(failover, conduct) {
                     return;
                 }
                 None
@@ -113,8 +116,7 @@ impl Work<'_> {
                 let forced = failover.cause == Cause::Forced && may_stay;
                 if forced && self.has_the_most(conduct) {
                     // It has no less than those that answered: who fell silent a moment ago may have more.
-                    let answered = |address| conduct.frozen.contains_key(address);
-                    if waited < FREEZE_LIMIT && !self.group.replicas.iter().all(answered) {
+                    if waited < FREEZE_LIMIT && !self.unread(conduct).awaited.is_empty() {
                         return;
                     }
                     return self.keep_master(failover, conduct, Some(short.explain()));
@@ -168,11 +170,13 @@ impl Work<'_> {
             let reason = format!("{address} restarted before it was master");
             return self.abort(failover, conduct, AbortKind::ReplicaTimeout, reason);
         }
+        let risk = risk.or_else(|| self.newer_copy(failover, conduct, chosen));
         let holds = |frozen: &Frozen| frozen.holds(self.group);
         let equals = conduct
             .frozen
             .iter()
             .filter(|(a, frozen)| **a != address && holds(frozen) == Some(offset))
+            .filter(|(_, frozen)| frozen.beyond(self.group) >= chosen.beyond(self.group))
             .map(|(a, frozen)| (a.clone(), frozen.run_id.clone()))
             .collect();
         let offsets: Vec<(Address, Offset)> =
@@ -195,6 +199,31 @@ impl Work<'_> {
         self.remember_preferred(failover, conduct, &address, offset);
     }
 
+    fn unread(&self, conduct: &Conduct) -> Unread {
+        Unread::of(self.group, conduct.handed_over.as_ref(), &conduct.frozen)
+    }
+
+    /// The old master was read, and holds more than every replica that was.
+    fn master_is_newest(&self, conduct: &Conduct) -> bool {
+        let newest = conduct.frozen.values().filter_map(|frozen| frozen.recency(self.group)).max();
+        conduct.handed_over.as_ref().is_some_and(|master| master.recency(self.group) > newest)
+    }
+
+    /// A copy that was read and is overwritten although it holds writes that the successor lacks.
+    fn newer_copy(&self, failover: &Failover, conduct: &Conduct, chosen: &Frozen) -> Option<String> {
+        let master = conduct.handed_over.as_ref().filter(|_| self.master_may_stay(failover.cause));
+        let (had, has) = (master.and_then(|master| master.holds(self.group)), chosen.holds(self.group));
+        if let Some((had, has)) = had.zip(has).filter(|(had, has)| had > has) {
+            return Some(format!("{} holds {} more", self.group.master, bytes_of(had - has)));
+        }
+        // What clients wrote to a restarted master is reported as divergent writes when it is resynced.
+        let restarted = master.filter(|master| Some(&master.run_id) != self.group.run_id.as_ref());
+        let all = conduct.frozen.iter().chain(master.map(|master| (&self.group.master, master)));
+        let others =
+            all.filter(|(_, copy)| restarted.is_none_or(|restarted| restarted.history != copy.history));
+        successor::other_branch(self.group, others, chosen)
+    }
+
     /// Nobody who stands still holds more than the restarted master.
     fn has_the_most(&self, conduct: &Conduct) -> bool {
         let held = |frozen: &Frozen| frozen.holds(self.group);
@@ -204,7 +233,7 @@ impl Work<'_> {
 
     /// Replicas with a connection that have not said yet that they stand still.
     fn linked_ones(&self, conduct: &Conduct) -> bool {
-        let linked = |address: &Address| self.registry.get(address).is_some_and(Instance::up);
+        let linked = |address: &Address| self.registry.get(address).is_some_and(Instance::may_answer);
         self.group.replicas.iter().any(|address| linked(address) && !conduct.frozen.contains_key(address))
     }
 
@@ -221,7 +250,7 @@ impl Work<'_> {
         let other = |facts: &Facts| facts.run_id != self.group.run_id;
         let forced = cause == Cause::Forced && self.master().and_then(Instance::current).is_some_and(other);
         let restarted = cause == Cause::Restarted || forced;
-        restarted || (cause == Cause::WrongRole && !self.group.bundled)
+        !self.master_is_foreign() && (restarted || (cause == Cause::WrongRole && !self.group.bundled))
     }
 
     /// When the old master can no longer be vouched for, by a lease or by what frozen replicas had
@@ -238,42 +267,35 @@ impl Work<'_> {
         self.own.lease.end.max(vouched.unwrap_or(self.now))
     }
 
-    /// Every data server of the group, the restarted master included, was read after its restart or its freeze.
-    /// What none of them has exists nowhere, so waiting for it would be waiting for ever: the best copy is taken and
-    /// the risk is told.
+    /// Every data server that may hold acknowledged writes, the restarted master included, was read after its restart or
+    /// its freeze. What none of them has exists nowhere, so waiting for it would be waiting for ever: the best copy is
+    /// taken and the risk is told.
     fn all_is_seen(&self, failover: &Failover, conduct: &Conduct) -> bool {
-        self.master_may_stay(failover.cause)
-            && conduct.handed_over.is_some()
-            && self.group.replicas.iter().all(|address| conduct.frozen.contains_key(address))
+        let in_place = self.master_may_stay(failover.cause) && conduct.handed_over.is_some();
+        (in_place || copies::master_moved(self.group, &conduct.frozen))
+            && self.unread(conduct).awaited.is_empty()
     }
 
     /// Nobody may be promoted, and the restarted master has at least as much as everyone who counts:
     /// it keeps its role.
     fn reconfirm(&mut self, failover: &Failover, conduct: &Conduct) -> bool {
         let Some(master) = &conduct.handed_over else { return false };
-        let stays =
-            self.bugs.restarted_master_kept || successor::may_stay(self.group, master, &conduct.frozen);
+        // A master that was made a replica may be behind another replica of the same new master.
+        let behind = |replica: &Frozen| replica.recency(self.group) > master.recency(self.group);
+        let overtaken = failover.cause == Cause::WrongRole && conduct.frozen.values().any(behind);
+        let stays = self.bugs.restarted_master_kept
+            || (!overtaken && successor::may_stay(self.group, master, &conduct.frozen));
         if stays {
-            self.keep_master(failover, conduct, self.unheard(conduct));
+            // Replicas that are out of reach may have more than the master's disk had.
+            let risk = self.unread(conduct).risk().or_else(|| self.newer_copy(failover, conduct, master));
+            self.keep_master(failover, conduct, risk);
         }
         stays
     }
 
-    /// In available mode a restarted master keeps its role though replicas are out of reach. Any of them may have more than
-    /// its disk had, whether it counted for WAIT to the last or not: what it alone has is given up then, and that is said.
-    fn unheard(&self, conduct: &Conduct) -> Option<String> {
-        let members = self.group.sets.iter().flat_map(|set| set.members.keys());
-        let all: BTreeSet<&Address> = members.chain(&self.group.replicas).collect();
-        let unheard = all.into_iter().filter(|address| !conduct.frozen.contains_key(*address));
-        let some: Vec<String> = unheard.take(4).map(|address| address.to_string()).collect();
-        let may_miss_some = !self.group.settings.safe() && !some.is_empty();
-        may_miss_some.then(|| format!("{} did not answer and may have more", some.join(", ")))
-    }
-
     /// So many failovers were made that none more is due, so the restarted master keeps its role or nothing changes.
     fn stay_or_give_up(&mut self, failover: &Failover, conduct: &Conduct) {
-        let answered = |address: &Address| conduct.frozen.contains_key(address);
-        let all_in = conduct.handed_over.is_some() && self.group.replicas.iter().all(answered);
+        let all_in = conduct.handed_over.is_some() && self.unread(conduct).awaited.is_empty();
         if (!all_in && self.now.since(conduct.since) < FREEZE_LIMIT) || self.reconfirm(failover, conduct) {
             return;
         }

@@ -18,7 +18,8 @@ impl Ledger {
         let mut last_id = self.last_event_id;
         let leader = self.leader.and_then(|id| self.voters.get(&id)).map(|voter| voter.run_id.clone());
         let leader = leader.unwrap_or_default();
-        let mut scribe = Scribe { at_ms: entry.at_ms, leader, last_id: &mut last_id, out: Vec::new() };
+        let level = self.feature_level();
+        let mut scribe = Scribe { at_ms: entry.at_ms, level, leader, last_id: &mut last_id, out: Vec::new() };
         for decision in &entry.decisions {
             self.decide(index, decision, &mut scribe);
         }
@@ -50,6 +51,10 @@ impl Ledger {
                         self.voters.insert(*node, voter);
                     }
                 }
+            }
+            Decision::FeatureLevel { level } => {
+                self.raise_feature_level(*level);
+                scribe.level = self.feature_level();
             }
             Decision::Member(decision) => self.decide_members(decision, scribe),
             Decision::Silence { node, silent_ms } => self.hear(*node, *silent_ms, scribe),
@@ -108,10 +113,10 @@ impl Ledger {
                 {
                     group.new_reign(epoch);
                     if *displaced {
-                        group.forget_master();
+                        group.forget_master(scribe.level);
                     } else if group.run_id.is_some() {
                         // Others may have counted for WAIT meanwhile.
-                        group.restart_sets(BTreeMap::new());
+                        group.restart_sets(BTreeMap::new(), scribe.level);
                     }
                 }
             }
@@ -203,6 +208,9 @@ impl Ledger {
             | Decision::Switch { group, .. }
             | Decision::Repoint { group, .. }
             | Decision::End { group, .. }
+            | Decision::GroupId { group, .. }
+            | Decision::Server { group, .. }
+            | Decision::Uncounted { group }
             | Decision::Reconfirm { group, .. } => {
                 self.decide_group(group, epoch, decision, scribe);
             }

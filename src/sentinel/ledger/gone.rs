@@ -1,8 +1,8 @@
 //! Since when replicas are gone, and forgetting those that were gone long enough. Total and without a
 //! clock, as all of the ledger: the time is that of the entries.
 
-use super::Group;
 use super::scribe::{Scribe, detail};
+use super::{Group, ServerRecord};
 use crate::model::Address;
 use crate::model::event::EventKind;
 use crate::stdx::calendar::rfc3339;
@@ -26,7 +26,7 @@ impl Group {
         self.failover.is_none()
             && self.replicas.contains(replica)
             && !self.unheard.contains(replica)
-            && !self.sets.iter().any(|set| set.members.contains_key(replica))
+            && !self.in_open_set(replica)
     }
 
     pub(super) fn mark_gone(&mut self, replica: &Address, gone: bool, at_ms: u64) {
@@ -51,6 +51,7 @@ impl Group {
         replica: &Address,
         scribe: &'a mut Scribe<'_>,
     ) -> &'a mut crate::model::event::Event {
+        self.set_record(replica, ServerRecord::default(), scribe);
         self.replicas.remove(replica);
         self.down.remove(replica);
         self.gone_since.remove(replica);

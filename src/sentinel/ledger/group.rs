@@ -1,8 +1,8 @@
 //! One group as agreed, and the arithmetic of its sync sets.
 
-use super::Policy;
+use super::{IDENTITY_LEVEL, Policy, ServerRecord};
 use crate::model::status::PUBLISHED;
-use crate::model::{Address, Epoch, NodeId, Offset, ReplId, RunId};
+use crate::model::{Address, Epoch, GroupId, NodeId, Offset, ReplId, RunId};
 use crate::sentinel::decision::{Cause, Stage};
 use crate::sentinel::min_replicas::MinReplicas;
 use crate::sentinel::settings::Settings;
@@ -79,6 +79,12 @@ pub struct Group {
     /// Stock servers whose `min-replicas-to-write` was set by the fleet and not given back yet.
     #[serde(default)]
     pub managed: BTreeMap<Address, Managed>,
+    /// Stored by the group's bundled servers. `None` until the feature level allows it and the master was seen.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<GroupId>,
+    /// What is known about the server behind each address. Default records are left out.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub servers: BTreeMap<Address, ServerRecord>,
 }
 
 /// What one process of a stock server had from its operator, and has from the fleet.
@@ -162,6 +168,9 @@ pub struct Failover {
     /// The successor is of another history than the agreed one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub apart: bool,
+    /// It does not count towards the failover limit.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub uncounted: bool,
     pub equals: BTreeMap<Address, RunId>,
     pub stages: BTreeMap<Address, Stage>,
 }
@@ -237,6 +246,11 @@ impl Rule {
         let ways: Vec<String> = start.into_iter().chain(force).collect();
         (!ways.is_empty()).then(|| ways.join(", or "))
     }
+}
+
+/// The default sync quorum for a master with so many replicas: half of the data servers, rounded down, at least 1.
+pub(crate) fn quorum_for(replicas: usize) -> usize {
+    replicas.div_ceil(2).max(1)
 }
 
 /// What a refusal says before it names servers: those change with each one that returns.
@@ -316,6 +330,8 @@ impl Group {
             scheduled: None,
             policy: Policy::default(),
             managed: BTreeMap::new(),
+            id: None,
+            servers: BTreeMap::new(),
         }
     }
 
@@ -333,15 +349,22 @@ impl Group {
     }
 
     /// Who is master is to be found out anew, as for a group that is new. The history stays: who went on from it is kin.
-    pub(super) fn forget_master(&mut self) {
+    pub(super) fn forget_master(&mut self, level: u16) {
         self.run_id = None;
         self.confirm = false;
-        self.restart_sets(BTreeMap::new());
+        self.restart_sets(BTreeMap::new(), level);
     }
 
-    pub(super) fn restart_sets(&mut self, members: BTreeMap<Address, RunId>) {
+    pub(super) fn restart_sets(&mut self, members: BTreeMap<Address, RunId>, level: u16) {
         let version = self.sync_set().version + 1;
-        self.sets = vec![SyncSet { version, quorum: self.wanted_quorum(), members }];
+        // The leader adjusts the quorum with its next sync set; it knows which replicas are alive.
+        let quorum = if level >= IDENTITY_LEVEL { self.sync_set().quorum } else { self.wanted_quorum() };
+        self.sets = vec![SyncSet { version, quorum, members }];
+    }
+
+    /// Whether the address is a member of a sync set that still counts for promotions.
+    pub(crate) fn in_open_set(&self, address: &Address) -> bool {
+        self.sets.iter().any(|set| set.members.contains_key(address))
     }
 
     pub fn knows(&self, instance: &Address) -> bool {
@@ -358,12 +381,10 @@ impl Group {
         &self.sets[self.sets.len() - 1]
     }
 
-    /// n as the operator set it, else as the number of registered data nodes wants it:
-    /// floor(nodes / 2), at least 1. An n above the members of a set promises nothing, for no WAIT n
-    /// can be satisfied there: any one member is then enough to promote, and `Situation` says so.
+    /// The sync quorum as the operator set it, else by the number of registered replicas, alive or not. This is the
+    /// rule of log version 5 for a set that starts anew; the leader counts live replicas only (`sync_set`).
     pub fn wanted_quorum(&self) -> usize {
-        let by_nodes = self.replicas.len().div_ceil(2).max(1);
-        self.settings.policy.sync_quorum.unwrap_or(by_nodes)
+        self.settings.policy.sync_quorum.unwrap_or(quorum_for(self.replicas.len()))
     }
 
     /// A failover that clients do not see the end of yet. From `Switched` on the new master is

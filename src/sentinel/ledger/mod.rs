@@ -16,6 +16,7 @@ mod plans;
 mod policy;
 mod relocation;
 mod scribe;
+mod servers;
 mod silence;
 mod switch;
 pub mod webhooks;
@@ -32,11 +33,13 @@ use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub use features::{BASE_LEVEL, IDENTITY_LEVEL};
+pub(crate) use group::quorum_for;
 pub use group::{Ancestor, Failover, Group, Managed, Phase, Rule, Scheduled, StandBy, SyncSet, gist};
 pub use incidents::{INCIDENTS_MAX, Incidents};
 pub(crate) use limits::groups_max;
 pub use membership::{Job, Member, MemberDecision, Membership};
-pub use policy::{FleetHeld, Handover, Held, Pause, Policy};
+pub use policy::{FleetHeld, Handover, Held, Pause, Policy, Recovery};
+pub use servers::{Absence, ServerRecord};
 
 /// Recent events kept for those who connect late and for webhooks that lag.
 pub const EVENTS_MAX: usize = 512;

@@ -2,10 +2,10 @@
 //! the only time it knows is the entry's own.
 
 use super::scribe::{Scribe, detail};
-use super::{Group, Ledger};
+use super::{Group, IDENTITY_LEVEL, Ledger};
 use crate::config::policy::Policy as Limits;
 use crate::model::event::EventKind;
-use crate::model::{Address, Offset};
+use crate::model::{Address, Offset, RunId};
 use crate::sentinel::policy::{Guard, PolicyDecision};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -27,6 +27,19 @@ pub struct Policy {
     pub flapping: bool,
     /// The preferred replica that was behind when the master fell.
     pub handover: Option<Handover>,
+    /// The last counted failover, until the group is whole again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recovery: Option<Recovery>,
+}
+
+/// What it takes to remove a failover from the count: the old master's process is gone, and the sync set is as large
+/// as before. The limit is for a master that comes and goes; a restart that ends well is ordinary operation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Recovery {
+    at_ms: u64,
+    old_master: Option<RunId>,
+    members: usize,
+    was_flapping: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,6 +110,18 @@ impl Policy {
             self.automatic_ms.pop_front();
         }
         self.flapping |= limits.failovers_max > 0 && self.automatic_ms.len() as u64 >= limits.failovers_max;
+    }
+
+    /// Called with each new sync set.
+    pub(super) fn check_recovery(&mut self, members: &BTreeMap<Address, RunId>) {
+        let Some(recovery) = self.recovery.take_if(|recovery| members.len() >= recovery.members) else {
+            return;
+        };
+        let survived = members.values().any(|run_id| Some(run_id) == recovery.old_master.as_ref());
+        if !survived && self.automatic_ms.back() == Some(&recovery.at_ms) {
+            self.automatic_ms.pop_back();
+            self.flapping = recovery.was_flapping;
+        }
     }
 
     pub(super) fn forget(&mut self, instance: &Address) {
@@ -252,11 +277,16 @@ impl Group {
         }
     }
 
-    /// The successor is published: counted, unless a person asked for it.
-    pub(super) fn count_switch(&mut self, at_ms: u64) {
+    /// The successor is published: counted, unless an operator caused the failover.
+    pub(super) fn count_switch(&mut self, old_master: Option<RunId>, scribe: &Scribe<'_>) {
         let Some(switched) = &self.failover else { return };
-        if !switched.cause.planned() {
+        if !switched.cause.planned() && !switched.uncounted {
+            let (at_ms, was_flapping) = (scribe.at_ms, self.policy.flapping);
             self.policy.count(at_ms, &self.settings.policy);
+            if scribe.level >= IDENTITY_LEVEL {
+                let members = self.sync_set().members.len();
+                self.policy.recovery = Some(Recovery { at_ms, old_master, members, was_flapping });
+            }
         }
         if let Some(successor) = &switched.successor {
             self.policy.forget(successor);

@@ -7,6 +7,8 @@ use crate::model::event::{Event, EventKind, Subject};
 /// Collects the events of one entry.
 pub(super) struct Scribe<'a> {
     pub(super) at_ms: u64,
+    /// The ledger's feature level, which selects the apply rules.
+    pub(super) level: u16,
     /// The sentinel that leads, by the name that clients know.
     pub(super) leader: String,
     pub(super) last_id: &'a mut u64,

@@ -45,7 +45,7 @@ impl Group {
         }
         self.branches.iter_mut().for_each(|branch| branch.up_to = branch.up_to.min(up_to));
         self.history = Some(history.clone());
-        self.run_id = Some(run_id.clone());
+        let old_run_id = self.run_id.replace(run_id.clone());
         self.bundled = bundled;
         self.master = successor.clone();
         self.epoch = epoch;
@@ -55,12 +55,13 @@ impl Group {
         self.gone_since.remove(&successor);
         self.odd_roles.clear();
         self.failovers += 1;
-        self.count_switch(scribe.at_ms);
+        self.count_switch(old_run_id, scribe);
         self.last_switch_ms = Some(scribe.at_ms);
         // What WAIT promised under the old master is all in the new one, and in those that held as
         // much; any other replica counts once it has caught up.
         equals.remove(&successor);
-        self.restart_sets(equals);
+        self.restart_sets(equals, scribe.level);
+        self.note_members_present();
         self.tell_switch(&old, cause, Some(up_to), scribe);
         // It was told as the master's; who keeps a list of replicas to read from must hear it of the replica.
         if self.down.contains(&old) {

@@ -42,7 +42,14 @@ impl Sentinel {
                 let as_master = self.ledger.group(&group).filter(|group| group.master == *address);
                 news = pong(instance, now, reply, as_master);
             }
-            Request::Info => news = informed(instance, &asked, reply, now),
+            Request::Info => {
+                news = informed(instance, &asked, reply, now);
+                news |= self.identify_servers(now, &group, actions);
+            }
+            Request::ListClients => {
+                self.note_clients(now, address, reply);
+                news = self.identify_servers(now, &group, actions);
+            }
             Request::Hello { .. } => news = greeted(instance, reply),
             Request::CountListeners => news = counted(instance, reply),
             Request::RelayedLease { to, .. } => {
@@ -86,7 +93,9 @@ fn pong(instance: &mut Instance, now: Instant, reply: &Reply, as_master: Option<
         Some(Complaint::CannotPersist) => as_master.is_none(),
         Some(Complaint::Busy | Complaint::NotMaster) => false,
     };
-    let first = !instance.ever_valid;
+    // An answer of somebody else's server is no sign of life of ours.
+    let valid = valid && instance.ownership.counts_as_alive();
+    let first = valid && !instance.ever_valid;
     instance.served = valid;
     if valid {
         instance.valid_at = now;
@@ -143,6 +152,7 @@ fn informed(instance: &mut Instance, asked: &Asked, reply: &Reply, now: Instant)
             || old.master != facts.master
             || old.replicas != facts.replicas
             || old.history != facts.history
+            || old.apply_error() != facts.apply_error()
             || old.bundled.as_ref().map(|b| (b.epoch, b.role, b.set_version))
                 != facts.bundled.as_ref().map(|b| (b.epoch, b.role, b.set_version))
     });

@@ -1,10 +1,10 @@
 //! Requests on their way to an instance: numbered, remembered until they are answered, and never more of them than
 //! a link should hold.
 
-use crate::config::renames::Renames;
 use crate::model::Address;
 use crate::sentinel::Action;
 use crate::sentinel::facts::Facts;
+use crate::sentinel::ledger::Group;
 use crate::sentinel::registry::{Asked, Instance};
 use crate::sentinel::request::Request;
 use crate::stdx::time::{Duration, Instant};
@@ -14,24 +14,34 @@ const ASKED_MAX: usize = 64;
 /// As often as Redis Sentinel asks for it.
 const WHOLE_INFO_EVERY: Duration = Duration::from_secs(10);
 
-/// Writes one request to an instance whose link is up.
+/// Writes one request to an instance whose link is up. Every request passes here, so this is where a server that is not
+/// the group's is protected from orders.
 pub(in crate::sentinel) fn send(
     instance: &mut Instance,
     address: &Address,
     now: Instant,
     request: Request,
-    renames: &Renames,
+    group: &Group,
     next_request: &mut u64,
     actions: &mut Vec<Action>,
 ) -> bool {
-    if !instance.up() || instance.asked.len() >= ASKED_MAX {
+    if !instance.up()
+        || instance.asked.len() >= ASKED_MAX
+        || !(request.is_probe() || instance.ownership.is_ours())
+    {
         return false;
     }
     let id = *next_request;
     *next_request += 1;
     instance.probe.asked += 1;
     let mut argv = if request == Request::Info { info_words(instance, id, now) } else { request.words() };
-    renames.apply(&mut argv);
+    if request.is_bundled_order() {
+        let bundled = instance.current().and_then(|facts| facts.bundled.as_ref());
+        // Until the ledger has an id, the server's own is repeated: it accepts no order without it.
+        let id = bundled.filter(|b| b.takes_group_id).and_then(|b| group.id.as_ref().or(b.group_id.as_ref()));
+        argv.extend(id.into_iter().flat_map(|id| [b"GROUPID".to_vec(), id.as_str().into()]));
+    }
+    group.settings.renames.apply(&mut argv);
     actions.push(Action::Send { instance: address.clone(), request: id, argv });
     instance.asked.push_back(Asked { id, request, at: now });
     true
@@ -40,7 +50,7 @@ pub(in crate::sentinel) fn send(
 /// What is judged by stands in a few sections, which cost a third of the whole to send and to read. The whole is for
 /// people (SENTINEL INFO-CACHE), and what a server says that is not known yet.
 fn info_words(instance: &mut Instance, id: u64, now: Instant) -> Vec<Vec<u8>> {
-    let sections = instance.current().and_then(Facts::sections);
+    let sections = instance.answering().and_then(Facts::sections);
     let recent = instance.whole_info.is_some_and(|(_, at)| now.since(at) < WHOLE_INFO_EVERY);
     if let Some(sections) = sections.filter(|_| recent) {
         return std::iter::once("INFO").chain(sections.iter().copied()).map(Vec::from).collect();

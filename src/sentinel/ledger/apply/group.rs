@@ -5,7 +5,7 @@ use crate::model::{Address, Epoch};
 use crate::sentinel::decision::Decision;
 use crate::sentinel::ledger::group::ANCESTORS_MAX;
 use crate::sentinel::ledger::scribe::{Scribe, detail};
-use crate::sentinel::ledger::{Ancestor, Failover, Group, Phase, StandBy, SyncSet};
+use crate::sentinel::ledger::{Ancestor, Failover, Group, IDENTITY_LEVEL, Phase, StandBy, SyncSet};
 use std::collections::BTreeMap;
 
 impl Group {
@@ -67,11 +67,30 @@ impl Group {
                     self.unheard.retain(|address| !members.contains_key(address));
                     let set = SyncSet { version: next, quorum: *quorum, members: members.clone() };
                     let names: Vec<String> = set.members.keys().map(Address::to_string).collect();
+                    let quorum_before = self.sync_set().quorum;
                     self.sets.push(set);
                     let extra = format!("#version {next} members {} quorum {quorum}", names.len());
                     let event = scribe.master(EventKind::SyncSet, self, &self.master, &extra);
                     detail(event, "members", names.join(","));
                     detail(event, "quorum", quorum);
+                    if scribe.level >= IDENTITY_LEVEL {
+                        self.note_members_present();
+                        self.policy.check_recovery(members);
+                        self.warn_of_raised_quorum(quorum_before, scribe);
+                    }
+                }
+            }
+            Decision::GroupId { id, .. } => {
+                self.id.get_or_insert_with(|| id.clone());
+            }
+            Decision::Server { epoch, address, record, .. } => {
+                if self.epoch == *epoch && self.knows(address) {
+                    self.set_record(address, record.clone(), scribe);
+                }
+            }
+            Decision::Uncounted { .. } => {
+                if let Some(failover) = self.failover.as_mut().filter(|failover| !failover.switched()) {
+                    failover.uncounted = true;
                 }
             }
             Decision::SyncSetSettled { version, .. } => {
@@ -97,6 +116,7 @@ impl Group {
                     successor_run: None,
                     offset: 0,
                     apart: false,
+                    uncounted: false,
                     equals: BTreeMap::new(),
                     stages: BTreeMap::new(),
                 });
@@ -215,7 +235,7 @@ impl Group {
                 self.new_reign(epoch);
                 self.run_id = Some(run_id.clone());
                 // Replicas may have restarted too: each is admitted again once it caught up.
-                self.restart_sets(BTreeMap::new());
+                self.restart_sets(BTreeMap::new(), scribe.level);
                 let event = scribe.master(EventKind::Reconfirmed, self, &self.master, "");
                 detail(event, "reason", reason);
                 if let Some(lost) = lost {
@@ -233,6 +253,7 @@ impl Group {
             // The ledger's own.
             Decision::Returned { .. }
             | Decision::Lead { .. }
+            | Decision::FeatureLevel { .. }
             | Decision::Sentinel { .. }
             | Decision::Silence { .. }
             | Decision::Member(_)
@@ -247,6 +268,21 @@ impl Group {
             | Decision::Webhooks { .. }
             | Decision::Webhook { .. }
             | Decision::Drill(_) => {}
+        }
+    }
+
+    /// Applications that wait for the old count lose their guarantee without any change on their side.
+    fn warn_of_raised_quorum(&self, before: usize, scribe: &mut Scribe<'_>) {
+        let quorum = self.sync_set().quorum;
+        if quorum > before && self.settings.policy.sync_quorum.is_none() {
+            let text = format!(
+                "#quorum {quorum} was {before}: only writes confirmed by WAIT {quorum} are sure to survive a failover; \
+                 SENTINEL SET {} sync-quorum {before} keeps the old count",
+                self.name
+            );
+            let event = scribe.master(EventKind::SyncQuorumRaised, self, &self.master, &text);
+            detail(event, "quorum", quorum);
+            detail(event, "previous", before);
         }
     }
 

@@ -1,0 +1,74 @@
+//! A role change that somebody else made on stock servers, with FAILOVER or with REPLICAOF by hand: the committed master
+//! now follows another server, which is master. The fleet follows that change. Choosing anew could promote a replica that
+//! missed the writes since, and overwrite the live master with it.
+
+use crate::model::incident::bytes_of;
+use crate::model::{Address, Offset, ReplId, RunId};
+use crate::sentinel::facts::Facts;
+use crate::sentinel::ledger::Group;
+use crate::sentinel::registry::{Instance, Registry};
+use crate::sentinel::successor::Frozen;
+
+#[derive(Debug)]
+pub(in crate::sentinel) enum Change {
+    Done(NewMaster),
+    /// The master continued its history under a server that is not monitored yet.
+    ToUnknown(Address),
+}
+
+#[derive(Debug)]
+pub(in crate::sentinel) struct NewMaster {
+    pub address: Address,
+    pub run_id: RunId,
+    pub history: ReplId,
+    pub bundled: bool,
+    /// How much of the committed history it took over. `None`: the role moved more than once since.
+    pub fork: Option<Offset>,
+    /// What each server that answers holds.
+    pub offsets: Vec<(Address, Offset)>,
+    /// Another server holds writes that the new master may lack.
+    pub risk: Option<String>,
+}
+
+pub(in crate::sentinel) fn change(group: &Group, registry: &Registry) -> Option<Change> {
+    let current = |address: &Address| registry.get(address).and_then(Instance::current);
+    let old = current(&group.master).filter(|old| !group.bundled && old.run_id == group.run_id)?;
+    let followed = old.master.as_ref()?;
+    let is_followed = |address: &Address, facts: &Facts| {
+        let same_stream = old.link_up && old.history == facts.history;
+        facts.is_master()
+            && !facts.loading
+            && facts.supervised().is_none()
+            && (address == followed || same_stream)
+    };
+    let mut replicas = group.replicas.iter().filter_map(|address| Some((address, current(address)?)));
+    let Some((address, facts)) = replicas.find(|(address, facts)| is_followed(address, facts)) else {
+        let continued = old.link_up && old.history2.is_some() && old.history2 == group.history;
+        return (continued && registry.get(followed).is_none()).then(|| Change::ToUnknown(followed.clone()));
+    };
+    let run_id = facts.run_id.clone()?;
+    let fork = facts.history2.as_ref().and_then(|before| group.share(before, facts.offset2));
+    let was_in_sync = group.sets.iter().any(|set| set.members.get(address) == Some(&run_id));
+    if fork.is_none() && !was_in_sync {
+        return None;
+    }
+    let copies = || group.instances().filter_map(|at| Some((at, Frozen::from_facts(current(at)?)?)));
+    let ahead = copies().filter(|(_, copy)| copy.history != facts.history).find_map(|(at, copy)| {
+        let held = copy.holds(group)?;
+        match fork {
+            Some(fork) => {
+                (held > fork).then(|| format!("{at} holds {} that {address} lacks", bytes_of(held - fork)))
+            }
+            None => Some(format!("what {at} holds cannot be compared with {address}")),
+        }
+    });
+    Some(Change::Done(NewMaster {
+        address: address.clone(),
+        run_id,
+        history: facts.history.clone()?,
+        bundled: facts.bundled.is_some(),
+        fork,
+        offsets: copies().map(|(at, copy)| (at.clone(), copy.offset)).collect(),
+        risk: ahead.map(|ahead| format!("somebody else made {address} master, and {ahead}")),
+    }))
+}

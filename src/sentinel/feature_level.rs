@@ -1,0 +1,20 @@
+//! When the leader raises the feature level: once every member of the fleet, learners included, has reported support in
+//! its handshake. A member that was never heard holds the level back until it returns or is removed.
+
+use super::decision::{Decision, LOG_VERSION};
+use super::ledger::Ledger;
+use super::node::Peer;
+use crate::model::NodeId;
+use std::collections::BTreeMap;
+
+/// The decision that raises the level, if it can rise. `others`: all members but the leader.
+pub(super) fn raise(
+    ledger: &Ledger,
+    others: impl Iterator<Item = NodeId>,
+    peers: &BTreeMap<NodeId, Peer>,
+) -> Option<Decision> {
+    // One that is down may come back with an older binary, so only a live connection counts.
+    let supported = |id| peers.get(&id).filter(|peer| peer.connected).map_or(0, |peer| peer.log_version);
+    let level = others.map(supported).fold(LOG_VERSION, u16::min);
+    (level > ledger.feature_level()).then_some(Decision::FeatureLevel { level })
+}

@@ -1,0 +1,84 @@
+//! What the ledger knows about the server behind an address, beyond its role. The leader keeps these records up to
+//! date (`servers::records`), so that they outlive a restart of every sentinel.
+
+use super::Group;
+use super::scribe::{Scribe, detail};
+use crate::model::event::EventKind;
+use crate::model::{Address, Offset, RunId};
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ServerRecord {
+    /// The process that `node` and `listed_as` were read from.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) run_id: Option<RunId>,
+    /// The node uuid of a bundled server, by which it is recognised at any address.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) node: Option<String>,
+    /// For a host name: the address under which the master lists this replica.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) listed_as: Option<Address>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) absence: Option<Absence>,
+    /// A new address joined the group while this one did not answer.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) replaced: bool,
+    /// Why the replica cannot apply its master's stream.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) apply_error: Option<String>,
+}
+
+/// A replica that does not answer and is in no open sync set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Absence {
+    /// It holds no write beyond this offset.
+    pub(crate) up_to: Offset,
+    /// A settled sync set without it holds everything that it acknowledged.
+    pub(crate) covered: bool,
+}
+
+impl Group {
+    pub(crate) fn is_replaced(&self, address: &Address) -> bool {
+        self.servers.get(address).is_some_and(|record| record.replaced)
+    }
+
+    pub(crate) fn absence(&self, address: &Address) -> Option<Absence> {
+        self.servers.get(address)?.absence
+    }
+
+    /// The address under which the master lists this process, which is how it counts it for WAIT.
+    pub(crate) fn listed_address<'a>(&'a self, address: &'a Address, run_id: &RunId) -> &'a Address {
+        let record = self.servers.get(address).filter(|record| record.run_id.as_ref() == Some(run_id));
+        record.and_then(|record| record.listed_as.as_ref()).unwrap_or(address)
+    }
+
+    pub(super) fn set_record(&mut self, address: &Address, record: ServerRecord, scribe: &mut Scribe<'_>) {
+        let had_error = self.servers.remove(address).is_some_and(|old| old.apply_error.is_some());
+        match (&record.apply_error, had_error) {
+            (Some(error), false) => {
+                let event = scribe.instance(EventKind::ApplyError, self, address, &format!("#error {error}"));
+                detail(event, "reason", error);
+            }
+            (None, true) => {
+                scribe.instance(EventKind::ApplyErrorEnd, self, address, "");
+            }
+            _ => {}
+        }
+        if record != ServerRecord::default() {
+            self.servers.insert(address.clone(), record);
+        }
+    }
+
+    /// The master and new members take acknowledged writes from this entry on, so their absence ends with it.
+    pub(super) fn note_members_present(&mut self) {
+        let members = &self.sets[self.sets.len() - 1].members;
+        for (address, record) in &mut self.servers {
+            if *address == self.master || (members.contains_key(address) && record.absence.is_some()) {
+                record.absence = None;
+                record.replaced = false;
+            }
+        }
+        self.servers.retain(|_, record| *record != ServerRecord::default());
+    }
+}

@@ -1,0 +1,81 @@
+//! One server under a host name and an IP address: a file says `redis-a`, and the master lists its replicas by IP address.
+//! Nothing is resolved here; the run id says which addresses lead to one process. Two IP addresses are two servers.
+//!
+//! One process counts once for WAIT and for a promotion, and a replica is not re-pointed from one name of its master to
+//! another.
+
+use crate::model::Address;
+use crate::sentinel::facts::Facts;
+use crate::sentinel::ledger::{Group, IDENTITY_LEVEL};
+use crate::sentinel::registry::{Instance, Registry};
+
+/// The other addresses of the group at which this process answers.
+pub(super) fn same_process<'a>(
+    group: &'a Group,
+    registry: &'a Registry,
+    address: &'a Address,
+) -> impl Iterator<Item = &'a Address> {
+    let run_id = |address: &Address| registry.get(address)?.answering()?.run_id.as_ref();
+    let own = run_id(address);
+    group.instances().filter(move |other| {
+        own.is_some() && *other != address && run_id(other) == own && !(address.is_ip() && other.is_ip())
+    })
+}
+
+/// Another address of the same process is the one to use: the master's, else a host name, which survives the next change
+/// of address. Below the identity level the ledger cannot say how the master lists a name, so the listed address wins.
+pub(super) fn is_alias(group: &Group, registry: &Registry, replica: &Address, level: u16) -> bool {
+    let master = registry.get(&group.master).and_then(Instance::answering);
+    let rank = |address: &Address| {
+        let listed = master.is_some_and(|facts| facts.lists(address));
+        let by_name = level >= IDENTITY_LEVEL && !address.is_ip();
+        (*address == group.master, by_name, listed, address.clone())
+    };
+    same_process(group, registry, replica).any(|other| rank(other) > rank(replica))
+}
+
+/// Replicas that follow the master by another of its names follow the master.
+pub(super) fn see_through_names(group: &Group, registry: &mut Registry) {
+    let agreed = &group.master;
+    let Some(master) = registry.get(agreed).and_then(Instance::current).filter(|f| f.is_master()) else {
+        return;
+    };
+    let follows_by_name = |address: &&Address| {
+        let Some(facts) = registry.get(address).and_then(Instance::current) else { return false };
+        let other = facts.master.as_ref().filter(|other| *other != agreed);
+        if !other.is_some_and(|other| other.port == agreed.port && !(other.is_ip() && agreed.is_ip())) {
+            return false;
+        }
+        let recorded = facts.run_id.as_ref().map(|run_id| group.listed_address(address, run_id));
+        let names: Vec<&Address> =
+            same_process(group, registry, address).chain([*address]).chain(recorded).collect();
+        facts.link_up
+            && facts.history == master.history
+            && master.replicas.iter().any(|listed| listed.online && names.contains(&&listed.address))
+    };
+    let found: Vec<&Address> = group.replicas.iter().filter(follows_by_name).collect();
+    for address in found {
+        if let Some(facts) = registry.get_mut(address).and_then(|instance| instance.facts.as_mut()) {
+            facts.master = Some(agreed.clone());
+        }
+    }
+}
+
+/// A full sync passes on the master's replication ID, but not the one that it continues. Any server with the same ID can
+/// supply that.
+pub(super) fn complete_lineage(group: &Group, registry: &mut Registry) {
+    for address in group.instances() {
+        let Some(facts) = registry.get(address).and_then(Instance::answering) else { continue };
+        let unknown = facts.history.as_ref().is_some_and(|history| !group.has_had(history));
+        if !unknown || facts.history2.is_some() || facts.is_master() {
+            continue;
+        }
+        let tells = |other: &&Facts| other.history == facts.history && other.history2.is_some();
+        let all = group.instances().filter_map(|other| registry.get(other)?.facts.as_ref());
+        let before = all.filter(tells).map(|other| (other.history2.clone(), other.offset2)).next();
+        let facts = registry.get_mut(address).and_then(|instance| instance.facts.as_mut());
+        if let Some((facts, before)) = facts.zip(before) {
+            (facts.history2, facts.offset2) = before;
+        }
+    }
+}

@@ -1,0 +1,233 @@
+//! Whether the server at an address belongs to the group (guarantee P10).
+//!
+//! Proof is the group's id or one of its replication IDs. A group name, an epoch and a key count prove nothing. Without
+//! proof a server is judged by its connections: whom it follows, who follows it, and whose sentinels watch it. What is
+//! left is a lone stock server with keys, which `foreign` judges.
+
+use super::aliases;
+use super::ownership::Verdict;
+use crate::model::{Address, GroupId, ReplId};
+use crate::sentinel::facts::{Bundled, Facts};
+use crate::sentinel::ledger::Group;
+use crate::sentinel::registry::{Instance, Registry};
+use crate::sentinel::request::Request;
+use crate::sentinel::subjective;
+use crate::stdx::time::{Duration, Instant};
+
+/// Time for a new server of another installation to get its master, its replicas or its sentinels.
+const PROBATION: Duration = Duration::from_secs(10);
+
+pub(super) struct Judged {
+    pub verdict: Verdict,
+    /// It shows the group's id or one of its replication IDs.
+    pub proven: bool,
+    /// CLIENT LIST is to be sent.
+    pub needs_clients: bool,
+}
+
+impl From<Verdict> for Judged {
+    fn from(verdict: Verdict) -> Self {
+        Judged { verdict, proven: false, needs_clients: false }
+    }
+}
+
+fn foreign(reason: String) -> Judged {
+    Verdict::Foreign(reason).into()
+}
+
+/// A verdict for each address of the group, the master first.
+pub(super) fn classify<'a>(
+    group: &'a Group,
+    registry: &Registry,
+    level: u16,
+    now: Instant,
+) -> Vec<(&'a Address, Judged)> {
+    let shown = || registry.get(&group.master)?.answering()?.bundled.as_ref()?.group_id.as_ref();
+    let mut rules =
+        Rules { group, registry, now, id: group.id.as_ref().or_else(shown), master_is_ours: true };
+    let mut verdicts = Vec::new();
+    for address in group.instances() {
+        let Some(instance) = registry.get(address) else { continue };
+        let mut judged = match (instance.answering(), instance.ownership.foreign()) {
+            (Some(facts), _) => rules.judge(address, instance, facts),
+            // It stays foreign across a reconnect, until INFO shows another server.
+            (None, Some(reason)) => foreign(reason.to_owned()),
+            (None, None) => Verdict::Ours.into(),
+        };
+        if *address == group.master {
+            rules.master_is_ours = judged.verdict == Verdict::Ours;
+        } else if judged.verdict == Verdict::Ours && aliases::is_alias(group, registry, address, level) {
+            judged.verdict = Verdict::Alias;
+        }
+        verdicts.push((address, judged));
+    }
+    verdicts
+}
+
+struct Rules<'a> {
+    group: &'a Group,
+    registry: &'a Registry,
+    now: Instant,
+    /// The group's id; until one is committed, the one that its master shows.
+    id: Option<&'a GroupId>,
+    master_is_ours: bool,
+}
+
+impl Rules<'_> {
+    fn judge(&self, address: &Address, instance: &Instance, facts: &Facts) -> Judged {
+        let proven = Judged { proven: true, ..Verdict::Ours.into() };
+        let supervised = facts.supervised();
+        if let Some((ours, theirs)) = self.id.zip(supervised.and_then(|bundled| bundled.group_id.as_ref())) {
+            return match ours == theirs {
+                true => proven,
+                false => foreign(format!("it has the group id {theirs}, not {ours}")),
+            };
+        }
+        if self.group.history.is_none() {
+            // The operator named this master, and nothing is known yet to compare it with.
+            return Verdict::Ours.into();
+        }
+        if let Some(bundled) = supervised.filter(|bundled| bundled.group != self.group.name)
+            && facts.run_id != self.group.run_id
+        {
+            return foreign(format!("it belongs to the group '{}'", bundled.group));
+        }
+        if self.has_our_history(address, facts) {
+            return proven;
+        }
+        let known = instance.ownership.was_proven(facts) || self.is_committed(facts);
+        match (known, supervised) {
+            (true, _) => self.judge_known(address, instance, facts),
+            (false, Some(bundled)) => self.judge_supervised(facts, bundled),
+            (false, None) => self.judge_unsupervised(address, instance, facts),
+        }
+    }
+
+    fn has_our_history(&self, address: &Address, facts: &Facts) -> bool {
+        let last = facts.bundled.as_ref().and_then(|bundled| bundled.last_history.as_ref());
+        let mut own = facts.history.iter().chain(&facts.history2).chain(last);
+        let master = self.registry.get(&self.group.master).and_then(Instance::answering);
+        let master = master.filter(|_| self.master_is_ours && *address != self.group.master);
+        let of_master = |id: &ReplId| master.is_some_and(|master| master.history.as_ref() == Some(id));
+        own.any(|id| self.group.has_had(id) || of_master(id))
+    }
+
+    /// The ledger names this process, or the node that it runs.
+    fn is_committed(&self, facts: &Facts) -> bool {
+        let Some(run_id) = &facts.run_id else { return false };
+        let mut members = self.group.sets.iter().flat_map(|set| set.members.values());
+        let mut nodes = self.group.servers.values().filter_map(|record| record.node.as_deref());
+        self.group.run_id.as_ref() == Some(run_id)
+            || members.any(|member| member == run_id)
+            || nodes.any(|node| Some(node) == facts.node())
+    }
+
+    /// One of our servers that holds other data now. A replica that was pointed elsewhere by mistake is taken back, as
+    /// Redis Sentinel does; one that was moved to a group with sentinels of its own is not fought over.
+    fn judge_known(&self, address: &Address, instance: &Instance, facts: &Facts) -> Judged {
+        match self.outside_master(facts).filter(|_| facts.link_up && *address != self.group.master) {
+            Some(_) => self.unless_other_fleet(instance, facts, Verdict::Ours),
+            None => Verdict::Ours.into(),
+        }
+    }
+
+    /// A bundled server of a group with our name, where ids cannot be compared: it or the fleet is of an older version.
+    fn judge_supervised(&self, facts: &Facts, bundled: &Bundled) -> Judged {
+        if let Some(reason) = self.outside_link(facts) {
+            return foreign(reason);
+        }
+        let listed = facts.replicas.iter().map(|listed| &listed.address);
+        let mut peers = facts.master.iter().chain(listed).chain(&bundled.last_peers);
+        match facts.keys == 0 || peers.any(|peer| self.is_inside(peer)) {
+            true => Verdict::Ours.into(),
+            false => foreign("it shares no replication ID and no peer with this group".to_owned()),
+        }
+    }
+
+    /// A stock server, or a bundled one without a state file.
+    fn judge_unsupervised(&self, address: &Address, instance: &Instance, facts: &Facts) -> Judged {
+        if facts.master.as_ref().is_some_and(|master| self.is_inside(master)) {
+            return Verdict::Ours.into();
+        }
+        let mut verdict = Verdict::Ours;
+        if let Some(reason) = self.outside_link(facts) {
+            match self.may_have_moved_replicas(address, facts) {
+                Some(true) => {}
+                Some(false) => return foreign(reason),
+                None => verdict = Verdict::Pending,
+            }
+        }
+        if facts.loading {
+            return verdict.into();
+        }
+        let replaced = self.group.is_replaced(address);
+        let unexplained = match replaced {
+            true => facts.keys > 0,
+            false => facts.bundled.is_some() && !instance.ownership.began_empty(facts),
+        };
+        if unexplained {
+            return foreign("it holds keys and none of this group's replication IDs".to_owned());
+        }
+        let doubtful = replaced || self.outside_master(facts).is_some();
+        if doubtful && instance.ownership.watched_for(facts, self.now) < PROBATION {
+            verdict = Verdict::Pending;
+        }
+        self.unless_other_fleet(instance, facts, verdict)
+    }
+
+    /// After a restart of everything, the master's host name leads to a server whose replicas all have new addresses, and
+    /// an append-only file carries no replication ID. `None`: the old addresses may still answer.
+    fn may_have_moved_replicas(&self, address: &Address, facts: &Facts) -> Option<bool> {
+        if *address != self.group.master || address.is_ip() || !facts.is_master() {
+            return Some(false);
+        }
+        let members = self.group.sync_set().members.keys().filter_map(|member| self.registry.get(member));
+        let mut all_gone = Some(true);
+        for member in members {
+            match member.answering() {
+                Some(shown) if shown.run_id.is_some() && self.is_committed(shown) => return Some(false),
+                Some(_) => {}
+                None if subjective::suspect(member, self.group, self.now) => {}
+                None => all_gone = None,
+            }
+        }
+        all_gone
+    }
+
+    fn unless_other_fleet(&self, instance: &Instance, facts: &Facts, verdict: Verdict) -> Judged {
+        if self.group.other_sentinels {
+            // They watch our own servers too, so their presence says nothing.
+            return verdict.into();
+        }
+        let (seen, needs_clients) = instance.ownership.other_fleet(facts, self.now);
+        let verdict = match seen {
+            Some(true) => Verdict::Foreign("sentinels of another fleet watch it".to_owned()),
+            Some(false) => verdict,
+            None => Verdict::Pending,
+        };
+        Judged { verdict, proven: false, needs_clients }
+    }
+
+    /// It streams from, or is followed by, a server that is not the group's.
+    fn outside_link(&self, facts: &Facts) -> Option<String> {
+        if let Some(master) = self.outside_master(facts).filter(|_| facts.link_up) {
+            return Some(format!("it follows {master}, which is not in this group"));
+        }
+        let outside =
+            facts.replicas.iter().find(|listed| !listed.awaiting && !self.is_inside(&listed.address));
+        outside.map(|listed| format!("it is followed by {}, which is not in this group", listed.address))
+    }
+
+    fn outside_master<'f>(&self, facts: &'f Facts) -> Option<&'f Address> {
+        facts.master.as_ref().filter(|master| !self.is_inside(master) && **master != Request::frozen_master())
+    }
+
+    fn is_inside(&self, address: &Address) -> bool {
+        if *address == self.group.master {
+            return self.master_is_ours;
+        }
+        let is_foreign = self.registry.get(address).is_some_and(|known| known.ownership.foreign().is_some());
+        let mut listed_as = self.group.servers.values().filter_map(|record| record.listed_as.as_ref());
+        (self.group.knows(address) && !is_foreign) || listed_as.any(|listed| listed == address)
+    }
+}

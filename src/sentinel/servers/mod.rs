@@ -1,0 +1,82 @@
+//! Which server answers at an address. An address is an attribute of a server: it changes, and it is given to others.
+//!
+//! | file | job |
+//! |---|---|
+//! | `ownership` | the verdict on one address, as the registry keeps it |
+//! | `classify` | the rules that reach the verdict |
+//! | `other_fleet` | sentinels of another fleet among a server's clients |
+//! | `aliases` | one server under a host name and an IP address |
+//! | `group_id` | the id that bundled servers store |
+//! | `records` | what the leader commits about each address |
+//! | `copies` | which servers must be read before a group goes on without them |
+//! | `naming` | a master that clients must not be sent to |
+
+mod aliases;
+mod classify;
+pub(super) mod copies;
+pub(super) mod group_id;
+pub(super) mod naming;
+mod other_fleet;
+mod ownership;
+pub(super) mod records;
+
+pub(crate) use ownership::Ownership;
+
+use super::Action;
+use super::node::{Sentinel, Timer};
+use super::probe;
+use super::request::Request;
+use crate::model::Address;
+use crate::resp::Reply;
+use crate::stdx::time::Instant;
+use ownership::Verdict;
+
+impl Sentinel {
+    /// Judges every address of a group by the newest facts. Runs before anything reads those facts. Returns whether a
+    /// verdict changed.
+    pub(super) fn identify_servers(&mut self, now: Instant, name: &str, actions: &mut Vec<Action>) -> bool {
+        let Some(group) = self.ledger.group(name) else { return false };
+        aliases::complete_lineage(group, &mut self.registry);
+        let verdicts = classify::classify(group, &self.registry, self.ledger.feature_level(), now);
+        let mut changed = false;
+        for (address, judged) in verdicts {
+            let Some(instance) = self.registry.get_mut(address) else { continue };
+            let facts = instance.facts.as_ref().filter(|_| instance.answering().is_some());
+            let was_alive = instance.ownership.counts_as_alive();
+            let foreign = matches!(judged.verdict, Verdict::Foreign(_));
+            changed |= instance.ownership.update(facts, judged.verdict, judged.proven);
+            let answers = facts.is_some();
+            if foreign && answers {
+                // As certain as a refused connection: our server is not there.
+                instance.refused_since.get_or_insert(now);
+            } else if !was_alive && instance.ownership.counts_as_alive() && answers {
+                // The PONG that came while the verdict was open was not counted.
+                if instance.complaint.is_none() {
+                    (instance.valid_at, instance.ever_valid) = (now, true);
+                }
+                instance.refused_since = None;
+                instance.next_ping = now;
+                self.schedule.sooner(&Timer::Instance(address.clone()), now);
+            }
+            if judged.needs_clients && !instance.awaits(|request| *request == Request::ListClients) {
+                let next_request = &mut self.next_request;
+                probe::send(instance, address, now, Request::ListClients, group, next_request, actions);
+            }
+        }
+        aliases::see_through_names(group, &mut self.registry);
+        changed
+    }
+
+    /// The answer to CLIENT LIST.
+    pub(super) fn note_clients(&mut self, now: Instant, address: &Address, reply: &Reply) {
+        let committed = self.ledger.voters.values().map(|voter| voter.run_id.as_str());
+        let connected = self.peers.values().map(|peer| peer.run_id.as_str());
+        let ours: Vec<&str> = committed.chain(connected).chain([self.identity.run_id.as_str()]).collect();
+        // A member that is not connected may have restarted under a run id that is not known here.
+        let unknown_members = self.peers.values().filter(|peer| !peer.connected).count();
+        let others = reply.as_str().map_or(0, |clients| other_fleet::count(clients, &ours));
+        if let Some(instance) = self.registry.get_mut(address) {
+            instance.ownership.note_other_fleet(now, others > unknown_members);
+        }
+    }
+}

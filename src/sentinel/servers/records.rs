@@ -1,0 +1,124 @@
+//! The record that the ledger should hold for each address, from what the leader sees now.
+
+use super::aliases;
+use crate::model::{Address, Offset};
+use crate::sentinel::facts::Facts;
+use crate::sentinel::ledger::{Absence, Group, ServerRecord};
+use crate::sentinel::registry::{Instance, Registry};
+use crate::sentinel::subjective;
+use crate::stdx::time::Instant;
+
+/// The records that differ from the committed ones. `master`: its facts if it is as committed. Without such a master
+/// identities are left alone, because a failover needs to know who was where before.
+pub(in crate::sentinel) fn changed(
+    group: &Group,
+    registry: &Registry,
+    master: Option<&Facts>,
+    now: Instant,
+) -> Vec<(Address, ServerRecord)> {
+    let mut changed = Vec::new();
+    for address in group.instances() {
+        let Some(instance) = registry.get(address) else { continue };
+        let committed = group.servers.get(address).cloned().unwrap_or_default();
+        let mut record = committed.clone();
+        if let Some(facts) = instance.current() {
+            record.apply_error = facts.apply_error().filter(|_| *address != group.master).map(str::to_owned);
+            record.replaced &= master.is_none();
+        }
+        match (master, instance.current()) {
+            (Some(_), Some(facts)) => {
+                record.absence = None;
+                note_identity(group, registry, address, facts, &mut record);
+            }
+            (Some(master), None) => record.absence = absence(group, address, instance, master, now),
+            (None, _) => {}
+        }
+        if record != committed {
+            changed.push((address.clone(), record));
+        }
+    }
+    changed
+}
+
+/// Marks one replica that does not answer as replaced for each address that joins the group.
+pub(in crate::sentinel) fn replaced(
+    group: &Group,
+    registry: &Registry,
+    joining: usize,
+    now: Instant,
+) -> Vec<(Address, ServerRecord)> {
+    let is_gone =
+        |instance: &Instance| instance.current().is_none() && subjective::suspect(instance, group, now);
+    let gone = group.replicas.iter().filter(|address| {
+        let in_maintenance = group.policy.instances.contains_key(*address);
+        !in_maintenance && !group.is_replaced(address) && registry.get(address).is_some_and(is_gone)
+    });
+    let mark = |address: &Address| {
+        let record = group.servers.get(address).cloned().unwrap_or_default();
+        (address.clone(), ServerRecord { replaced: true, ..record })
+    };
+    gone.take(joining).map(mark).collect()
+}
+
+/// The record of an address from the file that is tried again: nothing waits for it, and it must prove that it is ours.
+pub(in crate::sentinel) fn of_seed() -> ServerRecord {
+    ServerRecord {
+        absence: Some(Absence { up_to: 0, covered: true }),
+        replaced: true,
+        ..ServerRecord::default()
+    }
+}
+
+fn note_identity(
+    group: &Group,
+    registry: &Registry,
+    address: &Address,
+    facts: &Facts,
+    record: &mut ServerRecord,
+) {
+    let mut members = group.sets.iter().filter_map(|set| set.members.get(address));
+    if members.any(|member| Some(member) != facts.run_id.as_ref()) {
+        // An open sync set still counts the process that was here before.
+        return;
+    }
+    let known = record.listed_as.take().filter(|_| record.run_id == facts.run_id);
+    let mut others = aliases::same_process(group, registry, address);
+    record.listed_as = others.find(|other| other.is_ip()).cloned().or(known);
+    record.node = facts.node().map(str::to_owned);
+    record.run_id = facts.run_id.clone().filter(|_| record.node.is_some() || record.listed_as.is_some());
+}
+
+fn absence(
+    group: &Group,
+    address: &Address,
+    instance: &Instance,
+    master: &Facts,
+    now: Instant,
+) -> Option<Absence> {
+    if group.in_open_set(address) {
+        return None;
+    }
+    if instance.ownership.is_alias() {
+        return Some(Absence { up_to: 0, covered: true });
+    }
+    let committed = group.absence(address);
+    let away = committed.is_some() || subjective::suspect(instance, group, now) || instance.refuses_login();
+    let settled = group.sets.len() == 1 && !group.sync_set().members.is_empty();
+    let listed_as = group.servers.get(address).and_then(|record| record.listed_as.as_ref());
+    // As long as the master lists it, it may receive more.
+    let up_to = match master.lists(listed_as.unwrap_or(address)) {
+        true => Offset::MAX,
+        false => last_write(master).min(committed.map_or(Offset::MAX, |absence| absence.up_to)),
+    };
+    away.then(|| Absence { up_to, covered: settled || committed.is_some_and(|absence| absence.covered) })
+}
+
+/// Pings and acknowledgement requests after the last write raise the offset and are no data.
+fn last_write(master: &Facts) -> Offset {
+    master
+        .bundled
+        .as_ref()
+        .and_then(|bundled| bundled.wrote)
+        .filter(|wrote| *wrote > 0)
+        .unwrap_or(master.offset)
+}

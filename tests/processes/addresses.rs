@@ -1,0 +1,255 @@
+//! Servers change their addresses, and other installations get the old ones (guarantee P10).
+
+use super::fleet::{Data, Fleet, GROUP, PATIENCE, Plan, Process};
+use super::wire::Wire;
+use crate::support::free_port;
+use std::fs;
+
+pub(super) fn get(port: u16, key: &str) -> Option<String> {
+    Wire::once(port, &["GET", key])?.as_str().map(str::to_owned)
+}
+
+pub(super) fn info(port: u16, field: &str) -> Option<String> {
+    let reply = Wire::once(port, &["INFO"])?;
+    reply.as_str()?.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':').map(str::to_owned))
+}
+
+/// Writes the key and waits until so many replicas have confirmed it.
+pub(super) fn confirm(fleet: &Fleet, master: u16, key: &str, value: &str, replicas: i64) {
+    fleet.wait("the write is confirmed", PATIENCE, || {
+        let Some(mut wire) = Wire::connect(master, PATIENCE) else { return false };
+        wire.call(&["SET", key, value]).is_some_and(|reply| reply.is_ok())
+            && wire.call(&["WAIT", &replicas.to_string(), "1000"]).and_then(|reply| reply.as_integer())
+                >= Some(replicas)
+    });
+}
+
+pub(super) fn plan(data: Data) -> Plan {
+    Plan { data, ..Plan::default() }
+}
+
+/// Two installations, both with a group `mymaster`. Each holds the key `owner`.
+fn two_installations(plan: &Plan) -> (Fleet, Fleet) {
+    let (ours, theirs) =
+        (Fleet::start(plan), Fleet::start(&Plan { nodes: 2, data: plan.data, ..Plan::default() }));
+    confirm(&ours, ours.data[0].port, "owner", "us", 2);
+    confirm(&theirs, theirs.data[0].port, "owner", "them", 1);
+    (ours, theirs)
+}
+
+/// While our sentinels are stopped, a new server of theirs takes the address of `ours.data[index]`.
+fn reuse_address(ours: &mut Fleet, theirs: &mut Fleet, plan: &Plan, index: usize, as_master: bool) -> u16 {
+    ours.sentinels.iter_mut().for_each(Process::terminate);
+    let port = ours.data[index].port;
+    ours.data[index].kill();
+    theirs.add_server(plan, port, Some(theirs.data[0].port));
+    theirs.await_sync_set(&[theirs.data[1].port, port]);
+    if as_master {
+        let (old, to) = (theirs.data[0].port, format!("127.0.0.1:{port}"));
+        theirs.order(theirs.sentinels[0].port, &["SENTINEL", "FAILOVER", GROUP, "TO", &to]);
+        theirs.await_switch(old, PATIENCE);
+        theirs.await_replicas(port);
+    }
+    ours.sentinels.iter_mut().for_each(Process::start);
+    port
+}
+
+fn assert_apart(ours: &Fleet, theirs: &Fleet) {
+    for (fleet, owner) in [(ours, "us"), (theirs, "them")] {
+        for server in fleet.data.iter().filter(|server| server.is_running()) {
+            assert_eq!(get(server.port, "owner").as_deref(), Some(owner), "{}", ours.logs());
+        }
+    }
+}
+
+fn a_replicas_address_is_reused(data: Data, as_master: bool) {
+    let plan = plan(data);
+    let (mut ours, mut theirs) = two_installations(&plan);
+    let port = reuse_address(&mut ours, &mut theirs, &plan, 2, as_master);
+    ours.wait("the address is reported and then forgotten", PATIENCE, || {
+        ours.has_logged("+foreign-data")
+            && ours.group_status().replicas.iter().all(|at| at.address.port != port)
+    });
+    assert_eq!(ours.master(), Some(ours.data[0].port));
+    assert_eq!(theirs.master(), Some(if as_master { port } else { theirs.data[0].port }));
+    assert_apart(&ours, &theirs);
+}
+
+#[test]
+fn another_groups_bundled_master_is_not_adopted() {
+    a_replicas_address_is_reused(Data::Bundled, true);
+}
+
+#[test]
+fn another_groups_bundled_replica_is_not_repointed() {
+    a_replicas_address_is_reused(Data::Bundled, false);
+}
+
+#[test]
+fn another_groups_stock_master_is_not_demoted() {
+    a_replicas_address_is_reused(Data::Stock, true);
+}
+
+#[test]
+fn another_groups_stock_replica_is_not_repointed() {
+    a_replicas_address_is_reused(Data::Stock, false);
+}
+
+#[test]
+fn a_master_whose_address_went_to_another_group_is_replaced() {
+    let plan = plan(Data::Bundled);
+    let (mut ours, mut theirs) = two_installations(&plan);
+    let port = reuse_address(&mut ours, &mut theirs, &plan, 0, true);
+    let (successor, _) = ours.await_switch(port, PATIENCE);
+    confirm(&ours, successor, "after", "yes", 1);
+    assert_eq!(theirs.master(), Some(port));
+    assert_apart(&ours, &theirs);
+}
+
+/// Only the connections of its own sentinels tell it from a server of ours that restarted empty.
+#[test]
+fn an_empty_stock_master_that_another_fleet_watches_is_left_alone() {
+    let mut ours = Fleet::start(&plan(Data::Stock));
+    let mut theirs = Fleet::start(&Plan { nodes: 1, ..plan(Data::Stock) });
+    ours.sentinels.iter_mut().for_each(Process::terminate);
+    ours.data[2].kill();
+    let port = ours.data[2].port;
+    theirs.add_server(&plan(Data::Stock), port, None);
+    theirs.order(
+        theirs.sentinels[0].port,
+        &["SENTINEL", "MONITOR", "second", "127.0.0.1", &port.to_string(), "2"],
+    );
+    theirs.wait("its sentinels are connected", PATIENCE, || {
+        let clients = Wire::once(port, &["CLIENT", "LIST"]);
+        clients.is_some_and(|list| list.as_str().unwrap_or("").matches("name=sentinel-").count() == 3)
+    });
+    ours.sentinels.iter_mut().for_each(Process::start);
+    ours.wait("it is reported", PATIENCE, || ours.has_logged("sentinels of another fleet watch it"));
+    assert_eq!(info(port, "role").as_deref(), Some("master"));
+}
+
+/// Down-after is long: nothing here may wait for it.
+fn a_rollout_with_the_master_last(data: Data) {
+    let plan = Plan { down_after_ms: 600_000, ..plan(data) };
+    let mut fleet = Fleet::start(&plan);
+    let master = fleet.data[0].port;
+    confirm(&fleet, master, "k", "v", 2);
+    let mut replicas = [fleet.data[1].port, fleet.data[2].port];
+    for index in 0..2 {
+        fleet.data[index + 1].terminate();
+        replicas[index] = free_port();
+        fleet.add_server(&plan, replicas[index], Some(master));
+        fleet.await_sync_set(&replicas);
+    }
+    fleet.wait("the old addresses do not make the group unwell", PATIENCE, || {
+        let explained = Wire::once(fleet.sentinels[0].port, &["SENTINEL", "EXPLAIN", GROUP]);
+        let rule_is_met = explained.is_some_and(|text| text.as_str().unwrap_or("").contains("rule is met"));
+        rule_is_met && fleet.group_status().situation == "ok"
+    });
+    assert_eq!(fleet.group_status().sync_quorum, 1);
+    assert!(!fleet.has_logged("+sync-quorum-raised"));
+    fleet.data[0].terminate();
+    let (successor, _) = fleet.await_switch(master, PATIENCE);
+    assert_eq!(get(successor, "k").as_deref(), Some("v"));
+}
+
+#[test]
+fn a_rollout_of_bundled_servers_keeps_the_quorum_and_fails_over() {
+    a_rollout_with_the_master_last(Data::Bundled);
+}
+
+#[test]
+fn a_rollout_of_stock_servers_keeps_the_quorum_and_fails_over() {
+    a_rollout_with_the_master_last(Data::Stock);
+}
+
+#[test]
+fn a_quorum_raised_by_live_servers_is_reported() {
+    let mut fleet = Fleet::start(&Plan::default());
+    fleet.add_server(&Plan::default(), free_port(), Some(fleet.data[0].port));
+    fleet.wait("the warning is logged", PATIENCE, || fleet.has_logged("+sync-quorum-raised"));
+    fleet.wait("the status says so", PATIENCE, || fleet.group_status().summary.contains("needs WAIT 2"));
+}
+
+fn durable() -> Plan {
+    Plan { append_only: true, ..Plan::default() }
+}
+
+fn await_group_id(fleet: &Fleet) {
+    fleet.wait("every server has the group's id", PATIENCE, || {
+        let mut running = fleet.data.iter().filter(|server| server.is_running());
+        running.all(|server| info(server.port, "vedette_group_id").is_some_and(|id| !id.is_empty()))
+    });
+}
+
+/// One replica gets the old address of the other, so that only the node uuid tells who was read.
+#[test]
+fn everything_restarts_with_its_directories_at_other_addresses() {
+    let mut fleet = Fleet::start(&durable());
+    let master = fleet.data[0].port;
+    confirm(&fleet, master, "k", "v", 2);
+    await_group_id(&fleet);
+    fleet.sentinels.iter_mut().chain(fleet.data.iter_mut().rev()).for_each(Process::terminate);
+    let swapped = fleet.data[2].port;
+    fleet.data[1].move_to(swapped);
+    fleet.data[2].move_to(free_port());
+    fleet.data.iter_mut().chain(&mut fleet.sentinels).for_each(Process::start);
+    fleet.wait("the master keeps its role", PATIENCE, || fleet.has_logged("+master-reconfirmed"));
+    fleet.await_sync_set(&[fleet.data[1].port, fleet.data[2].port]);
+    fleet.wait("the address that was left is forgotten", PATIENCE, || {
+        fleet.group_status().replicas.len() == 2
+    });
+    assert_eq!(get(master, "k").as_deref(), Some("v"));
+    assert!(!fleet.has_logged("+data-loss-risk"), "{}", fleet.logs());
+}
+
+#[test]
+fn a_replaced_replica_does_not_block_a_restart_of_all_servers() {
+    let mut fleet = Fleet::start(&durable());
+    let master = fleet.data[0].port;
+    fleet.data[2].kill();
+    fleet.add_server(&durable(), free_port(), Some(master));
+    fleet.data.remove(2);
+    fleet.await_sync_set(&[fleet.data[1].port, fleet.data[2].port]);
+    fleet.wait("the old address is down", PATIENCE, || fleet.has_logged("+sdown"));
+    confirm(&fleet, master, "k", "v", 2);
+    fleet.sentinels.iter_mut().chain(fleet.data.iter_mut().rev()).for_each(Process::terminate);
+    fleet.data.iter_mut().chain(&mut fleet.sentinels).for_each(Process::start);
+    fleet.wait("the master keeps its role", PATIENCE, || fleet.has_logged("+master-reconfirmed"));
+    confirm(&fleet, master, "after", "yes", 2);
+    assert_eq!(get(master, "k").as_deref(), Some("v"));
+    assert!(!fleet.has_logged("+data-loss-risk"), "{}", fleet.logs());
+}
+
+/// The old master returns as a replica, which the new master lists by IP address.
+#[test]
+fn a_configured_host_name_is_kept_and_counts_for_wait() {
+    let mut fleet = Fleet::launch(&Plan::default());
+    let first = fleet.data[0].port;
+    for (index, sentinel) in fleet.sentinels.iter_mut().enumerate() {
+        sentinel.kill();
+        let name = format!("sentinel-{}", index + 1);
+        let _ = fs::remove_dir_all(fleet.dir.path().join(&name));
+        let file = fleet.dir.path().join(format!("{name}.yaml"));
+        let text = fs::read_to_string(&file).unwrap();
+        fs::write(file, text.replace(&format!("127.0.0.1:{first}"), &format!("localhost:{first}"))).unwrap();
+    }
+    fleet.sentinels.iter_mut().for_each(Process::start);
+    fleet.await_ready(2);
+    fleet.fail_over(PATIENCE);
+    let master = fleet.master().unwrap();
+    fleet.wait("the name is in the sync set, and its IP address is not listed", PATIENCE, || {
+        let group = fleet.group_status();
+        let by_name = group.sync_set.iter().any(|member| member.host == "localhost");
+        by_name && group.sync_set.len() == 2 && fleet.has_logged("-slave")
+    });
+    confirm(&fleet, master, "k", "v", 2);
+    let hosts: Vec<String> = fleet
+        .group_status()
+        .replicas
+        .into_iter()
+        .filter(|at| at.address.port == first)
+        .map(|at| at.address.host)
+        .collect();
+    assert_eq!(hosts, ["localhost"]);
+}

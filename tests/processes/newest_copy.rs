@@ -1,0 +1,133 @@
+//! The newest copy of the data survives Redis' own commands, restarts, and replicas that may not be master.
+
+use super::addresses::{confirm, get, info, plan};
+use super::fleet::{Data, Fleet, GROUP, PATIENCE, Plan};
+use super::wire::Wire;
+use crate::support::free_port;
+
+fn ok(port: u16, words: &[&str]) {
+    let reply = Wire::once(port, words);
+    assert!(reply.as_ref().is_some_and(|reply| reply.error().is_none()), "{words:?}: {reply:?}");
+}
+
+#[test]
+fn the_fleet_follows_redis_own_failover_command() {
+    let fleet = Fleet::start(&plan(Data::Stock));
+    let [old, third, target] = [0, 1, 2].map(|index| fleet.data[index].port);
+    confirm(&fleet, old, "before", "yes", 2);
+    fleet.data[1].stop();
+    ok(old, &["FAILOVER", "TO", "127.0.0.1", &target.to_string()]);
+    confirm(&fleet, target, "after", "yes", 1);
+    fleet.data[1].resume();
+    assert_eq!(fleet.await_switch(old, PATIENCE).0, target);
+    fleet.await_replicas(target);
+    for port in [old, third, target] {
+        fleet.wait("every server has the write", PATIENCE, || get(port, "after").is_some());
+    }
+    assert!(!fleet.has_logged("+data-loss-risk"), "{}", fleet.logs());
+    assert_eq!(fleet.group_status().policy.failovers_counted, 0);
+}
+
+/// The lead is larger than the backlog and the socket buffers, so only a full sync can fetch it.
+fn a_replica_with_priority_zero_is_ahead(master: Data, behind: Data, ahead: Data) {
+    let mut fleet = Fleet::start(&Plan { nodes: 1, down_after_ms: 20_000, ..plan(master) });
+    let [old, local, remote] = [fleet.data[0].port, free_port(), free_port()];
+    fleet.add_server(&plan(behind), local, Some(old));
+    fleet.add_server(&plan(ahead), remote, Some(old));
+    fleet.await_sync_set(&[local, remote]);
+    ok(remote, &["CONFIG", "SET", "replica-priority", "0", "repl-diskless-sync-delay", "0"]);
+    fleet.data[1].stop();
+    let filler = "x".repeat(1 << 20);
+    (0..30).for_each(|_| fleet.write(old, &["SET", "filler", &filler]));
+    confirm(&fleet, old, "last", "yes", 1);
+    fleet.data[0].kill();
+    fleet.data[1].resume();
+    assert_eq!(fleet.await_switch(old, PATIENCE).0, local);
+    assert_eq!(get(local, "last").as_deref(), Some("yes"));
+    assert!(
+        fleet.has_logged("-failover-abort-caught-up") && !fleet.has_logged("+data-loss-risk"),
+        "{}",
+        fleet.logs()
+    );
+    fleet.wait("the source follows the new master", PATIENCE, || {
+        info(remote, "master_port") == Some(local.to_string())
+    });
+}
+
+#[test]
+fn the_tail_is_fetched_between_bundled_replicas() {
+    a_replica_with_priority_zero_is_ahead(Data::Bundled, Data::Bundled, Data::Bundled);
+}
+
+#[test]
+fn the_tail_is_fetched_between_stock_replicas() {
+    a_replica_with_priority_zero_is_ahead(Data::Stock, Data::Stock, Data::Stock);
+}
+
+#[test]
+fn the_tail_is_fetched_from_a_stock_replica_for_a_bundled_one() {
+    a_replica_with_priority_zero_is_ahead(Data::Bundled, Data::Bundled, Data::Stock);
+}
+
+#[test]
+fn the_tail_is_fetched_from_a_bundled_replica_for_a_stock_one() {
+    a_replica_with_priority_zero_is_ahead(Data::Stock, Data::Stock, Data::Bundled);
+}
+
+/// The stopped servers stay away, so only the announcement of the shutdown keeps the failovers out of the count.
+#[test]
+fn clean_stops_do_not_use_up_the_failover_limit() {
+    let mut fleet = Fleet::start(&Plan::default());
+    fleet.order(fleet.sentinels[0].port, &["SENTINEL", "SET", GROUP, "failovers-max", "1"]);
+    for replicas in [2, 1] {
+        let master = fleet.master().unwrap();
+        confirm(&fleet, master, "k", "v", replicas);
+        let index = fleet.index_of(master);
+        fleet.data[index].terminate();
+        fleet.await_switch(master, PATIENCE);
+    }
+    assert_eq!(fleet.group_status().policy.failovers_counted, 0);
+}
+
+#[test]
+fn an_emptied_master_is_not_named_during_maintenance() {
+    let mut fleet = Fleet::start(&Plan::default());
+    let old = fleet.data[0].port;
+    confirm(&fleet, old, "k", "v", 2);
+    fleet.order(fleet.sentinels[0].port, &["SENTINEL", "PAUSE", GROUP]);
+    fleet.data[0].kill();
+    fleet.add_server(&Plan::default(), old, None);
+    fleet.wait("no sentinel names it", PATIENCE, || {
+        fleet.group_status().master_withheld && fleet.sentinels.iter().all(|s| fleet.named_by(s).is_none())
+    });
+    assert!(fleet.group_field(fleet.sentinels[0].port, "flags").contains("s_down"));
+    fleet.order(fleet.sentinels[0].port, &["SENTINEL", "RESUME", GROUP]);
+    let (successor, _) = fleet.await_switch(old, PATIENCE);
+    assert_eq!(get(successor, "k").as_deref(), Some("v"));
+}
+
+/// The replica has fewer databases than its master, so it cannot apply a SELECT.
+#[test]
+fn a_replica_that_cannot_apply_leaves_the_sync_set_and_says_why() {
+    let mut fleet = Fleet::start(&Plan { down_after_ms: 600_000, ..Plan::default() });
+    let [master, sound, limited] = [0, 1, 2].map(|index| fleet.data[index].port);
+    fleet.data[2].terminate();
+    fleet.await_sync_set(&[sound]);
+    fleet.data[2].add_arguments(&["--databases", "2"]);
+    fleet.data[2].start();
+    fleet.await_sync_set(&[sound, limited]);
+    let mut wire = Wire::connect(master, PATIENCE).unwrap();
+    assert!(wire.call(&["SELECT", "5"]).unwrap().is_ok());
+    fleet.wait("the write is taken", PATIENCE, || wire.call(&["SET", "k", "v"]).unwrap().is_ok());
+    fleet.await_sync_set(&[sound]);
+    fleet.wait("the reason is reported", PATIENCE, || {
+        fleet.has_logged("+replica-apply-error")
+            && fleet.group_status().summary.contains("acknowledges nothing")
+    });
+    assert_eq!(wire.call(&["WAIT", "2", "200"]).unwrap().as_integer().map(|count| count < 2), Some(true));
+
+    fleet.data[2].kill();
+    fleet.add_server(&Plan::default(), limited, Some(master));
+    fleet.await_sync_set(&[sound, limited]);
+    fleet.wait("its end is reported", PATIENCE, || fleet.has_logged("-replica-apply-error"));
+}
