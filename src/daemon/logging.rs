@@ -5,6 +5,8 @@
 //! stdout stays free for what a command prints, or to the file that a data server was given. Has never
 //! heard of what is logged.
 
+use super::log_lines::SingleLine;
+use crate::stdx::text::one_line;
 use slog::{Drain, Level, Logger, Never, OwnedKVList, Record, o};
 use std::fs::File;
 use std::io::{self, Write};
@@ -100,7 +102,7 @@ pub fn start(format: LogFormat, level: LogLevel) -> (Logger, LogGuard) {
         LogFormat::Json => spawn(slog_json::Json::default(io::stderr()).ignore_res(), level),
         LogFormat::Journal => spawn(Journal::new(io::stderr()).ignore_res(), level),
         LogFormat::Terminal | LogFormat::Auto => {
-            let decorator = slog_term::TermDecorator::new().stderr().build();
+            let decorator = SingleLine(slog_term::TermDecorator::new().stderr().build());
             let lines =
                 slog_term::FullFormat::new(decorator).use_utc_timestamp().use_original_order().build();
             spawn(lines.ignore_res(), level)
@@ -118,7 +120,7 @@ pub fn start_in_file(path: PathBuf, format: LogFormat, level: LogLevel) -> io::R
         LogFormat::Json => spawn(slog_json::Json::default(lines).ignore_res(), level),
         LogFormat::Journal => spawn(Journal::new(lines).ignore_res(), level),
         LogFormat::Terminal | LogFormat::Auto => {
-            let decorator = slog_term::PlainDecorator::new(lines);
+            let decorator = SingleLine(slog_term::PlainDecorator::new(lines));
             let lines =
                 slog_term::FullFormat::new(decorator).use_utc_timestamp().use_original_order().build();
             spawn(lines.ignore_res(), level)
@@ -196,7 +198,7 @@ impl<W: Write> Drain for Journal<W> {
         slog::KV::serialize(&record.kv(), record, &mut pairs).map_err(io::Error::other)?;
         slog::KV::serialize(values, record, &mut pairs).map_err(io::Error::other)?;
         // A line break would start a record without priority.
-        let mut line = line.replace('\n', "\\n");
+        let mut line = one_line(&line).into_owned();
         line.push('\n');
         self.out.borrow_mut().write_all(line.as_bytes())
     }

@@ -16,6 +16,7 @@ mod freeing;
 mod guarded_http;
 mod loading;
 pub mod lock;
+mod log_lines;
 pub mod logging;
 mod machine;
 mod master_of;

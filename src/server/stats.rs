@@ -71,9 +71,13 @@ impl Stats {
         let code = text.split(' ').next().unwrap_or_default();
         if let Some(count) = self.errors.get_mut(code) {
             *count += 1;
-        } else if self.errors.len() < ERROR_CODES_MAX {
-            // Scripts choose their own.
-            self.errors.insert(code.chars().take(64).collect(), 1);
+            return;
+        }
+        // Scripts choose their own codes, and a code becomes a field name in INFO.
+        let safe = |c: char| if c.is_ascii_graphic() && c != ':' && c != '#' { c } else { '_' };
+        let code: String = code.chars().take(64).map(safe).collect();
+        if self.errors.len() < ERROR_CODES_MAX || self.errors.contains_key(&code) {
+            *self.errors.entry(code).or_default() += 1;
         }
     }
 

@@ -12,6 +12,7 @@ pub mod prefetch;
 pub mod queue;
 pub mod sha1;
 pub mod tally;
+pub(crate) mod text;
 pub mod time;
 pub mod words;
 

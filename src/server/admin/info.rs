@@ -5,6 +5,7 @@ use crate::commands::CommandError;
 use crate::model::info::InfoWriter;
 use crate::resp::Writer;
 use crate::session::{Class, Session};
+use crate::stdx::text::one_line;
 use crate::stdx::time::Now;
 
 type Section = fn(&Server, Now, &mut InfoWriter);
@@ -87,8 +88,8 @@ fn server(server: &Server, now: Now, out: &mut InfoWriter) {
         .field("hz", server.config.hz)
         .field("configured_hz", server.config.hz)
         .field("lru_clock", (now.wall.as_millis() / 1000) & 0x00ff_ffff)
-        .field("executable", &server.admin.place.executable)
-        .field("config_file", &server.admin.place.config_file)
+        .field("executable", one_line(&server.admin.place.executable))
+        .field("config_file", one_line(&server.admin.place.config_file))
         .field("io_threads_active", u8::from(server.config.io_threads > 1));
     if let Some(left_ms) = server.admin.ending.left_ms(now.mono) {
         out.field("shutdown_in_milliseconds", left_ms);
@@ -104,7 +105,7 @@ fn listeners(server: &Server, out: &mut InfoWriter) {
     let unix = config.unix.path.as_ref().map(|path| format!("name=unix,bind={}", path.display()));
     let all = [by_port("tcp", config.port), unix, by_port("tls", config.tls_port)];
     for (index, listener) in all.into_iter().flatten().enumerate() {
-        out.field(&format!("listener{index}"), listener);
+        out.field(&format!("listener{index}"), one_line(&listener));
     }
 }
 

@@ -1,0 +1,20 @@
+//! Text from outside, made safe for formats that are read line by line.
+
+use std::borrow::Cow;
+
+/// Replaces control characters and Unicode line separators by escapes such as `\n`.
+pub(crate) fn one_line(text: &str) -> Cow<'_, str> {
+    let needs_escape = |c: char| (c.is_control() && c != '\t') || matches!(c, '\u{2028}' | '\u{2029}');
+    if !text.contains(needs_escape) {
+        return Cow::Borrowed(text);
+    }
+    let mut line = String::with_capacity(text.len() + 8);
+    for c in text.chars() {
+        if needs_escape(c) {
+            line.extend(c.escape_default());
+        } else {
+            line.push(c);
+        }
+    }
+    Cow::Owned(line)
+}
