@@ -4,7 +4,7 @@ use super::clock;
 use super::engine::Engine;
 use crate::model::{Address, Offset, ReplId};
 use crate::net::replica_link::Follower;
-use crate::rdb::Loaded;
+use crate::rdb::{Loaded, RdbError};
 use crate::server::Server;
 use crate::server::replication::apply::Applied;
 use crate::server::replication::handshake::{Fault, Membership, Terms};
@@ -56,12 +56,7 @@ impl Follower for Engine {
         replid: ReplId,
         offset: Offset,
     ) -> Result<(), LinkFault> {
-        let stream_db = data.position.as_ref().map_or(0, |position| position.stream_db);
-        self.with(|server, now| {
-            server.link_install(now, generation, data.keyspace, stream_db, replid, offset)?;
-            server.take_functions(&data.functions);
-            Ok(())
-        })
+        self.with(|server, now| server.link_install_snapshot(now, generation, data, replid, offset))
     }
 
     fn stream(&self, generation: u64, bytes: &[u8]) -> Result<Applied, LinkFault> {
@@ -81,6 +76,14 @@ impl Follower for Engine {
 
     fn hash_seed(&self) -> crate::rdb::Ground {
         self.with(|server, _| server.link_seed())
+    }
+
+    fn snapshot_failed(&self, generation: u64, error: &RdbError) {
+        self.with(|server, now| server.link_snapshot_failed(now, generation, error));
+    }
+
+    fn retry_delay(&self) -> Duration {
+        self.with(|server, now| server.link_retry_delay(now))
     }
 
     fn membership(&self) -> Option<Membership> {

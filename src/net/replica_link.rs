@@ -45,6 +45,12 @@ pub trait Follower: Send + Sync + 'static {
     fn synced(&self, generation: u64) -> Result<Option<Offset>, LinkFault>;
     /// Seeds the hashing of a keyspace that is read from a stranger.
     fn hash_seed(&self) -> rdb::Ground;
+    /// The snapshot of a full sync cannot be decoded; [`Follower::down`] comes after it.
+    fn snapshot_failed(&self, _generation: u64, _error: &rdb::RdbError) {}
+    /// The backoff that remains after the master's data could not be applied.
+    fn retry_delay(&self) -> Duration {
+        Duration::ZERO
+    }
     /// The group to compare with the master's in the handshake.
     fn membership(&self) -> Option<Membership> {
         None
@@ -137,7 +143,12 @@ async fn follow<F: Follower>(link: Link<'_, F>) {
         return link.announce_to_all(&peers).await;
     }
     let mut pause = RETRY_FIRST;
-    while let Some(terms) = link.follower.terms(link.generation) {
+    loop {
+        // Also before the first attempt: a repeated order starts a new link, and must not skip the backoff.
+        while let Some(delay) = Some(link.follower.retry_delay()).filter(|delay| !delay.is_zero()) {
+            tokio::time::sleep(delay).await;
+        }
+        let Some(terms) = link.follower.terms(link.generation) else { return };
         let End::Fault { why, synced } = link.attempt(terms).await else { return };
         if link.follower.down(link.generation, &why).is_err() {
             return;

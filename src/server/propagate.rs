@@ -18,6 +18,8 @@ pub struct Propagation {
     /// Inside EXEC: what is fed stands between MULTI and EXEC.
     pub in_exec: bool,
     opened: bool,
+    /// A command that a script called has failed. Reset by whoever needs to know, before it runs the script.
+    pub(in crate::server) script_call_failed: bool,
     /// A script calls a command: what would be fed waits for its end.
     pub capture: Option<Capture>,
 }

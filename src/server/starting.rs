@@ -137,6 +137,8 @@ impl Server {
         let master = matches!(self.replication.role, Role::Master) && following.is_none();
         // A stream that is at a database which is no longer here cannot go on.
         let position = position.filter(|position| position.stream_db < self.keyspace.databases());
+        // Without one of its libraries the data is not what the history holds at that offset.
+        let position = position.filter(|_| !self.functions.is_incomplete);
         // Without a place in a history an awaiting server has nothing that it could vouch for.
         self.replication.synced = master || position.is_some();
         let position = position.and_then(|position| {

@@ -34,7 +34,7 @@ impl<F: Follower> Link<'_, F> {
             image.push(took.image).await;
             if image.is_over() && early.is_none() {
                 // What is wrong with it shows before its end.
-                early = Some(decoded(image.outcome().await)?);
+                early = Some(self.decoded(image.outcome().await)?);
             }
             if let Some(rest) = took.rest {
                 wire.buffer = rest;
@@ -56,7 +56,7 @@ impl<F: Follower> Link<'_, F> {
             None => loop {
                 // While the rest is decoded the master sees that we live.
                 match timeout(ACK_PERIOD, image.outcome()).await {
-                    Ok(outcome) => break decoded(outcome)?,
+                    Ok(outcome) => break self.decoded(outcome)?,
                     Err(_) => wire.send_bytes(b"\n").await?,
                 }
             },
@@ -64,10 +64,11 @@ impl<F: Follower> Link<'_, F> {
         self.follower.install(self.generation, loaded, replid, offset)?;
         Ok(())
     }
-}
 
-fn decoded(outcome: Option<Result<Loaded, rdb::RdbError>>) -> Result<Loaded, End> {
-    outcome
-        .ok_or_else(|| fault_of("reading the image failed: its thread panicked"))?
-        .map_err(|error| fault_of(format!("the master's image is not taken: {error}")))
+    fn decoded(&self, outcome: Option<Result<Loaded, rdb::RdbError>>) -> Result<Loaded, End> {
+        outcome
+            .ok_or_else(|| fault_of("reading the image failed: its thread panicked"))?
+            .inspect_err(|error| self.follower.snapshot_failed(self.generation, error))
+            .map_err(|error| fault_of(format!("the master's image is not taken: {error}")))
+    }
 }

@@ -8,6 +8,7 @@
 //! refusing writes. Has never heard of file names and manifests: those are the disk's.
 
 pub mod base;
+mod checkpoint;
 pub mod feed;
 mod pace;
 pub mod queue;

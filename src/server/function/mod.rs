@@ -30,6 +30,8 @@ pub struct Functions {
     libraries: BTreeMap<String, Library>,
     /// The request that a running function answers: FUNCTION STATS tells it.
     request: Vec<Box<[u8]>>,
+    /// A library of the snapshot that was loaded at the start is missing.
+    pub(in crate::server) is_incomplete: bool,
 }
 
 impl Functions {

@@ -27,6 +27,7 @@ impl Server {
             let result = self.functions.load(text, false, Patience::unlimited(), &mut said);
             self.tell_said(said);
             if let Err(why) = result {
+                self.functions.is_incomplete = true;
                 let first = text.split(|&byte| byte == b'\n').next().unwrap_or_default();
                 let first = String::from_utf8_lossy(&first[..first.len().min(100)]).into_owned();
                 self.log(
@@ -35,6 +36,17 @@ impl Server {
                 );
             }
         }
+    }
+
+    /// Loads the libraries of a master's snapshot beside the current ones. A replica needs every one of them,
+    /// because it acknowledges the offset of the snapshot.
+    pub(in crate::server) fn load_all_functions(&mut self, texts: &[Vec<u8>]) -> Result<Functions, String> {
+        let (mut functions, mut said) = (Functions::default(), Vec::new());
+        let result = texts
+            .iter()
+            .try_for_each(|text| functions.load(text, false, Patience::unlimited(), &mut said).map(drop));
+        self.tell_said(said);
+        result.map(|()| functions)
     }
 
     pub(super) fn tell_said(&mut self, said: super::load::Said) {

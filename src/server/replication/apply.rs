@@ -1,15 +1,16 @@
 //! The master's stream carried out: its commands change the data here as they did there, and its bytes go on
 //! to our own replicas, word for word.
 //!
-//! Promises: a transaction is carried out whole or not yet; a command or a database that this server does not have
-//! ends the link, before anything of its transaction is done, for to pass over it would lose data.
+//! The offset advances only past commands and transactions that were applied in full. The first one that fails ends
+//! the link, and neither it nor anything after it is acknowledged, passed on or written to the append-only file.
 
 use super::Role;
+use super::apply_error::{command_name, describe_reply, is_conditional_write, is_raised_by_script};
 use super::upstream::LinkFault;
 use crate::model::Offset;
 use crate::resp::{Argv, Batch, Limits, Writer};
+use crate::server::Server;
 use crate::server::table::{CommandId, Run};
-use crate::server::{Level, Server};
 use crate::session::Session;
 use crate::stdx::number::parse_i64;
 use crate::stdx::time::{Instant, Now};
@@ -31,6 +32,8 @@ struct Progress {
     done: usize,
     acknowledge: bool,
     awaits_exec: bool,
+    /// The transaction or script that failed had already changed data.
+    is_partial: bool,
 }
 
 impl Server {
@@ -46,19 +49,16 @@ impl Server {
         }
         let mut parser = std::mem::take(&mut self.replication.current(generation)?.parser);
         let mut batch = Batch::default();
-        batch
+        let parsed = batch
             .fill(&mut parser, buffer, &Limits::TRUSTED, usize::MAX)
-            .map_err(|error| LinkFault::Protocol(error.to_string()))?;
+            .map_err(|error| LinkFault::Protocol(error.to_string()));
         let Role::Replica(mut upstream) = std::mem::replace(&mut self.replication.role, Role::Awaiting)
         else {
             return Err(LinkFault::Stale);
         };
         let wrote_before = self.propagation.writes;
-        let mut progress = Progress { done: 0, acknowledge: false, awaits_exec: false };
-        let result = self.apply(now, &mut upstream.session, &batch, buffer, &mut progress);
-        if result.is_err() {
-            self.end_exec(upstream.session.db);
-        }
+        let mut progress = Progress { done: 0, acknowledge: false, awaits_exec: false, is_partial: false };
+        let result = self.apply(now, &mut upstream.session, &batch, buffer, &mut progress).and(parsed);
         // It stands behind all that was whole; what was left of that is cut again.
         if progress.done == batch.len() {
             upstream.parser = parser;
@@ -69,6 +69,13 @@ impl Server {
         self.replication.stream.repeat(&buffer[..consumed]);
         if self.propagation.writes != wrote_before {
             self.replication.stream.has_written();
+        }
+        if let Err(fault) = &result {
+            // Replicas and the append-only file get what was applied in full, with its offset. The failure is recorded
+            // before the turn ends, because that may start a snapshot, which must have no offset after a partial write.
+            self.flush_log(now);
+            self.replication.flush(now);
+            self.stream_failed(now, fault, progress.is_partial);
         }
         self.serve_ready(now);
         self.end_of_turn(now);
@@ -107,13 +114,24 @@ impl Server {
                     self.recognise(&batch.argv(index, buffer))?;
                 }
             }
+            let (checkpoint, writes, db) = (self.aof.checkpoint(), self.propagation.writes, session.db);
             for index in progress.done..end {
                 self.look_ahead_in(session.db, batch, index, buffer);
                 let argv = batch.argv(index, buffer);
-                if let Some(command) = self.apply_one(now, session, &argv, &mut scratch, progress)? {
-                    let done_at = clock();
-                    self.note_call(now, session, command, done_at.since(lap), &argv);
-                    lap = done_at;
+                match self.apply_one(now, session, &argv, &mut scratch, progress) {
+                    Ok(None) => {}
+                    Ok(Some(command)) => {
+                        let done_at = clock();
+                        self.note_call(now, session, command, done_at.since(lap), &argv);
+                        lap = done_at;
+                    }
+                    Err(fault) => {
+                        self.aof.roll_back(checkpoint);
+                        self.end_exec(session.db);
+                        session.db = db;
+                        progress.is_partial = self.propagation.writes != writes;
+                        return Err(fault);
+                    }
                 }
             }
             progress.done = end;
@@ -124,23 +142,28 @@ impl Server {
     /// The command that the words call, if a stream may hold it; `None`: a word between the servers.
     fn recognise(&self, argv: &Argv<'_>) -> Result<Option<CommandId>, LinkFault> {
         let Some(&name) = argv.first() else { return Ok(None) };
-        if ["ping", "multi", "exec", "replconf"].iter().any(|word| name.eq_ignore_ascii_case(word.as_bytes()))
-        {
+        let is = |word: &[u8]| name.eq_ignore_ascii_case(word);
+        // MULTI or EXEC with an option fails the arity check below: ignoring the option could change the result.
+        if is(b"ping") || is(b"replconf") || (argv.len() == 1 && (is(b"multi") || is(b"exec"))) {
             return Ok(None);
         }
-        let unknown = || LinkFault::UnknownCommand(String::from_utf8_lossy(name).into_owned());
+        let unknown = || LinkFault::UnknownCommand(command_name(name));
         let id = self.table.find(name).ok_or_else(unknown)?;
         let entry = self.table.entry(id);
         // Handlers rely on it, and what a master sends was not looked at by anybody.
         if !entry.spec.arity.accepts(argv.len()) {
-            let name = String::from_utf8_lossy(name);
-            let why = format!("'{name}' has {} words, which is no command", argv.len());
-            return Err(LinkFault::Protocol(why));
+            return Err(LinkFault::CommandFailed {
+                command: entry.spec.name,
+                reason: "wrong number of arguments",
+            });
         }
         // Libraries of functions are data of the server itself. Masters before 7 may send scripts as they
         // were called; these run to their end here, and do the same.
         match entry.run {
             Run::Server(_) if !is_replayed(entry.spec.name) => Err(unknown()),
+            Run::Session(_) if !matches!(entry.spec.name, "select" | "publish" | "spublish") => {
+                Err(unknown())
+            }
             _ => {
                 find_databases(&self.keyspace, entry.spec.name, argv)?;
                 Ok(Some(id))
@@ -175,13 +198,29 @@ impl Server {
         };
         scratch.clear();
         let mut out = Writer::new(scratch, session.protocol);
+        let writes = self.propagation.writes;
+        self.propagation.script_call_failed = false;
         self.call(now, session, id, argv, &mut out);
-        if scratch.first() == Some(&b'-') {
-            let text = String::from_utf8_lossy(scratch).trim_end().to_owned();
-            let name = String::from_utf8_lossy(name).into_owned();
-            self.log(Level::Error, format!("the master's '{name}' failed here: {text}"));
+        let wrote = self.propagation.writes != writes;
+        if !wrote || scratch.first() == Some(&b'-') || self.propagation.script_call_failed {
+            self.check_outcome(id, scratch, wrote)?;
         }
         Ok(Some(id))
+    }
+
+    /// For a command that gave an error or changed nothing: whether it did the same on the master.
+    fn check_outcome(&self, id: CommandId, reply: &[u8], wrote: bool) -> Result<(), LinkFault> {
+        let command = self.table.entry(id).spec.name;
+        let is_script = matches!(command, "eval" | "evalsha" | "fcall");
+        let reason = match reply.strip_prefix(b"-") {
+            // Also if the script caught the error with `redis.pcall`.
+            _ if self.propagation.script_call_failed => "a command in the script failed",
+            Some(error) if is_script && wrote && is_raised_by_script(error) => return Ok(()),
+            Some(error) => describe_reply(error),
+            None if is_conditional_write(command) => "it changed the master's data but not this server's",
+            None => return Ok(()),
+        };
+        Err(LinkFault::CommandFailed { command, reason })
     }
 }
 

@@ -200,7 +200,7 @@ fn replicaof(server: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out
         return Err("ERR REPLICAOF not allowed while failing over.".into());
     }
     if argv[1].eq_ignore_ascii_case(b"no") && argv[2].eq_ignore_ascii_case(b"one") {
-        server.become_master();
+        server.promote(now);
         out.ok();
         return Ok(());
     }

@@ -2,11 +2,14 @@
 //! set that was read. The link's task, with its socket, is a shell's; each call names the generation of its
 //! order, and a task of an earlier order is told that it is over.
 
+use super::apply_error::describe_snapshot;
 use super::handshake::{Membership, Terms};
 use super::upstream::{LinkFault, LinkPhase};
 use crate::model::{Address, Offset, ReplId};
+use crate::rdb::{Loaded, RdbError};
 use crate::resp::Parser;
 use crate::server::{Level, Server};
+use crate::stdx::text::one_line;
 use crate::stdx::time::{Duration, Now};
 use crate::store::Keyspace;
 
@@ -37,8 +40,8 @@ impl Server {
         let announce_ip = config.replica_announce_ip.clone();
         let source = config.stock.source_address;
         let stream = &self.replication.stream;
-        let position = (stream.is_active() && self.replication.synced)
-            .then(|| (stream.replid().clone(), stream.offset()));
+        let may_resume = self.replication.synced && !self.replication.recovery.needs_full_sync();
+        let position = (stream.is_active() && may_resume).then(|| (stream.replid().clone(), stream.offset()));
         let epoch = self.replication.supervision.epoch;
         let hands_over = self.replication.failover.is_handing();
         let common = Terms {
@@ -101,10 +104,19 @@ impl Server {
             }
             return Ok(());
         }
+        let was_syncing = matches!(self.replication.current(generation)?.phase, LinkPhase::Sync { .. });
+        let recovery = &mut self.replication.recovery;
+        // No attempt runs during a delay, so a delay means that this attempt's failure is already recorded and logged.
+        let is_recorded = !recovery.delay(now.mono).is_zero();
+        recovery.link_down(now.mono);
+        if was_syncing && !is_recorded {
+            // Each attempt costs the master a snapshot. Valkey aborts every one while it has data that our RDB version cannot hold.
+            recovery.back_off(now.mono);
+        }
         let upstream = self.replication.current(generation)?;
         upstream.phase = LinkPhase::Down;
         upstream.down_since.get_or_insert(now.mono);
-        if std::mem::take(&mut upstream.shows) {
+        if std::mem::take(&mut upstream.shows) || is_recorded {
             return Ok(());
         }
         upstream.stranded = why.contains("NOMASTERLINK");
@@ -119,6 +131,70 @@ impl Server {
         Ok(())
     }
 
+    /// How long the link must wait before its next attempt.
+    pub fn link_retry_delay(&self, now: Now) -> Duration {
+        self.replication.recovery.delay(now.mono)
+    }
+
+    /// A command from the master was not applied. `is_partial`: its transaction or script had already changed data.
+    pub(super) fn stream_failed(&mut self, now: Now, fault: &LinkFault, is_partial: bool) {
+        let replication = &mut self.replication;
+        // They get what was applied in full, and can return once this server has recovered.
+        replication.replicas.finish();
+        if is_partial {
+            // The data matches no offset of the master's history. Without a history, no snapshot or append-only
+            // file records a position, and no partial resync starts from here, not even after a promotion.
+            replication.stream.forget(ReplId::random(&mut self.rng));
+            replication.synced = false;
+        }
+        let reason = one_line(&fault.to_string()).into_owned();
+        let is_new = replication.recovery.command_failed(now.mono, reason.clone(), is_partial);
+        self.log_apply_error(is_new, &reason);
+    }
+
+    /// The snapshot of a full sync could not be decoded.
+    pub(crate) fn link_snapshot_failed(&mut self, now: Now, generation: u64, error: &RdbError) {
+        if self.replication.current(generation).is_ok() {
+            self.reject_snapshot(now, describe_snapshot(error), &error.to_string());
+        }
+    }
+
+    /// `detail` may name a key or a library, so only the log gets it.
+    fn reject_snapshot(&mut self, now: Now, reason: String, detail: &str) -> LinkFault {
+        let fault = LinkFault::BadSnapshot(one_line(&reason).into_owned());
+        let is_new = self.replication.recovery.sync_failed(now.mono, fault.to_string());
+        self.log_apply_error(is_new, &LinkFault::BadSnapshot(detail.to_owned()).to_string());
+        fault
+    }
+
+    fn log_apply_error(&mut self, is_new: bool, reason: &str) {
+        let seconds = self.replication.recovery.backoff().as_secs();
+        let message = format!("replication stopped: {reason}; the next attempt is in {seconds} s");
+        self.log(if is_new { Level::Error } else { Level::Debug }, message);
+    }
+
+    /// Installs the keys and function libraries of a full sync, or nothing if any part of it cannot be used.
+    pub(crate) fn link_install_snapshot(
+        &mut self,
+        now: Now,
+        generation: u64,
+        snapshot: Loaded,
+        replid: ReplId,
+        offset: Offset,
+    ) -> Result<(), LinkFault> {
+        self.replication.current(generation)?;
+        let stream_db = snapshot.position.as_ref().map_or(0, |position| position.stream_db);
+        if let Err(missing) = self.keyspace.database(stream_db as u64) {
+            return Err(self.reject_snapshot(now, missing.to_string(), &missing.to_string()));
+        }
+        let functions = self.load_all_functions(&snapshot.functions).map_err(|why| {
+            let reason = "one of its function libraries does not load on this server";
+            self.reject_snapshot(now, reason.to_owned(), &format!("{reason}: {why}"))
+        })?;
+        self.functions = functions;
+        self.link_install(now, generation, snapshot.keyspace, stream_db, replid, offset)
+    }
+
     /// The stream goes on where we stopped.
     pub fn link_continue(
         &mut self,
@@ -127,6 +203,12 @@ impl Server {
         replid: Option<ReplId>,
     ) -> Result<(), LinkFault> {
         self.replication.current(generation)?;
+        let recovery = &self.replication.recovery;
+        if recovery.needs_full_sync() || recovery.has_partial_write() {
+            return Err(LinkFault::Protocol(
+                "it answered a request for a full sync with CONTINUE".to_owned(),
+            ));
+        }
         if let Some(replid) = replid
             && replid != *self.replication.stream.replid()
         {
@@ -168,6 +250,7 @@ impl Server {
     fn link_is_up(&mut self, now: Now, generation: u64) -> Result<(), LinkFault> {
         self.replication.master_heard_at = Some(now.mono);
         self.replication.current(generation)?;
+        self.replication.recovery.link_up(now.mono);
         self.end_failover();
         let upstream = self.replication.current(generation)?;
         upstream.phase = LinkPhase::Up;

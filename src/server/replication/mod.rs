@@ -8,6 +8,7 @@
 //! Knows who may write ([`Role`]) and asks [`Supervision`] what a sentinel allowed.
 
 pub mod apply;
+mod apply_error;
 pub mod arrival;
 pub mod backlog;
 pub mod commands;
@@ -19,6 +20,7 @@ pub mod full_sync;
 pub mod handshake;
 pub mod image;
 pub mod presence;
+mod recovery;
 pub mod replica;
 pub mod replicas;
 pub mod report;
@@ -128,6 +130,7 @@ pub struct Replication {
     pub generation: u64,
     /// What becomes of orders once they are kept; see `supervised::commands`.
     pub orders: supervised::commands::Orders,
+    recovery: recovery::Recovery,
     gate: Arc<Gate>,
     vouched_until: Instant,
     next_ping: Instant,
@@ -163,6 +166,7 @@ impl Replication {
             outlives_reign: false,
             generation: 0,
             orders: supervised::commands::Orders::default(),
+            recovery: recovery::Recovery::default(),
             gate,
             vouched_until: Instant::ZERO,
             next_ping: Instant::ZERO,

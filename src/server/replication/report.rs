@@ -152,6 +152,10 @@ impl Replication {
         out.field("vedette_set_version", supervision.set_version);
         out.field("vedette_link_silence_ms", self.silence_ms(now));
         out.field("vedette_synced", i32::from(self.synced));
+        if let Some(error) = self.recovery.error() {
+            out.field("vedette_apply_error", error);
+            out.field("vedette_apply_backoff_ms", self.recovery.backoff().as_millis());
+        }
         if matches!(self.role, Role::Master) {
             out.field("vedette_wrote", self.stream.wrote());
         }

@@ -1,5 +1,6 @@
 //! Becoming master, replica, or awaiting; and what each change ends.
 
+use super::recovery::Recovery;
 use super::replica::Replica;
 use super::{Role, Upstream};
 use crate::model::{Address, ReplId};
@@ -25,6 +26,16 @@ pub fn new_uuid(rng: &mut Rng) -> String {
 }
 
 impl Server {
+    /// Becomes master on an order, which may come while a failed transaction is only partly applied.
+    pub(in crate::server) fn promote(&mut self, now: Now) {
+        let has_partial_write = self.replication.recovery.has_partial_write();
+        self.become_master();
+        if has_partial_write {
+            // The append-only file lacks that part, and the writes that follow may depend on it.
+            self.give_log_up(now);
+        }
+    }
+
     /// This server becomes (or stays) master. Its history gets a name of its own when it was
     /// somebody's replica, the old name stays valid up to here.
     pub(in crate::server) fn become_master(&mut self) {
@@ -35,6 +46,7 @@ impl Server {
         self.stop_following();
         self.replication.role = Role::Master;
         self.replication.synced = true;
+        self.replication.recovery = Recovery::default();
         self.hub.role = "master";
         let replid = ReplId::random(&mut self.rng);
         if self.replication.stream.is_active() {
@@ -60,6 +72,7 @@ impl Server {
             self.replication.synced = false;
         }
         self.hub.role = "replica";
+        self.replication.recovery.follow(now.mono, &master, self.replication.supervision.epoch);
         let mut upstream = Upstream::new(master.clone(), stock, now.mono);
         // A stream that goes on in the middle says no SELECT.
         upstream.select(self.replication.restored_db);

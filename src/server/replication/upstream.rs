@@ -56,6 +56,10 @@ pub enum LinkFault {
     UnknownCommand(String),
     #[error("the master has more databases than this server: {0}")]
     NoDatabase(#[from] NoDatabase),
+    #[error("the master's '{command}' failed on this server: {reason}")]
+    CommandFailed { command: &'static str, reason: &'static str },
+    #[error("the master's snapshot cannot be loaded: {0}")]
+    BadSnapshot(String),
 }
 
 impl Upstream {

@@ -155,6 +155,7 @@ impl Server {
                         self.count_refusal(&exchange.words.argv(), &text);
                         exchange.refuse(&text);
                     }
+                    self.propagation.script_call_failed |= exchange.reply.first() == Some(&b'-');
                     Answer::Called(exchange)
                 }
                 Ask::Permitted { argv } => self.script_may(run, &argv),

@@ -415,7 +415,7 @@ impl Server {
             }
             Order::Promote if same => {}
             Order::Promote => {
-                self.become_master();
+                self.promote(now);
                 self.replication.supervision.is_sought = false;
                 self.replication.supervision.promoted_at = Some(now.mono);
                 self.enter_master(group, epoch);

@@ -1,0 +1,81 @@
+//! Decides whether a command from the master failed on this replica, and describes the failure.
+//!
+//! The description goes to INFO, and from there to events and webhooks. It never contains a key or a value.
+
+use crate::rdb::RdbError;
+
+const NAME_BYTES_MAX: usize = 32;
+
+/// Error texts that quote no argument. Of any other error only the code is shown.
+const FIXED_ERRORS: &[&str] = &[
+    "ERR syntax error",
+    "ERR no such key",
+    "ERR index out of range",
+    "ERR value is not an integer or out of range",
+    "ERR value is not a valid float",
+    "ERR DUMP payload version or checksum are wrong",
+    "ERR payload version or checksum are wrong",
+    "ERR Bad data format",
+    "ERR Error registering functions",
+    "ERR Error compiling function",
+    "ERR Invalid stream ID specified as stream command argument",
+];
+const ERROR_CODES: &[&str] = &["WRONGTYPE", "BUSYKEY", "BUSYGROUP", "NOGROUP", "NOSCRIPT", "INVALIDOBJ"];
+
+/// Parts of the messages that the Lua interpreter and the sandbox raise by themselves.
+const INTERPRETER_ERRORS: &[&str] = &["attempt", "Attempt", "bad argument", "memory", "stack overflow"];
+
+/// A malformed stream can put data where a command name belongs.
+pub(super) fn command_name(word: &[u8]) -> String {
+    let is_name = word.len() <= NAME_BYTES_MAX
+        && word.iter().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(byte));
+    if is_name { String::from_utf8_lossy(word).into_owned() } else { "?".to_owned() }
+}
+
+/// `error`: an error reply without its leading `-`.
+pub(super) fn describe_reply(error: &[u8]) -> &'static str {
+    let known = FIXED_ERRORS.iter().chain(ERROR_CODES).find(|text| error.starts_with(text.as_bytes()));
+    known.copied().unwrap_or("an error reply")
+}
+
+pub(super) fn describe_snapshot(error: &RdbError) -> String {
+    match error {
+        RdbError::Unsupported { what, .. } => {
+            format!("it holds a {what}, which this server does not support")
+        }
+        RdbError::Valkey => "it has Valkey's own RDB format, which this server does not read".to_owned(),
+        other => other.to_string(),
+    }
+}
+
+/// Whether a command stores data only if a condition holds. A master propagates it only if it did, so a replica on
+/// which it changes nothing lacks the write although there was no error.
+///
+/// Commands that only remove data are not listed: without an effect they leave the same result.
+pub(super) fn is_conditional_write(name: &str) -> bool {
+    matches!(
+        name,
+        "set"
+            | "setnx"
+            | "msetnx"
+            | "hsetnx"
+            | "renamenx"
+            | "copy"
+            | "move"
+            | "lpushx"
+            | "rpushx"
+            | "linsert"
+            | "lmove"
+            | "rpoplpush"
+            | "smove"
+            | "xadd"
+    )
+}
+
+/// Whether a script raised this error on purpose, with `error()` or by returning an error table.
+///
+/// Masters before Redis 7 can propagate a script as it was called, also one that wrote and then raised an error. It
+/// stops at the same place here. An error of the interpreter may instead mean that a Lua feature is missing here.
+pub(super) fn is_raised_by_script(error: &[u8]) -> bool {
+    !INTERPRETER_ERRORS.iter().any(|text| memchr::memmem::find(error, text.as_bytes()).is_some())
+}
