@@ -7,6 +7,7 @@
 pub mod bench;
 mod mutate;
 mod peak;
+mod supervision;
 mod targets;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -1,10 +1,15 @@
 //! Replication and supervision, met at the ports of real processes: the bundled server beside
 //! Debian's redis-server, in both directions.
 
+mod apply_errors;
 mod bad_images;
 mod failover;
+mod group_identity;
+mod hosts;
 mod lulls;
 mod migrate;
+mod mixed_groups;
+mod mock_master;
 mod older_masters;
 mod restart;
 mod supervised;
@@ -39,6 +44,40 @@ pub fn info(wire: &mut Wire, field: &str) -> Option<String> {
     let vedette = wire.line("INFO vedette");
     let text = format!("{}{}", reply.as_str().unwrap_or(""), vedette.as_str().unwrap_or(""));
     text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':').map(|v| v.trim().to_owned()))
+}
+
+#[track_caller]
+fn assert_error(reply: &Reply, parts: &[&str]) {
+    let has_all = reply.error().is_some_and(|error| parts.iter().all(|part| error.contains(part)));
+    assert!(has_all, "expected an error with {parts:?}, got {reply:?}");
+}
+
+#[track_caller]
+fn assert_accepted(reply: &Reply) {
+    assert_eq!(reply.error(), None);
+}
+
+/// A bundled server whose log can be read.
+struct Logged {
+    process: Process,
+    log: tempfile::NamedTempFile,
+}
+
+impl Logged {
+    fn start(directives: &[&str]) -> Logged {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let process = Process::vedette(&[directives, &["--logfile", log.path().to_str().unwrap()]].concat());
+        Logged { process, log }
+    }
+
+    fn log(&self) -> String {
+        std::fs::read_to_string(self.log.path()).unwrap()
+    }
+
+    #[track_caller]
+    fn wait_for_log(&self, text: &str) {
+        crate::support::eventually_telling(text, || self.log(), || self.log().contains(text));
+    }
 }
 
 pub fn follows(process: &Process) -> bool {

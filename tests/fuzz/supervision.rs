@@ -1,0 +1,53 @@
+//! The readers of a server's group: its state file, and the reply to `REPLCONF vedette-group`.
+
+use super::bench::Bench;
+use super::{Target, Verdict};
+use vedette::model::Address;
+use vedette::server::Action;
+use vedette::server::replication::handshake::{Handshake, Outcome};
+use vedette::server::supervised::{Record, Told};
+use vedette::stdx::Rng;
+
+fn state_file(input: &[u8], _: &mut Rng) -> Verdict {
+    let Some(record) = Record::decode(&String::from_utf8_lossy(input)) else { return Ok(()) };
+    match Record::decode(&record.encode()) {
+        Some(again) if again.epoch != record.epoch => {
+            Err("the epoch changed when it was written again".into())
+        }
+        _ => Ok(()),
+    }
+}
+
+fn group_reply(input: &[u8], _: &mut Rng) -> Verdict {
+    let mut bench = Bench::new();
+    let (node, group, peers) = ("n".to_owned(), "g".to_owned(), vec![Address::new("127.0.0.1", 9)]);
+    let record =
+        Record { node, group, epoch: 1, told: Told::Replica, peers, known: Vec::new(), history: None };
+    bench.server.restore(bench.now, Some(record));
+    bench.server.take_up_role(bench.now, None);
+    let generation = bench.tick().into_iter().find_map(|action| match action {
+        Action::Follow { generation } => Some(generation),
+        _ => None,
+    });
+    let terms = generation.and_then(|generation| bench.server.link_terms(generation)).ok_or("no link")?;
+    let mut handshake = Handshake::new(terms).with_membership(bench.server.link_membership());
+    let mut outcome = handshake.start();
+    while let Outcome::Send(words) = &outcome {
+        let asks_group = words.get(1).is_some_and(|word| word == b"vedette-group");
+        outcome = handshake.answer(if asks_group { input } else { b"+OK" });
+    }
+    match outcome {
+        Outcome::Listed if input.starts_with(b"-WRONGGROUP") => Err("a refusal was ignored".into()),
+        _ => Ok(()),
+    }
+}
+
+#[test]
+fn state_files() {
+    Target { name: "state_files", mutations: 500, memory_max: 4 << 20, judge: state_file }.run();
+}
+
+#[test]
+fn group_replies() {
+    Target { name: "group_replies", mutations: 60, memory_max: 32 << 20, judge: group_reply }.run();
+}
