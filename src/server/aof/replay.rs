@@ -110,8 +110,7 @@ impl Replay {
 
     /// Where the data set stands in which history, if the log says so to the end.
     pub fn position(&self) -> Option<Position> {
-        // After a skipped command the data is not what the history holds at that offset.
-        let (offset, stream_db) = self.place.filter(|_| self.failed == 0)?;
+        let (offset, stream_db) = self.place?;
         let replid = self.history.as_ref()?.to_string();
         Some(Position { replid, offset, stream_db })
     }
