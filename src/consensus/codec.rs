@@ -67,7 +67,7 @@ fn numbers(message: &Message) -> [u64; 6] {
 pub(super) fn decode_message(bytes: &[u8], from: NodeId, to: NodeId) -> Result<Message, Malformed> {
     let mut reader = Reader::new(bytes);
     let kind = reader.u8()?;
-    let (_, kind) = KINDS.iter().find(|(number, _)| *number == kind).ok_or(Malformed::Meaningless)?;
+    let (_, kind) = KINDS.iter().find(|(number, _)| *number == kind).ok_or(Malformed::NewerKind(kind))?;
     let mut message = Message::default();
     message.set_msg_type(*kind);
     message.from = from;
@@ -113,7 +113,7 @@ pub fn put_entry(out: &mut Vec<u8>, entry: &LogEntry) {
 pub fn read_entry(reader: &mut Reader<'_>) -> Result<LogEntry, Malformed> {
     let (index, term, kind) = (number(reader)?, number(reader)?, reader.u8()?);
     if kind > 2 {
-        return Err(Malformed::Meaningless);
+        return Err(Malformed::NewerKind(kind));
     }
     Ok(LogEntry { index, term, kind, data: reader.bytes(MAX_PROPOSAL)?.to_vec() })
 }

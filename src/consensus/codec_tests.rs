@@ -76,3 +76,19 @@ fn numbers_near_overflow_are_refused() {
     let bytes = encode_message(&message).unwrap();
     assert_eq!(decode_message(&bytes, 2, 1), Err(Malformed::Meaningless));
 }
+
+#[test]
+fn messages_of_commit_0395119_are_encoded_again_to_the_same_bytes() {
+    let lines = include_str!("../../tests/released/0395119/raft-messages.txt").lines();
+    assert_eq!(lines.clone().count(), 10);
+    for (hex, meaning) in lines.map(|line| line.split_once(' ').unwrap()) {
+        let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
+        let bytes: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect();
+        assert_eq!(encode_message(&decode_message(&bytes, 2, 1).unwrap()), Some(bytes), "{meaning}");
+    }
+}
+
+#[test]
+fn an_unknown_kind_of_message_is_reported_as_newer() {
+    assert_eq!(decode_message(&[200], 2, 1), Err(Malformed::NewerKind(200)));
+}

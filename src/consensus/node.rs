@@ -237,9 +237,13 @@ impl Consensus {
     }
 
     fn receive(&mut self, from: NodeId, bytes: &[u8], actions: &mut Vec<Action>) {
-        let Ok(message) = codec::decode_message(bytes, from, self.id) else {
-            self.dropped += 1;
-            return;
+        let message = match codec::decode_message(bytes, from, self.id) {
+            Ok(message) => message,
+            Err(error) => {
+                self.dropped += 1;
+                slog::warn!(self.logger, "cannot decode a Raft message"; "peer" => from, "why" => %error);
+                return;
+            }
         };
         let own = gate::Own {
             id: self.id,

@@ -9,7 +9,7 @@ use super::loading::{Counted, not_loaded};
 use super::server_loop::ServerError;
 use crate::config::server::ServerConfig;
 use crate::disk::aof::manifest::Manifest;
-use crate::disk::aof::{BaseKind, Folder, Log};
+use crate::disk::aof::{BaseKind, Folder, Log, ManifestError};
 use crate::rdb::{ImageWriter, Loaded, Manner, Position, RdbError};
 use crate::server::Server;
 use crate::server::aof::replay::{End, Replay, ReplayFault};
@@ -64,11 +64,12 @@ pub fn open(
         ))
     };
     let old = config.dir.join(&config.aof.filename);
-    let mut manifest = match folder.manifest().map_err(|what| {
-        ServerError(format!(
+    let mut manifest = match folder.read_manifest().map_err(|error| match error {
+        ManifestError::Newer(what) => ServerError(what),
+        ManifestError::Unreadable(what) => ServerError(format!(
             "{what}; restore a good copy, or move {} away to start without it",
             folder.dir().display()
-        ))
+        )),
     })? {
         Some(manifest) => {
             // A move from an older version that was interrupted.

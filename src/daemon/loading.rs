@@ -120,6 +120,9 @@ pub(super) fn not_loaded(path: &Path, error: &RdbError, away: &str) -> ServerErr
     ServerError(match error {
         // Nothing is wrong with the file.
         RdbError::NoDatabase(_) => format!("{path} holds more databases than this server: {error}"),
+        RdbError::Version(1..) => {
+            format!("{path}: {error}; upgrade Vedette, or load it with the server that wrote it")
+        }
         _ => format!(
             "{path} is damaged or of an unknown kind: {error}; restore a good copy, or move it away {away}"
         ),

@@ -1,4 +1,7 @@
 //! The file in which a former master keeps what only it has: written whole and synced, or not there.
+//!
+//! The extension is the format marker. `.resp` must stay plain commands for `redis-cli --pipe`, so it cannot
+//! have a header; a new format takes a new extension, and thus never shares a name with a file written here.
 
 use super::atomic_file;
 use std::fs::{self, File};

@@ -4,7 +4,8 @@
 //! never be of different age. The database belongs to one node id, carries a uuid drawn when it was
 //! made, and belongs to one cluster as soon as its name is known. A damaged file is an error with a
 //! remedy and never an older state: commits are two-phase, so redb does not fall back to the one
-//! before, and every page is checked at open.
+//! before, and every page is checked at open. A log of a newer version is reported as newer, not as
+//! damaged, because a damaged log is set aside when the node rejoins.
 
 use crate::consensus::{HardState, Persist, Stored, codec};
 use crate::model::NodeId;
@@ -14,13 +15,16 @@ use redb::{Database, DatabaseError, ReadableDatabase, ReadableTable, TableDefini
 use rustix::fs::{FlockOperation, flock};
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
 const FILE: &str = "raft.redb";
 const UNFINISHED: &str = "raft.redb.new";
+/// Version of the tables and of the records in them. Every later format must keep it in `meta`.
 const FORMAT: u64 = 1;
+/// Version of redb's own file layout that the linked redb reads and writes.
+const REDB_VERSION: u8 = 3;
 /// The log between two snapshots is small; redb's default would be a gigabyte.
 const CACHE_BYTES: usize = 1024 * 1024;
 
@@ -55,10 +59,13 @@ pub enum OpenError {
     )]
     OtherNode { path: PathBuf, found: NodeId, asked: NodeId },
     #[error(
-        "{} was written in format {found}, which this version does not know: start the version that \
-         wrote it", path.display()
+        "{} has format {found}, which is newer than this version reads ({FORMAT}): upgrade Vedette",
+        path.display()
     )]
     OtherFormat { path: PathBuf, found: u64 },
+    /// The file is intact, but redb's layout or a record in it belongs to another version.
+    #[error("{} cannot be read by this version: {detail}", path.display())]
+    OtherVersion { path: PathBuf, detail: String },
     #[error(
         "{} is damaged: {detail}. What this node voted is no longer certain, so it must not vote again \
          from this file", path.display()
@@ -86,6 +93,10 @@ pub struct RaftLog {
     path: PathBuf,
     /// The directory, locked as long as this lives.
     _lock: File,
+}
+
+pub(crate) fn exists(dir: &Path) -> bool {
+    dir.join(FILE).exists()
 }
 
 /// Opens the log in `dir`, or makes an empty one for node `id`.
@@ -164,15 +175,48 @@ fn open_existing(
     if file.metadata().map_err(io_error)?.len() == 0 {
         return Err(damaged("it is empty".to_owned()));
     }
-    let database = database(file).map_err(refused)?;
-    let (stored, identity, format) = read(&database, fresh).map_err(|error| damaged(error.to_string()))?;
-    if format != FORMAT {
-        return Err(OpenError::OtherFormat { path: path.to_owned(), found: format });
+    let other_version = |detail: String| OpenError::OtherVersion { path: path.to_owned(), detail };
+    if let Some(found) = other_redb_version(&file) {
+        let (age, remedy) = match found > REDB_VERSION {
+            true => ("newer", "upgrade Vedette"),
+            false => ("older", "start the version of Vedette that wrote it"),
+        };
+        return Err(other_version(format!(
+            "its redb file format, {found}, is {age} than {REDB_VERSION}: {remedy}"
+        )));
     }
+    let database = database(file).map_err(refused)?;
+    match read_format(&database).map_err(|error| damaged(error.to_string()))? {
+        FORMAT => {}
+        0 => return Err(damaged("its format number is 0".to_owned())),
+        found => return Err(OpenError::OtherFormat { path: path.to_owned(), found }),
+    }
+    let (stored, identity) = read(&database, fresh).map_err(|error| match error.downcast_ref() {
+        Some(Malformed::NewerKind(_)) => other_version(format!("a log entry is unknown: {error}")),
+        _ => damaged(error.to_string()),
+    })?;
     if identity.id != id {
         return Err(OpenError::OtherNode { path: path.to_owned(), found: identity.id, asked: id });
     }
     Ok((RaftLog { database, path: path.to_owned(), _lock: lock }, stored, identity))
+}
+
+/// The file's redb version, if it is intact and not [`REDB_VERSION`].
+///
+/// redb's errors cannot tell: it reports a newer file as corrupted, and one flipped bit as a required
+/// upgrade. Its header has the version in each of two commit slots, and damage rarely changes both alike.
+fn other_redb_version(file: &File) -> Option<u8> {
+    const MAGIC: &[u8] = b"redb\x1a\n\xa9\r\n";
+    const SLOTS: [usize; 2] = [64, 192];
+    /// Larger values are more likely to be overwritten bytes than versions.
+    const PLAUSIBLE_MAX: u8 = 31;
+    let mut header = [0; SLOTS[1] + 1];
+    file.read_exact_at(&mut header, 0).ok()?;
+    let [first, second] = SLOTS.map(|offset| header[offset]);
+    let (lower, version) = (first.min(second), first.max(second));
+    // An upgrade by one version may have rewritten only one slot so far.
+    let consistent = lower > 0 && version - lower <= 1 && version <= PLAUSIBLE_MAX;
+    (header.starts_with(MAGIC) && consistent && version != REDB_VERSION).then_some(version)
 }
 
 fn database(file: File) -> Result<Database, DatabaseError> {
@@ -202,14 +246,19 @@ fn found(path: &Path, id: NodeId) -> Result<(), Detail> {
     Ok(())
 }
 
-fn read(database: &Database, fresh: bool) -> Result<(Stored, NodeIdentity, u64), Detail> {
+fn read_format(database: &Database) -> Result<u64, Detail> {
+    let meta = database.begin_read()?.open_table(META)?;
+    let format = meta.get("format")?.ok_or("it has no field format")?;
+    Ok(whole(format.value(), Reader::u64)?)
+}
+
+fn read(database: &Database, fresh: bool) -> Result<(Stored, NodeIdentity), Detail> {
     let read = database.begin_read()?;
     let meta = read.open_table(META)?;
     let field = |name: &str| -> Result<Vec<u8>, Detail> {
         let value = meta.get(name)?.ok_or_else(|| format!("it has no field {name}"))?;
         Ok(value.value().to_vec())
     };
-    let format = whole(&field("format")?, Reader::u64)?;
     let identity = NodeIdentity {
         id: whole(&field("node")?, Reader::u64)?,
         uuid: String::from_utf8(field("uuid")?)?,
@@ -234,7 +283,7 @@ fn read(database: &Database, fresh: bool) -> Result<(Stored, NodeIdentity, u64),
         }
         stored.entries.push(entry);
     }
-    Ok((stored, identity, format))
+    Ok((stored, identity))
 }
 
 fn whole<'a, T>(

@@ -52,6 +52,22 @@ impl Sentinel {
         self.ledger.groups.iter().filter(closed).map(|(name, _)| name.as_str()).collect()
     }
 
+    /// One log message, with its remedy, for each stored password that this sentinel cannot use.
+    pub(crate) fn password_problems(&self) -> Vec<String> {
+        let of_group = |name: &str| {
+            let sealed = self.ledger.group(name).and_then(|group| group.settings.sealed_pass.as_deref());
+            match sealed.and_then(vault::newer_version) {
+                Some(error) => format!("the password that was set for '{name}' {error}"),
+                None => format!(
+                    "the password that was set for '{name}' does not open with this cluster secret: set it again with SENTINEL SET {name} auth-pass"
+                ),
+            }
+        };
+        let own = self.ledger.own.get(&self.config.id).and_then(|own| own.sealed_pass.as_deref());
+        let own = own.and_then(vault::newer_version).map(|error| format!("sentinel-pass {error}"));
+        self.unreadable_passwords().into_iter().map(of_group).chain(own).collect()
+    }
+
     pub(super) fn seal(&self, name: &str, text: &str) -> Option<String> {
         Some(self.credentials.vault.as_ref()?.seal(name, text))
     }

@@ -145,7 +145,7 @@ pub fn decode(bytes: &[u8]) -> Result<PeerMessage, Malformed> {
             vouched: reader.flag()?,
             version: reader.u64()?,
         },
-        _ => return Err(Malformed::Meaningless),
+        kind => return Err(Malformed::NewerKind(kind)),
     };
     reader.end()?;
     Ok(message)

@@ -11,8 +11,9 @@ use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 use subtle::ConstantTimeEq;
 
-/// What stands before a sealed text.
+/// Prefix of version 1. Later versions use `sealed-v<N>:`.
 pub const MARK: &str = "sealed:";
+const VERSION: u64 = 1;
 const TAG: usize = 16;
 /// The longest password.
 pub const BYTES_MAX: usize = 512;
@@ -73,6 +74,16 @@ pub fn is_sealed(text: &str) -> bool {
     bytes.is_some_and(|bytes| (TAG..=TAG + BYTES_MAX).contains(&bytes.len()))
 }
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("is sealed in version {0}, which is newer than this version reads ({VERSION}): upgrade Vedette")]
+pub(super) struct NewerVersion(u64);
+
+/// Such a password is intact, so the operator must not be advised to set it again.
+pub(super) fn newer_version(sealed: &str) -> Option<NewerVersion> {
+    let (version, _) = sealed.strip_prefix("sealed-v")?.split_once(':')?;
+    version.parse().ok().filter(|version| *version > VERSION).map(NewerVersion)
+}
+
 fn prf(key: &[u8], parts: &[&[u8]]) -> [u8; 32] {
     // HMAC takes keys of any length; the error type has no case.
     let Ok(mut mac) = Hmac::<Sha256>::new_from_slice(key) else { return [0; 32] };
@@ -100,6 +111,21 @@ impl std::fmt::Debug for Vault {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_password_is_sealed_to_the_same_text_as_by_commit_0395119() {
+        let vault = Vault::new(&Secret::new("fixture-cluster-secret".to_owned()));
+        let released = include_str!("../../tests/released/0395119/password.sealed");
+        assert_eq!(vault.seal("mymaster", "fixture-password"), released);
+    }
+
+    #[test]
+    fn only_a_prefix_with_a_higher_version_is_newer() {
+        assert_eq!(newer_version("sealed-v2:any text"), Some(NewerVersion(2)));
+        for text in ["sealed:00", "sealed-v1:00", "sealed-v:00", "sealed-v2", "sealed-vx:", ""] {
+            assert_eq!(newer_version(text), None, "{text}");
+        }
+    }
 
     #[test]
     fn what_is_sealed_opens_with_the_same_secret_for_the_same_group_only() {

@@ -13,6 +13,9 @@ pub enum Malformed {
     TooLong,
     #[error("it holds a value that has no meaning here")]
     Meaningless,
+    /// Records are checksummed or authenticated, so an unknown kind is not damage.
+    #[error("its kind, {0}, comes from a newer version: upgrade Vedette")]
+    NewerKind(u8),
 }
 
 /// What is still to be read.

@@ -14,6 +14,7 @@ pub mod sha1;
 pub mod tally;
 pub(crate) mod text;
 pub mod time;
+pub(crate) mod version;
 pub mod words;
 
 /// Chance that is owned and seeded by whoever needs it; cores never ask the machine for any.

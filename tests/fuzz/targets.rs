@@ -374,6 +374,22 @@ fn peers(input: &[u8], _: &mut Rng) -> Verdict {
     }
 }
 
+/// The readers that look at a version marker before anything else.
+fn versioned(input: &[u8], _: &mut Rng) -> Verdict {
+    use vedette::sentinel::{decision::Entry, founding::Statement, ledger::Ledger};
+    match Ledger::decode(input) {
+        Ok(ledger) => same("read back", Ledger::decode(&ledger.encode()), Ok(ledger))?,
+        Err(error) => says(&error, &["is damaged", "upgrade Vedette"])?,
+    }
+    if let Err(error) = Entry::decode(input) {
+        says(&error, &["log entry"])?;
+    }
+    match Statement::decode(input) {
+        Ok(statement) => same("read back", Statement::decode(&statement.encode()), Ok(statement)),
+        Err(error) => says(&error, &["statement"]),
+    }
+}
+
 macro_rules! targets {
     ($($name:ident: $judge:ident, $mutations:literal, $mib:literal;)*) => { $(
         #[test]
@@ -391,6 +407,7 @@ targets! {
     rdb_snapshots: snapshot, 100, 32;
     restore_payloads: restore, 25, 32;
     append_only_files: log, 60, 32;
+    versioned_records: versioned, 300, 8;
     manifests: manifest, 1500, 4;
     hostile_masters: master, 60, 32;
     hostile_replicas: replica, 60, 32;

@@ -2,6 +2,7 @@
 //! keeps its exact bytes. README.md in this directory describes the fixtures.
 
 mod ledger;
+mod newer;
 mod peers;
 mod public_paths;
 mod raft_log;

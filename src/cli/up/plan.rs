@@ -4,6 +4,7 @@
 //! same fleet again. Starts nothing.
 
 use crate::cli::Failure;
+use crate::stdx::version;
 use serde::{Deserialize, Serialize};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -15,6 +16,8 @@ const SENTINEL_OFFSET: u16 = 20_000;
 /// Sentinels stand this far apart; each one's status page is the port after its own.
 const SENTINEL_STEP: u16 = 100;
 const FILE: &str = "fleet.json";
+/// Of `fleet.json`. A file without `version` has version 1.
+const VERSION: u64 = 1;
 
 #[derive(Clone, Copy, Debug)]
 pub(in crate::cli) struct Wish {
@@ -36,6 +39,13 @@ pub(in crate::cli) struct Plan {
 pub(in crate::cli) struct SentinelPorts {
     pub(in crate::cli) port: u16,
     pub(in crate::cli) http: u16,
+}
+
+#[derive(Serialize)]
+struct PlanFile<'a> {
+    version: u64,
+    #[serde(flatten)]
+    plan: &'a Plan,
 }
 
 /// One process of the fleet.
@@ -94,6 +104,12 @@ impl Plan {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(Failure::usage(format!("cannot read {}: {error}", path.display()))),
         };
+        if let Some(found) = version::of_json(text.as_bytes()).filter(|found| *found > VERSION) {
+            return Err(Failure::usage(format!(
+                "{} has version {found}, which is newer than this version reads ({VERSION}): upgrade Vedette",
+                path.display()
+            )));
+        }
         serde_json::from_str(&text).map(Some).map_err(|error| {
             Failure::usage(format!(
                 "{} does not describe a fleet ({error}); start in an empty directory",
@@ -112,7 +128,8 @@ impl Plan {
             std::fs::create_dir_all(home(dir, "sentinel", index))?;
             std::fs::write(self.config_path(dir, index), self.sentinel_yaml(dir, index))?;
         }
-        let text = serde_json::to_string_pretty(self).map_err(std::io::Error::other)?;
+        let file = PlanFile { version: VERSION, plan: self };
+        let text = serde_json::to_string_pretty(&file).map_err(std::io::Error::other)?;
         std::fs::write(dir.join(FILE), text + "\n")
     }
 
@@ -202,6 +219,19 @@ mod tests {
     use crate::config::sentinel;
 
     const WISH: Wish = Wish { port_base: 6379, replicas: 2, sentinels: 3, down_after_ms: 1000 };
+
+    #[test]
+    fn the_file_of_commit_0395119_is_read_and_gains_only_a_version() {
+        let released = include_str!("../../../tests/released/0395119/fleet.json");
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join(FILE), released).unwrap();
+        let plan = Plan::load(dir.path()).unwrap().unwrap();
+        let sentinels = vec![SentinelPorts { port: 29100, http: 29101 }];
+        assert_eq!(plan, Plan { data: vec![9100, 9101], sentinels, down_after_ms: 2345 });
+        plan.lay_out(dir.path()).unwrap();
+        let written = std::fs::read_to_string(dir.path().join(FILE)).unwrap();
+        assert_eq!(written, released.replacen('{', "{\n  \"version\": 1,", 1));
+    }
 
     #[test]
     fn the_usual_ports_are_taken_when_they_are_free() {

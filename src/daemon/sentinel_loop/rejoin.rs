@@ -5,11 +5,33 @@
 
 use super::Fatal;
 use crate::config::sentinel::SentinelConfig;
+use crate::disk::raft_log::{self, OpenError};
 use crate::model::{Address, NodeId};
 use crate::net::peer_link::{self, PeerIdentity, PeerWay, Secret};
-use crate::sentinel::decision::LOG_VERSION;
+use crate::sentinel::decision::{Entry, LOG_VERSION};
 use crate::sentinel::founding::Statement;
+use crate::sentinel::ledger::{BadSnapshot, Ledger};
 use tokio::task::JoinSet;
+
+/// `--join` sets the log of another node id aside. That must not happen to a log with newer content,
+/// which the storage layer cannot recognize: the snapshot and the entries are opaque to it.
+pub(super) fn refuse_newer_log(config: &SentinelConfig) -> Result<(), Fatal> {
+    // Opening would create a missing log, and the real open would then not find it fresh.
+    if !raft_log::exists(&config.dir) {
+        return Ok(());
+    }
+    // Every other outcome is reported by the open that follows.
+    let Err(OpenError::OtherNode { found, .. }) = raft_log::open(&config.dir, config.id) else {
+        return Ok(());
+    };
+    let Ok((log, stored, _)) = raft_log::open(&config.dir, found) else { return Ok(()) };
+    let snapshot = stored.snapshot.and_then(|snapshot| Ledger::decode(&snapshot.state).err());
+    let newer = snapshot.filter(BadSnapshot::is_newer).map(|error| error.to_string()).or_else(|| {
+        let mut proposals = stored.entries.iter().filter(|entry| entry.kind == 0 && !entry.data.is_empty());
+        proposals.find_map(|entry| Entry::decode(&entry.data).err()).map(|error| error.to_string())
+    });
+    newer.map_or(Ok(()), |error| Err(Fatal::Unfit(format!("{}: {error}", log.path().display()))))
+}
 
 /// `why` with the remedy behind it. `next` is an id that was never used, as far as this node knows.
 pub(super) async fn advise(

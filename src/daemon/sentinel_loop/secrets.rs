@@ -143,13 +143,8 @@ impl Shell {
             let (by_group, cluster) = (fresh.masters.clone(), fresh.cluster.clone());
             let input = Input::Credentials { by_group, cluster };
             self.input(clock::now(), input)?;
-            for group in self.core.unreadable_passwords() {
-                error!(
-                    self.logger,
-                    "the password that was set for '{}' does not open with this cluster secret: set it again with SENTINEL SET {} auth-pass",
-                    group,
-                    group
-                );
+            for problem in self.core.password_problems() {
+                error!(self.logger, "{}", problem);
             }
         }
         for (webhook, text) in &fresh.webhooks {

@@ -21,7 +21,7 @@ use crate::daemon::errand_runner::ErrandRunner;
 use crate::daemon::machine;
 use crate::daemon::shutdown::Shutdown;
 use crate::daemon::systemd::Notifier;
-use crate::disk::raft_log::{self, NodeIdentity, RaftLog};
+use crate::disk::raft_log::{self, NodeIdentity, OpenError, RaftLog};
 use crate::model::RunId;
 use crate::model::status::Status;
 use crate::net::http;
@@ -96,13 +96,8 @@ pub(super) async fn start(
     };
     core.log_to(logger.clone());
     core.take_credentials(secrets.masters.clone(), secrets.cluster.as_ref(), &mut first);
-    for group in core.unreadable_passwords() {
-        warn!(
-            logger,
-            "the password that was set for '{}' does not open with this cluster secret: set it again with SENTINEL SET {} auth-pass",
-            group,
-            group
-        );
+    for problem in core.password_problems() {
+        warn!(logger, "{}", problem);
     }
     let cluster = core.ledger().cluster_id.clone();
     if !cluster.is_empty() {
@@ -238,18 +233,21 @@ async fn open_log(
     secret: &peer_link::Secret,
 ) -> Result<(RaftLog, Stored, NodeIdentity), Fatal> {
     let opened = if config.joins() {
+        rejoin::refuse_newer_log(config)?;
         raft_log::open_to_join(&config.dir, config.id)
     } else {
         raft_log::open(&config.dir, config.id)
     };
     match opened {
         Ok(opened) => Ok(opened),
-        Err(error @ raft_log::OpenError::Damaged { .. }) => {
+        Err(error @ OpenError::Damaged { .. }) => {
             Err(rejoin::advise(&error.to_string(), config, way, secret, 0).await)
         }
-        Err(error @ (raft_log::OpenError::OtherNode { .. } | raft_log::OpenError::OtherFormat { .. })) => {
-            Err(Fatal::Unfit(error.to_string()))
-        }
+        Err(
+            error @ (OpenError::OtherNode { .. }
+            | OpenError::OtherFormat { .. }
+            | OpenError::OtherVersion { .. }),
+        ) => Err(Fatal::Unfit(error.to_string())),
         Err(error) => Err(Fatal::because(error)),
     }
 }

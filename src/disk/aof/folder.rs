@@ -14,6 +14,13 @@ use std::path::{Path, PathBuf};
 /// How a snapshot begins.
 const MAGIC: &[u8] = b"REDIS";
 
+/// The two cases have different remedies.
+#[derive(Debug)]
+pub(crate) enum ManifestError {
+    Newer(String),
+    Unreadable(String),
+}
+
 /// As Redis makes them: backups may run as another user of the group, and the umask says who may not read.
 pub(super) const MODE: u32 = 0o644;
 
@@ -89,12 +96,24 @@ impl Folder {
 
     /// `None`: there is no log.
     pub fn manifest(&self) -> Result<Option<Manifest>, String> {
+        self.read_manifest().map_err(|(ManifestError::Newer(why) | ManifestError::Unreadable(why))| why)
+    }
+
+    pub(crate) fn read_manifest(&self) -> Result<Option<Manifest>, ManifestError> {
         let path = self.manifest_path();
+        let unreadable = |what: String| ManifestError::Unreadable(format!("{} {what}", path.display()));
         let bytes = atomic_file::read(&path, manifest::BYTES_MAX)
-            .map_err(|error| format!("{} cannot be read ({error})", path.display()))?;
+            .map_err(|error| unreadable(format!("cannot be read ({error})")))?;
         let Some(bytes) = bytes else { return Ok(None) };
         let text = String::from_utf8_lossy(&bytes);
-        Manifest::parse(&text).map(Some).map_err(|what| format!("{} is damaged: {what}", path.display()))
+        if let Some(found) = manifest::newer_version(&text) {
+            return Err(ManifestError::Newer(format!(
+                "{} has version {found}, which is newer than this version reads ({}): upgrade Vedette",
+                path.display(),
+                manifest::VERSION
+            )));
+        }
+        Manifest::parse(&text).map(Some).map_err(|what| unreadable(format!("is damaged: {what}")))
     }
 
     /// Files of a log that lies there, whether or not a manifest names them.

@@ -6,6 +6,19 @@ use crate::stdx::words::split_words;
 /// More than the manifest of any log; Redis reads lines of 1024 bytes.
 pub const BYTES_MAX: u64 = 1 << 20;
 
+/// Version of Vedette's annotations (`#G`, `#H:`, `#P:`) in the files that a manifest lists. A manifest
+/// without the marker has version 1, so that version is never written and the text stays Redis' own.
+pub(super) const VERSION: u64 = 1;
+/// A comment, which Redis skips. It is in the manifest so that it is read before any file is deleted or
+/// truncated.
+const VERSION_MARKER: &str = "#vedette-aof-version ";
+
+/// The version that the manifest declares, if it is newer than [`VERSION`].
+pub(super) fn newer_version(text: &str) -> Option<u64> {
+    let declared = text.lines().find_map(|line| line.strip_prefix(VERSION_MARKER))?;
+    declared.trim().parse().ok().filter(|version| *version > VERSION)
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Part {
     pub name: String,

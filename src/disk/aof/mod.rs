@@ -12,5 +12,6 @@ pub mod manifest;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use folder::ManifestError;
 pub use folder::{BaseKind, Folder};
 pub use log::Log;

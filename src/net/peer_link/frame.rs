@@ -39,7 +39,7 @@ pub enum FrameError {
     TooLarge { bytes: usize },
     #[error("a frame's seal is wrong: somebody between the two changed it")]
     Seal,
-    #[error("a frame holds no message: {0}")]
+    #[error("cannot decode a peer message: {0}")]
     Malformed(#[from] Malformed),
 }
 

@@ -56,9 +56,10 @@ impl Entry {
         }
     }
 
+    /// The version is checked first: a newer one may have other limits.
     pub fn decode(bytes: &[u8]) -> Result<Self, BadEntry> {
         match bytes {
-            _ if bytes.len() > ENTRY_BYTES_MAX => Err(BadEntry::Long(bytes.len())),
+            [VERSION, ..] if bytes.len() > ENTRY_BYTES_MAX => Err(BadEntry::Long(bytes.len())),
             [VERSION, json @ ..] => {
                 serde_json::from_slice(json).map_err(|e| BadEntry::Unknown(e.to_string()))
             }

@@ -4,6 +4,7 @@
 use super::Founder;
 use crate::consensus::MEMBERS_MAX;
 use crate::model::NodeId;
+use crate::stdx::version;
 use serde::{Deserialize, Serialize};
 
 pub const VERSION: u32 = 1;
@@ -47,14 +48,16 @@ impl Statement {
         if bytes.len() > BYTES_MAX {
             return Err("its statement is too long".to_owned());
         }
-        let said: Statement =
-            serde_json::from_slice(bytes).map_err(|_| "its statement cannot be read".to_owned())?;
-        if said.version != VERSION {
+        let unreadable = || "its statement cannot be read".to_owned();
+        let found = version::of_json(bytes).ok_or_else(unreadable)?;
+        if found > VERSION.into() {
             return Err(format!(
-                "it founds in version {}, this one in {VERSION}; upgrade the older one",
-                said.version
+                "its bootstrap statement has version {found}, which is newer than this sentinel reads \
+                 ({VERSION}): upgrade this sentinel"
             ));
         }
+        let said = serde_json::from_slice::<Statement>(bytes).ok();
+        let said = said.filter(|said| said.version == VERSION).ok_or_else(unreadable)?;
         // These reach logs.
         let plain = |text: &str| text.len() <= 300 && text.bytes().all(|b| b.is_ascii_graphic());
         let founder = |one: &Founder| plain(&one.run_id) && plain(&one.address.host);

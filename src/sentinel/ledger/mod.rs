@@ -106,8 +106,28 @@ pub struct Voter {
 const VERSION: u8 = 1;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a snapshot of the agreed state cannot be read ({0}); it is damaged, or of a newer version")]
-pub struct BadSnapshot(String);
+#[error("the snapshot of the replicated state {reason}")]
+pub struct BadSnapshot {
+    reason: String,
+    newer: bool,
+}
+
+impl BadSnapshot {
+    fn damaged(detail: impl std::fmt::Display) -> Self {
+        BadSnapshot { reason: format!("is damaged: {detail}"), newer: false }
+    }
+
+    fn newer(marker: &str, found: u64, supported: u64) -> Self {
+        let reason = format!(
+            "has {marker} {found}, which is newer than this version reads ({supported}): upgrade Vedette"
+        );
+        BadSnapshot { reason, newer: true }
+    }
+
+    pub(crate) fn is_newer(&self) -> bool {
+        self.newer
+    }
+}
 
 impl Ledger {
     pub fn encode(&self) -> Vec<u8> {
@@ -119,10 +139,22 @@ impl Ledger {
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self, BadSnapshot> {
-        match bytes {
-            [VERSION, json @ ..] => serde_json::from_slice(json).map_err(|e| BadSnapshot(e.to_string())),
-            _ => Err(BadSnapshot("unknown version".to_owned())),
+        #[derive(Deserialize)]
+        struct Header {
+            feature_level: Option<u64>,
         }
+        let json = match bytes {
+            [VERSION, json @ ..] => json,
+            [] | [0, ..] => return Err(BadSnapshot::damaged("it has no version")),
+            [version, ..] => return Err(BadSnapshot::newer("version", (*version).into(), VERSION.into())),
+        };
+        // The level comes first: serde would silently drop the fields of a level that is unknown here.
+        let header: Header = serde_json::from_slice(json).map_err(BadSnapshot::damaged)?;
+        let supported = u64::from(crate::sentinel::decision::LOG_VERSION);
+        if let Some(level) = header.feature_level.filter(|level| *level > supported) {
+            return Err(BadSnapshot::newer("feature level", level, supported));
+        }
+        serde_json::from_slice(json).map_err(BadSnapshot::damaged)
     }
 
     /// Eight bytes of a hash of all of it.

@@ -1,15 +1,18 @@
 //! `founding.json`: what a founder must not forget, in the sentinel's directory, which is locked while
 //! the fleet is not founded yet.
 
-use crate::disk::atomic_file;
+use super::Fatal;
+use crate::disk::{atomic_file, raft_log};
 use crate::sentinel::founding::{FILE, Kept};
+use crate::stdx::version;
 use rustix::fs::{FlockOperation, flock};
 use std::fs::{DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 const BYTES_MAX: u64 = 1 << 16;
-const LOG: &str = "raft.redb";
+/// Not written: commit 0395119 refuses unknown keys, so a file without `version` has this one.
+const VERSION: u64 = 1;
 
 pub(super) struct Directory {
     path: PathBuf,
@@ -35,7 +38,7 @@ impl Directory {
 
     /// A log is there, so this sentinel is one of some fleet already.
     pub(super) fn holds_a_log(&self) -> bool {
-        self.path.join(LOG).exists()
+        raft_log::exists(&self.path)
     }
 
     pub(super) fn keep(&self, kept: &Kept) -> Result<(), String> {
@@ -47,17 +50,23 @@ impl Directory {
 }
 
 /// `None` if this sentinel never was to found a fleet.
-pub(in super::super) fn read(dir: &Path) -> Result<Option<Kept>, String> {
+pub(in super::super) fn read(dir: &Path) -> Result<Option<Kept>, Fatal> {
     let path = dir.join(FILE);
     let bytes = atomic_file::read(&path, BYTES_MAX)
-        .map_err(|error| format!("{} cannot be read: {error}", path.display()))?;
+        .map_err(|error| Fatal::Failed(format!("{} cannot be read: {error}", path.display())))?;
     let Some(bytes) = bytes else { return Ok(None) };
+    if let Some(found) = version::of_json(&bytes).filter(|found| *found > VERSION) {
+        return Err(Fatal::Unfit(format!(
+            "{} has version {found}, which is newer than this version reads ({VERSION}): upgrade Vedette",
+            path.display()
+        )));
+    }
     serde_json::from_slice(&bytes).map(Some).map_err(|error| {
-        format!(
+        Fatal::Failed(format!(
             "{} is damaged ({error}). It says with whom this sentinel founds its fleet. If the fleet stands already, move \
              the directory away and let this sentinel join it with --join; if not, copy the list of `promised` from another founder",
             path.display()
-        )
+        ))
     })
 }
 
@@ -70,14 +79,14 @@ mod tests {
     #[test]
     fn what_was_promised_is_read_back_and_damage_is_no_fresh_start() {
         let dir = tempfile::tempdir().unwrap();
-        assert_eq!(read(dir.path()), Ok(None));
+        assert_eq!(read(dir.path()).unwrap(), None);
         let directory = Directory::open(dir.path()).unwrap();
         assert!(Directory::open(dir.path()).err().unwrap().contains("in use by another process"));
         let promised = vec![Founder { run_id: "a".into(), address: Address::new("h", 1) }];
         let kept = Kept { run_id: "a".into(), promised, founded: true };
         directory.keep(&kept).unwrap();
-        assert_eq!(read(dir.path()), Ok(Some(kept)));
+        assert_eq!(read(dir.path()).unwrap(), Some(kept));
         std::fs::write(dir.path().join(FILE), "{").unwrap();
-        assert!(read(dir.path()).unwrap_err().contains("damaged"));
+        assert!(read(dir.path()).unwrap_err().to_string().contains("damaged"));
     }
 }

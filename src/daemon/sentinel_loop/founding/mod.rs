@@ -56,7 +56,7 @@ pub(super) async fn found(
 ) -> Result<bool, Fatal> {
     let Some(expect) = config.bootstrap_expect.filter(|_| config.founds()) else { return Ok(true) };
     let directory = Directory::open(&config.dir).map_err(Fatal::Failed)?;
-    let kept = match file::read(&config.dir).map_err(Fatal::Failed)? {
+    let kept = match file::read(&config.dir)? {
         Some(kept) => kept,
         None if directory.holds_a_log() => {
             return Err(Fatal::Failed(format!(
