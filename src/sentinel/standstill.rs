@@ -59,7 +59,8 @@ impl Work<'_> {
             && self.group.policy.pause.is_none()
             && naming::is_emptied(self.group, self.registry)
         {
-            let fence = Request::Fence { group: self.group.name.clone(), epoch: self.group.epoch };
+            // The lowest epoch: its replicas must go on refusing it as a master of an earlier one.
+            let fence = Request::Fence { group: self.group.name.clone(), epoch: 1 };
             self.act(&self.group.master, fence);
         }
     }

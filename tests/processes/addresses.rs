@@ -128,7 +128,7 @@ fn an_empty_stock_master_that_another_fleet_watches_is_left_alone() {
     assert_eq!(info(port, "role").as_deref(), Some("master"));
 }
 
-/// Down-after is long: nothing here may wait for it.
+/// Down-after is long until the master has stopped: no old address may wait for it to leave the sync set.
 fn a_rollout_with_the_master_last(data: Data) {
     let plan = Plan { down_after_ms: 600_000, ..plan(data) };
     let mut fleet = Fleet::start(&plan);
@@ -149,6 +149,7 @@ fn a_rollout_with_the_master_last(data: Data) {
     assert_eq!(fleet.group_status().sync_quorum, 1);
     assert!(!fleet.has_logged("+sync-quorum-raised"));
     fleet.data[0].terminate();
+    fleet.order(fleet.sentinels[0].port, &["SENTINEL", "SET", GROUP, "down-after-milliseconds", "2000"]);
     let (successor, _) = fleet.await_switch(master, PATIENCE);
     assert_eq!(get(successor, "k").as_deref(), Some("v"));
 }

@@ -3,6 +3,7 @@
 //! Promise: groups in which all is well are not spoken of. Whether an instance is down [`subjective`] judges.
 
 use crate::model::Address;
+use crate::sentinel::facts::Facts;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::node::Sentinel;
 use crate::sentinel::peer::View;
@@ -32,6 +33,8 @@ fn view(name: &str, address: &Address, instance: &Instance, group: &Group, now: 
     let age = |at: Instant| now.since(at).as_millis() as u64;
     let facts = instance.current();
     let run_id = facts.and_then(|facts| facts.run_id.as_ref());
+    // What a replica receives from another replica says nothing about the master.
+    let is_chained = |facts: &Facts| facts.master.as_ref().is_some_and(|from| group.replicas.contains(from));
     View {
         group: name.to_owned(),
         instance: address.clone(),
@@ -42,6 +45,6 @@ fn view(name: &str, address: &Address, instance: &Instance, group: &Group, now: 
             && group.run_id.is_some()
             && run_id.is_some_and(|r| Some(r) != group.run_id.as_ref()),
         streamed_ms: instance.streamed_at.map(age),
-        link_up: facts.filter(|facts| !facts.is_master()).map(|facts| facts.link_up),
+        link_up: facts.filter(|facts| !facts.is_master()).map(|facts| facts.link_up && !is_chained(facts)),
     }
 }
