@@ -158,7 +158,7 @@ masters:
     # An automatic promotion that would lose more than this (as estimated) is refused. Off when absent.
     #max-loss-bytes: 1048576
     #max-loss-seconds: 5
-    # How many replicas must acknowledge before WAIT's promise holds; auto: half of the data servers.
+    # How many replicas must acknowledge before WAIT's promise holds; auto: half of the live data servers.
     sync-quorum: auto
     # Where servers stand, and where the master should be: among replicas with equal data the one with
     # the lowest replica-priority is chosen, then the one in this zone.
