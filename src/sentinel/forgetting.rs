@@ -60,9 +60,8 @@ impl Work<'_> {
         if instance.ownership.is_alias() {
             let recorded =
                 self.group.servers.values().any(|record| record.listed_as.as_ref() == Some(replica));
-            // The master's list would bring it back.
-            let unneeded = recorded || (self.list_is_fresh() && !self.is_listed(replica));
-            return (replica.is_ip() && unneeded).then_some("it is known by another name");
+            return (replica.is_ip() && (recorded || self.is_unlisted(replica)))
+                .then_some("it is known by another name");
         }
         if self.has_moved(replica) {
             return Some("it has another address now");
@@ -83,7 +82,13 @@ impl Work<'_> {
             }
             _ => return None,
         };
-        (self.list_is_fresh() && !self.is_listed(replica)).then_some(reason)
+        self.is_unlisted(replica).then_some(reason)
+    }
+
+    /// The master's list would not bring it back. Another group of this fleet may list it, and is waiting for the address.
+    fn is_unlisted(&self, replica: &Address) -> bool {
+        self.list_is_fresh()
+            && !self.master().and_then(Instance::current).is_some_and(|facts| facts.lists(replica))
     }
 
     fn dismiss_the_obsolete(&mut self) {

@@ -8,7 +8,6 @@ mod requests;
 mod views;
 
 use super::Action;
-use super::lead::Work;
 use super::ledger::Group;
 use super::node::{Sentinel, Timer};
 use super::registry::Link;
@@ -71,7 +70,8 @@ impl Sentinel {
         let own = self.groups.get(&instance.group);
         let urgent = own.is_some_and(|own| own.urgent);
         let uneasy = own.is_none_or(|own| own.uneasy);
-        let silent = Work::stops_writes_of(group, address);
+        // A failover may pause writes on the master or on a replica, and PUBLISH would hold up the link until then.
+        let silent = group.failing_over();
         // What is due soon goes with what is due now: one write here, one wakeup there.
         let ping_pace = ping_pace(down_after, fleet.ping_period(), !urgent && !uneasy);
         let instances = self.registry.len();

@@ -208,12 +208,6 @@ impl Work<'_> {
             conduct.role_written = self.write_role(&master);
         }
     }
-
-    /// PUBLISH at a master whose writes are about to wait would wait with them.
-    pub(super) fn stops_writes_of(group: &super::ledger::Group, instance: &Address) -> bool {
-        group.master == *instance
-            && group.failover.as_ref().is_some_and(|f| f.cause.planned() && group.failing_over())
-    }
 }
 
 impl Sentinel {

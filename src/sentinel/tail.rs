@@ -3,7 +3,7 @@
 //! the next one finds two complete copies. It takes two attempts because an epoch gives a bundled server one role.
 //!
 //! A bundled source stays fenced while it serves the sync. A stock server serves none while it is frozen, so it is a
-//! master for that time; clients are never told of it, and the next attempt freezes it again.
+//! master for that time, with its writes paused; clients are never told of it.
 
 use super::decision::AbortKind;
 use super::facts::Facts;
@@ -14,6 +14,9 @@ use super::registry::Instance;
 use super::request::Request;
 use super::successor::{self, Frozen};
 use crate::model::Address;
+
+/// Renewed with every request to a stock source, so it ends by itself when its leader is gone.
+const SOURCE_PAUSE_MS: u64 = 2000;
 
 impl Work<'_> {
     /// Whether the attempt is to go on (or was ended for the next one) instead of being refused.
@@ -42,13 +45,16 @@ impl Work<'_> {
             let next =
                 if failover.cause.planned() && there { "ask again" } else { "the failover begins anew" };
             let reason = format!("{heir} has caught up with {source}; {next}");
+            if from.bundled.is_none() && from.is_master() && self.act(&source, Request::Freeze) {
+                self.send(&source, Request::ResumeWrites);
+            }
             self.abort(failover, conduct, AbortKind::CaughtUp, reason);
             return true;
         }
         let Some(orders) = self.tail_orders(failover, &source, from, to) else { return false };
-        for (address, order) in [source, heir].into_iter().zip(orders) {
+        for (address, orders) in [source, heir].into_iter().zip(orders) {
             if self.due(conduct, &address) {
-                if let Some(order) = order {
+                for order in orders {
                     self.send(&address, order);
                 }
                 self.ask_anew(&address);
@@ -64,27 +70,23 @@ impl Work<'_> {
         source: &Address,
         from: &Facts,
         to: &Facts,
-    ) -> Option<[Option<Request>; 2]> {
+    ) -> Option<[Vec<Request>; 2]> {
         let (group, epoch) = (self.group.name.clone(), self.acting_epoch(failover.epoch));
+        let pause = Request::PauseWrites { ms: SOURCE_PAUSE_MS };
         let open = match &from.bundled {
-            Some(bundled) if bundled.can_supply => Some(Request::Supply { group: group.clone(), epoch }),
+            Some(bundled) if bundled.can_supply => vec![Request::Supply { group: group.clone(), epoch }],
             // An older version serves a partial sync to a bundled replica of its epoch, and nothing else.
-            Some(_) => to.bundled.as_ref().map(|_| None)?,
+            Some(_) if to.bundled.is_some() => Vec::new(),
+            Some(_) => return None,
+            None if from.is_master() => vec![pause],
             // A sync that is refused is not retried for a second, so the source goes first.
-            None if !from.is_master() => return Some([Some(Request::ReplicaOfNoOne), None]),
-            None => None,
+            None => return Some([vec![pause, Request::ReplicaOfNoOne], Vec::new()]),
         };
-        let master = source.clone();
+        let (master, stock_master) = (source.clone(), from.bundled.is_none());
         let follow = match to.bundled {
-            _ if to.follows(source) => None,
-            Some(_) => Some(Request::Follow {
-                group,
-                epoch,
-                master,
-                stock_master: from.bundled.is_none(),
-                fork: None,
-            }),
-            None => Some(Request::ReplicaOf { master }),
+            _ if to.follows(source) => Vec::new(),
+            Some(_) => vec![Request::Follow { group, epoch, master, stock_master, fork: None }],
+            None => vec![Request::ReplicaOf { master }],
         };
         Some([open, follow])
     }

@@ -106,6 +106,26 @@ fn a_master_whose_address_went_to_another_group_is_replaced() {
     assert_apart(&ours, &theirs);
 }
 
+#[test]
+fn an_address_passes_to_another_group_of_the_same_fleet() {
+    let plan = Plan::default();
+    let mut fleet = Fleet::start(&plan);
+    let (second, reused) = (free_port(), fleet.data[2].port);
+    fleet.add_server(&plan, second, None);
+    fleet.order(
+        fleet.sentinels[0].port,
+        &["SENTINEL", "MONITOR", "second", "127.0.0.1", &second.to_string(), "2"],
+    );
+    fleet.write(second, &["SET", "owner", "second"]);
+    fleet.data[2].kill();
+    fleet.add_server(&plan, reused, Some(second));
+    fleet.wait("it is in the sync set of the second group", PATIENCE, || {
+        fleet.status().groups[1].sync_set.iter().any(|member| member.port == reused)
+    });
+    assert_eq!(get(reused, "owner").as_deref(), Some("second"));
+    assert_eq!(fleet.group_status().replicas.len(), 1);
+}
+
 /// Only the connections of its own sentinels tell it from a server of ours that restarted empty.
 #[test]
 fn an_empty_stock_master_that_another_fleet_watches_is_left_alone() {
