@@ -325,6 +325,12 @@ pub enum Decision {
         address: Address,
         record: ServerRecord,
     },
+    /// A stock replica began this history to serve its tail. A server shows only its last two replication IDs, so
+    /// without this entry a second attempt would leave it with none of the group's.
+    Branch {
+        group: String,
+        branch: Ancestor,
+    },
     /// The open failover was not caused by a fault, so it does not count towards the failover limit.
     Uncounted {
         group: String,

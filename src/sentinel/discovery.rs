@@ -16,9 +16,10 @@ const TAKEN_BACK_WITHIN: Duration = Duration::from_secs(2);
 
 impl Work<'_> {
     pub(super) fn discover(&mut self) {
-        // A restarted stock master serves at once, and its replicas may have restarted with it at new addresses.
-        let serves = |facts: &&Facts| self.master_is_sound() || (facts.bundled.is_none() && self.restarted());
-        let master = self.master().and_then(Instance::current).filter(serves);
+        // A restarted stock master that no known replica can succeed serves on, and its replicas may have restarted with
+        // it at new addresses.
+        let stays = !self.group.bundled && self.restarted() && self.group.refused.is_some();
+        let master = self.master().and_then(Instance::current).filter(|_| stays || self.master_is_sound());
         let new = self.undiscovered(master.iter().flat_map(|facts| &facts.replicas));
         self.add_replicas(new);
         self.discover_waiting();
@@ -56,7 +57,13 @@ impl Work<'_> {
             return;
         }
         let joining = new.len().saturating_sub(self.group.replicas.iter().filter(unlisted_name).count());
-        self.commit_records(records::replaced(self.group, self.registry, joining, self.now));
+        self.commit_records(records::replaced(
+            self.group,
+            self.registry,
+            joining,
+            &self.own.configured,
+            self.now,
+        ));
         let group = &self.group.name;
         self.decisions
             .extend(new.into_iter().map(|address| Decision::AddReplica { group: group.clone(), address }));

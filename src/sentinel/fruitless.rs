@@ -86,6 +86,8 @@ mod tests {
         let frozen = Frozen {
             node: None,
             may_branch: false,
+            apply_failed: false,
+            began_empty: false,
             run_id: RunId::parse("a").unwrap(),
             history: None,
             offset: 1,

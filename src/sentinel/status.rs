@@ -62,6 +62,12 @@ fn sentence(group: &Group, registry: &Registry, situation: &Situation) -> String
     {
         text.push_str(&format!(" Clients are not sent to {}: {why}.", group.master));
     }
+    if registry.get(&group.master).is_some_and(|master| master.ownership.foreign().is_some()) {
+        let name = &group.name;
+        text.push_str(&format!(
+            " If it is the right server, run SENTINEL REMOVE {name} and SENTINEL MONITOR {name} again."
+        ));
+    }
     for address in &group.replicas {
         if let Some(error) = registry.get(address).and_then(Instance::current).and_then(|f| f.apply_error()) {
             text.push_str(&format!(" {address} acknowledges nothing: {error}."));

@@ -32,6 +32,10 @@ pub struct Frozen {
     pub node: Option<String>,
     /// It may have taken writes as a master that no fleet promoted, or from one.
     pub may_branch: bool,
+    /// It stopped at a command that it could not apply, perhaps in the middle of it.
+    pub apply_failed: bool,
+    /// It loaded nothing at its start and has synced from nobody: its keys were written to it since.
+    pub began_empty: bool,
 }
 
 impl Frozen {
@@ -41,10 +45,10 @@ impl Frozen {
         let number = |reply: &Reply| reply.as_integer().and_then(|n| u64::try_from(n).ok());
         let silence = number(silence).map(Duration::from_millis);
         let (history, shown) = (replid(history), replid(history2));
-        // After a full sync the server does not know which history its own continues; the facts may.
-        let (history2, offset2) = match shown {
-            None if history == facts.history => (facts.history2.clone(), facts.offset2),
-            shown => (shown, number(second).unwrap_or(0).saturating_sub(1)),
+        // The facts may know better where its history began (`servers::aliases::complete_lineage`).
+        let (history2, offset2) = match history == facts.history && facts.history2.is_some() {
+            true => (facts.history2.clone(), facts.offset2),
+            false => (shown, number(second).unwrap_or(0).saturating_sub(1)),
         };
         Some(Frozen {
             run_id: facts.run_id.clone()?,
@@ -54,6 +58,8 @@ impl Frozen {
             offset2,
             node: facts.node().map(str::to_owned),
             may_branch: !facts.untouched,
+            apply_failed: facts.apply_error().is_some(),
+            began_empty: facts.began_empty.is_some(),
             synced: synced.as_integer() == Some(1),
             priority: facts.priority,
             keys: facts.keys,
@@ -80,6 +86,8 @@ impl Frozen {
             heard_at: None,
             node: facts.node().map(str::to_owned),
             may_branch: !facts.untouched,
+            apply_failed: facts.apply_error().is_some(),
+            began_empty: facts.began_empty.is_some(),
         })
     }
 
@@ -102,6 +110,11 @@ impl Frozen {
             true => self.offset.saturating_sub(self.offset2),
             false => 0,
         }
+    }
+
+    /// It has keys that came from the group's master, whatever replication ID it shows now.
+    fn has_our_keys(&self, group: &Group) -> bool {
+        self.keys > 0 && (self.apply_failed || group.counts_process(&self.run_id))
     }
 
     /// Orders copies from the oldest to the newest.
@@ -181,8 +194,9 @@ pub fn tail_apart(
     frozen: &BTreeMap<Address, Frozen>,
     wanted: Option<&Address>,
 ) -> Option<(Address, Address)> {
-    // A replica whose full sync was interrupted holds nothing any more, and can take it all again.
-    let held = |f: &Frozen| f.holds(group).or_else(|| (!f.synced).then_some(0));
+    // A member whose full sync was interrupted holds nothing any more, and can take it all again.
+    let held =
+        |f: &Frozen| f.holds(group).or_else(|| (!f.synced && group.counts_process(&f.run_id)).then_some(0));
     let best = |may: bool| {
         let fit = |a: &Address, f: &Frozen| {
             barred(group, a, f).is_none() == may && (!may || wanted.is_none_or(|w| w == a))
@@ -210,7 +224,9 @@ pub fn may_stay(group: &Group, master: &Frozen, frozen: &BTreeMap<Address, Froze
         // is not wiped. A stock master that restarts makes such histories by itself, each time.
         (None, None) => {
             let strange = replica.history != master.history;
-            group.bundled && strange && replica.synced && replica.offset > 0
+            let only_copy =
+                replica.has_our_keys(group) && (group.bundled || master.keys == 0 || master.began_empty);
+            strange && (only_copy || (group.bundled && replica.synced && replica.offset > 0))
         }
         (None, Some(_)) => false,
     })
@@ -288,7 +304,7 @@ pub fn preferred_over(
 /// stock one that lost its master in the middle of a sync still has its keys, though it says that it has no offset.
 pub fn last_resort(group: &Group, frozen: &BTreeMap<Address, Frozen>) -> Option<(Address, Offset)> {
     let whole = |f: &Frozen| f.synced && f.offset > 0;
-    let fit = |f: &Frozen| whole(f) || (!group.bundled && f.keys > 0);
+    let fit = |f: &Frozen| whole(f) || f.has_our_keys(group) || (!group.bundled && f.keys > 0);
     let candidates = frozen.iter().filter(|(a, f)| fit(f) && barred(group, a, f).is_none());
     let most = |f: &Frozen| (whole(f), f.offset, f.keys);
     let best = candidates.max_by_key(|(address, f)| (most(f), std::cmp::Reverse((*address).clone())))?;

@@ -32,6 +32,8 @@ fn frozen(port: u16, history: &str, offset: Offset) -> (Address, Frozen) {
     let frozen = Frozen {
         node: None,
         may_branch: false,
+        apply_failed: false,
+        began_empty: false,
         run_id: run(port),
         history: ReplId::parse(history),
         offset,

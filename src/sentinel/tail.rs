@@ -5,11 +5,11 @@
 //! A bundled source stays fenced while it serves the sync. A stock server serves none while it is frozen, so it is a
 //! master for that time, with its writes paused; clients are never told of it.
 
-use super::decision::AbortKind;
+use super::decision::{AbortKind, Decision};
 use super::facts::Facts;
 use super::failover::Conduct;
 use super::lead::Work;
-use super::ledger::Failover;
+use super::ledger::{Ancestor, Failover, IDENTITY_LEVEL};
 use super::registry::Instance;
 use super::request::Request;
 use super::successor::{self, Frozen};
@@ -39,6 +39,14 @@ impl Work<'_> {
         let from = from.filter(|facts| facts.run_id.as_ref() == Some(&goal.run_id));
         let to = to.filter(|facts| facts.run_id.as_ref() == Some(&known.run_id));
         let (Some(from), Some(to)) = (from, to) else { return true };
+        let unknown = from.history.clone().filter(|history| from.is_master() && !self.group.has_had(history));
+        if let Some((history, up_to)) = unknown.zip(goal.holds(self.group))
+            && self.level >= IDENTITY_LEVEL
+        {
+            let (group, branch) = (self.group.name.clone(), Ancestor::new(history, up_to));
+            self.decisions.push(Decision::Branch { group, branch });
+            return true;
+        }
         if Frozen::from_facts(to).and_then(|copy| copy.holds(self.group)) >= goal.holds(self.group) {
             // Nobody repeats an operator's request while the master is there to go on.
             let there = self.master().is_some_and(|master| master.current().is_some());

@@ -242,6 +242,23 @@ fn a_replaced_replica_does_not_block_a_restart_of_all_servers() {
     assert!(!fleet.has_logged("+data-loss-risk"), "{}", fleet.logs());
 }
 
+/// An append-only file carries no replication ID, so nothing ties the master or its new replica to the group.
+#[test]
+fn a_stock_master_that_restarts_from_its_log_with_a_moved_replica_is_kept() {
+    let plan = Plan { nodes: 2, append_only: true, ..plan(Data::Stock) };
+    let mut fleet = Fleet::start(&plan);
+    let master = fleet.data[0].port;
+    confirm(&fleet, master, "k", "v", 1);
+    fleet.sentinels.iter_mut().chain(fleet.data.iter_mut().rev()).for_each(Process::terminate);
+    fleet.data[1].move_to(free_port());
+    fleet.data.iter_mut().for_each(Process::start);
+    fleet.await_replicas(master);
+    fleet.sentinels.iter_mut().for_each(Process::start);
+    fleet.await_sync_set(&[fleet.data[1].port]);
+    assert_eq!(fleet.master(), Some(master));
+    assert_eq!(get(master, "k").as_deref(), Some("v"));
+}
+
 /// The old master returns as a replica, which the new master lists by IP address.
 #[test]
 fn a_configured_host_name_is_kept_and_counts_for_wait() {

@@ -28,14 +28,26 @@ fn the_fleet_follows_redis_own_failover_command() {
     assert_eq!(fleet.group_status().policy.failovers_counted, 0);
 }
 
-/// The lead is larger than the backlog and the socket buffers, so only a full sync can fetch it.
-fn a_replica_with_priority_zero_is_ahead(master: Data, behind: Data, ahead: Data) {
+/// The lead of 30 MB is larger than the socket buffers. With a smaller backlog only a full sync can fetch it.
+fn a_replica_with_priority_zero_is_ahead(master: Data, behind: Data, ahead: Data, backlog: &str) {
     let mut fleet = Fleet::start(&Plan { nodes: 1, down_after_ms: 20_000, ..plan(master) });
     let [old, local, remote] = [fleet.data[0].port, free_port(), free_port()];
     fleet.add_server(&plan(behind), local, Some(old));
     fleet.add_server(&plan(ahead), remote, Some(old));
     fleet.await_sync_set(&[local, remote]);
-    ok(remote, &["CONFIG", "SET", "replica-priority", "0", "repl-diskless-sync-delay", "0"]);
+    ok(
+        remote,
+        &[
+            "CONFIG",
+            "SET",
+            "replica-priority",
+            "0",
+            "repl-diskless-sync-delay",
+            "0",
+            "repl-backlog-size",
+            backlog,
+        ],
+    );
     fleet.data[1].stop();
     let filler = "x".repeat(1 << 20);
     (0..30).for_each(|_| fleet.write(old, &["SET", "filler", &filler]));
@@ -56,22 +68,27 @@ fn a_replica_with_priority_zero_is_ahead(master: Data, behind: Data, ahead: Data
 
 #[test]
 fn the_tail_is_fetched_between_bundled_replicas() {
-    a_replica_with_priority_zero_is_ahead(Data::Bundled, Data::Bundled, Data::Bundled);
+    a_replica_with_priority_zero_is_ahead(Data::Bundled, Data::Bundled, Data::Bundled, "1mb");
 }
 
 #[test]
 fn the_tail_is_fetched_between_stock_replicas() {
-    a_replica_with_priority_zero_is_ahead(Data::Stock, Data::Stock, Data::Stock);
+    a_replica_with_priority_zero_is_ahead(Data::Stock, Data::Stock, Data::Stock, "1mb");
 }
 
 #[test]
 fn the_tail_is_fetched_from_a_stock_replica_for_a_bundled_one() {
-    a_replica_with_priority_zero_is_ahead(Data::Bundled, Data::Bundled, Data::Stock);
+    a_replica_with_priority_zero_is_ahead(Data::Bundled, Data::Bundled, Data::Stock, "1mb");
 }
 
 #[test]
 fn the_tail_is_fetched_from_a_bundled_replica_for_a_stock_one() {
-    a_replica_with_priority_zero_is_ahead(Data::Stock, Data::Stock, Data::Bundled);
+    a_replica_with_priority_zero_is_ahead(Data::Stock, Data::Stock, Data::Bundled, "1mb");
+}
+
+#[test]
+fn the_tail_is_fetched_from_a_stock_replica_by_a_partial_sync() {
+    a_replica_with_priority_zero_is_ahead(Data::Stock, Data::Stock, Data::Stock, "64mb");
 }
 
 /// The stopped servers stay away, so only the announcement of the shutdown keeps the failovers out of the count.

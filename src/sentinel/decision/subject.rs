@@ -7,7 +7,10 @@ impl Decision {
     /// The feature level from which on it may be proposed.
     pub(crate) fn feature_level(&self) -> u16 {
         match self {
-            Decision::GroupId { .. } | Decision::Server { .. } | Decision::Uncounted { .. } => IDENTITY_LEVEL,
+            Decision::GroupId { .. }
+            | Decision::Server { .. }
+            | Decision::Branch { .. }
+            | Decision::Uncounted { .. } => IDENTITY_LEVEL,
             // `FeatureLevel` itself is proposed only when every sentinel can read it.
             _ => BASE_LEVEL,
         }
@@ -68,6 +71,7 @@ impl Decision {
             | Decision::Returned { group, .. }
             | Decision::GroupId { group, .. }
             | Decision::Server { group, .. }
+            | Decision::Branch { group, .. }
             | Decision::Uncounted { group }
             | Decision::Reconfirm { group, .. } => Some(group),
         }

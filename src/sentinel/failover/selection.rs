@@ -64,7 +64,7 @@ impl Work<'_> {
         let last_resort = (all_there_is && holding.is_empty())
             .then(|| {
                 let mut own = conduct.frozen.clone();
-                own.retain(|address, _| !self.is_foreign(address));
+                own.retain(|address, copy| !self.is_foreign(address) && !self.took_foreign_data(copy));
                 successor::last_resort(self.group, &own)
             })
             .flatten();
@@ -197,6 +197,15 @@ impl Work<'_> {
             apart: holds(chosen).is_none(),
         });
         self.remember_preferred(failover, conduct, &address, offset);
+    }
+
+    /// A stock replica resynced by itself from the server that took its master's address.
+    fn took_foreign_data(&self, copy: &Frozen) -> bool {
+        let known = self.group.instances().filter_map(|address| self.registry.get(address));
+        let foreign = known.filter(|instance| instance.ownership.foreign().is_some());
+        foreign
+            .filter_map(|instance| instance.facts.as_ref()?.history.as_ref())
+            .any(|theirs| copy.history.iter().chain(&copy.history2).any(|own| own == theirs))
     }
 
     fn unread(&self, conduct: &Conduct) -> Unread {

@@ -210,6 +210,7 @@ impl Ledger {
             | Decision::End { group, .. }
             | Decision::GroupId { group, .. }
             | Decision::Server { group, .. }
+            | Decision::Branch { group, .. }
             | Decision::Uncounted { group }
             | Decision::Reconfirm { group, .. } => {
                 self.decide_group(group, epoch, decision, scribe);

@@ -367,6 +367,11 @@ impl Group {
         self.sets.iter().any(|set| set.members.contains_key(address))
     }
 
+    /// Whether the process is a member of a sync set that still counts for promotions, under whichever address.
+    pub(crate) fn counts_process(&self, run_id: &RunId) -> bool {
+        self.sets.iter().any(|set| set.members.values().any(|member| member == run_id))
+    }
+
     pub fn knows(&self, instance: &Address) -> bool {
         self.master == *instance || self.replicas.contains(instance)
     }
@@ -400,14 +405,19 @@ impl Group {
         if self.sync_set().members.is_empty() {
             return Rule::NobodyInSync;
         }
+        // One process may go by a host name and an IP address, and is frozen under only one of them.
+        let is_frozen = |(address, run_id): &(&Address, &RunId)| {
+            let same = |other: &Address| other == *address || !(other.is_ip() && address.is_ip());
+            frozen.iter().any(|(other, frozen)| frozen == *run_id && same(other))
+        };
         let mut worst = Rule::Met;
         let mut worst_gap = 0;
         for set in self.sets.iter().filter(|set| !set.members.is_empty()) {
             let needed = (set.members.len() + 1).saturating_sub(set.quorum).max(1);
-            let have = set.members.iter().filter(|(a, run)| frozen.get(*a) == Some(*run)).count();
+            let have = set.members.iter().filter(is_frozen).count();
             if have < needed && needed - have > worst_gap {
                 worst_gap = needed - have;
-                let others = set.members.iter().filter(|(a, run)| frozen.get(*a) != Some(*run));
+                let others = set.members.iter().filter(|member| !is_frozen(member));
                 let (restarted, missing) =
                     others.map(|(a, _)| a.clone()).partition(|a| frozen.contains_key(a));
                 worst = Rule::Short { frozen: have, needed, missing, restarted };

@@ -24,6 +24,9 @@ pub struct ServerRecord {
     /// A new address joined the group while this one did not answer.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) replaced: bool,
+    /// It was the master and has not been seen as a replica since, so it would restart as a master.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) was_master: bool,
     /// Why the replica cannot apply its master's stream.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) apply_error: Option<String>,

@@ -2,7 +2,7 @@
 
 use super::group::ANCESTORS_MAX;
 use super::scribe::Scribe;
-use super::{Ancestor, Group, Phase};
+use super::{Ancestor, Group, IDENTITY_LEVEL, Phase};
 use crate::model::event::EventKind;
 use crate::model::{Epoch, ReplId, RunId};
 
@@ -36,6 +36,9 @@ impl Group {
         }
         self.replicas.remove(&successor);
         self.replicas.insert(old.clone());
+        if scribe.level >= IDENTITY_LEVEL {
+            self.servers.entry(old.clone()).or_default().was_master = true;
+        }
         if apart {
             self.part_with_histories();
         }

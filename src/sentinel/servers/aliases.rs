@@ -61,18 +61,21 @@ pub(super) fn see_through_names(group: &Group, registry: &mut Registry) {
     }
 }
 
-/// A full sync passes on the master's replication ID, but not the one that it continues. Any server with the same ID can
-/// supply that.
+/// Only the server that began a history knows where it left the one before. A replica shows no earlier ID after a full
+/// sync, and its own old offset after a partial one.
 pub(super) fn complete_lineage(group: &Group, registry: &mut Registry) {
     for address in group.instances() {
         let Some(facts) = registry.get(address).and_then(Instance::answering) else { continue };
-        let unknown = facts.history.as_ref().is_some_and(|history| !group.has_had(history));
-        if !unknown || facts.history2.is_some() || facts.is_master() {
+        if facts.is_master() || facts.history.as_ref().is_none_or(|history| group.has_had(history)) {
             continue;
         }
-        let tells = |other: &&Facts| other.history == facts.history && other.history2.is_some();
+        let tells = |other: &&Facts| {
+            let same_parent = facts.history2.is_none() || other.history2 == facts.history2;
+            other.history == facts.history && other.history2.is_some() && same_parent
+        };
         let all = group.instances().filter_map(|other| registry.get(other)?.facts.as_ref());
-        let before = all.filter(tells).map(|other| (other.history2.clone(), other.offset2)).next();
+        let origin = all.filter(tells).max_by_key(|other| other.offset2);
+        let before = origin.map(|origin| (origin.history2.clone(), origin.offset2));
         let facts = registry.get_mut(address).and_then(|instance| instance.facts.as_mut());
         if let Some((facts, before)) = facts.zip(before) {
             (facts.history2, facts.offset2) = before;

@@ -147,7 +147,8 @@ impl Rules<'_> {
     /// A stock server, or a bundled one without a state file.
     fn judge_unsupervised(&self, address: &Address, instance: &Instance, facts: &Facts) -> Judged {
         if facts.master.as_ref().is_some_and(|master| self.is_inside(master)) {
-            return Verdict::Ours.into();
+            // The same text may name another master where this server runs, or a second reused address.
+            return self.unless_other_fleet(instance, facts, Verdict::Ours);
         }
         let mut verdict = Verdict::Ours;
         if let Some(reason) = self.outside_link(facts) {
@@ -161,9 +162,14 @@ impl Rules<'_> {
             return verdict.into();
         }
         let replaced = self.group.is_replaced(address);
-        let unexplained = match replaced {
-            true => facts.keys > 0,
-            false => facts.bundled.is_some() && !instance.ownership.began_empty(facts),
+        // An old master that is not demoted takes writes beside the new one, so it gets the benefit of the doubt.
+        let was_master = self.group.servers.get(address).is_some_and(|record| record.was_master);
+        // `vedette server` may have been started on the directory of a stock master.
+        let migrated = *address == self.group.master && !self.group.bundled;
+        let unexplained = match facts.bundled {
+            Some(_) if replaced => facts.keys > 0,
+            Some(_) => !migrated && !instance.ownership.began_empty(facts),
+            None => replaced && !was_master && facts.keys > 0,
         };
         if unexplained {
             return foreign("it holds keys and none of this group's replication IDs".to_owned());
@@ -175,23 +181,30 @@ impl Rules<'_> {
         self.unless_other_fleet(instance, facts, verdict)
     }
 
-    /// After a restart of everything, the master's host name leads to a server whose replicas all have new addresses, and
-    /// an append-only file carries no replication ID. `None`: the old addresses may still answer.
+    /// Whether the unknown replicas of a restarted master may be ours at new addresses: an append-only file carries no
+    /// replication ID that could tell. That is accepted at the master's address and under a host name, for as many replicas
+    /// as are missing, or when no member has other data left to protect. `None`: the old addresses may still answer.
     fn may_have_moved_replicas(&self, address: &Address, facts: &Facts) -> Option<bool> {
-        if *address != self.group.master || address.is_ip() || !facts.is_master() {
+        if !facts.is_master() || (*address != self.group.master && address.is_ip()) {
             return Some(false);
         }
-        let members = self.group.sync_set().members.keys().filter_map(|member| self.registry.get(member));
-        let mut all_gone = Some(true);
-        for member in members {
-            match member.answering() {
-                Some(shown) if shown.run_id.is_some() && self.is_committed(shown) => return Some(false),
-                Some(_) => {}
-                None if subjective::suspect(member, self.group, self.now) => {}
-                None => all_gone = None,
-            }
+        let unknown = facts.replicas.iter().filter(|listed| !self.is_inside(&listed.address)).count();
+        let others =
+            self.group.replicas.iter().filter(|other| *other != address && !self.group.is_replaced(other));
+        let silent: Vec<&Instance> = others
+            .filter_map(|other| self.registry.get(other))
+            .filter(|other| other.answering().is_none())
+            .collect();
+        let missing = silent.iter().filter(|other| subjective::suspect(other, self.group, self.now)).count();
+        let members = &self.group.sync_set().members;
+        let streams = |member: &Address| {
+            let shown = self.registry.get(member).and_then(Instance::answering);
+            shown.is_some_and(|shown| shown.history == facts.history)
+        };
+        if unknown <= missing || (!members.is_empty() && members.keys().all(streams)) {
+            return Some(true);
         }
-        all_gone
+        (unknown > silent.len()).then_some(false)
     }
 
     fn unless_other_fleet(&self, instance: &Instance, facts: &Facts, verdict: Verdict) -> Judged {

@@ -24,6 +24,7 @@ pub(in crate::sentinel) fn changed(
         if let Some(facts) = instance.current() {
             record.apply_error = facts.apply_error().filter(|_| *address != group.master).map(str::to_owned);
             record.replaced &= master.is_none();
+            record.was_master &= facts.is_master();
         }
         match (master, instance.current()) {
             (Some(_), Some(facts)) => {
@@ -40,24 +41,29 @@ pub(in crate::sentinel) fn changed(
     changed
 }
 
-/// Marks one replica that does not answer as replaced for each address that joins the group.
+/// For each address that joins the group, marks one replica that does not answer as replaced, the most recent loss first.
+/// A host name from the file stands for its server wherever that returns, so it is never replaced.
 pub(in crate::sentinel) fn replaced(
     group: &Group,
     registry: &Registry,
     joining: usize,
+    configured: &[Address],
     now: Instant,
 ) -> Vec<(Address, ServerRecord)> {
     let is_gone =
         |instance: &Instance| instance.current().is_none() && subjective::suspect(instance, group, now);
-    let gone = group.replicas.iter().filter(|address| {
-        let in_maintenance = group.policy.instances.contains_key(*address);
-        !in_maintenance && !group.is_replaced(address) && registry.get(address).is_some_and(is_gone)
-    });
+    let may_be_replaced = |address: &&Address| {
+        let is_named = !address.is_ip() && configured.contains(address);
+        !is_named && !group.policy.instances.contains_key(*address) && !group.is_replaced(address)
+    };
+    let known = group.replicas.iter().filter(may_be_replaced).filter_map(|at| Some((at, registry.get(at)?)));
+    let mut gone: Vec<(&Address, &Instance)> = known.filter(|(_, instance)| is_gone(instance)).collect();
+    gone.sort_by_key(|(_, instance)| instance.silence(now));
     let mark = |address: &Address| {
         let record = group.servers.get(address).cloned().unwrap_or_default();
         (address.clone(), ServerRecord { replaced: true, ..record })
     };
-    gone.take(joining).map(mark).collect()
+    gone.into_iter().take(joining).map(|(address, _)| mark(address)).collect()
 }
 
 /// The record of an address from the file that is tried again: nothing waits for it, and it must prove that it is ours.

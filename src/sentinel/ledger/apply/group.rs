@@ -88,6 +88,12 @@ impl Group {
                     self.set_record(address, record.clone(), scribe);
                 }
             }
+            Decision::Branch { branch, .. } => {
+                if self.failing_over() && !self.has_had(&branch.history) {
+                    self.branches.push_front(branch.clone());
+                    self.branches.truncate(ANCESTORS_MAX);
+                }
+            }
             Decision::Uncounted { .. } => {
                 if let Some(failover) = self.failover.as_mut().filter(|failover| !failover.switched()) {
                     failover.uncounted = true;
