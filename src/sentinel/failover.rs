@@ -273,6 +273,7 @@ mod tests {
         let [master, replica] = [1, 2].map(|port| Address::new("h", port));
         let failover = Failover {
             epoch: 15,
+            uncounted: false,
             cause: Cause::Silent,
             target: None,
             timeout_ms: 0,
