@@ -1,9 +1,30 @@
 //! Which addresses a webhook may be sent to. The URL is the operator's own, but a *name* in it is
 //! answered by whoever answers DNS, so a name must not lead into the inside of the network unless
-//! the operator said so; and nothing leads to link-local addresses, where clouds keep their
-//! metadata. The rule is about addresses, never about how a name looks.
+//! the operator said so; and nothing leads to link-local addresses or to a cloud's metadata
+//! service. The rule is about addresses, never about how a name looks.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+/// Metadata and credential services outside the link-local ranges. They lie in private or public ranges, so
+/// without this list a literal address or `allow-private` would reach them.
+const METADATA_SERVICES: &[IpAddr] = &[
+    // Alibaba Cloud
+    IpAddr::V4(Ipv4Addr::new(100, 100, 100, 200)),
+    // Azure WireServer
+    IpAddr::V4(Ipv4Addr::new(168, 63, 129, 16)),
+    // Oracle Cloud, legacy and IPv6
+    IpAddr::V4(Ipv4Addr::new(192, 0, 0, 192)),
+    IpAddr::V6(Ipv6Addr::new(0xfd00, 0xc1, 0, 0, 0, 0, 0xa9fe, 0xa9fe)),
+    // AWS instance metadata and EKS Pod Identity
+    IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254)),
+    IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x23)),
+    // Google Cloud
+    IpAddr::V6(Ipv6Addr::new(0xfd20, 0xce, 0, 0, 0, 0, 0, 0x254)),
+    // Akamai (Linode)
+    IpAddr::V6(Ipv6Addr::new(0xfd00, 0xa9fe, 0xa9fe, 0, 0, 0, 0, 1)),
+    // Scaleway
+    IpAddr::V6(Ipv6Addr::new(0xfd00, 0x42, 0, 0, 0, 0, 0, 0x42)),
+];
 
 /// The host of a URL, as its owner meant it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +61,9 @@ impl Host {
         if never(unwrap(ip)) {
             return Err("link-local, multicast and unspecified addresses receive no webhooks");
         }
+        if METADATA_SERVICES.contains(&unwrap(ip)) {
+            return Err("this is the address of a cloud metadata service, which receives no webhooks");
+        }
         Ok(Host::Literal(ip))
     }
 
@@ -48,6 +72,9 @@ impl Host {
         let ip = unwrap(ip);
         if never(ip) {
             return Err("it resolves to a link-local, multicast or unspecified address");
+        }
+        if METADATA_SERVICES.contains(&ip) {
+            return Err("it resolves to the address of a cloud metadata service");
         }
         match self {
             Host::Literal(_) => Ok(()),

@@ -96,7 +96,9 @@ impl Table {
         debug_assert!(spec.name.len() <= NAME_BYTES_MAX);
         let earlier = self.by_name.insert(spec.name.as_bytes(), self.entries.len());
         debug_assert!(earlier.is_none(), "two commands are called {}", spec.name);
-        let names = catalogue::find(spec.name).into_iter().flat_map(catalogue::subcommands);
+        // VEDETTE checks its own subcommands, and its statistics stay under the one name `vedette`.
+        let container = catalogue::find(spec.name).filter(|_| spec.name != "vedette");
+        let names = container.into_iter().flat_map(catalogue::subcommands);
         let subcommands = names.map(|at| {
             let name = catalogue::entries()[at].name;
             // What is newer than Redis 7.0 counts its words itself.

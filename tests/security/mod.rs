@@ -3,7 +3,9 @@
 
 mod acl;
 mod addresses;
+mod categories;
 mod certificates;
+mod metadata;
 mod one;
 mod own_settings;
 mod secrets;

@@ -6,6 +6,7 @@ use super::{Outcome, family, general, quoted};
 use crate::resp::Writer;
 use crate::resp::spec::{ADMIN, Arity, CommandSpec, FAST, FLAG_NAMES, Flags};
 use crate::session;
+use crate::session::acl::catalogue;
 
 /// One command or subcommand as COMMAND shows it.
 struct Shown {
@@ -64,31 +65,23 @@ const COMMAND: &[(&str, Arity, &str)] = &[
 ];
 
 fn from_spec(spec: &CommandSpec) -> Shown {
-    let of = |rows: &[(&'static str, Arity, &'static str)], flags: Flags| {
-        rows.iter()
-            .map(|(name, arity, summary)| Shown {
-                name: format!("{}|{name}", spec.name),
-                arity: arity.as_redis(),
-                flags,
-                category: spec.category,
-                summary,
-                subcommands: Vec::new(),
-            })
-            .collect()
+    let subcommand = |(name, arity, summary): (&str, Arity, &'static str)| {
+        let name = format!("{}|{}", spec.name, name.to_ascii_lowercase());
+        // Report what the ACL enforces, which may differ from the container's flags.
+        let flags = if catalogue::is_admin(&name) { spec.flags | ADMIN } else { spec.flags & !ADMIN };
+        Shown {
+            name,
+            arity: arity.as_redis(),
+            flags,
+            category: spec.category,
+            summary,
+            subcommands: Vec::new(),
+        }
     };
     let subcommands = match spec.name {
-        "client" => of(CLIENT, spec.flags & !ADMIN),
-        "command" => of(COMMAND, spec.flags),
-        "sentinel" => family::rows()
-            .map(|(name, arity, summary)| Shown {
-                name: format!("sentinel|{}", name.to_ascii_lowercase()),
-                arity: arity.as_redis(),
-                flags: spec.flags,
-                category: spec.category,
-                summary,
-                subcommands: Vec::new(),
-            })
-            .collect(),
+        "client" => CLIENT.iter().copied().map(subcommand).collect(),
+        "command" => COMMAND.iter().copied().map(subcommand).collect(),
+        "sentinel" => family::rows().map(subcommand).collect(),
         _ => Vec::new(),
     };
     Shown {
@@ -180,6 +173,8 @@ fn info(shown: &Shown, reply: &mut Writer<'_>) {
     let mut categories = vec![shown.category];
     if shown.flags & ADMIN != 0 {
         categories.extend(["@admin", "@dangerous"].into_iter().filter(|name| *name != shown.category));
+    } else if shown.name.contains('|') {
+        categories.retain(|name| *name != "@admin");
     }
     categories.push(if shown.flags & FAST != 0 { "@fast" } else { "@slow" });
     reply.set(categories.len());

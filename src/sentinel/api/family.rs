@@ -8,6 +8,7 @@ use super::{
 };
 use crate::resp::Writer;
 use crate::resp::spec::Arity::{self, AtLeast, Exactly};
+use crate::session::acl::catalogue;
 
 /// One call: what is known, what was said, where the answer goes.
 pub(super) struct Call<'a, 'w> {
@@ -87,6 +88,14 @@ pub(super) fn rows() -> impl Iterator<Item = (&'static str, Arity, &'static str)
 }
 
 const fn row(names: &'static [&'static str], arity: Arity, run: Run, help: &'static [&'static str]) -> Row {
+    let mut at = 0;
+    while at < names.len() {
+        assert!(
+            catalogue::has_row("sentinel|", names[at]),
+            "add its ACL categories to session::acl::catalogue"
+        );
+        at += 1;
+    }
     Row { names, arity, run, help }
 }
 

@@ -1,6 +1,10 @@
 //! Which categories a command is in, and whether it reads or writes its keys: Redis 7's commands, so
 //! that rules written for it are understood whole, and those of sentinels and supervision. One row a
 //! command or subcommand, in the order of names.
+//!
+//! Whatever changes the fleet is `admin dangerous`. A subcommand with both kinds of verbs is classified by the
+//! verbs that change something, and each read-only verb has a row of its own (`sentinel|drill|status`), so that
+//! a new verb is restricted until somebody decides otherwise.
 
 use std::sync::OnceLock;
 
@@ -98,16 +102,39 @@ fn only_reads_bits(argv: &[&[u8]]) -> bool {
     }
 }
 
-/// What a request runs: its subcommand where there is one of that name, else its command.
+/// The most specific row for a request: its verb, else its subcommand, else its command.
 pub fn of_request(argv: &[&[u8]]) -> Option<usize> {
     let lower = |word: &[u8]| String::from_utf8_lossy(&word[..word.len().min(64)]).to_ascii_lowercase();
-    let name = lower(argv.first()?);
-    if let Some(sub) = argv.get(1)
-        && let Some(found) = find(&format!("{name}|{}", lower(sub)))
-    {
-        return Some(found);
+    let mut name = lower(argv.first()?);
+    let mut index = find(&name)?;
+    for word in argv.iter().skip(1).take(2) {
+        name.push('|');
+        name.push_str(&lower(word));
+        let Some(found) = find(&name) else { break };
+        index = found;
     }
-    find(&name)
+    Some(index)
+}
+
+/// Whether the row with this name is in `@admin`. An unknown name counts as one that is.
+pub(crate) fn is_admin(name: &str) -> bool {
+    find(name).zip(category("admin")).is_none_or(|(index, admin)| entries()[index].categories & admin != 0)
+}
+
+/// Whether there is a row for `prefix` followed by `name`, ignoring case. Dispatch tables assert this at compile
+/// time, because a subcommand without a row would inherit the categories of its container.
+pub(crate) const fn has_row(prefix: &str, name: &str) -> bool {
+    let mut at = 0;
+    while at < ROWS.len() {
+        if let Some((start, rest)) = ROWS[at].0.as_bytes().split_at_checked(prefix.len())
+            && rest.eq_ignore_ascii_case(name.as_bytes())
+            && start.eq_ignore_ascii_case(prefix.as_bytes())
+        {
+            return true;
+        }
+        at += 1;
+    }
+    false
 }
 
 #[rustfmt::skip]
@@ -382,14 +409,24 @@ const ROWS: &[(&str, &str, Access, Access)] = &[
     ("sdiffstore", "set slow write", W, R),
     ("select", "connection fast", N, N),
     ("sentinel", "slow", N, N),
+    ("sentinel|acknowledge", "admin dangerous slow", N, N),
     ("sentinel|ckquorum", "admin dangerous slow", N, N),
     ("sentinel|config", "admin dangerous slow", N, N),
     ("sentinel|debug", "admin dangerous slow", N, N),
+    ("sentinel|drill", "admin dangerous slow", N, N),
+    ("sentinel|drill|list", "slow", N, N),
+    ("sentinel|drill|report", "slow", N, N),
+    ("sentinel|drill|status", "slow", N, N),
+    ("sentinel|explain", "slow", N, N),
     ("sentinel|failover", "admin dangerous slow", N, N),
     ("sentinel|flushconfig", "admin dangerous slow", N, N),
+    ("sentinel|get-master-addr", "slow", N, N),
     ("sentinel|get-master-addr-by-name", "admin dangerous slow", N, N),
+    ("sentinel|get-primary-addr", "slow", N, N),
     ("sentinel|get-primary-addr-by-name", "admin dangerous slow", N, N),
     ("sentinel|help", "admin dangerous slow", N, N),
+    ("sentinel|incident", "slow", N, N),
+    ("sentinel|incidents", "slow", N, N),
     ("sentinel|info-cache", "admin dangerous slow", N, N),
     ("sentinel|is-master-down-by-addr", "admin dangerous slow", N, N),
     ("sentinel|is-primary-down-by-addr", "admin dangerous slow", N, N),
@@ -397,17 +434,23 @@ const ROWS: &[(&str, &str, Access, Access)] = &[
     ("sentinel|masters", "admin dangerous slow", N, N),
     ("sentinel|monitor", "admin dangerous slow", N, N),
     ("sentinel|myid", "admin dangerous slow", N, N),
+    ("sentinel|pause", "admin dangerous slow", N, N),
+    ("sentinel|peer", "admin dangerous slow", N, N),
+    ("sentinel|peers", "slow", N, N),
     ("sentinel|pending-scripts", "admin dangerous slow", N, N),
     ("sentinel|primaries", "admin dangerous slow", N, N),
     ("sentinel|primary", "admin dangerous slow", N, N),
     ("sentinel|remove", "admin dangerous slow", N, N),
     ("sentinel|replicas", "admin dangerous slow", N, N),
     ("sentinel|reset", "admin dangerous slow", N, N),
+    ("sentinel|resume", "admin dangerous slow", N, N),
     ("sentinel|sentinels", "admin dangerous slow", N, N),
     ("sentinel|set", "admin dangerous slow", N, N),
     ("sentinel|simulate-failure", "admin dangerous slow", N, N),
     ("sentinel|slaves", "admin dangerous slow", N, N),
     ("sentinel|status", "admin dangerous slow", N, N),
+    ("sentinel|vouch", "slow", N, N),
+    ("sentinel|webhooks", "admin dangerous slow", N, N),
     ("set", "slow string write", RW, RW),
     ("setbit", "bitmap slow write", RW, RW),
     ("setex", "slow string write", W, W),
@@ -451,6 +494,12 @@ const ROWS: &[(&str, &str, Access, Access)] = &[
     ("unsubscribe", "pubsub slow", N, N),
     ("unwatch", "fast transaction", N, N),
     ("vedette", "admin dangerous slow", N, N),
+    ("vedette|drill", "admin dangerous slow", N, N),
+    ("vedette|fence", "admin dangerous slow", N, N),
+    ("vedette|follow", "admin dangerous slow", N, N),
+    ("vedette|lease", "admin dangerous slow", N, N),
+    ("vedette|promote", "admin dangerous slow", N, N),
+    ("vedette|supply", "admin dangerous slow", N, N),
     ("wait", "connection slow", N, N),
     ("waitaof", "connection slow", N, N),
     ("watch", "fast transaction", N, N),

@@ -190,7 +190,10 @@ fn dry_run(hub: &Hub, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
     }
     let known = hub.settings.port.knows.is_none_or(|knows| knows(&name));
     // A container takes the word after it for a subcommand, whatever it is.
-    let mistaken = |index| argv.len() > 1 && catalogue::subcommands(index).next().is_some();
+    let mistaken = |index: usize| {
+        let is_subcommand = catalogue::entries()[index].name.contains('|');
+        argv.len() > 1 && !is_subcommand && catalogue::subcommands(index).next().is_some()
+    };
     let index = catalogue::of_request(argv).filter(|index| known && !mistaken(*index));
     let index = index.ok_or_else(|| error(format!("Command '{}' not found", text(argv[0]))))?;
     let keys = match hub.settings.port.keys {

@@ -152,8 +152,9 @@ impl Selector {
         // The first argument of a command that has no subcommand of that name.
         let (command, argument) = name.split_once('|').ok_or(RuleError::Unknown)?;
         let index = catalogue::find(command).ok_or(RuleError::Unknown)?;
-        // Sentinels learn new subcommands; everything else with subcommands has them all in the list.
-        if catalogue::subcommands(index).next().is_some() && command != "sentinel" {
+        // One ACL file serves several versions during an upgrade, so it may allow a subcommand of ours that this
+        // version lacks.
+        if catalogue::subcommands(index).next().is_some() && !matches!(command, "sentinel" | "vedette") {
             return Err(if catalogue::find(command).is_some() && argument.contains('|') {
                 RuleError::FirstArgument
             } else {
