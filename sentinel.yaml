@@ -128,6 +128,7 @@ blast-radius-percent: 0
 
 # ---- what is watched ----------------------------------------------------------------------------
 
+# Up to 2048 groups of 128 replicas; docs/limits.md lists every limit.
 masters:
   - name: mymaster
     # Where the master is when this group is first watched; later the sentinels know better.

@@ -16,6 +16,7 @@ mod drill;
 mod functions;
 mod fuzz;
 mod layers;
+mod limits;
 mod local_fleet;
 mod locks;
 mod page;

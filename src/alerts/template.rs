@@ -1,13 +1,18 @@
 //! A body in the operator's own words: Jinja over the generic body's names. Read and tried at start,
-//! so that a mistake is told then, with its line; bounded in steps and in length, so that a loop ends.
+//! so that a mistake is told then, with its line; bounded in steps, memory and length.
+
+mod budget;
+mod instrument;
 
 use super::Letter;
 use super::words;
 use crate::config::webhook::TEMPLATE_BYTES_MAX;
-use minijinja::{Environment, UndefinedBehavior};
+use minijinja::{Environment, ErrorKind, UndefinedBehavior, Value};
+use std::io;
 
 const NAME: &str = "template";
-const STEPS_MAX: u64 = 50_000;
+/// Instructions of the instrumented template, which needs up to eight for one of the original.
+const STEPS_MAX: u64 = 400_000;
 const BODY_BYTES_MAX: usize = 256 * 1024;
 
 #[derive(Debug)]
@@ -19,14 +24,21 @@ impl Template {
     /// A text that can be read as a template; whether it can also be rendered is for its first try.
     pub fn parse(text: &str) -> Result<Template, String> {
         if text.len() > TEMPLATE_BYTES_MAX {
-            return Err(format!("longer than {TEMPLATE_BYTES_MAX} bytes"));
+            return Err(format!("longer than {TEMPLATE_BYTES_MAX} bytes, the limit; shorten it"));
         }
         let mut environment = Environment::new();
         environment.set_fuel(Some(STEPS_MAX));
         // A name that does not exist is a mistake and not an empty text.
         environment.set_undefined_behavior(UndefinedBehavior::Strict);
         environment.set_auto_escape_callback(|_| minijinja::AutoEscape::None);
-        environment.add_template_owned(NAME, text.to_owned()).map_err(|error| explain(&error))?;
+        // The built-in test panics for a divisor of zero.
+        environment.add_test("divisibleby", |value: &Value, divisor: &Value| {
+            divisor.is_true() && minijinja::tests::is_divisibleby(value, divisor)
+        });
+        budget::install(&mut environment);
+        let instrumented = instrument::instrument(NAME, text)?;
+        environment.add_global(instrument::LITERALS, instrumented.literals);
+        environment.add_template_owned(NAME, instrumented.source).map_err(|error| explain(&error))?;
         Ok(Template { environment })
     }
 
@@ -36,20 +48,45 @@ impl Template {
         facts["headline"] = words::headline(letter.event).into();
         facts["message_id"] = letter.id().into();
         let template = self.environment.get_template(NAME).map_err(|error| explain(&error))?;
-        let text = template
-            .render(minijinja::Value::from(minijinja::value::Serde(facts)))
-            .map_err(|error| explain(&error))?;
-        if text.len() > BODY_BYTES_MAX {
-            return Err(format!("the template made {} bytes, more than {BODY_BYTES_MAX}", text.len()));
+        let mut body = Body::default();
+        let context = Value::from(minijinja::value::Serde(facts));
+        template.render_captured_to(context, &mut body).map_err(|error| explain(&error))?;
+        String::from_utf8(body.0).map_err(|error| error.to_string())
+    }
+}
+
+/// Output that fails as soon as it passes the limit, so that rendering stops there.
+#[derive(Default)]
+struct Body(Vec<u8>);
+
+impl io::Write for Body {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.0.len() + bytes.len() > BODY_BYTES_MAX {
+            return Err(io::ErrorKind::FileTooLarge.into());
         }
-        Ok(text)
+        self.0.extend_from_slice(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 
 fn explain(error: &minijinja::Error) -> String {
     let line = error.line().map_or_else(String::new, |line| format!("line {line}: "));
     let detail = error.detail().map_or_else(String::new, |detail| format!(": {detail}"));
-    format!("{line}{}{detail}", error.kind())
+    match error.kind() {
+        ErrorKind::WriteFailure => {
+            format!(
+                "{line}the body is more than {BODY_BYTES_MAX} bytes, the limit; make the template write less"
+            )
+        }
+        kind @ ErrorKind::OutOfFuel => {
+            format!("{line}{kind}: the limit is {STEPS_MAX} steps; shorten its loops")
+        }
+        kind => format!("{line}{kind}{detail}"),
+    }
 }
 
 pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {

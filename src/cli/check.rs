@@ -2,14 +2,16 @@
 //! come at once, then all about what it leads to.
 
 use super::{Failure, check_files, print, start_check};
+use crate::config::limits::FILE_BYTES_MAX;
 use crate::config::sentinel_conf::{self, Fleet};
 use crate::config::{placed, sentinel, validate};
+use crate::disk::text_file;
 use crate::model::Address;
 use std::path::Path;
 
 pub(super) fn run(file: &Path) -> Result<(), Failure> {
     let shown = file.display();
-    let text = std::fs::read_to_string(file)
+    let text = text_file::read(file, FILE_BYTES_MAX)
         .map_err(|error| Failure::usage(format!("cannot read {shown}: {error}")))?;
     let is_conf = super::daemons::is_conf(file, &text);
     let read = if is_conf {

@@ -5,6 +5,7 @@
 
 use crate::config::hooks::{HookKind, HooksConfig};
 use crate::config::sentinel::SentinelConfig;
+use crate::config::webhook::TEMPLATE_BYTES_MAX;
 use crate::config::{ConfigError, Secret};
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read};
@@ -13,14 +14,30 @@ use std::path::Path;
 
 const HANDED_OVER: &str = "/run/credentials/";
 const SECRET_BYTES_MAX: u64 = 4096;
+const TLS_BYTES_MAX: u64 = 4 << 20;
+const ACL_BYTES_MAX: u64 = 16 << 20;
+const WEBHOOK_CA_BYTES_MAX: u64 = 1 << 20;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    Text,
+    /// With its size limit in bytes.
+    Text(u64),
     Secret,
     /// A file, or a directory of them.
     Ca,
     Program,
+}
+
+impl Kind {
+    /// The same limits as the daemon's readers have.
+    fn bytes_max(self) -> u64 {
+        match self {
+            Kind::Text(bytes) => bytes,
+            Kind::Secret => SECRET_BYTES_MAX,
+            Kind::Ca => TLS_BYTES_MAX,
+            Kind::Program => u64::MAX,
+        }
+    }
 }
 
 /// Each that would be of no use.
@@ -31,13 +48,13 @@ pub(super) fn complaints(config: &SentinelConfig) -> Vec<ConfigError> {
         found.extend(why.map(|(path, why)| ConfigError::key(key, format!("{} {why}", path.display()))));
     };
     let own = [
-        ("tls-cert-file", &config.tls_cert_file, Kind::Text),
-        ("tls-key-file", &config.tls_key_file, Kind::Text),
+        ("tls-cert-file", &config.tls_cert_file, Kind::Text(TLS_BYTES_MAX)),
+        ("tls-key-file", &config.tls_key_file, Kind::Text(TLS_BYTES_MAX)),
         ("tls-ca-cert-file", &config.tls_ca_cert_file, Kind::Ca),
         ("cluster-secret-file", &config.cluster_secret_file, Kind::Secret),
         ("requirepass-file", &config.requirepass_file, Kind::Secret),
         ("sentinel-pass-file", &config.sentinel_pass_file, Kind::Secret),
-        ("aclfile", &config.aclfile, Kind::Text),
+        ("aclfile", &config.aclfile, Kind::Text(ACL_BYTES_MAX)),
     ];
     for (key, path, kind) in own {
         look(key.to_owned(), path.as_deref(), kind);
@@ -48,8 +65,8 @@ pub(super) fn complaints(config: &SentinelConfig) -> Vec<ConfigError> {
     for (index, master) in config.masters.iter().enumerate() {
         let own = [
             ("auth-pass-file", &master.auth_pass_file, Kind::Secret),
-            ("tls-cert-file", &master.tls_cert_file, Kind::Text),
-            ("tls-key-file", &master.tls_key_file, Kind::Text),
+            ("tls-cert-file", &master.tls_cert_file, Kind::Text(TLS_BYTES_MAX)),
+            ("tls-key-file", &master.tls_key_file, Kind::Text(TLS_BYTES_MAX)),
             ("tls-ca-cert-file", &master.tls_ca_cert_file, Kind::Ca),
             ("notification-script", &master.notification_script, Kind::Program),
             ("client-reconfig-script", &master.client_reconfig_script, Kind::Program),
@@ -65,8 +82,8 @@ pub(super) fn complaints(config: &SentinelConfig) -> Vec<ConfigError> {
             ("url-file", &webhook.url_file, Kind::Secret),
             ("secret-file", &webhook.secret_file, Kind::Secret),
             ("key-file", &webhook.key_file, Kind::Secret),
-            ("template-file", &webhook.template_file, Kind::Text),
-            ("ca-file", &webhook.ca_file, Kind::Text),
+            ("template-file", &webhook.template_file, Kind::Text(TEMPLATE_BYTES_MAX as u64)),
+            ("ca-file", &webhook.ca_file, Kind::Text(WEBHOOK_CA_BYTES_MAX)),
         ];
         for (key, path, kind) in own {
             look(format!("webhooks[{index}].{key}"), path.as_deref(), kind);
@@ -102,6 +119,10 @@ fn fault(path: &Path, kind: Kind) -> Option<String> {
     if kind == Kind::Program {
         let runs = data.permissions().mode() & 0o111 != 0;
         return (!runs).then(|| "cannot be executed; chmod +x it".to_owned());
+    }
+    let bytes_max = kind.bytes_max();
+    if data.len() > bytes_max {
+        return Some(format!("is larger than the limit of {bytes_max} bytes; is it the right file?"));
     }
     let mut text = String::new();
     let read = File::open(path).and_then(|file| file.take(SECRET_BYTES_MAX).read_to_string(&mut text));

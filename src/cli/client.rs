@@ -30,7 +30,7 @@ impl Client {
     pub(super) fn connect(options: &SentinelOptions) -> Result<Self, Failure> {
         let mut client = Self::open(&options.sentinel, DEADLINE, Some(&options.tls))?;
         if let Some(file) = &options.password_file {
-            let text = std::fs::read_to_string(file)
+            let text = crate::disk::text_file::read(file, crate::config::limits::FILE_BYTES_MAX)
                 .map_err(|error| Failure::usage(format!("cannot read {}: {error}", file.display())))?;
             let password = text.trim_end_matches(['\r', '\n']);
             match &options.user {

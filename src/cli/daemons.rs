@@ -1,6 +1,7 @@
 //! `vedette server` and `vedette sentinel`: configuration read, logging started, the daemon run.
 
 use super::{Failure, ProcessOptions, server_secrets, small_heap};
+use crate::config::limits::{FILE_BYTES_MAX, SERVER_FILES_BYTES_MAX};
 use crate::config::sentinel::{PeerConfig, SentinelConfig};
 use crate::config::sentinel_conf::{self, Fleet};
 use crate::config::server::{ConfigFile, STANDARD_INPUT, ServerConfig};
@@ -8,6 +9,7 @@ use crate::config::{ConfigError, placed};
 use crate::daemon::logging::{self, LogFormat, LogLevel};
 use crate::daemon::{agent_loop, sentinel_loop, server_loop};
 use crate::disk::config_files;
+use crate::disk::text_file;
 use crate::model::{Address, NodeId};
 use slog::{Level, crit, warn};
 use std::path::{Path, PathBuf};
@@ -17,7 +19,7 @@ fn read_source(path: &Path) -> std::io::Result<Vec<ConfigFile>> {
     if path != Path::new(STANDARD_INPUT) {
         return config_files::read(path);
     }
-    let text = std::io::read_to_string(std::io::stdin())?;
+    let text = text_file::read_from(std::io::stdin(), SERVER_FILES_BYTES_MAX)?;
     Ok(vec![ConfigFile { name: "standard input".to_owned(), text }])
 }
 
@@ -115,7 +117,7 @@ fn read_sentinel(options: &SentinelStart) -> Result<(SentinelConfig, Vec<String>
     // One of them is there: the command line says so.
     let file = options.file.as_ref().or(options.config.as_ref()).cloned().unwrap_or_default();
     let shown = file.display();
-    let text = std::fs::read_to_string(&file)
+    let text = text_file::read(&file, FILE_BYTES_MAX)
         .map_err(|error| Failure::usage(format!("cannot read {shown}: {error}")))?;
     let complain = |errors: Vec<ConfigError>| {
         errors.iter().for_each(|error| eprintln!("{shown}: {error}"));
@@ -171,7 +173,7 @@ pub(super) fn sentinel(process: &ProcessOptions, options: &SentinelStart) -> Res
 /// A host agent from its `agent.yaml`.
 pub(super) fn agent(process: &ProcessOptions, file: &std::path::Path) -> Result<(), Failure> {
     let shown = file.display();
-    let text = std::fs::read_to_string(file)
+    let text = text_file::read(file, FILE_BYTES_MAX)
         .map_err(|error| Failure::usage(format!("cannot read {shown}: {error}")))?;
     let config = crate::config::agent::parse(&text).map_err(|errors| {
         errors.iter().for_each(|error| eprintln!("{shown}: {error}"));

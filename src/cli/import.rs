@@ -3,14 +3,16 @@
 
 use super::daemons::FleetOptions;
 use super::{Failure, print};
+use crate::config::limits::FILE_BYTES_MAX;
 use crate::config::sentinel_conf::{self, Import};
-use std::io::Write;
+use crate::disk::text_file;
+use std::io::{Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 pub(super) fn run(file: &Path, fleet: &FleetOptions, out: Option<&PathBuf>) -> Result<(), Failure> {
     let shown = file.display();
-    let text = std::fs::read_to_string(file)
+    let text = text_file::read(file, FILE_BYTES_MAX)
         .map_err(|error| Failure::usage(format!("cannot read {shown}: {error}")))?;
     let import = sentinel_conf::import(&text, &fleet.as_fleet()).map_err(|errors| {
         errors.iter().for_each(|error| eprintln!("{shown}: {error}"));
@@ -95,8 +97,12 @@ fn with_password_files(import: &Import, out: Option<&Path>) -> String {
 /// Whether exactly this stands there already, from another import. What differs is not overwritten: looked at
 /// before anything is written, so that nothing is left half done.
 fn is_there(path: &Path, text: &str, remedy: &str) -> Result<bool, Failure> {
-    match std::fs::read(path) {
-        Ok(found) if found == text.as_bytes() => Ok(true),
+    // One byte more than expected is enough to tell that the file differs.
+    let mut found = Vec::new();
+    let read =
+        std::fs::File::open(path).and_then(|file| file.take(text.len() as u64 + 1).read_to_end(&mut found));
+    match read {
+        Ok(_) if found == text.as_bytes() => Ok(true),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(false),
         Ok(_) => Err(Failure::new(format!(
             "{} exists already with another content and is not overwritten; nothing was written: {remedy}",

@@ -175,7 +175,7 @@ impl LockOptions {
 
 fn login(file: Option<&Path>, user: Option<&str>) -> Result<Option<Auth>, Failure> {
     let Some(file) = file else { return Ok(None) };
-    let text = std::fs::read_to_string(file)
+    let text = crate::disk::text_file::read(file, crate::config::limits::FILE_BYTES_MAX)
         .map_err(|error| Failure::usage(format!("cannot read {}: {error}", file.display())))?;
     let password = text.trim_end_matches(['\r', '\n']).to_owned();
     Ok(Some(Auth { user: user.map(str::to_owned), password, command: None }))

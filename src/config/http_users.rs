@@ -40,8 +40,10 @@ pub fn validate(users: &[HttpUser], view: HttpView, errors: &mut Vec<ConfigError
         let key = format!("http-users[{index}].name");
         let fits = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_' | b'@');
         if user.name.is_empty() || user.name.len() > 64 || !user.name.bytes().all(fits) {
-            let message =
-                format!("'{}' is no user name; use letters, digits, '.', '-', '_' and '@'", user.name);
+            let message = format!(
+                "'{}' is no user name; use letters, digits, '.', '-', '_' and '@' (at most 64)",
+                user.name
+            );
             errors.push(ConfigError::key(key.clone(), message));
         }
         if !names.insert(&user.name) {

@@ -10,6 +10,7 @@ pub mod drills;
 pub mod error;
 pub mod hooks;
 pub mod http_users;
+pub(crate) mod limits;
 pub mod policy;
 pub mod renames;
 pub mod secret;

@@ -265,9 +265,6 @@ impl Default for RaftConfig {
     }
 }
 
-/// No sensible file is longer; a longer one is not a configuration but a mistake.
-const TEXT_BYTES_MAX: usize = 1 << 20;
-
 /// A whole `sentinel.yaml`. Complaints come all at once: of what cannot be read, and when there is none, of what
 /// does not fit.
 pub fn parse(text: &str) -> Result<SentinelConfig, Vec<ConfigError>> {
@@ -277,9 +274,6 @@ pub fn parse(text: &str) -> Result<SentinelConfig, Vec<ConfigError>> {
 impl SentinelConfig {
     /// Text, with what the command line says in place of it, checked as a whole.
     pub fn read(text: &str, adjust: impl FnOnce(&mut Self)) -> Result<Self, Vec<ConfigError>> {
-        if text.len() > TEXT_BYTES_MAX {
-            return Err(vec![ConfigError::key("", "the file is larger than 1 MB; is it the right one?")]);
-        }
         let mut config: SentinelConfig = super::yaml::read(text, "sentinel.yaml")?;
         adjust(&mut config);
         let errors = validate(&config);

@@ -12,7 +12,7 @@ mod whole_file;
 use super::bind::Bind;
 use super::renames::Renames;
 use super::sentinel::SentinelConfig;
-use super::{ConfigError, Secret};
+use super::{ConfigError, Secret, limits};
 use crate::model::{Address, NodeId};
 use crate::stdx::words::split_words;
 use std::collections::BTreeMap;
@@ -76,8 +76,6 @@ struct Reading {
     line: usize,
 }
 
-const TEXT_BYTES_MAX: usize = 1 << 20;
-
 /// Whether this is such a file and no YAML, by its first line that says something: `port 26379`, not `port: 26379`.
 pub fn is_one(text: &str) -> bool {
     let mut lines = text.lines().map(str::trim);
@@ -89,9 +87,7 @@ pub fn is_one(text: &str) -> bool {
 
 pub fn import(text: &str, fleet: &Fleet) -> Result<Import, Vec<ConfigError>> {
     let mut reading = Reading::default();
-    if text.len() > TEXT_BYTES_MAX {
-        return Err(vec![ConfigError::key("", "the file is larger than 1 MB; is it the right one?")]);
-    }
+    limits::check_file_size(text).map_err(|error| vec![error])?;
     for (at, line) in text.lines().enumerate() {
         reading.line = at + 1;
         let line = line.trim();
@@ -103,6 +99,15 @@ pub fn import(text: &str, fleet: &Fleet) -> Result<Import, Vec<ConfigError>> {
         match words {
             Some(words) => reading.directive(words),
             None => reading.refuse("", "quotes are not closed, or it is no text"),
+        }
+        // Stop at once: each further line would search the list of groups.
+        if let Some(message) = limits::GROUPS.exceeded_by(reading.groups.len()) {
+            reading.refuse("sentinel monitor", &message);
+            return Err(reading.errors);
+        }
+        if reading.errors.len() >= limits::ERRORS_MAX {
+            reading.errors.push(limits::more_errors());
+            return Err(reading.errors);
         }
     }
     reading.finish(fleet)

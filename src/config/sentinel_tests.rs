@@ -115,7 +115,8 @@ fn unreadable_text_is_refused_with_its_place() {
     }
     assert!(parse("dir: /x\n").unwrap_err()[0].message.contains("missing field `id`"));
     assert!(parse("").is_err());
-    assert!(parse(&" ".repeat(TEXT_BYTES_MAX + 1)).unwrap_err()[0].message.contains("larger than 1 MB"));
+    let oversized = " ".repeat(crate::config::limits::FILE_BYTES_MAX + 1);
+    assert!(parse(&oversized).unwrap_err()[0].message.contains("limit of 4 MiB"));
 }
 
 /// Only the first of several was told, and what follows from one is none.

@@ -4,12 +4,16 @@
 use super::ConfigError;
 use super::bind::Bind;
 use super::sentinel::{MasterConfig, SentinelConfig};
-use super::webhook;
+use super::{limits, webhook};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Everything wrong with it, in the order of the file.
 pub fn validate(config: &SentinelConfig) -> Vec<ConfigError> {
-    let mut errors = Vec::new();
+    // The other checks cost time and output for each item, so an oversized list is reported alone.
+    let mut errors = limits::check_counts(config);
+    if !errors.is_empty() {
+        return errors;
+    }
     fleet(config, &mut errors);
     masters(config, &mut errors);
     replicas(config, &mut errors);
@@ -85,7 +89,7 @@ pub fn warnings(config: &SentinelConfig) -> Vec<String> {
 /// A group's name: the characters that Redis Sentinel allows, and short enough to be a label.
 pub fn is_group_name(name: &str) -> bool {
     let allowed = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_');
-    (1..=128).contains(&name.len()) && name.bytes().all(allowed)
+    (1..=limits::NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(allowed)
 }
 
 fn fleet(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
@@ -198,9 +202,6 @@ fn masters(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
     }
 }
 
-/// More servers in one group than anybody runs.
-const REPLICAS_MAX: usize = 128;
-
 /// A server stands in one group, once.
 fn replicas(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
     let masters = config.masters.iter().enumerate();
@@ -209,10 +210,6 @@ fn replicas(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
         .map(|(index, master)| (&master.address, format!("masters[{index}].address")))
         .collect();
     for (index, master) in masters {
-        if master.replicas.len() > REPLICAS_MAX {
-            let message = format!("no group has more than {REPLICAS_MAX}; leave out those that are gone");
-            errors.push(ConfigError::key(format!("masters[{index}].replicas"), message));
-        }
         for (at, replica) in master.replicas.iter().enumerate() {
             let key = format!("masters[{index}].replicas[{at}]");
             if let Some(place) = places.get(replica) {

@@ -176,11 +176,17 @@ pub(super) fn check(key: &str, webhook: &WebhookConfig, errors: &mut Vec<ConfigE
     let mut refuse =
         |field: &str, message: String| errors.push(ConfigError::key(format!("{key}.{field}"), message));
     if !is_group_name(&webhook.name) {
-        refuse("name", format!("'{}' is no name; use letters, digits, '.', '-' and '_'", webhook.name));
+        refuse(
+            "name",
+            format!("'{}' is no name; use letters, digits, '.', '-' and '_' (at most 128)", webhook.name),
+        );
     }
     match (&webhook.url_file, webhook.url.as_str()) {
         (None, url) if !is_http_url(url) => {
-            refuse("url", "expected http://host[:port]/path or https://host[:port]/path".to_owned());
+            refuse(
+                "url",
+                "expected http://host[:port]/path or https://host[:port]/path, at most 2048 bytes".to_owned(),
+            );
         }
         (Some(_), url) if !url.is_empty() => {
             refuse("url-file", "give either url or url-file, not both".to_owned());
@@ -220,10 +226,10 @@ pub(super) fn check(key: &str, webhook: &WebhookConfig, errors: &mut Vec<ConfigE
         );
     }
     if webhook.template.as_ref().is_some_and(|text| text.len() > TEMPLATE_BYTES_MAX) {
-        refuse("template", format!("longer than {TEMPLATE_BYTES_MAX} bytes"));
+        refuse("template", format!("longer than {TEMPLATE_BYTES_MAX} bytes, the limit; shorten it"));
     }
     if webhook.headers.len() + webhook.header_files.len() > HEADERS_MAX {
-        refuse("headers", format!("more than {HEADERS_MAX}"));
+        refuse("headers", format!("more than {HEADERS_MAX}, the limit; remove some"));
     }
     for name in webhook.headers.keys().chain(webhook.header_files.keys()) {
         if let Err(why) = check_header(name, webhook.headers.get(name).map_or("x", String::as_str)) {

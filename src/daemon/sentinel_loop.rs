@@ -7,6 +7,7 @@
 mod actions;
 mod announce;
 mod asks;
+mod capacity;
 mod clients;
 mod connection;
 mod drills;
@@ -151,6 +152,7 @@ struct Shell {
     members_version: u64,
     told_removed: bool,
     told_outgrown: bool,
+    limit_warnings: capacity::LimitWarnings,
     told_unreadable: Option<String>,
     told_unlike_file: bool,
     stopping: Option<String>,

@@ -68,7 +68,8 @@ pub fn read(path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
     let mut bytes = Vec::new();
     io::Read::read_to_end(&mut io::Read::take(file, bytes_max + 1), &mut bytes)?;
     if bytes.len() as u64 > bytes_max {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "the file is larger than it can be"));
+        let message = format!("the file is larger than it can be: the limit is {bytes_max} bytes");
+        return Err(io::Error::new(io::ErrorKind::InvalidData, message));
     }
     Ok(Some(bytes))
 }

@@ -1,6 +1,8 @@
 //! The files that a path in a configuration means: one, or with wildcards all that match, as glob(3) finds
 //! them for Redis.
 
+use super::text_file;
+use crate::config::limits::{SERVER_FILES_BYTES, SERVER_FILES_BYTES_MAX};
 use crate::config::server::ConfigFile;
 use crate::stdx::glob;
 use std::ffi::OsStr;
@@ -12,11 +14,16 @@ use std::path::{Path, PathBuf};
 /// In alphabetical order. Wildcards may match nothing: a directory for local changes is often empty.
 pub fn read(path: &Path) -> io::Result<Vec<ConfigFile>> {
     if !has_wildcard(path.as_os_str()) {
-        return Ok(vec![ConfigFile::new(path, fs::read_to_string(path)?)]);
+        return Ok(vec![ConfigFile::new(path, text_file::read(path, SERVER_FILES_BYTES_MAX)?)]);
     }
+    let mut bytes = 0;
     let read = |path: &PathBuf| {
-        let text = fs::read_to_string(path)
+        let text = text_file::read(path, SERVER_FILES_BYTES_MAX)
             .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))?;
+        bytes += text.len();
+        if let Some(message) = SERVER_FILES_BYTES.exceeded_by(bytes) {
+            return Err(io::Error::other(message));
+        }
         Ok(ConfigFile::new(path, text))
     };
     matching(path).iter().map(read).collect()

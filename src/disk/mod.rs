@@ -8,3 +8,4 @@ pub mod divergent;
 pub mod raft_log;
 pub mod snapshot;
 pub mod state_file;
+pub(crate) mod text_file;

@@ -20,7 +20,7 @@ const FRESH: Duration = Duration::from_secs(1);
 /// How long one who has an older answer waits for a newer one.
 const GRACE: Duration = Duration::from_millis(100);
 /// Names remembered; far above any fleet, and a bound all the same.
-const NAMES_MAX: usize = 4096;
+const NAMES_MAX: usize = 16_384;
 
 /// What a lookup will have found.
 pub type Found = Pin<Box<dyn Future<Output = io::Result<Vec<IpAddr>>> + Send>>;

@@ -127,7 +127,7 @@ impl Sentinel {
         let office =
             confirmed_at.filter(|_| may_act).map(|confirmed_at| Office { confirmed_at, lease, longest });
         let failing_over = self.ledger.groups.get(name).is_some_and(Group::failing_over);
-        let hook = self.hook_of(name, HookKind::PreFailover).filter(|_| failing_over).cloned();
+        let hook = failing_over.then(|| self.hook_of(name, HookKind::PreFailover)).flatten().cloned();
         self.identify_servers(now.mono, name, actions);
         let level = self.ledger.feature_level();
         let Some(mut own) = self.groups.remove(name) else { return };

@@ -6,7 +6,7 @@
 
 pub mod bench;
 mod mutate;
-mod peak;
+pub mod peak;
 mod supervision;
 mod targets;
 

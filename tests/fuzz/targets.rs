@@ -350,6 +350,15 @@ fn sentinel_yaml(input: &[u8], _: &mut Rng) -> Verdict {
     }
 }
 
+fn template(input: &[u8], _: &mut Rng) -> Verdict {
+    let mut config = vedette::config::webhook::WebhookConfig::new("ops", "http://127.0.0.1/");
+    (config.format, config.template) = ("template".into(), Some(String::from_utf8_lossy(input).into_owned()));
+    match vedette::alerts::Target::new(&config, &vedette::alerts::Files::default()) {
+        Err(error) => says(&error, &["webhook 'ops': template: "]),
+        Ok(_) => Ok(()),
+    }
+}
+
 fn server_conf(input: &[u8], _: &mut Rng) -> Verdict {
     match ServerConfig::default().apply_text(&String::from_utf8_lossy(input), "redis.conf") {
         Err(error) => says(&error, &["redis.conf line "]),
@@ -416,6 +425,7 @@ targets! {
     globs: pattern, 2000, 4;
     sentinel_confs: sentinel_conf, 300, 8;
     sentinel_yamls: sentinel_yaml, 150, 8;
+    templates: template, 300, 100;
     server_confs: server_conf, 300, 8;
     peer_frames: peers, 1500, 16;
 }

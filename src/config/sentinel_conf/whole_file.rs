@@ -2,7 +2,7 @@
 //! settings have no group, which sentinel of the fleet this is, and whether they speak TLS to each other.
 
 use super::{Fleet, Import, Reading};
-use crate::config::ConfigError;
+use crate::config::{ConfigError, limits};
 use crate::model::{Address, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,9 +30,36 @@ impl Reading {
         }
     }
 
+    /// `vedette import` does not validate what it writes, so it must refuse here what a start would refuse.
+    fn check_limits(&mut self, fleet: &Fleet) {
+        let mut refuse = |key: String, message: Option<String>| {
+            self.errors.extend(message.map(|message| ConfigError::key(key, message)));
+        };
+        refuse("--peers".to_owned(), limits::SENTINELS.exceeded_by(fleet.peers.len()));
+        let mut masters = BTreeMap::new();
+        for (name, group) in &self.groups {
+            if let Some(message) = limits::GROUP_NAME.exceeded_by(name.len()) {
+                refuse("sentinel monitor".to_owned(), Some(message));
+                continue;
+            }
+            refuse(
+                format!("sentinel known-replica {name}"),
+                limits::REPLICAS.exceeded_by(group.replicas.len()),
+            );
+            let shared = group.address.as_ref().and_then(|address| {
+                let other = masters.insert(address, name)?;
+                Some(format!(
+                    "'{other}' already watches {address}; one server belongs to one group, so remove one"
+                ))
+            });
+            refuse(format!("sentinel monitor {name}"), shared);
+        }
+    }
+
     pub(super) fn finish(mut self, fleet: &Fleet) -> Result<Import, Vec<ConfigError>> {
         self.line = 0;
         self.sort_out_replicas();
+        self.check_limits(fleet);
         for (name, group) in &mut self.groups {
             if group.address.is_none() {
                 let message =

@@ -5,7 +5,9 @@
 //! refused with its place. Opens no file itself: the caller hands in what reads them.
 
 use super::{ServerConfig, directives};
+use crate::config::limits;
 use crate::stdx::words::split_words;
+use std::cell::Cell;
 use std::path::{Path, PathBuf};
 
 /// What is wrong, where, and what would be right.
@@ -51,6 +53,18 @@ impl ServerConfig {
         read: impl Fn(&Path) -> std::io::Result<Vec<ConfigFile>>,
     ) -> Result<Self, ConfigError> {
         let mut config = ServerConfig::default();
+        // The depth limit alone does not bound files that each include the next one many times.
+        let (files_read, bytes_read) = (Cell::new(0), Cell::new(0));
+        let read = |path: &Path| {
+            let files = read(path)?;
+            files_read.set(files_read.get() + files.len().max(1));
+            bytes_read.set(bytes_read.get() + files.iter().map(|file| file.text.len()).sum::<usize>());
+            let exceeded = limits::SERVER_FILES.exceeded_by(files_read.get());
+            match exceeded.or_else(|| limits::SERVER_FILES_BYTES.exceeded_by(bytes_read.get())) {
+                Some(message) => Err(std::io::Error::other(message)),
+                None => Ok(files),
+            }
+        };
         let mut rest = arguments;
         let mut sources: Vec<&str> = Vec::new();
         let is_file = |word: &str| !word.starts_with("--") && word != STANDARD_INPUT;
@@ -165,7 +179,9 @@ impl ServerConfig {
             return self.apply(directive, values, fresh).map_err(fail);
         }
         if depth >= INCLUDE_DEPTH_MAX {
-            return Err(fail("files include each other too deeply; is there a circle?".to_owned()));
+            return Err(fail(format!(
+                "files include each other too deeply (the limit is {INCLUDE_DEPTH_MAX} levels); is there a circle?"
+            )));
         }
         if values.is_empty() {
             return Err(fail(format!("'include': {NO_VALUE}")));

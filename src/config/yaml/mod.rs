@@ -2,23 +2,27 @@
 //! that stands, and words for people.
 
 mod place;
+mod size;
 mod watch;
 
-use super::ConfigError;
+use super::{ConfigError, limits};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use watch::Watch;
 
-/// Enough to mend a file by; each is found by reading the text once more.
-const ERRORS_MAX: usize = 50;
 /// Redis' names, which say no unit.
 const IN_MILLISECONDS: &[&str] =
     &["failover-timeout", "failovers-window", "forget-replicas-after", "master-reboot-down-after-period"];
 
 /// `file` is how such a file is called, for whoever gave one of another kind.
 pub(super) fn read<T: DeserializeOwned>(text: &str, file: &str) -> Result<T, Vec<ConfigError>> {
+    let passes = size::measure(text).map_err(|error| vec![error])?.passes();
     let mut watch = Watch::default();
     let mut errors = Vec::new();
-    while errors.len() < ERRORS_MAX {
+    loop {
+        if errors.len() >= passes {
+            errors.push(limits::more_errors());
+            break;
+        }
         let error = match watch.read(text) {
             Ok(value) if errors.is_empty() => return Ok(value),
             Ok(_) => break,
@@ -49,7 +53,12 @@ pub(super) fn read<T: DeserializeOwned>(text: &str, file: &str) -> Result<T, Vec
 
 /// The same complaints, each with the place of its key where the text has it.
 pub fn placed(text: &str, mut errors: Vec<ConfigError>) -> Vec<ConfigError> {
-    for error in errors.iter_mut().filter(|error| error.at.is_none()).take(ERRORS_MAX) {
+    if errors.is_empty() {
+        return errors;
+    }
+    // The text may be a sentinel.conf, which was never measured as YAML.
+    let passes = size::measure(text).map_or(0, |size| size.passes());
+    for error in errors.iter_mut().filter(|error| error.at.is_none()).take(passes) {
         error.at = place::find(text, &error.key, 0);
     }
     errors

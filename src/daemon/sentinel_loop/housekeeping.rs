@@ -70,6 +70,9 @@ impl Shell {
                 );
             }
         }
+        if self.core.is_fresh(now.mono) {
+            self.limit_warnings.check(now.mono, self.core.ledger(), self.core.config(), &self.logger);
+        }
         if self.small_due <= now.mono {
             self.small_due = now.mono + self.small_every;
             self.small_every = (self.small_every * 2).min(SMALL_EVERY_MAX);

@@ -32,7 +32,10 @@ pub fn unfit_material(config: &SentinelConfig) -> Option<String> {
         return None;
     }
     let quiet = Logger::root(slog::Discard, slog::o!());
-    let secret = config.cluster_secret_file.as_ref().and_then(|path| std::fs::read(path).ok());
+    let secret = config
+        .cluster_secret_file
+        .as_ref()
+        .and_then(|path| crate::disk::atomic_file::read(path, 4096).ok()?);
     let secret = secret.and_then(|text| crate::net::peer_link::Secret::new(&text).err());
     let secret = secret.map(|error| format!("cluster-secret-file: {error}"));
     secret.or_else(|| Material::read(config, &quiet).err().map(|error| error.to_string()))

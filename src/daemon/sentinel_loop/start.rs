@@ -2,7 +2,8 @@
 //! found here, and said in a sentence with its remedy.
 
 use super::asks::Asks;
-use super::clients::{CLIENTS_MAX, Clients};
+use super::capacity::{Descriptors, LimitWarnings};
+use super::clients::Clients;
 use super::connection::Newcomer;
 use super::drills::DrillRunner;
 use super::housekeeping::START;
@@ -18,7 +19,6 @@ use crate::consensus::Stored;
 use crate::daemon::alert_sender::AlertSender;
 use crate::daemon::clock;
 use crate::daemon::errand_runner::ErrandRunner;
-use crate::daemon::machine;
 use crate::daemon::shutdown::Shutdown;
 use crate::daemon::systemd::Notifier;
 use crate::disk::raft_log::{self, NodeIdentity, OpenError, RaftLog};
@@ -46,10 +46,6 @@ const CLIENT_QUEUE: usize = 256;
 /// Messages of peers that may wait; beyond it their links wait.
 const PEER_QUEUE: usize = 1024;
 const BACKLOG: u32 = 1024;
-/// Connections that have not sent a byte yet.
-const SILENT_MAX: usize = 10_000;
-/// For them, for clients, and for files and links of its own.
-const DESCRIPTORS_WANTED: u64 = (CLIENTS_MAX + SILENT_MAX + 1000) as u64;
 
 pub(super) async fn start(
     mut config: SentinelConfig,
@@ -61,8 +57,9 @@ pub(super) async fn start(
     }
     let secrets = Secrets::read(&config, &logger).map_err(Fatal::Failed)?;
     let material = Material::read(&config, &logger)?;
+    let descriptors = Descriptors::reserve(&config).map_err(Fatal::Unfit)?;
     // The ports first: a sentinel that runs already must not lose its log to a second one.
-    let (mut newcomers, mut to_peers, clients_max) = open_ports(&config, &material, &logger)?;
+    let (mut newcomers, mut to_peers) = open_ports(&config, &material, descriptors.silent, &logger)?;
     let mut notifier = Notifier::from_environment();
     let doors = founding::Doors {
         clients: &mut newcomers,
@@ -142,7 +139,7 @@ pub(super) async fn start(
         }
     }
     info!(logger, "sentinel starts"; "id" => config.id, "run_id" => &run_id);
-    let mut clients = Clients::new(config.protected_mode, secrets.requirepass.as_ref(), clients_max);
+    let mut clients = Clients::new(config.protected_mode, secrets.requirepass.as_ref(), descriptors.clients);
     clients
         .load_users(secrets.users.as_ref(), &config.users, secrets.requirepass.as_ref())
         .map_err(|why| Fatal::Unfit(format!("users: {why}")))?;
@@ -187,6 +184,7 @@ pub(super) async fn start(
         members_version: 0,
         told_removed: false,
         told_outgrown: false,
+        limit_warnings: LimitWarnings::new(descriptors),
         told_unreadable: None,
         told_unlike_file: false,
         stopping: None,
@@ -195,12 +193,13 @@ pub(super) async fn start(
     Ok(Some((shell, first)))
 }
 
-/// Takes clients and peers in from now on; also how many clients there is room for.
+/// Takes clients and peers in from now on.
 fn open_ports(
     config: &SentinelConfig,
     material: &Material,
+    silent_max: usize,
     logger: &Logger,
-) -> Result<(mpsc::Receiver<Newcomer>, mpsc::Receiver<Stream>, usize), Fatal> {
+) -> Result<(mpsc::Receiver<Newcomer>, mpsc::Receiver<Stream>), Fatal> {
     let mut listeners = Vec::new();
     if config.port != 0 {
         let plain = listen("port", &config.bind.0, config.port, logger)?;
@@ -210,9 +209,6 @@ fn open_ports(
         let encrypted = listen("tls-port", &config.bind.0, config.tls_port, logger)?;
         listeners.extend(encrypted.into_iter().map(|listener| (listener, Some(acceptor.clone()))));
     }
-    // Strangers get a quarter, so that they cannot take those that the log, peers and servers need.
-    let descriptors = machine::raise_descriptors(DESCRIPTORS_WANTED) as usize;
-    let (clients_max, silent_max) = (CLIENTS_MAX.min(descriptors / 2), SILENT_MAX.min(descriptors / 4));
     let (newcomer_sender, newcomers) = mpsc::channel(CLIENT_QUEUE);
     let (to_peers_sender, to_peers) = mpsc::channel(PEER_QUEUE);
     let silent = Arc::new(Semaphore::new(silent_max));
@@ -223,7 +219,7 @@ fn open_ports(
         let (clients, peers) = (newcomer_sender.clone(), to_peers_sender.clone());
         tokio::spawn(connection::accept(listener, tls, Arc::clone(&silent), clients, peers, logger.clone()));
     }
-    Ok((newcomers, to_peers, clients_max))
+    Ok((newcomers, to_peers))
 }
 
 /// What this sentinel has agreed to so far. A log by which it must not vote is fatal, with what there is to do.

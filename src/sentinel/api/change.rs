@@ -3,6 +3,7 @@
 
 use super::family::Call;
 use super::{Outcome, quoted};
+use crate::config::limits::NAME_BYTES_MAX;
 use crate::config::validate::is_group_name;
 use crate::model::Address;
 use crate::sentinel::command::Command;
@@ -25,6 +26,9 @@ pub(super) fn monitor(call: &mut Call<'_, '_>) -> Outcome {
     }
     let Some(address) = address(host, port) else { return call.error("ERR Invalid port number.") };
     match std::str::from_utf8(name).ok().filter(|name| is_group_name(name)) {
+        None if name.len() > NAME_BYTES_MAX => {
+            call.error(&format!("ERR Invalid master name: the limit is {NAME_BYTES_MAX} bytes; shorten it"))
+        }
         None => call.error("ERR Invalid master name: use letters, digits, '.', '-' and '_'"),
         Some(name) => submit(Command::Monitor { name: name.to_owned(), address, quorum: quorum as usize }),
     }

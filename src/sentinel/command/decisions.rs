@@ -4,16 +4,16 @@
 //! to agree on. Has only the ledger to judge by.
 
 use super::Command;
+use crate::config::limits::NAME_BYTES_MAX;
 use crate::model::Address;
 use crate::model::event::EventKind;
 use crate::sentinel::decision::{Cause, Decision};
-use crate::sentinel::ledger::{GROUPS_MAX, Group, Ledger};
+use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::policy::Guard;
 use crate::sentinel::settings::Settings;
 use crate::sentinel::wish::Wish;
 use crate::stdx::glob;
 
-const NAME_BYTES_MAX: usize = 128;
 const OPTIONS_MAX: usize = 64;
 
 impl Command {
@@ -43,8 +43,8 @@ impl Command {
                 if let Some(other) = ledger.group_of(address) {
                     return Err(format!("ERR {address} already belongs to the group '{}'", other.name));
                 }
-                if ledger.groups.len() >= GROUPS_MAX {
-                    return Err(format!("ERR No more than {GROUPS_MAX} groups can be monitored"));
+                if let Some(why) = ledger.why_full() {
+                    return Err(format!("ERR {why}"));
                 }
                 Ok(vec![Decision::Monitor {
                     group: name.clone(),
@@ -60,7 +60,7 @@ impl Command {
             Command::Set { name, options } => {
                 let group = ledger.group(name).ok_or_else(unknown)?;
                 if options.len() > OPTIONS_MAX {
-                    return Err(format!("ERR No more than {OPTIONS_MAX} options at once"));
+                    return Err(format!("ERR No more than {OPTIONS_MAX} options at once; split the command"));
                 }
                 let mut trial = group.settings.clone();
                 for (name, value) in options {

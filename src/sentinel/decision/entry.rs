@@ -22,7 +22,9 @@ const SHOWN: usize = 80;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadEntry {
-    #[error("a log entry of {0} bytes is longer than allowed")]
+    #[error(
+        "a log entry of {0} bytes is longer than the limit of {ENTRY_BYTES_MAX}; change fewer groups or settings at once"
+    )]
     Long(usize),
     #[error("a log entry of version {0}: this sentinel is too old for its fleet, upgrade it")]
     Version(u8),

@@ -43,7 +43,7 @@ pub use servers::{Absence, ServerRecord};
 
 /// Recent events kept for those who connect late and for webhooks that lag.
 pub const EVENTS_MAX: usize = 512;
-pub const GROUPS_MAX: usize = 1024;
+pub const GROUPS_MAX: usize = crate::config::limits::GROUPS_MAX;
 pub const REPLICAS_MAX: usize = 128;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,8 +7,8 @@ use crate::model::webhook::{DEAD_MAX, DeadLetter, Office};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Names that decisions may make known; a configuration with more has lost its senses.
-const WEBHOOKS_MAX: usize = 256;
+/// Webhooks whose dead letters and disabled state are kept.
+pub(super) const WEBHOOKS_MAX: usize = 256;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -12,13 +12,11 @@ pub mod log;
 pub mod selector;
 pub mod user;
 
+use crate::config::limits::USERS_MAX;
 pub use log::Log;
 pub use selector::{Denied, Selector};
 use std::collections::BTreeMap;
 pub use user::User;
-
-/// Users of one port; far above what anybody keeps by hand.
-const USERS_MAX: usize = 10_000;
 
 /// As messages call a rule that nobody has just typed.
 const RULE_OF_FILE: &str = "rule";
@@ -117,7 +115,7 @@ impl Acl {
         check_name(name)?;
         let known = self.users.get(name);
         if known.is_none() && self.users.len() >= USERS_MAX {
-            return Err(format!("No more than {USERS_MAX} users"));
+            return Err(format!("No more than {USERS_MAX} users; delete those that are not needed"));
         }
         let mut user = known.cloned().unwrap_or_else(|| User::new(name));
         user.begin_with_channels(self.channels_open, known.is_none());
