@@ -106,6 +106,32 @@ fn a_master_whose_address_went_to_another_group_is_replaced() {
     assert_apart(&ours, &theirs);
 }
 
+/// Both have an append-only file and as many keys as we have, and each sees the other inside our group.
+#[test]
+fn a_stock_pair_at_two_of_our_addresses_is_left_alone() {
+    let plan = Plan { append_only: true, ..plan(Data::Stock) };
+    let mut fleet = Fleet::start(&plan);
+    let [master, first, second] = [0, 1, 2].map(|index| fleet.data[index].port);
+    confirm(&fleet, master, "owner", "us", 2);
+    fleet.sentinels.iter().for_each(Process::stop);
+    fleet.data.truncate(1);
+    let theirs = fleet.add_server(&plan, first, None);
+    fleet.write(first, &["SET", "owner", "them"]);
+    fleet.data[theirs].terminate();
+    fleet.data[theirs].start();
+    fleet.add_server(&plan, second, Some(first));
+    fleet.wait("their replica is in sync", PATIENCE, || get(second, "owner").is_some());
+    fleet.sentinels.iter().for_each(Process::resume);
+    fleet.wait("both addresses are reported", PATIENCE, || {
+        let logs: String = fleet.sentinels.iter().map(Process::log).collect();
+        [first, second].iter().all(|port| logs.contains(&format!("+foreign-data slave 127.0.0.1:{port}")))
+    });
+    assert_eq!(
+        [get(first, "owner"), get(second, "owner")],
+        [Some("them".to_owned()), Some("them".to_owned())]
+    );
+}
+
 #[test]
 fn an_address_passes_to_another_group_of_the_same_fleet() {
     let plan = Plan::default();

@@ -93,7 +93,10 @@ fn orders_with_another_id_or_none_are_refused_at_any_epoch() {
         ] {
             for id in [String::new(), format!("GROUPID {THEIRS}")] {
                 let reply = wire.line(&format!("VEDETTE {command} g {epoch} {rest} {id}"));
-                assert_error(&reply, &["WRONGGROUP", OURS, "remove its vedette-PORT.state"]);
+                match id.is_empty() && epoch < 5 {
+                    true => assert_error(&reply, &["STALEEPOCH"]),
+                    false => assert_error(&reply, &["WRONGGROUP", OURS, "remove its vedette-PORT.state"]),
+                }
             }
         }
     }

@@ -146,9 +146,18 @@ impl Rules<'_> {
 
     /// A stock server, or a bundled one without a state file.
     fn judge_unsupervised(&self, address: &Address, instance: &Instance, facts: &Facts) -> Judged {
-        if facts.master.as_ref().is_some_and(|master| self.is_inside(master)) {
-            // The same text may name another master where this server runs, or a second reused address.
-            return self.unless_other_fleet(instance, facts, Verdict::Ours);
+        if let Some(upstream) = facts.master.as_ref().filter(|master| self.is_inside(master)) {
+            // It shares the fate of the server that it streams from, so that one is judged first.
+            let unjudged = facts.link_up
+                && *upstream != self.group.master
+                && self.registry.get(upstream).is_some_and(|known| known.current().is_none())
+                && instance.ownership.watched_for(facts, self.now) < PROBATION;
+            // The same text may name another master where this server runs.
+            return self.unless_other_fleet(
+                instance,
+                facts,
+                if unjudged { Verdict::Pending } else { Verdict::Ours },
+            );
         }
         let mut verdict = Verdict::Ours;
         if let Some(reason) = self.outside_link(facts) {
@@ -169,7 +178,9 @@ impl Rules<'_> {
         let unexplained = match facts.bundled {
             Some(_) if replaced => facts.keys > 0,
             Some(_) => !migrated && !instance.ownership.began_empty(facts),
-            None => replaced && !was_master && facts.keys > 0,
+            None => {
+                !was_master && facts.keys > 0 && (replaced || self.leads_a_pair(address, instance, facts))
+            }
         };
         if unexplained {
             return foreign("it holds keys and none of this group's replication IDs".to_owned());
@@ -179,6 +190,16 @@ impl Rules<'_> {
             verdict = Verdict::Pending;
         }
         self.unless_other_fleet(instance, facts, verdict)
+    }
+
+    /// It loaded data and has a replica, while our master runs on. A replica of ours that restarts has no replicas, so
+    /// another installation has taken two of our addresses.
+    fn leads_a_pair(&self, address: &Address, instance: &Instance, facts: &Facts) -> bool {
+        let master = self.registry.get(&self.group.master).and_then(Instance::answering);
+        *address != self.group.master
+            && master.is_some_and(|master| master.run_id == self.group.run_id)
+            && facts.replicas.iter().any(|listed| self.group.knows(&listed.address))
+            && !instance.ownership.began_empty(facts)
     }
 
     /// Whether the unknown replicas of a restarted master may be ours at new addresses: an append-only file carries no

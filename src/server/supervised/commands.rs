@@ -141,8 +141,11 @@ fn vedette(
         return Err("ERR a group's name is 1 to 128 printable characters without spaces".into());
     }
     let is_drill = argv[1].eq_ignore_ascii_case(b"DRILL");
-    // `vedette drill` knows a group by its name only.
-    if (!is_drill || group_id.is_some())
+    let supervision = &server.replication.supervision;
+    // Without an id, two commands keep the reply that they always had: DRILL, because `vedette drill` knows a group by
+    // its name only, and an order of an earlier epoch, which is refused anyway.
+    let is_stale = supervision.group == group && epoch < supervision.epoch;
+    if (group_id.is_some() || !(is_drill || is_stale))
         && let Err(refusal) = server.check_identity(&group, group_id.as_ref())
     {
         // A sentinel of another group must not be told of a shutdown, nor be treated as ours in a switchover.
