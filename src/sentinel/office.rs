@@ -1,7 +1,7 @@
 //! The leader's office: how it is taken up, what is done in it for the fleet as a whole, and what ends with
 //! it. Sentinels that come are written down here.
 
-use super::decision::{Decision, LOG_VERSION};
+use super::decision::{Decision, ENTRY_BYTES_MAX, LOG_VERSION};
 use super::feature_level;
 use super::fleet_settings::{BLAST_RADIUS, LONGEST_LEASE, RESOLVE_HOSTNAMES};
 use super::ledger::{BASE_LEVEL, MemberDecision, groups_max};
@@ -208,6 +208,8 @@ impl Sentinel {
         let fresh = self.config.masters.iter().filter(|master| {
             !self.ledger.configured.contains(&master.name) && self.ledger.group(&master.name).is_none()
         });
+        // One whose address another group has is not marked as taken over, so that a corrected file still adds it.
+        let fresh = fresh.filter(|master| self.ledger.group_of(&master.address).is_none());
         let room = groups_max(level).saturating_sub(self.ledger.groups.len());
         let decisions = fresh.take(room).flat_map(|master| {
             let monitor = Decision::Monitor {
@@ -228,13 +230,22 @@ impl Sentinel {
     /// Whether all entries were proposed.
     fn propose_in_parts(&mut self, now: Now, decisions: Vec<Decision>, actions: &mut Vec<Action>) -> bool {
         let mut entries: Vec<Vec<Decision>> = Vec::new();
+        let mut bytes = 0;
         for decision in decisions {
             // A name is taken over once, so with all the servers that its file names, or not at all.
             let belongs = matches!(decision, Decision::AddReplica { .. });
-            match entries.last_mut().filter(|entry| belongs || entry.len() < CONFIGURED_AT_ONCE) {
+            let size = serde_json::to_vec(&decision).map_or(0, |json| json.len());
+            let has_room = |entry: &Vec<Decision>| {
+                entry.len() < CONFIGURED_AT_ONCE && bytes + size <= ENTRY_BYTES_MAX / 2
+            };
+            match entries.last_mut().filter(|entry| belongs || has_room(entry)) {
                 Some(entry) => entry.push(decision),
-                None => entries.push(vec![decision]),
+                None => {
+                    entries.push(vec![decision]);
+                    bytes = 0;
+                }
             }
+            bytes += size;
         }
         entries.into_iter().all(|entry| self.propose(now, entry, actions).is_ok())
     }
