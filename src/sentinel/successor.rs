@@ -194,9 +194,11 @@ pub fn tail_apart(
     frozen: &BTreeMap<Address, Frozen>,
     wanted: Option<&Address>,
 ) -> Option<(Address, Address)> {
-    // A member whose full sync was interrupted holds nothing any more, and can take it all again.
-    let held =
-        |f: &Frozen| f.holds(group).or_else(|| (!f.synced && group.counts_process(&f.run_id)).then_some(0));
+    // An empty replica, or a member whose full sync was interrupted, holds nothing and can take it all.
+    let held = |f: &Frozen| {
+        f.holds(group)
+            .or_else(|| (!f.synced && (f.keys == 0 || group.counts_process(&f.run_id))).then_some(0))
+    };
     let best = |may: bool| {
         let fit = |a: &Address, f: &Frozen| {
             barred(group, a, f).is_none() == may && (!may || wanted.is_none_or(|w| w == a))

@@ -57,9 +57,11 @@ impl Work<'_> {
         }
         // Or an operator takes the loss: a server that still has something is better than none.
         let forced = failover.cause == Cause::Forced;
+        let is_foreign = |master: &Instance| master.ownership.foreign().is_some();
         let all_there_is = match self.group.bundled {
             true => forced || self.all_is_seen(failover, conduct),
-            false => forced || !self.group.settings.safe(),
+            // Stock replicas without the group's history may have resynced from the server that took the master's address.
+            false => forced || (!self.group.settings.safe() && !self.master().is_some_and(is_foreign)),
         };
         let last_resort = (all_there_is && holding.is_empty())
             .then(|| {

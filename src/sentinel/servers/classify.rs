@@ -161,7 +161,9 @@ impl Rules<'_> {
         }
         let mut verdict = Verdict::Ours;
         if let Some(reason) = self.outside_link(facts) {
-            match self.may_have_moved_replicas(address, facts) {
+            // A replica of ours that goes missing later does not make this process ours.
+            let was_foreign = instance.ownership.was_foreign(facts);
+            match if was_foreign { Some(false) } else { self.may_have_moved_replicas(address, facts) } {
                 Some(true) => {}
                 Some(false) => return foreign(reason),
                 None => verdict = Verdict::Pending,
@@ -204,7 +206,7 @@ impl Rules<'_> {
 
     /// Whether the unknown replicas of a restarted master may be ours at new addresses: an append-only file carries no
     /// replication ID that could tell. That is accepted at the master's address and under a host name, for as many replicas
-    /// as are missing, or when no member has other data left to protect. `None`: the old addresses may still answer.
+    /// as are missing, and under a host name from which every member streams. `None`: the old addresses may still answer.
     fn may_have_moved_replicas(&self, address: &Address, facts: &Facts) -> Option<bool> {
         if !facts.is_master() || (*address != self.group.master && address.is_ip()) {
             return Some(false);
@@ -222,7 +224,9 @@ impl Rules<'_> {
             let shown = self.registry.get(member).and_then(Instance::answering);
             shown.is_some_and(|shown| shown.history == facts.history)
         };
-        if unknown <= missing || (!members.is_empty() && members.keys().all(streams)) {
+        // Stock replicas resync from whatever takes their master's IP address, so only a host name makes that a sign.
+        let all_stream = !address.is_ip() && !members.is_empty() && members.keys().all(streams);
+        if unknown <= missing || all_stream {
             return Some(true);
         }
         (unknown > silent.len()).then_some(false)

@@ -67,6 +67,10 @@ impl Ownership {
         self.describes(facts) && self.proven
     }
 
+    pub(super) fn was_foreign(&self, facts: &Facts) -> bool {
+        self.describes(facts) && self.foreign().is_some()
+    }
+
     pub(super) fn began_empty(&self, facts: &Facts) -> bool {
         let now_empty = facts.keys == 0 && !facts.loading;
         let is_new = facts.began_empty.is_some_and(|age| age < NEW_FOR);
