@@ -58,8 +58,9 @@ pub fn uuid(index: usize) -> String {
     format!("00000000-0000-4000-8000-{:0>12}", index + 1)
 }
 
+/// The first eight digits differ between processes, because they name a sentinel's connections.
 pub fn run_id(index: usize, life: u64) -> String {
-    format!("{:0>40x}", life * 1000 + index as u64 + 1)
+    format!("{:0>8x}{:0>32}", life * 1000 + index as u64 + 1, 0)
 }
 
 pub fn is_leader(host: &SentinelHost) -> bool {

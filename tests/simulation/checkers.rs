@@ -20,6 +20,9 @@
 //! | I13 | locks | the lock's own simulation: `tests/locks` |
 //! | I14 | refusals are explained | `event` |
 //! | I15, I16 | nothing without authentication, no secret told | real processes: `tests/security` |
+//! | I17 | another installation is never adopted, re-pointed or overwritten (P10) | `world/other_installation.rs` |
+//! | I18 | the newest copy is never overwritten without `+data-loss-risk` | `newest_copy.rs` |
+//! | I19 | replaced addresses neither count towards the sync quorum nor block | `world/addresses.rs` |
 
 use super::schedule::Plan;
 use super::values::Values;

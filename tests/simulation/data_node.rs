@@ -6,6 +6,8 @@
 //! take a position too, as GETACK does in the real stream.
 
 mod commands;
+mod failover;
+mod presence;
 mod replication;
 
 /// Known bugs of a bundled server, planted by tests.
@@ -47,6 +49,8 @@ pub struct Bugs {
     pub wait_counts_links: bool,
     /// A full resync leaves out the newest write.
     pub resync_is_short: bool,
+    /// A replica skips a command that it cannot apply, and acknowledges it.
+    pub skips_failed_commands: bool,
 }
 
 use std::collections::{BTreeMap, VecDeque};
@@ -61,6 +65,8 @@ const KEEPALIVE_US: u64 = 100_000;
 /// Silence after which either side of a replication link gives it up.
 const REPL_TIMEOUT_US: u64 = 5_000_000;
 const RETRY_US: u64 = 50_000;
+/// Backoff of a replica that could not apply a command.
+const APPLY_RETRY_US: u64 = 1_000_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -72,10 +78,47 @@ pub enum Role {
     Awaiting,
 }
 
+/// The group that a bundled server belongs to. Either part is empty until an order has named it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GroupName {
+    pub name: String,
+    pub id: String,
+}
+
+impl GroupName {
+    fn conflicts_with(&self, other: &GroupName) -> bool {
+        let differ = |a: &str, b: &str| !a.is_empty() && !b.is_empty() && a != b;
+        differ(&self.name, &other.name) || differ(&self.id, &other.id)
+    }
+}
+
+/// A replica's handshake and its PSYNC.
+#[derive(Clone, Debug)]
+pub struct SyncRequest {
+    link: u64,
+    replid: u64,
+    offset: u64,
+    /// `None` from a stock server.
+    epoch: Option<u64>,
+    group: GroupName,
+    /// `PSYNC ... FAILOVER`: the receiver is to become master.
+    failover: bool,
+}
+
+/// How a replica fails at the next write from its master.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ApplyFault {
+    /// The command has no effect, so the data is still the master's at the offset before it.
+    Rejected,
+    /// The command is applied in part, so only a full sync repairs the data.
+    Partial,
+}
+
 /// Node to node.
 #[derive(Clone, Debug)]
 pub enum ReplMessage {
-    Sync { link: u64, replid: u64, offset: u64, epoch: Option<u64> },
+    Sync(SyncRequest),
+    Awaits(GroupName),
     Continue { link: u64, replid: u64, epoch: Option<u64> },
     Full { link: u64, replid: u64, data: Rc<Vec<Entry>>, epoch: Option<u64> },
     Refused { link: u64 },
@@ -100,6 +143,10 @@ pub enum Output {
     BecameMaster {
         epoch: u64,
     },
+    /// Became master through Redis' own FAILOVER command on the server at `from`.
+    TookOver {
+        from: Address,
+    },
     Resynced {
         before: Vec<Entry>,
         after: Rc<Vec<Entry>>,
@@ -114,6 +161,9 @@ struct Attached {
     address: Address,
     acked: u64,
     epoch: u64,
+    stock: bool,
+    /// Its last acknowledgement that arrived while this master was vouched for.
+    acked_under_lease: u64,
     heard_us: u64,
 }
 
@@ -140,8 +190,10 @@ pub struct DataNode {
     pub run: u64,
     pub role: Role,
     // durable: DIR/vedette.state
-    pub group: String,
+    pub group: GroupName,
     pub epoch: u64,
+    /// Counts the directories that this server has had; each has its own node uuid.
+    directory: u64,
     // the data set
     pub replid: u64,
     pub replid2: Option<(u64, u64)>,
@@ -153,7 +205,7 @@ pub struct DataNode {
     told: &'static str,
     told_anew: bool,
     /// What its disk says of group, epoch and role, while that is full and the process knows better.
-    kept: Option<(String, u64, &'static str)>,
+    kept: Option<(GroupName, u64, &'static str)>,
     /// Whom it followed, or who counted for its WAIT.
     peers: Vec<Address>,
     /// Stock: whom its configuration file names as its master.
@@ -188,6 +240,24 @@ pub struct DataNode {
     /// The epoch for which a master was fenced, while it is.
     pub fenced_at: Option<u64>,
     pub bugs: Bugs,
+    seed: u64,
+    /// Also models key counts and uptime in INFO, the replication ids in an RDB file, chained replicas after a change of
+    /// id, and `vedette-awaits`. Off in ordinary and dense worlds, so that their kept schedules play as recorded.
+    pub detailed: bool,
+    pub priority: u32,
+    /// Entries that a partial sync can reach back; `None`: all of them.
+    pub backlog_size: Option<u64>,
+    pub apply_fault: Option<ApplyFault>,
+    apply_error: bool,
+    /// VEDETTE SUPPLY was accepted since the present fence began.
+    supplies: bool,
+    failover: Option<failover::Failover>,
+    presence: presence::Presence,
+    /// First tick of this process.
+    started_us: Option<u64>,
+    keys_loaded: usize,
+    /// A write was applied since the start.
+    dirty: bool,
 }
 
 impl DataNode {
@@ -198,8 +268,9 @@ impl DataNode {
             alive: true,
             run: 1,
             role: Role::Master,
-            group: String::new(),
+            group: GroupName::default(),
             epoch: 0,
+            directory: 1,
             replid: seed * 1000 + 1,
             replid2: None,
             data: Rc::new(Vec::new()),
@@ -232,6 +303,44 @@ impl DataNode {
             disk_full: false,
             fenced_at: None,
             bugs,
+            seed,
+            detailed: false,
+            priority: 100,
+            backlog_size: None,
+            apply_fault: None,
+            apply_error: false,
+            supplies: false,
+            failover: None,
+            presence: presence::Presence::default(),
+            started_us: None,
+            keys_loaded: 0,
+            dirty: false,
+        }
+    }
+
+    pub fn uuid(&self) -> String {
+        format!("node-{}-{}", self.seed, self.directory)
+    }
+
+    /// The next start finds an empty directory and the original configuration file.
+    pub fn replace_directory(&mut self) {
+        self.directory += 1;
+        (self.group, self.epoch, self.kept) = (GroupName::default(), 0, None);
+        self.peers.clear();
+        self.presence = presence::Presence::default();
+    }
+
+    /// Sets `replicaof` in the configuration. A supervised server only announces itself there.
+    pub fn configure_master(&mut self, now_us: u64, master: Option<Address>, out: &mut Vec<Output>) {
+        if self.bundled {
+            self.presence.configured.clone_from(&master);
+        } else {
+            self.file.clone_from(&master);
+        }
+        if let Some(master) = master.filter(|_| self.alive && self.epoch == 0)
+            && self.role != (Role::Replica { master: master.clone() })
+        {
+            self.follow(now_us, master, out);
         }
     }
 
@@ -285,22 +394,30 @@ impl DataNode {
         self.paused_until_us = 0;
         self.fenced_at = None;
         self.told_anew = false;
+        (self.apply_error, self.supplies, self.dirty) = (false, false, false);
+        (self.failover, self.started_us) = (None, None);
+        self.presence.restart();
         if !keep_data {
             self.forget();
         }
         if let Some((group, epoch, told)) = self.kept.take() {
             (self.group, self.epoch, self.told) = (group, epoch, told);
         }
-        if !keep_dir || self.bugs.epoch_in_memory {
-            self.epoch = 0;
-            self.group.clear();
+        if !keep_dir {
+            self.replace_directory();
         }
+        if self.bugs.epoch_in_memory {
+            (self.group, self.epoch) = (GroupName::default(), 0);
+        }
+        self.keys_loaded = self.writes().count();
         let awaits = self.bundled && self.epoch > 0 && !self.bugs.boots_as_master;
         self.role = if awaits { Role::Awaiting } else { Role::Master };
         if self.role == Role::Master {
             self.synced = true;
             // What its old replicas saw after the last thing that it kept is not in what comes now.
-            if self.bundled && keep_data {
+            let from_rdb = self.detailed && self.file.is_none() && self.offset() > 0;
+            if keep_data && (self.bundled || from_rdb) {
+                self.backlog = true;
                 self.replid2 = Some((self.replid, self.offset()));
                 self.replid = self.fresh_replid();
             }
@@ -380,7 +497,7 @@ impl DataNode {
 
     /// Until when this member certainly followed, whether its link is still there or not.
     fn followed_until(&self, member: &Address) -> Option<u64> {
-        let here = self.attached.values().filter(|replica| replica.epoch == self.epoch);
+        let here = self.attached.values().filter(|replica| !replica.stock && replica.epoch == self.epoch);
         let here = here.filter(|replica| replica.address == *member);
         let gone = self.parted.iter().filter(|(address, epoch, _)| address == member && *epoch == self.epoch);
         here.map(|replica| self.produced_at(replica.acked)).chain(gone.map(|(.., at)| *at)).max()
@@ -389,7 +506,7 @@ impl DataNode {
     /// A link is gone; what was said on it stays true.
     fn part(&mut self, which: impl Fn(u64, &Attached) -> bool) {
         let gone: Vec<_> = self.attached.extract_if(.., |link, replica| which(*link, replica)).collect();
-        for (_, replica) in gone {
+        for (_, replica) in gone.into_iter().filter(|(_, replica)| !replica.stock) {
             let at = self.produced_at(replica.acked);
             self.parted.retain(|(address, _, known)| *address != replica.address || *known > at);
             self.parted.push((replica.address, replica.epoch, at));
@@ -434,7 +551,11 @@ impl DataNode {
             .values()
             .filter(|replica| replica.acked >= position || self.bugs.wait_counts_links)
             .filter(|replica| {
-                let current = replica.epoch == self.epoch || self.bugs.counts_old_epochs;
+                let current = match replica.stock {
+                    // A stock replica shows no epoch, so it may have come back from a newer master.
+                    true => replica.acked_under_lease >= position,
+                    false => replica.epoch == self.epoch || self.bugs.counts_old_epochs,
+                };
                 let member = self.set.contains(&replica.address) || self.bugs.counts_strangers;
                 !supervised || (current && member)
             })
@@ -471,6 +592,7 @@ impl DataNode {
     }
 
     fn take_write(&mut self, now_us: u64, value: Entry, wait: usize, out: &mut Vec<Output>) {
+        self.dirty = true;
         self.append(now_us, value, out);
         let position = self.offset();
         self.pending.push_back(PendingWrite { value, position, wait, deadline_us: now_us + 400_000 });
@@ -511,11 +633,15 @@ impl DataNode {
     // ---- replication ----
 
     pub fn tick(&mut self, now_us: u64, out: &mut Vec<Output>) {
+        self.started_us.get_or_insert(now_us);
+        self.advance_failover(now_us, out);
+        self.announce(now_us, out);
         if self.paused_until_us > 0 && now_us >= self.paused_until_us {
             self.unpause(now_us, out);
         }
         if self.role == Role::Master {
-            if now_us >= self.keepalive_us + KEEPALIVE_US && !self.attached.is_empty() {
+            let streams = !self.attached.is_empty() && self.failover.is_none();
+            if now_us >= self.keepalive_us + KEEPALIVE_US && streams {
                 self.keepalive_us = now_us;
                 self.append(now_us, 0, out);
             }
@@ -536,12 +662,14 @@ impl DataNode {
             self.next_link += 1;
             following.link = self.next_link;
             let epoch = self.bundled.then_some(self.epoch);
-            let message = ReplMessage::Sync {
+            let message = ReplMessage::Sync(SyncRequest {
                 link: following.link,
                 replid: self.replid,
                 offset: self.data.len() as u64,
                 epoch,
-            };
+                group: self.group.clone(),
+                failover: self.failover.is_some(),
+            });
             out.push(Output::Repl { to: master, message });
         }
     }

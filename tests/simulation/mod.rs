@@ -13,6 +13,8 @@ mod data_node;
 mod dense;
 mod grid;
 mod network;
+mod newest_copy;
+mod operations;
 mod planted;
 mod recorded;
 mod regressions;
@@ -41,6 +43,8 @@ pub struct Outcome {
     /// Of the failovers, those of stock servers: no data was promised.
     pub stock: u64,
     pub virtual_us: u64,
+    /// Convergence was not demanded, because only an operator could restore the group.
+    pub left_to_operator: bool,
     /// A hash of all that happened: the same seed must come to the same.
     pub digest: u64,
 }
@@ -69,6 +73,7 @@ fn outcome(world: World) -> Outcome {
         unchecked: world.checkers.unchecked,
         stock: if world.plan.bundled { 0 } else { world.checkers.failovers },
         virtual_us: world.now_us,
+        left_to_operator: world.left_to_operator,
         digest: world.digest,
         trace: world.trace,
     }
@@ -88,6 +93,7 @@ fn heal(world: &mut World) {
             None => world.mend_disk(host),
             Some(node) => {
                 world.nodes[node].node.disk_full = false;
+                world.nodes[node].node.apply_fault = None;
                 world.nodes[node].calm_disk();
             }
         }
@@ -145,6 +151,11 @@ fn converge(world: &mut World) {
     let mut calm_us = 0;
     while !world.checkers.failed() && calm_us < SECOND {
         let why = unsettled(world);
+        if why.is_some() && world.now_us + CONVERGE_US / 2 > deadline && world.needs_operator() {
+            world.note("the group needs an operator".into());
+            world.left_to_operator = true;
+            return;
+        }
         calm_us = if why.is_some() { 0 } else { calm_us + 100 * MS };
         if world.now_us > deadline {
             if let Some(why) = why {
@@ -194,11 +205,15 @@ fn unsettled(world: &World) -> Option<String> {
         }
     }
     let (address, _) = named?;
-    let master = world.node_at(&address)?;
+    let Some(master) = world.node_at(&address) else {
+        return Some(format!("{address} is to be master, and no server of the group is there"));
+    };
     // An operator may have had a server forgotten that was down: it belongs to nobody then.
     let first = world.voters().ok()?.first().copied()?;
     let group = world.sentinels[first].core.as_ref()?.ledger().group(world::GROUP)?;
-    for (index, host) in world.nodes.iter().enumerate() {
+    // In operations worlds nobody runs SENTINEL RESET, and every server can be found at its new address.
+    let all_known = world.plan.deployment.is_some();
+    for (index, host) in world.own_nodes().iter().enumerate() {
         let role = &host.node.role;
         if index == master {
             if *role != data_node::Role::Master {
@@ -207,6 +222,12 @@ fn unsettled(world: &World) -> Option<String> {
             if !host.node.is_vouched(world.node_clock(index)) {
                 return Some(format!("{address} is master and not vouched for"));
             }
+        } else if all_known && !group.knows(&host.node.address) {
+            // Stock servers do not list a bundled one that waits for a role.
+            if *role == data_node::Role::Awaiting && !world.nodes[master].node.bundled {
+                continue;
+            }
+            return Some(format!("{} is {role:?} and unknown to the sentinels", host.node.address));
         } else if group.knows(&host.node.address)
             && !host.node.follows(&address)
             && !world.abandoned.contains(&world.node_host(index))
@@ -214,7 +235,7 @@ fn unsettled(world: &World) -> Option<String> {
             return Some(format!("{} is {role:?} instead of following {address}", host.node.address));
         }
     }
-    None
+    world.replaced_address_counts(group)
 }
 
 fn workers() -> usize {

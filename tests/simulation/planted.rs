@@ -15,15 +15,15 @@ struct Planted {
 }
 
 macro_rules! planted {
-    ($($place:ident . $name:ident within $seeds:literal $($dense:ident)?,)*) => {
+    ($($place:ident . $name:ident within $seeds:literal $($shape:ident)?,)*) => {
         &[$(Planted {
             name: stringify!($name),
             plant: |plan| plan.$place.$name = true,
             seeds_max: $seeds,
-            shape: planted!(@ $($dense)?),
+            shape: planted!(@ $($shape)?),
         },)*]
     };
-    (@ dense) => { Plan::dense };
+    (@ $shape:ident) => { Plan::$shape };
     (@) => { Plan::from_seed };
 }
 
@@ -60,6 +60,7 @@ const BUGS: &[Planted] = planted![
     node_bugs.unchecked_replies within 20 dense,
     node_bugs.takes_any_resync within 20 dense,
     shell_bugs.keeps_replaced_entries within 30 dense,
+    node_bugs.skips_failed_commands within 30 operations,
 ];
 
 /// Those that no run of a few hundred seeds has caught yet: each needs a coincidence. Half of them have a schedule in

@@ -70,7 +70,10 @@ impl Model {
                     }
                 }
                 Output::Written { value, result } => drop(self.written.insert(value, result)),
-                Output::BecameMaster { .. } | Output::Resynced { .. } | Output::Called { .. } => {}
+                Output::BecameMaster { .. }
+                | Output::TookOver { .. }
+                | Output::Resynced { .. }
+                | Output::Called { .. } => {}
             }
         }
     }

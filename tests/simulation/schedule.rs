@@ -1,6 +1,7 @@
 //! A world and what goes wrong in it, as data: drawn from a seed, cut down when it fails, kept as a file.
 //! One line a fault: when, for how long, what, to whom, with whom, how much.
 
+use super::operations::Deployment;
 use std::fmt;
 use std::str::FromStr;
 use vedette::sentinel::Bugs;
@@ -79,6 +80,20 @@ pub enum Kind {
     Maintenance,
     /// Somebody makes this server a master by hand.
     Rogue,
+    /// The server stops and starts at a new address. Bits: 1, without its directory; 2, a clean shutdown; 4, connections
+    /// to the old address time out instead of being refused.
+    Move,
+    /// Every server moves, one at a time and the master last. Same bits.
+    Rollout,
+    /// All servers stop at once. The named one starts at its old address and the others move. Same bits.
+    MoveAll,
+    /// A server of the other installation takes the address that the named one left last. Bits: 1, its master instead
+    /// of its replica; 2, its sentinels are not connected to it.
+    Reuse,
+    /// Redis' own FAILOVER TO this replica, on a stock master. The client then writes to the new master.
+    FailoverTo,
+    /// This bundled replica cannot apply writes. 1: it applies a part, so it needs a full sync.
+    ApplyError,
 }
 
 pub const KINDS: [(Kind, &str); 26] = [
@@ -110,6 +125,20 @@ pub const KINDS: [(Kind, &str); 26] = [
     (Kind::Rogue, "rogue"),
 ];
 
+/// Drawn only in operations worlds. They are not in `KINDS`, whose length decides what every other seed draws.
+const OPERATION_KINDS: [(Kind, &str); 6] = [
+    (Kind::Move, "move"),
+    (Kind::Rollout, "rollout"),
+    (Kind::MoveAll, "move-all"),
+    (Kind::Reuse, "reuse"),
+    (Kind::FailoverTo, "failover-to"),
+    (Kind::ApplyError, "apply-error"),
+];
+
+fn kind_names() -> impl Iterator<Item = &'static (Kind, &'static str)> {
+    KINDS.iter().chain(&OPERATION_KINDS)
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
     pub when: When,
@@ -138,6 +167,8 @@ pub struct Plan {
     pub core: bool,
     /// One failover after the other: dense.rs.
     pub dense: bool,
+    /// Set in operations worlds: operations.rs.
+    pub deployment: Option<Deployment>,
     pub bugs: Bugs,
     pub node_bugs: super::data_node::Bugs,
     pub shell_bugs: super::adapter::Bugs,
@@ -175,6 +206,7 @@ impl Plan {
             chaos_ms: 10_000,
             core: false,
             dense: false,
+            deployment: None,
             bugs: Bugs::default(),
             node_bugs: Default::default(),
             shell_bugs: Default::default(),
@@ -191,6 +223,9 @@ impl Plan {
 pub fn draw(plan: &Plan) -> Vec<Fault> {
     if plan.dense {
         return super::dense::draw(plan);
+    }
+    if let Some(deployment) = &plan.deployment {
+        return super::operations::draw(plan, deployment);
     }
     let mut rng = Rng::with_seed(plan.seed ^ 0x5851_f42d_4c95_7f2d);
     let rates = rates(plan, &mut rng);
@@ -279,6 +314,9 @@ fn draw_one(plan: &Plan, rng: &mut Rng, at_ms: u64, kind: Kind, persistent: bool
         Kind::Set => (Who::Nobody, Who::Nobody, rng.i64(0..4)),
         Kind::Maintenance => (if rng.bool() { Who::Nobody } else { node }, Who::Nobody, 0),
         Kind::Rogue => (node, Who::Nobody, 0),
+        Kind::Move | Kind::Rollout | Kind::MoveAll | Kind::Reuse | Kind::FailoverTo | Kind::ApplyError => {
+            unreachable!("{kind:?} is drawn in operations.rs")
+        }
     };
     let for_ms = if kind == Kind::Bounce { for_ms % 400 + 1 } else { for_ms };
     Fault { when: When::At, at_ms, for_ms, kind, who, with, size }
@@ -317,7 +355,7 @@ impl FromStr for Who {
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = KINDS.iter().find(|(kind, _)| *kind == self.kind).map_or("?", |(_, name)| name);
+        let name = kind_names().find(|(kind, _)| *kind == self.kind).map_or("?", |(_, name)| name);
         let when = WHENS.iter().find(|(when, _)| *when == self.when).map_or("?", |(_, name)| name);
         write!(f, "{when} {} for {} {name} {} {} {}", self.at_ms, self.for_ms, self.who, self.with, self.size)
     }
@@ -334,7 +372,7 @@ impl FromStr for Fault {
         let when = WHENS.iter().find(|(_, known)| known == when).map(|(when, _)| *when);
         let number =
             |text: &str| text.parse::<i64>().map_err(|_| format!("`{text}` is no number in `{line}`"));
-        let kind = KINDS.iter().find(|(_, known)| known == name).map(|(kind, _)| *kind);
+        let kind = kind_names().find(|(_, known)| known == name).map(|(kind, _)| *kind);
         Ok(Fault {
             when: when.ok_or_else(|| format!("`{line}` begins with none of at, whole, then"))?,
             at_ms: number(at)? as u64,
@@ -350,7 +388,7 @@ impl FromStr for Fault {
 /// A world and its faults as they are kept in `regressions`: comments, one line of the plan, the faults.
 pub fn write(plan: &Plan, faults: &[Fault]) -> String {
     let mut text = format!(
-        "plan seed={} sentinels={} spares={} nodes={} bundled={} safe={} down-after={} lease={} chaos={} core={} dense={}\n",
+        "plan seed={} sentinels={} spares={} nodes={} bundled={} safe={} down-after={} lease={} chaos={} core={} dense={}",
         plan.seed,
         plan.sentinels,
         plan.spares,
@@ -363,6 +401,10 @@ pub fn write(plan: &Plan, faults: &[Fault]) -> String {
         plan.core,
         plan.dense
     );
+    if let Some(deployment) = &plan.deployment {
+        text.push_str(&format!(" {deployment}"));
+    }
+    text.push('\n');
     for fault in faults {
         text.push_str(&format!("{fault}\n"));
     }
@@ -393,7 +435,7 @@ pub fn read(text: &str) -> Result<(Plan, Vec<Fault>), String> {
                 "lease" => plan.lease_ms = number()?,
                 "core" => plan.core = truth()?,
                 "dense" => plan.dense = truth()?,
-                _ => return Err(format!("a plan has no `{name}`")),
+                _ => plan.deployment.get_or_insert_default().set(name, value)?,
             }
         }
     }
@@ -402,9 +444,8 @@ pub fn read(text: &str) -> Result<(Plan, Vec<Fault>), String> {
 
 #[test]
 fn a_schedule_is_read_as_it_was_written() {
-    for seed in 1..200 {
-        let plan = Plan::mixed(seed);
-        let faults = draw(&plan);
+    for plan in (1..200).flat_map(|seed| [Plan::mixed(seed), Plan::operations(seed)]) {
+        let (seed, faults) = (plan.seed, draw(&plan));
         assert_eq!(read(&write(&plan, &faults)), Ok((plan, faults)), "seed {seed}");
     }
 }

@@ -16,6 +16,7 @@ pub struct Totals {
     pub unchecked: u64,
     pub stock: u64,
     pub virtual_us: u64,
+    pub left_to_operator: u64,
 }
 
 /// A panic is a failure like any other.
@@ -49,6 +50,7 @@ pub fn sweep(
                     totals.failovers += outcome.failovers;
                     totals.switchovers += outcome.switchovers;
                     totals.unchecked += outcome.unchecked;
+                    totals.left_to_operator += u64::from(outcome.left_to_operator);
                     totals.stock += outcome.stock;
                     totals.virtual_us += outcome.virtual_us;
                     if enough(&totals) {
@@ -69,6 +71,22 @@ pub fn sweep(
     (found.into_inner().unwrap(), totals.into_inner().unwrap())
 }
 
+/// Fails the test with the seed's trace and its shrunk schedule.
+pub fn fail_with_schedule(plan: &Plan, outcome: &Outcome) -> ! {
+    // Printed first, because shrinking takes a while.
+    println!("seed {} fails: {:?}", plan.seed, outcome.failure);
+    let faults = draw(plan);
+    let (smaller, fewer) = shrink(plan, &faults).unwrap_or((plan.clone(), faults));
+    let shape = if plan.deployment.is_some() { "VEDETTE_SHAPE=operations " } else { "" };
+    panic!(
+        "{}\ncut down, for a file in tests/simulation/regressions:\n{}\nreplay: {shape}VEDETTE_SEED={} \
+         cargo test --release simulation::replay -- --nocapture",
+        report(plan, outcome),
+        write(&smaller, &fewer),
+        plan.seed
+    );
+}
+
 fn message(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().cloned();
     text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default()
@@ -78,11 +96,12 @@ pub fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().and_then(|text| text.parse().ok())
 }
 
-/// `VEDETTE_SHAPE`: ordinary, dense, or mixed worlds.
+/// `VEDETTE_SHAPE`: ordinary, dense, mixed or operations worlds.
 pub fn shape_asked(usual: fn(u64) -> Plan) -> fn(u64) -> Plan {
     match std::env::var("VEDETTE_SHAPE").as_deref() {
         Ok("dense") => Plan::dense,
         Ok("mixed") => Plan::mixed,
+        Ok("operations") => Plan::operations,
         Ok("ordinary") => Plan::from_seed,
         _ => usual,
     }
@@ -124,17 +143,8 @@ fn promises_hold_under_every_seed() {
         totals.seeds >= seeds_max || totals.failovers >= failovers_max
     });
     if let Some((plan, outcome)) = failure {
-        let faults = draw(&plan);
-        // Cutting it down takes its time.
-        println!("{}\nseed {} fails: {:?}", summary(&totals), plan.seed, outcome.failure);
-        let (smaller, fewer) = shrink(&plan, &faults).unwrap_or((plan.clone(), faults));
-        let kept = write(&smaller, &fewer);
-        panic!(
-            "{}\ncut down, for a file in tests/simulation/regressions:\n{kept}\nreplay: VEDETTE_SEED={} \
-             cargo test --release simulation::replay -- --nocapture",
-            report(&plan, &outcome),
-            plan.seed
-        );
+        println!("{}", summary(&totals));
+        fail_with_schedule(&plan, &outcome);
     }
     tell(&totals);
     assert!(totals.failovers > totals.seeds / 4, "the swarm is too tame: {}", summary(&totals));
@@ -145,7 +155,11 @@ fn promises_hold_under_every_seed() {
 fn a_seed_tells_the_same_story_twice() {
     let count = (number("VEDETTE_SEEDS").unwrap_or(600) / 100).clamp(12, 1000);
     for seed in (1..=count).map(|n| n * 7) {
-        let plan = if seed % 4 == 0 { Plan::dense(seed) } else { Plan::from_seed(seed) };
+        let plan = match seed % 4 {
+            0 => Plan::dense(seed),
+            1 => Plan::operations(seed),
+            _ => Plan::from_seed(seed),
+        };
         let (first, second) = (run(plan.clone(), draw(&plan)), run(plan.clone(), draw(&plan)));
         assert_eq!(first.digest, second.digest, "seed {seed} is not deterministic");
         assert_eq!(first.failure, None, "seed {seed}");

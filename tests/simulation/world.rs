@@ -1,10 +1,13 @@
 //! One virtual world: sentinel cores with their Raft, modelled data nodes, one client, one clock,
 //! one seed. The same cores run in the daemon; here the dice cup replaces the machine.
 
+mod addresses;
+mod copies;
 mod disk;
 mod event;
 mod members;
 mod nodes;
+mod other_installation;
 mod outside;
 mod sentinels;
 mod strike;
@@ -13,6 +16,7 @@ use super::checkers::Checkers;
 use super::clock::Clock;
 use super::data_node::{DataNode, ReplMessage};
 use super::network::{Fate, Host, Network, Trouble};
+use super::newest_copy::NewestCopy;
 use super::schedule::Plan;
 use disk::Disk;
 pub use event::Event;
@@ -72,9 +76,26 @@ pub struct NodeHost {
     ways_since: Vec<Option<u64>>,
     /// The sentinel whose LEASE came last, and its connection.
     lessor: Option<(usize, u64)>,
+    /// The last connection on which each sentinel sent a VEDETTE command.
+    supervisors: BTreeMap<usize, u64>,
 }
 
 impl NodeHost {
+    fn new(node: DataNode, clock: Clock, own_nodes: usize) -> Self {
+        NodeHost {
+            node,
+            paused: false,
+            stutter_us: 0,
+            clock,
+            deferred: VecDeque::new(),
+            well_since: None,
+            sound_since: None,
+            ways_since: vec![None; own_nodes],
+            lessor: None,
+            supervisors: BTreeMap::new(),
+        }
+    }
+
     pub fn calm_disk(&mut self) {
         self.stutter_us = 0;
     }
@@ -85,6 +106,7 @@ pub struct World {
     pub faults: Vec<super::schedule::Fault>,
     pub now_us: u64,
     pub sentinels: Vec<SentinelHost>,
+    /// The group's servers, then those of the other installation.
     pub nodes: Vec<NodeHost>,
     pub network: Network,
     pub rng: Rng,
@@ -104,22 +126,23 @@ pub struct World {
     next_channel: u64,
     /// Called when a sentinel tells an event for the first time; for faults at a step of a failover.
     pub moments: super::grid::Moments,
+    pub left_to_operator: bool,
+    addresses: addresses::Addresses,
+    other: other_installation::OtherInstallation,
+    newest_copy: NewestCopy,
 }
 
 impl World {
     pub fn new(plan: Plan, faults: Vec<super::schedule::Fault>) -> Self {
         let mut rng = Rng::with_seed(plan.seed);
         let nodes = (0..plan.nodes)
-            .map(|index| NodeHost {
-                node: DataNode::new(node_address(index), plan.bundled, index as u64 + 1, plan.node_bugs),
-                paused: false,
-                stutter_us: 0,
-                clock: Clock::new(rng.u64(1..1_000_000_000)),
-                deferred: VecDeque::new(),
-                well_since: None,
-                sound_since: None,
-                ways_since: vec![None; plan.nodes],
-                lessor: None,
+            .map(|index| {
+                let mut node =
+                    DataNode::new(node_address(index), plan.bundled, index as u64 + 1, plan.node_bugs);
+                if let Some(deployment) = &plan.deployment {
+                    deployment.configure(&mut node, index, plan.nodes);
+                }
+                NodeHost::new(node, Clock::new(rng.u64(1..1_000_000_000)), plan.nodes)
             })
             .collect();
         let sentinels = (0..plan.sentinels + plan.spares)
@@ -159,6 +182,10 @@ impl World {
             sequence: 0,
             next_channel: 0,
             moments: Default::default(),
+            left_to_operator: false,
+            addresses: Default::default(),
+            other: Default::default(),
+            newest_copy: NewestCopy::new(&plan),
             plan,
         };
         world.boot();
@@ -173,9 +200,13 @@ impl World {
                     ["REPLICAOF", &master.host, &master.port.to_string()].map(|w| w.as_bytes().to_vec());
                 let mut out = Vec::new();
                 self.nodes[index].node.command(0, &argv, &mut out);
+                if self.plan.deployment.is_some() {
+                    self.nodes[index].node.configure_master(0, Some(master.clone()), &mut out);
+                }
             }
             self.schedule(NODE_TICK_US + index as u64, Event::NodeTick { node: index });
         }
+        self.boot_other_installation();
         for index in 0..self.plan.sentinels {
             self.start_sentinel(index);
         }
@@ -198,7 +229,17 @@ impl World {
         self.sentinels.len() + self.nodes.len()
     }
 
+    pub fn own_nodes(&self) -> &[NodeHost] {
+        &self.nodes[..self.plan.nodes]
+    }
+
+    /// The group's server at this address.
     pub fn node_at(&self, address: &Address) -> Option<usize> {
+        self.server_at(address).filter(|node| !self.is_foreign(*node))
+    }
+
+    /// The server of either installation at this address.
+    fn server_at(&self, address: &Address) -> Option<usize> {
         self.nodes.iter().position(|host| host.node.address == *address)
     }
 
@@ -444,6 +485,7 @@ impl World {
             }
             Event::ClientWrite { node, value, wait } => {
                 if self.nodes[node].node.alive {
+                    self.newest_copy.written(node, value);
                     self.at_node(node, |node, now, out| node.write(now, value, wait, out));
                 }
             }
@@ -457,10 +499,13 @@ impl World {
             Event::DiskMend { host, generation } => self.disk_mended(host, generation),
             Event::Synced { sentinel, life } => self.synced(sentinel, life),
             Event::Stutter { node, until_us } => self.stutter(node, until_us),
+            Event::ApplyMend { node } => self.nodes[node].node.apply_fault = None,
             Event::Probe => {
                 self.schedule(self.now_us + PROBE_US, Event::Probe);
                 self.probe();
                 self.keep_relay();
+                self.run_deployment();
+                self.run_other_installation();
             }
         }
     }

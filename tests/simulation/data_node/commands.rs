@@ -1,7 +1,7 @@
 //! What the modelled data node answers to sentinels: PING, INFO, REPLICAOF and, where it is bundled,
 //! the supervisor commands. Changes the node's role; the stream itself is the parent's.
 
-use super::{DataNode, Following, Output, Role};
+use super::{DataNode, Following, GroupName, Output, Role};
 use vedette::model::Address;
 use vedette::model::info::InfoWriter;
 use vedette::resp::Reply;
@@ -33,6 +33,13 @@ impl DataNode {
             }
             [name, ..] if name == "CONFIG" || name == "CLIENT" => Reply::Simple("OK".into()),
             [name, ..] if name == "ROLE" => Reply::Array(vec![Reply::Bulk(self.role_name().into())]),
+            [name, ..] if (name == "REPLICAOF" || name == "SLAVEOF") && self.failover.is_some() => {
+                Reply::Error("ERR REPLICAOF not allowed while failing over.".into())
+            }
+            [name, to, _, port] if name == "FAILOVER" && to == "TO" && !self.bundled => match port.parse() {
+                Ok(port) => self.begin_failover(now_us, Address::new(words[2], port)),
+                Err(_) => Reply::Error("ERR value is not an integer or out of range".into()),
+            },
             [name, no, one] if (name == "REPLICAOF" || name == "SLAVEOF") && no == "NO" && one == "ONE" => {
                 self.become_master(out);
                 Reply::Simple("OK".into())
@@ -54,16 +61,25 @@ impl DataNode {
     }
 
     fn supervised(&mut self, now_us: u64, words: &[&str], out: &mut Vec<Output>) -> Reply {
-        let (Some(verb), Some(group), Some(Ok(epoch))) =
+        let (words, id) = match words {
+            [order @ .., "GROUPID", id] => (order, *id),
+            order => (order, ""),
+        };
+        let (Some(verb), Some(name), Some(Ok(epoch))) =
             (words.first(), words.get(1), words.get(2).map(|w| w.parse::<u64>()))
         else {
             return Reply::Error("ERR syntax error".into());
         };
+        let stale_without_id = id.is_empty() && self.group.name == *name && epoch < self.epoch;
+        if !self.group.id.is_empty() && self.group.id != id && !stale_without_id {
+            return Reply::Error(format!("WRONGGROUP {}", self.group.name));
+        }
         if epoch < self.epoch && !self.bugs.obeys_the_past {
             return Reply::Error(format!("STALEEPOCH {}", self.epoch));
         }
-        if !self.group.is_empty() && self.group != *group {
-            return Reply::Error(format!("WRONGGROUP {}", self.group));
+        let group = GroupName { name: (*name).to_owned(), id: id.to_owned() };
+        if self.group.conflicts_with(&group) {
+            return Reply::Error(format!("WRONGGROUP {}", self.group.name));
         }
         let verb = verb.to_ascii_uppercase();
         // Who was never under a fleet would forget that it is; any other obeys from memory, until it restarts.
@@ -80,7 +96,7 @@ impl DataNode {
                 if self.role != Role::Master {
                     return Reply::Error("NOTMASTER".into());
                 }
-                self.group = (*group).to_owned();
+                self.group = group;
                 self.epoch = epoch;
                 let number = |index: usize| words.get(index).and_then(|w| w.parse::<u64>().ok()).unwrap_or(0);
                 let (ttl_ms, echo_ms) = (number(3), number(4));
@@ -99,7 +115,7 @@ impl DataNode {
                 }
                 self.on_call = words.get(8) == Some(&"CALL");
                 (self.told, self.told_anew) = ("master", true);
-                self.peers.clone_from(&self.set);
+                self.replace_peers(self.set.clone());
                 self.settle_writes(now_us, out);
                 Reply::Array(self.vouching_words(now_us).into())
             }
@@ -108,7 +124,7 @@ impl DataNode {
                 Reply::Error(format!("STALEEPOCH {}", self.epoch))
             }
             "FENCE" => {
-                self.group = (*group).to_owned();
+                self.group = group;
                 if self.bugs.fence_is_talk {
                     self.epoch = epoch;
                 } else if epoch > self.epoch || self.role != Role::Awaiting {
@@ -124,13 +140,14 @@ impl DataNode {
                     self.fail_pending(out);
                     self.forget_set();
                     self.role = Role::Awaiting;
+                    self.supplies = false;
                     self.epoch = epoch;
                 }
                 (self.told, self.told_anew) = ("still", true);
                 let (id2, second) = self.replid2.map_or((0, 0), |(id, offset)| (id, offset + 1));
                 let silence = self.stream_heard_us.map_or(-1, |heard| ((now_us - heard) / 1000) as i64);
                 Reply::Array(vec![
-                    Reply::Bulk(format!("{}", self.address).into()),
+                    Reply::Bulk(self.uuid().into()),
                     Reply::Bulk(replid_text(self.replid).into()),
                     Reply::Integer(self.offset() as i64),
                     Reply::Bulk(replid_text(id2).into()),
@@ -139,11 +156,20 @@ impl DataNode {
                     Reply::Integer(i64::from(self.synced)),
                 ])
             }
+            "SUPPLY" if epoch != self.epoch || !self.told_anew || self.told != "still" => {
+                Reply::Error(format!("NOTFENCED this server is not fenced at epoch {epoch}"))
+            }
+            "SUPPLY" if !self.synced => Reply::Error("NOTSYNCED this server holds no complete copy".into()),
+            "SUPPLY" => {
+                self.group = group;
+                self.supplies = true;
+                Reply::Simple("OK".into())
+            }
             "PROMOTE" => {
                 if self.role == Role::Master && self.epoch == epoch {
                     return Reply::Simple("OK".into());
                 }
-                self.group = (*group).to_owned();
+                self.group = group;
                 self.epoch = epoch;
                 self.become_master(out);
                 (self.told, self.told_anew) = ("master", true);
@@ -154,10 +180,11 @@ impl DataNode {
                     return Reply::Error("ERR syntax error".into());
                 };
                 let master = Address::new(words[3], port);
-                self.group = (*group).to_owned();
+                self.group = group;
                 self.epoch = epoch;
                 (self.told, self.told_anew) = ("replica", true);
-                self.peers = vec![master.clone()];
+                self.replace_peers(vec![master.clone()]);
+                self.supplies = false;
                 self.stock_master = words.get(5).is_some_and(|word| *word == "STOCK");
                 if self.role != (Role::Replica { master: master.clone() }) {
                     self.follow(now_us, master, out);
@@ -168,7 +195,7 @@ impl DataNode {
         }
     }
 
-    fn become_master(&mut self, out: &mut Vec<Output>) {
+    pub(super) fn become_master(&mut self, out: &mut Vec<Output>) {
         if self.role == Role::Master {
             return;
         }
@@ -181,6 +208,9 @@ impl DataNode {
             self.replid = self.fresh_replid();
         }
         self.role = Role::Master;
+        (self.supplies, self.apply_error) = (false, false);
+        // A promoted stock replica keeps its backlog, and with it both replication ids.
+        self.backlog |= self.detailed && self.offset() > 0;
         self.fenced_at = None;
         self.paused_until_us = 0;
         self.synced = true;
@@ -201,7 +231,7 @@ impl DataNode {
         self.set_version = 0;
     }
 
-    fn follow(&mut self, now_us: u64, master: Address, out: &mut Vec<Output>) {
+    pub(super) fn follow(&mut self, now_us: u64, master: Address, out: &mut Vec<Output>) {
         self.close_links(out);
         self.fail_pending(out);
         self.forget_set();
@@ -216,7 +246,7 @@ impl DataNode {
     }
 
     pub fn run_id(&self) -> String {
-        format!("{:0>40x}", self.run * 100_000 + u64::from(self.address.port))
+        format!("{:0>40x}", self.run * 100_000 + 7000 + self.seed)
     }
 
     fn info(&self, now_us: u64) -> String {
@@ -224,7 +254,14 @@ impl DataNode {
         info.section("Server").field("redis_version", "7.0.15").field("redis_mode", "standalone");
         info.field("run_id", self.run_id());
         info.field("tcp_port", self.address.port);
+        if self.detailed {
+            let uptime_us = now_us - self.started_us.unwrap_or(now_us);
+            info.field("uptime_in_seconds", uptime_us / 1_000_000);
+        }
         info.section("Persistence").field("loading", 0);
+        if self.detailed {
+            self.write_data_set_info(&mut info);
+        }
         info.section("Replication").field("role", self.role_name());
         if self.role != Role::Master {
             let (host, port) = match &self.role {
@@ -242,7 +279,9 @@ impl DataNode {
             if !up {
                 info.field("master_link_down_since_seconds", if self.synced { 1 } else { -1 });
             }
-            info.field("slave_priority", 100).field("slave_read_only", 1).field("replica_announced", 1);
+            info.field("slave_priority", self.priority)
+                .field("slave_read_only", 1)
+                .field("replica_announced", 1);
         }
         info.field("connected_slaves", self.attached.len());
         for (index, replica) in self.attached.values().enumerate() {
@@ -254,7 +293,12 @@ impl DataNode {
                 ),
             );
         }
-        info.field("master_failover_state", "no-failover").field("master_replid", replid_text(self.replid));
+        for (index, address) in (self.attached.len()..).zip(self.presence.listed(now_us)) {
+            let line = format!("ip={},port={},state=awaiting,offset=0,lag=0", address.host, address.port);
+            info.field(&format!("slave{index}"), line);
+        }
+        info.field("master_failover_state", self.failover_state())
+            .field("master_replid", replid_text(self.replid));
         let (id2, second) = self.replid2.map_or((0, -1), |(id, offset)| (id, offset as i64 + 1));
         info.field("master_replid2", replid_text(id2)).field("master_repl_offset", self.offset());
         info.field("second_repl_offset", second);
@@ -271,10 +315,9 @@ impl DataNode {
                 until if self.role == Role::Master && now_us < until => "yes",
                 _ => "no",
             };
-            info.section("Vedette")
-                .field("vedette_version", "0.1.0")
-                .field("vedette_node", format!("node-{}", self.address));
-            info.field("vedette_group", &self.group)
+            info.section("Vedette").field("vedette_version", "0.1.0").field("vedette_node", self.uuid());
+            info.field("vedette_capabilities", "group-id,supply").field("vedette_group_id", &self.group.id);
+            info.field("vedette_group", &self.group.name)
                 .field("vedette_epoch", self.epoch)
                 .field("vedette_role", role);
             info.field("vedette_vouched", vouched);
@@ -282,6 +325,9 @@ impl DataNode {
             info.field("vedette_set_version", self.set_version);
             let silence = self.stream_heard_us.map_or(-1, |heard| ((now_us - heard) / 1000) as i64);
             info.field("vedette_link_silence_ms", silence).field("vedette_synced", u8::from(self.synced));
+            if self.apply_error {
+                info.field("vedette_apply_error", "SET: syntax error");
+            }
             if self.role == Role::Awaiting {
                 if !self.told_anew {
                     info.field("vedette_was", self.told);
@@ -291,6 +337,18 @@ impl DataNode {
             }
         }
         info.finish()
+    }
+
+    /// The fields from which a sentinel judges where a stock server's data came from.
+    fn write_data_set_info(&self, info: &mut InfoWriter) {
+        let keys = self.writes().count();
+        info.field("rdb_changes_since_last_save", u8::from(self.dirty)).field("rdb_saves", 0);
+        info.field("rdb_last_load_keys_loaded", self.keys_loaded).field("aof_enabled", 0);
+        info.section("Stats").field("total_commands_processed", keys.saturating_sub(self.keys_loaded));
+        info.section("Keyspace");
+        if keys > 0 {
+            info.field("db0", format!("keys={keys},expires=0,avg_ttl=0"));
+        }
     }
 }
 

@@ -6,12 +6,15 @@ use super::*;
 impl DataNode {
     pub fn on_repl(&mut self, now_us: u64, from: &Address, message: ReplMessage, out: &mut Vec<Output>) {
         match message {
-            ReplMessage::Sync { link, replid, offset, epoch } => {
-                self.on_sync(now_us, from, link, replid, offset, epoch, out)
-            }
+            ReplMessage::Sync(request) => self.on_sync(now_us, from, request, out),
+            ReplMessage::Awaits(group) => self.on_awaits(now_us, from, &group),
             ReplMessage::Ack { link, offset, epoch } => {
+                let leased = self.is_vouched(now_us);
                 if let Some(replica) = self.attached.get_mut(&link) {
                     replica.acked = replica.acked.max(offset);
+                    if leased {
+                        replica.acked_under_lease = replica.acked;
+                    }
                     replica.epoch = epoch;
                     replica.heard_us = now_us;
                 }
@@ -30,20 +33,17 @@ impl DataNode {
         }
     }
 
-    #[allow(clippy::too_many_arguments)]
-    pub(super) fn on_sync(
-        &mut self,
-        now_us: u64,
-        from: &Address,
-        link: u64,
-        replid: u64,
-        offset: u64,
-        epoch: Option<u64>,
-        out: &mut Vec<Output>,
-    ) {
+    fn on_sync(&mut self, now_us: u64, from: &Address, request: SyncRequest, out: &mut Vec<Output>) {
+        let SyncRequest { link, replid, offset, epoch, group, failover } = request;
         let reply = |message| Output::Repl { to: from.clone(), message };
+        if self.group.conflicts_with(&group) || (failover && !self.take_over(from, replid, out)) {
+            out.push(reply(ReplMessage::Refused { link }));
+            return;
+        }
+        let supplies = self.supplies && epoch.is_none_or(|epoch| epoch == self.epoch);
         let serves = match self.role {
             Role::Master => true,
+            Role::Awaiting if supplies => true,
             // What only it has may be wanted, by one of the same epoch.
             Role::Awaiting => epoch == Some(self.epoch) && replid == self.replid && offset <= self.offset(),
             Role::Replica { .. } => self.following.as_ref().is_some_and(|following| following.connected),
@@ -66,7 +66,8 @@ impl DataNode {
                 .filter(|(id, _)| *id == replid)
                 .is_some_and(|(_, up_to)| offset <= up_to || self.bugs.second_offset_ignored)
                 && offset <= self.offset();
-        if known {
+        let in_backlog = self.backlog_size.is_none_or(|size| offset + size >= self.offset());
+        if known && in_backlog {
             out.push(reply(ReplMessage::Continue { link, replid: self.replid, epoch: shown }));
             let entries = self.data[offset as usize..].to_vec();
             out.push(reply(ReplMessage::Stream { link, start: offset, entries }));
@@ -74,6 +75,7 @@ impl DataNode {
             && self.epoch > 0
             && epoch.is_some_and(|epoch| epoch > 0)
             && self.role != Role::Master
+            && !supplies
         {
             // Its master it is no more, and may have less than who asks.
             out.push(reply(ReplMessage::Refused { link }));
@@ -93,6 +95,8 @@ impl DataNode {
                 address: from.clone(),
                 acked: 0,
                 epoch: epoch.unwrap_or(self.epoch),
+                stock: epoch.is_none(),
+                acked_under_lease: 0,
                 heard_us: now_us,
             },
         );
@@ -124,7 +128,10 @@ impl DataNode {
             !bundled || epoch == 0 || stock_master || takes_any || shown.is_some_and(|shown| shown >= epoch)
         };
         match message {
-            ReplMessage::Refused { .. } => following.retry_us = now_us + RETRY_US,
+            ReplMessage::Refused { .. } => {
+                following.retry_us = now_us + RETRY_US;
+                self.abort_failover(now_us, out);
+            }
             ReplMessage::Continue { replid, epoch, .. } => {
                 if !may(epoch) {
                     let message = ReplMessage::Closed { link };
@@ -136,7 +143,12 @@ impl DataNode {
                 if replid != self.replid {
                     self.replid2 = Some((self.replid, self.data.len() as u64));
                     self.replid = replid;
+                    // Chained replicas reconnect to learn the new id.
+                    if self.detailed {
+                        self.close_replicas(out);
+                    }
                 }
+                self.end_failover(now_us, out);
                 // As a stock server does that read where it stood from its file.
                 self.backlog = true;
                 self.synced = true;
@@ -162,10 +174,15 @@ impl DataNode {
                 self.replid = replid;
                 self.replid2 = None;
                 self.synced = true;
+                (self.apply_error, self.dirty) = (false, true);
+                if self.detailed {
+                    self.close_replicas(out);
+                }
                 self.attached.clear();
+                self.end_failover(now_us, out);
                 self.acknowledge(now_us, from, link, out);
             }
-            ReplMessage::Stream { start, entries, .. } => {
+            ReplMessage::Stream { start, mut entries, .. } => {
                 if !following.connected {
                     return;
                 }
@@ -175,15 +192,52 @@ impl DataNode {
                 }
                 following.heard_us = now_us;
                 let offset = self.data.len() as u64;
+                let applied = self.keep_applicable(&mut entries);
                 Rc::make_mut(&mut self.data).extend(&entries);
                 for (link, replica) in &self.attached {
                     let message =
                         ReplMessage::Stream { link: *link, start: offset, entries: entries.clone() };
                     out.push(Output::Repl { to: replica.address.clone(), message });
                 }
-                self.acknowledge(now_us, from, link, out);
+                if applied {
+                    self.acknowledge(now_us, from, link, out);
+                } else {
+                    self.stop_at_apply_error(now_us, out);
+                }
             }
             _ => {}
+        }
+    }
+
+    /// Cuts `entries` off at the first write that cannot be applied. Returns whether all of them can.
+    fn keep_applicable(&mut self, entries: &mut Vec<Entry>) -> bool {
+        let Some(first_write) = entries.iter().position(|entry| *entry != 0) else { return true };
+        match self.apply_fault {
+            None => (self.apply_error, self.dirty) = (false, true),
+            Some(_) if self.bugs.skips_failed_commands => entries.fill(0),
+            Some(_) => {
+                entries.truncate(first_write);
+                return false;
+            }
+        }
+        true
+    }
+
+    fn stop_at_apply_error(&mut self, now_us: u64, out: &mut Vec<Output>) {
+        self.apply_error = true;
+        if self.apply_fault == Some(ApplyFault::Partial) {
+            // The data matches no offset of the master's history.
+            (self.replid, self.replid2, self.synced) = (self.fresh_replid(), None, false);
+        }
+        self.close_links(out);
+        if let Some(following) = &mut self.following {
+            following.retry_us = now_us + APPLY_RETRY_US;
+        }
+    }
+
+    fn close_replicas(&mut self, out: &mut Vec<Output>) {
+        for (link, replica) in std::mem::take(&mut self.attached) {
+            out.push(Output::Repl { to: replica.address, message: ReplMessage::Closed { link } });
         }
     }
 

@@ -119,6 +119,10 @@ pub enum Event {
         node: usize,
         until_us: u64,
     },
+    /// The replica can apply its master's commands again.
+    ApplyMend {
+        node: usize,
+    },
     Probe,
 }
 

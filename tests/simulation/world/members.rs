@@ -1,7 +1,7 @@
 //! What operators ask of the fleet while everything else goes wrong: sentinels that join, are replaced
 //! and leave, switchovers, settings, maintenance; and who is let in at whose door, as the peer links judge it.
 
-use super::{Event, GROUP, MS, PEERS, World, node_address, sentinel_address};
+use super::{Event, GROUP, MS, PEERS, World, sentinel_address};
 use crate::simulation::adapter;
 use crate::simulation::network::Host;
 use crate::simulation::schedule::{Fault, Kind};
@@ -30,7 +30,7 @@ impl World {
     pub(super) fn ask(&mut self, fault: &Fault, who: Option<Host>) {
         let name = GROUP.to_owned();
         let node = who.and_then(|host| host.checked_sub(self.sentinels.len()));
-        let instance = node.map(node_address);
+        let instance = node.map(|node| self.nodes[node].node.address.clone());
         let spare = self.sentinels.iter().position(|host| !host.enrolled);
         let id = |at: usize| at as u64 + 1;
         let mut asks = 1;

@@ -1,10 +1,12 @@
 //! The data nodes of the simulated world: what they want done is carried out over the network, and
 //! they die and start again. Their behaviour is the model's; here is only the machine below it.
 
-use super::{CLIENT, Event, MS, REPLICATION, World};
+use super::{CLIENT, Event, MS, NodeHost, REPLICATION, World};
 use crate::simulation::data_node::{DataNode, Output, ReplMessage, Role};
 use crate::simulation::network::Host;
 use crate::simulation::values::Values;
+use vedette::model::Address;
+use vedette::resp::Reply;
 use vedette::sentinel::LinkError;
 
 impl World {
@@ -19,7 +21,7 @@ impl World {
         for output in outputs {
             match output {
                 Output::Repl { to, message } => {
-                    let Some(target) = self.node_at(&to) else { continue };
+                    let Some(target) = self.server_at(&to) else { continue };
                     let (from_host, to_host) = (self.node_host(node), self.node_host(target));
                     let from = self.nodes[node].node.address.clone();
                     if !self.nodes[target].node.alive {
@@ -29,11 +31,20 @@ impl World {
                     let event = Event::Repl { from, to: target, run, message };
                     self.send(REPLICATION, from_host, to_host, event);
                 }
+                Output::Resynced { after, .. } if self.is_foreign(node) => {
+                    self.check_foreign_resync(node, &after)
+                }
+                // The other installation's clients and sentinels are not modelled.
+                _ if self.is_foreign(node) => {}
+                Output::TookOver { from } => self.took_over(node, &from),
                 Output::Written { value, result } => {
                     let epoch = self.nodes[node].node.epoch;
                     if result.is_ok() {
                         let why = self.nodes[node].node.vouching(self.node_clock(node));
                         self.checkers.acknowledged(self.now_us, node, epoch, value, &why);
+                    }
+                    if let Ok(acks) = result {
+                        self.newest_copy.acknowledged(node, &self.nodes[node].node, value, acks);
                     }
                     let (from, to) = (self.node_host(node), self.client_host());
                     self.send(CLIENT, from, to, Event::ClientAnswer { value, result });
@@ -59,7 +70,14 @@ impl World {
                         before.len(),
                         after.len()
                     ));
-                    self.checkers.resynced(node, &before, &after);
+                    // Until its first order, a server at a new address is plain Redis and follows its start script.
+                    let unsupervised = self.plan.deployment.is_some() && self.nodes[node].node.epoch == 0;
+                    if !self.note_foreign_data(node, &after) {
+                        if !unsupervised {
+                            self.checkers.resynced(node, &before, &after);
+                        }
+                        self.check_overwrite(node, &before, &after);
+                    }
                 }
             }
         }
@@ -68,7 +86,7 @@ impl World {
     /// Writes that some node still has: one that every copy of is gone cannot be promised any more.
     pub fn held_anywhere(&self) -> Values {
         let forgotten = &self.checkers.forgotten;
-        let known = self.nodes.iter().filter(|host| !forgotten.contains(&host.node.address));
+        let known = self.own_nodes().iter().filter(|host| !forgotten.contains(&host.node.address));
         known.flat_map(|host| host.node.writes()).collect()
     }
 
@@ -86,7 +104,7 @@ impl World {
 
     /// A promotion waits until the last word for the master before it must have run out.
     fn check_silence(&mut self, successor: usize, epoch: u64) {
-        let vouched = (0..self.nodes.len()).find(|&other| {
+        let vouched = (0..self.plan.nodes).find(|&other| {
             let node = &self.nodes[other].node;
             let reigns = node.alive && node.bundled && node.role == Role::Master && node.epoch > 0;
             other != successor && reigns && node.epoch < epoch && node.is_vouched(self.node_clock(other))
@@ -105,10 +123,12 @@ impl World {
         self.note(format!("kill {}", self.nodes[index].node.address));
         self.nodes[index].paused = false;
         self.nodes[index].deferred.clear();
+        self.nodes[index].supervisors.clear();
+        self.newest_copy.stopped(index);
         let closed = self.nodes[index].node.kill(keep_data);
         let from = self.nodes[index].node.address.clone();
         for (to, link) in closed {
-            if let Some(target) = self.node_at(&to).filter(|&target| self.nodes[target].node.alive) {
+            if let Some(target) = self.server_at(&to).filter(|&target| self.nodes[target].node.alive) {
                 let run = self.nodes[target].node.run;
                 let (from_host, to_host) = (self.node_host(index), self.node_host(target));
                 let message = ReplMessage::Closed { link };
@@ -141,6 +161,56 @@ impl World {
                 self.nodes[index].node.address
             ));
         }
+    }
+
+    /// A supervised master that shuts down cleanly tells its sentinels first.
+    pub(super) fn announce_shutdown(&mut self, index: usize) {
+        let NodeHost { node, paused, supervisors, .. } = &self.nodes[index];
+        if !node.alive || *paused || node.epoch == 0 || node.role != Role::Master {
+            return;
+        }
+        let instance = node.address.clone();
+        for (sentinel, channel) in supervisors.clone() {
+            let message = vec![Reply::Bulk("vedette-stopping".into())];
+            let event = Event::Called { sentinel, channel, instance: instance.clone(), message };
+            self.send(channel, self.node_host(index), self.sentinel_host(sentinel), event);
+        }
+    }
+
+    /// An operator sends `FAILOVER TO` to the master of `target`.
+    pub(super) fn failover_to(&mut self, target: usize) {
+        let replica = &self.nodes[target].node;
+        let Role::Replica { master } = &replica.role else { return };
+        let runs = |node: &usize| self.nodes[*node].node.alive && !self.nodes[*node].paused;
+        let Some(master) = self.node_at(master).filter(runs) else { return };
+        if replica.bundled || replica.priority == 0 {
+            return;
+        }
+        let address = replica.address.clone();
+        let reply = self.send_directly(master, &["FAILOVER", "TO", &address.host, &address.port.to_string()]);
+        let answer = reply.error().unwrap_or("OK");
+        self.note(format!(
+            "operator: FAILOVER TO {address} on {}: {answer}",
+            self.nodes[master].node.address
+        ));
+    }
+
+    fn took_over(&mut self, node: usize, from: &Address) {
+        let address = self.nodes[node].node.address.clone();
+        self.note(format!("{address} took over from {from} by FAILOVER"));
+        if self.node_at(from).is_some_and(|from| self.newest_copy.handed_over(from, node)) {
+            // The operator's application does not wait for the sentinels.
+            self.client.target = Some(address);
+        }
+    }
+
+    /// A command from somebody who is no sentinel of this fleet.
+    pub(super) fn send_directly(&mut self, node: usize, words: &[&str]) -> Reply {
+        let argv: Vec<Vec<u8>> = words.iter().map(|word| word.as_bytes().to_vec()).collect();
+        let (now, mut out) = (self.node_clock(node), Vec::new());
+        let reply = self.nodes[node].node.command(now, &argv, &mut out);
+        self.obey(node, out);
+        reply
     }
 
     /// A disk whose syncs are waited for: the server stands still, and runs for a moment, and stands still.

@@ -38,6 +38,8 @@ impl World {
             }
         }
         self.note_wellness();
+        self.note_readable();
+        self.check_ledgers_for_foreign_servers();
         let every_us = if self.plan.dense { COMPARE_DENSE_US } else { COMPARE_US };
         if self.now_us / every_us != (self.now_us - super::PROBE_US) / every_us {
             self.compare();
@@ -52,8 +54,8 @@ impl World {
                 self.checkers.applied(index, applied, &state);
             }
         }
-        for a in 0..self.nodes.len() {
-            for b in a + 1..self.nodes.len() {
+        for a in 0..self.plan.nodes {
+            for b in a + 1..self.plan.nodes {
                 let (one, other) = (&self.nodes[a].node, &self.nodes[b].node);
                 if one.bundled && one.replid == other.replid {
                     let (one, other) = (one.data.clone(), other.data.clone());
@@ -66,7 +68,7 @@ impl World {
     /// Since when which server was without any trouble, in the eyes of a majority that could judge it.
     fn note_wellness(&mut self) {
         let able = |at: usize| self.sentinels[at].core.is_some() && !self.stands_still(at);
-        let well: Vec<(bool, bool)> = (0..self.nodes.len())
+        let well: Vec<(bool, bool)> = (0..self.plan.nodes)
             .map(|node| {
                 let host = &self.nodes[node];
                 let sound = host.node.alive && !host.paused && host.stutter_us == 0 && !host.node.disk_full;
@@ -76,8 +78,8 @@ impl World {
                 (sound, sound && seen > self.plan.sentinels / 2)
             })
             .collect();
-        for at in 0..self.nodes.len() {
-            for other in 0..self.nodes.len() {
+        for at in 0..self.plan.nodes {
+            for other in 0..self.plan.nodes {
                 let sound = self.network.is_sound(self.node_host(at), self.node_host(other));
                 let since = &mut self.nodes[at].ways_since[other];
                 *since = sound.then(|| since.unwrap_or(self.now_us));
@@ -105,7 +107,7 @@ impl World {
             self.checkers.fail(text);
         }
         // P5: a witness in plain sight, which still hears from the master.
-        let witness = (0..self.nodes.len()).find(|&other| {
+        let witness = (0..self.plan.nodes).find(|&other| {
             let replica = &self.nodes[other].node;
             let since = self.nodes[node].ways_since[other];
             let sound = since.is_some_and(|since| self.now_us - since > long_us);
@@ -142,6 +144,7 @@ impl World {
             }
         }
         let Some(node) = self.client.target.clone().and_then(|address| self.node_at(&address)) else {
+            self.client.target = None;
             return;
         };
         let (from, to) = (self.client_host(), self.node_host(node));

@@ -6,6 +6,7 @@ use crate::simulation::adapter;
 use vedette::config::sentinel::{MasterConfig, Mode, PeerConfig, SentinelConfig};
 use vedette::model::Address;
 use vedette::model::event::{Event as ModelEvent, EventKind};
+use vedette::resp::Reply;
 use vedette::sentinel::decision::LOG_VERSION;
 use vedette::sentinel::{Action, Input, LinkError, Sentinel};
 
@@ -218,7 +219,12 @@ impl World {
 
     fn dial(&mut self, index: usize, instance: Address, timeout_ms: u64) {
         let life = self.sentinels[index].life;
-        let Some(node) = self.node_at(&instance) else { return };
+        let Some(node) = self.server_at(&instance) else {
+            let Some(why) = self.addresses.dial_error(&instance) else { return };
+            let delay = if why == LinkError::Timeout { timeout_ms * MS } else { MS };
+            let event = Event::LinkDown { sentinel: index, life, channel: None, instance, why };
+            return self.schedule(self.now_us + delay, event);
+        };
         let (from, to) = (self.sentinel_host(index), self.node_host(node));
         let event = if !self.network.reachable(from, to) {
             let why = LinkError::Timeout;
@@ -239,9 +245,11 @@ impl World {
 
     fn command(&mut self, index: usize, instance: &Address, request: u64, argv: Vec<Vec<u8>>) {
         let Some(&(channel, run)) = self.sentinels[index].links.get(instance) else { return };
-        let Some(node) = self.node_at(instance) else { return };
+        let Some(node) = self.server_at(instance) else { return };
+        self.check_order_source(index, instance, &argv);
         let begins = |words: &[&str]| argv.iter().zip(words).all(|(had, word)| had == word.as_bytes());
-        let usual: [&[&str]; 4] = [&["PING"], &["INFO"], &["PUBLISH"], &["VEDETTE", "LEASE"]];
+        let usual: [&[&str]; 5] =
+            [&["PING"], &["INFO"], &["PUBLISH"], &["VEDETTE", "LEASE"], &["CLIENT", "LIST"]];
         if !usual.iter().any(|words| begins(words)) {
             let words: Vec<_> = argv.iter().map(|word| String::from_utf8_lossy(word)).collect();
             self.note(format!("s{} -> {instance} {}", index + 1, words.join(" ")));
@@ -263,7 +271,19 @@ impl World {
         if argv.get(1).is_some_and(|word| word == b"LEASE") {
             self.nodes[node].lessor = Some((sentinel, channel));
         }
-        let reply = self.nodes[node].node.command(now, argv, &mut out);
+        if argv.first().is_some_and(|word| word == b"VEDETTE") {
+            self.nodes[node].supervisors.insert(sentinel, channel);
+        }
+        let role = self.nodes[node].node.role.clone();
+        let reply = match argv {
+            [client, list, ..] if client == b"CLIENT" && list == b"LIST" => self.client_list(node),
+            _ => self.nodes[node].node.command(now, argv, &mut out),
+        };
+        if self.is_foreign(node) {
+            self.check_foreign_command(sentinel, node, argv, &reply);
+        } else if self.nodes[node].node.role != role {
+            self.newest_copy.ordered(node, &self.nodes[node].node.role);
+        }
         self.obey(node, out);
         if self.moments.on_order(argv) {
             self.moment_comes();
@@ -274,6 +294,30 @@ impl World {
         }
         let (from, to) = (self.node_host(node), self.sentinel_host(sentinel));
         self.send(channel, from, to, Event::Replied { sentinel, channel, instance, request, reply });
+    }
+
+    /// CLIENT LIST: the command connections of both fleets' sentinels.
+    fn client_list(&self, node: usize) -> Reply {
+        let own = (0..self.sentinels.len()).filter(|sentinel| self.is_connected(*sentinel, node));
+        let own = own.map(|sentinel| adapter::run_id(sentinel, self.sentinels[sentinel].life));
+        let line = |(id, run_id): (usize, String)| {
+            format!(
+                "id={id} addr=10.0.0.1:{} laddr={} fd={id} name=sentinel-{}-cmd age=1 idle=0 flags=N db=0 cmd=ping\n",
+                50_000 + id,
+                self.nodes[node].node.address,
+                &run_id[..8]
+            )
+        };
+        Reply::Bulk(
+            (10..).zip(own.chain(self.foreign_sentinels(node))).map(line).collect::<String>().into_bytes(),
+        )
+    }
+
+    /// Whether the sentinel has an open connection to the running process of this server.
+    pub(super) fn is_connected(&self, sentinel: usize, node: usize) -> bool {
+        let node = &self.nodes[node].node;
+        node.alive
+            && self.sentinels[sentinel].links.get(&node.address).is_some_and(|(_, run)| *run == node.run)
     }
 
     /// Its id is lost, it says. It may say so only where its disk had lied.
@@ -296,6 +340,7 @@ impl World {
         {
             self.judge_cause(&cause, &master);
         }
+        self.check_decision(event);
         if self.moments.on_event(event.kind) {
             self.moment_comes();
         }

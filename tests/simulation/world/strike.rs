@@ -2,6 +2,7 @@
 //! of this moment are more often worth striking than anybody of before.
 
 use super::{Event, MS, World};
+use crate::simulation::data_node::ApplyFault;
 use crate::simulation::network::{Host, Trouble};
 use crate::simulation::schedule::{Fault, Kind, Who};
 
@@ -10,7 +11,7 @@ impl World {
     pub fn whom(&self, who: Who) -> Option<Host> {
         match who {
             Who::Nobody => None,
-            Who::Node(index) => (index < self.nodes.len()).then(|| self.node_host(index)),
+            Who::Node(index) => (index < self.plan.nodes).then(|| self.node_host(index)),
             Who::Sentinel(index) => Some(index).filter(|index| *index < self.sentinels.len()),
             Who::Master => self.newest_master().map(|index| self.node_host(index)),
             Who::Leader => (0..self.sentinels.len())
@@ -37,6 +38,10 @@ impl World {
         let for_us = fault.for_ms * MS;
         let (who, with) = (self.whom(fault.who), self.whom(fault.with));
         let lose = fault.size & 1 == 1;
+        let node = who.and_then(|host| host.checked_sub(self.sentinels.len()));
+        if fault.kind != Kind::Reuse {
+            self.addresses.note_fault(self.now_us);
+        }
         let clock_of = |world: &World, host: Host| host.checked_sub(world.sentinels.len());
         match (fault.kind, who) {
             (Kind::Kill | Kind::Bounce, Some(host)) => self.kill(host, fault.size, for_us),
@@ -134,8 +139,29 @@ impl World {
                 | Kind::Maintenance,
                 who,
             ) => self.ask(fault, who),
+            (Kind::Rollout, _) => self.begin_rollout(fault.size, for_us),
+            (Kind::Reuse, _) => self.reuse_address(fault.who, fault.size),
+            (Kind::Move | Kind::MoveAll | Kind::FailoverTo | Kind::ApplyError, _) => {
+                let Some(node) = node else { return };
+                match fault.kind {
+                    Kind::Move => self.move_server(node, fault.size, for_us),
+                    Kind::MoveAll => self.move_all_but(node, fault.size, for_us),
+                    Kind::FailoverTo => self.failover_to(node),
+                    _ => self.break_apply(node, fault.size, for_us),
+                }
+            }
             _ => {}
         }
+    }
+
+    fn break_apply(&mut self, node: usize, size: i64, for_us: u64) {
+        if !self.nodes[node].node.bundled {
+            return;
+        }
+        let fault = if size == 1 { ApplyFault::Partial } else { ApplyFault::Rejected };
+        self.note(format!("{} cannot apply writes ({fault:?})", self.nodes[node].node.address));
+        self.nodes[node].node.apply_fault = Some(fault);
+        self.schedule(self.now_us + for_us, Event::ApplyMend { node });
     }
 
     fn cut(&mut self, trouble: Trouble, for_us: u64) {
