@@ -1,0 +1,96 @@
+//! P3 in the model: how long a bundled master may acknowledge writes, and which replicas count for WAIT.
+
+use super::{Attached, DataNode, Output};
+use vedette::model::{Address, vouching};
+use vedette::resp::Reply;
+
+impl DataNode {
+    pub(super) fn vouched_until(&self) -> u64 {
+        if !self.bundled || self.epoch == 0 || self.bugs.lease_ignored {
+            return u64::MAX;
+        }
+        self.lease_end_us.max(self.replicas_vouch_until())
+    }
+
+    /// The n-th best of the members' acknowledgements, each counted from when its bytes were produced.
+    pub(super) fn replicas_vouch_until(&self) -> u64 {
+        if self.quorum == 0 || self.ttl_us == 0 {
+            return 0;
+        }
+        if self.bugs.replicas_vouch_for_ever && self.attached.len() >= self.quorum {
+            return u64::MAX;
+        }
+        let ttl = std::time::Duration::from_micros(self.ttl_us);
+        let word_us = vouching::of_replicas(ttl).as_micros() as u64;
+        let mut times: Vec<u64> = self.set.iter().filter_map(|member| self.followed_until(member)).collect();
+        times.sort_unstable_by(|a, b| b.cmp(a));
+        times.get(self.quorum - 1).map_or(0, |heard_us| heard_us + word_us)
+    }
+
+    /// Until when this member certainly followed, whether its link is still there or not.
+    fn followed_until(&self, member: &Address) -> Option<u64> {
+        let here = self.attached.values().filter(|replica| !replica.stock && replica.epoch == self.epoch);
+        let here = here.filter(|replica| replica.address == *member);
+        let gone = self.parted.iter().filter(|(address, epoch, _)| address == member && *epoch == self.epoch);
+        here.map(|replica| self.produced_at(replica.acked)).chain(gone.map(|(.., at)| *at)).max()
+    }
+
+    /// A link is gone; what was said on it stays true.
+    pub(super) fn part(&mut self, which: impl Fn(u64, &Attached) -> bool) {
+        let gone: Vec<_> = self.attached.extract_if(.., |link, replica| which(*link, replica)).collect();
+        for (_, replica) in gone.into_iter().filter(|(_, replica)| !replica.stock) {
+            let at = self.produced_at(replica.acked);
+            self.parted.retain(|(address, _, known)| *address != replica.address || *known > at);
+            self.parted.push((replica.address, replica.epoch, at));
+        }
+    }
+
+    /// As `server::supervised::call`.
+    pub(super) fn call_for_lease(&self, now_us: u64, out: &mut Vec<Output>) {
+        let notice = vouching::notice(std::time::Duration::from_micros(self.ttl_us));
+        let lasts_us = self.vouched_until().saturating_sub(now_us);
+        if self.on_call && u128::from(lasts_us) < notice.as_micros() {
+            let mut message = vec![Reply::Bulk("vedette-lease-wanted".into())];
+            message.extend(self.vouching_words(now_us));
+            out.push(Output::Called { message });
+        }
+    }
+
+    /// What a LEASE is answered.
+    pub(super) fn vouching_words(&self, now_us: u64) -> [Reply; 4] {
+        let vouched =
+            i64::from(now_us < self.vouched_until()) + i64::from(now_us < self.replicas_vouch_until());
+        [(now_us / 1000) as i64, self.epoch as i64, vouched, self.set_version as i64].map(Reply::Integer)
+    }
+
+    /// Why it may acknowledge, for the report of a failed seed.
+    pub fn vouching(&self, now_us: u64) -> String {
+        let left_ms = |until: u64| (until as i64 - now_us as i64) / 1000;
+        format!(
+            "lease {} ms left, replicas {} ms left",
+            left_ms(self.lease_end_us),
+            left_ms(self.replicas_vouch_until())
+        )
+    }
+
+    fn produced_at(&self, position: u64) -> u64 {
+        self.produced.iter().rev().find(|(at, _)| *at <= position).map_or(0, |(_, time)| *time)
+    }
+
+    pub(super) fn counted_acks(&self, position: u64) -> usize {
+        let supervised = self.bundled && self.epoch > 0;
+        self.attached
+            .values()
+            .filter(|replica| replica.acked >= position || self.bugs.wait_counts_links)
+            .filter(|replica| {
+                let current = match replica.stock {
+                    // A stock replica shows no epoch, so it may have come back from a newer master.
+                    true => replica.acked_under_lease >= position,
+                    false => replica.epoch == self.epoch || self.bugs.counts_old_epochs,
+                };
+                let member = self.set.contains(&replica.address) || self.bugs.counts_strangers;
+                !supervised || (current && member)
+            })
+            .count()
+    }
+}
