@@ -63,7 +63,8 @@ impl Disk {
                 .expect("nsenter must be installed for this test: apt-get install util-linux");
             let start = Instant::now();
             while start.elapsed() < DEADLINE && child.try_wait().is_ok_and(|status| status.is_none()) {
-                if Wire::try_connect(port).is_some_and(|mut wire| wire.try_ask(&["PING"]).is_some()) {
+                let answer = Wire::try_connect(port).and_then(|mut wire| wire.try_ask(&["PING"]));
+                if answer.is_some_and(|reply| !reply.error().is_some_and(|why| why.starts_with("LOADING"))) {
                     return (child, port);
                 }
                 std::thread::sleep(std::time::Duration::from_millis(10));

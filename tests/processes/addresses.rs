@@ -268,6 +268,23 @@ fn a_replaced_replica_does_not_block_a_restart_of_all_servers() {
     assert!(!fleet.has_logged("+data-loss-risk"), "{}", fleet.logs());
 }
 
+/// The sentinels meet three servers without any of the group's replication IDs, and must not hold them against each other.
+#[test]
+fn stock_servers_that_resynced_before_their_sentinels_returned_are_kept() {
+    let mut fleet = Fleet::start(&Plan { append_only: true, ..plan(Data::Stock) });
+    let master = fleet.data[0].port;
+    confirm(&fleet, master, "k", "v", 2);
+    fleet.sentinels.iter_mut().chain(fleet.data.iter_mut().rev()).for_each(Process::terminate);
+    fleet.data.iter_mut().for_each(Process::start);
+    fleet.await_replicas(master);
+    fleet.sentinels.iter_mut().for_each(Process::start);
+    fleet.wait("the master keeps its role", PATIENCE, || fleet.has_logged("+master-reconfirmed"));
+    fleet.wait("every sentinel names it", PATIENCE, || {
+        fleet.sentinels.iter().all(|s| fleet.named_by(s) == Some(master))
+    });
+    assert!(!fleet.has_logged("+foreign-data"), "{}", fleet.logs());
+}
+
 /// An append-only file carries no replication ID, so nothing ties the master or its new replica to the group.
 #[test]
 fn a_stock_master_that_restarts_from_its_log_with_a_moved_replica_is_kept() {

@@ -104,6 +104,11 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
             let node = world.nodes.get_mut(&address(port)).unwrap();
             (node.history, node.history2, node.offset) = (node.life * 7, 0, 1);
         }
+        // It took a full sync from a master whose replication ID no sentinel has seen.
+        ["resynced", port] => {
+            let node = world.nodes.get_mut(&address(port)).unwrap();
+            (node.history, node.history2) = (4711, 0);
+        }
         // Somebody else's commands and somebody else's data.
         ["follow", port, master] => {
             let master = address(master);

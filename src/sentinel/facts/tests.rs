@@ -97,7 +97,8 @@ fn the_sections_that_are_asked_for_say_as_much_as_all_of_them() {
     };
     let parts: String = whole.split("# ").filter(is_asked).map(|part| format!("# {part}")).collect();
     assert!(all.began_empty.is_some() && parts.len() < whole.len());
-    assert_eq!(Facts::read(&parts, Instant::ZERO, 1).unwrap(), all);
+    // The client count is taken from the whole INFO only, and remembered.
+    assert_eq!(Facts::read(&parts, Instant::ZERO, 1).unwrap(), Facts { connected_clients: None, ..all });
 }
 
 #[test]

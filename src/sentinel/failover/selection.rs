@@ -63,6 +63,8 @@ impl Work<'_> {
             // Stock replicas without the group's history may have resynced from the server that took the master's address.
             false => forced || (!self.group.settings.safe() && !self.master().is_some_and(is_foreign)),
         };
+        let all_there_is =
+            all_there_is || (self.all_is_seen(failover, conduct) && self.only_replicas_have_keys(conduct));
         let last_resort = (all_there_is && holding.is_empty())
             .then(|| {
                 let mut own = conduct.frozen.clone();
@@ -210,6 +212,17 @@ impl Work<'_> {
             .any(|theirs| copy.history.iter().chain(&copy.history2).any(|own| own == theirs))
     }
 
+    /// A stock master came back empty, and its replicas have keys under a replication ID that was never committed: the
+    /// master before it lived for only a moment.
+    fn only_replicas_have_keys(&self, conduct: &Conduct) -> bool {
+        let Some(master) = conduct.handed_over.as_ref().filter(|_| !self.group.bundled) else { return false };
+        let has_keys = |(address, copy): (&Address, &Frozen)| {
+            let is_ours = !self.is_foreign(address) && !self.took_foreign_data(copy);
+            is_ours && copy.synced && copy.keys > 0 && copy.history != master.history
+        };
+        master.keys == 0 && master.holds(self.group).is_none() && conduct.frozen.iter().any(has_keys)
+    }
+
     fn unread(&self, conduct: &Conduct) -> Unread {
         Unread::of(self.group, conduct.handed_over.as_ref(), &conduct.frozen)
     }
@@ -295,7 +308,9 @@ impl Work<'_> {
         let behind = |replica: &Frozen| replica.recency(self.group) > master.recency(self.group);
         let overtaken = failover.cause == Cause::WrongRole && conduct.frozen.values().any(behind);
         let stays = self.bugs.restarted_master_kept
-            || (!overtaken && successor::may_stay(self.group, master, &conduct.frozen));
+            || (!overtaken
+                && !self.only_replicas_have_keys(conduct)
+                && successor::may_stay(self.group, master, &conduct.frozen));
         if stays {
             // Replicas that are out of reach may have more than the master's disk had.
             let risk = self.unread(conduct).risk().or_else(|| self.newer_copy(failover, conduct, master));

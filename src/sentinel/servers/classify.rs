@@ -44,7 +44,7 @@ pub(super) fn classify<'a>(
 ) -> Vec<(&'a Address, Judged)> {
     let shown = || registry.get(&group.master)?.answering()?.bundled.as_ref()?.group_id.as_ref();
     let mut rules =
-        Rules { group, registry, now, id: group.id.as_ref().or_else(shown), master_is_ours: true };
+        Rules { group, registry, now, id: group.id.as_ref().or_else(shown), master: Verdict::Ours };
     let mut verdicts = Vec::new();
     for address in group.instances() {
         let Some(instance) = registry.get(address) else { continue };
@@ -55,7 +55,7 @@ pub(super) fn classify<'a>(
             (None, None) => Verdict::Ours.into(),
         };
         if *address == group.master {
-            rules.master_is_ours = judged.verdict == Verdict::Ours;
+            rules.master = judged.verdict.clone();
         } else if judged.verdict == Verdict::Ours && aliases::is_alias(group, registry, address, level) {
             judged.verdict = Verdict::Alias;
         }
@@ -70,7 +70,8 @@ struct Rules<'a> {
     now: Instant,
     /// The group's id; until one is committed, the one that its master shows.
     id: Option<&'a GroupId>,
-    master_is_ours: bool,
+    /// The verdict on the master, once it has been judged.
+    master: Verdict,
 }
 
 impl Rules<'_> {
@@ -107,7 +108,7 @@ impl Rules<'_> {
         let last = facts.bundled.as_ref().and_then(|bundled| bundled.last_history.as_ref());
         let mut own = facts.history.iter().chain(&facts.history2).chain(last);
         let master = self.registry.get(&self.group.master).and_then(Instance::answering);
-        let master = master.filter(|_| self.master_is_ours && *address != self.group.master);
+        let master = master.filter(|_| self.master == Verdict::Ours && *address != self.group.master);
         let of_master = |id: &ReplId| master.is_some_and(|master| master.history.as_ref() == Some(id));
         own.any(|id| self.group.has_had(id) || of_master(id))
     }
@@ -148,10 +149,11 @@ impl Rules<'_> {
     fn judge_unsupervised(&self, address: &Address, instance: &Instance, facts: &Facts) -> Judged {
         if let Some(upstream) = facts.master.as_ref().filter(|master| self.is_inside(master)) {
             // It shares the fate of the server that it streams from, so that one is judged first.
-            let unjudged = facts.link_up
-                && *upstream != self.group.master
+            let unseen = facts.link_up
                 && self.registry.get(upstream).is_some_and(|known| known.current().is_none())
                 && instance.ownership.watched_for(facts, self.now) < PROBATION;
+            let unjudged =
+                if *upstream == self.group.master { self.master == Verdict::Pending } else { unseen };
             // The same text may name another master where this server runs.
             return self.unless_other_fleet(
                 instance,
@@ -211,7 +213,7 @@ impl Rules<'_> {
         if !facts.is_master() || (*address != self.group.master && address.is_ip()) {
             return Some(false);
         }
-        let unknown = facts.replicas.iter().filter(|listed| !self.is_inside(&listed.address)).count();
+        let unknown = facts.replicas.iter().filter(|listed| !self.is_known(&listed.address)).count();
         let others =
             self.group.replicas.iter().filter(|other| *other != address && !self.group.is_replaced(other));
         let silent: Vec<&Instance> = others
@@ -252,7 +254,7 @@ impl Rules<'_> {
             return Some(format!("it follows {master}, which is not in this group"));
         }
         let outside =
-            facts.replicas.iter().find(|listed| !listed.awaiting && !self.is_inside(&listed.address));
+            facts.replicas.iter().find(|listed| !listed.awaiting && !self.is_known(&listed.address));
         outside.map(|listed| format!("it is followed by {}, which is not in this group", listed.address))
     }
 
@@ -260,12 +262,18 @@ impl Rules<'_> {
         facts.master.as_ref().filter(|master| !self.is_inside(master) && **master != Request::frozen_master())
     }
 
+    /// A known address without a foreign verdict. That verdict passes from a master to its replicas and never back, or two
+    /// of our own servers could keep each other foreign.
     fn is_inside(&self, address: &Address) -> bool {
-        if *address == self.group.master {
-            return self.master_is_ours;
-        }
-        let is_foreign = self.registry.get(address).is_some_and(|known| known.ownership.foreign().is_some());
+        let is_foreign = match *address == self.group.master {
+            true => matches!(self.master, Verdict::Foreign(_)),
+            false => self.registry.get(address).is_some_and(|known| known.ownership.foreign().is_some()),
+        };
+        self.is_known(address) && !is_foreign
+    }
+
+    fn is_known(&self, address: &Address) -> bool {
         let mut listed_as = self.group.servers.values().filter_map(|record| record.listed_as.as_ref());
-        (self.group.knows(address) && !is_foreign) || listed_as.any(|listed| listed == address)
+        self.group.knows(address) || listed_as.any(|listed| listed == address)
     }
 }

@@ -70,7 +70,10 @@ impl World {
     }
 
     pub(super) fn check_overwrite(&mut self, node: usize, before: &[Entry], after: &[Entry]) {
-        if let Some((write, chosen)) = self.newest_copy.overwritten(node, before, after) {
+        // Only operations worlds show key counts. Without them a stock server that came back empty looks the same as
+        // one that loaded its append-only file.
+        let visible = self.plan.bundled || self.plan.deployment.is_some();
+        if let Some((write, chosen)) = self.newest_copy.overwritten(node, before, after).filter(|_| visible) {
             self.checkers.fail(format!(
                 "I18: {} held more than the chosen {} and lost write {write} on a sentinel's order, without +data-loss-risk",
                 self.nodes[node].node.address, self.nodes[chosen].node.address
