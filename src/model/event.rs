@@ -128,7 +128,7 @@ catalogue! {
     WebhookDisabled    "+webhook-disabled"              Warning "a receiver answered 410 Gone: nothing is sent to it until it is enabled";
     WebhookEnabled     "-webhook-disabled"              Warning "a webhook was enabled again";
     SyncQuorumRaised   "+sync-quorum-raised"            Warning "more replicas are in sync, so WAIT needs a higher count to survive a failover";
-    ApplyError         "+replica-apply-error"           Warning "a replica cannot apply what its master sends: it acknowledges nothing and has left the sync set";
+    ApplyError         "+replica-apply-error"           Warning "a replica cannot apply what its master sends: it acknowledges nothing until it has resynced";
     ApplyErrorEnd      "-replica-apply-error"           Notice  "the replica applies its master's stream again";
 }
 

@@ -120,11 +120,16 @@ impl Work<'_> {
     fn wanted_members(&mut self) -> BTreeMap<Address, RunId> {
         let current = &self.group.sync_set().members;
         let down_after = self.group.settings.down_after();
+        let fails = |replica: &Instance| replica.current().is_some_and(|facts| facts.apply_error().is_some());
+        // When every member fails at the same command, they stay for down-after. They acknowledge nothing meanwhile, and
+        // an empty set would refuse a failover right after their full sync.
+        let all_fail = current.keys().all(|member| self.registry.get(member).is_some_and(fails));
         let mut wanted = BTreeMap::new();
         for address in &self.group.replicas {
             let Some(replica) = self.registry.get(address) else { continue };
-            let cannot_apply = replica.current().is_some_and(|facts| facts.apply_error().is_some());
-            if replica.ownership.is_alias() || replica.ownership.foreign().is_some() || cannot_apply {
+            let cannot_apply = fails(replica);
+            let leaves = cannot_apply && !(all_fail && current.contains_key(address));
+            if replica.ownership.is_alias() || replica.ownership.foreign().is_some() || leaves {
                 continue;
             }
             let member = current.get(address);
@@ -132,6 +137,7 @@ impl Work<'_> {
             let run_id = facts.and_then(|facts| facts.run_id.clone());
             let following = facts.is_some_and(|facts| {
                 facts.link_up
+                    && !cannot_apply
                     && !facts.syncing
                     && !facts.loading
                     && facts.follows(&self.group.master)

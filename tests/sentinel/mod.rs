@@ -151,6 +151,7 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
             let node = world.nodes.get_mut(&address(port)).unwrap();
             node.min_replicas = ((*count).to_owned(), (*lag).to_owned());
         }
+        ["apply", port, how] => world.nodes.get_mut(&address(port)).unwrap().apply_fails = *how == "fails",
         ["keys", port, count] => world.nodes.get_mut(&address(port)).unwrap().keys = count.parse().unwrap(),
         ["counts", port, said] => {
             world.nodes.get_mut(&address(port)).unwrap().slow_to_count = *said == "no";

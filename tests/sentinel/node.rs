@@ -35,6 +35,7 @@ pub struct Node {
     /// When it began with nothing, if all that it holds was written to it since; in ms, perhaps before this world.
     pub began_empty: Option<i64>,
     pub synced: bool,
+    pub apply_fails: bool,
     pub priority: i64,
     pub epoch: u64,
     /// Whose orders it takes.
@@ -90,6 +91,7 @@ impl Node {
             append_only: false,
             began_empty: None,
             synced: true,
+            apply_fails: false,
             priority: 100,
             epoch: 0,
             group: String::new(),
@@ -418,6 +420,9 @@ impl Node {
             info.field("vedette_synced", u64::from(self.synced));
             if let Some(was_master) = self.was_master.filter(|_| self.awaiting && !self.still) {
                 info.field("vedette_was", if was_master { "master" } else { "replica" });
+            }
+            if self.apply_fails {
+                info.field("vedette_apply_error", "unknown command");
             }
             if self.awaiting {
                 info.field("vedette_last_peers", self.peers.join(","));
