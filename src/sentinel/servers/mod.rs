@@ -72,8 +72,11 @@ impl Sentinel {
         let committed = self.ledger.voters.values().map(|voter| voter.run_id.as_str());
         let connected = self.peers.values().map(|peer| peer.run_id.as_str());
         let ours: Vec<&str> = committed.chain(connected).chain([self.identity.run_id.as_str()]).collect();
-        // A member that is not connected may have restarted under a run id that is not known here.
-        let unknown_members = self.peers.values().filter(|peer| !peer.connected).count();
+        // A member that is not connected may have restarted under a run id that is not known here. A bundled server
+        // would soon show another fleet's id, so there the same allowance is made for every member.
+        let bundled =
+            self.registry.get(address).and_then(|known| known.answering()?.bundled.as_ref()).is_some();
+        let unknown_members = self.peers.values().filter(|peer| bundled || !peer.connected).count();
         let others = reply.as_str().map_or(0, |clients| other_fleet::count(clients, &ours));
         if let Some(instance) = self.registry.get_mut(address) {
             instance.ownership.note_other_fleet(now, others > unknown_members);
