@@ -23,7 +23,7 @@ pub(super) mod records;
 pub(crate) use ownership::Ownership;
 
 use super::Action;
-use super::node::{Sentinel, Timer};
+use super::node::{Peer, Sentinel, Timer};
 use super::probe;
 use super::request::Request;
 use crate::model::Address;
@@ -72,12 +72,14 @@ impl Sentinel {
         let committed = self.ledger.voters.values().map(|voter| voter.run_id.as_str());
         let connected = self.peers.values().map(|peer| peer.run_id.as_str());
         let ours: Vec<&str> = committed.chain(connected).chain([self.identity.run_id.as_str()]).collect();
-        // A member that is not connected may have restarted under a run id that is not known here. A bundled server
-        // would soon show another fleet's id, so there the same allowance is made for every member.
-        let bundled =
-            self.registry.get(address).and_then(|known| known.answering()?.bundled.as_ref()).is_some();
-        let unknown_members = self.peers.values().filter(|peer| bundled || !peer.connected).count();
-        let others = reply.as_str().map_or(0, |clients| other_fleet::count(clients, &ours));
+        let clients = reply.as_str().unwrap_or_default();
+        // A member that is not connected may have restarted under a run id that is not known here. By the time that the
+        // question is repeated every live member has a link to this server, so the same holds for one that is not listed.
+        let repeated = self.registry.get(address).is_some_and(|known| known.ownership.foreign().is_some());
+        let unaccounted =
+            |peer: &&Peer| !peer.connected || (repeated && !other_fleet::lists(clients, &peer.run_id));
+        let unknown_members = self.peers.values().filter(unaccounted).count();
+        let others = other_fleet::count(clients, &ours);
         if let Some(instance) = self.registry.get_mut(address) {
             instance.ownership.note_other_fleet(now, others > unknown_members);
         }

@@ -12,6 +12,11 @@ pub(super) fn count(client_list: &str, ours: &[&str]) -> usize {
     others.collect::<BTreeSet<_>>().len()
 }
 
+/// Whether the sentinel with this run id is connected.
+pub(super) fn lists(client_list: &str, run_id: &str) -> bool {
+    run_id.get(..8).is_some_and(|prefix| client_list.contains(&format!("name=sentinel-{prefix}-cmd")))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
