@@ -19,6 +19,8 @@ SYSTEMS = {"vedette": (True, True), "vedette+redis": (True, False), "redis-senti
 DOWN_AFTER_MS = 2000
 DATA_PORT, SENTINEL_PORT, HOOK_PORT = 6379, 26379, 8080
 DISK_MB = 48
+# The pause of each client between two operations.
+PACE_MS = 20
 
 
 class Fleet:
@@ -119,11 +121,11 @@ class Fleet:
     def history(self, machine):
         return os.path.join(self.lab.dir, machine.name + ".history")
 
-    def start_clients(self, round_name="0"):
+    def start_clients(self, round_name="0", pace_ms=PACE_MS):
         program = os.path.join(os.path.dirname(os.path.abspath(__file__)), "client.py")
         servers = ["%s:%d" % self.address(machine) for machine in [self.master()] + self.sentinels]
         for machine in self.clients:
-            machine.spawn(machine.name, [sys.executable, program, machine.name, round_name, self.history(machine)] + servers)
+            machine.spawn(machine.name, [sys.executable, program, machine.name, round_name, str(pace_ms), self.history(machine)] + servers)
 
     def end_clients(self):
         """All records of all clients."""

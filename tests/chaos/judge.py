@@ -1,6 +1,7 @@
 """All that is judged of a fleet's clients and watcher, for `run` and `soak` alike; checks.py says how."""
 
 import checks
+import errors
 import masters
 
 
@@ -13,7 +14,7 @@ def judge(world, history, final, end, expected):
     # What an emptied server may show is a bound of bundled ones; with stock ones the figure says how it is.
     keys, unsound, surely = checks.registers(history, world.emptied if fleet.bundled else ())
     old = masters.old_records(history, watcher.samples, world.faults)
-    return {
+    return errors.count(history) | {
         "acked": acked, "lost": lost, "waited": waited, "lost_waited": lost_waited,
         "old_acks": len(old), "astray": masters.astray(old + checks.lost_records(history, final), history, world.loose),
         "registers": keys, "registers_broken": unsound, "registers_unkept": surely,

@@ -63,6 +63,7 @@ class Machine:
         self.ip = "%s.%d" % (lab.net, number)
         self.dir = os.path.join(lab.dir, name)
         os.mkdir(self.dir)
+        self.relay = None
         self.clock(0)
         if lab.real:
             self.cable()
@@ -79,6 +80,29 @@ class Machine:
         """Drops that part of what arrives from the others; a one-way fault."""
         chance = "" if percent >= 100 else "numgen random mod 100 < %d " % percent
         nft(refusal(others, [self], chance))
+
+    def set_round_trip(self, milliseconds):
+        """Adds this round trip time between the machine and all others. The first call puts delay.py between it and the bridge."""
+        port, relay_end, bridge_end = "v" + self.name, "r" + self.name, "b" + self.name
+        inserting = self.relay is None
+        if inserting:
+            command("ip", "link", "add", relay_end, "up", "type", "veth", "peer", "name", bridge_end)
+            command("ip", "link", "set", bridge_end, "up")
+            program = os.path.join(os.path.dirname(os.path.abspath(__file__)), "delay.py")
+            self.relay = subprocess.Popen([sys.executable, program, port, relay_end], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                                          bufsize=0)
+        self.relay.stdin.write(b"%f\n" % (milliseconds / 2))
+        if self.relay.stdout.readline() != b"ok\n":
+            raise RuntimeError("delay.py for %s has exited; its error is on standard error" % self.name)
+        if inserting:
+            # One process for both steps keeps the interruption short on a busy machine.
+            command("ip", "-batch", "-", text="link set %s nomaster\nlink set %s master br0\n" % (port, bridge_end))
+
+    def remove_relay(self):
+        if self.relay is not None:
+            self.relay.kill()
+            self.relay.wait()
+            command("ip", "link", "del", "r" + self.name, check=False)
 
     def small_disk(self, megabytes):
         command("mount", "-t", "tmpfs", "-o", "size=%dm" % megabytes, "none", self.dir)
@@ -195,6 +219,7 @@ class Lab:
             machine.signal(signal.SIGKILL)
         if self.real:
             for machine in self.machines.values():
+                machine.remove_relay()
                 # The namespace goes when its last process has; the cable at once.
                 command("ip", "link", "del", "v" + machine.name, check=False)
                 command("ip", "netns", "del", machine.name, check=False)

@@ -53,6 +53,8 @@ fn a_killed_and_a_cut_off_master_lose_nothing_that_was_promised() {
         assert!(figures["acked"].as_u64() > Some(100), "{scenario}: hardly anything was done\n{told}");
         assert!(figures["failovers"].as_u64() >= Some(1), "{scenario}\n{told}");
         assert!(figures["converged_s"].is_number(), "{scenario}\n{told}");
+        let errors = ["refused", "failed"].map(|kind| figures[kind].as_u64());
+        assert!(errors.into_iter().sum::<Option<u64>>() > Some(0), "{scenario}: no error counted\n{told}");
         // How many failovers a starved machine sees is its own affair; these hold on any.
         for nothing in [
             "lost_waited",

@@ -25,5 +25,7 @@ def broken(ours, bundled, name, found):
     excused = EXCUSED.get(name, ()) + (() if bundled else STOCK_EXCUSED.get(name, ()))
     promised = ALWAYS + (BUNDLED if bundled else ()) + ALSO.get(name, ())
     names = [key for key in promised if found[key] and key not in excused]
+    if found.get("excess_errors"):
+        names.append("excess_errors")
     late = found["converged_s"] is None or found["converged_s"] > found["settled_s"]
     return names + (["converged"] if late else [])

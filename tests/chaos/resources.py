@@ -9,7 +9,7 @@ from wire import PASSWORD, Connection, ReplyError, wait_for
 from world import scenario
 
 
-@scenario("full-disk", "the disk of the master is full for 12 s", 1, True)
+@scenario("full-disk", "the disk of the master is full for 12 s", 1, True, master_fault=True)
 def full_disk(world):
     master = world.fleet.master()
     ballast = os.path.join(master.dir, "ballast")
@@ -29,7 +29,7 @@ def full_disk(world):
         world.start(master)
 
 
-@scenario("slow-disk", "every sync of the master's disk takes 2 s, for 12 s", 0, needs="cc")
+@scenario("slow-disk", "every sync of the master's disk takes 2 s, for 12 s", 0, needs="cc", master_fault=False)
 def slow_disk(world):
     master = world.fleet.master()
     world.fault()
@@ -38,7 +38,7 @@ def slow_disk(world):
     master.disk()
 
 
-@scenario("hanging-disk", "no sync of the master's disk ends, for 12 s", (0, 1), needs="cc")
+@scenario("hanging-disk", "no sync of the master's disk ends, for 12 s", (0, 1), needs="cc", master_fault=True)
 def hanging_disk(world):
     master = world.fleet.master()
     world.fault()
@@ -49,7 +49,7 @@ def hanging_disk(world):
     time.sleep(12)
 
 
-@scenario("failing-disk", "every sync of the master's disk fails, for 12 s", 1, needs="cc")
+@scenario("failing-disk", "every sync of the master's disk fails, for 12 s", 1, needs="cc", master_fault=True)
 def failing_disk(world):
     master = world.fleet.master()
     world.fault()
@@ -62,7 +62,7 @@ def failing_disk(world):
 
 
 @scenario("leader-disk", "no sync of the disk of the sentinel that leads works, then the master is killed; both are back 8 s later", 1,
-          needs="cc")
+          needs="cc", master_fault=True)
 def leader_disk(world):
     master, leader = world.fleet.master(), world.fleet.leader()
     world.fault()
@@ -77,7 +77,7 @@ def leader_disk(world):
     world.start(master)
 
 
-@scenario("deaf-receiver", "whoever is sent the webhooks answers 503 while the master is killed, and for 8 s more", 1)
+@scenario("deaf-receiver", "whoever is sent the webhooks answers 503 while the master is killed, and for 8 s more", 1, master_fault=True)
 def deaf_receiver(world):
     master = world.fleet.master()
     world.watcher.refuses = True
@@ -96,7 +96,7 @@ MEMORY = "/sys/fs/cgroup/memory"
 
 
 @scenario("out-of-memory", "the kernel kills the master, that is sent large values, for want of memory; it is started again 8 s later", 1,
-          needs=MEMORY)
+          needs=MEMORY, master_fault=True)
 def out_of_memory(world):
     master = world.fleet.master()
     process = master.processes[master.name]
@@ -123,7 +123,8 @@ def out_of_memory(world):
     world.start(master)
 
 
-@scenario("wall-clock", "the wall clocks of master and leading sentinel are set 5 minutes forward, 10 back, and right again", 0, needs="cc")
+@scenario("wall-clock", "the wall clocks of master and leading sentinel are set 5 minutes forward, 10 back, and right again", 0, needs="cc",
+          master_fault=False)
 def wall_clock(world):
     master = world.fleet.master()
     for machine in (master, world.fleet.leader()):
@@ -138,7 +139,7 @@ def wall_clock(world):
             time.sleep(2.5)
 
 
-@scenario("no-descriptors", "the master may open no further file or socket, for 10 s", 0)
+@scenario("no-descriptors", "the master may open no further file or socket, for 10 s", 0, master_fault=False)
 def no_descriptors(world):
     master = world.fleet.master()
     process = master.processes[master.name]
@@ -166,12 +167,12 @@ def power_cut(world):
 
 
 @scenario("power-cut", "power fails everywhere, and what was not synced is gone; data servers return first, sentinels 4 s later", (0, 1),
-          needs="cc")
+          needs="cc", master_fault=True)
 def power_cut_everysec(world):
     power_cut(world)
 
 
-@scenario("power-cut-always", "the same with `appendfsync always`", (0, 1), needs="cc")
+@scenario("power-cut-always", "the same with `appendfsync always`", (0, 1), needs="cc", master_fault=True)
 def power_cut_always(world):
     for machine in world.fleet.data:
         connection = Connection(world.fleet.address(machine), 5, PASSWORD)

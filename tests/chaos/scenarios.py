@@ -7,13 +7,13 @@ from wire import GROUP, ask, wait_for
 from world import SILENT_WITHIN_S, scenario
 
 
-@scenario("none", "no fault at all", 0)
+@scenario("none", "no fault at all", 0, master_fault=False)
 def none(world):
     world.fault()
     time.sleep(10)
 
 
-@scenario("kill-master", "the master is killed, and started again 8 s later", 1)
+@scenario("kill-master", "the master is killed, and started again 8 s later", 1, master_fault=True)
 def kill_master(world):
     master = world.fleet.master()
     world.fault()
@@ -22,7 +22,7 @@ def kill_master(world):
     world.start(master)
 
 
-@scenario("hang-master", "the master stands still for 10 s, with clients that still talk to it, and goes on", 1)
+@scenario("hang-master", "the master stands still for 10 s, with clients that still talk to it, and goes on", 1, master_fault=True)
 def hang_master(world):
     master = world.fleet.master()
     world.fault()
@@ -32,7 +32,7 @@ def hang_master(world):
     master.signal(signal.SIGCONT)
 
 
-@scenario("switchover", "an operator moves the master, three times, while clients write", 3)
+@scenario("switchover", "an operator moves the master, three times, while clients write", 3, master_fault=False)
 def switchover(world):
     fleet = world.fleet
     for _ in range(3):
@@ -47,7 +47,7 @@ def switchover(world):
 
 
 @scenario("last-replica", "the master dies, then its successor and the last replica, and the first is back with old data, for 8 s alone",
-          (1, 2))
+          (1, 2), master_fault=True)
 def last_replica(world):
     fleet, first = world.fleet, world.fleet.master()
     others = [machine for machine in fleet.data if machine is not first]
@@ -65,7 +65,7 @@ def last_replica(world):
     time.sleep(4)
 
 
-@scenario("short-hang", "the master stands still for half of down-after", 0)
+@scenario("short-hang", "the master stands still for half of down-after", 0, master_fault=False)
 def short_hang(world):
     for _ in range(3):
         master = world.fleet.master()
@@ -77,7 +77,7 @@ def short_hang(world):
         time.sleep(2)
 
 
-@scenario("kill-master-and-leader", "the master and the sentinel that leads are killed together", 1)
+@scenario("kill-master-and-leader", "the master and the sentinel that leads are killed together", 1, master_fault=True)
 def kill_both(world):
     master, leader = world.fleet.master(), world.fleet.leader()
     world.fault()
@@ -88,7 +88,7 @@ def kill_both(world):
     world.fleet.start_sentinel(leader)
 
 
-@scenario("hang-leader", "the sentinel that leads stands still for 5 s, three times", 0)
+@scenario("hang-leader", "the sentinel that leads stands still for 5 s, three times", 0, master_fault=False)
 def hang_leader(world):
     for _ in range(3):
         leader = world.fleet.leader()
@@ -100,7 +100,7 @@ def hang_leader(world):
         time.sleep(1)
 
 
-@scenario("minority", "master, one sentinel and one machine of clients are cut off from the rest for 15 s", 1, True)
+@scenario("minority", "master, one sentinel and one machine of clients are cut off from the rest for 15 s", 1, True, master_fault=True)
 def minority(world):
     fleet = world.fleet
     lost = [fleet.master(), fleet.sentinels[0], fleet.clients[1]]
@@ -112,7 +112,7 @@ def minority(world):
 
 # Safe mode holds it back, Redis Sentinel does it: either is right, two are not.
 @scenario("data-majority", "master, one replica, one sentinel and clients are cut off from one replica and two sentinels for 15 s", (0, 1),
-          True)
+          True, master_fault=True)
 def data_majority(world):
     fleet, master = world.fleet, world.fleet.master()
     replica = next(machine for machine in fleet.data if machine is not master)
@@ -123,7 +123,7 @@ def data_majority(world):
     world.heal()
 
 
-@scenario("no-replicas", "the master is cut off from its replicas only, for 12 s", 0, True)
+@scenario("no-replicas", "the master is cut off from its replicas only, for 12 s", 0, True, master_fault=False)
 def no_replicas(world):
     master = world.fleet.master()
     world.fault()
@@ -132,7 +132,7 @@ def no_replicas(world):
     world.heal()
 
 
-@scenario("sentinels-blind", "no sentinel reaches the master for 12 s; replicas and clients do", 0, True)
+@scenario("sentinels-blind", "no sentinel reaches the master for 12 s; replicas and clients do", 0, True, master_fault=False)
 def sentinels_blind(world):
     world.fault()
     world.lab.cut([world.fleet.master()], world.fleet.sentinels)
@@ -140,7 +140,7 @@ def sentinels_blind(world):
     world.heal()
 
 
-@scenario("deaf-master", "the master hears nobody but is heard (one way), for 12 s", 1, True)
+@scenario("deaf-master", "the master hears nobody but is heard (one way), for 12 s", 1, True, master_fault=True)
 def deaf_master(world):
     master = world.fleet.master()
     world.fault()
@@ -150,7 +150,7 @@ def deaf_master(world):
 
 
 # As long as TCP has learnt to wait before it sends again.
-@scenario("loss", "one packet of ten that reaches master or replicas is lost, for 15 s", 0, True, settled_s=10)
+@scenario("loss", "one packet of ten that reaches master or replicas is lost, for 15 s", 0, True, settled_s=10, master_fault=True)
 def loss(world):
     world.fault()
     for machine in world.fleet.data:
@@ -159,7 +159,8 @@ def loss(world):
     world.heal()
 
 
-@scenario("sentinel-bridge", "of the three sentinels two do not reach each other, then one hears nobody; 8 s each", 0, True)
+@scenario("sentinel-bridge", "of the three sentinels two do not reach each other, then one hears nobody; 8 s each", 0, True,
+          master_fault=False)
 def sentinel_bridge(world):
     first, second, third = world.fleet.sentinels
     world.fault()
@@ -183,17 +184,17 @@ def flap(world, times, down_s, up_s):
 
 
 # TCP waits longer at each loss, so a silence may be longer than the cable's. Whoever was replaced flaps on as a replica.
-@scenario("flapping", "the master's cable fails for 0.4 s of every 0.8 s, for 12 s", (0, 1), True, settled_s=10)
+@scenario("flapping", "the master's cable fails for 0.4 s of every 0.8 s, for 12 s", (0, 1), True, settled_s=10, master_fault=True)
 def flapping(world):
     flap(world, 15, 0.4, 0.4)
 
 
-@scenario("long-flaps", "the master's cable fails for 1.6 s of every 2 s, for 20 s", (0, 1), True, settled_s=10)
+@scenario("long-flaps", "the master's cable fails for 1.6 s of every 2 s, for 20 s", (0, 1), True, settled_s=10, master_fault=True)
 def long_flaps(world):
     flap(world, 10, 1.6, 0.4)
 
 
-@scenario("restart-empty", "the master dies, loses its disk and is back at once", 1)
+@scenario("restart-empty", "the master dies, loses its disk and is back at once", 1, master_fault=True)
 def restart_empty(world):
     master = world.fleet.master()
     world.fault()
@@ -203,7 +204,7 @@ def restart_empty(world):
 
 
 # Each may be master when its turn comes.
-@scenario("rolling-restart", "one data server after the other is ended with SIGTERM and started again", (0, 3))
+@scenario("rolling-restart", "one data server after the other is ended with SIGTERM and started again", (0, 3), master_fault=True)
 def rolling_restart(world):
     for machine in world.fleet.data:
         world.fault()

@@ -1,5 +1,6 @@
 """What a run found, in words: a line a trial for the terminal, and the tables of docs/reliability.md."""
 
+import errors
 from promises import EXCUSED, broken
 
 LINE = ("acked", "lost", "waited", "lost_waited", "old_acks", "astray", "registers_broken", "registers_unkept", "locks_overlap",
@@ -21,6 +22,8 @@ MEASURES = (
     ("needless failovers", sum, "false_failovers"),
     ("failovers that did not come", sum, "missing_failovers"),
     ("data sets wiped", sum, "wiped"),
+    ("refused requests", sum, "refused"),
+    ("failed requests", sum, "failed"),
     ("without a write, all scenarios together", sum, "outage_s"),
     ("slowest convergence", max, "converged_s"),
 )
@@ -31,7 +34,7 @@ def seconds(value):
 
 
 def complete(found):
-    return "error" in found or set(LINE) | {"settled_s"} <= set(found)
+    return "error" in found or set(LINE) | {"settled_s", "master_fault", "pace_ms", "refused_by", "failed_by"} <= set(found)
 
 
 def line(system, kind, name, found):
@@ -39,6 +42,7 @@ def line(system, kind, name, found):
     if "error" in found:
         return "%-24s %-15s %s" % (name, system, found["error"])
     figures = " ".join("%s=%d" % (key, found[key]) for key in LINE)
+    figures += "".join(" %s=%s" % (key, errors.describe(found, key)) for key in errors.KINDS)
     kept = broken(*kind, name, found)
     return "%-24s %-15s %s outage=%s converged=%s%s" % (
         name, system, figures, seconds(found["outage_s"]), seconds(found["converged_s"]), " BROKEN: " + ", ".join(kept) if kept else "")
@@ -67,6 +71,22 @@ def summary(results, names, systems):
         figures = [[results[name, system][key] for name in common] for system in systems]
         totals = [None if None in some else add(some) for some in figures]
         text += "| %s | %s |\n" % (told, " | ".join(seconds(total) if key.endswith("_s") else str(total) for total in totals))
+    return text
+
+
+def client_errors(results, names, systems):
+    """Refused and failed requests, one row per scenario, with the result of `errors.compare`."""
+    head = ["scenario", "master fault"] + ["%s: %s" % (system, kind) for system in systems for kind in errors.KINDS]
+    text = "| %s | more errors than Redis Sentinel |\n|---|---|%s---|\n" % (" | ".join(head), "--:|" * (len(head) - 2))
+    for name in names:
+        finished = {system: results[name, system] for system in systems if "error" not in results.get((name, system), {"error": ""})}
+        if not finished:
+            continue
+        cells = [name, "yes" if any(found["master_fault"] for found in finished.values()) else "no"]
+        cells += [errors.describe(finished[system], kind) if system in finished else "" for system in systems for kind in errors.KINDS]
+        compared = {system: found["excess_errors"] for system, found in finished.items() if found["excess_errors"] is not None}
+        worse = ", ".join("%s +%d" % pair for pair in compared.items() if pair[1])
+        text += "| %s |\n" % " | ".join(cells + [(worse or "no") if compared else "not compared"])
     return text
 
 

@@ -1,12 +1,15 @@
 """The judges judged: each finds what was planted, and finds nothing in an honest history."""
 
+import types
 import unittest
 
 import checks
+import errors
 import masters
 import promises
 import tables
 import usage
+import world
 
 
 def record(kind, key, value, invoked, returned, outcome="ok", server="A", waited=False):
@@ -163,6 +166,69 @@ class Promises(unittest.TestCase):
         lines = tables.summary(results, ["a", "b", "c", "power-cut"], ["x", "y"]).splitlines()
         self.assertEqual([lines[0], lines[2]], ["| over 2 scenarios, without power-cut | x | y |", "| acknowledged writes lost | 2 | 2 |"])
         self.assertEqual(lines[-1], "| slowest convergence | 1.0 s | never |")
+
+
+class ClientErrors(unittest.TestCase):
+    history = [
+        record("set", "k", 1, 0, 1), record("set", "k", 2, 1, 2, "maybe"), record("refused", "READONLY", None, 1, 2, "maybe"),
+        record("refused", "READONLY", None, 5, 6, "maybe"), record("refused", "MISCONF", None, 6, 7, "maybe"),
+        record("failed", "timeout", None, 9, 12, "maybe"), record("stubborn", "k", 1, 9, 12, "maybe"),
+    ]
+
+    def result(self, refused=0, failed=0, master_fault=False):
+        history = [record("refused", "READONLY", None, 0, 1, "maybe")] * refused + [record("failed", "timeout", None, 0, 1, "maybe")] * failed
+        sound = dict.fromkeys(promises.ALWAYS + promises.BUNDLED, 0) | {"converged_s": 1, "settled_s": 5}
+        return sound | errors.count(history) | {"master_fault": master_fault}
+
+    def verdict(self, ours, baseline, bundled=True):
+        results = {("a", "ours"): ours} | ({("a", errors.BASELINE): baseline} if baseline else {})
+        errors.compare(results)
+        return ours["excess_errors"], promises.broken(True, bundled, "a", ours)
+
+    def test_errors_are_counted_once_and_by_reason(self):
+        found = errors.count(self.history)
+        self.assertEqual(found, {"refused": 3, "refused_by": {"READONLY": 2, "MISCONF": 1}, "failed": 1, "failed_by": {"timeout": 1}})
+        self.assertEqual(errors.describe(errors.add([found, found]), "refused"), "6 (READONLY 4, MISCONF 2)")
+
+    def test_an_error_belongs_to_the_last_fault_before_it_ended(self):
+        found = errors.by_fault(self.history, [(4, "kill"), (6.5, "flap"), (8, "planned"), (10, "kill")])
+        self.assertEqual({fault: [r[4] for r in records] for fault, records in found.items()},
+                         {"before the first fault": [2], "kill": [6, 12], "flap": [7], "planned": []})
+
+    def test_more_errors_than_redis_sentinel_fail_the_run(self):
+        for bundled in (True, False):
+            self.assertEqual(self.verdict(self.result(refused=1), self.result(), bundled), (1, ["excess_errors"]))
+        self.assertEqual(self.verdict(self.result(2, 2), self.result(failed=3)), (1, ["excess_errors"]))
+
+    def test_as_many_or_fewer_errors_pass(self):
+        self.assertEqual(self.verdict(self.result(refused=3), self.result(failed=3)), (0, []))
+        self.assertEqual(self.verdict(self.result(), self.result(failed=3)), (0, []))
+
+    def test_nothing_is_compared_with_a_master_fault_or_without_both_results(self):
+        self.assertEqual(self.verdict(self.result(9, master_fault=True), self.result(master_fault=True)), (None, []))
+        self.assertEqual(self.verdict(self.result(9), None), (None, []))
+        self.assertEqual(self.verdict(self.result(9), {"error": "did not start"}), (None, []))
+        self.assertEqual(self.verdict({"error": "did not start"}, self.result()), (None, ["error"]))
+
+    def test_a_merged_result_is_compared_again(self):
+        ours = self.result(2)
+        self.assertEqual(self.verdict(ours, self.result()), (2, ["excess_errors"]))
+        self.assertEqual(self.verdict(ours, self.result(2)), (0, []))
+
+    def test_the_table_shows_counts_and_verdict(self):
+        systems = ["ours", errors.BASELINE]
+        results = {("a", "ours"): self.result(2), ("a", errors.BASELINE): self.result(failed=1), ("b", "ours"): self.result(),
+                   ("b", errors.BASELINE): self.result(), ("c", "ours"): self.result(master_fault=True)}
+        errors.compare(results)
+        self.assertEqual(tables.client_errors(results, ["a", "b", "c"], systems).splitlines()[2:], [
+            "| a | no | 2 (READONLY 2) | 0 | 0 | 1 (timeout 1) | ours +1 |", "| b | no | 0 | 0 | 0 | 0 | no |",
+            "| c | yes | 0 | 0 |  |  | not compared |"])
+
+    def test_a_failover_after_the_deadline_is_missing(self):
+        state = world.World(types.SimpleNamespace(lab=None), None)
+        for deadline, missing in ((None, 0), (11, 0), (9, 1)):
+            state.failover_deadline = deadline
+            self.assertEqual(masters.failover_faults(Masters.samples, state.expected_failovers(1, 1))[1], missing)
 
 
 class Needs(unittest.TestCase):

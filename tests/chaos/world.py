@@ -12,16 +12,17 @@ SILENT_WITHIN_S = DOWN_AFTER_MS / 1000 + 5
 
 # act: `(world) -> None`. least, most: how many failovers are right. settled_s: how long after it everybody agrees at the
 # latest. cables: whether it needs some that can be cut. told: for the table. needs: a folder or program.
-Scenario = namedtuple("Scenario", "act least most settled_s cables told needs")
+# master_fault: whether the master's process, disk or network link fails. If not, client errors are compared with Redis Sentinel's.
+Scenario = namedtuple("Scenario", "act least most settled_s cables told needs master_fault")
 SCENARIOS = {}
 
 
-def scenario(name, told, failovers, cables=False, needs=None, settled_s=5):
+def scenario(name, told, failovers, cables=False, needs=None, settled_s=5, *, master_fault):
     """`failovers`: their right number, or the least and the most."""
     least, most = failovers if isinstance(failovers, tuple) else (failovers, failovers)
 
     def keep(act):
-        SCENARIOS[name] = Scenario(act, least, most, settled_s, cables, told, needs)
+        SCENARIOS[name] = Scenario(act, least, most, settled_s, cables, told, needs, master_fault)
         return act
 
     return keep
@@ -34,6 +35,13 @@ class World:
     def __init__(self, fleet, watcher):
         self.fleet, self.lab, self.watcher = fleet, fleet.lab, watcher
         self.faults, self.forward, self.loose, self.emptied = [], [], [], []
+        # Set by scenarios whose failover must finish while the fault lasts, not merely after it is removed.
+        self.failover_deadline = None
+
+    def expected_failovers(self, least, most):
+        """The `expected` argument of `judge` for one scenario."""
+        late = [] if self.failover_deadline is None else [(self.failover_deadline, 0, most)]
+        return [(0, least, most)] + late
 
     def fault(self, loose_s=DEMOTED_WITHIN_S):
         self.faults.append(time.monotonic())
