@@ -166,6 +166,10 @@ fn facts(name: &str) -> Facts {
                 peer.heard_ms = Some(6000);
             }
         }
+        "cut-off-without-groups" => {
+            facts = self::facts("cut-off");
+            facts.groups.clear();
+        }
         "cut-off-available" => {
             facts = self::facts("cut-off");
             facts.groups[0].mode = Mode::Available;

@@ -39,8 +39,8 @@ pub(super) trait Source {
     fn masters(&mut self, protocol: Protocol) -> &[u8];
     /// Where a group's master is, if that may be said.
     fn master_of(&self, group: &[u8]) -> Option<Cow<'_, Address>>;
-    /// It may not, for want of touch with the majority, and that may be back in a moment.
-    fn may_soon_tell(&self, group: &[u8]) -> bool;
+    /// Whether a question about this group (`None`: all groups) should wait, because the majority may be back soon.
+    fn awaits_majority(&self, group: Option<&[u8]>) -> bool;
     fn status_json(&mut self) -> Vec<u8>;
     fn ledger(&self) -> &Ledger;
     /// `None`: there is no such group, or this one is no member any more.
@@ -232,12 +232,25 @@ impl Clients {
         wishes: &mut Vec<Wish>,
     ) {
         let Some(client) = self.clients.get_mut(&id) else { return };
-        let Some(Waiting::Answer { count }) = client.waiting else { return };
+        let succeeded = answer == b"+OK\r\n";
+        let count = match &mut client.waiting {
+            Some(Waiting::Answer { count }) => *count,
+            Some(Waiting::Sequence { rest, log_level }) => {
+                if succeeded {
+                    if let Some(command) = rest.next() {
+                        return wishes.push(Wish::Submit { session: id, command });
+                    }
+                    wishes.extend(log_level.take().map(Wish::LogLevel));
+                }
+                None
+            }
+            Some(Waiting::Majority) | None => return,
+        };
         client.waiting = None;
         self.waiting -= 1;
         let mut out = Vec::new();
         let mut writer = Writer::new(&mut out, Protocol::Resp2);
-        match count.filter(|_| answer == b"+OK\r\n") {
+        match count.filter(|_| succeeded) {
             Some(count) => writer.integer(count),
             None => writer.raw(answer),
         }
@@ -256,21 +269,10 @@ impl Clients {
     pub(super) fn answer_held(&mut self, now: Now, source: &mut dyn Source, wishes: &mut Vec<Wish>) {
         for id in std::mem::take(&mut self.held) {
             let Some(client) = self.clients.get_mut(&id) else { continue };
-            let Some(Waiting::Touch { group }) =
-                client.waiting.take_if(|w| matches!(w, Waiting::Touch { .. }))
-            else {
-                continue;
-            };
-            self.waiting -= 1;
-            if let Some(session) = self.hub.session(id) {
-                let mut out = Vec::new();
-                api::write_address(
-                    source.master_of(&group).as_deref(),
-                    &mut Writer::new(&mut out, session.protocol),
-                );
-                session.outbox.push(out.into(), OUTPUT_BYTES_MAX);
+            if client.waiting.take_if(|waiting| matches!(waiting, Waiting::Majority)).is_some() {
+                self.waiting -= 1;
+                self.run(now, id, source, wishes);
             }
-            self.run(now, id, source, wishes);
         }
     }
 
@@ -309,14 +311,16 @@ impl Clients {
             let mut argv: SmallVec<[&[u8]; 8]> = SmallVec::new();
             client.parser.words(rest, &mut argv);
             if !argv.is_empty() {
-                self.commands_total += 1;
                 let mark = out.len();
                 let mut request = Request { hub: &mut self.hub, session: &mut session, now, wishes };
                 client.waiting = request.run(&argv, &mut out, source);
                 self.waiting += usize::from(client.waiting.is_some());
-                if matches!(client.waiting, Some(Waiting::Touch { .. })) {
+                if matches!(client.waiting, Some(Waiting::Majority)) {
+                    // The request stays in the input and runs again when the wait is over.
                     self.held.push(id);
+                    break;
                 }
+                self.commands_total += 1;
                 self.errors_total += u64::from(out.get(mark) == Some(&b'-'));
             }
             used += length;

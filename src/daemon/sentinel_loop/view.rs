@@ -110,11 +110,21 @@ impl Source for Answers<'_> {
         })
     }
 
-    fn may_soon_tell(&self, group: &[u8]) -> bool {
-        let known = std::str::from_utf8(group).is_ok_and(|name| self.core.ledger().group(name).is_some());
-        let waits =
-            !self.core.is_fresh(self.now.mono) && self.now.mono < self.cache.in_touch_at + TOUCH_PATIENCE;
-        known && !self.core.is_removed() && waits
+    fn awaits_majority(&self, group: Option<&[u8]>) -> bool {
+        let now = self.now.mono;
+        if self.core.is_fresh(now) || self.core.is_removed() || self.cache.in_touch_at + TOUCH_PATIENCE <= now
+        {
+            return false;
+        }
+        // Groups in available mode are answered without a majority. An unknown group may only be unknown so far.
+        let ledger = self.core.ledger();
+        match group {
+            Some(name) => {
+                let known = std::str::from_utf8(name).ok().and_then(|name| ledger.group(name));
+                known.is_none_or(|group| group.settings.safe())
+            }
+            None => ledger.groups.is_empty() || ledger.groups.values().any(|group| group.settings.safe()),
+        }
     }
 
     fn ledger(&self) -> &Ledger {
@@ -161,7 +171,7 @@ impl Answers<'_> {
     }
 
     /// The snapshot for people, with the deliveries that this node itself makes.
-    pub(super) fn status(&self) -> Status {
+    fn status(&self) -> Status {
         let mut status = self.core.status(self.now);
         lay_over(&mut status.webhooks, &self.webhooks.borrow());
         status

@@ -108,8 +108,10 @@ fn all() -> Vec<Shown> {
     all
 }
 
-fn named(all: &[Shown], name: &[u8]) -> Option<usize> {
-    all.iter().position(|shown| name.eq_ignore_ascii_case(shown.name.as_bytes()))
+/// A command, or a subcommand written as `client|setname`.
+fn named<'a>(all: &'a [Shown], name: &[u8]) -> Option<&'a Shown> {
+    let mut flat = all.iter().flat_map(|shown| std::iter::once(shown).chain(&shown.subcommands));
+    flat.find(|shown| name.eq_ignore_ascii_case(shown.name.as_bytes()))
 }
 
 pub(super) fn command(_: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
@@ -127,8 +129,7 @@ pub(super) fn command(_: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outc
     } else if says("INFO") {
         reply.array(argv.len() - 2);
         for name in &argv[2..] {
-            let flat = all.iter().flat_map(|shown| std::iter::once(shown).chain(&shown.subcommands));
-            match flat.into_iter().find(|shown| name.eq_ignore_ascii_case(shown.name.as_bytes())) {
+            match named(&all, name) {
                 Some(shown) => info(shown, reply),
                 None => reply.null_array(),
             }
@@ -137,12 +138,12 @@ pub(super) fn command(_: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outc
         let wanted: Vec<&Shown> = if argv.len() == 2 {
             all.iter().collect()
         } else {
-            argv[2..].iter().filter_map(|name| named(&all, name).map(|at| &all[at])).collect()
+            argv[2..].iter().filter_map(|name| named(&all, name)).collect()
         };
         reply.map(wanted.len());
         wanted.iter().for_each(|shown| docs(shown, reply));
     } else if says("GETKEYS") && argv.len() >= 4 {
-        reply.error(match named(&all, argv[2]) {
+        reply.error(match named(&all, argv[2]).filter(|shown| !shown.name.contains('|')) {
             Some(_) => "ERR The command has no key arguments",
             None => "ERR Invalid command specified",
         });

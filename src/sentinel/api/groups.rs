@@ -1,14 +1,20 @@
 //! The SENTINEL subcommands that tell of groups: their masters, replicas and sentinels, as this sentinel sees
 //! them.
 //!
-//! Promise: fresh or silent. Who may be wrong about a group in safe mode names no master of it.
+//! A sentinel that may be out of date presents no address of a group in safe mode as current (P7). Lists give the
+//! last known state with every server flagged as down; questions for one master get nil or an error.
 
-use super::facts::{Facts, GroupFacts};
+use super::facts::{Facts, GroupFacts, InstanceFacts};
 use super::family::Call;
 use super::{Outcome, instance};
 use crate::config::sentinel::Mode;
 use crate::model::Address;
 use crate::resp::Writer;
+use std::borrow::Cow;
+
+/// redis-py tries the next sentinel after a LOADING error, but passes other errors on to the application.
+const NO_GROUPS_YET: &str =
+    "LOADING This sentinel has not received the list of masters from the majority, ask another one";
 
 impl Call<'_, '_> {
     /// The named group, or the error is written.
@@ -31,21 +37,39 @@ impl Call<'_, '_> {
     }
 }
 
-/// Fresh or silent (P7): in safe mode nothing is said of a group by a sentinel that may be wrong.
+/// Whether the addresses of this group must not be presented as current (P7).
 fn withheld(facts: &Facts, group: &GroupFacts) -> bool {
     facts.left || (!facts.fresh && group.mode == Mode::Safe)
 }
 
+/// The group as it may appear in a list. Client libraries skip servers flagged `s_down` or `disconnected`.
+fn listed<'a>(facts: &Facts, group: &'a GroupFacts) -> Cow<'a, GroupFacts> {
+    if !withheld(facts, group) {
+        return Cow::Borrowed(group);
+    }
+    let flag = |instance: &mut InstanceFacts| {
+        instance.s_down_ms.get_or_insert(0);
+        instance.connected = false;
+    };
+    let mut group = group.clone();
+    flag(&mut group.master);
+    group.replicas.iter_mut().for_each(|replica| flag(&mut replica.instance));
+    Cow::Owned(group)
+}
+
 pub(super) fn masters(call: &mut Call<'_, '_>) -> Outcome {
     let facts = call.facts;
-    let shown = || facts.groups.iter().filter(|group| !withheld(facts, group));
-    call.reply.array(shown().count());
-    for group in shown() {
-        instance::master(facts, group, call.reply);
+    if facts.groups.is_empty() && !facts.fresh {
+        return call.error(NO_GROUPS_YET);
+    }
+    call.reply.array(facts.groups.len());
+    for group in &facts.groups {
+        instance::master(facts, &listed(facts, group), call.reply);
     }
     Outcome::Replied
 }
 
+/// Flags would not be enough here: Lettuce and radix use the address in this reply without reading them.
 pub(super) fn master(call: &mut Call<'_, '_>) -> Outcome {
     let facts = call.facts;
     if let Some(index) = call.shown_group() {
@@ -56,8 +80,8 @@ pub(super) fn master(call: &mut Call<'_, '_>) -> Outcome {
 
 pub(super) fn replicas(call: &mut Call<'_, '_>) -> Outcome {
     let facts = call.facts;
-    if let Some(index) = call.shown_group() {
-        let group = &facts.groups[index];
+    if let Some(index) = call.known_group() {
+        let group = &*listed(facts, &facts.groups[index]);
         // Unannounced ones are watched and may be promoted, but clients do not hear of them (redis.conf).
         let shown = || group.replicas.iter().filter(|replica| replica.is_announced);
         call.reply.array(shown().count());

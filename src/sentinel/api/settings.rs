@@ -104,14 +104,60 @@ fn get(call: &mut Call<'_, '_>) -> Outcome {
     Outcome::Replied
 }
 
-/// All or nothing: the first mistake is answered before anything changes.
+/// What one SENTINEL CONFIG SET changes.
+pub(crate) struct Changes {
+    /// One for each scope that the leader decides. They are to be submitted in this order.
+    pub(crate) commands: Vec<Command>,
+    pub(crate) log_level: Option<String>,
+}
+
+impl Changes {
+    fn scopes(&self) -> usize {
+        self.commands.len() + usize::from(self.log_level.is_some())
+    }
+}
+
+/// The changes of a valid SENTINEL CONFIG SET that takes several steps, which no single [`Outcome`] can describe.
+/// The sentinel port asks this before it executes a command.
+pub(crate) fn set_in_steps(facts: &Facts, argv: &[&[u8]]) -> Option<Changes> {
+    let (name, pairs) = argv.split_at_checked(3)?;
+    let is_set =
+        name.iter().zip(["SENTINEL", "CONFIG", "SET"]).all(|(a, b)| a.eq_ignore_ascii_case(b.as_bytes()));
+    is_set.then(|| changes(facts, pairs).ok())?.filter(|changes| changes.scopes() > 1)
+}
+
 fn set(call: &mut Call<'_, '_>) -> Outcome {
+    match changes(call.facts, &call.argv[3..]) {
+        Err(error) => call.error(&error),
+        Ok(changes) if changes.scopes() > 1 => call.error(
+            "ERR settings of the fleet, of this sentinel and of this process (loglevel) are set by themselves",
+        ),
+        Ok(Changes { mut commands, log_level }) => match commands.pop() {
+            Some(command) => Outcome::Submit { command, count: None },
+            None => {
+                call.reply.ok();
+                log_level.map_or(Outcome::Replied, Outcome::LogLevel)
+            }
+        },
+    }
+}
+
+/// Checks every name and value, so that a mistake changes nothing.
+fn changes(facts: &Facts, pairs: &[&[u8]]) -> Result<Changes, String> {
     let (mut options, mut own, mut log_level) = (Vec::new(), Vec::new(), None);
-    for pair in call.argv[3..].chunks(2) {
+    let mut seen = Vec::new();
+    for pair in pairs.chunks(2) {
         let name = quoted(pair[0]);
         let known = SETTINGS.iter().find(|setting| setting.name.eq_ignore_ascii_case(&name));
-        let (Some(setting), Some(value)) = (known, pair.get(1)) else {
-            return call.error(&format!("ERR Invalid argument '{name}' to SENTINEL CONFIG SET"));
+        let Some(setting) = known else {
+            return Err(format!("ERR Invalid argument '{name}' to SENTINEL CONFIG SET"));
+        };
+        if seen.contains(&setting.name) {
+            return Err(format!("ERR Duplicate argument '{name}' to SENTINEL CONFIG SET"));
+        }
+        seen.push(setting.name);
+        let Some(value) = pair.get(1) else {
+            return Err(format!("ERR Missing argument '{name}' value"));
         };
         let secret = setting.name == "sentinel-pass";
         let shown = if secret { HIDDEN.to_owned() } else { quoted(value) };
@@ -121,32 +167,23 @@ fn set(call: &mut Call<'_, '_>) -> Outcome {
             Change::Own => own_settings::fits(setting.name, value),
         });
         let (true, Some(value)) = (fits, text) else {
-            return call.error(&format!("ERR Invalid value '{shown}' to SENTINEL CONFIG SET '{name}'"));
+            return Err(format!("ERR Invalid value '{shown}' to SENTINEL CONFIG SET '{name}'"));
         };
         match setting.change {
             Change::Fleet(_) => options.push((setting.name.to_owned(), value.to_owned())),
             Change::Process(_) => log_level = Some(value.to_ascii_lowercase()),
             // What it is already, by file or before, is nothing to agree on.
-            Change::Own if !secret && (setting.value)(call.facts).eq_ignore_ascii_case(value) => {}
+            Change::Own if !secret && (setting.value)(facts).eq_ignore_ascii_case(value) => {}
             Change::Own => own.push((setting.name.to_owned(), value.to_owned())),
         }
     }
-    let node = call.facts.node;
-    match (options.is_empty(), own.is_empty(), log_level) {
-        (true, true, None) => {
-            call.reply.ok();
-            Outcome::Replied
-        }
-        (true, true, Some(level)) => {
-            call.reply.ok();
-            Outcome::LogLevel(level)
-        }
-        (false, true, None) => Outcome::Submit { command: Command::Configure { options }, count: None },
-        (true, false, None) => {
-            Outcome::Submit { command: Command::Own { node, options: own, address: None }, count: None }
-        }
-        _ => call.error(
-            "ERR settings of the fleet, of this sentinel and of this process (loglevel) are set by themselves",
-        ),
+    // This sentinel's own settings go first: only they can still be refused for their values.
+    let mut commands = Vec::new();
+    if !own.is_empty() {
+        commands.push(Command::Own { node: facts.node, options: own, address: None });
     }
+    if !options.is_empty() {
+        commands.push(Command::Configure { options });
+    }
+    Ok(Changes { commands, log_level })
 }

@@ -7,7 +7,8 @@ use super::{PUBSUB_BYTES_MAX, Source, Wish};
 use crate::resp::Writer;
 use crate::resp::spec::NO_AUTH;
 use crate::sentinel::REMOVED;
-use crate::sentinel::api::{self, Outcome};
+use crate::sentinel::api::{self, Facts, Outcome};
+use crate::sentinel::command::Command;
 use crate::session::{self, Hub, Session, subscribe};
 use crate::stdx::time::Now;
 
@@ -15,8 +16,10 @@ use crate::stdx::time::Now;
 pub(super) enum Waiting {
     /// The leader's answer, or a file. RESET answers with a number.
     Answer { count: Option<i64> },
-    /// Touch with the majority: where this group's master is may then be said.
-    Touch { group: Vec<u8> },
+    /// The leader's answer to one of several commands. The rest follows only if it succeeds.
+    Sequence { rest: std::vec::IntoIter<Command>, log_level: Option<String> },
+    /// Contact with the majority, after a start or during an election.
+    Majority,
 }
 
 /// One request of one session.
@@ -69,10 +72,19 @@ impl Request<'_> {
             return Some(Waiting::Answer { count: None });
         }
         self.session.last_command = "sentinel";
-        if let Some(waiting) = often_asked(argv, source, &mut reply) {
-            return waiting;
+        if awaits_majority(argv, source) {
+            return Some(Waiting::Majority);
         }
-        match api::execute(source.facts(), argv, &mut reply) {
+        if answer_frequent(argv, source, &mut reply) {
+            return None;
+        }
+        let facts = source.facts();
+        if let Some(changes) = api::settings::set_in_steps(facts, argv) {
+            let mut rest = changes.commands.into_iter();
+            self.wishes.push(Wish::Submit { session: self.session.id, command: rest.next()? });
+            return Some(Waiting::Sequence { rest, log_level: changes.log_level });
+        }
+        match api::execute(facts, argv, &mut reply) {
             Outcome::Replied => None,
             Outcome::Close => {
                 self.session.close = true;
@@ -139,28 +151,42 @@ impl Request<'_> {
     }
 }
 
-/// The two questions that clients ask on every new connection, answered without making anything; and what the answer
-/// waits for, if it does. `None`: another question.
-fn often_asked(argv: &[&[u8]], source: &mut dyn Source, reply: &mut Writer<'_>) -> Option<Option<Waiting>> {
-    let is = |word: &[u8], names: &[&[u8]]| names.iter().any(|name| word.eq_ignore_ascii_case(name));
-    if !is(argv[0], &[b"SENTINEL"]) {
-        return None;
-    }
-    match argv[1..] {
-        [word] if is(word, &[b"MASTERS", b"PRIMARIES"]) => {
+const MASTERS: &[&str] = &["MASTERS", "PRIMARIES"];
+const MASTER_ADDRESS: &[&str] =
+    &["GET-MASTER-ADDR-BY-NAME", "GET-PRIMARY-ADDR-BY-NAME", "GET-MASTER-ADDR", "GET-PRIMARY-ADDR"];
+const GROUP_STATE: &[&str] = &["MASTER", "PRIMARY", "REPLICAS", "SLAVES", "SENTINELS"];
+
+fn is(word: &[u8], names: &[&str]) -> bool {
+    names.iter().any(|name| word.eq_ignore_ascii_case(name.as_bytes()))
+}
+
+/// Discovery commands wait out an election, because some clients never ask a second sentinel.
+fn awaits_majority(argv: &[&[u8]], source: &dyn Source) -> bool {
+    is(argv[0], &["SENTINEL"])
+        && match argv[1..] {
+            [word] => is(word, MASTERS) && source.awaits_majority(None),
+            [word, group] => {
+                (is(word, MASTER_ADDRESS) || is(word, GROUP_STATE)) && source.awaits_majority(Some(group))
+            }
+            _ => false,
+        }
+}
+
+/// Answers what clients send on every new connection without collecting facts about every group each time.
+/// Returns false for any other request.
+fn answer_frequent(argv: &[&[u8]], source: &mut dyn Source, reply: &mut Writer<'_>) -> bool {
+    match *argv {
+        [name, ..] if is(name, &["PING"]) => {
+            api::execute(&Facts::default(), argv, reply);
+        }
+        [name, word] if is(name, &["SENTINEL"]) && is(word, MASTERS) => {
             let protocol = reply.protocol();
             reply.raw(source.masters(protocol));
-            Some(None)
         }
-        [word, group] if is(word, &[b"GET-MASTER-ADDR-BY-NAME", b"GET-PRIMARY-ADDR-BY-NAME"]) => {
-            let master = source.master_of(group);
-            // Some clients never ask the next sentinel when this one knows of no master.
-            if master.is_none() && source.may_soon_tell(group) {
-                return Some(Some(Waiting::Touch { group: group.to_vec() }));
-            }
-            api::write_address(master.as_deref(), reply);
-            Some(None)
+        [name, word, group] if is(name, &["SENTINEL"]) && is(word, MASTER_ADDRESS) => {
+            api::write_address(source.master_of(group).as_deref(), reply);
         }
-        _ => None,
+        _ => return false,
     }
+    true
 }
