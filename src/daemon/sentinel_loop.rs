@@ -1,12 +1,13 @@
 //! One sentinel as a process: the core in the middle, its sockets, log and clock around it.
 //!
-//! Everything happens on one thread, in one loop: an input goes in, the actions that come out are
+//! Everything but HTTP happens on one thread, in one loop: an input goes in, the actions that come out are
 //! carried out strictly in their order, so what must be on disk before a message is sent is. Files are
 //! waited for where the answer depends on them: the log's own commit, ACL LOAD and SAVE, the list of members. Has never heard of votes, masters or failovers.
 
 mod actions;
 mod announce;
 mod asks;
+mod batch;
 mod capacity;
 mod clients;
 mod connection;
@@ -18,12 +19,14 @@ mod identity;
 mod links;
 mod material;
 mod process;
+mod publisher;
 mod rejoin;
 mod requests;
 mod secrets;
 mod settling;
 mod sources;
 mod start;
+mod stopping;
 mod users;
 mod view;
 mod voters;
@@ -37,7 +40,7 @@ use crate::daemon::panics;
 use crate::daemon::shutdown::Shutdown;
 use crate::daemon::systemd::Notifier;
 use crate::disk::raft_log::RaftLog;
-use crate::model::status::{Status, WebhookStatus};
+use crate::model::status::WebhookStatus;
 use crate::model::webhook::Progress;
 use crate::model::{Address, NodeId, TlsFault};
 use crate::net::http::Door;
@@ -53,7 +56,7 @@ use connection::Newcomer;
 use material::Material;
 pub use material::unfit_material;
 use secrets::Secrets;
-use slog::{Logger, info};
+use slog::Logger;
 use sources::{Begun, Sources};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -84,8 +87,6 @@ impl Fatal {
 
 /// Messages to peers and to clients that were written last leave within this.
 const LAST_WORDS: Duration = Duration::from_millis(100);
-/// Inputs taken from one source before the others and the timer get their turn.
-const TURN_INPUTS: usize = 64;
 
 /// Runs a sentinel until it is asked to stop (`Ok`) or cannot go on.
 pub fn run(config: SentinelConfig, logger: Logger) -> Result<(), Fatal> {
@@ -138,11 +139,12 @@ struct Shell {
     errands: ErrandRunner,
     errand_news: mpsc::UnboundedReceiver<News>,
     errand_reports: Vec<Report>,
-    status: watch::Sender<Arc<Status>>,
+    publisher: publisher::Publisher,
     cache: Cache,
     drills: drills::DrillRunner,
     notifier: Notifier,
     sources: Sources,
+    batch: batch::Batch,
     started: Instant,
     status_due: Instant,
     small_due: Instant,
@@ -156,6 +158,8 @@ struct Shell {
     told_unreadable: Option<String>,
     told_unlike_file: bool,
     stopping: Option<String>,
+    /// Set while a leader that is stopping waits for its successor.
+    transfer: Option<stopping::Transfer>,
     /// The log could not be written and the others were told: nothing may be done any more.
     last_words_said: bool,
 }
@@ -189,46 +193,36 @@ impl Shell {
         loop {
             let now = clock::now();
             self.notifier.beat(now.mono);
-            if self.core.next_wakeup().is_some_and(|at| at <= now.mono) {
-                self.input(now, Input::Tick)?;
-            }
+            self.run_batch(now)?;
             self.tend_errands(now)?;
             self.tend_held(now)?;
+            let may_exit = self.advance_stop(now)?;
             self.settle().await?;
             self.look_around(now)?;
-            if let Some(reason) = self.stopping.take() {
-                info!(self.logger, "stopping"; "reason" => reason);
-                return self.stop().await;
+            if may_exit {
+                return Ok(());
             }
             self.links.flush();
-            match self.begin_turn(now).await {
-                Begun::Peer(event) => self.peer(event)?,
-                Begun::PeerConnection(stream) => self.peers.accept(stream),
-                Begun::Link(event) => self.link(event)?,
-                Begun::Client(arrived) => self.client(arrived)?,
-                Begun::Newcomer(newcomer) => self.accept(newcomer),
-                Begun::Secrets(secrets) => self.take_up(*secrets)?,
-                Begun::Webhook(progress) => self.input(clock::now(), Input::Webhook(progress))?,
-                Begun::Ask(ask) => self.ask(ask)?,
-                Begun::Drill(news) => self.input(clock::now(), *news)?,
-                Begun::Errand(news) => self.errand_news(news)?,
-                Begun::Stop(name) => self.stopping = Some(name.to_owned()),
-                Begun::Time => {}
-            }
-            // What has arrived meanwhile, without a trip through the runtime for each.
-            for _ in 0..TURN_INPUTS {
-                if !self.held.is_empty() {
-                    break;
-                }
-                if let Ok(event) = self.peer_events.try_recv() {
-                    self.peer(event)?;
-                } else if let Some(event) = self.links.told() {
-                    self.link(event)?;
-                } else {
-                    break;
-                }
-            }
+            self.collect_batch(now).await?;
         }
+    }
+
+    fn take_input(&mut self, begun: Begun) -> Result<(), Fatal> {
+        match begun {
+            Begun::Peer(event) => self.batch.peers.push(event),
+            Begun::PeerConnection(stream) => self.peers.accept(stream),
+            Begun::Link(event) => self.batch.links.push_back(event),
+            Begun::Client(arrived) => self.client(arrived)?,
+            Begun::Newcomer(newcomer) => self.accept(newcomer),
+            Begun::Secrets(secrets) => self.take_up(*secrets)?,
+            Begun::Webhook(progress) => self.input(clock::now(), Input::Webhook(progress))?,
+            Begun::Ask(ask) => self.ask(ask)?,
+            Begun::Drill(news) => self.input(clock::now(), *news)?,
+            Begun::Errand(news) => self.errand_news(news)?,
+            Begun::Stop(name) => self.stopping = Some(name.to_owned()),
+            Begun::Time => {}
+        }
+        Ok(())
     }
 
     fn input(&mut self, now: Now, input: Input) -> Result<(), Fatal> {

@@ -66,7 +66,7 @@ pub enum LinkEvent<K> {
 }
 
 impl<K> LinkEvent<K> {
-    fn whom(&self) -> &K {
+    pub(crate) fn whom(&self) -> &K {
         match self {
             LinkEvent::Up { whom }
             | LinkEvent::Down { whom, .. }

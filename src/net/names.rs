@@ -104,6 +104,16 @@ impl Names {
         self.known.lock().get(host)?.good.as_ref()?.0.first().copied()
     }
 
+    /// Every address of the last successful lookup, without starting a new one.
+    pub(crate) fn all_known(&self, host: &str) -> Vec<IpAddr> {
+        let known = self.known.lock();
+        known
+            .get(host)
+            .and_then(|entry| entry.good.as_ref())
+            .map(|(good, _)| good.clone())
+            .unwrap_or_default()
+    }
+
     fn ask(
         self: &Arc<Self>,
         host: &str,

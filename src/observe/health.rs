@@ -15,11 +15,13 @@
 //!
 //! An unknown group is 404, a question that cannot be read 400. What is not fresh is 503 in `safe`
 //! mode; in `available` mode it is answered from the last agreement and marked `"fresh": false`.
-//! Addresses are compared as text: ask with the address that the sentinel shows.
+//! `"certain": false` tells "this sentinel does not know" from "the node is unfit": a load balancer should
+//! close connections only for the second.
 
 use crate::model::Address;
 use crate::model::status::{GroupStatus, InstanceStatus, Status};
 use serde_json::{Value, json};
+use std::net::IpAddr;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Answer {
@@ -70,6 +72,7 @@ pub fn master(status: &Status, question: &Question<'_>) -> Answer {
     };
     let name = &group.name;
     let master = &group.master.address;
+    let is_master = asked.as_ref() == Some(master);
     let answer = match (asked, group.why_not_served()) {
         (None, _) => Answer::new(200, format!("The master of '{name}' is {master}.")),
         (Some(asked), _) if asked != *master => {
@@ -80,7 +83,10 @@ pub fn master(status: &Status, question: &Question<'_>) -> Answer {
         }
         (Some(_), None) => Answer::new(200, format!("{master} is the master of '{name}'.")),
     };
-    stamp(answer.with("address", master.to_string()), status, group)
+    let answer = stamp(answer.with("address", master.to_string()), status, group);
+    // A sentinel that cannot reach the master may still remember its role from before the promotion.
+    let role_is_old = group.master.role == "slave" && !group.master.reachable && !group.master.odown;
+    if role_is_old && is_master && answer.code == 503 { answer.with("certain", false) } else { answer }
 }
 
 pub fn replica(status: &Status, question: &Question<'_>) -> Answer {
@@ -119,6 +125,45 @@ pub fn replica(status: &Status, question: &Question<'_>) -> Answer {
     stamp(answer, status, group)
 }
 
+/// Answers with `judge`, after replacing an IP address in the question by the host name under which the
+/// group knows that server. Load balancers ask by IP address. `resolved` gives the known addresses of a name.
+pub(crate) fn with_host_names(
+    status: &Status,
+    question: &Question<'_>,
+    resolved: &impl Fn(&str) -> Vec<IpAddr>,
+    judge: fn(&Status, &Question<'_>) -> Answer,
+) -> Answer {
+    let Ok((group, Some(asked))) = read(status, question) else { return judge(status, question) };
+    let members = || std::iter::once(&group.master).chain(&group.replicas);
+    let ip = asked.host.parse::<IpAddr>().ok().filter(|_| members().all(|member| member.address != asked));
+    let Some(ip) = ip else { return judge(status, question) };
+    let named = || members().filter(|member| member.address.port == asked.port && !member.address.is_ip());
+    let mut matching: Vec<_> =
+        named().filter(|member| resolved(&member.address.host).contains(&ip)).collect();
+    if matching.len() > 1 {
+        // The last known address of a server that is gone may have been given to another one.
+        matching.retain(|member| member.reachable);
+    }
+    if let [member] = matching[..] {
+        let address = member.address.to_string();
+        return judge(status, &Question { address: Some(&address), ..*question });
+    }
+    let answer = judge(status, question);
+    // Just after a start, the name of a healthy master may not have been looked up yet.
+    let may_be_master = group.why_not_served().is_none()
+        && named().any(|member| {
+            member.address == group.master.address && resolved(&member.address.host).is_empty()
+        });
+    if answer.code == 503 && may_be_master {
+        let text = format!(
+            "The IP address of the master {} is not known; ask another sentinel.",
+            group.master.address
+        );
+        return stamp(Answer::new(503, text), status, group).with("certain", false);
+    }
+    answer
+}
+
 /// The group and the address, or the answer that ends it.
 fn read<'a>(
     status: &'a Status,
@@ -135,7 +180,7 @@ fn read<'a>(
         } else {
             "No group of this name is known, and this sentinel is out of touch with the majority."
         };
-        return Err(Answer::new(if status.fresh { 404 } else { 503 }, text));
+        return Err(Answer::new(if status.fresh { 404 } else { 503 }, text).with("certain", status.fresh));
     };
     if !status.fresh && group.mode != "available" {
         let text = "Out of touch with the majority of the sentinels; ask another one.";
@@ -145,7 +190,8 @@ fn read<'a>(
 }
 
 fn stamp(answer: Answer, status: &Status, group: &GroupStatus) -> Answer {
-    answer.with("group", group.name.as_str()).with("epoch", group.epoch).with("fresh", status.fresh)
+    let answer = answer.with("group", group.name.as_str()).with("epoch", group.epoch);
+    answer.with("fresh", status.fresh).with("certain", status.fresh)
 }
 
 /// Why reads should not go to this replica.

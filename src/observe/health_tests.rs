@@ -114,6 +114,52 @@ fn a_replica_is_offered_only_within_the_lag_asked_for() {
 }
 
 #[test]
+fn not_knowing_differs_from_knowing_that_a_node_is_unfit() {
+    let verdict = |status: &Status, address| {
+        let answer = master(status, &Question { group: "mymaster", address: Some(address), lag: None });
+        (code(&answer), answer.body["certain"].as_bool().unwrap())
+    };
+    let mut status = sample::well();
+    assert_eq!(verdict(&status, "10.0.0.1:6379"), (200, true));
+    assert_eq!(verdict(&status, "10.0.0.2:6379"), (503, true));
+    status.groups[0].master.role = "slave".into();
+    assert_eq!(verdict(&status, "10.0.0.1:6379"), (503, true));
+    status.groups[0].master.reachable = false;
+    assert_eq!(verdict(&status, "10.0.0.1:6379"), (503, false), "the role may be from before its promotion");
+    status.groups[0].master.odown = true;
+    assert_eq!(verdict(&status, "10.0.0.1:6379"), (503, true));
+    status.fresh = false;
+    assert_eq!(verdict(&status, "10.0.0.1:6379"), (503, false));
+    assert_eq!(verdict(&status, "10.0.0.2:6379"), (503, false));
+}
+
+#[test]
+fn a_server_with_a_host_name_is_found_by_its_ip_address() {
+    let mut status = sample::well();
+    status.groups[0].master.address = Address::new("a", 6379);
+    status.groups[0].replicas[0].address = Address::new("b", 6379);
+    let verdict = |status: &Status, known: &[(&str, &str)], address| {
+        let resolved = |host: &str| -> Vec<IpAddr> {
+            known.iter().filter(|(name, _)| *name == host).map(|(_, ip)| ip.parse().unwrap()).collect()
+        };
+        let question = Question { group: "mymaster", address: Some(address), lag: None };
+        let answer = with_host_names(status, &question, &resolved, master);
+        (code(&answer), answer.body["certain"].as_bool().unwrap())
+    };
+    let known = [("a", "fd00::1"), ("a", "10.1.0.1"), ("b", "10.1.0.2")];
+    for address in ["a:6379", "10.1.0.1:6379", "[fd00::1]:6379"] {
+        assert_eq!(verdict(&status, &known, address), (200, true), "{address}");
+    }
+    for address in ["10.1.0.2:6379", "10.1.0.1:6380", "10.9.9.9:6379"] {
+        assert_eq!(verdict(&status, &known, address), (503, true), "{address}");
+    }
+    assert_eq!(verdict(&status, &[], "10.1.0.1:6379"), (503, false), "not looked up yet");
+    let reused = [("a", "10.1.0.1"), ("b", "10.1.0.1")];
+    status.groups[0].replicas[0].reachable = false;
+    assert_eq!(verdict(&status, &reused, "10.1.0.1:6379"), (200, true));
+}
+
+#[test]
 fn ready_means_fresh_and_led() {
     let mut status = sample::well();
     assert_eq!(code(&ready(&status)), 200);

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 mod more;
 
 /// Counts events across snapshots, each of which holds only the newest.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct EventCounts {
     newest: u64,
     by_kind: BTreeMap<EventKind, u64>,
@@ -175,12 +175,15 @@ fn policy(m: &Metrics, status: &Status) -> Result<(), prometheus::Error> {
     let paused = |group: &GroupStatus| {
         let name = group.name.clone();
         let paused = group.replicas.iter().filter(|replica| replica.paused.is_some());
-        paused.map(|r| ([name.clone(), r.address.to_string()], 1.0)).collect::<Vec<_>>()
+        paused
+            .map(|r| ([name.clone(), r.address.to_string(), r.address.to_string()], 1.0))
+            .collect::<Vec<_>>()
     };
     m.gauge(
         "vedette_instance_paused",
         "1 for a replica that is in maintenance.",
-        ["group", "instance"],
+        // Prometheus renames `instance`, its own label for the target. It stays for existing queries.
+        ["group", "address", "instance"],
         status.groups.iter().flat_map(paused),
     )?;
     let held = flag(status.held.is_some());

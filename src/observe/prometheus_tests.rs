@@ -1,6 +1,7 @@
 //! Every line of the exposition is read back.
 
 use super::*;
+use crate::model::policy::PauseStatus;
 use crate::observe::sample;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,6 +33,16 @@ fn samples(text: &str) -> BTreeMap<String, f64> {
         }
     }
     samples
+}
+
+#[test]
+fn a_paused_replica_has_the_same_address_label_as_in_other_metrics() {
+    let mut status = sample::well();
+    let pause = PauseStatus { owner: "ann".into(), reason: "disk".into(), since_ms: 1, until_ms: None };
+    status.groups[0].replicas[0].paused = Some(pause);
+    let series =
+        r#"vedette_instance_paused{address="10.0.0.2:6379",group="mymaster",instance="10.0.0.2:6379"}"#;
+    assert_eq!(samples(&scrape(&status)).get(series), Some(&1.0));
 }
 
 #[test]

@@ -19,6 +19,7 @@ use crate::model::policy::{HeldStatus, PauseStatus, PolicyStatus};
 use crate::model::status::{FailoverStatus, GroupStatus, InstanceStatus, PeerStatus, ProbeStatus, Status};
 use crate::model::{Address, RunId};
 use crate::stdx::time::{Duration, Instant, Now};
+use std::ops::Bound;
 
 /// Newest events in a snapshot.
 const EVENTS_SHOWN: usize = 50;
@@ -102,6 +103,18 @@ impl Sentinel {
     }
 
     pub fn status(&self, now: Now) -> Status {
+        self.status_with(now, self.group_statuses(now.mono, None, usize::MAX))
+    }
+
+    /// Up to `count` groups whose names sort after `after`, so that a large fleet can be read in parts.
+    pub(crate) fn group_statuses(&self, now: Instant, after: Option<&str>, count: usize) -> Vec<GroupStatus> {
+        let range = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        let groups = self.ledger.groups.range::<str, _>(range).take(count);
+        groups.map(|(_, group)| self.group_status(group, now)).collect()
+    }
+
+    /// The status of the fleet, with groups that were read before.
+    pub(crate) fn status_with(&self, now: Now, groups: Vec<GroupStatus>) -> Status {
         let mono = now.mono;
         let newest = self.ledger.events.len().saturating_sub(EVENTS_SHOWN);
         Status {
@@ -135,7 +148,7 @@ impl Sentinel {
                     })
                 })
                 .collect(),
-            groups: self.ledger.groups.values().map(|group| self.group_status(group, mono)).collect(),
+            groups,
             events: self.ledger.events.iter().skip(newest).cloned().collect(),
             incidents: self.ledger.incidents.iter().cloned().collect(),
             held: self.ledger.held.as_ref().filter(|held| !held.acknowledged).map(|held| HeldStatus {
@@ -232,6 +245,16 @@ impl Sentinel {
 
     /// What the SENTINEL family may say; the shell adds what it knows of the process.
     pub fn facts(&self, now: Instant, process: api::ProcessFacts) -> api::Facts {
+        self.facts_about(now, process, self.ledger.groups.values())
+    }
+
+    /// The same with only these groups, for a command that concerns no others.
+    pub(crate) fn facts_about<'a>(
+        &self,
+        now: Instant,
+        process: api::ProcessFacts,
+        groups: impl IntoIterator<Item = &'a Group>,
+    ) -> api::Facts {
         api::Facts {
             my_id: self.identity.run_id.clone(),
             node: self.config.id,
@@ -243,7 +266,7 @@ impl Sentinel {
             raft_term: self.consensus.term(),
             raft_leader: self.consensus.leader(),
             raft_applied: self.consensus.applied(),
-            groups: self.ledger.groups.values().map(|group| self.group_facts(group, now)).collect(),
+            groups: groups.into_iter().map(|group| self.group_facts(group, now)).collect(),
             peers: self
                 .peers
                 .iter()

@@ -3,6 +3,7 @@
 mod addresses;
 mod bootstrap;
 mod clients;
+mod discovery;
 mod dropin;
 mod failover;
 pub mod fleet;

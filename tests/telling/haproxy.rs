@@ -1,17 +1,17 @@
 //! A real HAProxy with the configuration of the documentation: clients behind it follow the master.
 
-use super::tools::{PATIENCE, eventually, http_port, repository, run, start, succeeded};
-use crate::processes::fleet::{Fleet, Plan, free_ports};
+use super::tools::{PATIENCE, eventually, get, get_with, http_port, repository, run, start, succeeded};
+use crate::processes::fleet::{Data, Fleet, GROUP, Plan, Process, free_ports};
 use crate::processes::wire::Wire;
+use std::time::Duration;
 
-#[test]
-fn clients_behind_haproxy_follow_the_master_through_a_crash() {
-    let mut fleet = Fleet::start(&Plan::default());
+/// Starts HAProxy. The ports are those for writers, for readers and for its own health checks.
+fn start_haproxy(fleet: &Fleet) -> (Process, Vec<u16>) {
     let own = free_ports(3);
     let mut text = std::fs::read_to_string(repository("docs/monitoring/haproxy.cfg")).unwrap();
     let mut ports = vec![(6390, own[0]), (6391, own[1]), (26390, own[2])];
     ports.extend([6379, 6380, 6381].into_iter().zip(fleet.data.iter().map(|data| data.port)));
-    ports.extend([26380, 26480, 26580].into_iter().zip((0..3).map(|index| http_port(&fleet, index))));
+    ports.extend([26380, 26480, 26580].into_iter().zip((0..3).map(|index| http_port(fleet, index))));
     // In two rounds: a port of ours may be one that the documentation names.
     for (index, (documented, _)) in ports.iter().enumerate() {
         text = text.replace(&format!("127.0.0.1:{documented}\n"), &format!("127.0.0.1:@{index}@\n"));
@@ -26,16 +26,73 @@ fn clients_behind_haproxy_follow_the_master_through_a_crash() {
     let path = config.display().to_string();
     succeeded(&run("haproxy", "haproxy", &["-c", "-f", &path], ""));
     let args = vec!["-db".to_owned(), "-f".to_owned(), path];
-    let haproxy = start("haproxy", own[0], "haproxy", args, fleet.dir.path());
+    (start("haproxy", own[0], "haproxy", args, fleet.dir.path()), own)
+}
 
+fn role(port: u16) -> Option<String> {
+    Some(Wire::once(port, &["ROLE"])?.as_array()?.first()?.as_str()?.to_owned())
+}
+
+/// Stock servers, because they take writes without a sentinel majority.
+#[test]
+fn clients_behind_haproxy_stay_connected_while_sentinels_stop_and_hang() {
+    let mut fleet = Fleet::start(&Plan { data: Data::Stock, ..Plan::default() });
+    let (haproxy, own) = start_haproxy(&fleet);
+    eventually("HAProxy leads to the master", &|| haproxy.log(), || role(own[0]).is_some());
+    let mut client = Wire::connect(own[0], PATIENCE).unwrap();
+    let (master, replica) = (fleet.data[0].port, fleet.data[1].port);
+    // The same check that HAProxy makes, through the same proxy.
+    let check = |state: &str, port: u16| {
+        let header = format!("X-Haproxy-Server-State: {state}; address=127.0.0.1; port={port}");
+        get_with(own[2], &format!("/master/{GROUP}"), &format!("{header}\r\n")).map(|(code, _)| code)
+    };
+    let mut assert_undisturbed = |fleet: &Fleet, what: &str| {
+        for _ in 0..12 {
+            let codes = (check("UP", master), check("DOWN", replica));
+            assert_eq!(codes, (Some(200), Some(503)), "{what}\n{}{}", haproxy.log(), fleet.logs());
+            let reply = client.call(&["SET", "k", what]);
+            assert!(reply.is_some_and(|reply| reply.is_ok()), "{what}\n{}{}", haproxy.log(), fleet.logs());
+            std::thread::sleep(Duration::from_millis(60));
+        }
+    };
+
+    let leader = fleet.leader();
+    fleet.sentinels[leader].terminate();
+    assert!(fleet.sentinels[leader].log().contains("leadership transferred"), "{}", fleet.logs());
+    assert_undisturbed(&fleet, "the leader was stopped");
+    fleet.sentinels[leader].start();
+    fleet.await_ready(2);
+
+    let follower = (fleet.leader() + 1) % 3;
+    fleet.sentinels[follower].stop();
+    assert_undisturbed(&fleet, "a follower hangs");
+    fleet.sentinels[follower].resume();
+    fleet.await_ready(2);
+
+    let leader = fleet.leader();
+    fleet.sentinels[leader].kill();
+    assert_undisturbed(&fleet, "the leader was killed");
+
+    fleet.sentinels[(leader + 1) % 3].kill();
+    let last = http_port(&fleet, (leader + 2) % 3);
+    fleet.wait("the last sentinel says that it does not know", PATIENCE, || {
+        get(last, &format!("/master/{GROUP}?address=127.0.0.1:{master}"))
+            .is_some_and(|(code, body)| code == 503 && body.contains("\"certain\":false"))
+    });
+    assert_undisturbed(&fleet, "two sentinels are down");
+    assert_eq!(role(own[0]).as_deref(), Some("master"), "new clients reach the master too");
+}
+
+#[test]
+fn clients_behind_haproxy_follow_the_master_through_a_crash() {
+    let mut fleet = Fleet::start(&Plan::default());
+    let (haproxy, own) = start_haproxy(&fleet);
     let report = || format!("{}{}", haproxy.log(), fleet.logs());
     let set = |value: &str| Wire::once(own[0], &["SET", "k", value]).is_some_and(|reply| reply.is_ok());
-    // Until its first check HAProxy takes every node for a master.
-    let master_again = || {
-        let role = Wire::once(own[0], &["ROLE"]);
-        role.as_ref().and_then(|reply| reply.as_array()?.first()?.as_str()) == Some("master")
-    };
-    eventually("only the master is asked", &report, || (0..10).all(|_| master_again()));
+    eventually("HAProxy listens", &report, || Wire::connect(own[0], PATIENCE).is_some());
+    for _ in 0..10 {
+        assert_ne!(role(own[0]).as_deref(), Some("slave"), "a writer reached a replica after the start");
+    }
     eventually("a write goes through HAProxy", &report, || set("before"));
     eventually("a read goes to a replica", &report, || {
         Wire::once(own[1], &["ROLE"])

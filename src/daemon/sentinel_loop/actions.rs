@@ -22,7 +22,7 @@ impl Shell {
                 // A peer that is away misses it; Raft and the beats expect that.
                 Action::SendPeer { to, message } => drop(self.peers.send(to, &message)),
                 Action::Watch { instance, auth } => self.watch(instance, auth),
-                Action::Unwatch { instance } => self.links.remove(&instance),
+                Action::Unwatch { instance } => self.unwatch(&instance),
                 Action::Dial { instance, timeout_ms } => {
                     self.links.dial(&instance, Duration::from_millis(timeout_ms));
                 }

@@ -74,11 +74,10 @@ impl Shell {
         let now = clock::now();
         let argv: Vec<&[u8]> = ask.words.iter().map(|word| word.as_bytes()).collect();
         let mut out = Vec::new();
-        let outcome = {
-            let (mut source, _) = self.answers(now);
-            let facts = super::clients::Source::facts(&mut source);
-            api::execute(facts, &argv, &mut Writer::new(&mut out, Protocol::Resp2))
-        };
+        // Every action names one group or `*`. Facts about all groups would cost too much per request.
+        let group = ask.words.get(2).and_then(|name| self.core.ledger().group(name));
+        let facts = self.core.facts_about(now.mono, api::ProcessFacts::default(), group);
+        let outcome = api::execute(&facts, &argv, &mut Writer::new(&mut out, Protocol::Resp2));
         let command = ask.words.join(" ");
         match outcome {
             Outcome::Submit { command: wanted, .. } => {

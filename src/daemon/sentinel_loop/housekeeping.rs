@@ -6,7 +6,6 @@ use crate::daemon::small_text;
 use crate::model::status::Status;
 use crate::stdx::time::{Duration, Now};
 use slog::{info, warn};
-use std::sync::Arc;
 
 /// The page and the metrics are at most this old while nobody changes anything.
 const STATUS_EVERY: Duration = Duration::from_secs(1);
@@ -78,18 +77,21 @@ impl Shell {
             self.small_every = (self.small_every * 2).min(SMALL_EVERY_MAX);
             small_text::let_go();
         }
-        if self.status_due <= now.mono {
+        let status_due = self.status_due <= now.mono;
+        if status_due {
             self.status_due = now.mono + STATUS_EVERY;
             self.clients.send_strangers_away(now);
             self.served.cut_off_the_stuck();
             for (peer, silence) in self.peers.silences() {
                 self.core.peer_lives(peer, now.mono.earlier_by(silence));
             }
-            // Made for those who look: the page and the metrics, and systemd's status line.
-            if self.core.config().http.is_some() || self.notifier.is_heard() {
-                let status = self.answers(now).0.status();
+        }
+        if self.core.config().http.is_some() || self.notifier.is_heard() {
+            if status_due {
+                self.publisher.request();
+            }
+            if let Some(status) = self.publisher.advance(now.mono, &self.core, &self.alert_status) {
                 self.notifier.status(&summary(&status));
-                self.status.send_replace(Arc::new(status));
             }
         }
         Ok(())

@@ -2,17 +2,16 @@
 //! log. Has never heard of what is asked over them.
 
 use super::{Fatal, Shell, identity};
-use crate::daemon::clock;
 use crate::model::Address;
 use crate::net::link::LinkEvent;
 use crate::net::peer_link::{self, Refusal};
 use crate::sentinel::{Auth, Input, LinkError};
+use crate::stdx::time::Now;
 use slog::{debug, error, info, warn};
 
 impl Shell {
-    pub(super) fn peer(&mut self, event: peer_link::LinkEvent) -> Result<(), Fatal> {
+    pub(super) fn peer(&mut self, now: Now, event: peer_link::LinkEvent) -> Result<(), Fatal> {
         use peer_link::LinkEvent;
-        let now = clock::now();
         match event {
             LinkEvent::Up { peer } => {
                 info!(self.logger, "peer connected"; "peer" => peer.id);
@@ -48,7 +47,7 @@ impl Shell {
         }
     }
 
-    pub(super) fn link(&mut self, event: LinkEvent<Address>) -> Result<(), Fatal> {
+    pub(super) fn link(&mut self, now: Now, event: LinkEvent<Address>) -> Result<(), Fatal> {
         let input = match event {
             LinkEvent::Up { whom: instance } => {
                 debug!(self.logger, "link up"; "instance" => %instance);
@@ -78,7 +77,7 @@ impl Shell {
         if !self.links.has(instance) {
             return Ok(());
         }
-        self.input(clock::now(), input)
+        self.input(now, input)
     }
 
     /// Once for each instance and fault: it is dialled again and again meanwhile.

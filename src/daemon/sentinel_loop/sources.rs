@@ -104,14 +104,30 @@ impl Shell {
         poll_fn(|context| self.poll_turn(context)).await
     }
 
+    /// The next thing that has happened already, without waiting.
+    pub(super) async fn arrived(&mut self) -> Option<Begun> {
+        match poll_fn(|context| Poll::Ready(self.poll_turn(context))).await {
+            Poll::Ready(begun) => Some(begun),
+            Poll::Pending => None,
+        }
+    }
+
     /// When the core, the page or the watchdog wants something.
     fn due(&self, now: Instant) -> Instant {
         let beat = self.notifier.beat_every().map(|every: Duration| now + every);
         let held = self.clients.holds_any().then(|| self.cache.in_touch_at + TOUCH_PATIENCE);
-        [self.core.next_wakeup(), self.errands.next_wakeup(), beat, held]
-            .into_iter()
-            .flatten()
-            .fold(self.status_due, Instant::min)
+        let transfer = self.transfer.as_ref().map(super::stopping::Transfer::next_wakeup);
+        [
+            self.core.next_wakeup(),
+            self.errands.next_wakeup(),
+            self.publisher.next_wakeup(),
+            beat,
+            held,
+            transfer,
+        ]
+        .into_iter()
+        .flatten()
+        .fold(self.status_due, Instant::min)
     }
 
     fn poll_turn(&mut self, context: &mut Context<'_>) -> Poll<Begun> {

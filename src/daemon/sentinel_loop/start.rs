@@ -9,9 +9,10 @@ use super::drills::DrillRunner;
 use super::housekeeping::START;
 use super::identity::my_id;
 use super::material::Material;
+use super::publisher::Publisher;
 use super::secrets::Secrets;
 use super::sources::Sources;
-use super::view::Cache;
+use super::view::{Cache, TOUCH_PATIENCE};
 use super::voters::Voters;
 use super::{Fatal, Shell, connection, founding, rejoin};
 use crate::config::sentinel::SentinelConfig;
@@ -130,13 +131,18 @@ pub(super) async fn start(
     let (ask_sender, asks) = mpsc::channel(http::ASKS_MAX);
     let (status, status_reader) = watch::channel(Arc::new(Status::default()));
     let door = Arc::new(http::Door::new(secrets.http_users(), config.http_view));
+    let freshness = Arc::new(http::Freshness::new(TOUCH_PATIENCE));
     if let Some(http) = &config.http {
-        // Ends with the loop, whose snapshots it shows.
-        for listener in listen("http", std::slice::from_ref(&http.host), http.port, &logger)? {
-            let (status, asks) = (status_reader.clone(), ask_sender.clone());
-            let (door, tls) = (door.clone(), material.https.clone());
-            tokio::spawn(http::serve(listener, status, door, asks, tls, std::future::pending()));
-        }
+        let listeners = listen("http", std::slice::from_ref(&http.host), http.port, &logger)?;
+        let service = http::Service {
+            status: status_reader,
+            door: door.clone(),
+            asks: ask_sender,
+            tls: material.https.clone(),
+            live: Some(http::Live { freshness: freshness.clone(), names: material.ways.names.clone() }),
+        };
+        let started = http::spawn(listeners, service).await;
+        started.map_err(|error| Fatal::Failed(format!("cannot start the HTTP thread: {error}")))?;
     }
     info!(logger, "sentinel starts"; "id" => config.id, "run_id" => &run_id);
     let mut clients = Clients::new(config.protected_mode, secrets.requirepass.as_ref(), descriptors.clients);
@@ -172,10 +178,11 @@ pub(super) async fn start(
         errands,
         errand_news,
         errand_reports: Vec::new(),
-        status,
+        publisher: Publisher::new(status, freshness),
         cache,
         notifier,
         sources: Sources::new(shutdown).map_err(Fatal::because)?,
+        batch: Default::default(),
         started: now.mono,
         status_due: Instant::ZERO,
         small_due: now.mono + START,
@@ -188,6 +195,7 @@ pub(super) async fn start(
         told_unreadable: None,
         told_unlike_file: false,
         stopping: None,
+        transfer: None,
         last_words_said: false,
     };
     Ok(Some((shell, first)))

@@ -7,15 +7,20 @@
 
 pub mod access;
 mod actions;
+mod checks;
+mod freshness;
 mod routes;
 mod snapshots;
 mod stream;
+mod thread;
 
 use crate::model::status::Status;
+use crate::net::names::Names;
 use crate::net::stream::Stream;
 use crate::net::tls::Acceptor;
 pub use access::Door;
 pub use actions::{ASKS_MAX, Ask};
+pub(crate) use freshness::Freshness;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use snapshots::Snapshots;
@@ -23,6 +28,7 @@ use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+pub(crate) use thread::spawn;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
@@ -49,39 +55,63 @@ pub async fn serve(
     tls: Option<Arc<Acceptor>>,
     shutdown: impl Future<Output = ()>,
 ) {
-    let stop = CancellationToken::new();
-    let snapshots = Arc::new(Snapshots::new(status.borrow().clone()));
-    let mut follower = tokio::spawn(snapshots::follow(snapshots.clone(), status));
-    let router = routes::router(snapshots, door, asks, stop.clone());
-    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    let mut connections = JoinSet::new();
-    tokio::pin!(shutdown);
-    loop {
-        let accepted = tokio::select! {
-            () = &mut shutdown => break,
-            _ = &mut follower => break,
-            Some(_) = connections.join_next() => continue,
-            accepted = accept(&listener, places.clone()) => accepted,
-        };
-        let Some((stream, from, place)) = accepted else { break };
-        let service = TowerToHyperService::new(router.clone().layer(axum::Extension(access::Peer(from))));
-        let (stop, tls) = (stop.clone(), tls.clone());
-        connections.spawn(async move {
-            let stream = match tls {
-                None => Stream::from(stream),
-                Some(acceptor) => match acceptor.accept(stream).await {
-                    Ok(stream) => stream,
-                    Err(_) => return,
-                },
+    Service { status, door, asks, tls, live: None }.serve(listener, shutdown).await;
+}
+
+#[derive(Clone)]
+pub(crate) struct Service {
+    pub(crate) status: watch::Receiver<Arc<Status>>,
+    pub(crate) door: Arc<Door>,
+    pub(crate) asks: mpsc::Sender<Ask>,
+    pub(crate) tls: Option<Arc<Acceptor>>,
+    /// Without it, health checks are answered at once and from the snapshot alone.
+    pub(crate) live: Option<Live>,
+}
+
+/// What a running sentinel shares with health checks besides its snapshots.
+#[derive(Clone)]
+pub(crate) struct Live {
+    pub(crate) freshness: Arc<Freshness>,
+    pub(crate) names: Arc<Names>,
+}
+
+impl Service {
+    async fn serve(self, listener: TcpListener, shutdown: impl Future<Output = ()>) {
+        let Service { status, door, asks, tls, live } = self;
+        let stop = CancellationToken::new();
+        let snapshots = Arc::new(Snapshots::new(status));
+        let mut follower = tokio::spawn(snapshots::follow(snapshots.clone()));
+        let router = routes::router(snapshots, live, door, asks, stop.clone());
+        let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+        let mut connections = JoinSet::new();
+        tokio::pin!(shutdown);
+        loop {
+            let accepted = tokio::select! {
+                () = &mut shutdown => break,
+                _ = &mut follower => break,
+                Some(_) = connections.join_next() => continue,
+                accepted = accept(&listener, places.clone()) => accepted,
             };
-            converse(stream, service, stop).await;
-            drop(place);
-        });
+            let Some((stream, from, place)) = accepted else { break };
+            let service = TowerToHyperService::new(router.clone().layer(axum::Extension(access::Peer(from))));
+            let (stop, tls) = (stop.clone(), tls.clone());
+            connections.spawn(async move {
+                let stream = match tls {
+                    None => Stream::from(stream),
+                    Some(acceptor) => match acceptor.accept(stream).await {
+                        Ok(stream) => stream,
+                        Err(_) => return,
+                    },
+                };
+                converse(stream, service, stop).await;
+                drop(place);
+            });
+        }
+        stop.cancel();
+        follower.abort();
+        let ended = async { while connections.join_next().await.is_some() {} };
+        let _ = tokio::time::timeout(DRAIN, ended).await;
     }
-    stop.cancel();
-    follower.abort();
-    let ended = async { while connections.join_next().await.is_some() {} };
-    let _ = tokio::time::timeout(DRAIN, ended).await;
 }
 
 /// A place first, then a connection, so that the backlog is the queue.

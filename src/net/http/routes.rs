@@ -1,13 +1,16 @@
 //! Which question is at which path. Every answer, refusals included, is small and says a sentence.
 
+use super::Live;
 use super::access::{self, Door};
 use super::actions::{self, Ask};
+use super::checks::{alive, master, ready, replica};
 use super::snapshots::{Form, Snapshots};
 use super::stream::{self, STREAMS_MAX};
-use crate::observe::health::{self, Answer, Question};
+use crate::model::status::Status;
+use crate::observe::health::Answer;
 use crate::observe::status_page;
 use axum::extract::{FromRef, Path, Query, Request, State};
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
+use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
@@ -19,7 +22,8 @@ use tokio_util::sync::CancellationToken;
 
 #[derive(Clone)]
 pub(super) struct Shared {
-    snapshots: Arc<Snapshots>,
+    pub(super) snapshots: Arc<Snapshots>,
+    pub(super) live: Option<Live>,
     policy: HeaderValue,
     streams: Arc<Semaphore>,
     stop: CancellationToken,
@@ -36,10 +40,11 @@ impl FromRef<Shared> for Arc<Door> {
     }
 }
 
-type Parameters = Query<BTreeMap<String, String>>;
+pub(super) type Parameters = Query<BTreeMap<String, String>>;
 
 pub(super) fn router(
     snapshots: Arc<Snapshots>,
+    live: Option<Live>,
     door: Arc<Door>,
     asks: mpsc::Sender<Ask>,
     stop: CancellationToken,
@@ -48,6 +53,7 @@ pub(super) fn router(
         .unwrap_or(HeaderValue::from_static("default-src 'none'"));
     let shared = Shared {
         snapshots,
+        live,
         policy,
         streams: Arc::new(Semaphore::new(STREAMS_MAX)),
         stop,
@@ -82,20 +88,31 @@ fn plain(methods: MethodRouter<Shared>) -> MethodRouter<Shared> {
     methods.options(allowed).fallback(wrong_method)
 }
 
-async fn page(State(shared): State<Shared>, request: Request) -> Html<String> {
+async fn page(State(shared): State<Shared>, request: Request) -> Response {
     let viewer = actions::viewer(&shared, &request);
-    Html(status_page::html(&shared.snapshots.current(), &viewer))
+    let page = shared.snapshots.render_with(move |status| Html(status_page::html(status, &viewer))).await;
+    rendered("page", page)
 }
 
 async fn status(State(shared): State<Shared>) -> Response {
-    let text = shared.snapshots.text(Form::Json);
-    ([(header::CONTENT_TYPE, "application/json")], text.to_string()).into_response()
+    let text = shared.snapshots.text(Form::Json).await;
+    rendered("status", text.map(|text| ([(header::CONTENT_TYPE, "application/json")], text)))
+}
+
+fn rendered(what: &str, result: Result<impl IntoResponse, String>) -> Response {
+    match result {
+        Ok(document) => document.into_response(),
+        Err(error) => answer(Answer::new(500, format!("The {what} cannot be written: {error}."))),
+    }
 }
 
 /// All records, newest first, or those of one group.
 async fn incidents(State(shared): State<Shared>, Query(parameters): Parameters) -> Response {
-    let group = parameters.get("group");
-    let status = shared.snapshots.current();
+    let list = shared.snapshots.render_with(move |status| incident_list(status, parameters.get("group")));
+    rendered("incidents", list.await)
+}
+
+fn incident_list(status: &Status, group: Option<&String>) -> Response {
     if let Some(name) = group
         && !status.groups.iter().any(|group| group.name == *name)
     {
@@ -113,12 +130,9 @@ async fn incident(State(shared): State<Shared>, Path(id): Path<String>) -> Respo
 }
 
 async fn metrics(State(shared): State<Shared>) -> Response {
-    match shared.snapshots.metrics() {
-        Ok(text) => {
-            ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
-        }
-        Err(error) => answer(Answer::new(500, format!("The metrics cannot be written: {error}."))),
-    }
+    let text = shared.snapshots.text(Form::Metrics).await;
+    let content_type = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
+    rendered("metrics", text.map(|text| (content_type, text)))
 }
 
 async fn events(State(shared): State<Shared>, Query(parameters): Parameters) -> Response {
@@ -134,46 +148,6 @@ async fn events(State(shared): State<Shared>, Query(parameters): Parameters) -> 
             ([(header::RETRY_AFTER, "10")], answer(full)).into_response()
         }
     }
-}
-
-async fn alive(State(shared): State<Shared>) -> Response {
-    answer(health::alive(&shared.snapshots.current()))
-}
-
-async fn ready(State(shared): State<Shared>) -> Response {
-    answer(health::ready(&shared.snapshots.current()))
-}
-
-async fn master(
-    State(shared): State<Shared>,
-    Path(group): Path<String>,
-    Query(parameters): Parameters,
-    headers: HeaderMap,
-) -> Response {
-    ask(&shared, &group, &parameters, &headers, health::master)
-}
-
-async fn replica(
-    State(shared): State<Shared>,
-    Path(group): Path<String>,
-    Query(parameters): Parameters,
-    headers: HeaderMap,
-) -> Response {
-    ask(&shared, &group, &parameters, &headers, health::replica)
-}
-
-fn ask(
-    shared: &Shared,
-    group: &str,
-    parameters: &BTreeMap<String, String>,
-    headers: &HeaderMap,
-    question: fn(&crate::model::status::Status, &Question<'_>) -> Answer,
-) -> Response {
-    let stated = headers.get("x-haproxy-server-state").and_then(|value| value.to_str().ok());
-    let stated = stated.and_then(health::haproxy_server);
-    let address = parameters.get("address").cloned().or(stated);
-    let lag = parameters.get("lag").map(String::as_str);
-    answer(question(&shared.snapshots.current(), &Question { group, address: address.as_deref(), lag }))
 }
 
 async fn allowed() -> Response {

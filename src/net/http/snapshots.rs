@@ -1,89 +1,167 @@
-//! The newest snapshot, its age, and what was already made of it for other readers.
+//! The newest status snapshot, its age, and the documents rendered from it.
+//!
+//! Rendering takes hundreds of milliseconds in a large fleet. It runs on the blocking pool so that health
+//! checks are answered meanwhile, and at most once per snapshot and form however many requests come.
 
 use crate::model::status::Status;
 use crate::observe::prometheus::EventCounts;
-use crate::observe::{aged, json, status_page};
+use crate::observe::{STALE_AFTER_MS, aged, json, status_page};
+use axum::body::Bytes;
 use parking_lot::Mutex;
 use prometheus::core::Collector;
-use std::sync::Arc;
-use tokio::sync::watch;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio::time::Instant;
 
 pub(super) struct Snapshots {
-    newest: watch::Sender<(Arc<Status>, Instant)>,
+    source: watch::Receiver<Arc<Status>>,
+    newest: watch::Sender<Arc<Snapshot>>,
     counts: Mutex<EventCounts>,
-    json: Mutex<Option<Made>>,
-    tree: Mutex<Option<Made>>,
+    /// Each lock is held while its form is rendered, so a form has one job on the blocking pool at most.
+    json: Cached,
+    tree: Cached,
+    metrics: Cached,
+    uncached: Arc<AsyncMutex<()>>,
 }
 
-/// A text and the snapshot that it was made of.
-struct Made {
+type Cached = Arc<AsyncMutex<Option<Rendered>>>;
+
+struct Rendered {
     of: Arc<Status>,
-    fresh: bool,
-    text: Arc<str>,
+    text: Bytes,
+}
+
+pub(super) struct Snapshot {
+    status: Arc<Status>,
+    received: Instant,
+    stale: OnceLock<Arc<Status>>,
+}
+
+impl Snapshot {
+    fn new(status: Arc<Status>) -> Arc<Self> {
+        Arc::new(Snapshot { status, received: Instant::now(), stale: OnceLock::new() })
+    }
+
+    /// The same status with `fresh` cleared. The copy is large, so it is made once.
+    fn marked_stale(&self) -> Arc<Status> {
+        let copy = || aged(&self.status, u64::MAX).map_or_else(|| self.status.clone(), Arc::new);
+        self.stale.get_or_init(copy).clone()
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Form {
     Json,
     PageTree,
+    Metrics,
 }
 
 impl Snapshots {
-    pub(super) fn new(first: Arc<Status>) -> Snapshots {
+    pub(super) fn new(source: watch::Receiver<Arc<Status>>) -> Snapshots {
+        let first = source.borrow().clone();
         let mut counts = EventCounts::default();
         counts.observe(&first);
-        let (newest, _) = watch::channel((first, Instant::now()));
-        Snapshots { newest, counts: Mutex::new(counts), json: Mutex::new(None), tree: Mutex::new(None) }
-    }
-
-    /// The newest, with its age told.
-    pub(super) fn current(&self) -> Arc<Status> {
-        let (status, since) = self.newest.borrow().clone();
-        let age_ms = u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX);
-        match aged(&status, age_ms) {
-            Some(aged) => Arc::new(aged),
-            None => status,
+        Snapshots {
+            source,
+            newest: watch::Sender::new(Snapshot::new(first)),
+            counts: Mutex::new(counts),
+            json: Cached::default(),
+            tree: Cached::default(),
+            metrics: Cached::default(),
+            uncached: Arc::default(),
         }
     }
 
-    pub(super) fn changes(&self) -> watch::Receiver<(Arc<Status>, Instant)> {
+    /// Reads the source itself, because a request may run before [`follow`] has seen a new snapshot.
+    fn newest(&self) -> Arc<Snapshot> {
+        self.newest.send_if_modified(|newest| {
+            let status = self.source.borrow().clone();
+            let changed = !Arc::ptr_eq(&status, &newest.status);
+            if changed {
+                self.counts.lock().observe(&status);
+                *newest = Snapshot::new(status);
+            }
+            changed
+        });
+        self.newest.borrow().clone()
+    }
+
+    /// The newest status, marked as not fresh if it is too old.
+    pub(super) fn current(&self) -> Arc<Status> {
+        let newest = self.newest();
+        match newest.received.elapsed() > Duration::from_millis(STALE_AFTER_MS) {
+            true => newest.marked_stale(),
+            false => newest.status.clone(),
+        }
+    }
+
+    /// The newest status, marked as not fresh whatever its age.
+    pub(super) fn stale(&self) -> Arc<Status> {
+        self.newest().marked_stale()
+    }
+
+    pub(super) fn changes(&self) -> watch::Receiver<Arc<Snapshot>> {
         self.newest.subscribe()
     }
 
-    /// Made once per snapshot, however many look at it.
-    pub(super) fn text(&self, form: Form) -> Arc<str> {
-        let of = self.newest.borrow().0.clone();
-        let current = self.current();
-        let slot = if form == Form::Json { &self.json } else { &self.tree };
-        let mut slot = slot.lock();
-        if let Some(made) = slot.as_ref()
-            && Arc::ptr_eq(&made.of, &of)
-            && made.fresh == current.fresh
-        {
-            return made.text.clone();
-        }
-        let text = match form {
-            Form::Json => json::text(&current),
-            Form::PageTree => serde_json::to_string(&status_page::tree(&current)),
+    pub(super) async fn text(&self, form: Form) -> Result<Bytes, String> {
+        let cached = match form {
+            Form::Json => &self.json,
+            Form::PageTree => &self.tree,
+            Form::Metrics => &self.metrics,
         };
-        let text: Arc<str> = Arc::from(text.unwrap_or_else(|error| format!("\"{error}\"")));
-        *slot = Some(Made { of, fresh: current.fresh, text: text.clone() });
-        text
+        let requested = self.current();
+        let mut cached = cached.clone().lock_owned().await;
+        let status = self.current();
+        // Without `requested`, a queue of requests would render again for each one once rendering takes
+        // longer than the interval between snapshots.
+        if let Some(rendered) = cached.as_ref()
+            && (Arc::ptr_eq(&rendered.of, &status) || Arc::ptr_eq(&rendered.of, &requested))
+        {
+            return Ok(rendered.text.clone());
+        }
+        let counts = self.counts.lock().clone();
+        let job = move || {
+            let text = Bytes::from(render(form, &status, &counts)?);
+            *cached = Some(Rendered { of: status, text: text.clone() });
+            Ok(text)
+        };
+        tokio::task::spawn_blocking(job).await.map_err(|error| error.to_string())?
     }
 
-    pub(super) fn metrics(&self) -> Result<String, prometheus::Error> {
-        let process = prometheus::process_collector::ProcessCollector::for_self().collect();
+    /// Renders a document that depends on the request and therefore is not cached.
+    pub(super) async fn render_with<T: Send + 'static>(
+        &self,
+        render: impl FnOnce(&Status) -> T + Send + 'static,
+    ) -> Result<T, String> {
+        let turn = self.uncached.clone().lock_owned().await;
         let status = self.current();
-        crate::observe::prometheus::text(&status, &self.counts.lock(), &process)
+        let job = move || {
+            let _turn = turn;
+            render(&status)
+        };
+        tokio::task::spawn_blocking(job).await.map_err(|error| error.to_string())
     }
 }
 
-/// Takes every snapshot until there is nobody to send one.
-pub(super) async fn follow(snapshots: Arc<Snapshots>, mut status: watch::Receiver<Arc<Status>>) {
-    while status.changed().await.is_ok() {
-        let newest = status.borrow_and_update().clone();
-        snapshots.counts.lock().observe(&newest);
-        snapshots.newest.send_replace((newest, Instant::now()));
+fn render(form: Form, status: &Status, counts: &EventCounts) -> Result<String, String> {
+    match form {
+        Form::Json => json::text(status).map_err(|error| error.to_string()),
+        Form::PageTree => {
+            serde_json::to_string(&status_page::tree(status)).map_err(|error| error.to_string())
+        }
+        Form::Metrics => {
+            let process = prometheus::process_collector::ProcessCollector::for_self().collect();
+            crate::observe::prometheus::text(status, counts, &process).map_err(|error| error.to_string())
+        }
+    }
+}
+
+/// Takes in every snapshot until the sender is gone, so that events are counted without any request.
+pub(super) async fn follow(snapshots: Arc<Snapshots>) {
+    let mut source = snapshots.source.clone();
+    while source.changed().await.is_ok() {
+        snapshots.newest();
     }
 }

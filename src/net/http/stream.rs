@@ -2,6 +2,7 @@
 //! can follow. `?view=page` sends what the status page shows instead.
 
 use super::snapshots::{Form, Snapshots};
+use axum::body::Bytes;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use std::convert::Infallible;
@@ -38,18 +39,18 @@ pub(super) fn answer(
 
 async fn feed(snapshots: &Snapshots, form: Form, events: &mpsc::Sender<Result<Event, Infallible>>) {
     let (name, pace) = match form {
-        Form::Json => ("status", Duration::from_millis(200)),
         Form::PageTree => ("page", Duration::from_millis(400)),
+        _ => ("status", Duration::from_millis(200)),
     };
     let mut changes = snapshots.changes();
-    let mut sent: Option<Arc<str>> = None;
+    let mut sent: Option<Bytes> = None;
     loop {
         changes.mark_unchanged();
-        let text = snapshots.text(form);
+        let Ok(text) = snapshots.text(form).await else { return };
         let event = if sent.as_ref() == Some(&text) {
             Event::default().event("pulse").data("{}")
         } else {
-            Event::default().event(name).data(&*text)
+            Event::default().event(name).data(String::from_utf8_lossy(&text))
         };
         sent = Some(text);
         if events.send(Ok(event)).await.is_err() {

@@ -1,0 +1,121 @@
+//! What a sentinel answers just after its start, without its majority, and with many groups.
+
+use super::fleet::{Data, Fleet, GROUP, Plan, field, free_ports};
+use super::wire::Wire;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+use vedette::resp::Reply;
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+fn flags(list: &Reply) -> Vec<String> {
+    let list = list.as_array().unwrap_or_else(|| panic!("not a list: {list:?}"));
+    list.iter().map(|map| field(map, "flags").unwrap()).collect()
+}
+
+#[test]
+fn discovery_waits_for_the_majority_and_flags_what_may_be_out_of_date() {
+    let mut fleet = Fleet::start(&Plan::default());
+    let index = (fleet.leader() + 1) % 3;
+    let port = fleet.sentinels[index].port;
+    let connect = |fleet: &Fleet| {
+        let mut wire = None;
+        fleet.wait("the port is open", PATIENCE, || {
+            wire = Wire::connect(port, PATIENCE);
+            wire.is_some()
+        });
+        wire.unwrap()
+    };
+
+    // A busy machine may need longer than a request waits, so the restart may be repeated.
+    let answered_at_once = (0..5).any(|_| {
+        fleet.sentinels[index].kill();
+        fleet.sentinels[index].start();
+        let mut wire = connect(&fleet);
+        wire.send_raw(format!("SENTINEL MASTERS\r\nSENTINEL MASTER {GROUP}\r\nPING\r\n").as_bytes()).unwrap();
+        let (masters, master) = (wire.receive().unwrap(), wire.receive().unwrap());
+        assert_eq!(wire.receive().unwrap().as_str(), Some("PONG"), "replies keep their order");
+        let fresh = |map: &Reply| field(map, "vedette-fresh").as_deref() == Some("yes");
+        masters.as_array().is_some_and(|list| list.len() == 1 && fresh(&list[0])) && fresh(&master)
+    });
+    assert!(answered_at_once, "{}", fleet.logs());
+
+    fleet.await_ready(2);
+    let mut wire = connect(&fleet);
+    for other in (0..3).filter(|other| *other != index) {
+        fleet.sentinels[other].kill();
+    }
+    fleet.wait("it names no master", PATIENCE, || fleet.named_by(&fleet.sentinels[index]).is_none());
+    assert_eq!(flags(&wire.call(&["SENTINEL", "MASTERS"]).unwrap()), ["s_down,master,disconnected"]);
+    let replicas = flags(&wire.call(&["SENTINEL", "REPLICAS", GROUP]).unwrap());
+    assert_eq!(replicas.iter().filter(|flags| flags.starts_with("s_down,slave,disconnected")).count(), 2);
+    let master = wire.call(&["SENTINEL", "MASTER", GROUP]).unwrap();
+    assert!(master.error().is_some_and(|text| text.starts_with("NOQUORUM")), "{master:?}");
+}
+
+#[test]
+fn config_set_takes_settings_of_every_scope_at_once() {
+    let fleet = Fleet::start(&Plan::default());
+    let port = fleet.sentinels[(fleet.leader() + 1) % 3].port;
+    let ask = |line: &str| {
+        Wire::connect(port, PATIENCE).unwrap().call(&line.split(' ').collect::<Vec<_>>()).unwrap()
+    };
+    let value = |name: &str| field(&ask(&format!("SENTINEL CONFIG GET {name}")), name).unwrap();
+    let values = || ["resolve-hostnames", "sentinel-user", "loglevel"].map(value);
+
+    let before = values();
+    let taken = fleet.sentinels[fleet.leader()].port;
+    let refused =
+        ask(&format!("SENTINEL CONFIG SET resolve-hostnames no loglevel warning announce-port {taken}"));
+    assert!(refused.error().is_some_and(|text| text.contains("another sentinel")), "{refused:?}");
+    assert_eq!(values(), before, "a refusal changes nothing");
+
+    let reply = ask("SENTINEL CONFIG SET resolve-hostnames no loglevel warning sentinel-user ops");
+    assert!(reply.is_ok(), "{reply:?}");
+    fleet.wait("every setting has changed", PATIENCE, || values() == ["no", "ops", "warning"]);
+}
+
+/// More groups than one turn of the loop reads, and a master that is watched by its host name.
+#[test]
+fn http_shows_every_group_and_knows_a_host_name_by_its_ip_address() {
+    let mut fleet = Fleet::launch(&Plan { data: Data::Stock, nodes: 1, ..Plan::default() });
+    let master = fleet.data[0].port;
+    let file = fleet.dir.path().join("sentinel-1.yaml");
+    let text = std::fs::read_to_string(&file).unwrap();
+    let http = text.lines().find_map(|line| line.strip_prefix("http: ")).unwrap().to_owned();
+    for sentinel in &mut fleet.sentinels {
+        sentinel.kill();
+    }
+    // These groups only have to exist.
+    let unused = free_ports(1)[0];
+    let port = fleet.sentinels[0].port;
+    let mut text = format!(
+        "id: 1\nbind: 127.0.0.1\nport: {port}\nhttp: {http}\ndir: {}\npeers: [{{ id: 1, address: '127.0.0.1:{port}' }}]\n\
+         masters:\n  - {{ name: named, address: 'localhost:{master}', quorum: 1 }}\n",
+        fleet.dir.path().join("alone").display()
+    );
+    for n in 2..=70 {
+        text.push_str(&format!("  - {{ name: g{n}, address: '127.0.0.{n}:{unused}', quorum: 1 }}\n"));
+    }
+    std::fs::write(&file, text).unwrap();
+    fleet.sentinels[0].start();
+
+    let get = |path: &str| {
+        let mut stream = TcpStream::connect(&http).ok()?;
+        stream.set_read_timeout(Some(PATIENCE)).ok()?;
+        stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).ok()?;
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).ok().map(|_| answer)
+    };
+    fleet.wait("the master is offered by its IP address", PATIENCE, || {
+        get(&format!("/master/named?address=127.0.0.1:{master}")).is_some_and(|text| text.contains(" 200 OK"))
+    });
+    let other = get(&format!("/master/named?address=127.0.0.2:{master}")).unwrap();
+    assert!(other.contains("is not the master") && other.contains("x-vedette-certain: yes"), "{other}");
+    fleet.wait("every group is in the status once", PATIENCE, || {
+        get("/status.json").is_some_and(|text| text.matches("\"sync_quorum\"").count() == 70)
+    });
+    let metrics = get("/metrics").unwrap();
+    assert_eq!(metrics.lines().filter(|line| line.starts_with("vedette_group_epoch{")).count(), 70);
+}
