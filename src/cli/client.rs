@@ -68,19 +68,28 @@ impl Client {
 
     /// Sends one command and waits for its reply; an error reply is a failure.
     pub(super) fn call(&mut self, words: &[&str]) -> Result<Reply, Failure> {
+        self.exchange(words, false)
+    }
+
+    /// The same for a command whose reply may take several seconds.
+    pub(super) fn call_slow(&mut self, words: &[&str]) -> Result<Reply, Failure> {
+        self.exchange(words, true)
+    }
+
+    fn exchange(&mut self, words: &[&str], slow: bool) -> Result<Reply, Failure> {
         let mut bytes = Vec::new();
         encode::command(&mut bytes, words);
         self.stream
             .write_all(&bytes)
             .and_then(|()| self.stream.flush())
             .map_err(|error| self.broken(&error))?;
-        match self.read()? {
+        match self.read(slow)? {
             Reply::Error(text) => Err(self.explain(&text, words)),
             reply => Ok(reply),
         }
     }
 
-    fn read(&mut self) -> Result<Reply, Failure> {
+    fn read(&mut self, slow: bool) -> Result<Reply, Failure> {
         let started = Instant::now();
         loop {
             if !self.heard && self.waiting.first() == Some(&TLS_ALERT) {
@@ -101,6 +110,8 @@ impl Client {
                 Ok(0) => return Err(self.broken(&ErrorKind::UnexpectedEof.into())),
                 Ok(count) => self.waiting.extend_from_slice(&chunk[..count]),
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) if slow && matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
+                }
                 Err(error) => return Err(self.broken(&error)),
             }
         }

@@ -5,6 +5,7 @@ use super::events::{self, Teller};
 use super::{Failure, SentinelOptions, print};
 use crate::model::Address;
 use crate::model::event::EventKind;
+use crate::model::status::FAILOVER_GIVEN_UP;
 use crate::model::status::{GroupStatus, Status};
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
@@ -74,7 +75,12 @@ pub(super) fn run(options: &FailoverOptions) -> Result<(), Failure> {
         words.push("FORCE".to_owned());
     }
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    client.call(&words)?;
+    // A switchover that began and was undone is reported below, with its events.
+    if let Err(failure) = client.call_slow(&words)
+        && !failure.message.contains(FAILOVER_GIVEN_UP)
+    {
+        return Err(failure);
+    }
     if options.at.is_some() {
         return print(format!("{name}: agreed; cancel it with: vedette failover {name} --cancel\n"));
     }

@@ -111,6 +111,9 @@ impl Status {
 /// and no outage.
 pub const REPLICA_AWAY: &str = "replica-away";
 
+/// In the error reply to a `SENTINEL FAILOVER` that began and was undone.
+pub(crate) const FAILOVER_GIVEN_UP: &str = "the failover was given up";
+
 /// The phase of a failover in which clients use the new master already, as Redis names it.
 pub const PUBLISHED: &str = "reconf_slaves";
 

@@ -87,6 +87,7 @@ impl Sentinel {
             self.told = event.id;
             let exit = if replayed { None } else { self.crash_after(event.kind) };
             self.told_of(&event);
+            self.failover_replies.note(&event);
             actions.push(Action::Emit { event, replayed });
             actions.extend(exit);
         }
@@ -124,7 +125,11 @@ impl Sentinel {
             self.update_webhooks(&entry.decisions, actions);
         }
         if let Some((asked_in, asker)) = self.pending.remove(&index) {
-            self.answer(asker, (asked_in != term).then_some(UNKNOWN_FATE), actions);
+            if asked_in == term {
+                self.answer_applied(now.mono, asker, &entry.decisions, actions);
+            } else {
+                self.answer(asker, Some(UNKNOWN_FATE), actions);
+            }
         }
     }
 

@@ -7,7 +7,7 @@ use super::ledger::Phase;
 use super::objective::Verdict;
 use super::registry::{Complaint, Instance};
 use super::situation::{Lack, Situation};
-use super::subjective;
+use super::{refusals, subjective};
 use crate::model::Address;
 
 impl Work<'_> {
@@ -51,6 +51,10 @@ impl Work<'_> {
         }
         if master.refuses_login() {
             return Situation::MasterRefusesUs;
+        }
+        let refused: Vec<String> = refusals::sentences(self.group, true).collect();
+        if !refused.is_empty() {
+            return Situation::CommandRefused(refused.join(" "));
         }
         if self.group.confirm {
             return Situation::Confirming;

@@ -64,6 +64,8 @@ pub struct Facts {
     /// Only the full INFO reports it.
     pub connected_clients: Option<u64>,
     pub bundled: Option<Bundled>,
+    /// Seconds since the last acknowledgement of each replica that is listed as online.
+    replica_lags: Vec<u64>,
     /// Older ones take one section at most.
     takes_sections: bool,
 }
@@ -97,6 +99,11 @@ impl Facts {
         self.replicas.iter().any(|listed| listed.address == *replica)
     }
 
+    /// How many online replicas have acknowledged within this many seconds.
+    pub(crate) fn replicas_with_lag_up_to(&self, lag_s: u64) -> usize {
+        self.replica_lags.iter().filter(|lag| **lag <= lag_s).count()
+    }
+
     pub fn follows(&self, master: &Address) -> bool {
         self.master.as_ref() == Some(master)
     }
@@ -128,7 +135,7 @@ impl Facts {
         }
     }
 
-    /// A stock server that read its append-only file has its keys, and an offset of 0.
+    /// A stock server that read its append-only file has its keys, and its offset is read as 0.
     pub fn is_empty(&self) -> bool {
         !self.holds_data() && (self.bundled.is_some() || self.keys == 0)
     }

@@ -92,7 +92,6 @@ impl Sentinel {
         let Some(own) = self.groups.get_mut(group) else { return false };
         let facts = self.registry.get(address).and_then(Instance::current);
         let generation = self.registry.get(address).map_or(0, |instance| instance.generation);
-        own.refusals.note(address, request, reply);
         match request {
             Request::Lease { .. } if self.bugs.any_stamp_counts => {
                 own.lease.believe(now, address, generation, reply);
@@ -111,7 +110,7 @@ impl Sentinel {
                 }
             }
             Request::ReadMinReplicas | Request::SetMinReplicas { .. } | Request::SetMinReplicasLag { .. } => {
-                own.min_replicas.answered(address, generation, reply);
+                own.min_replicas.answered(now, address, generation, reply);
             }
             // Believed when INFO shows it.
             _ => {}
@@ -328,6 +327,8 @@ impl Work<'_> {
             if self.hold.is_some() {
                 self.settle_hold(verdict);
             }
+            // A refused command may be the reason why the group does not get further.
+            self.tell_refusals();
             return;
         }
         self.tell_health(verdict);

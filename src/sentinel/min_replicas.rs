@@ -44,34 +44,38 @@ pub(super) struct MinReplicasBook {
     read_at: Option<Instant>,
     /// Seen to be what was agreed: what differs later was set by somebody else.
     verified: Option<MinReplicas>,
-    refused: bool,
+    /// Nothing is read or set for a while after a refusal.
+    refused_at: Option<Instant>,
+    /// The master pings its replicas less often than every second.
+    pings_seldom: bool,
     /// When a server was last given back its own: not again before that is agreed.
     given_back: BTreeMap<Address, Instant>,
 }
 
 impl MinReplicasBook {
     /// The answer to CONFIG GET, or the refusal of either.
-    pub fn answered(&mut self, from: &Address, generation: u64, reply: &Reply) {
+    pub fn answered(&mut self, now: Instant, from: &Address, generation: u64, reply: &Reply) {
         if self.of.as_ref() != Some(&(from.clone(), generation)) {
             return;
         }
         if reply.error().is_some() {
-            self.refused = true;
+            self.refused_at = Some(now);
         } else if let Some(shown) = read(reply) {
             self.shown = Some(shown);
+            self.pings_seldom = value(reply, "repl-ping-replica-period").is_some_and(|seconds| seconds > 1);
         }
     }
 }
 
-/// Pairs of name and value, in any order.
+/// From pairs of name and value, in any order.
+fn value(reply: &Reply, name: &str) -> Option<u64> {
+    let pair = reply.as_array()?.chunks_exact(2).find(|pair| pair[0].as_str() == Some(name))?;
+    pair[1].as_str()?.parse().ok()
+}
+
 fn read(reply: &Reply) -> Option<MinReplicas> {
-    let items = reply.as_array()?;
-    let value = |name: &str| {
-        let pair = items.chunks_exact(2).find(|pair| pair[0].as_str() == Some(name))?;
-        pair[1].as_str()?.parse::<u64>().ok()
-    };
-    let count = usize::try_from(value("min-replicas-to-write")?).ok()?;
-    Some(MinReplicas { count, lag_s: value("min-replicas-max-lag")? })
+    let count = usize::try_from(value(reply, "min-replicas-to-write")?).ok()?;
+    Some(MinReplicas { count, lag_s: value(reply, "min-replicas-max-lag")? })
 }
 
 /// What is to be set, given what is wanted and what the operator had.
@@ -131,9 +135,15 @@ impl Work<'_> {
             let given_back = std::mem::take(&mut book.given_back);
             *book = MinReplicasBook { of, given_back, ..MinReplicasBook::default() };
         }
-        if book.refused {
+        if book.refused_at.is_some_and(|at| self.now.since(at) < READ_EVERY) {
             return;
         }
+        // Without writes, pings are all that shows a replica that its master lives (P5), and the default period of 10 s
+        // is longer than down-after.
+        if std::mem::take(&mut book.pings_seldom) {
+            self.send(&master, Request::SetPingPeriod);
+        }
+        let book = &mut self.own.min_replicas;
         let pace = if book.shown.is_some() { READ_EVERY } else { READ_AGAIN };
         if book.read_at.is_none_or(|at| self.now.since(at) >= pace) {
             book.read_at = Some(self.now);
@@ -193,12 +203,12 @@ impl Work<'_> {
             facts.is_some_and(|facts| facts.follows(&self.group.master) && facts.link_up)
         };
         let streaming = set.members.keys().filter(|address| streams(address)).count();
-        // A replica's link is up before its master counts it (its next round, 100 ms later), and
-        // a master that counts none refuses writes. By number, since it may list another name of it.
-        let master = self.registry.get(&self.group.master).and_then(Instance::current);
-        let counted = master.map_or(0, |facts| facts.replicas.iter().filter(|listed| listed.online).count());
-        let streaming = streaming.min(counted);
+        // A master counts a replica only once it is online and has acknowledged recently, and refuses writes while it
+        // counts too few. By number, since it may list the replica under another name.
         let lag_s = self.group.settings.down_after_ms.div_ceil(1000) + LAG_SPARE_S;
+        let master = self.registry.get(&self.group.master).and_then(Instance::current);
+        let counted = master.map_or(0, |facts| facts.replicas_with_lag_up_to(lag_s - LAG_SPARE_S));
+        let streaming = streaming.min(counted);
         (streaming.min(set.quorum), lag_s)
     }
 
@@ -276,13 +286,13 @@ mod tests {
             text("2"),
         ]);
         let mut book = MinReplicasBook { of: Some((address.clone(), 3)), ..MinReplicasBook::default() };
-        book.answered(&address, 2, &reply);
+        book.answered(Instant::ZERO, &address, 2, &reply);
         assert_eq!(book.shown, None);
-        book.answered(&address, 3, &Reply::Array(vec![text("min-replicas-to-write")]));
-        assert_eq!((book.shown, book.refused), (None, false));
-        book.answered(&address, 3, &reply);
+        book.answered(Instant::ZERO, &address, 3, &Reply::Array(vec![text("min-replicas-to-write")]));
+        assert_eq!((book.shown, book.refused_at), (None, None));
+        book.answered(Instant::ZERO, &address, 3, &reply);
         assert_eq!(book.shown, Some(pair(2, 10)));
-        book.answered(&address, 3, &Reply::Error("NOPERM".into()));
-        assert!(book.refused);
+        book.answered(Instant::ZERO, &address, 3, &Reply::Error("NOPERM".into()));
+        assert!(book.refused_at.is_some());
     }
 }

@@ -87,6 +87,7 @@ pub struct Sentinel {
     pub(super) pending: BTreeMap<u64, (u64, Asker)>,
     pub(super) forwarded: BTreeMap<u64, (SessionId, Instant)>,
     pub(super) next_forward: u64,
+    pub(super) failover_replies: super::switchover::replies::FailoverReplies,
     /// Commands that wait for a leader, oldest first.
     pub(super) held: VecDeque<Held>,
     pub(super) unreadable: Option<String>,

@@ -95,6 +95,7 @@ impl Sentinel {
             }
         }
         self.tend_held(now, actions);
+        self.answer_failovers(now.mono, actions);
     }
 
     fn higher_feature_level(&self) -> Option<Decision> {

@@ -1,71 +1,126 @@
-//! Commands that a data server does not take from us: its ACL gives our user too little, or it knows them by other
-//! names. Nothing would ever come of a failover there, so an operator hears of it, once for each server and command,
-//! and again when it is over. Has never heard of what the commands are for.
+//! Commands that a data server refuses: its ACL lacks a right, it knows the command by another name, or the command
+//! fails there. Each is reported once per server and command, with the remedy, and tried again at intervals. The report
+//! ends when the command works or is no longer needed.
+
+mod reasons;
 
 use super::lead::Work;
+use super::ledger::Group;
 use super::registry::{Complaint, Instance};
 use super::request::Request;
 use crate::model::Address;
 use crate::model::event::EventKind;
 use crate::resp::Reply;
 use crate::stdx::time::{Duration, Instant};
+use reasons::{LOGIN, Outcome, subject};
 use std::collections::BTreeMap;
 
-const PATIENCE_MAX: Duration = Duration::from_secs(30);
+const LOGIN_GRACE_MAX: Duration = Duration::from_secs(30);
+/// `ACL SETUSER` takes effect on open connections, so nothing tells us of it.
+const CHECK_EVERY: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
-    /// How each server took each command last, by the right that it needs: what is missing, if anything is.
-    by_right: BTreeMap<(Address, &'static str), Option<String>>,
-    /// Servers that do not let us in at all.
+    /// The last outcome at each server, by ACL right: the text of the refusal, or `None` if the command was accepted.
+    outcomes: BTreeMap<Address, BTreeMap<&'static str, Option<String>>>,
+    /// Servers that do not accept our login.
     shut_out_since: BTreeMap<Address, Instant>,
+    checked_at: Option<Instant>,
 }
-
-/// Stands for all of them: who does not let us in takes none.
-const ALL: &str = "ping";
 
 impl Refusals {
     pub fn note(&mut self, address: &Address, request: &Request, reply: &Reply) {
         let Some(right) = request.right() else { return };
-        let error = reply.error().unwrap_or_default().to_ascii_lowercase();
-        let missing = if error.starts_with("noperm") {
-            Some(format!("{} not permitted: its user there needs +{right}", subject(right)))
-        } else if error.starts_with("err unknown") {
-            Some(format!("{} unknown there: rename-commands is to say its name", subject(right)))
-        } else {
-            None
-        };
-        self.by_right.insert((address.clone(), right), missing);
+        match reasons::outcome(right, reply) {
+            Outcome::Accepted => {
+                self.record(address, right, None);
+                // UNPAUSE has no form that changes nothing. If it is still refused, the next switchover shows that.
+                if matches!(request, Request::CheckRight { right: "client|pause", .. }) {
+                    self.record(address, "client|unpause", None);
+                }
+            }
+            Outcome::Refused(text) => self.record(address, right, Some(text)),
+            Outcome::Unknown => {}
+        }
     }
 
-    /// Whether it lets us in at all. A password that is being changed may differ for a moment.
-    fn note_access(&mut self, address: &Address, why: Option<String>, now: Instant, patience: Duration) {
+    fn record(&mut self, address: &Address, right: &'static str, refusal: Option<String>) {
+        // Every INFO reply passes here, so the address is copied only once.
+        match self.outcomes.get_mut(address) {
+            Some(outcomes) => _ = outcomes.insert(right, refusal),
+            None => _ = self.outcomes.insert(address.clone(), BTreeMap::from([(right, refusal)])),
+        }
+    }
+
+    /// A password that is being changed may differ for a moment, so a refused login counts only after `grace`.
+    fn note_login(&mut self, address: &Address, why: Option<String>, now: Instant, grace: Duration) {
         let Some(why) = why else {
             if self.shut_out_since.remove(address).is_some() {
-                self.by_right.insert((address.clone(), ALL), None);
+                self.record(address, LOGIN, None);
             }
             return;
         };
         let since = *self.shut_out_since.entry(address.clone()).or_insert(now);
-        if now.since(since) >= patience {
-            self.by_right.insert((address.clone(), ALL), Some(format!("{} {why}", subject(ALL))));
+        if now.since(since) >= grace {
+            self.record(address, LOGIN, Some(format!("{} {why}", subject(LOGIN))));
         }
     }
 
     /// Why this server cannot be told whom to follow.
     pub fn of_moving(&self, address: &Address) -> Option<&str> {
-        self.by_right.get(&(address.clone(), "slaveof"))?.as_deref()
+        self.outcomes.get(address)?.get("slaveof")?.as_deref()
     }
 }
 
-/// `config|get` as it is typed, and marked as the subject of an event's text.
-fn subject(right: &str) -> String {
-    format!("#command {}", right.replace('|', " ").to_ascii_uppercase())
+/// One sentence for each committed refusal. With `essential`, only those that prevent supervision or failover.
+pub(super) fn sentences(group: &Group, essential: bool) -> impl Iterator<Item = String> {
+    group.refusing.iter().filter_map(move |(address, text)| {
+        // A refused login has a situation of its own.
+        let right = reasons::right_of(text).filter(|right| *right != LOGIN)?;
+        (reasons::is_essential(right) == essential)
+            .then(|| format!("At {address}: {}.", text.trim_start_matches("#command ")))
+    })
 }
 
 impl Work<'_> {
     pub(super) fn tell_refusals(&mut self) {
-        let patience = self.group.settings.down_after().min(PATIENCE_MAX);
+        self.note_logins();
+        self.check_refused_commands();
+        let group = self.group;
+        self.own.refusals.outcomes.retain(|address, _| group.knows(address));
+        let mut news = Vec::new();
+        for (address, text) in &group.refusing {
+            let Some(right) = reasons::right_of(text) else { continue };
+            let last = self.own.refusals.outcomes.get(address).and_then(|outcomes| outcomes.get(right));
+            if !self.needs_right(address, right) || last.is_some_and(|last| last.as_ref() != Some(text)) {
+                news.push((address.clone(), EventKind::CommandObeyed, text.clone()));
+            }
+        }
+        for (address, outcomes) in &self.own.refusals.outcomes {
+            for (right, refusal) in outcomes {
+                let Some(text) = refusal.clone().filter(|_| self.needs_right(address, right)) else {
+                    continue;
+                };
+                if !group.refusing.contains(&(address.clone(), text.clone())) {
+                    news.push((address.clone(), EventKind::CommandRefused, text));
+                }
+            }
+        }
+        for (address, kind, text) in news {
+            self.flag(&address, kind, text);
+        }
+    }
+
+    fn needs_right(&self, address: &Address, right: &str) -> bool {
+        let is_master = *address == self.group.master;
+        match right {
+            "config|get" | "config|set" => is_master && self.group.settings.manage_min_replicas,
+            _ => true,
+        }
+    }
+
+    fn note_logins(&mut self) {
+        let grace = self.group.settings.down_after().min(LOGIN_GRACE_MAX);
         for address in self.group.instances() {
             let instance = self.registry.get(address);
             let why = match instance.and_then(|instance| instance.complaint) {
@@ -77,23 +132,44 @@ impl Work<'_> {
                 Some(Complaint::Tls(fault)) => Some(format!("not sent: there is no TLS session with it: {fault}")),
                 _ => None,
             };
-            self.own.refusals.note_access(address, why, self.now, patience);
+            // A leader before this one may have reported it.
+            if why.is_none() && instance.is_some_and(|instance| instance.up() && instance.served) {
+                self.own.refusals.record(address, LOGIN, None);
+            }
+            self.own.refusals.note_login(address, why, self.now, grace);
         }
-        let mut news = Vec::new();
-        for ((address, right), missing) in &self.own.refusals.by_right {
-            let begins = format!("{} ", subject(right));
-            let told =
-                self.group.refusing.iter().filter(|(of, text)| of == address && text.starts_with(&begins));
-            let told: Vec<&String> = told.map(|(_, text)| text).collect();
-            let over = told.iter().filter(|text| Some(**text) != missing.as_ref());
-            news.extend(over.map(|text| (address.clone(), EventKind::CommandObeyed, (*text).clone())));
-            if let Some(missing) = missing.as_ref().filter(|missing| !told.contains(missing)) {
-                news.push((address.clone(), EventKind::CommandRefused, missing.clone()));
+    }
+
+    /// Commands that are sent regularly anyway (INFO, PUBLISH, CONFIG GET, VEDETTE) need no check.
+    fn check_refused_commands(&mut self) {
+        let group = self.group;
+        let checked_at = &mut self.own.refusals.checked_at;
+        if group.refusing.is_empty() || group.failover.is_some() {
+            *checked_at = None;
+            return;
+        }
+        if self.now.since(*checked_at.get_or_insert(self.now)) < CHECK_EVERY {
+            return;
+        }
+        *checked_at = Some(self.now);
+        for (address, text) in &group.refusing {
+            let is_well = |instance: &Instance| instance.served && instance.complaint.is_none();
+            if !self.registry.get(address).is_some_and(is_well) {
+                continue;
+            }
+            match reasons::right_of(text) {
+                Some("config|rewrite") if self.has_agreed_role(address) => _ = self.write_role(address),
+                Some(right) => _ = reasons::check(right).is_some_and(|check| self.send(address, check)),
+                None => {}
             }
         }
-        for (address, kind, text) in news {
-            self.flag(&address, kind, text);
-        }
+    }
+
+    /// Its present role is the one that its configuration file should have.
+    fn has_agreed_role(&self, address: &Address) -> bool {
+        let facts = self.registry.get(address).and_then(Instance::current);
+        let master = &self.group.master;
+        facts.is_some_and(|facts| if address == master { facts.is_master() } else { facts.follows(master) })
     }
 }
 
@@ -102,30 +178,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_names_the_command_and_the_missing_right() {
+    fn a_refusal_lasts_until_the_command_is_accepted() {
         let (mut refusals, address) = (Refusals::default(), Address::new("h", 1));
         let no = |text: &str| Reply::Error(text.into());
-        refusals.note(
-            &address,
-            &Request::Freeze,
-            &no("NOPERM User s has no permissions to run the 'slaveof' command"),
-        );
+        let denied = no("NOPERM User s has no permissions to run the 'slaveof' command");
+        refusals.note(&address, &Request::Freeze, &denied);
         let said = "#command SLAVEOF not permitted: its user there needs +slaveof";
         assert_eq!(refusals.of_moving(&address), Some(said));
-        refusals.note(
-            &address,
-            &Request::ReplicaOfNoOne,
-            &no("ERR unknown command 'SLAVEOF', with args beginning with: "),
-        );
+        refusals.note(&address, &Request::ReplicaOfNoOne, &no("ERR unknown command 'SLAVEOF', with args"));
         assert!(refusals.of_moving(&address).is_some_and(|said| said.contains("rename-commands")));
-        refusals.note(&address, &Request::ReplicaOfNoOne, &Reply::Simple("OK".into()));
+        refusals.note(&address, &Request::Freeze, &no("LOADING Redis is loading the dataset in memory"));
+        assert!(refusals.of_moving(&address).is_some());
+        let check = reasons::check("slaveof").unwrap();
+        refusals.note(&address, &check, &no("ERR value is not an integer or out of range"));
         assert_eq!(refusals.of_moving(&address), None);
-        // It may, and has no file: no right is missing.
-        refusals.note(
-            &address,
-            &Request::RewriteConfig,
-            &no("ERR The server is running without a config file"),
-        );
-        assert!(refusals.by_right.values().all(Option::is_none));
     }
 }

@@ -73,7 +73,7 @@ pub enum Request {
     Disconnect {
         subscribers: bool,
     },
-    /// Stock: both settings below; each is set by a command of its own, for servers before Redis 7.
+    /// Stock: reads both settings below and the ping period, with one pattern for servers before Redis 7.
     ReadMinReplicas,
     SetMinReplicas {
         count: usize,
@@ -88,6 +88,13 @@ pub enum Request {
         group: String,
         epoch: Epoch,
     },
+    /// Stock: ping the replicas every second.
+    SetPingPeriod,
+    /// A form of a command that needs `right` and changes nothing. It shows whether the right was granted.
+    CheckRight {
+        right: &'static str,
+        words: &'static [&'static str],
+    },
 }
 
 impl Request {
@@ -97,7 +104,7 @@ impl Request {
         Address::new("127.0.0.1", 1)
     }
 
-    /// The right without which a stock server's ACL refuses this, for what its absence costs (docs/security.md).
+    /// The ACL right that this needs. docs/security.md says what its absence costs.
     pub fn right(&self) -> Option<&'static str> {
         Some(match self {
             Request::Freeze | Request::ReplicaOf { .. } | Request::ReplicaOfNoOne => "slaveof",
@@ -107,7 +114,13 @@ impl Request {
             Request::ResumeWrites => "client|unpause",
             Request::KillScript => "script|kill",
             Request::ReadMinReplicas => "config|get",
-            Request::SetMinReplicas { .. } | Request::SetMinReplicasLag { .. } => "config|set",
+            Request::SetMinReplicas { .. } | Request::SetMinReplicasLag { .. } | Request::SetPingPeriod => {
+                "config|set"
+            }
+            Request::Info => "info",
+            Request::Hello { .. } => "publish",
+            Request::CheckRight { right, .. } => right,
+            order if order.is_bundled_order() => "vedette",
             _ => return None,
         })
     }
@@ -203,7 +216,11 @@ impl Request {
                 let kind = if *subscribers { "pubsub" } else { "normal" };
                 vec!["CLIENT".into(), "KILL".into(), "TYPE".into(), kind.into()]
             }
-            Request::ReadMinReplicas => vec!["CONFIG".into(), "GET".into(), "min-replicas-*".into()],
+            Request::ReadMinReplicas => vec!["CONFIG".into(), "GET".into(), "*-replica*".into()],
+            Request::SetPingPeriod => {
+                ["CONFIG", "SET", "repl-ping-replica-period", "1"].map(String::from).into()
+            }
+            Request::CheckRight { words, .. } => words.iter().map(|word| (*word).to_owned()).collect(),
             Request::SetMinReplicas { count } => {
                 vec!["CONFIG".into(), "SET".into(), "min-replicas-to-write".into(), count.to_string()]
             }

@@ -97,6 +97,8 @@ pub enum Situation {
     /// The master has still to take its epoch.
     Confirming,
     LeaseLost,
+    /// A server refuses a command without which it cannot be supervised or promoted; whole sentences.
+    CommandRefused(String),
 }
 
 impl Situation {
@@ -129,6 +131,7 @@ impl Situation {
         "held",
         "confirming",
         "lease-lost",
+        "command-refused",
     ];
 
     pub fn name(&self) -> &'static str {
@@ -160,6 +163,7 @@ impl Situation {
             Situation::Held(_) => "held",
             Situation::Confirming => "confirming",
             Situation::LeaseLost => "lease-lost",
+            Situation::CommandRefused(_) => "command-refused",
         }
     }
 
@@ -230,6 +234,9 @@ impl Situation {
             Situation::Refused(reason) => format!("A failover is needed and refused: {reason}."),
             Situation::FailingOver(cause) => format!("A failover is under way (cause: {}).", cause.name()),
             Situation::Held(reason) => format!("Held back: {reason}."),
+            Situation::CommandRefused(sentences) => {
+                format!("A server refuses a command that a failover needs. {sentences}")
+            }
             Situation::Confirming => "The master keeps its role and is being told its new epoch.".into(),
             Situation::LeaseLost => "The master is not vouched for and refuses writes.".into(),
         }

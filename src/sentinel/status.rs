@@ -7,6 +7,7 @@ use super::fleet_settings::FleetSettings;
 use super::ledger::{Group, Pause};
 use super::node::Sentinel;
 use super::policy::Guard;
+use super::refusals;
 use super::registry::{Instance, Registry};
 use super::scripts::Script;
 use super::servers::naming;
@@ -73,6 +74,11 @@ fn sentence(group: &Group, registry: &Registry, situation: &Situation) -> String
         if let Some(error) = registry.get(address).and_then(Instance::current).and_then(|f| f.apply_error()) {
             text.push_str(&format!(" {address} acknowledges nothing: {error}."));
         }
+    }
+    let essential =
+        refusals::sentences(group, true).filter(|_| !matches!(situation, Situation::CommandRefused(_)));
+    for refusal in essential.chain(refusals::sentences(group, false)) {
+        text.push_str(&format!(" {refusal}"));
     }
     let quorum = group.sync_set().quorum;
     if quorum > 1 && group.settings.policy.sync_quorum.is_none() {

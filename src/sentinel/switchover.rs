@@ -7,6 +7,8 @@
 //! long as it goes, and that of `failover` from where it does not. Has never heard of links, clocks or disks.
 
 mod handover;
+mod paused_master;
+pub(super) mod replies;
 mod standby;
 
 use super::command::Command;
@@ -25,6 +27,7 @@ use super::wish::Wish;
 use crate::model::{Address, Offset};
 use crate::resp::Reply;
 use crate::stdx::time::{Duration, Instant};
+use paused_master::StreamWatch;
 
 /// How long writes may wait before everything is undone, when the operator names no other time.
 const PAUSE_LIMIT: Duration = Duration::from_secs(2);
@@ -41,10 +44,11 @@ pub(super) struct Planned {
     /// Since when writes may wait.
     stopped_since: Option<Instant>,
     pause_sent_at: Option<Instant>,
-    /// The master said that it holds writes back.
+    /// When the master answered the request to hold writes back.
     paused_at: Option<Instant>,
-    /// It said that it will not.
+    /// It refused to, with this error. It then takes writes until it is fenced or frozen.
     refusal: Option<String>,
+    stream: StreamWatch,
     /// All that the stopped master has, and since when that is known.
     goal: Option<(Offset, Instant)>,
     fenced: bool,
@@ -55,9 +59,9 @@ pub(super) struct Planned {
 impl Planned {
     /// The answer to the request to hold writes back.
     pub fn paused(&mut self, now: Instant, reply: &Reply) {
-        match reply.error() {
-            None => self.paused_at = self.paused_at.or(Some(now)),
-            Some(error) => self.refusal = Some(error.chars().take(200).collect()),
+        if self.paused_at.is_none() {
+            self.paused_at = Some(now);
+            self.refusal = reply.error().map(|error| error.chars().take(200).collect());
         }
     }
 
@@ -68,7 +72,7 @@ impl Planned {
 
     /// Writes may wait because of this switchover.
     pub fn may_be_paused(&self) -> bool {
-        !self.began_here || self.pause_sent_at.is_some()
+        self.refusal.is_none() && (!self.began_here || self.pause_sent_at.is_some())
     }
 
     /// The master was not told to give up its role.
@@ -97,6 +101,11 @@ impl Work<'_> {
     pub(super) fn switch_over(&mut self, failover: &Failover, conduct: &mut Conduct) -> bool {
         let master = self.group.master.clone();
         let gone = !self.can_hand_over();
+        if conduct.planned.reign_goes_on() && self.is_paused_entirely(conduct) {
+            conduct.planned.unplanned = gone;
+            self.hang_up_master();
+            return !gone;
+        }
         let Some(standby) = &failover.standby else {
             conduct.planned.unplanned |= gone && (failover.cause == Cause::Forced || self.has_lost_master());
             if conduct.planned.unplanned {
@@ -106,7 +115,9 @@ impl Work<'_> {
             conduct.planned.began_here = self.own.inherited != Some(failover.epoch);
             if gone {
                 if self.now.since(conduct.since) > failover.pause_limit() {
-                    let reason = format!("{master} does not answer, and a quorum does not find it down");
+                    let reason = format!(
+                        "{master} does not answer, and a quorum does not find it down; FORCE replaces it all the same"
+                    );
                     self.abort(failover, conduct, AbortKind::RolledBack, reason);
                 }
                 return true;
@@ -122,10 +133,12 @@ impl Work<'_> {
         }
         if let Some(at) = conduct.planned.told_at {
             if self.now.since(at) > PROMOTION_LIMIT {
+                let why = self.own.refusals.of_moving(&standby.address);
                 let reason = format!(
-                    "{} did not become master within {} ms",
+                    "{} did not become master within {} ms{}",
                     standby.address,
-                    PROMOTION_LIMIT.as_millis()
+                    PROMOTION_LIMIT.as_millis(),
+                    why.map_or_else(String::new, |why| why.replace("#command", ":"))
                 );
                 self.abort(failover, conduct, AbortKind::ReplicaTimeout, reason);
             } else {
@@ -138,13 +151,14 @@ impl Work<'_> {
             let stopped =
                 conduct.planned.goal.is_some() && (!self.group.bundled || conduct.handed_over.is_some());
             let late = self.now.since(since) > failover.pause_limit();
-            if late || conduct.planned.refusal.is_some() || (gone && !stopped) {
+            if late || (gone && !stopped) {
                 conduct.planned.unplanned = true;
                 return false;
             }
         }
-        if let Some(refusal) = &conduct.planned.refusal {
-            let reason = format!("{master} does not hold writes back: {refusal}");
+        let cannot_move = |address| Some((address, self.own.refusals.of_moving(address)?));
+        if let Some((address, why)) = cannot_move(&standby.address).filter(|_| !self.group.bundled) {
+            let reason = format!("at {address}: {}", why.trim_start_matches("#command "));
             self.abort(failover, conduct, AbortKind::RolledBack, reason);
             return true;
         }
@@ -175,6 +189,12 @@ impl Work<'_> {
 
     fn why_late(&self, failover: &Failover, standby: &StandBy, conduct: &Conduct) -> String {
         let limit = failover.pause_limit().as_millis();
+        let master = &self.group.master;
+        if let Some(refusal) = conduct.planned.refusal.as_ref().filter(|_| conduct.handed_over.is_none()) {
+            let other =
+                self.own.refusals.of_moving(master).unwrap_or_default().trim_start_matches("#command");
+            return format!("{master} did not stop taking writes within {limit} ms: {refusal}{other}");
+        }
         match (conduct.planned.goal, conduct.planned.paused_at) {
             (Some((goal, _)), _) => {
                 let had = self.registry.get(&standby.address).and_then(Instance::current).map(|f| f.offset);
@@ -185,7 +205,7 @@ impl Work<'_> {
                 )
             }
             (None, _) => {
-                format!("{} did not say within {limit} ms that it holds writes back", self.group.master)
+                format!("{master} did not say within {limit} ms that it holds writes back")
             }
         }
     }
@@ -197,7 +217,8 @@ impl Work<'_> {
         if self.own.is_being_told() {
             self.next = self.next.min(self.now + ASK_WHO_KNOWS);
         } else if failover.cause.planned() && !conduct.planned.released {
-            conduct.planned.released = self.send(old, Request::ResumeWrites);
+            conduct.planned.released =
+                conduct.planned.refusal.is_some() || self.send(old, Request::ResumeWrites);
             if conduct.planned.released && !self.group.bundled {
                 self.own.demoted.insert(old.clone(), self.now);
                 self.ask(old);

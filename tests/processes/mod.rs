@@ -15,6 +15,7 @@ mod mistakes;
 mod newest_copy;
 mod patience;
 mod rebuilt;
+mod refusals;
 mod replace;
 mod scripts;
 mod situations;

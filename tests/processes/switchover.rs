@@ -12,20 +12,20 @@ use vedette::resp::Reply;
 
 /// What a client that writes without WAIT was told.
 #[derive(Default)]
-struct Told {
-    acknowledged: BTreeSet<u64>,
+pub(super) struct Told {
+    pub acknowledged: BTreeSet<u64>,
     /// Neither OK nor READONLY.
     strange: Vec<String>,
 }
 
 /// Writes one number after the other at the published address until it is stopped.
-struct PlainWriter {
+pub(super) struct PlainWriter {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<Told>,
 }
 
 impl PlainWriter {
-    fn start(sentinels: Vec<u16>) -> Self {
+    pub fn start(sentinels: Vec<u16>) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let ended = stop.clone();
         let thread = std::thread::spawn(move || {
@@ -59,18 +59,18 @@ impl PlainWriter {
         PlainWriter { stop, thread }
     }
 
-    fn finish(self) -> Told {
+    pub fn finish(self) -> Told {
         self.stop.store(true, Ordering::Relaxed);
         self.thread.join().unwrap()
     }
 }
 
-fn members(port: u16) -> BTreeSet<u64> {
+pub(super) fn members(port: u16) -> BTreeSet<u64> {
     let reply = Wire::connect(port, PATIENCE).and_then(|mut wire| wire.call(&["SMEMBERS", "plain"])).unwrap();
     reply.as_array().unwrap().iter().filter_map(|m| m.as_str()?.parse().ok()).collect()
 }
 
-fn writes(port: u16) -> Option<u64> {
+pub(super) fn writes(port: u16) -> Option<u64> {
     Wire::once(port, &["SCARD", "plain"])?.as_integer().map(|count| count as u64)
 }
 

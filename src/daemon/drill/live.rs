@@ -6,6 +6,7 @@ use super::conduct::{Hand, Order, Progress, conduct};
 use super::{CALL_DEADLINE, CONNECT_DEADLINE, Field, witness};
 use crate::model::Address;
 use crate::model::drill::{Scenario, Scorecard};
+use crate::model::status::FAILOVER_GIVEN_UP;
 use crate::net::client::Trouble;
 use crate::resp::Reply;
 use std::time::Duration;
@@ -104,7 +105,8 @@ pub(super) async fn switchover(field: &Field, to: Option<&Address>) -> Result<()
     for sentinel in &field.sentinels {
         let Ok(mut client) = field.to_sentinel(sentinel, CONNECT_DEADLINE).await else { continue };
         match client.call(&words, CALL_DEADLINE * 6).await {
-            Ok(Reply::Error(text)) => why = text,
+            // One that began and was undone is judged by its events, and must not be asked for again.
+            Ok(Reply::Error(text)) if !text.contains(FAILOVER_GIVEN_UP) => why = text,
             Ok(_) => return Ok(()),
             Err(trouble) => why = trouble.to_string(),
         }

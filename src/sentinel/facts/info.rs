@@ -25,6 +25,8 @@ impl Facts {
             |field| info.get(field).filter(|id| id.bytes().any(|b| b != b'0')).and_then(ReplId::parse);
         let own_offset = info.offset("master_repl_offset").unwrap_or(0);
         let offset = match role {
+            // Redis 8 restores the offset from the AOF manifest, but not the replication ID that it belongs to.
+            Role::Master if has_no_stream(&info) && replid("master_replid2").is_none() => 0,
             Role::Master => own_offset,
             Role::Replica => info.offset("slave_repl_offset").unwrap_or(own_offset),
         };
@@ -44,6 +46,8 @@ impl Facts {
             // Whole seconds, cut down.
             None => seconds.map(|seconds| Duration::from_secs(seconds + 1)),
         };
+        let listed = listed(&info);
+        let replica_lags = listed.iter().filter(|(replica, _)| replica.online).map(|(_, lag)| *lag).collect();
         Some(Facts {
             asked_at,
             generation,
@@ -68,7 +72,8 @@ impl Facts {
                 .or_else(|| info.number("replica_priority"))
                 .unwrap_or(100),
             is_announced: info.get("replica_announced") != Some("0"),
-            replicas: listed(&info),
+            replicas: listed.into_iter().map(|(replica, _)| replica).collect(),
+            replica_lags,
             keys,
             forgets_history: info.get("aof_enabled") == Some("1")
                 || info.get("redis_version").is_some_and(old),
@@ -89,8 +94,15 @@ impl Facts {
     }
 }
 
-/// `slave0:ip=10.0.0.2,port=6379,state=online,offset=1,lag=0`
-fn listed(info: &Info<'_>) -> Vec<Listed> {
+/// A stock server with an append-only file that has no replication backlog.
+fn has_no_stream(info: &Info<'_>) -> bool {
+    info.get("aof_enabled") == Some("1")
+        && info.get("repl_backlog_active") == Some("0")
+        && info.get("vedette_role").is_none()
+}
+
+/// Each replica with its lag in seconds, from `slave0:ip=10.0.0.2,port=6379,state=online,offset=1,lag=0`.
+fn listed(info: &Info<'_>) -> Vec<(Listed, u64)> {
     let line = |(name, value): (&str, &str)| {
         let number = name.strip_prefix("slave")?;
         if number.is_empty() || !number.bytes().all(|b| b.is_ascii_digit()) {
@@ -104,7 +116,8 @@ fn listed(info: &Info<'_>) -> Vec<Listed> {
         };
         let address = format!("{}:{}", bracketed(field("ip")?), field("port")?).parse().ok()?;
         let state = field("state");
-        Some(Listed { address, online: state == Some("online"), awaiting: state == Some("awaiting") })
+        let lag = field("lag").and_then(|lag| lag.parse().ok()).unwrap_or(0);
+        Some((Listed { address, online: state == Some("online"), awaiting: state == Some("awaiting") }, lag))
     };
     info.fields().filter_map(line).take(LISTED_MAX).collect()
 }

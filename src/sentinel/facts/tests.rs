@@ -109,3 +109,22 @@ fn strange_text_is_no_fact() {
     let facts = Facts::read(odd, Instant::ZERO, 1).unwrap();
     assert_eq!((facts.master, facts.replicas.len()), (None, 0));
 }
+
+#[test]
+fn an_offset_restored_from_the_aof_manifest_is_in_no_history() {
+    let read = |more: &str| {
+        let text = format!("role:master\r\naof_enabled:1\r\nmaster_repl_offset:5211\r\ndb0:keys=3\r\n{more}");
+        Facts::read(&text, Instant::ZERO, 1).unwrap()
+    };
+    let restarted = read("repl_backlog_active:0\r\n");
+    assert_eq!((restarted.offset, restarted.holds_data(), restarted.is_empty()), (0, false, false));
+    assert_eq!(read("repl_backlog_active:1\r\n").offset, 5211);
+}
+
+#[test]
+fn a_replica_that_stopped_acknowledging_is_listed_but_not_counted() {
+    let text = "role:master\r\nslave0:ip=h,port=1,state=online,offset=9,lag=6\r\n\
+                slave1:ip=h,port=2,state=online,offset=9,lag=1\r\nslave2:ip=h,port=3,state=wait_bgsave,offset=0,lag=0\r\n";
+    let facts = Facts::read(text, Instant::ZERO, 1).unwrap();
+    assert_eq!((facts.replicas.len(), facts.replicas_with_lag_up_to(2)), (3, 1));
+}

@@ -102,6 +102,7 @@ impl Sentinel {
             pending: BTreeMap::new(),
             forwarded: BTreeMap::new(),
             next_forward: 1,
+            failover_replies: Default::default(),
             held: VecDeque::new(),
             unreadable: None,
             webhooks: Reports::default(),

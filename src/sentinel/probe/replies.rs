@@ -35,6 +35,9 @@ impl Sentinel {
         let Some(asked) = instance.asked.drain(..=at).next_back() else { return };
         instance.answered_at = Some(now);
         let group = instance.group.clone();
+        if let Some(own) = self.groups.get_mut(&group) {
+            own.refusals.note(address, &asked.request, reply);
+        }
         let mut news;
         match asked.request {
             Request::Ping => {

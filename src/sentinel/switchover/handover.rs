@@ -11,6 +11,7 @@ use crate::sentinel::lead::Work;
 use crate::sentinel::ledger::{Failover, StandBy};
 use crate::sentinel::registry::Instance;
 use crate::sentinel::request::Request;
+use crate::sentinel::successor::Frozen;
 use crate::stdx::time::Duration;
 use std::collections::BTreeMap;
 
@@ -27,6 +28,11 @@ pub(super) struct Taken {
     bundled: bool,
 }
 
+/// A stock master that could not be paused is frozen instead.
+fn is_master_or_frozen(facts: &Facts) -> bool {
+    facts.is_master() || facts.follows(&Request::frozen_master())
+}
+
 impl Work<'_> {
     /// Writes wait at the master; then it says what it has.
     pub(super) fn stop_writes(&mut self, failover: &Failover, conduct: &mut Conduct) {
@@ -36,7 +42,9 @@ impl Work<'_> {
         // PUBLISH waits like a write, and everything on its connection behind it.
         let hello = master.awaits(|request| matches!(request, Request::Hello { .. }));
         let due = planned.pause_sent_at.is_none_or(|at| self.now.since(at) >= PAUSE_AGAIN);
-        if due && !hello && !planned.fenced {
+        if hello {
+            self.unblock_master_link();
+        } else if due && !planned.fenced && planned.refusal.is_none() {
             let length = failover.pause_limit() + PROMOTION_LIMIT + PAUSE_SPARE;
             if self.send(&address, Request::PauseWrites { ms: length.as_millis() as u64 }) {
                 planned.pause_sent_at = Some(self.now);
@@ -48,7 +56,7 @@ impl Work<'_> {
         }
         let facts = self.registry.get(&address).and_then(|master| master.since(paused_at));
         // One that restarted meanwhile holds nothing back.
-        match facts.filter(|facts| facts.run_id == self.group.run_id && facts.is_master()) {
+        match facts.filter(|facts| facts.run_id == self.group.run_id && is_master_or_frozen(facts)) {
             Some(facts) => planned.goal = Some((facts.offset, self.now)),
             None => {
                 let asked = |master: &Instance| {
@@ -87,7 +95,10 @@ impl Work<'_> {
     /// A stopped master that is bundled is fenced as well: whatever happens, it acknowledges nothing
     /// in its old reign. True when no more is to be waited for.
     pub(super) fn silenced(&mut self, failover: &Failover, conduct: &mut Conduct) -> bool {
-        if !self.group.bundled || self.bugs.handover_not_fenced {
+        if !self.group.bundled {
+            return conduct.planned.refusal.is_none() || self.freeze_master(conduct);
+        }
+        if self.bugs.handover_not_fenced {
             return true;
         }
         let Some(handed) = &conduct.handed_over else {
@@ -101,6 +112,29 @@ impl Work<'_> {
         };
         // A process that is not the one that was stopped has handed over nothing.
         Some(&handed.run_id) == self.group.run_id.as_ref()
+    }
+
+    /// Stops a stock master that cannot be paused by making it a replica of nobody. From Redis 7 on it still sends its
+    /// replicas what it has. If the switchover is undone, `thaw_master` gives it its role back. True once its final offset
+    /// is the goal.
+    fn freeze_master(&mut self, conduct: &mut Conduct) -> bool {
+        if conduct.handed_over.is_some() {
+            return true;
+        }
+        let master = self.group.master.clone();
+        let facts = self.registry.get(&master).and_then(Instance::current);
+        let is_frozen =
+            |facts: &&Facts| facts.run_id == self.group.run_id && facts.follows(&Request::frozen_master());
+        if let Some(facts) = facts.filter(is_frozen) {
+            conduct.planned.fenced = true;
+            conduct.planned.goal = Some((facts.offset, self.now));
+            conduct.handed_over = Frozen::from_facts(facts);
+            self.next = self.now;
+        } else if self.due(conduct, &master) {
+            conduct.planned.fenced |= self.send(&master, Request::Freeze);
+            self.ask(&master);
+        }
+        false
     }
 
     pub(super) fn tell_standby(&mut self, failover: &Failover, standby: &StandBy, conduct: &mut Conduct) {
@@ -145,7 +179,8 @@ impl Work<'_> {
             Some(b) => b.role == BundledRole::Master && b.epoch == self.acting_epoch(failover.epoch),
             // Nothing but what it shows tells who made it master: it must hold what the old one had.
             None => {
-                let goal = conduct.planned.goal.is_some_and(|(goal, _)| branched && from >= goal);
+                let stopped = conduct.planned.refusal.is_none() || conduct.handed_over.is_some();
+                let goal = conduct.planned.goal.is_some_and(|(goal, _)| stopped && branched && from >= goal);
                 let old = self.registry.get(&self.group.master).and_then(Instance::current);
                 let yielded = old.is_some_and(|old: &Facts| old.follows(&standby.address));
                 facts.is_master() && (goal || yielded)
@@ -164,7 +199,8 @@ impl Work<'_> {
         taken: Taken,
     ) {
         let old = self.group.master.clone();
-        let still_master = self.registry.get(&old).and_then(Instance::current).is_some_and(Facts::is_master);
+        let still_master =
+            self.registry.get(&old).and_then(Instance::current).is_some_and(is_master_or_frozen);
         // A stock server only waits: before that ends it follows the one that took over.
         if !self.group.bundled && still_master && self.due(conduct, &old) {
             self.send(&old, Request::ReplicaOf { master: standby.address.clone() });

@@ -1,0 +1,196 @@
+//! Servers whose ACL lacks a right, or that somebody else has paused: what still works, and what is reported.
+
+use super::fleet::{Data, Fleet, GROUP, PATIENCE, Plan};
+use super::switchover::{PlainWriter, members, writes};
+use super::wire::Wire;
+use std::time::Duration;
+use vedette::resp::Reply;
+
+fn start(data: Data) -> Fleet {
+    Fleet::start(&Plan { data, down_after_ms: 3000, ..Plan::default() })
+}
+
+fn set_rule(fleet: &Fleet, rule: &str) {
+    for server in &fleet.data {
+        assert!(Wire::once(server.port, &["ACL", "SETUSER", "default", rule]).unwrap().is_ok());
+    }
+}
+
+fn plain_failover(fleet: &Fleet) -> Reply {
+    let mut sentinel = Wire::connect(fleet.sentinels[0].port, PATIENCE).unwrap();
+    sentinel.call(&["SENTINEL", "FAILOVER", GROUP]).unwrap()
+}
+
+fn setting(port: u16, name: &str) -> Option<String> {
+    Wire::once(port, &["CONFIG", "GET", name])?.as_array()?.get(1)?.as_str().map(str::to_owned)
+}
+
+fn switchover_without_the_right_to_pause(data: Data) {
+    let fleet = start(data);
+    let old = fleet.master().unwrap();
+    set_rule(&fleet, "-client|pause");
+    let writer = PlainWriter::start(fleet.sentinels.iter().map(|sentinel| sentinel.port).collect());
+    fleet.wait("the writer gets on", PATIENCE, || writes(old) > Some(50));
+    let reply = plain_failover(&fleet);
+    assert!(reply.is_ok(), "{reply:?}\n{}", fleet.logs());
+    let (new, _) = fleet.await_switch(old, PATIENCE);
+    let before = writes(new);
+    fleet.wait("the writer goes on at the new master", PATIENCE, || writes(new) > before);
+    let acknowledged = writer.finish().acknowledged;
+    assert!(acknowledged.is_subset(&members(new)), "{}", fleet.logs());
+    fleet.await_replicas(new);
+    fleet.wait("the missing right is named", PATIENCE, || {
+        fleet.group_status().summary.contains("+client|pause")
+    });
+}
+
+#[test]
+fn a_stock_master_is_moved_without_the_right_to_pause_it() {
+    switchover_without_the_right_to_pause(Data::Stock);
+}
+
+#[test]
+fn a_bundled_master_is_moved_without_the_right_to_pause_it() {
+    switchover_without_the_right_to_pause(Data::Bundled);
+}
+
+/// As a stop hook does it. The pause has held a hello message of the leader by the time of the failover.
+fn switchover_after_a_pause(data: Data, mode: &str, delay: Duration) {
+    let fleet = start(data);
+    let old = fleet.master().unwrap();
+    fleet.write(old, &["SET", "last", "1"]);
+    if matches!(data, Data::Stock) {
+        fleet.wait("it pings every second", PATIENCE, || {
+            setting(old, "repl-ping-replica-period").as_deref() == Some("1")
+        });
+    }
+    assert!(Wire::once(old, &["CLIENT", "PAUSE", "60000", mode]).unwrap().is_ok());
+    std::thread::sleep(delay);
+    let reply = plain_failover(&fleet);
+    assert!(reply.is_ok(), "{reply:?}\n{}", fleet.logs());
+    let (new, _) = fleet.await_switch(old, PATIENCE);
+    assert_eq!(Wire::once(new, &["GET", "last"]).unwrap().as_str(), Some("1"));
+}
+
+#[test]
+fn a_stock_master_is_moved_after_its_writes_were_paused() {
+    switchover_after_a_pause(Data::Stock, "WRITE", Duration::from_millis(2200));
+}
+
+#[test]
+fn a_bundled_master_is_moved_after_its_writes_were_paused() {
+    switchover_after_a_pause(Data::Bundled, "WRITE", Duration::from_millis(2200));
+}
+
+#[test]
+fn a_stock_master_is_moved_after_all_its_clients_were_paused() {
+    switchover_after_a_pause(Data::Stock, "ALL", Duration::ZERO);
+}
+
+#[test]
+fn a_bundled_master_is_moved_after_all_its_clients_were_paused() {
+    switchover_after_a_pause(Data::Bundled, "ALL", Duration::ZERO);
+}
+
+#[test]
+fn a_failover_that_the_acl_prevents_is_an_error_until_the_right_is_granted() {
+    let fleet = start(Data::Stock);
+    let old = fleet.master().unwrap();
+    set_rule(&fleet, "-slaveof");
+    let reply = plain_failover(&fleet);
+    assert!(reply.error().is_some_and(|error| error.contains("needs +slaveof")), "{reply:?}");
+    fleet.write(old, &["SET", "k", "v"]);
+    fleet.wait("status names it", PATIENCE, || {
+        let group = fleet.group_status();
+        group.situation == "command-refused" && group.summary.contains("needs +slaveof")
+    });
+    set_rule(&fleet, "+slaveof");
+    fleet.wait("the grant is noticed", PATIENCE, || fleet.group_status().situation == "ok");
+    assert!(plain_failover(&fleet).is_ok(), "{}", fleet.logs());
+    fleet.await_switch(old, PATIENCE);
+}
+
+#[test]
+fn refusals_of_a_bundled_group_that_was_never_supervised_are_named() {
+    for right in ["vedette", "info"] {
+        let plan = Plan::default();
+        let mut fleet = Fleet::launch(&plan);
+        // They begin again with empty directories, when the right is gone.
+        fleet.sentinels.iter_mut().for_each(|sentinel| sentinel.kill());
+        for id in 1..=3 {
+            let _ = std::fs::remove_dir_all(fleet.dir.path().join(format!("sentinel-{id}")));
+        }
+        for server in &fleet.data {
+            fleet.wait("the server is up", PATIENCE, || Wire::once(server.port, &["PING"]).is_some());
+        }
+        set_rule(&fleet, &format!("-{right}"));
+        fleet.sentinels.iter_mut().for_each(|sentinel| sentinel.start());
+        fleet.wait("status names the right", PATIENCE, || {
+            let status = Wire::once(fleet.sentinels[0].port, &["SENTINEL", "STATUS"]);
+            status.as_ref().and_then(Reply::as_str).is_some_and(|text| {
+                text.contains(r#""situation":"command-refused""#) && text.contains(&format!("needs +{right}"))
+            })
+        });
+        set_rule(&fleet, &format!("+{right}"));
+        fleet.await_ready(2);
+        fleet.wait("the refusal ends", PATIENCE, || fleet.group_status().situation == "ok");
+    }
+}
+
+#[test]
+fn a_config_right_is_reported_only_while_it_is_missing_and_needed() {
+    let fleet = start(Data::Stock);
+    let is_reported = || fleet.group_status().summary.contains("+config|get");
+    let manage = |value| {
+        fleet.order(fleet.sentinels[0].port, &["SENTINEL", "SET", GROUP, "manage-min-replicas", value])
+    };
+    set_rule(&fleet, "-config|get");
+    fleet.wait("it is reported", PATIENCE, is_reported);
+    assert_eq!(fleet.group_status().situation, "ok");
+    manage("no");
+    fleet.wait("it is no longer needed", PATIENCE, || !is_reported());
+    manage("yes");
+    fleet.wait("it is needed again", PATIENCE, is_reported);
+    set_rule(&fleet, "+config|get");
+    fleet.wait("the grant is noticed", PATIENCE, || !is_reported());
+}
+
+/// The pause hides the master from the sentinels, while its replicas still get its pings.
+#[test]
+fn a_quiet_stock_master_is_not_failed_over_while_its_replicas_hear_it() {
+    let fleet = start(Data::Stock);
+    let master = fleet.master().unwrap();
+    fleet.wait("it pings every second", PATIENCE, || {
+        setting(master, "repl-ping-replica-period").as_deref() == Some("1")
+    });
+    assert!(Wire::once(master, &["CLIENT", "PAUSE", "8000", "ALL"]).unwrap().is_ok());
+    fleet.wait("the sentinels lose it", PATIENCE, || fleet.has_logged("+sdown master"));
+    fleet.wait("it is back", PATIENCE, || {
+        fleet.has_logged("-sdown master") || fleet.has_logged("+try-failover")
+    });
+    assert!(!fleet.has_logged("+try-failover"), "{}", fleet.logs());
+}
+
+#[test]
+fn a_stock_master_takes_every_write_when_its_frozen_replica_returns() {
+    let fleet = Fleet::start(&Plan { data: Data::Stock, nodes: 2, down_after_ms: 1000, ..Plan::default() });
+    let master = fleet.master().unwrap();
+    let needs = |count| setting(master, "min-replicas-to-write").as_deref() == Some(count);
+    fleet.wait("the master needs its replica", PATIENCE, || needs("1"));
+    let replica = fleet.data.iter().find(|server| server.port != master).unwrap();
+    replica.stop();
+    fleet.wait("the master no longer counts it", PATIENCE, || {
+        let info = Wire::once(master, &["INFO", "replication"]);
+        let lag =
+            info.as_ref().and_then(|info| info.as_str()?.split("lag=").nth(1)?.lines().next()?.parse().ok());
+        needs("0") && lag > Some(5_u64)
+    });
+    replica.resume();
+    let mut client = Wire::connect(master, PATIENCE).unwrap();
+    fleet.wait("the master needs its replica again", PATIENCE, || {
+        let is_needed = needs("1");
+        let reply = client.call(&["SET", "k", "v"]).unwrap();
+        assert!(reply.is_ok(), "{reply:?}");
+        is_needed
+    });
+}
