@@ -150,7 +150,9 @@ impl Server {
         }
         if self.hub.pause.is_some() {
             let flags = self.transactions.flags(session.id) | self.flags_of_request(&spec, argv);
-            let exempt = session.class == Class::Replica || spec.name == "client";
+            let exempt = session.class == Class::Replica
+                || spec.name == "client"
+                || self.sentinel_passes_pause(session, spec.name, argv);
             if !exempt && self.hub.is_paused(now.mono, flags & (WRITE | MAY_REPLICATE) != 0) {
                 return Ran::Paused;
             }

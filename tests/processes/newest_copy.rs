@@ -148,3 +148,25 @@ fn a_replica_that_cannot_apply_leaves_the_sync_set_and_says_why() {
     fleet.await_sync_set(&[sound, limited]);
     fleet.wait("its end is reported", PATIENCE, || fleet.has_logged("-replica-apply-error"));
 }
+
+/// Clients that kept its address write to it before any sentinel has looked. That must not make it another
+/// installation's server, which would be left to take writes for good.
+#[test]
+fn an_emptied_master_with_an_append_only_file_is_demoted_although_it_was_written_to() {
+    let mut fleet = Fleet::start(&Plan { append_only: true, down_after_ms: 5000, ..Plan::default() });
+    let old = fleet.master().unwrap();
+    fleet.write(old, &["SET", "kept", "1"]);
+    assert_eq!(Wire::once(old, &["WAIT", "2", "1000"]).and_then(|reply| reply.as_integer()), Some(2));
+    let index = fleet.index_of(old);
+    fleet.sentinels.iter().for_each(|sentinel| sentinel.stop());
+    fleet.data[index].kill();
+    let dir = fleet.dir.path().join(&fleet.data[index].name);
+    std::fs::remove_dir_all(&dir).unwrap();
+    std::fs::create_dir(&dir).unwrap();
+    fleet.data[index].start();
+    fleet.write(old, &["MSET", "a", "1", "b", "2", "c", "3"]);
+    fleet.sentinels.iter().for_each(|sentinel| sentinel.resume());
+    let (new, _) = fleet.await_switch(old, PATIENCE);
+    fleet.await_replicas(new);
+    assert_eq!(Wire::once(old, &["GET", "kept"]).unwrap().as_str(), Some("1"));
+}

@@ -64,6 +64,10 @@ fn switchover_after_a_pause(data: Data, mode: &str, delay: Duration) {
             setting(old, "repl-ping-replica-period").as_deref() == Some("1")
         });
     }
+    // The new period applies from the next connection on.
+    fleet.order(fleet.sentinels[0].port, &["SENTINEL", "DEBUG", "publish-period", "100"]);
+    assert!(Wire::once(old, &["CLIENT", "KILL", "TYPE", "normal"]).is_some());
+    fleet.wait("the sentinels are back", PATIENCE, || fleet.group_status().situation == "ok");
     assert!(Wire::once(old, &["CLIENT", "PAUSE", "60000", mode]).unwrap().is_ok());
     std::thread::sleep(delay);
     let reply = plain_failover(&fleet);
@@ -74,12 +78,12 @@ fn switchover_after_a_pause(data: Data, mode: &str, delay: Duration) {
 
 #[test]
 fn a_stock_master_is_moved_after_its_writes_were_paused() {
-    switchover_after_a_pause(Data::Stock, "WRITE", Duration::from_millis(2200));
+    switchover_after_a_pause(Data::Stock, "WRITE", Duration::from_millis(600));
 }
 
 #[test]
 fn a_bundled_master_is_moved_after_its_writes_were_paused() {
-    switchover_after_a_pause(Data::Bundled, "WRITE", Duration::from_millis(2200));
+    switchover_after_a_pause(Data::Bundled, "WRITE", Duration::from_millis(600));
 }
 
 #[test]

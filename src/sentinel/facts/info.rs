@@ -12,6 +12,9 @@ use crate::stdx::time::{Duration, Instant};
 const SECTIONS: &[&str] = &["server", "persistence", "stats", "replication", "keyspace"];
 const SECTIONS_BUNDLED: &[&str] = &["server", "persistence", "replication", "keyspace", "vedette"];
 
+/// An empty snapshot has 74 to 89 bytes, and SELECT with the shortest write adds more than 40.
+const AOF_WITH_A_KEY_BYTES_MIN: u64 = 110;
+
 impl Facts {
     /// `None` when it names no role: then it is no INFO of a data server.
     pub fn read(text: &str, asked_at: Instant, generation: u64) -> Option<Self> {
@@ -79,7 +82,7 @@ impl Facts {
                 || info.get("redis_version").is_some_and(old),
             untouched: info.number("rdb_changes_since_last_save") == Some(0)
                 && info.number("rdb_saves") == Some(0),
-            began_empty: by_itself.then(|| began_empty(&info, keys)).flatten(),
+            began_empty: by_itself.then(|| began_empty(&info, keys, bundled.is_some())).flatten(),
             connected_clients: info.offset("connected_clients"),
             takes_sections: bundled.is_some()
                 || info.get("redis_version").is_some_and(|version| !old(version)),
@@ -135,11 +138,18 @@ fn keys(info: &Info<'_>) -> u64 {
 
 /// Redis 7 says how many keys it read from a snapshot, and how large the append-only file was that it began with. An
 /// append-only file without a snapshot at its head may say 0 of both: there are more keys than commands then.
-fn began_empty(info: &Info<'_>, keys: u64) -> Option<Duration> {
+///
+/// A bundled server counts all files of its AOF, including the empty snapshot that a new one begins with.
+fn began_empty(info: &Info<'_>, keys: u64, is_bundled: bool) -> Option<Duration> {
     let is = |field: &str, number: i64| info.number(field) == Some(number);
-    let nothing_read = is("rdb_last_load_keys_loaded", 0)
-        && (is("aof_enabled", 0) || is("aof_base_size", 0))
-        && info.offset("total_commands_processed").is_some_and(|commands| keys <= commands);
+    let no_command_replayed = if is_bundled {
+        is("aof_enabled", 0)
+            || info.offset("aof_base_size").is_some_and(|bytes| bytes < AOF_WITH_A_KEY_BYTES_MIN)
+    } else {
+        (is("aof_enabled", 0) || is("aof_base_size", 0))
+            && info.offset("total_commands_processed").is_some_and(|commands| keys <= commands)
+    };
+    let nothing_read = is("rdb_last_load_keys_loaded", 0) && no_command_replayed;
     info.offset("uptime_in_seconds").filter(|_| nothing_read).map(Duration::from_secs)
 }
 

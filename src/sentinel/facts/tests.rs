@@ -128,3 +128,15 @@ fn a_replica_that_stopped_acknowledging_is_listed_but_not_counted() {
     let facts = Facts::read(text, Instant::ZERO, 1).unwrap();
     assert_eq!((facts.replicas.len(), facts.replicas_with_lag_up_to(2)), (3, 1));
 }
+
+#[test]
+fn a_bundled_server_with_a_new_append_only_file_began_empty() {
+    let began_empty = |loaded: u32, bytes: u32| {
+        let text = format!(
+            "uptime_in_seconds:0\r\nrdb_last_load_keys_loaded:{loaded}\r\naof_enabled:1\r\naof_base_size:{bytes}\r\n\
+             role:master\r\ndb0:keys=50\r\nvedette_role:unsupervised\r\nvedette_epoch:0\r\n"
+        );
+        Facts::read(&text, Instant::ZERO, 1).unwrap().began_empty.is_some()
+    };
+    assert_eq!([began_empty(0, 74), began_empty(0, 124), began_empty(1, 81)], [true, false, false]);
+}

@@ -1,7 +1,7 @@
 //! A switchover of a master that somebody else has paused, as the stop hooks of container images do.
 //!
 //! `CLIENT PAUSE ... WRITE` holds our PUBLISH and everything behind it on that connection. `CLIENT PAUSE ... ALL` holds
-//! every command, so the master cannot take part at all.
+//! every command, so a stock master cannot take part at all.
 
 use crate::model::Offset;
 use crate::sentinel::Action;
@@ -12,6 +12,7 @@ use crate::stdx::time::{Duration, Instant};
 
 /// A PUBLISH that is unanswered for this long, beyond two round trips, is taken to be held by a pause.
 const PUBLISH_LIMIT: Duration = Duration::from_millis(100);
+const PUBLISH_LIMIT_MAX: Duration = Duration::from_millis(900);
 /// How long a master must have run without answering or writing before it is taken to be paused.
 const QUIET_MIN: Duration = Duration::from_secs(1);
 /// Bytes of a PING in the replication stream. Every write is longer.
@@ -45,6 +46,7 @@ impl Work<'_> {
     pub(super) fn unblock_master_link(&mut self) {
         let Some(master) = self.master() else { return };
         let limit = PUBLISH_LIMIT + Duration::from_micros(master.probe.round_trip_us.unwrap_or(0)) * 2;
+        let limit = limit.min(PUBLISH_LIMIT_MAX);
         let is_held = master
             .asked
             .iter()

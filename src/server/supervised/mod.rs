@@ -8,6 +8,7 @@ mod call;
 pub mod commands;
 mod drill;
 pub(crate) mod identity;
+mod pause;
 pub mod record;
 
 use crate::model::{Address, Epoch, GroupId, ReplId, vouching};

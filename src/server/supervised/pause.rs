@@ -1,0 +1,19 @@
+//! `CLIENT PAUSE ... ALL` on a supervised server. A stop hook pauses the master and then asks for a switchover, which
+//! needs the master to answer its sentinels.
+
+use crate::server::Server;
+use crate::session::Session;
+
+impl Server {
+    /// None of these commands changes the data set, so the pause keeps its promise.
+    pub(in crate::server) fn sentinel_passes_pause(
+        &self,
+        session: &Session,
+        name: &str,
+        argv: &[&[u8]],
+    ) -> bool {
+        let is_probe = matches!(name, "ping" | "info") && session.name.starts_with("sentinel-");
+        // A sentinel logs in before it names its connection.
+        self.is_supervised() && (is_probe || name == "auth" || self.is_supervision(session, name, argv))
+    }
+}
