@@ -117,7 +117,7 @@ raft:
   election-milliseconds-min: 300
   election-milliseconds-max: 600
 
-# How long a bundled master may acknowledge writes after the last word of the leader.
+# How long a bundled master may acknowledge writes after the last word of the leader. The leader lengthens it on a slow network.
 lease-milliseconds: 500
 
 # When more than this part of all groups lose their master within 30 seconds, automatic failovers are

@@ -33,6 +33,10 @@ impl Follower for Engine {
         self.with(|server, _| server.link_silence_max())
     }
 
+    fn stream_silence_max(&self) -> Duration {
+        self.with(|server, _| server.link_stream_silence_max())
+    }
+
     fn phase(&self, generation: u64, phase: LinkPhase) -> Result<(), LinkFault> {
         self.with(|server, now| server.link_phase(now, generation, phase))
     }

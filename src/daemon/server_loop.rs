@@ -89,7 +89,8 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
     let port_of = |listeners: &[std::net::TcpListener]| {
         listeners.first().and_then(|listener| listener.local_addr().ok()).map_or(0, |at| at.port())
     };
-    let (state, kept) = open_state(&config)?;
+    let (mut state, kept) = open_state(&config)?;
+    state.load_released_role(&mut config.replicaof).map_err(ServerError)?;
     let (server, progress) =
         equip(&config, kept, state.group_id().cloned(), [port_of(&listeners), port_of(&tls_listeners)])?;
     let queue = server.log_queue();
@@ -160,6 +161,12 @@ async fn turn(
     mut loading: Loading,
 ) -> Result<(), ServerError> {
     let mut notifier = if hands.is_supervised { Notifier::from_environment() } else { Notifier::silent() };
+    if let Err(error) = notifier.cover_long_commands(|| cpu_seconds()[0].iter().sum()) {
+        warn!(
+            engine.logger,
+            "cannot start the watchdog thread ({error}): a long command may trigger WatchdogSec"
+        );
+    }
     let mut extended = Instant::ZERO;
     if loading.is_over() {
         notifier.ready("serving");

@@ -5,7 +5,7 @@
 //! the [`StateWriter`], unless the disk stands still.
 
 use crate::disk::state_file::StateFile;
-use crate::model::GroupId;
+use crate::model::{Address, GroupId};
 use crate::server::Input;
 use crate::server::supervised::Record;
 use parking_lot::Mutex;
@@ -22,26 +22,46 @@ pub struct Order {
     pub record: Record,
 }
 
+enum Job {
+    Keep(Order, Option<GroupId>),
+    Release { ticket: u64, master: Option<Address> },
+    ForgetReleasedRole,
+}
+
+impl Job {
+    fn run(self, file: &mut StateFile) -> Option<Input> {
+        match self {
+            Job::Keep(Order { ticket, record }, group_id) => {
+                file.set_group_id(group_id);
+                Some(Input::Kept { ticket, result: file.keep(&record) })
+            }
+            Job::Release { ticket, master } => Some(Input::Kept { ticket, result: file.release(master) }),
+            // No order has ticket 0, so the engine only logs the failure.
+            Job::ForgetReleasedRole => {
+                file.forget_released_role().err().map(|why| Input::Kept { ticket: 0, result: Err(why) })
+            }
+        }
+    }
+}
+
 /// The loop's end of the thread. Orders not begun when it is dropped are neither kept nor answered.
 pub struct StateWriter {
-    orders: Sender<(Order, Option<GroupId>)>,
+    orders: Sender<Job>,
     /// Locked during a write. `None`: given up.
     file: Arc<Mutex<Option<StateFile>>>,
 }
 
 impl StateWriter {
     pub fn start(file: StateFile, tell: impl Fn(Input) + Send + 'static) -> std::io::Result<StateWriter> {
-        let (orders, inbox) = channel();
+        let (orders, inbox) = channel::<Job>();
         let file = Arc::new(Mutex::new(Some(file)));
         let lent = file.clone();
         std::thread::Builder::new().name("state".into()).spawn(move || {
-            for (Order { ticket, record }, group_id) in inbox {
-                let keep = |file: &mut StateFile| {
-                    file.set_group_id(group_id);
-                    file.keep(&record)
-                };
-                let Some(result) = lent.lock().as_mut().map(keep) else { return };
-                tell(Input::Kept { ticket, result });
+            for job in inbox {
+                let Some(outcome) = lent.lock().as_mut().map(|file| job.run(file)) else { return };
+                if let Some(input) = outcome {
+                    tell(input);
+                }
             }
         })?;
         Ok(StateWriter { orders, file })
@@ -49,12 +69,21 @@ impl StateWriter {
 
     /// Never waits. An error: the thread is gone.
     pub fn send(&self, order: Order) -> Result<(), SendError<()>> {
-        self.orders.send((order, None)).map_err(|_| SendError(()))
+        self.orders.send(Job::Keep(order, None)).map_err(|_| SendError(()))
     }
 
     /// Like [`StateWriter::send`], for a server that has a group id.
     pub(crate) fn send_with_group_id(&self, order: Order, group_id: GroupId) -> Result<(), SendError<()>> {
-        self.orders.send((order, Some(group_id))).map_err(|_| SendError(()))
+        self.orders.send(Job::Keep(order, Some(group_id))).map_err(|_| SendError(()))
+    }
+
+    pub(crate) fn release(&self, ticket: u64, master: Option<Address>) {
+        // The thread lives as long as this sender.
+        let _ = self.orders.send(Job::Release { ticket, master });
+    }
+
+    pub(crate) fn forget_released_role(&self) {
+        let _ = self.orders.send(Job::ForgetReleasedRole);
     }
 }
 

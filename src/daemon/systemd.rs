@@ -1,11 +1,37 @@
 //! What a daemon tells systemd: READY, STATUS, WATCHDOG, STOPPING.
 //!
-//! Promises: the watchdog is fed only from the loop that does the work, so a stuck loop is a dead
-//! service; at most every half of `WATCHDOG_USEC` costs a system call; without systemd every call is
+//! Promises: the watchdog is fed every second from the loop that does the work, so a stuck loop is a dead
+//! service, unless [`Notifier::cover_long_commands`] finds the process computing; without systemd every call is
 //! nothing. Has never heard of what the loop does.
 
 use crate::stdx::time::{Duration, Instant};
 use sd_notify::NotifyState;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+/// Frequent beats leave nearly all of `WatchdogSec` for a stall.
+const BEAT_PERIOD_MAX: Duration = Duration::from_secs(1);
+/// A process that computes for longer without a turn of its loop is taken to be stuck.
+const LONG_COMMAND_MAX: Duration = Duration::from_secs(600);
+/// The share of one core from which a process counts as computing. An idle or deadlocked one uses far less.
+const BUSY_SHARE_MIN: f64 = 0.05;
+
+/// Decides, once per beat period, whether to beat in place of a loop that is blocked by a long command.
+#[derive(Debug, Default)]
+struct StallMonitor {
+    beats: u64,
+    cpu_seconds: f64,
+    stalled_for: Duration,
+}
+
+impl StallMonitor {
+    fn should_beat(&mut self, period: Duration, beats: u64, cpu_seconds: f64) -> bool {
+        let is_stalled = std::mem::replace(&mut self.beats, beats) == beats;
+        let used = cpu_seconds - std::mem::replace(&mut self.cpu_seconds, cpu_seconds);
+        self.stalled_for = if is_stalled { self.stalled_for + period } else { Duration::ZERO };
+        is_stalled && used >= period.as_secs_f64() * BUSY_SHARE_MIN && self.stalled_for <= LONG_COMMAND_MAX
+    }
+}
 
 /// The handle a loop owns and calls [`Notifier::beat`] on each turn.
 #[derive(Debug)]
@@ -13,6 +39,7 @@ pub struct Notifier {
     present: bool,
     beat_every: Option<Duration>,
     last_beat: Option<Instant>,
+    beats: Arc<AtomicU64>,
     status: String,
 }
 
@@ -21,15 +48,22 @@ impl Notifier {
     pub fn from_environment() -> Self {
         Notifier {
             present: std::env::var_os("NOTIFY_SOCKET").is_some(),
-            beat_every: sd_notify::watchdog_enabled().map(|whole| whole / 2),
+            beat_every: sd_notify::watchdog_enabled().map(|whole| (whole / 2).min(BEAT_PERIOD_MAX)),
             last_beat: None,
+            beats: Arc::default(),
             status: String::new(),
         }
     }
 
     /// One that tells nobody.
     pub fn silent() -> Self {
-        Notifier { present: false, beat_every: None, last_beat: None, status: String::new() }
+        Notifier {
+            present: false,
+            beat_every: None,
+            last_beat: None,
+            beats: Arc::default(),
+            status: String::new(),
+        }
     }
 
     /// Whether anybody reads what is told.
@@ -56,8 +90,26 @@ impl Notifier {
         let Some(every) = self.beat_every else { return };
         if self.last_beat.is_none_or(|last| now.since(last) >= every) {
             self.last_beat = Some(now);
+            self.beats.fetch_add(1, Relaxed);
             self.tell(&[NotifyState::Watchdog]);
         }
+    }
+
+    /// Keeps the watchdog fed from a thread while the loop is blocked and the process is computing, as during a long
+    /// script or KEYS. A deadlock uses no processor time, and a stopped process stops that thread too.
+    pub(crate) fn cover_long_commands(&self, cpu_seconds: fn() -> f64) -> std::io::Result<()> {
+        let Some(period) = self.beat_every.filter(|_| self.present) else { return Ok(()) };
+        let beats = Arc::downgrade(&self.beats);
+        let watch = move || {
+            let mut monitor = StallMonitor::default();
+            while let Some(count) = beats.upgrade().map(|beats| beats.load(Relaxed)) {
+                if monitor.should_beat(period, count, cpu_seconds()) {
+                    let _ = sd_notify::notify(&[NotifyState::Watchdog]);
+                }
+                std::thread::sleep(period);
+            }
+        };
+        std::thread::Builder::new().name("watchdog".into()).spawn(watch).map(drop)
     }
 
     /// How long the loop may sleep at most: half of what is left to the next due beat would be missed
@@ -89,11 +141,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_blocked_loop_is_covered_only_while_the_process_computes_and_not_for_ever() {
+        let (mut monitor, second) = (StallMonitor::default(), Duration::from_secs(1));
+        assert!(!monitor.should_beat(second, 1, 1.0), "the loop beats by itself");
+        assert!(monitor.should_beat(second, 1, 2.0));
+        assert!(!monitor.should_beat(second, 1, 2.0), "a deadlock");
+        assert!(!monitor.should_beat(LONG_COMMAND_MAX, 1, 600.0), "an endless loop");
+    }
+
+    #[test]
     fn beats_are_spaced_by_half_the_limit() {
         let mut notifier = Notifier {
             present: false,
             beat_every: Some(Duration::from_secs(5)),
             last_beat: None,
+            beats: Arc::default(),
             status: String::new(),
         };
         let mut sent = Vec::new();

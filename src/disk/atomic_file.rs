@@ -58,6 +58,16 @@ fn replace_with(path: &Path, bytes: &[u8], mode: u32, dress: impl Fn(&File) -> i
     Ok(directory.sync_all())
 }
 
+/// Removes the file durably. A missing file is no error.
+pub(crate) fn remove(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        result => result?,
+    }
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
+}
+
 /// The file's bytes, `None` when there is none. More than `bytes_max` are refused.
 pub fn read(path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
     let file = match File::open(path) {

@@ -6,6 +6,7 @@ pub mod claim;
 pub mod config_files;
 pub mod divergent;
 pub mod raft_log;
+mod role_file;
 pub mod snapshot;
 pub mod state_file;
 pub(crate) mod text_file;

@@ -6,7 +6,8 @@
 
 use super::atomic_file;
 use super::claim::Claim;
-use crate::model::GroupId;
+use super::role_file::RoleFile;
+use crate::model::{Address, GroupId};
 use crate::server::supervised::{Record, record};
 use std::path::{Path, PathBuf};
 
@@ -26,6 +27,7 @@ pub struct StateFile {
     claim: Option<Claim>,
     /// Written with every record once it is known.
     group_id: Option<GroupId>,
+    role: RoleFile,
 }
 
 /// The content of a state file.
@@ -38,8 +40,9 @@ impl StateFile {
     /// The file of the server that is to listen on `port` and keeps `data`, and what was kept in it: `None` if nothing ever
     /// was. A file that cannot be understood is an error: to start without it would be to forget an epoch.
     pub fn open(dir: &Path, port: u16, data: String) -> Result<(StateFile, Option<Record>), String> {
-        let mut file =
-            StateFile { path: dir.join(format!("vedette-{port}.state")), data, claim: None, group_id: None };
+        let path = dir.join(format!("vedette-{port}.state"));
+        let role = RoleFile::new(path.with_extension("role"));
+        let mut file = StateFile { path, data, claim: None, group_id: None, role };
         file.claim = claim(&file.path);
         if !file.path.exists()
             && let Some(moved) = file.of_another_port(dir)
@@ -67,6 +70,22 @@ impl StateFile {
         let text = format!("{}{DATA}{}\n", record.encode_with(self.group_id.as_ref()), self.data);
         atomic_file::replace(&self.path, text.as_bytes())
             .map_err(|error| format!("{} cannot be written: {error}", self.path.display()))
+    }
+
+    /// At the start: replaces `replicaof` by the role that was stored at a release, if that still applies.
+    pub(crate) fn load_released_role(&mut self, replicaof: &mut Option<Address>) -> Result<(), String> {
+        self.role.load(replicaof, self.path.exists())
+    }
+
+    /// Ends supervision on the disk. The role is stored first, so a crash in between leaves the server supervised.
+    pub(crate) fn release(&mut self, master: Option<Address>) -> Result<(), String> {
+        self.role.store(master)?;
+        atomic_file::remove(&self.path)
+            .map_err(|error| format!("{} cannot be removed: {error}", self.path.display()))
+    }
+
+    pub(crate) fn forget_released_role(&self) -> Result<(), String> {
+        self.role.remove()
     }
 
     /// The only one here of this data set whose server does not run.

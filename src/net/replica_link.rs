@@ -32,6 +32,10 @@ pub trait Follower: Send + Sync + 'static {
     fn terms(&self, generation: u64) -> Option<Terms>;
     /// A master that says nothing for so long is gone (`repl-timeout`).
     fn silence_max(&self) -> Duration;
+    /// The limit once the stream flows; shorter under supervision.
+    fn stream_silence_max(&self) -> Duration {
+        self.silence_max()
+    }
     fn phase(&self, generation: u64, phase: LinkPhase) -> Result<(), LinkFault>;
     /// The master said no in the handshake; [`Follower::down`] comes after it.
     fn refused(&self, generation: u64, fault: &Fault);

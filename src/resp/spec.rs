@@ -64,7 +64,7 @@ pub const STALE: Flags = 1 << 8;
 pub const NO_MULTI: Flags = 1 << 9;
 /// May run before AUTH.
 pub const NO_AUTH: Flags = 1 << 10;
-/// For sentinels and operators only; never for the default user off loopback.
+/// Meant for sentinels and operators; MONITOR does not show it.
 pub const SUPERVISOR: Flags = 1 << 11;
 
 /// A read that may leave a change behind (PFCOUNT keeps its count), so a pause of writes holds it too.

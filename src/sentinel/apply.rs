@@ -83,6 +83,7 @@ impl Sentinel {
             self.ledger.last_event_id = self.ledger.last_event_id.saturating_sub(1);
         }
         self.commits.applied(index, now.mono);
+        self.release_servers(now.mono, index, &entry.decisions, actions);
         for event in self.ledger.apply(index, &entry) {
             self.told = event.id;
             let exit = if replayed { None } else { self.crash_after(event.kind) };
@@ -125,10 +126,10 @@ impl Sentinel {
             self.update_webhooks(&entry.decisions, actions);
         }
         if let Some((asked_in, asker)) = self.pending.remove(&index) {
-            if asked_in == term {
-                self.answer_applied(now.mono, asker, &entry.decisions, actions);
-            } else {
+            if asked_in != term {
                 self.answer(asker, Some(UNKNOWN_FATE), actions);
+            } else if !self.releases.defer_answer(index, asker) {
+                self.answer_applied(now.mono, asker, &entry.decisions, actions);
             }
         }
     }
@@ -180,7 +181,9 @@ impl Sentinel {
         for instance in gone {
             self.registry.remove(&instance);
             self.schedule.remove(&Timer::Instance(instance.clone()));
-            actions.push(Action::Unwatch { instance });
+            if !self.releases.awaits(&instance) {
+                actions.push(Action::Unwatch { instance });
+            }
         }
         let timer = Timer::Group(name.to_owned());
         if group.is_none() {
@@ -190,6 +193,12 @@ impl Sentinel {
             self.schedule.remove(&timer);
             return;
         };
+        // A server that is monitored again needs a new link.
+        let releasing =
+            group.iter().flat_map(|group| group.instances()).filter(|at| self.releases.awaits(at));
+        for address in releasing.cloned().collect::<Vec<_>>() {
+            self.end_release(&address, actions);
+        }
         self.tell_credentials(name, actions);
         let auth = self.auth_of(name);
         let Some(group) = self.ledger.group(name) else { return };

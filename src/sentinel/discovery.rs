@@ -53,7 +53,7 @@ impl Work<'_> {
                 .zip(master)
                 .is_some_and(|(run_id, master)| !master.lists(self.group.listed_address(address, run_id)))
         };
-        if new.is_empty() {
+        if new.is_empty() || self.must_withdraw_lease_quorum() {
             return;
         }
         let joining = new.len().saturating_sub(self.group.replicas.iter().filter(unlisted_name).count());

@@ -96,7 +96,11 @@ impl Sentinel {
             Request::Lease { .. } if self.bugs.any_stamp_counts => {
                 own.lease.believe(now, address, generation, reply);
             }
-            Request::Lease { .. } => return own.lease.answered(now, address, generation, reply),
+            Request::Lease { quorum, .. } => {
+                let news = own.lease.answered(now, address, generation, reply);
+                let withdrawn = own.lease.quorum_answered(address, *quorum, reply);
+                return news || (withdrawn && self.ledger.group(group).is_some_and(|g| !g.settings.safe()));
+            }
             Request::Fence { epoch, .. } => {
                 let master = self.ledger.group(group).map(|group| &group.master);
                 if let (Some(conduct), Some(facts), Some(master)) = (&mut own.conduct, facts, master) {
@@ -125,6 +129,7 @@ impl Sentinel {
         let (lease, longest) = self.leases();
         let office =
             confirmed_at.filter(|_| may_act).map(|confirmed_at| Office { confirmed_at, lease, longest });
+        let office = office.map(|office| self.extend_lease(now, name, office, actions));
         let failing_over = self.ledger.groups.get(name).is_some_and(Group::failing_over);
         let hook = failing_over.then(|| self.hook_of(name, HookKind::PreFailover)).flatten().cloned();
         self.identify_servers(now.mono, name, actions);
@@ -351,6 +356,7 @@ impl Work<'_> {
             self.hold_replicas(verdict);
             self.fence_emptied_master();
             self.keep_schedule(verdict);
+            self.switch_over_for_shutdown(verdict);
         }
         self.grant_lease();
         if !self.group.failing_over() {

@@ -15,8 +15,10 @@ use super::fleet_settings::LONGEST_LEASE;
 use super::lead::Work;
 use super::ledger::{Group, Phase};
 use super::node::Sentinel;
+use super::registry::Instance;
 use super::relay::Path;
 use super::request::Request;
+use super::shutdown_switchover::SwitchoverRequest;
 use super::{probe, schedule};
 use crate::model::{Address, Epoch, NodeId, vouching};
 use crate::resp::Reply;
@@ -28,6 +30,8 @@ pub(super) const RENEWALS_PER_LEASE: u32 = 4;
 const CALL: &str = "vedette-lease-wanted";
 /// What a master says before a clean shutdown.
 const STOPPING: &str = "vedette-stopping";
+/// What a master repeats while its shutdown waits for a switchover.
+const SWITCHOVER_WANTED: &str = "vedette-switchover-wanted";
 /// One that answers at all does so within this part of a lease, or another way is tried.
 pub(super) fn patience(lease: Duration) -> Duration {
     lease * 3 / 10
@@ -51,9 +55,24 @@ pub(super) struct LeaseBook {
     /// What the master's last answer said: somebody vouches for it, and its replicas do.
     vouched: bool,
     carried: bool,
+    /// The `quorum` of the last LEASE that was sent.
+    quorum_sent: usize,
+    /// The master has confirmed that its replicas do not renew its lease.
+    quorum_withdrawn: bool,
 }
 
 impl LeaseBook {
+    /// When the master last answered a LEASE.
+    pub fn answered_at(&self) -> Option<Instant> {
+        self.stamp.map(|(_, at)| at)
+    }
+
+    /// Notes the answer to a LEASE with this `quorum`. Returns whether it is the first to confirm a withdrawal.
+    pub fn quorum_answered(&mut self, from: &Address, quorum: usize, reply: &Reply) -> bool {
+        let confirms = quorum == 0 && self.quorum_sent == 0 && self.was_told(from) && reply.error().is_none();
+        confirms && !std::mem::replace(&mut self.quorum_withdrawn, true)
+    }
+
     /// Whether this server has said what it was told, and so how long its replicas' word counts for it.
     pub fn was_told(&self, master: &Address) -> bool {
         self.taken.is_some() && self.holder.as_ref().is_some_and(|(address, _)| address == master)
@@ -70,6 +89,8 @@ impl LeaseBook {
             taken: None,
             vouched: false,
             carried: false,
+            quorum_sent: 0,
+            quorum_withdrawn: false,
         }
     }
 
@@ -166,6 +187,7 @@ impl LeaseBook {
         self.taken = None;
         self.vouched = false;
         self.carried = false;
+        self.quorum_withdrawn = false;
         self.next_at = now;
     }
 }
@@ -223,6 +245,39 @@ impl Work<'_> {
         self.send(standby, request);
     }
 
+    /// How many members renew the master's lease together; 0: only sentinels do. In `available` mode any replica may be
+    /// promoted with no other one frozen, so the lease must depend on every replica.
+    fn replica_quorum(&self) -> usize {
+        let members = &self.group.sync_set().members;
+        let is_covered = |address: &Address| {
+            members.contains_key(address)
+                || self.registry.get(address).is_some_and(|i| i.ownership.is_alias())
+        };
+        let is_sound = self.group.settings.safe()
+            || (self.group.replicas.iter().all(is_covered) && !self.master_lists_non_member());
+        if is_sound { self.group.lease_quorum() } else { 0 }
+    }
+
+    fn master_lists_non_member(&self) -> bool {
+        let members = &self.group.sync_set().members;
+        let is_member = |address: &Address| {
+            members.iter().any(|(at, run_id)| self.group.listed_address(at, run_id) == address)
+        };
+        let master = self.master().and_then(Instance::current);
+        master.is_some_and(|facts| facts.replicas.iter().any(|listed| !is_member(&listed.address)))
+    }
+
+    /// In `available` mode a new replica is registered only after the master has stopped relying on the others. It could
+    /// otherwise be promoted while they keep renewing the master's lease.
+    pub(super) fn must_withdraw_lease_quorum(&self) -> bool {
+        self.group.bundled
+            && !self.group.settings.safe()
+            && !self.group.sync_set().members.is_empty()
+            && !self.own.lease.quorum_withdrawn
+            && self.master_is_sound()
+            && self.master_lists_non_member()
+    }
+
     /// Renews the lease of a bundled master that the ledger names and that is as the ledger knows it.
     pub(super) fn grant_lease(&mut self) {
         if !self.group.bundled || self.group.confirm {
@@ -237,13 +292,16 @@ impl Work<'_> {
         }
         let Some(office) = self.office else { return };
         let Some(path) = self.lease_path(office.lease) else { return };
+        let quorum = self.replica_quorum();
         let book = &mut self.own.lease;
         book.go_by(self.now, self.group.master.clone(), path);
         let set = self.group.sync_set();
         let direct = matches!(path, Path::Direct { .. });
         let on_call = direct && vouching::may_be_on_call(office.lease);
         let informed = book.taken.is_some_and(|(version, _)| version == set.version);
-        let calm = on_call && book.carried && informed && !self.own.uneasy && !self.own.urgent;
+        // A master that waits for a switchover takes frequent leases as the sign that a leader is at work.
+        let busy = self.own.uneasy || self.own.urgent || self.own.switchover_request.is_some();
+        let calm = on_call && book.carried && informed && quorum == book.quorum_sent && !busy;
         let usual = office.lease / RENEWALS_PER_LEASE;
         let pace = if calm { probe::calm_pace(self.group, self.ping_period) } else { usual };
         if !calm {
@@ -273,14 +331,14 @@ impl Work<'_> {
             book.end = book.end.max(received + with_margin(length));
         }
         book.owed_since.get_or_insert(self.now);
+        book.quorum_sent = quorum;
+        book.quorum_withdrawn &= quorum == 0;
         let request = Request::Lease {
             group: self.group.name.clone(),
             epoch: self.group.epoch,
             ttl_ms: length.as_millis() as u64,
             echo,
-            // Where a promotion need not meet every majority of the set, its members cannot vouch: the one that
-            // it did not freeze could go on doing so.
-            quorum: if self.group.settings.safe() { set.quorum } else { 0 },
+            quorum,
             version: set.version,
             members: set
                 .members
@@ -311,6 +369,8 @@ impl Sentinel {
     /// counts by what this leader told it.
     pub(super) fn shorter_leases(&self, now: Instant) -> Option<Decision> {
         let (own, longest) = self.leases();
+        let own = own
+            + self.groups.values().map(|group| group.lease_extension.reserved()).max().unwrap_or_default();
         let told = |(name, group): (&String, &Group)| {
             !group.bundled || self.groups.get(name).is_some_and(|own| own.lease.taken.is_some())
         };
@@ -331,6 +391,14 @@ impl Sentinel {
         let Some(own) = self.groups.get_mut(&group) else { return };
         if word == STOPPING && self.ledger.group(&group).is_some_and(|group| group.master == *from) {
             own.stopping = instance.current().and_then(|facts| facts.run_id.clone());
+        }
+        if word == SWITCHOVER_WANTED
+            && self.ledger.group(&group).is_some_and(|group| group.master == *from)
+            && let Some(run_id) = instance.current().and_then(|facts| facts.run_id.clone())
+        {
+            own.switchover_request =
+                Some(SwitchoverRequest::note(own.switchover_request.take(), now, run_id));
+            return self.wake_group(&group, now);
         }
         let stamped = Stamped::of(rest).filter(|_| word == CALL);
         if stamped.is_some_and(|stamped| own.lease.called(now, from, generation, stamped)) {

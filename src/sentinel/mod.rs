@@ -41,6 +41,7 @@
 //! | `rogue` | masters that nobody elected and that have more |
 //! | `standstill` | replicas of a lost stock master, while the limit of failovers holds |
 //! | `tail` | what a replica alone has that may not be master |
+//! | `lease_length`, `shutdown_switchover`, `release` | longer leases on slow networks; a master that shuts down; the servers of a removed group |
 //! | `relay` | a lease by way of another sentinel |
 //! | `servers`, `foreign` | which server answers at an address and whether it belongs to the group; unexplained data |
 //! | `feature_level` | when the fleet may use a newer log version |
@@ -87,6 +88,7 @@ mod last_reign;
 mod last_words;
 mod lead;
 mod lease;
+mod lease_length;
 pub mod ledger;
 mod loss;
 mod maintenance;
@@ -110,6 +112,7 @@ mod reconcile;
 mod refusals;
 pub mod registry;
 mod relay;
+mod release;
 pub mod request;
 mod resetting;
 mod rogue;
@@ -120,6 +123,7 @@ mod script_kill;
 pub mod scripts;
 mod servers;
 pub mod settings;
+mod shutdown_switchover;
 mod silence;
 mod simulated;
 mod situation;

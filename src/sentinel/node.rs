@@ -112,6 +112,7 @@ pub struct Sentinel {
     /// What this node found, until the log has taken it.
     pub(super) drill_card: Option<Box<Scorecard>>,
     pub(super) rehearsal: Rehearsal,
+    pub(super) releases: super::release::Releases,
 }
 
 impl Sentinel {
@@ -146,6 +147,7 @@ impl Sentinel {
             Input::LoginTried { instance, accepted } => self.login_tried(now.mono, &instance, accepted),
             Input::LinkDown { instance, why } => self.link_down(now.mono, &instance, why),
             Input::Replied { instance, request, reply } => {
+                self.release_answered(&instance, request, actions);
                 // Most answers say that all is well, and there are very many. What one calls for is due at once, and is
                 // done together with what the others call for that have arrived.
                 return self.replied(now.mono, &instance, request, &reply, actions);
@@ -169,6 +171,7 @@ impl Sentinel {
         if self.removed {
             return;
         }
+        self.expire_releases(now.mono, actions);
         self.keep_office(now, actions);
         for _ in 0..TURNS_MAX {
             match self.schedule.pop_due(now.mono) {
@@ -187,7 +190,8 @@ impl Sentinel {
         }
         let beat = (self.consensus.role() == Role::Leader).then_some(self.next_beat);
         let held = self.held.front().map(|held| held.until);
-        let answer = self.forwarded.values().map(|(_, at)| *at).chain(held).min();
+        let answer =
+            self.forwarded.values().map(|(_, at)| *at).chain(held).chain(self.releases.next_deadline()).min();
         let webhooks = self.webhooks.due.filter(|_| self.in_office());
         let errands = self.next_errands.filter(|_| self.in_office());
         [self.consensus.next_wakeup(), self.schedule.next(), beat, answer, errands, webhooks]

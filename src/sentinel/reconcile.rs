@@ -117,10 +117,12 @@ impl Work<'_> {
                 all_done &= done || stuck || !reachable || foreign;
             }
             if placed {
-                // Repeating its order gives it the group id.
+                // Repeating its order gives it the group id and the current down-after.
                 let lacks_id =
                     facts.bundled.as_ref().is_some_and(|b| b.takes_group_id && b.group_id.is_none());
-                if lacks_id && self.group.id.is_some() {
+                let down_after_ms = facts.bundled.as_ref().and_then(|b| b.down_after_ms);
+                let outdated = down_after_ms.is_some_and(|ms| ms != self.group.settings.down_after_ms);
+                if outdated || (lacks_id && self.group.id.is_some()) {
                     self.act(&address, self.to_follow(facts));
                 }
                 self.own.corrected.remove(&address);

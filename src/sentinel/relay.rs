@@ -47,7 +47,7 @@ impl Work<'_> {
         let Some((_, path)) = book.holder.as_ref().filter(|(holder, _)| holder == address) else {
             return direct.or_else(|| self.next_relay(None));
         };
-        let answers = book.answers(self.now, patience(lease));
+        let answers = book.answers(self.now, patience(lease) + self.own.lease_extension.wanted());
         match path {
             Path::Direct { generation } => match direct {
                 Some(Path::Direct { generation: now }) if now != *generation => direct,

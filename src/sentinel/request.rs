@@ -95,6 +95,16 @@ pub enum Request {
         right: &'static str,
         words: &'static [&'static str],
     },
+    /// Ends the supervision of a server whose group was removed.
+    Release {
+        group: String,
+        epoch: Epoch,
+    },
+    /// Tells a master that is shutting down not to wait for a switchover.
+    NoSwitchover {
+        group: String,
+        epoch: Epoch,
+    },
 }
 
 impl Request {
@@ -140,6 +150,8 @@ impl Request {
                 | Request::Promote { .. }
                 | Request::Follow { .. }
                 | Request::Supply { .. }
+                | Request::Release { .. }
+                | Request::NoSwitchover { .. }
         )
     }
 
@@ -177,6 +189,12 @@ impl Request {
             Request::ListClients => vec!["CLIENT".into(), "LIST".into(), "TYPE".into(), "normal".into()],
             Request::Supply { group, epoch } => {
                 vec!["VEDETTE".into(), "SUPPLY".into(), group.clone(), epoch.to_string()]
+            }
+            Request::Release { group, epoch } => {
+                vec!["VEDETTE".into(), "RELEASE".into(), group.clone(), epoch.to_string()]
+            }
+            Request::NoSwitchover { group, epoch } => {
+                vec!["VEDETTE".into(), "NOSWITCHOVER".into(), group.clone(), epoch.to_string()]
             }
             Request::Promote { group, epoch } => {
                 vec!["VEDETTE".into(), "PROMOTE".into(), group.clone(), epoch.to_string()]

@@ -66,7 +66,11 @@ impl Work<'_> {
     }
 
     /// Why no switchover can be begun now.
-    fn not_fit_for_switchover(&self, verdict: Verdict, target: Option<&Address>) -> Option<String> {
+    pub(super) fn not_fit_for_switchover(
+        &self,
+        verdict: Verdict,
+        target: Option<&Address>,
+    ) -> Option<String> {
         if self.group.failover.is_some() || self.group.confirm {
             return Some("a failover was under way".to_owned());
         }

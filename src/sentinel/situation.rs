@@ -224,8 +224,8 @@ impl Situation {
                     .into()
             }
             Situation::MasterOfOtherGroup(other) => format!(
-                "The master takes orders for the group '{other}' only: monitor it under that name. To rename a group, stop each \
-                 of its servers and remove its vedette-PORT.state."
+                "The master takes orders for the group '{other}' only: monitor it under that name. To rename a group, send \
+                 VEDETTE RELEASE {other} to each of its servers, or stop each and remove its vedette-PORT.state."
             ),
             Situation::MasterForeign(reason) => format!(
                 "The server at the master's address is not this group's, and clients are not sent there: {reason}."
@@ -238,7 +238,7 @@ impl Situation {
                 format!("A server refuses a command that a failover needs. {sentences}")
             }
             Situation::Confirming => "The master keeps its role and is being told its new epoch.".into(),
-            Situation::LeaseLost => "The master is not vouched for and refuses writes.".into(),
+            Situation::LeaseLost => "The master has no write lease: it holds writes, and refuses them after down-after.".into(),
         }
     }
 }

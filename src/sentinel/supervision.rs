@@ -5,10 +5,12 @@ use super::failover::Conduct;
 use super::fruitless::Inputs;
 use super::identity::Passed;
 use super::lease::LeaseBook;
+use super::lease_length::LeaseExtension;
 use super::loss::Trail;
 use super::maintenance::Countdown;
 use super::min_replicas::MinReplicasBook;
 use super::refusals::Refusals;
+use super::shutdown_switchover::SwitchoverRequest;
 use super::situation::Situation;
 use super::sync_set::Settling;
 use super::testimony::Homecoming;
@@ -39,6 +41,7 @@ pub(super) struct Supervision {
     /// The entry that named the master, and when it was applied here, while others may not have read it.
     pub published: Option<(u64, Instant)>,
     pub lease: LeaseBook,
+    pub lease_extension: LeaseExtension,
     pub conduct: Option<Conduct>,
     /// The last corrective command to each instance.
     pub acts: BTreeMap<Address, Instant>,
@@ -86,6 +89,8 @@ pub(super) struct Supervision {
     pub configured: Vec<Address>,
     /// The process that last announced a clean shutdown.
     pub stopping: Option<RunId>,
+    /// The master is shutting down and waits for a switchover.
+    pub switchover_request: Option<SwitchoverRequest>,
 }
 
 impl Supervision {
@@ -97,6 +102,7 @@ impl Supervision {
             in_flight: None,
             published: None,
             lease: LeaseBook::new(now),
+            lease_extension: LeaseExtension::default(),
             conduct: None,
             acts: BTreeMap::new(),
             settling: Settling::default(),
@@ -126,6 +132,7 @@ impl Supervision {
             takes_loss: false,
             configured,
             stopping: None,
+            switchover_request: None,
         }
     }
 
@@ -165,6 +172,8 @@ impl Supervision {
         self.inherited = None;
         self.unvouched_since = None;
         self.lease.new_term(now, lease);
+        self.lease_extension = LeaseExtension::default();
+        self.switchover_request = None;
     }
 
     /// The next attempt waits, longer each time. Until the end of this one is agreed on it is said again at each

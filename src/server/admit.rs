@@ -4,7 +4,7 @@ use super::Server;
 use super::admin::interface;
 use super::table::{CommandId, Misfit};
 use crate::commands::CommandError;
-use crate::resp::spec::{DENYOOM, Flags, LOADING, NO_AUTH, STALE, SUPERVISOR, WRITE};
+use crate::resp::spec::{DENYOOM, Flags, LOADING, NO_AUTH, STALE, WRITE};
 use crate::session::client::unknown_subcommand;
 use crate::session::{Session, subscribe};
 use crate::stdx::time::Now;
@@ -26,7 +26,7 @@ struct Visitor<'a> {
 type Check = fn(&Visitor<'_>) -> Option<CommandError>;
 
 const CHECKS: &[Check] =
-    &[authenticated, supervisor, loaded, disk_works, may_write, fresh_enough, memory_left, not_listening];
+    &[authenticated, loaded, disk_works, may_write, fresh_enough, memory_left, not_listening];
 
 impl Server {
     /// The command's id, or why it is not run. Queueing in MULTI comes after this.
@@ -113,14 +113,6 @@ pub(super) fn unknown(argv: &[&[u8]]) -> CommandError {
 fn authenticated(visitor: &Visitor<'_>) -> Option<CommandError> {
     (!visitor.session.authenticated && visitor.flags & NO_AUTH == 0)
         .then(|| "NOAUTH Authentication required.".into())
-}
-
-/// Sentinels reach us over loopback or with the password; protected mode may be off, this is not.
-fn supervisor(visitor: &Visitor<'_>) -> Option<CommandError> {
-    let trusted = visitor.session.is_loopback() || visitor.server.hub.auth.is_required();
-    (visitor.flags & SUPERVISOR != 0 && !trusted).then(|| {
-        "NOPERM supervisor commands are for clients on loopback or with the password of requirepass".into()
-    })
 }
 
 /// Nothing stands in the way of everybody: neither the loading of data nor a long script.

@@ -74,6 +74,10 @@ impl Server {
         if !self.blocking.is_empty() {
             self.end_forbidden_waits();
         }
+        // Serving a waiter is a write. The keys stay queued for the tick after the renewal.
+        if self.lacks_lease(now.mono) {
+            return;
+        }
         while let Some((db, key)) = self.blocking.next_ready() {
             let queue = self.blocking.by_key.get(&(db, key.clone()));
             let waiting: Vec<_> = queue.into_iter().flatten().copied().collect();

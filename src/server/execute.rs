@@ -72,9 +72,11 @@ impl Server {
                     lap = end;
                 }
                 Ran::Refused | Ran::NotNow => {}
-                Ran::Paused => {
+                Ran::Paused | Ran::Held => {
                     executed -= 1;
-                    self.hub.wait_for_end_of_pause(id);
+                    if matches!(ran, Ran::Paused) {
+                        self.hub.wait_for_end_of_pause(id);
+                    }
                     stop = Stop::Blocked;
                     break;
                 }
@@ -157,6 +159,9 @@ impl Server {
                 return Ran::Paused;
             }
         }
+        if self.lacks_lease(now.mono) && self.hold_write(session, &spec, argv) {
+            return Ran::Held;
+        }
         let (mark, wrote_before) = (out.len(), self.propagation.writes);
         self.call(now, session, id, argv, out);
         // Scripts are let in and find out by themselves.
@@ -238,7 +243,10 @@ impl Server {
         out: &mut Writer<'_>,
     ) -> Result<(), CommandError> {
         let is_still = self.loading || self.stream_is_held() || self.hub.is_paused(now.mono, true);
-        let keep_expired = self.replication.is_replica() || is_still;
+        // A transaction or script that has begun may write, and a write has to delete an expired key first.
+        let reads_without_lease =
+            self.lacks_lease(now.mono) && !self.propagation.in_exec && self.propagation.capture.is_none();
+        let keep_expired = self.replication.is_replica() || is_still || reads_without_lease;
         let string_bytes_max = match keep_expired {
             // What the master (or the log) allowed itself holds here too.
             true => usize::MAX,
@@ -345,6 +353,8 @@ enum Ran {
     /// EXEC will run it.
     NotNow,
     Paused,
+    /// It waits for the write lease.
+    Held,
 }
 
 /// The command whose purpose it is, in whatever mode a client is.

@@ -22,7 +22,7 @@ impl Server {
         // While clients are paused nothing is to change, so that replicas can catch up.
         let still =
             self.admin.active_expire_off || self.stream_is_held() || self.hub.is_paused(now.mono, true);
-        if self.replication.is_replica() || still {
+        if self.replication.is_replica() || still || self.lacks_lease(now.mono) {
             return;
         }
         let clock = self.scripting.clock();

@@ -75,6 +75,12 @@ impl Gate {
         self.wake();
     }
 
+    /// The server is no longer supervised: replies need no lease.
+    pub(crate) fn open(&self) {
+        self.deadline_us.store(UNSUPERVISED, Ordering::Release);
+        self.wake();
+    }
+
     pub fn is_supervised(&self) -> bool {
         self.deadline_us.load(Ordering::Acquire) != UNSUPERVISED
     }

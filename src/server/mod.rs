@@ -35,12 +35,13 @@ pub mod supervised;
 pub mod table;
 pub mod transaction;
 mod transit;
+mod write_hold;
 
 use crate::commands::{CommandError, Effects};
 use crate::config::Secret;
 use crate::config::server::ServerConfig;
 use crate::config::server::oom::OomConfig;
-use crate::model::{GroupId, RunId};
+use crate::model::{Address, GroupId, RunId};
 use crate::resp::Writer;
 use crate::resp::spec::CommandSpec;
 use crate::session::acl::Order;
@@ -168,6 +169,13 @@ pub enum Action {
     Exit {
         code: u8,
     },
+    /// Remove the state file, and store whom this server follows from now on; told with `Input::Kept`.
+    Release {
+        ticket: u64,
+        master: Option<Address>,
+    },
+    /// REPLICAOF changed the role, so the one stored at a release no longer applies.
+    ForgetReleasedRole,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -280,7 +288,7 @@ impl Server {
     /// Asked once after every batch.
     pub fn is_stirred(&mut self) -> bool {
         let earlier = std::mem::take(&mut self.blocking.stirred) || self.scripting.is_busy();
-        earlier || !self.actions.is_empty() || self.is_evicting()
+        earlier || !self.actions.is_empty() || self.is_evicting() || self.may_end_write_hold()
     }
 
     /// How gladly the kernel is to end it: as configured, and whether as a replica.
@@ -313,6 +321,7 @@ impl Server {
         let config = &self.config.ending;
         let words = if by_interrupt { config.on_interrupt } else { config.on_terminate };
         self.admin.ending.force |= words.force;
-        self.begin_ending(now, words.save, words.now);
+        // A second signal ends the wait for a switchover.
+        self.begin_ending(now, words.save, words.now || self.admin.ending.awaits_switchover());
     }
 }

@@ -18,6 +18,7 @@ impl Server {
             self.blocking.next_deadline(),
             self.hub.pause.as_ref().map(|pause| pause.until),
             self.replication.next_wakeup(),
+            self.replication.write_hold.next_wakeup(),
             self.replication.failover.next_wakeup(now.mono),
             self.admin.snapshot.next_wakeup(now.mono),
             self.aof.waits.next_deadline(),
@@ -47,6 +48,7 @@ impl Server {
         self.hub.end_pause(Some(now.mono));
         self.expire_blocked(now);
         self.tick_replication(now);
+        self.tick_write_hold(now.mono);
         self.tick_snapshot(now);
         self.end_log_waits(now);
         if self.is_evicting() {
@@ -95,6 +97,7 @@ impl Server {
             self.hub.close_where(|session| {
                 session.class == crate::session::Class::Normal
                     && !(session.blocked || session.monitors || self.hub.waits_for_end_of_pause(session.id))
+                    && !self.replication.write_hold.contains(session.id)
                     && now.mono.since(session.last_interaction) > timeout
             });
         }

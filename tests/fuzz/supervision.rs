@@ -1,11 +1,11 @@
-//! The readers of a server's group: its state file, and the reply to `REPLCONF vedette-group`.
+//! The readers of a server's group: its state file, its role file, and the reply to `REPLCONF vedette-group`.
 
 use super::bench::Bench;
 use super::{Target, Verdict};
 use vedette::model::Address;
 use vedette::server::Action;
 use vedette::server::replication::handshake::{Handshake, Outcome};
-use vedette::server::supervised::{Record, Told};
+use vedette::server::supervised::{Record, ReleasedRole, Told};
 use vedette::stdx::Rng;
 
 fn state_file(input: &[u8], _: &mut Rng) -> Verdict {
@@ -15,6 +15,14 @@ fn state_file(input: &[u8], _: &mut Rng) -> Verdict {
             Err("the epoch changed when it was written again".into())
         }
         _ => Ok(()),
+    }
+}
+
+fn role_file(input: &[u8], _: &mut Rng) -> Verdict {
+    let Ok(role) = ReleasedRole::decode(&String::from_utf8_lossy(input)) else { return Ok(()) };
+    match ReleasedRole::decode(&role.encode()) {
+        Ok(again) if again == role => Ok(()),
+        _ => Err("the role changed when it was written again".into()),
     }
 }
 
@@ -45,6 +53,11 @@ fn group_reply(input: &[u8], _: &mut Rng) -> Verdict {
 #[test]
 fn state_files() {
     Target { name: "state_files", mutations: 500, memory_max: 4 << 20, judge: state_file }.run();
+}
+
+#[test]
+fn role_files() {
+    Target { name: "role_files", mutations: 500, memory_max: 4 << 20, judge: role_file }.run();
 }
 
 #[test]

@@ -20,6 +20,7 @@ mod replace;
 mod scripts;
 mod situations;
 mod stock;
+mod supervision;
 mod switchover;
 mod takeover;
 mod under_redis_sentinel;

@@ -186,7 +186,9 @@ fn a_master_that_is_restarted_in_order_keeps_its_role() {
     fleet.write(master, &["SET", "k", "v"]);
     for _ in 0..3 {
         let at = fleet.index_of(master);
-        fleet.data[at].terminate();
+        // Without NOW it would ask for a switchover.
+        Wire::once(master, &["SHUTDOWN", "NOW"]);
+        crate::support::eventually("it has exited", || fleet.data[at].ended().is_some());
         fleet.data[at].start();
         fleet.wait("it serves again", PATIENCE, || {
             Wire::once(master, &["SET", "k", "w"]).is_some_and(|reply| reply.is_ok())

@@ -30,7 +30,10 @@ fn lists(lister: &Process, waiting: &Process) -> bool {
 fn a_lease_at_the_same_epoch_brings_the_id_and_it_survives_a_restart() {
     let mut master = Process::vedette(&[]);
     assert_accepted(&lease(&master, "g", 3, None));
-    assert_eq!(info(&mut master.connect(), "vedette_capabilities").as_deref(), Some("group-id,supply"));
+    assert_eq!(
+        info(&mut master.connect(), "vedette_capabilities").as_deref(),
+        Some("group-id,supply,down-after,release,shutdown-switchover")
+    );
     assert_eq!(info(&mut master.connect(), "vedette_group_id").as_deref(), Some(""));
     assert!(state(&master).starts_with("vedette-state 1\nnode "));
 

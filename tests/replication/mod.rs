@@ -11,9 +11,11 @@ mod migrate;
 mod mixed_groups;
 mod mock_master;
 mod older_masters;
+mod release;
 mod restart;
 mod supervised;
 mod sync;
+mod write_hold;
 
 use super::support::{Process, Wire, eventually};
 use vedette::resp::Reply;

@@ -16,6 +16,9 @@ fn lease(wire: &mut Wire, epoch: u64, ttl_ms: u64, echo: i64, quorum: usize, set
         &quorum.to_string(),
         "1",
         set,
+        // Writes without a lease are refused after this.
+        "DOWNAFTER",
+        "300",
     ];
     let reply = wire.ask(&words);
     let items = reply.as_array().unwrap_or_else(|| panic!("{reply:?}"));

@@ -7,6 +7,7 @@ mod feature_level;
 mod illness;
 mod incidents;
 mod node;
+mod shutdown;
 mod silence;
 mod storm;
 mod world;

@@ -332,7 +332,7 @@ impl World {
         self.carry_out(id, actions);
     }
 
-    fn handle(&mut self, id: u64, input: Input) {
+    pub fn handle(&mut self, id: u64, input: Input) {
         let now = self.moment();
         let mut actions = Vec::new();
         if let Some(sentinel) = self.sentinels.get_mut(&id) {

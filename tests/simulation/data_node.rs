@@ -237,13 +237,15 @@ pub struct DataNode {
     /// CLIENT PAUSE: until when writes wait, and those that do.
     paused_until_us: u64,
     waiting: Vec<(Entry, usize)>,
+    hold: write_lease::WriteHold,
     pub disk_full: bool,
     /// The epoch for which a master was fenced, while it is.
     pub fenced_at: Option<u64>,
     pub bugs: Bugs,
     seed: u64,
     /// Also models key counts and uptime in INFO, the replication ids in an RDB file, chained replicas after a change of
-    /// id, and `vedette-awaits`. Off in ordinary and dense worlds, so that their kept schedules play as recorded.
+    /// id, `vedette-awaits`, held writes and DOWNAFTER. Off in ordinary and dense worlds, so that their kept schedules play as
+    /// recorded.
     pub detailed: bool,
     pub priority: u32,
     /// Entries that a partial sync can reach back; `None`: all of them.
@@ -301,6 +303,7 @@ impl DataNode {
             next_replid: seed * 1000 + 2,
             paused_until_us: 0,
             waiting: Vec::new(),
+            hold: write_lease::WriteHold::default(),
             disk_full: false,
             fenced_at: None,
             bugs,
@@ -392,6 +395,7 @@ impl DataNode {
         self.backlog = false;
         self.stream_heard_us = None;
         self.waiting.clear();
+        self.hold = write_lease::WriteHold::default();
         self.paused_until_us = 0;
         self.fenced_at = None;
         self.told_anew = false;
@@ -472,25 +476,6 @@ impl DataNode {
         }
     }
 
-    /// SET value, then WAIT `wait`: both answered by one [`Output::Written`], or never.
-    pub fn write(&mut self, now_us: u64, value: Entry, wait: usize, out: &mut Vec<Output>) {
-        let refused = match self.role {
-            Role::Master if self.disk_full => Some("MISCONF the disk is full"),
-            Role::Master if now_us < self.vouched_until() => None,
-            Role::Master => Some("READONLY not vouched for"),
-            _ => Some("READONLY You can't write against a read only replica."),
-        };
-        if let Some(text) = refused {
-            out.push(Output::Written { value, result: Err(text) });
-            return;
-        }
-        if now_us < self.paused_until_us {
-            self.waiting.push((value, wait));
-            return;
-        }
-        self.take_write(now_us, value, wait, out);
-    }
-
     /// CLIENT UNPAUSE, or its time is up.
     fn unpause(&mut self, now_us: u64, out: &mut Vec<Output>) {
         self.paused_until_us = 0;
@@ -545,6 +530,7 @@ impl DataNode {
         if self.paused_until_us > 0 && now_us >= self.paused_until_us {
             self.unpause(now_us, out);
         }
+        self.tick_write_hold(now_us, out);
         if self.role == Role::Master {
             let streams = !self.attached.is_empty() && self.failover.is_none();
             if now_us >= self.keepalive_us + KEEPALIVE_US && streams {
@@ -559,8 +545,9 @@ impl DataNode {
         }
         self.part(|_, replica| now_us >= replica.heard_us + REPL_TIMEOUT_US);
         let Role::Replica { master } = self.role.clone() else { return };
+        let silence_max_us = self.stream_silence_max_us();
         let Some(following) = &mut self.following else { return };
-        if following.connected && now_us > following.heard_us + REPL_TIMEOUT_US {
+        if following.connected && now_us > following.heard_us + silence_max_us {
             following.connected = false;
         }
         if !following.connected && now_us >= following.retry_us {

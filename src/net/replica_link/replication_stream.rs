@@ -15,6 +15,8 @@ use tokio::time::Instant;
 /// Until the stream begins, for a second at most. A stock master whose child gave the image away has not noticed yet that
 /// the child is done when the first acknowledgement comes, and sends nothing before the next.
 const FIRST_ACK_PERIOD: Duration = Duration::from_millis(100);
+/// One more wait before a silent link is dropped. After a stall of this process, the master's data is already in the socket.
+const LAST_READ: Duration = Duration::from_millis(100);
 
 /// What the master kept for us during a sync comes at once, and is taken as courteously as the image; for so long at most,
 /// because a replica must keep up.
@@ -48,6 +50,7 @@ impl<F: Follower> Link<'_, F> {
         // How much of a transaction was looked at in vain.
         let mut vain = 0_usize;
         let mut courtesy = Courtesy::begin();
+        let mut is_overdue = false;
         loop {
             // A long transaction is not cut into words again for every piece of it that comes.
             let from = std::mem::take(&mut vain);
@@ -74,15 +77,19 @@ impl<F: Follower> Link<'_, F> {
             tokio::select! {
                 read = wire.stream.read_buf(&mut wire.buffer) => match read {
                     Ok(0) => return Err(fault_of("the master closed the connection")),
-                    Ok(_) => heard = Instant::now(),
+                    Ok(_) => (heard, is_overdue) = (Instant::now(), false),
                     Err(error) => return Err(fault_of(format!("connection lost: {error}"))),
                 },
                 () = tokio::time::sleep_until(next_ack) => {
-                    next_ack = Instant::now() + ack_period(begun.elapsed(), heard > begun);
                     wire.silence_max = self.follower.silence_max();
-                    if heard.elapsed() > wire.silence_max {
-                        return Err(fault_of("the master was silent for repl-timeout"));
+                    let (now, limit) = (Instant::now(), self.follower.stream_silence_max());
+                    if is_overdue {
+                        let name = if limit < wire.silence_max { "down-after" } else { "repl-timeout" };
+                        return Err(fault_of(format!("the master was silent for {name}")));
                     }
+                    let left = limit.saturating_sub(now - heard);
+                    is_overdue = left.is_zero();
+                    next_ack = now + ack_period(now - begun, heard > begun).min(left.max(LAST_READ));
                     self.acknowledge(&mut wire).await?;
                 }
             }

@@ -38,6 +38,14 @@ pub struct Bundled {
     pub can_supply: bool,
     /// Why it cannot apply its master's stream.
     pub apply_error: Option<String>,
+    /// It accepts `DOWNAFTER` in LEASE and FOLLOW.
+    pub(crate) takes_down_after: bool,
+    /// The down-after that it goes by.
+    pub(crate) down_after_ms: Option<u64>,
+    /// It knows `VEDETTE RELEASE`.
+    pub(crate) can_release: bool,
+    /// It is shutting down.
+    pub(crate) stopping: bool,
 }
 
 /// What a returned master kept of what only it had.
@@ -74,6 +82,10 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
         group_id: info.get("vedette_group_id").and_then(GroupId::parse),
         takes_group_id: capable("group-id"),
         can_supply: capable("supply"),
+        takes_down_after: capable("down-after"),
+        down_after_ms: info.offset("vedette_down_after_ms"),
+        can_release: capable("release"),
+        stopping: info.get("vedette_stopping") == Some("1"),
         apply_error: info
             .get("vedette_apply_error")
             .map(|text| text.chars().filter(|c| !c.is_control()).take(ERROR_CHARS_MAX).collect()),

@@ -286,7 +286,8 @@ impl Work<'_> {
         let Some(office) = self.office else { return self.now };
         let by_replicas = conduct.frozen.values().filter_map(|f| f.heard_at).max();
         // It counts by what it was told last, perhaps by another leader.
-        let told = if self.own.lease.was_told(&self.group.master) { office.lease } else { office.longest };
+        let granted = office.lease + self.own.lease_extension.earlier_excess();
+        let told = if self.own.lease.was_told(&self.group.master) { granted } else { office.longest };
         let vouched = by_replicas.map(|at| at + with_margin(vouching::of_replicas(told)));
         self.own.lease.end.max(vouched.unwrap_or(self.now))
     }

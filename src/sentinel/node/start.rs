@@ -81,6 +81,7 @@ impl Sentinel {
             address,
             credentials: Credentials::new(auth),
             bugs: Bugs::default(),
+            releases: Default::default(),
             started_at: now.mono,
             consensus,
             ledger: Ledger::default(),

@@ -37,6 +37,11 @@ pub(in crate::sentinel) fn send(
     let mut argv = if request == Request::Info { info_words(instance, id, now) } else { request.words() };
     if request.is_bundled_order() {
         let bundled = instance.current().and_then(|facts| facts.bundled.as_ref());
+        let sets_timeouts =
+            matches!(request, Request::Lease { .. } | Request::RelayedLease { .. } | Request::Follow { .. });
+        if sets_timeouts && bundled.is_some_and(|b| b.takes_down_after) {
+            argv.extend([b"DOWNAFTER".to_vec(), group.settings.down_after_ms.to_string().into_bytes()]);
+        }
         // Until the ledger has an id, the server's own is repeated: it accepts no order without it.
         let id = bundled.filter(|b| b.takes_group_id).and_then(|b| group.id.as_ref().or(b.group_id.as_ref()));
         argv.extend(id.into_iter().flat_map(|id| [b"GROUPID".to_vec(), id.as_str().into()]));

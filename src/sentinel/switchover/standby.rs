@@ -92,6 +92,8 @@ impl Work<'_> {
         let in_step = facts.bundled.as_ref().is_none_or(|b| b.synced && b.epoch >= self.group.epoch);
         if facts.priority == 0 {
             Err("has priority 0: never to be master".into())
+        } else if facts.bundled.as_ref().is_some_and(|b| b.stopping) {
+            Err("is shutting down".into())
         } else if let Some(pause) = self.group.policy.instances.get(address) {
             Err(format!("is in maintenance{}", pause.describe()))
         } else if !facts.follows(&self.group.master) || !facts.link_up || facts.syncing || facts.loading {

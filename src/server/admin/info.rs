@@ -117,7 +117,7 @@ fn clients(server: &Server, _: Now, out: &mut InfoWriter) {
         .field("connected_clients", server.hub.len() - count(Class::Replica))
         .field("cluster_connections", 0)
         .field("maxclients", server.config.clients_max)
-        .field("blocked_clients", blocked + server.hub.paused())
+        .field("blocked_clients", blocked + server.hub.paused() + server.replication.write_hold.count())
         .field("pubsub_clients", count(Class::PubSub))
         .field("tracking_clients", server.hub.tracking.clients())
         .field("clients_in_timeout_table", server.blocking.with_timeout())

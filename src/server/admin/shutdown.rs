@@ -1,6 +1,6 @@
 //! SHUTDOWN: the orderly end, and how it is taken back. A master without a supervisor waits for its
-//! replicas first, at most for `shutdown-timeout`, with writes held back; a supervised one does not,
-//! for its sentinels know who has what, and every moment is one without a master.
+//! replicas first, at most for `shutdown-timeout`, with writes held back; a supervised one asks its
+//! sentinels for a switchover instead, within the same limit.
 //!
 //! Promise: whoever asked hears about it if the process does not end.
 
@@ -8,6 +8,7 @@ use super::super::{Level, Server};
 use crate::commands::CommandError;
 use crate::resp::{Protocol, Writer};
 use crate::server::replication::Role;
+use crate::server::supervised::shutdown_switchover::SwitchoverWait;
 use crate::session::{Session, SessionId};
 use crate::stdx::time::{Duration, Instant, Now};
 use bytes::Bytes;
@@ -21,6 +22,8 @@ const FAILED: &str = "ERR Errors trying to SHUTDOWN. Check logs.";
 pub struct Ending {
     /// Replicas are waited for until then, and what follows is whether to save.
     awaits: Option<(Instant, Option<bool>)>,
+    /// A switchover is waited for, and what follows is whether to save.
+    switchover: Option<(SwitchoverWait, Option<bool>)>,
     /// Nothing keeps it from ending.
     pub(in crate::server) force: bool,
     /// Who asked.
@@ -34,7 +37,22 @@ impl Ending {
 
     /// How long replicas are waited for still, in milliseconds.
     pub fn left_ms(&self, now: Instant) -> Option<u128> {
-        self.awaits.map(|(until, _)| until.since(now).as_millis())
+        let switchover = self.switchover.as_ref().map(|(wait, _)| wait.deadline());
+        self.awaits.map(|(until, _)| until).or(switchover).map(|until| until.since(now).as_millis())
+    }
+
+    pub(in crate::server) fn awaits_switchover(&self) -> bool {
+        self.switchover.is_some()
+    }
+
+    pub(in crate::server) fn decline_switchover(&mut self) {
+        if let Some((wait, _)) = &mut self.switchover {
+            wait.decline();
+        }
+    }
+
+    pub(in crate::server) fn was_asked_by(&self, id: SessionId) -> bool {
+        self.asked.contains(&id)
     }
 
     pub fn is_forced(&self) -> bool {
@@ -99,16 +117,38 @@ pub(super) fn shutdown(
 impl Server {
     /// It was asked to end, and has not refused.
     pub fn is_ending(&self) -> bool {
-        self.admin.ending.is_waiting() || self.admin.snapshot.is_ending()
+        self.admin.ending.is_waiting()
+            || self.admin.ending.awaits_switchover()
+            || self.admin.snapshot.is_ending()
     }
 
-    /// `at_once`: replicas are not waited for.
+    /// `at_once`: neither replicas nor a switchover are waited for.
     pub(in crate::server) fn begin_ending(&mut self, now: Now, save: Option<bool>, at_once: bool) {
-        if !self.is_ending() {
+        let is_first = !self.is_ending();
+        if is_first {
             self.announce_stopping();
         }
+        self.replication.is_stopping = true;
         let timeout = Duration::from_secs(self.config.ending.timeout_s);
-        let waits = !at_once && !self.loading && !timeout.is_zero() && self.has_replicas_behind();
+        let may_wait = !at_once && !self.loading && !timeout.is_zero();
+        if may_wait && is_first && self.can_ask_for_switchover() {
+            self.admin.ending.switchover = Some((SwitchoverWait::new(now.mono, timeout), save));
+            let message = format!(
+                "asking the sentinels for a switchover, for up to {} s (SHUTDOWN NOW does not)",
+                timeout.as_secs()
+            );
+            return self.log(Level::Info, message);
+        }
+        // A running script stops the tick that would end the wait.
+        if may_wait
+            && !self.scripting.is_busy()
+            && let Some((_, earlier)) = &mut self.admin.ending.switchover
+        {
+            *earlier = save.or(*earlier);
+            return;
+        }
+        self.admin.ending.switchover = None;
+        let waits = may_wait && self.has_replicas_behind();
         if !waits || self.admin.snapshot.is_ending() {
             self.admin.ending.awaits = None;
             return self.shut_down(now, save);
@@ -136,6 +176,12 @@ impl Server {
 
     /// To be called several times a second.
     pub(in crate::server) fn go_on_ending(&mut self, now: Now) {
+        if let Some((mut wait, save)) = self.admin.ending.switchover.take() {
+            match self.await_switchover(now.mono, &mut wait) {
+                true => self.admin.ending.switchover = Some((wait, save)),
+                false => self.shut_down(now, save),
+            }
+        }
         let Some((until, save)) = self.admin.ending.awaits else { return };
         let behind = self.has_replicas_behind();
         if behind && now.mono < until {
@@ -151,7 +197,10 @@ impl Server {
     fn take_back_shutdown(&mut self, now: Now) {
         self.admin.ending.awaits = None;
         self.admin.snapshot.forget_ending();
-        self.hub.end_pause(None);
+        // During a switchover the pause is the sentinels'.
+        if !self.admin.ending.awaits_switchover() {
+            self.hub.end_pause(None);
+        }
         self.ending_failed();
         self.serve_ready(now);
     }
@@ -161,6 +210,7 @@ impl Server {
         let mut reply = Vec::new();
         Writer::new(&mut reply, Protocol::Resp2).error(FAILED);
         let reply = Bytes::from(reply);
+        self.replication.is_stopping = false;
         let ending = std::mem::take(&mut self.admin.ending);
         for id in ending.asked {
             self.unblock(id, reply.clone(), None);

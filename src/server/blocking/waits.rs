@@ -103,6 +103,10 @@ impl Blocking {
         }
     }
 
+    pub(crate) fn has_ready(&self) -> bool {
+        !self.ready.is_empty()
+    }
+
     pub(super) fn next_ready(&mut self) -> Option<Key> {
         let key = self.ready.pop_front()?;
         self.is_ready.remove(&key);

@@ -10,7 +10,7 @@ use crate::resp::spec::{
     ADMIN, Arity, BLOCKING, CommandSpec, FAST, Flags, LOADING, NO_KEYS, NO_MULTI, STALE,
 };
 use crate::server::supervised::{GroupIdentity, Told};
-use crate::server::{Level, Server, ServerCommand};
+use crate::server::{Action, Level, Server, ServerCommand};
 use crate::session::{Class, Session};
 use crate::stdx::number::parse_i64;
 use crate::stdx::time::{Duration, Now};
@@ -192,14 +192,19 @@ fn replicaof(server: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out
     let supervision = &server.replication.supervision;
     if supervision.is_supervised() {
         return Err(CommandError::Text(format!(
-            "ERR this server is supervised (group '{}', epoch {}): its role is its sentinels' to change, with SENTINEL FAILOVER",
-            supervision.group, supervision.epoch
+            "ERR this server is supervised (group '{}', epoch {}): its role is its sentinels' to change, with SENTINEL FAILOVER. {}",
+            supervision.group,
+            supervision.epoch,
+            supervision.release_hint()
         )));
     }
     if server.replication.failover.is_running() {
         return Err("ERR REPLICAOF not allowed while failing over.".into());
     }
     if argv[1].eq_ignore_ascii_case(b"no") && argv[2].eq_ignore_ascii_case(b"one") {
+        if server.replication.is_replica() {
+            server.actions.push(Action::ForgetReleasedRole);
+        }
         server.promote(now);
         out.ok();
         return Ok(());
@@ -210,6 +215,7 @@ fn replicaof(server: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out
         out.simple("OK Already connected to specified master");
         return Ok(());
     }
+    server.actions.push(Action::ForgetReleasedRole);
     server.become_replica(now, master, false);
     out.ok();
     Ok(())

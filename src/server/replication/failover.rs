@@ -127,8 +127,9 @@ fn failover(server: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out:
     let supervision = &server.replication.supervision;
     if supervision.is_supervised() {
         return Err(CommandError::Text(format!(
-            "ERR this server is supervised (group '{}'): ask its sentinels, with SENTINEL FAILOVER or vedette failover",
-            supervision.group
+            "ERR this server is supervised (group '{}'): ask its sentinels, with SENTINEL FAILOVER or vedette failover. {}",
+            supervision.group,
+            supervision.release_hint()
         )));
     }
     if let [_, word] = argv

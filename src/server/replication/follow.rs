@@ -14,6 +14,8 @@ use crate::stdx::time::{Duration, Now};
 use crate::store::Keyspace;
 
 const TOLD_AGAIN: Duration = Duration::from_secs(10);
+/// With a shorter limit, one TCP retransmission would end a healthy link.
+const STREAM_SILENCE_MIN: Duration = Duration::from_secs(1);
 
 impl Server {
     /// Seeds the hashing of a data set that is read outside.
@@ -24,6 +26,18 @@ impl Server {
     /// A master that says nothing for so long is gone.
     pub fn link_silence_max(&self) -> Duration {
         self.replication.settings.timeout
+    }
+
+    /// The same once the stream flows. A supervised bundled master sends something every 100 ms, so down-after is enough. A
+    /// quiet stock master only pings, and is assumed to use this server's `repl-ping-replica-period`.
+    pub(crate) fn link_stream_silence_max(&self) -> Duration {
+        let replication = &self.replication;
+        let Some(upstream) = replication.upstream().filter(|_| self.is_supervised()) else {
+            return replication.settings.timeout;
+        };
+        let least =
+            if upstream.stock { replication.settings.ping_period * 3 / 2 } else { STREAM_SILENCE_MIN };
+        replication.supervision.down_after.max(least).min(replication.settings.timeout)
     }
 
     /// `None` for a server that has never been supervised.

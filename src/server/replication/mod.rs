@@ -36,6 +36,7 @@ use crate::config::server::ServerConfig;
 use crate::model::{Offset, ReplId};
 use crate::server::lull::Pace;
 use crate::server::transit::Transit;
+use crate::server::write_hold::WriteHold;
 use crate::session::SessionId;
 use crate::stdx::Rng;
 use crate::stdx::time::{Duration, Instant, Now};
@@ -130,6 +131,12 @@ pub struct Replication {
     pub generation: u64,
     /// What becomes of orders once they are kept; see `supervised::commands`.
     pub orders: supervised::commands::Orders,
+    pub(crate) releases: supervised::Releases,
+    pub(crate) write_hold: WriteHold,
+    /// The lease was extended since the last tick.
+    lease_renewed: bool,
+    /// This server is shutting down, so sentinels must not choose it in a planned switchover.
+    pub(crate) is_stopping: bool,
     recovery: recovery::Recovery,
     gate: Arc<Gate>,
     vouched_until: Instant,
@@ -166,6 +173,10 @@ impl Replication {
             outlives_reign: false,
             generation: 0,
             orders: supervised::commands::Orders::default(),
+            releases: supervised::Releases::default(),
+            write_hold: WriteHold::default(),
+            lease_renewed: false,
+            is_stopping: false,
             recovery: recovery::Recovery::default(),
             gate,
             vouched_until: Instant::ZERO,
@@ -199,15 +210,16 @@ impl Replication {
         }
     }
 
-    /// Why a write is refused now: READONLY (replica, awaiting, not vouched), NOREPLICAS.
+    /// Why a write is refused now: READONLY (replica, awaiting, no lease for down-after), NOREPLICAS.
     pub fn refuse_write(&self, now: Now) -> Option<CommandError> {
         if self.is_replica() {
             return Some(READ_ONLY.into());
         }
-        if !self.gate.is_vouched(now.mono) {
-            return Some(
-                "READONLY This master is not vouched for by its sentinels at the moment; ask them who is master.".into(),
-            );
+        if self.write_hold.has_timed_out() && !self.gate.is_vouched(now.mono) {
+            return Some(CommandError::Text(format!(
+                "READONLY This master is not vouched for by its sentinels at the moment; ask them who is master. {}",
+                self.supervision.release_hint()
+            )));
         }
         let Settings { min_replicas, min_replicas_lag, .. } = self.settings;
         let short = min_replicas > 0
@@ -259,6 +271,7 @@ impl Replication {
 
     pub fn session_closed(&mut self, id: SessionId) {
         self.waits.forget(id);
+        self.write_hold.forget(id);
         self.supervision.supervisors.remove(&id);
         self.supervision.lessor.take_if(|lessor| *lessor == id);
         if self.replicas.remove(id).is_some() {
@@ -336,7 +349,22 @@ impl Replication {
         if until != self.vouched_until {
             self.vouched_until = until;
             self.gate.vouch_until(until);
+            self.lease_renewed = true;
         }
+    }
+
+    pub(crate) fn lease_was_renewed(&self) -> bool {
+        self.lease_renewed
+    }
+
+    pub(crate) fn clear_lease_renewed(&mut self) {
+        self.lease_renewed = false;
+    }
+
+    /// After a release, writes need no lease.
+    pub(crate) fn open_gate(&mut self) {
+        self.vouched_until = Instant::ZERO;
+        self.gate.open();
     }
 
     /// Nothing that waits at the gate ever leaves; closed until somebody vouches again.
@@ -347,6 +375,7 @@ impl Replication {
 
     /// Closed until somebody vouches; what waits at it may still leave then.
     pub fn close_gate(&mut self) {
+        self.write_hold.reset_timer();
         self.vouched_until = Instant::ZERO;
         self.gate.vouch_until(Instant::ZERO);
     }

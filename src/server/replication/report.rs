@@ -9,7 +9,7 @@ use crate::server::supervised::record::list;
 use crate::stdx::time::{Instant, Now};
 
 /// Protocol extensions that a sentinel may use with this server.
-const CAPABILITIES: &str = "group-id,supply";
+const CAPABILITIES: &str = "group-id,supply,down-after,release,shutdown-switchover";
 
 impl Replication {
     /// Sections Replication and Vedette of INFO.
@@ -152,6 +152,12 @@ impl Replication {
         out.field("vedette_set_version", supervision.set_version);
         out.field("vedette_link_silence_ms", self.silence_ms(now));
         out.field("vedette_synced", i32::from(self.synced));
+        if supervised {
+            out.field("vedette_down_after_ms", supervision.down_after.as_millis());
+        }
+        if self.is_stopping {
+            out.field("vedette_stopping", 1);
+        }
         if let Some(error) = self.recovery.error() {
             out.field("vedette_apply_error", error);
             out.field("vedette_apply_backoff_ms", self.recovery.backoff().as_millis());

@@ -112,6 +112,7 @@ impl Server {
         // What was executed stands in the stream before anything else does.
         self.replication.flush(now);
         self.unblock_all(cut_off_clients);
+        self.resume_held_writes(cut_off_clients);
         self.abandon_image();
         // A planned switchover waits until the standby has all that this master said it has.
         self.replication.replicas.finish();
@@ -145,8 +146,12 @@ impl Server {
     pub(in crate::server) fn disconnect_clients(&mut self, now: Now) {
         let supervisors = &self.replication.supervision.supervisors;
         let until = now.mono + FAREWELL_MAX;
+        // A client that sent SHUTDOWN takes the end of its connection for the end of the process.
+        let ending = &self.admin.ending;
         self.hub.send_away(until, |session| {
-            session.class != Class::Replica && !supervisors.contains(&session.id)
+            session.class != Class::Replica
+                && !supervisors.contains(&session.id)
+                && !ending.was_asked_by(session.id)
         });
     }
 

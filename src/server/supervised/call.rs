@@ -24,10 +24,14 @@ impl Server {
         if !self.is_supervised() || self.replication.is_replica() {
             return;
         }
+        self.push_to_supervisors(STOPPING);
+    }
+
+    pub(super) fn push_to_supervisors(&mut self, message: &'static [u8]) {
         let bytes_max = self.hub.settings.output_bytes_max(Class::Normal);
         for &id in &self.replication.supervision.supervisors {
             if let Some(session) = self.hub.session_mut(id) {
-                session.outbox.push(Bytes::from_static(STOPPING), bytes_max);
+                session.outbox.push(Bytes::from_static(message), bytes_max);
             }
         }
     }

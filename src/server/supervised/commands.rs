@@ -1,23 +1,24 @@
-//! VEDETTE LEASE, FENCE, PROMOTE, FOLLOW, SUPPLY: docs/protocol.md, word for word.
+//! VEDETTE LEASE, FENCE, PROMOTE, FOLLOW, SUPPLY, NOSWITCHOVER, RELEASE: docs/protocol.md, word for word.
 //!
 //! An order that changes what should outlive the process goes out as an action, is carried out when it
 //! was kept, and answered after that. Only silencing a fenced master does not wait for a disk. A disk that takes nothing
 //! stops no order: see docs/decisions.md, "A server obeys though its disk is full".
 
 use super::identity::is_valid_name;
+pub use super::orders::Orders;
+use super::orders::{Order, Pending};
 use super::{Grant, GroupIdentity, Record, Refusal, Told};
 use crate::commands::CommandError;
 use crate::model::{Address, EPOCH_MAX, Epoch, GroupId, ReplId};
+use crate::resp::Writer;
 use crate::resp::spec::{ADMIN, Arity, CommandSpec, NO_KEYS, NO_MULTI, STALE, SUPERVISOR};
-use crate::resp::{Protocol, Writer};
 use crate::server::replication::Role;
 use crate::server::replication::commands::master_host;
 use crate::server::replication::divergent::Fork;
 use crate::server::{Action, Level, Server, ServerCommand};
-use crate::session::{Session, SessionId};
-use crate::stdx::time::{Duration, Instant, Now};
+use crate::session::Session;
+use crate::stdx::time::{Duration, Now};
 use bytes::Bytes;
-use std::collections::BTreeMap;
 
 type Done = Result<(), CommandError>;
 
@@ -27,94 +28,28 @@ const TTL_MAX: Duration = Duration::from_secs(60);
 const GROUP_ID_RETRY: Duration = Duration::from_secs(10);
 const MEMBERS_MAX: usize = 128;
 
-#[derive(Clone, Debug)]
-enum Order {
-    /// `on_call`: the granter takes calls, so the master need not be asked what it needs.
-    Lease {
-        grant: Grant,
-        on_call: bool,
-    },
-    Fence,
-    Supply,
-    Promote,
-    Follow {
-        master: Address,
-        stock: bool,
-        fork: Option<Fork>,
-    },
-}
-
-impl Order {
-    fn told(&self) -> Told {
-        match self {
-            Order::Lease { .. } | Order::Promote => Told::Master,
-            Order::Fence | Order::Supply => Told::Still,
-            Order::Follow { .. } => Told::Replica,
-        }
-    }
-
-    /// Who else belongs to the group, as far as it says.
-    fn peers(&self) -> Option<Vec<Address>> {
-        match self {
-            Order::Follow { master, .. } => Some(vec![master.clone()]),
-            Order::Lease { grant, .. } => Some(grant.members.clone()),
-            Order::Fence | Order::Supply | Order::Promote => None,
-        }
-    }
-}
-
-#[derive(Clone, Debug)]
-struct Pending {
-    session: SessionId,
-    protocol: Protocol,
-    group: String,
-    group_id: Option<GroupId>,
-    epoch: Epoch,
-    order: Order,
-}
-
-/// Orders on their way to the disk, by ticket.
-#[derive(Debug, Default)]
-pub struct Orders {
-    pending: BTreeMap<u64, Pending>,
-    next_ticket: u64,
-    /// Set while the group id is in memory only: the earliest time to write it.
-    group_id_write_at: Option<Instant>,
-}
-
-impl Orders {
-    /// The files must tell the latest reign in the end, so an order does not overtake a newer one
-    /// that is on its way to the disk.
-    fn check(&self, epoch: Epoch, told: Told) -> Result<(), Refusal> {
-        match self.pending.values().max_by_key(|pending| pending.epoch) {
-            Some(newest) if newest.epoch > epoch => Err(Refusal::Stale(newest.epoch)),
-            Some(newest) if newest.epoch == epoch => match newest.order.told() {
-                Told::Still => Ok(()),
-                same if same == told => Ok(()),
-                _ => Err(Refusal::Taken(epoch)),
-            },
-            _ => Ok(()),
-        }
-    }
-}
-
 fn refused(refusal: Refusal) -> CommandError {
     CommandError::Text(refusal.to_string())
 }
 
 type Words<'a, 'b> = &'a [&'b [u8]];
 
-/// Takes a trailing `GROUPID <id>` off a command of at least four words.
-fn split_group_id<'a, 'b>(argv: Words<'a, 'b>) -> Result<(Words<'a, 'b>, Option<GroupId>), CommandError> {
+/// Takes a trailing `<name> <value>` off a command of at least four words.
+fn split_option<'a, 'b>(argv: Words<'a, 'b>, name: &[u8]) -> (Words<'a, 'b>, Option<&'b str>) {
     // The word before the port of FOLLOW is a host, whatever it says.
     let fixed_words = if argv[1].eq_ignore_ascii_case(b"FOLLOW") { 6 } else { 4 };
     match argv {
-        [rest @ .., keyword, id] if rest.len() >= fixed_words && keyword.eq_ignore_ascii_case(b"GROUPID") => {
-            let id = std::str::from_utf8(id).ok().and_then(GroupId::parse);
-            Ok((rest, Some(id.ok_or("ERR a group id is 32 hex digits")?)))
+        [rest @ .., keyword, value] if rest.len() >= fixed_words && keyword.eq_ignore_ascii_case(name) => {
+            (rest, Some(std::str::from_utf8(value).unwrap_or_default()))
         }
-        _ => Ok((argv, None)),
+        _ => (argv, None),
     }
+}
+
+fn parse_down_after(word: &str) -> Result<Duration, CommandError> {
+    let ms =
+        word.parse().ok().filter(|ms| *ms > 0).ok_or("ERR DOWNAFTER is a positive number of milliseconds")?;
+    Ok(Duration::from_millis(ms))
 }
 
 fn vedette(
@@ -124,6 +59,17 @@ fn vedette(
     argv: &[&[u8]],
     out: &mut Writer<'_>,
 ) -> Done {
+    if let [_, verb, name] = argv
+        && verb.eq_ignore_ascii_case(b"RELEASE")
+    {
+        // An operator knows the group by its name only.
+        if let Some(own) =
+            server.replication.supervision.identity().filter(|own| own.name.as_bytes() != *name)
+        {
+            return Err(CommandError::Text(own.wrong_group_error()));
+        }
+        return server.release(session, now, None, out);
+    }
     server.replication.supervision.supervisors.insert(session.id);
     let word = |index: usize| std::str::from_utf8(argv[index]).map_err(|_| CommandError::Syntax);
     let number = |index: usize| -> Result<u64, CommandError> {
@@ -132,7 +78,11 @@ fn vedette(
     if argv.len() < 4 {
         return Err(CommandError::Arity("vedette".into()));
     }
-    let (argv, group_id) = split_group_id(argv)?;
+    let (argv, group_id) = split_option(argv, b"GROUPID");
+    let group_id =
+        group_id.map(|id| GroupId::parse(id).ok_or("ERR a group id is 32 hex digits")).transpose()?;
+    let (argv, down_after) = split_option(argv, b"DOWNAFTER");
+    let down_after = down_after.map(parse_down_after).transpose()?;
     let (group, epoch) = (word(2)?.to_owned(), number(3)?);
     if epoch > EPOCH_MAX {
         return Err(CommandError::Text(format!("ERR an epoch is at most {EPOCH_MAX}")));
@@ -178,6 +128,13 @@ fn vedette(
             let grant = Grant { ttl, echo_ms: number(5)?, quorum, version: number(7)?, members };
             Order::Lease { grant, on_call }
         }
+        (b"RELEASE", 4) => return server.release(session, now, Some(epoch), out),
+        (b"NOSWITCHOVER", 4) => {
+            server.replication.supervision.check(&group, epoch).map_err(refused)?;
+            server.admin.ending.decline_switchover();
+            out.ok();
+            return Ok(());
+        }
         (b"FENCE", 4) => Order::Fence,
         (b"SUPPLY", 4) => Order::Supply,
         (b"PROMOTE", 4) => Order::Promote,
@@ -202,22 +159,27 @@ fn vedette(
             let master = Address::new(master_host(argv[4])?, port.ok_or("ERR Invalid master port")?);
             Order::Follow { master, stock, fork }
         }
-        (b"LEASE" | b"FENCE" | b"SUPPLY" | b"PROMOTE" | b"FOLLOW", _) => {
+        (b"LEASE" | b"FENCE" | b"SUPPLY" | b"PROMOTE" | b"FOLLOW" | b"RELEASE" | b"NOSWITCHOVER", _) => {
             return Err(CommandError::Arity("vedette".into()));
         }
         _ => {
             return Err(
-                "ERR unknown subcommand of VEDETTE; it has LEASE, FENCE, PROMOTE, FOLLOW, SUPPLY, DRILL"
+                "ERR unknown subcommand of VEDETTE; it has LEASE, FENCE, PROMOTE, FOLLOW, SUPPLY, DRILL, NOSWITCHOVER, RELEASE"
                     .into(),
             );
         }
     };
-    server.take_order(
-        session,
-        now,
-        Pending { session: session.id, protocol: session.protocol, group, group_id, epoch, order },
-        out,
-    )
+    server.replication.releases.check(now.mono, &group, group_id.as_ref(), epoch).map_err(refused)?;
+    let asked = Pending {
+        session: session.id,
+        protocol: session.protocol,
+        group,
+        group_id,
+        epoch,
+        order,
+        down_after,
+    };
+    server.take_order(session, now, asked, out)
 }
 
 impl Server {
@@ -237,7 +199,7 @@ impl Server {
         Err(CommandError::Text(if name == group && group_id.is_none() {
             format!(
                 "WRONGGROUP this server belongs to {own} and the order has no GROUPID; if the sentinel is of this \
-                 group, upgrade it; to move the server to another group, stop it and remove its vedette-PORT.state"
+                 group, upgrade it; to move the server to another group, send it VEDETTE RELEASE {name}, or stop it and remove its vedette-PORT.state"
             )
         } else {
             own.wrong_group_error()
@@ -270,10 +232,7 @@ impl Server {
 
     /// Asks the shell to write the state file. Returns the ticket under which it reports the result.
     fn write_record(&mut self, record: Record, group_id: Option<GroupId>) -> u64 {
-        let orders = &mut self.replication.orders;
-        orders.next_ticket += 1;
-        orders.group_id_write_at = None;
-        let ticket = orders.next_ticket;
+        let ticket = self.replication.orders.new_ticket();
         self.actions.push(match group_id {
             Some(group_id) => Action::KeepWithGroupId { ticket, record, group_id },
             None => Action::Keep { ticket, record },
@@ -323,6 +282,9 @@ impl Server {
 
     /// The record of an order was kept, or could not be.
     pub(in crate::server) fn order_kept(&mut self, now: Now, ticket: u64, result: Result<(), String>) {
+        if self.release_stored(ticket, &result) {
+            return;
+        }
         let Some(asked) = self.replication.orders.pending.remove(&ticket) else {
             self.retry_group_id_if(result.is_err(), now);
             if let Err(why) = result {
@@ -386,11 +348,15 @@ impl Server {
     fn carry_out_order(&mut self, now: Now, asked: &Pending) {
         self.cancel_failover();
         let (group, epoch) = (asked.group.as_str(), asked.epoch);
-        let supervision = &self.replication.supervision;
+        let supervision = &mut self.replication.supervision;
+        supervision.last_order_at = now.mono;
+        supervision.down_after = asked.down_after.unwrap_or(supervision.down_after);
         let same = supervision.epoch == epoch && supervision.told == Some(asked.order.told());
         match &asked.order {
             Order::Lease { grant, on_call } => {
                 let first = supervision.epoch == 0;
+                // Both came with the same release.
+                supervision.leader_can_switch_over = asked.down_after.is_some();
                 if !same {
                     self.enter_master(group, epoch);
                 }

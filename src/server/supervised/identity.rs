@@ -48,7 +48,8 @@ impl GroupIdentity {
     pub(crate) fn wrong_group_error(&self) -> String {
         format!(
             "WRONGGROUP this server belongs to {self}; check the address, or, to move the server to another group, \
-             stop it and remove its vedette-PORT.state"
+             send it VEDETTE RELEASE {}, or stop it and remove its vedette-PORT.state",
+            self.name
         )
     }
 }

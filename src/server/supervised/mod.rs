@@ -8,15 +8,24 @@ mod call;
 pub mod commands;
 mod drill;
 pub(crate) mod identity;
+mod orders;
 mod pause;
 pub mod record;
+mod release;
+mod released_role;
+pub(super) mod shutdown_switchover;
 
 use crate::model::{Address, Epoch, GroupId, ReplId, vouching};
 use crate::session::SessionId;
 use crate::stdx::time::{Duration, Instant};
 pub use identity::GroupIdentity;
 pub use record::{Record, Told};
+pub(crate) use release::Releases;
+pub use released_role::ReleasedRole;
 use std::collections::BTreeSet;
+
+/// The sentinels' own default. It applies until a sentinel sends `DOWNAFTER`, which older ones never do.
+const DOWN_AFTER_DEFAULT: Duration = Duration::from_secs(5);
 
 /// Who vouches now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +76,11 @@ pub struct Supervision {
     pub lessor: Option<SessionId>,
     /// Sessions that spoke VEDETTE: a change of role does not cut them off.
     pub supervisors: BTreeSet<SessionId>,
+    /// The group's down-after: the limit for held writes and for a silent replication link.
+    pub(crate) down_after: Duration,
+    /// The last LEASE came from a sentinel that starts a switchover when this master shuts down.
+    pub(crate) leader_can_switch_over: bool,
+    pub(crate) last_order_at: Instant,
 }
 
 /// Why an order is not carried out.
@@ -77,7 +91,7 @@ pub enum Refusal {
     #[error("NOTMASTER this server is not the master of its group")]
     NotMaster,
     #[error(
-        "WRONGGROUP this server belongs to group '{0}'; to move it, stop it and remove its vedette-PORT.state"
+        "WRONGGROUP this server belongs to group '{0}'; to move it, send VEDETTE RELEASE {0}, or stop it and remove its vedette-PORT.state"
     )]
     OtherGroup(String),
     #[error("EPOCHTAKEN this server already has another role in epoch {0}")]
@@ -109,11 +123,19 @@ impl Supervision {
             has_set: false,
             lessor: None,
             supervisors: BTreeSet::new(),
+            down_after: DOWN_AFTER_DEFAULT,
+            leader_can_switch_over: false,
+            last_order_at: Instant::ZERO,
         }
     }
 
     pub fn is_supervised(&self) -> bool {
         self.epoch > 0
+    }
+
+    /// The last sentence of errors that supervision causes.
+    pub(crate) fn release_hint(&self) -> String {
+        format!("If the group is no longer monitored, VEDETTE RELEASE {} ends supervision.", self.group)
     }
 
     /// `None` until the server has been supervised.

@@ -65,6 +65,10 @@ impl DataNode {
             [order @ .., "GROUPID", id] => (order, *id),
             order => (order, ""),
         };
+        let (words, down_after_ms) = match words {
+            [order @ .., "DOWNAFTER", ms] => (order, ms.parse::<u64>().ok()),
+            order => (order, None),
+        };
         let (Some(verb), Some(name), Some(Ok(epoch))) =
             (words.first(), words.get(1), words.get(2).map(|w| w.parse::<u64>()))
         else {
@@ -82,6 +86,7 @@ impl DataNode {
             return Reply::Error(format!("WRONGGROUP {}", self.group.name));
         }
         let verb = verb.to_ascii_uppercase();
+        self.hold.down_after_us = down_after_ms.map_or(self.hold.down_after_us, |ms| ms * 1000);
         // Who was never under a fleet would forget that it is; any other obeys from memory, until it restarts.
         if self.disk_full && self.epoch == 0 {
             return Reply::Error("ERR cannot keep what it was told: No space left on device".into());
@@ -316,7 +321,8 @@ impl DataNode {
                 _ => "no",
             };
             info.section("Vedette").field("vedette_version", "0.1.0").field("vedette_node", self.uuid());
-            info.field("vedette_capabilities", "group-id,supply").field("vedette_group_id", &self.group.id);
+            let capabilities = if self.detailed { "group-id,supply,down-after" } else { "group-id,supply" };
+            info.field("vedette_capabilities", capabilities).field("vedette_group_id", &self.group.id);
             info.field("vedette_group", &self.group.name)
                 .field("vedette_epoch", self.epoch)
                 .field("vedette_role", role);

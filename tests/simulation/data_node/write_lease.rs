@@ -1,10 +1,64 @@
 //! P3 in the model: how long a bundled master may acknowledge writes, and which replicas count for WAIT.
 
-use super::{Attached, DataNode, Output};
+use super::{Attached, DataNode, Entry, Output, Role};
 use vedette::model::{Address, vouching};
 use vedette::resp::Reply;
 
+/// As `server::write_hold`.
+pub(super) struct WriteHold {
+    pub down_after_us: u64,
+    /// Since when this master has had no lease.
+    since_us: Option<u64>,
+}
+
+impl Default for WriteHold {
+    fn default() -> Self {
+        WriteHold { down_after_us: 5_000_000, since_us: None }
+    }
+}
+
 impl DataNode {
+    /// SET value, then WAIT `wait`: both answered by one [`Output::Written`], or never.
+    pub fn write(&mut self, now_us: u64, value: Entry, wait: usize, out: &mut Vec<Output>) {
+        let refused = match self.role {
+            Role::Master if self.disk_full => Some("MISCONF the disk is full"),
+            Role::Master if self.is_vouched(now_us) || self.holds_writes(now_us) => None,
+            Role::Master => Some("READONLY not vouched for"),
+            _ => Some("READONLY You can't write against a read only replica."),
+        };
+        if let Some(text) = refused {
+            out.push(Output::Written { value, result: Err(text) });
+            return;
+        }
+        if now_us < self.paused_until_us || !self.is_vouched(now_us) {
+            self.waiting.push((value, wait));
+            return;
+        }
+        self.take_write(now_us, value, wait, out);
+    }
+
+    /// Whether a write without a lease waits instead of being refused.
+    fn holds_writes(&self, now_us: u64) -> bool {
+        self.detailed && self.hold.since_us.is_none_or(|since| now_us < since + self.hold.down_after_us)
+    }
+
+    /// Held writes run when the lease is renewed, and are refused after down-after.
+    pub(super) fn tick_write_hold(&mut self, now_us: u64, out: &mut Vec<Output>) {
+        let lacks_lease = self.role == Role::Master && !self.is_vouched(now_us);
+        self.hold.since_us = lacks_lease.then(|| self.hold.since_us.unwrap_or(now_us));
+        if self.detailed && self.paused_until_us == 0 && !(lacks_lease && self.holds_writes(now_us)) {
+            self.unpause(now_us, out);
+        }
+    }
+
+    /// After this silence a replica drops its link.
+    pub(super) fn stream_silence_max_us(&self) -> u64 {
+        match self.detailed && self.bundled && self.epoch > 0 && !self.stock_master {
+            true => self.hold.down_after_us.clamp(1_000_000, super::REPL_TIMEOUT_US),
+            false => super::REPL_TIMEOUT_US,
+        }
+    }
+
     pub(super) fn vouched_until(&self) -> u64 {
         if !self.bundled || self.epoch == 0 || self.bugs.lease_ignored {
             return u64::MAX;

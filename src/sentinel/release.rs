@@ -1,0 +1,112 @@
+//! Releases the bundled servers of a removed group from supervision.
+//!
+//! Every sentinel sends `VEDETTE RELEASE` when it applies the removal, and not before: a released master needs no lease, which
+//! is safe only once no failover can follow. The links stay open until the servers have answered.
+
+use super::decision::Decision;
+use super::node::{Asker, Sentinel};
+use super::request::{Request, RequestId};
+use super::{Action, probe};
+use crate::model::Address;
+use crate::stdx::time::{Duration, Instant};
+use std::collections::BTreeMap;
+
+/// A server that has not answered by then is left to the operator.
+const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+
+#[derive(Debug)]
+struct Sent {
+    request: RequestId,
+    /// The log index of the removal.
+    index: u64,
+    deadline: Instant,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Releases {
+    sent: BTreeMap<Address, Sent>,
+    /// Clients whose SENTINEL REMOVE is answered when its servers are released, by log index.
+    askers: BTreeMap<u64, Asker>,
+}
+
+impl Releases {
+    /// Whether the link to this server has to stay open.
+    pub(super) fn awaits(&self, address: &Address) -> bool {
+        self.sent.contains_key(address)
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        self.sent.values().map(|sent| sent.deadline).min()
+    }
+
+    /// Takes over the answer to the command at `index` if that command released servers.
+    pub(super) fn defer_answer(&mut self, index: u64, asker: Asker) -> bool {
+        let defers = self.sent.values().any(|sent| sent.index == index);
+        if defers {
+            self.askers.insert(index, asker);
+        }
+        defers
+    }
+}
+
+impl Sentinel {
+    /// Called before the entry is applied, while the ledger still has the group.
+    pub(super) fn release_servers(
+        &mut self,
+        now: Instant,
+        index: u64,
+        decisions: &[Decision],
+        actions: &mut Vec<Action>,
+    ) {
+        for decision in decisions {
+            let Decision::Remove { group } = decision else { continue };
+            // The ledger ignores a removal during a failover.
+            let Some(group) = self.ledger.groups.get(group).filter(|group| !group.failing_over()) else {
+                continue;
+            };
+            for address in group.instances() {
+                let Some(instance) = self.registry.get_mut(address) else { continue };
+                if !instance.current().and_then(|facts| facts.bundled.as_ref()).is_some_and(|b| b.can_release)
+                {
+                    continue;
+                }
+                let release = Request::Release { group: group.name.clone(), epoch: group.last_epoch };
+                let request = self.next_request;
+                if probe::send(instance, address, now, release, group, &mut self.next_request, actions) {
+                    self.releases
+                        .sent
+                        .insert(address.clone(), Sent { request, index, deadline: now + ANSWER_LIMIT });
+                }
+            }
+        }
+    }
+
+    pub(super) fn release_answered(
+        &mut self,
+        address: &Address,
+        request: RequestId,
+        actions: &mut Vec<Action>,
+    ) {
+        if self.releases.sent.get(address).is_some_and(|sent| sent.request == request) {
+            self.end_release(address, actions);
+        }
+    }
+
+    pub(super) fn expire_releases(&mut self, now: Instant, actions: &mut Vec<Action>) {
+        let late = self.releases.sent.iter().filter(|(_, sent)| sent.deadline <= now);
+        for address in late.map(|(address, _)| address.clone()).collect::<Vec<_>>() {
+            self.end_release(&address, actions);
+        }
+    }
+
+    /// Closes the link that was kept for a release, if there is one.
+    pub(super) fn end_release(&mut self, address: &Address, actions: &mut Vec<Action>) {
+        let Some(Sent { index, .. }) = self.releases.sent.remove(address) else { return };
+        actions.push(Action::Unwatch { instance: address.clone() });
+        if self.releases.sent.values().all(|sent| sent.index != index)
+            && let Some(asker) = self.releases.askers.remove(&index)
+        {
+            self.answer(asker, None, actions);
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Orders from sentinels, and the queue of those that wait for the state file to be written.
+
+use super::{Grant, Refusal, Told};
+use crate::model::{Address, Epoch, GroupId};
+use crate::resp::Protocol;
+use crate::server::replication::divergent::Fork;
+use crate::session::SessionId;
+use crate::stdx::time::{Duration, Instant};
+use std::collections::BTreeMap;
+
+#[derive(Clone, Debug)]
+pub(super) enum Order {
+    /// `on_call`: the granter takes calls, so the master need not be asked what it needs.
+    Lease {
+        grant: Grant,
+        on_call: bool,
+    },
+    Fence,
+    Supply,
+    Promote,
+    Follow {
+        master: Address,
+        stock: bool,
+        fork: Option<Fork>,
+    },
+}
+
+impl Order {
+    pub(super) fn told(&self) -> Told {
+        match self {
+            Order::Lease { .. } | Order::Promote => Told::Master,
+            Order::Fence | Order::Supply => Told::Still,
+            Order::Follow { .. } => Told::Replica,
+        }
+    }
+
+    /// Who else belongs to the group, as far as it says.
+    pub(super) fn peers(&self) -> Option<Vec<Address>> {
+        match self {
+            Order::Follow { master, .. } => Some(vec![master.clone()]),
+            Order::Lease { grant, .. } => Some(grant.members.clone()),
+            Order::Fence | Order::Supply | Order::Promote => None,
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Pending {
+    pub(super) session: SessionId,
+    pub(super) protocol: Protocol,
+    pub(super) group: String,
+    pub(super) group_id: Option<GroupId>,
+    pub(super) epoch: Epoch,
+    pub(super) order: Order,
+    pub(super) down_after: Option<Duration>,
+}
+
+/// Orders on their way to the disk, by ticket.
+#[derive(Debug, Default)]
+pub struct Orders {
+    pub(super) pending: BTreeMap<u64, Pending>,
+    next_ticket: u64,
+    /// Set while the group id is in memory only: the earliest time to write it.
+    pub(super) group_id_write_at: Option<Instant>,
+}
+
+impl Orders {
+    /// The number under which the shell reports the next change of the state file. That change supersedes a delayed write
+    /// of the group id.
+    pub(super) fn new_ticket(&mut self) -> u64 {
+        self.next_ticket += 1;
+        self.group_id_write_at = None;
+        self.next_ticket
+    }
+
+    /// 0 if no order is pending.
+    pub(super) fn newest_pending_epoch(&self) -> Epoch {
+        self.pending.values().map(|pending| pending.epoch).max().unwrap_or(0)
+    }
+
+    /// Drops all pending orders. Returns the sessions that wait for them.
+    pub(super) fn cancel_pending(&mut self) -> Vec<SessionId> {
+        std::mem::take(&mut self.pending).into_values().map(|pending| pending.session).collect()
+    }
+
+    /// The files must tell the latest reign in the end, so an order does not overtake a newer one
+    /// that is on its way to the disk.
+    pub(super) fn check(&self, epoch: Epoch, told: Told) -> Result<(), Refusal> {
+        match self.pending.values().max_by_key(|pending| pending.epoch) {
+            Some(newest) if newest.epoch > epoch => Err(Refusal::Stale(newest.epoch)),
+            Some(newest) if newest.epoch == epoch => match newest.order.told() {
+                Told::Still => Ok(()),
+                same if same == told => Ok(()),
+                _ => Err(Refusal::Taken(epoch)),
+            },
+            _ => Ok(()),
+        }
+    }
+}

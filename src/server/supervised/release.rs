@@ -1,0 +1,144 @@
+//! `VEDETTE RELEASE`: the server leaves its group and becomes an ordinary server in its present role.
+//!
+//! Sentinels send it with the group's last epoch after `SENTINEL REMOVE`; an operator sends it without one. It takes effect
+//! in memory at once and is answered when the state file is gone.
+
+use super::{Refusal, Supervision, Told};
+use crate::commands::CommandError;
+use crate::model::{Address, Epoch, GroupId};
+use crate::resp::{Protocol, Writer};
+use crate::server::replication::Role;
+use crate::server::{Action, Level, Server};
+use crate::session::{Session, SessionId};
+use crate::stdx::time::{Duration, Instant, Now};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+
+/// How long orders of the removed group may still arrive. They are not refused for good, because a new fleet starts at low
+/// epochs again and may derive the same group id.
+const LATE_ORDERS_FOR: Duration = Duration::from_secs(5);
+
+#[derive(Debug)]
+struct RemovedGroup {
+    name: String,
+    id: Option<GroupId>,
+    epoch: Epoch,
+    until: Instant,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Releases {
+    removed: Option<RemovedGroup>,
+    /// Sessions that wait for the state file to be removed, by ticket.
+    waiting: BTreeMap<u64, SessionId>,
+}
+
+impl Releases {
+    /// Refuses an order that was sent before the release, which would supervise the server again with nobody to renew its lease.
+    pub(super) fn check(
+        &self,
+        now: Instant,
+        name: &str,
+        id: Option<&GroupId>,
+        epoch: Epoch,
+    ) -> Result<(), Refusal> {
+        match &self.removed {
+            Some(old)
+                if now < old.until && old.name == name && old.id.as_ref() == id && epoch <= old.epoch =>
+            {
+                Err(Refusal::Stale(old.epoch))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Server {
+    /// `epoch` is `None` when an operator asks. The caller has checked the group's identity.
+    pub(super) fn release(
+        &mut self,
+        session: &mut Session,
+        now: Now,
+        epoch: Option<Epoch>,
+        out: &mut Writer<'_>,
+    ) -> Result<(), CommandError> {
+        let replication = &mut self.replication;
+        let newest = replication.supervision.epoch.max(replication.orders.newest_pending_epoch());
+        if newest == 0 {
+            out.ok();
+            return Ok(());
+        }
+        // The group was monitored again since this release was sent.
+        if epoch.is_some_and(|epoch| epoch < newest) {
+            return Err(CommandError::Text(Refusal::Stale(newest).to_string()));
+        }
+        let name = replication.supervision.group.clone();
+        if matches!(replication.role, Role::Awaiting) {
+            // It may have restarted with less data than its replicas, and would overwrite them as an ordinary master.
+            if epoch.is_some() {
+                return Err(CommandError::Text(format!(
+                    "NOROLE this server waits for a role; check its data, then send VEDETTE RELEASE {name}"
+                )));
+            }
+            if self.scripting.is_busy() {
+                return Err("BUSY a script is running; repeat VEDETTE RELEASE when it has ended".into());
+            }
+        }
+        let master = self.master_after_release();
+        for id in self.replication.orders.cancel_pending() {
+            self.unblock(id, Bytes::from_static(b"-ERR this server was released from its group\r\n"), None);
+        }
+        let replication = &mut self.replication;
+        let node = replication.supervision.node.clone();
+        let id = std::mem::replace(&mut replication.supervision, Supervision::new(node)).group_id;
+        let until = now.mono + LATE_ORDERS_FOR;
+        replication.releases.removed =
+            epoch.map(|epoch| RemovedGroup { name: name.clone(), id, epoch, until });
+        replication.open_gate();
+        match (&self.replication.role, &master) {
+            (Role::Awaiting, Some(master)) => self.become_replica(now, master.clone(), false),
+            (Role::Awaiting, None) => self.promote(now),
+            _ => {}
+        }
+        self.log(
+            Level::Warning,
+            format!("released from group '{name}': this server is no longer supervised"),
+        );
+        let ticket = self.replication.orders.new_ticket();
+        self.replication.releases.waiting.insert(ticket, session.id);
+        self.actions.push(Action::Release { ticket, master });
+        self.block(session);
+        Ok(())
+    }
+
+    /// A server without a role takes the one that it had before its restart, else the configured one.
+    fn master_after_release(&self) -> Option<Address> {
+        let supervision = &self.replication.supervision;
+        match (&self.replication.role, supervision.told_before) {
+            (Role::Master, _) | (Role::Awaiting, Some(Told::Master)) => None,
+            (Role::Replica(upstream), _) => Some(upstream.master.clone()),
+            (Role::Awaiting, Some(Told::Replica)) if !supervision.peers.is_empty() => {
+                supervision.peers.first().cloned()
+            }
+            (Role::Awaiting, _) => self.config.replicaof.clone(),
+        }
+    }
+
+    /// Answers the release with this ticket. Returns false if the ticket belongs to something else.
+    pub(super) fn release_stored(&mut self, ticket: u64, result: &Result<(), String>) -> bool {
+        let Some(session) = self.replication.releases.waiting.remove(&ticket) else { return false };
+        let mut reply = Vec::new();
+        let mut out = Writer::new(&mut reply, Protocol::Resp2);
+        match result {
+            Ok(()) => out.ok(),
+            Err(why) => {
+                let text =
+                    format!("released only until the next restart: {why}; remove vedette-PORT.state by hand");
+                out.error(&format!("ERR {}", crate::stdx::text::one_line(&text)));
+                self.log(Level::Error, text);
+            }
+        }
+        self.unblock(session, Bytes::from(reply), None);
+        true
+    }
+}

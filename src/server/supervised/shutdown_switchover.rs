@@ -1,0 +1,98 @@
+//! A supervised master that is asked to shut down first asks its sentinels for a planned switchover, and keeps serving
+//! until they have demoted it. The shutdown continues without one as soon as none can be expected.
+
+use crate::server::replication::Role;
+use crate::server::{Level, Server};
+use crate::stdx::time::{Duration, Instant};
+
+const REQUEST: &[u8] = b">1\r\n$25\r\nvedette-switchover-wanted\r\n";
+/// When a whole group is stopped, its replicas and sentinels are gone by then, and no switchover is left half done.
+const REQUEST_DELAY: Duration = Duration::from_millis(250);
+/// The request is repeated, so that a new leader hears it too.
+const REQUEST_PERIOD: Duration = Duration::from_millis(100);
+/// A leader that is at work sends several orders a second. This also leaves time for one election.
+const LEADER_SILENCE_MAX: Duration = Duration::from_secs(2);
+/// Sentinels name their connections like this, also those that have sent no order yet.
+const SENTINEL_NAME_PREFIX: &str = "sentinel-";
+
+#[derive(Debug)]
+pub(in crate::server) struct SwitchoverWait {
+    started: Instant,
+    deadline: Instant,
+    next_request: Instant,
+    declined: bool,
+}
+
+impl SwitchoverWait {
+    pub(in crate::server) fn new(now: Instant, timeout: Duration) -> Self {
+        SwitchoverWait {
+            started: now,
+            deadline: now + timeout,
+            next_request: now + REQUEST_DELAY,
+            declined: false,
+        }
+    }
+
+    pub(in crate::server) fn deadline(&self) -> Instant {
+        self.deadline
+    }
+
+    pub(in crate::server) fn decline(&mut self) {
+        self.declined = true;
+    }
+}
+
+impl Server {
+    pub(in crate::server) fn can_ask_for_switchover(&self) -> bool {
+        let replication = &self.replication;
+        !replication.is_replica()
+            && replication.supervision.leader_can_switch_over
+            && !self.scripting.is_busy()
+            && replication.replicas.online().next().is_some()
+            && self.has_sentinel_connection()
+    }
+
+    fn has_sentinel_connection(&self) -> bool {
+        let supervisors = &self.replication.supervision.supervisors;
+        self.hub.others().any(|session| {
+            supervisors.contains(&session.id) || session.name.starts_with(SENTINEL_NAME_PREFIX)
+        })
+    }
+
+    /// Repeats the request when it is due. Returns whether the shutdown has to wait on.
+    pub(in crate::server) fn await_switchover(&mut self, now: Instant, wait: &mut SwitchoverWait) -> bool {
+        if matches!(self.replication.role, Role::Replica(_)) {
+            self.log(Level::Info, "another server is master now; shutting down");
+            return false;
+        }
+        if let Some(reason) = self.why_no_switchover(now, wait) {
+            self.log(Level::Warning, format!("shutting down without a completed switchover: {reason}"));
+            return false;
+        }
+        if now >= wait.next_request {
+            wait.next_request = now + REQUEST_PERIOD;
+            self.push_to_supervisors(REQUEST);
+        }
+        true
+    }
+
+    fn why_no_switchover(&self, now: Instant, wait: &SwitchoverWait) -> Option<&'static str> {
+        let replication = &self.replication;
+        let last_order = replication.supervision.last_order_at.max(wait.started);
+        Some(if wait.declined {
+            "the sentinels declined: the group is paused, or no replica could take over"
+        } else if now >= wait.deadline {
+            "shutdown-timeout has passed"
+        } else if !self.is_supervised() {
+            "this server was released from its group"
+        } else if !replication.is_replica() && replication.replicas.online().next().is_none() {
+            "no replica is connected"
+        } else if !self.has_sentinel_connection() {
+            "no sentinel is connected"
+        } else if now.since(last_order) > LEADER_SILENCE_MAX {
+            "no leading sentinel answers"
+        } else {
+            return None;
+        })
+    }
+}

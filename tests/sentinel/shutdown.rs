@@ -1,0 +1,76 @@
+//! What the leader does for a master that asks for a switchover before it shuts down.
+
+use super::world::World;
+use vedette::model::Address;
+use vedette::resp::Reply;
+use vedette::sentinel::{Command, Input};
+
+fn at(port: u16) -> Address {
+    Address::new("127.0.0.1", port)
+}
+
+fn fleet() -> World {
+    let mut world = World::new(3, 2, true, "safe", 1, 0);
+    world.run(3000);
+    world.transcript.clear();
+    world
+}
+
+/// The server at `port` repeats its request to every sentinel for so long.
+fn request_switchover(world: &mut World, port: u16, ms: u64) {
+    for _ in 0..ms / 100 {
+        for id in world.sentinels.keys().copied().collect::<Vec<_>>() {
+            let message = vec![Reply::Bulk("vedette-switchover-wanted".into())];
+            world.handle(id, Input::Called { instance: at(port), message });
+        }
+        world.run(100);
+    }
+}
+
+fn count(world: &World, text: &str) -> usize {
+    world.transcript.iter().filter(|line| line.contains(text)).count()
+}
+
+#[test]
+fn a_request_causes_exactly_one_switchover() {
+    let mut world = fleet();
+    request_switchover(&mut world, 6379, 3000);
+    assert_eq!(
+        (count(&world, "+try-failover"), count(&world, "+switch-master")),
+        (1, 1),
+        "{:#?}",
+        world.transcript
+    );
+    assert_eq!(count(&world, "NOSWITCHOVER"), 0);
+}
+
+#[test]
+fn a_new_leader_answers_a_request_that_the_old_one_never_saw() {
+    let mut world = fleet();
+    world.isolate(world.leader());
+    request_switchover(&mut world, 6379, 3000);
+    assert_eq!(count(&world, "+switch-master"), 1, "{:#?}", world.transcript);
+}
+
+#[test]
+fn a_replica_cannot_request_a_switchover() {
+    let mut world = fleet();
+    request_switchover(&mut world, 6380, 1000);
+    assert_eq!(world.transcript, Vec::<String>::new());
+}
+
+#[test]
+fn a_request_is_declined_in_a_paused_group_and_without_a_successor() {
+    for is_paused in [true, false] {
+        let mut world = fleet();
+        if is_paused {
+            world.command(&Command::from_client(&[b"SENTINEL", b"PAUSE", b"m"]).unwrap());
+        } else {
+            world.nodes.values_mut().for_each(|node| node.priority = 0);
+        }
+        world.run(3000);
+        request_switchover(&mut world, 6379, 1500);
+        assert_eq!(count(&world, "+try-failover"), 0, "{:#?}", world.transcript);
+        assert!(count(&world, "6379 <- VEDETTE NOSWITCHOVER m") > 0, "{:#?}", world.transcript);
+    }
+}
