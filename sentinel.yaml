@@ -245,10 +245,14 @@ webhooks: []
 #    ca-file: /etc/vedette/hook-ca.pem
 #    # Whether the host *name* may lead to loopback or a private network; an IP address may anyway.
 #    allow-private: no
+#    # An HTTP proxy for this webhook. Proxy variables of the environment are ignored.
+#    proxy: http://proxy.example:3128
 #  - name: chat
 #    # Where the URL itself is the password (Slack, Teams, Discord, Telegram) it stands in a file.
 #    url-file: /etc/vedette/slack.url
 #    format: slack
+#    # Instead of `proxy`, for one with credentials: the file holds http://user:password@host:port.
+#    proxy-file: /etc/vedette/proxy.url
 #  - name: pager
 #    url: https://events.pagerduty.com/v2/enqueue
 #    format: pagerduty

@@ -1,36 +1,100 @@
-//! Alertmanager's API v2: a list of alerts. A problem is active from its event on and ends with the
-//! event that ends it, under the same labels. An alert without an end would be forgotten after
-//! `resolve_timeout`, and nobody repeats an event, so an open problem ends far away and a single
-//! moment after a quarter of an hour.
+//! Alertmanager's API v2: a list of alerts, identified by their labels. The alert of a problem expires
+//! unless it is renewed (`delivery::renewal`), so a lost end cannot leave it firing for long.
 
+use super::Letter;
+use super::problems::Problem;
 use super::words::{self, facts, fit, plain};
-use super::{Letter, PROBLEM_OPEN_MS};
-use crate::model::event::EventKind;
+use crate::model::event::{Event, EventKind};
 use crate::model::problem::Turn;
+use crate::model::problem_id::{ProblemId, Scope};
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
 use serde_json::{Map, Value, json};
+use std::collections::BTreeSet;
 
+/// How long a problem's alert fires without renewal. It outlasts elections and rolling restarts.
+pub(super) const LIFETIME_MS: u64 = 8 * 60 * 1000;
+/// How long the alert of a single event fires, counted from the sending.
 const MOMENT_MS: u64 = 15 * 60 * 1000;
+/// Alertmanager ignores an end that is still in the future on its own clock, so ends are dated back.
+/// A larger clock difference is covered by repeating them.
+const BACKDATE_MS: u64 = 5000;
 const LABEL: usize = 256;
 const ANNOTATION: usize = 4096;
 
-pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
-    let event = letter.event;
-    let at = event.at_ms;
-    let mut alerts = Vec::new();
-    match event.kind.turn() {
-        Turn::Begins => alerts.push(alert(letter, event.kind, Some(at), at + PROBLEM_OPEN_MS)),
-        // Without a beginning Alertmanager keeps the one it has.
-        Turn::Ends(begun) => alerts.push(alert(letter, begun, None, at)),
-        Turn::Moment => alerts.push(alert(letter, event.kind, Some(at), at + MOMENT_MS)),
-    }
-    alerts.extend(event.kind.also_ends().iter().map(|begun| alert(letter, *begun, None, at)));
-    Ok(Value::Array(alerts).to_string().into_bytes())
+#[derive(Clone, Copy)]
+enum State {
+    Firing {
+        since_ms: u64,
+        for_ms: u64,
+    },
+    /// Without a start Alertmanager keeps the one it has, but only while the alert is firing.
+    Ended {
+        since_ms: Option<u64>,
+        at_ms: u64,
+    },
 }
 
-fn alert(letter: &Letter<'_>, problem: EventKind, starts: Option<u64>, ends: u64) -> Value {
+pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
+    Ok(body_at(letter, &BTreeSet::new(), Wall(letter.event.at_ms)))
+}
+
+/// `further_ends` are resolved in the same request.
+pub(super) fn body_at(letter: &Letter<'_>, further_ends: &BTreeSet<ProblemId>, now: Wall) -> Vec<u8> {
     let event = letter.event;
+    let ended = State::Ended { since_ms: None, at_ms: event.at_ms };
+    let (kind, state) = match event.kind.turn() {
+        Turn::Begins => (event.kind, State::Firing { since_ms: event.at_ms, for_ms: LIFETIME_MS }),
+        Turn::Ends(begun) => (begun, ended),
+        Turn::Moment => (event.kind, State::Firing { since_ms: event.at_ms, for_ms: MOMENT_MS }),
+    };
+    let mut alerts = vec![alert(&ProblemId::new(kind, event), state, event, letter.cluster, now)];
+    let always: Vec<_> = event.kind.also_ends().iter().map(|kind| ProblemId::new(*kind, event)).collect();
+    let ends = always.iter().chain(further_ends.iter().filter(|id| !always.contains(id)));
+    alerts.extend(ends.map(|id| alert(id, ended, event, letter.cluster, now)));
+    Value::Array(alerts).to_string().into_bytes()
+}
+
+pub(super) fn renewal(problems: &[(&ProblemId, &Problem)], cluster: &str, now: Wall) -> Vec<u8> {
+    let alerts = problems.iter().map(|(id, problem)| {
+        let since_ms = problem.opened_by.at_ms;
+        let state = match problem.ended_ms {
+            None => State::Firing { since_ms, for_ms: LIFETIME_MS },
+            Some(at_ms) => State::Ended { since_ms: Some(since_ms), at_ms },
+        };
+        alert(id, state, &problem.opened_by, cluster, now)
+    });
+    Value::Array(alerts.collect()).to_string().into_bytes()
+}
+
+fn alert(id: &ProblemId, state: State, event: &Event, cluster: &str, now: Wall) -> Value {
+    let mut annotations: Map<String, Value> = facts(event, cluster)
+        .into_iter()
+        // An event that was rebuilt from the ledger has no id.
+        .filter(|(name, _)| name != "id" || event.id != 0)
+        .map(|(name, value)| (annotation_name(&name), Value::String(fit(&value, ANNOTATION, plain))))
+        .collect();
+    annotations.insert("summary".to_owned(), fit(&words::headline(event), ANNOTATION, plain).into());
+    annotations.insert("payload".to_owned(), fit(&event.payload, ANNOTATION, plain).into());
+    // Alertmanager rejects an alert that starts after its end.
+    let (starts, ends) = match state {
+        State::Firing { since_ms, for_ms } => {
+            (Some(since_ms), now.as_millis().max(since_ms).saturating_add(for_ms))
+        }
+        State::Ended { since_ms, at_ms } => {
+            let ends = at_ms.min(now.as_millis().saturating_sub(BACKDATE_MS));
+            (since_ms.map(|since| since.min(ends)), ends)
+        }
+    };
+    let mut alert =
+        json!({ "labels": labels(id, cluster), "annotations": annotations, "endsAt": rfc3339(Wall(ends)) });
+    if let Some(starts) = starts {
+        alert["startsAt"] = rfc3339(Wall(starts)).into();
+    }
+    alert
+}
+
+fn labels(id: &ProblemId, cluster: &str) -> Map<String, Value> {
     let mut labels = Map::new();
     let mut label = |name: &str, value: &str| {
         // An empty label is no label.
@@ -38,29 +102,20 @@ fn alert(letter: &Letter<'_>, problem: EventKind, starts: Option<u64>, ends: u64
             labels.insert(name.to_owned(), Value::String(fit(value, LABEL, plain)));
         }
     };
-    label("alertname", &alert_name(problem));
-    label("cluster", letter.cluster);
-    let sentinel = event.sentinel_in_trouble();
-    label("group", if sentinel.is_none() { &event.group } else { "" });
-    label("severity", if words::is_bad(problem) { "critical" } else { "info" });
+    label("alertname", &alert_name(id.kind));
+    label("cluster", cluster);
     label("source", "vedette");
-    // Only what is the same at both ends of a problem may be a label.
-    if let Some(id) = sentinel {
-        label("sentinel", id);
-    } else if problem.per_instance() {
-        label("instance", &event.instance.as_ref().map(ToString::to_string).unwrap_or_default());
+    let severity = if words::is_bad(id.kind) { "critical" } else { "info" };
+    label("severity", if id.is_optional_command() { "warning" } else { severity });
+    label("group", if matches!(id.scope, Scope::Sentinel(_)) { "" } else { &id.group });
+    label("instance", &id.server().map(ToString::to_string).unwrap_or_default());
+    match &id.scope {
+        Scope::Sentinel(sentinel) => label("sentinel", sentinel),
+        Scope::Command(_, command) => label("command", command),
+        Scope::Webhook(name) => label("webhook", name),
+        Scope::Whole | Scope::Server(_) => {}
     }
-    let mut annotations: Map<String, Value> = facts(event, letter.cluster)
-        .into_iter()
-        .map(|(name, value)| (annotation_name(&name), Value::String(fit(&value, ANNOTATION, plain))))
-        .collect();
-    annotations.insert("summary".to_owned(), fit(&words::headline(event), ANNOTATION, plain).into());
-    annotations.insert("payload".to_owned(), fit(&event.payload, ANNOTATION, plain).into());
-    let mut alert = json!({ "labels": labels, "annotations": annotations, "endsAt": rfc3339(Wall(ends)) });
-    if let Some(starts) = starts {
-        alert["startsAt"] = rfc3339(Wall(starts)).into();
-    }
-    alert
+    labels
 }
 
 /// `+lease-lost` is `VedetteLeaseLost`.

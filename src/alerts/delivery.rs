@@ -10,10 +10,13 @@
 
 mod answer;
 mod dead_letters;
+mod renewal;
 mod webhook;
 
-use crate::alerts::{HttpRequest, Target};
+use crate::alerts::problems::Problems;
+use crate::alerts::{HttpRequest, Target, Vendor};
 use crate::model::event::Event;
+use crate::model::problem_id::{OpenProblems, ProblemId};
 use crate::model::status::WebhookStatus;
 use crate::model::webhook::{Office, Progress};
 use crate::stdx::Rng;
@@ -51,6 +54,12 @@ pub enum Answer {
     },
     /// No answer; the text is fit for logs.
     Failed(String),
+    /// An error status with a reason from the response body, fit for logs.
+    Error {
+        code: u16,
+        retry_after: Option<Duration>,
+        reason: String,
+    },
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -73,18 +82,55 @@ pub struct Delivery {
     webhooks: Vec<Webhook>,
     ring: BTreeMap<u64, Remembered>,
     rng: Rng,
+    /// Stays empty unless a receiver keeps alerts open.
+    problems: Problems,
+    /// Since when this sentinel has no contact with a majority.
+    majority_lost: Option<Instant>,
 }
 
 struct Remembered {
     event: Event,
     arrived: Instant,
+    /// The problems that it ended without being their own end event.
+    ended: Vec<ProblemId>,
 }
 
 impl Delivery {
     /// `cluster` may still be empty: a fleet gets its name when its sentinels first agree.
     pub fn new(cluster: String, targets: Vec<Target>, rng: Rng) -> Delivery {
         let webhooks = targets.into_iter().map(Webhook::new).collect();
-        Delivery { cluster, webhooks, ring: BTreeMap::new(), rng }
+        Delivery {
+            cluster,
+            webhooks,
+            ring: BTreeMap::new(),
+            rng,
+            problems: Problems::default(),
+            majority_lost: None,
+        }
+    }
+
+    /// Whether a receiver keeps alerts open, so that open problems must be tracked.
+    pub(crate) fn tracks_problems(&self) -> bool {
+        let keeps_alerts =
+            |webhook: &Webhook| matches!(webhook.target.vendor(), Vendor::Alertmanager | Vendor::PagerDuty);
+        self.webhooks.iter().any(keeps_alerts)
+    }
+
+    pub(crate) fn set_open_problems(&mut self, now: Now, open: OpenProblems) {
+        self.problems.reconcile(open, now.wall);
+    }
+
+    pub(crate) fn set_majority_lost(&mut self, since: Option<Instant>) {
+        self.majority_lost = since;
+    }
+
+    /// The webhook's URL or secrets changed. They may be what it was failing for, so it is tried at once.
+    pub(crate) fn replace_target(&mut self, now: Now, target: Target) {
+        if let Some(webhook) = self.find(&target.name) {
+            webhook.target = target;
+            webhook.retry_at = None;
+            webhook.renewal.due = now.mono;
+        }
     }
 
     pub fn handle(&mut self, now: Now, input: Input, actions: &mut Vec<Action>) {
@@ -117,13 +163,17 @@ impl Delivery {
             return;
         }
         for webhook in &mut self.webhooks {
-            webhook.go_on(now, &self.ring, &self.cluster, actions);
+            webhook.go_on(now, &self.ring, &self.problems, &self.cluster, actions);
+            webhook.renew_alerts(now, self.majority_lost, &self.problems, &self.cluster, actions);
         }
     }
 
     pub fn next_wakeup(&self) -> Option<Instant> {
         let owned = self.webhooks.iter().filter(|webhook| webhook.owned_since.is_some());
-        owned.filter_map(Webhook::next_wakeup).min()
+        // Nothing is sent without the cluster's name, so a renewal would stay due.
+        let renewing = self.webhooks.iter().filter(|_| !self.cluster.is_empty());
+        let renewals = renewing.filter_map(|webhook| webhook.next_renewal(self.majority_lost));
+        owned.filter_map(Webhook::next_wakeup).chain(renewals).min()
     }
 
     /// Of the webhooks that are ours; what others deliver, only they know.
@@ -141,7 +191,8 @@ impl Delivery {
         if self.webhooks.is_empty() {
             return;
         }
-        self.ring.entry(event.id).or_insert(Remembered { event, arrived: now.mono });
+        let ended = if self.tracks_problems() { self.problems.apply(&event, now.wall) } else { Vec::new() };
+        self.ring.entry(event.id).or_insert(Remembered { event, arrived: now.mono, ended });
         if self.ring.len() <= RING {
             return;
         }
@@ -162,5 +213,7 @@ impl Delivery {
     }
 }
 
+#[cfg(test)]
+mod problem_tests;
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,6 @@
 //! Discord's webhooks: one embed. Title 256, description 4096, at most 25 fields with names of 256
-//! and values of 1024, and 6000 together. Markdown is escaped, and nobody is mentioned whatever the
-//! text says.
+//! and values of 1024, and 6000 together. Values stand in code quotes, because Discord makes links of
+//! bare URLs, and nobody is mentioned whatever the text says.
 
 use super::words::{self, Tone, fit, plain};
 use super::{Letter, words::facts};
@@ -24,16 +24,18 @@ pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
     let fields: Vec<Value> = facts(event, letter.cluster)
         .iter()
         .map(|(name, value)| {
-            json!({ "name": fit(name, FIELD_NAME, marked), "value": fit(value, FIELD_VALUE, marked), "inline": true })
+            json!({ "name": fit(name, FIELD_NAME, marked), "value": code(value, FIELD_VALUE), "inline": true })
         })
         .collect();
     let payload = format!("{} {}", event.kind.name(), event.payload);
+    let headline = words::headline(event);
+    let title = if headline.contains("://") { code(&headline, TITLE) } else { fit(&headline, TITLE, marked) };
     let body = json!({
         "username": "Vedette",
         "allowed_mentions": { "parse": [] },
         "embeds": [{
-            "title": fit(&words::headline(event), TITLE, marked),
-            "description": fit(&payload, DESCRIPTION, marked),
+            "title": title,
+            "description": code(&payload, DESCRIPTION),
             "color": color,
             "timestamp": rfc3339(Wall(event.at_ms)),
             "fields": fields,
@@ -41,6 +43,16 @@ pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
         }],
     });
     Ok(body.to_string().into_bytes())
+}
+
+/// A backtick or a line feed would end the code quotes, and no escape works inside them.
+fn code(text: &str, most: usize) -> String {
+    let inside = |c: char, out: &mut String| match c {
+        '`' => out.push('\''),
+        '\n' => out.push(' '),
+        c => out.push(c),
+    };
+    format!("`{}`", fit(text, most - 2, inside))
 }
 
 /// What Markdown, mentions or links could begin with.

@@ -11,8 +11,10 @@ mod alertmanager;
 mod cloudevents;
 pub mod delivery;
 mod discord;
+pub mod error_body;
 mod generic;
 mod pagerduty;
+mod problems;
 pub mod reach;
 pub mod retry;
 mod signature;
@@ -23,14 +25,20 @@ mod telegram;
 mod template;
 mod words;
 
-use crate::model::event::{Event, EventKind};
-use crate::model::problem::Turn;
+use crate::model::event::Event;
 use crate::stdx::time::Wall;
+use std::collections::BTreeSet;
 use std::fmt;
 pub use target::{Endpoint, Files, Secret, Target};
 
-/// How long an open problem is held open where its end must be named beforehand.
-const PROBLEM_OPEN_MS: u64 = 7 * 24 * 3600 * 1000;
+/// Receivers whose protocol needs more than one body for each event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Vendor {
+    Alertmanager,
+    Discord,
+    PagerDuty,
+    Other,
+}
 
 /// A way to dress an event.
 pub struct Format {
@@ -69,13 +77,6 @@ pub struct Letter<'a> {
     pub target: &'a Target,
 }
 
-/// What an event does to a problem that a receiver keeps open, named by one key at both ends.
-enum Problem {
-    Opened(String),
-    Closed(String),
-    None,
-}
-
 impl Letter<'_> {
     /// Stable per event and cluster. The dot separates the signed parts and so must not occur in it.
     fn id(&self) -> String {
@@ -85,28 +86,6 @@ impl Letter<'_> {
     fn plain_cluster(&self) -> String {
         let plain = |c: char| if c.is_ascii_alphanumeric() || c == '-' { c } else { '-' };
         self.cluster.chars().map(plain).take(64).collect()
-    }
-
-    fn problem(&self) -> Problem {
-        let key = |kind: EventKind| {
-            let name = kind.name().trim_start_matches(['+', '-']);
-            let about = match (&self.event.instance, self.event.sentinel_in_trouble()) {
-                // Not by its address: it may come back at another one.
-                (_, Some(id)) => format!("sentinel/{id}"),
-                (Some(instance), None) if kind.per_instance() => format!("{}/{instance}", self.event.group),
-                _ => self.event.group.clone(),
-            };
-            format!("vedette/{}/{about}/{name}", self.plain_cluster())
-        };
-        match (self.event.kind, self.event.kind.turn()) {
-            (kind, Turn::Begins) => Problem::Opened(key(kind)),
-            (_, Turn::Ends(begun)) => Problem::Closed(key(begun)),
-            // A failover that may not be done keeps the dead master's problem open.
-            (EventKind::AbortNoGoodReplica | EventKind::AbortReplicaTimeout, _) => {
-                Problem::Opened(key(EventKind::ODown))
-            }
-            (kind, _) => kind.also_ends().first().map_or(Problem::None, |begun| Problem::Closed(key(*begun))),
-        }
     }
 }
 
@@ -124,20 +103,16 @@ impl fmt::Debug for HttpRequest {
     }
 }
 
-/// What to send to `target` about `event`. Everything but the timestamp (and so the signature) is
-/// the same at every try and from every node of the cluster. An event that the format cannot say
-/// (an operator's template stumbles over it) never can be said.
+/// What to send to `target` about `event`. Everything but the timestamp (and so the signature) and
+/// Alertmanager's end times is the same at every try and from every node of the cluster. An event that the
+/// format cannot say (an operator's template stumbles over it) never can be said.
 pub fn request(event: &Event, target: &Target, cluster: &str, at: Wall) -> Result<HttpRequest, String> {
     let letter = Letter { event, cluster, target };
-    let body = (target.format.body)(&letter)?;
-    let mut headers = vec![
-        ("content-type".to_owned(), target.format.content_type.to_owned()),
-        ("user-agent".to_owned(), concat!("vedette/", env!("CARGO_PKG_VERSION")).to_owned()),
-    ];
-    for (name, value) in &target.headers {
-        headers.retain(|(known, _)| known != name);
-        headers.push((name.clone(), value.reveal().to_owned()));
-    }
+    let body = match target.vendor() {
+        Vendor::Alertmanager => alertmanager::body_at(&letter, &BTreeSet::new(), at),
+        _ => (target.format.body)(&letter)?,
+    };
+    let HttpRequest { mut headers, body } = unsigned_request(target, body);
     if target.format.standard {
         let id = letter.id();
         let seconds = at.as_millis() / 1000;
@@ -147,6 +122,18 @@ pub fn request(event: &Event, target: &Target, cluster: &str, at: Wall) -> Resul
         headers.extend(signature.map(|signature| ("webhook-signature".to_owned(), signature)));
     }
     Ok(HttpRequest { headers, body })
+}
+
+fn unsigned_request(target: &Target, body: Vec<u8>) -> HttpRequest {
+    let mut headers = vec![
+        ("content-type".to_owned(), target.format.content_type.to_owned()),
+        ("user-agent".to_owned(), concat!("vedette/", env!("CARGO_PKG_VERSION")).to_owned()),
+    ];
+    for (name, value) in &target.headers {
+        headers.retain(|(known, _)| known != name);
+        headers.push((name.clone(), value.reveal().to_owned()));
+    }
+    HttpRequest { headers, body }
 }
 
 #[cfg(test)]

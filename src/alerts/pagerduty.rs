@@ -2,30 +2,39 @@
 //! characters), so it is one incident however often it is told; a switch of the master resolves what
 //! the dead master had open. A summary holds 1024 characters, an event 512 KB.
 
+use super::Letter;
 use super::words::{self, facts, fit, plain};
-use super::{Letter, Problem};
+use crate::model::event::EventKind;
+use crate::model::problem::Turn;
+use crate::model::problem_id::{ProblemId, Scope};
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
 use serde_json::{Map, Value, json};
+use sha2::{Digest, Sha256};
 
 const SUMMARY: usize = 1024;
 const KEY: usize = 255;
 const DETAIL: usize = 1024;
+const TRIGGER: &str = "trigger";
+const RESOLVE: &str = "resolve";
 
 pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
+    event_body(letter, false)
+}
+
+/// With `legacy_keys` a problem is triggered under the key of the first release.
+pub(super) fn event_body(letter: &Letter<'_>, legacy_keys: bool) -> Result<Vec<u8>, String> {
     let event = letter.event;
-    let key = letter.target.key.as_ref().ok_or("it has no key-file")?;
-    let (action, problem) = match letter.problem() {
-        Problem::Opened(problem) => ("trigger", problem),
-        Problem::Closed(problem) => ("resolve", problem),
-        Problem::None => ("trigger", letter.id()),
-    };
-    let mut body = json!({
-        "routing_key": key.reveal(),
-        "event_action": action,
-        "dedup_key": fit(&problem, KEY, plain),
-    });
-    if action == "trigger" {
+    let (action, key) =
+        match opened(letter).map(|id| (TRIGGER, id)).or_else(|| Some((RESOLVE, resolved(letter)?))) {
+            Some((action, id)) => {
+                let legacy = id.legacy().filter(|_| legacy_keys && action == TRIGGER);
+                (action, dedup_key(letter, &legacy.unwrap_or(id)))
+            }
+            None => (TRIGGER, letter.id()),
+        };
+    let mut body = envelope(letter, action, &key)?;
+    if action == TRIGGER {
         let details: Map<String, Value> = facts(event, letter.cluster)
             .into_iter()
             .map(|(name, value)| (name, Value::String(fit(&value, DETAIL, plain))))
@@ -44,4 +53,52 @@ pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
         });
     }
     Ok(body.to_string().into_bytes())
+}
+
+/// The API takes one key for each request, so every further end needs a request of its own.
+pub(super) fn resolve_body(letter: &Letter<'_>, id: &ProblemId) -> Result<Vec<u8>, String> {
+    Ok(envelope(letter, RESOLVE, &dedup_key(letter, id))?.to_string().into_bytes())
+}
+
+/// The problem that the event's own request resolves.
+pub(super) fn resolved(letter: &Letter<'_>) -> Option<ProblemId> {
+    let kind = match letter.event.kind.turn() {
+        Turn::Ends(begun) => begun,
+        Turn::Begins | Turn::Moment => *letter.event.kind.also_ends().first()?,
+    };
+    Some(ProblemId::new(kind, letter.event))
+}
+
+fn opened(letter: &Letter<'_>) -> Option<ProblemId> {
+    let kind = match letter.event.kind {
+        // A failover that cannot be done keeps the dead master's alert open.
+        EventKind::AbortNoGoodReplica | EventKind::AbortReplicaTimeout => EventKind::ODown,
+        kind if kind.turn() == Turn::Begins => kind,
+        _ => return None,
+    };
+    Some(ProblemId::new(kind, letter.event))
+}
+
+fn envelope(letter: &Letter<'_>, action: &str, dedup_key: &str) -> Result<Value, String> {
+    let key = letter.target.key.as_ref().ok_or("it has no key-file")?;
+    Ok(json!({ "routing_key": key.reveal(), "event_action": action, "dedup_key": dedup_key }))
+}
+
+fn dedup_key(letter: &Letter<'_>, id: &ProblemId) -> String {
+    let group = &id.group;
+    let subject = match &id.scope {
+        Scope::Whole => group.clone(),
+        Scope::Sentinel(sentinel) => format!("sentinel/{sentinel}"),
+        Scope::Server(server) => format!("{group}/{server}"),
+        Scope::Command(server, command) => format!("{group}/{server}/{}", command.replace(' ', "-")),
+        Scope::Webhook(name) => format!("webhook/{name}"),
+    };
+    let name = id.kind.name().trim_start_matches(['+', '-']);
+    let key = format!("vedette/{}/{subject}/{name}", letter.plain_cluster());
+    // Released keys are cut as they always were. A new key gets a hash, because cutting could merge two.
+    if key.len() <= KEY || id.legacy().is_none() {
+        return fit(&key, KEY, plain);
+    }
+    let hash = Sha256::digest(&key).iter().take(8).fold(0_u64, |hash, byte| hash << 8 | u64::from(*byte));
+    format!("{}{hash:016x}", fit(&key, KEY - 16, plain))
 }

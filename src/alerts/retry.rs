@@ -39,9 +39,47 @@ pub fn retry_after(text: &str, now: Wall) -> Option<Duration> {
     Some(Duration::from_millis(at.saturating_sub(now.as_millis())).min(RETRY_AFTER_MAX))
 }
 
+/// How long Discord wants the next request to wait, also after a success that used up the rate limit.
+pub(crate) fn discord_wait<'a>(
+    code: u16,
+    url: &str,
+    header: impl Fn(&str) -> Option<&'a str>,
+    now: Wall,
+) -> Option<Duration> {
+    let reset = header("x-ratelimit-reset-after").and_then(|text| retry_after(text, now));
+    let exhausted = header("x-ratelimit-remaining").is_some_and(|left| left.trim() == "0");
+    if reset.is_some() && (code == 429 || exhausted) {
+        return reset;
+    }
+    let text = header("retry-after").filter(|_| verdict(code) != Verdict::Taken)?;
+    // Before API v8 the unit is milliseconds, and a URL without a version means v6. Seconds have been seen there
+    // too, so small numbers are read as seconds: that costs a minute at most.
+    let version = url.split_once("/api/v").and_then(|(_, rest)| rest.split('/').next()?.parse::<u32>().ok());
+    match text.trim().parse::<u64>() {
+        Ok(ms) if ms > 60 && version.unwrap_or(6) < 8 => Some(Duration::from_millis(ms).min(RETRY_AFTER_MAX)),
+        _ => retry_after(text, now),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn discord_waits_follow_the_reset_header_and_the_api_version() {
+        let wait = |code, url, headers: &[(&str, &'static str)]| {
+            let header = |name: &str| headers.iter().find(|(key, _)| *key == name).map(|(_, value)| *value);
+            discord_wait(code, url, header, Wall(0)).map(|wait| wait.as_millis())
+        };
+        let (v6, v10) = ("https://d.example/api/webhooks/1/t", "https://d.example/api/v10/webhooks/1/t");
+        let reset = ("x-ratelimit-reset-after", "1.5");
+        assert_eq!(wait(429, v6, &[("retry-after", "1900"), reset]), Some(1500));
+        assert_eq!(wait(429, v6, &[("retry-after", "1900")]), Some(1900));
+        assert_eq!(wait(429, v6, &[("retry-after", "2")]), Some(2000));
+        assert_eq!(wait(429, v10, &[("retry-after", "1900")]), Some(1_900_000));
+        assert_eq!(wait(204, v6, &[("x-ratelimit-remaining", "0"), reset]), Some(1500));
+        assert_eq!(wait(204, v6, &[("x-ratelimit-remaining", "4"), reset]), None);
+    }
 
     #[test]
     fn patience_is_read_in_every_form_and_bounded() {

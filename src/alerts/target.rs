@@ -4,7 +4,7 @@
 
 use crate::alerts::reach::Host;
 use crate::alerts::template::Template;
-use crate::alerts::{FORMATS, Format, request};
+use crate::alerts::{FORMATS, Format, Vendor, request};
 use crate::config::webhook::{Filter, WebhookConfig, check_header};
 use crate::model::Address;
 use crate::model::event::{Event, EventKind};
@@ -57,6 +57,8 @@ pub enum BadTarget {
     Header(String, String, &'static str),
     #[error("webhook '{0}': template: {1}")]
     Template(String, String),
+    #[error("webhook '{0}': proxy: {1}")]
+    Proxy(String, &'static str),
 }
 
 impl Target {
@@ -131,6 +133,15 @@ impl Target {
     pub fn wants(&self, event: &Event) -> bool {
         self.filter.wants(event)
     }
+
+    pub(crate) fn vendor(&self) -> Vendor {
+        match self.format.name {
+            "alertmanager" => Vendor::Alertmanager,
+            "discord" => Vendor::Discord,
+            "pagerduty" => Vendor::PagerDuty,
+            _ => Vendor::Other,
+        }
+    }
 }
 
 /// A password-like word. Has neither `Debug` nor `Display`.
@@ -155,6 +166,13 @@ impl Secret {
 
     pub(super) fn bytes(&self) -> &[u8] {
         &self.0
+    }
+
+    /// The number of the first line that is base64 without `whsec_`. It signs as text, while the Standard
+    /// Webhooks libraries decode it, so the signatures would silently differ.
+    pub(crate) fn bare_base64_line(text: &str) -> Option<usize> {
+        let is_bare = |line: &str| !line.trim().is_empty() && STANDARD.decode(line.trim()).is_ok();
+        text.lines().position(is_bare).map(|index| index + 1)
     }
 
     /// One secret a line; empty lines are nothing. At least one, at most two (old and new).
@@ -228,6 +246,62 @@ impl Endpoint {
     pub fn host(&self) -> &Host {
         &self.host
     }
+
+    /// The URL of a proxy, which has no path.
+    pub(crate) fn parse_proxy(url: &str) -> Result<Endpoint, &'static str> {
+        let proxy = Endpoint::parse(url)?;
+        if !matches!(proxy.private_parts().1, "" | "/") {
+            return Err("expected http://[user:password@]host:port without a path; \
+                percent-encode '/', '?' and '#' in a password");
+        }
+        Ok(proxy)
+    }
+
+    pub(crate) fn is_https(&self) -> bool {
+        self.shown.starts_with("https://")
+    }
+
+    /// What must not be printed, in the forms in which a receiver sees it.
+    pub(crate) fn secrets(&self) -> Vec<String> {
+        let (userinfo, path) = self.private_parts();
+        let mut secrets = Vec::new();
+        if path.len() > 1 {
+            secrets.push(path.to_owned());
+            // The path without the query, and tokens whose parts are too short to be recognised one by one.
+            let parts = path.split(['/', '?', '&', '=', '#']).filter(|part| part.len() >= 8);
+            secrets.extend(
+                path.split('?').take(1).filter(|path| path.len() > 1).chain(parts).map(str::to_owned),
+            );
+        }
+        if !userinfo.is_empty() {
+            let (user, password) = userinfo.split_once(':').unwrap_or((userinfo, ""));
+            let secret = if password.is_empty() { user } else { password };
+            let basic = [percent_decode(user), percent_decode(password)].join(&b':');
+            let decoded = String::from_utf8_lossy(&percent_decode(secret)).into_owned();
+            secrets.extend([STANDARD.encode(basic), secret.to_owned(), decoded]);
+        }
+        secrets
+    }
+
+    /// The userinfo, and everything behind the port.
+    fn private_parts(&self) -> (&str, &str) {
+        let rest = self.url.split_once("://").map_or("", |(_, rest)| rest);
+        let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+        (authority.rsplit_once('@').map_or("", |(userinfo, _)| userinfo), path)
+    }
+}
+
+fn percent_decode(text: &str) -> Vec<u8> {
+    let mut pieces = text.split('%');
+    let mut bytes = pieces.next().unwrap_or_default().as_bytes().to_vec();
+    for piece in pieces {
+        let escape = piece.split_at_checked(2);
+        let escape = escape.and_then(|(hex, rest)| Some((u8::from_str_radix(hex, 16).ok()?, rest)));
+        let (byte, rest) = escape.unwrap_or((b'%', piece));
+        bytes.push(byte);
+        bytes.extend(rest.bytes());
+    }
+    bytes
 }
 
 impl fmt::Display for Endpoint {

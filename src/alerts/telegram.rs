@@ -16,7 +16,8 @@ pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
         Tone::Good => "🟢",
         Tone::Plain => "🔵",
     };
-    let mut text = format!("{mark} <b>{}</b>\n", fit(&words::headline(event), HEADLINE, angles));
+    // Outside code tags Telegram makes links of URLs and host names, and mentions of @names.
+    let mut text = format!("{mark} <code>{}</code>\n", fit(&words::headline(event), HEADLINE, angles));
     for (name, value) in facts(event, letter.cluster) {
         let (name, value) = (fit(&name, 40, angles), fit(&value, VALUE, angles));
         text.push_str(&format!("{name}: <code>{value}</code>\n"));

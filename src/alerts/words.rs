@@ -3,6 +3,7 @@
 
 use crate::model::event::{Event, EventKind, Severity};
 use crate::model::problem::Turn;
+use crate::model::problem_id::ProblemId;
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
 use serde_json::{Map, Value, json};
@@ -119,6 +120,7 @@ pub(super) fn grade(event: &Event) -> &'static str {
     match (tone(event), event.kind.row().severity) {
         (Tone::Bad, Severity::Warning) => match event.kind {
             EventKind::SDown | EventKind::WebhookDropped | EventKind::WebhookDisabled => "warning",
+            kind if ProblemId::new(kind, event).is_optional_command() => "warning",
             _ => "critical",
         },
         (Tone::Bad, _) => "warning",

@@ -82,6 +82,9 @@ fn surroundings(config: &sentinel::SentinelConfig, text: &str, shown: &str) -> R
             eprintln!("{shown}: {error}");
             wrong = true;
         }
+        for warning in crate::daemon::alert_sender::warnings(webhook) {
+            eprintln!("{shown}: warning: {warning}");
+        }
     }
     if wrong { Err(Failure::said(2)) } else { Ok(()) }
 }

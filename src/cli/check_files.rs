@@ -80,6 +80,7 @@ pub(super) fn complaints(config: &SentinelConfig) -> Vec<ConfigError> {
     for (index, webhook) in config.webhooks.iter().enumerate() {
         let own = [
             ("url-file", &webhook.url_file, Kind::Secret),
+            ("proxy-file", &webhook.proxy_file, Kind::Secret),
             ("secret-file", &webhook.secret_file, Kind::Secret),
             ("key-file", &webhook.key_file, Kind::Secret),
             ("template-file", &webhook.template_file, Kind::Text(TEMPLATE_BYTES_MAX as u64)),

@@ -45,7 +45,7 @@ pub(super) enum Wish {
         #[arg(long, value_name = "EVENT-ID")]
         from: Option<u64>,
     },
-    /// Send again to a receiver that had answered 410 Gone
+    /// Send again to a receiver that had answered 410 Gone (Discord: 404)
     Enable {
         /// The webhook
         name: String,

@@ -7,6 +7,7 @@ use super::validate::{is_group_name, is_http_url};
 use super::yes_no;
 use crate::model::event::{CATALOGUE, Event, EventKind, Severity};
 use crate::model::problem::Turn;
+use crate::model::problem_id::ProblemId;
 use crate::stdx::glob;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -86,6 +87,12 @@ pub struct WebhookConfig {
     /// 100.64/10, fc00::/7). An IP address or `localhost` in the URL needs no permission.
     #[serde(default, with = "yes_no")]
     pub allow_private: bool,
+    /// The HTTP proxy for this webhook's requests: `http://host:port` or `https://host:port`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<String>,
+    /// Holds the proxy's URL, for one with credentials: `http://user:password@host:port`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proxy_file: Option<PathBuf>,
 }
 
 impl WebhookConfig {
@@ -108,6 +115,8 @@ impl WebhookConfig {
             header_files: BTreeMap::new(),
             ca_file: None,
             allow_private: false,
+            proxy: None,
+            proxy_file: None,
         }
     }
 
@@ -141,14 +150,22 @@ impl Filter {
         if event.kind == EventKind::WebhookTest {
             return event.payload == self.webhook;
         }
-        let group = event.group.as_bytes();
-        let its_group =
-            self.groups.is_empty() || self.groups.iter().any(|glob| glob::matches(glob.as_bytes(), group));
+        let its_group = self.includes_group(&event.group);
         // Told of every group, and this is what was told of another one a moment ago.
         let again = self.groups.is_empty() && event.detail("same_as").is_some();
         let unfiltered = self.events.is_empty() && self.severity.is_none();
         let asked_for = if self.chats && unfiltered { event.is_news() } else { self.names(event.kind) };
         its_group && !again && (asked_for || (self.pairs && self.ends(event.kind)))
+    }
+
+    /// Whether the receiver gets an alert for this problem.
+    pub(crate) fn covers(&self, problem: &ProblemId) -> bool {
+        self.includes_group(&problem.group) && self.names(problem.kind)
+    }
+
+    fn includes_group(&self, group: &str) -> bool {
+        self.groups.is_empty()
+            || self.groups.iter().any(|glob| glob::matches(glob.as_bytes(), group.as_bytes()))
     }
 
     /// The kind is asked for by itself.
@@ -166,8 +183,11 @@ impl Filter {
 
     /// It ends something that was told.
     fn ends(&self, kind: EventKind) -> bool {
-        matches!(kind.turn(), Turn::Ends(begin) if self.names(begin))
-            || kind.also_ends().iter().any(|begin| self.names(*begin))
+        match kind.turn() {
+            Turn::Ends(begin) => self.names(begin),
+            _ if kind.also_ends().is_empty() => false,
+            _ => CATALOGUE.iter().any(|row| self.names(row.kind) && kind.can_end(row.kind)),
+        }
     }
 }
 
@@ -190,6 +210,13 @@ pub(super) fn check(key: &str, webhook: &WebhookConfig, errors: &mut Vec<ConfigE
         }
         (Some(_), url) if !url.is_empty() => {
             refuse("url-file", "give either url or url-file, not both".to_owned());
+        }
+        _ => {}
+    }
+    match (&webhook.proxy, &webhook.proxy_file) {
+        (Some(_), Some(_)) => refuse("proxy-file", "give either proxy or proxy-file, not both".to_owned()),
+        (Some(url), None) if !is_http_url(url) => {
+            refuse("proxy", "expected http://host:port or https://host:port, at most 2048 bytes".to_owned());
         }
         _ => {}
     }

@@ -5,24 +5,28 @@
 //! 2. every `Action::Webhook`: [`AlertSender::own`] or [`AlertSender::disown`];
 //!
 //! and hand on what comes back: each [`Progress`] as `Input::Webhook`, and [`status`] laid
-//! over the snapshot's webhooks with [`lay_over`]. None of these calls waits for anything.
+//! over the snapshot's webhooks with [`lay_over`]. In each turn it calls `follow_ledger`.
+//! None of these calls waits for anything.
 //!
 //! Requests follow no redirect, heed no proxy of the environment, connect within 5 s and end within
-//! 10 s; at most 4 KB of an answer are read, and none of it is kept. Dropping the sender drops what
+//! 10 s; at most 4 KB of an answer are read. Dropping the sender drops what
 //! is in flight: the next owner sends it again.
 //!
 //! [`status`]: AlertSender::status
 
 use crate::alerts::delivery::{Action, Answer, Delivery, Input};
 use crate::alerts::target::BadTarget;
-use crate::alerts::{Files, HttpRequest, Target, retry};
+use crate::alerts::{Endpoint, Files, Target};
+use crate::config::Secret;
 use crate::config::webhook::{TEMPLATE_BYTES_MAX, WebhookConfig};
-use crate::daemon::guarded_http::{self, Door};
+use crate::daemon::webhook_client::WebhookClient;
 use crate::model::event::Event;
+use crate::model::problem_id::OpenProblems;
 use crate::model::status::WebhookStatus;
 use crate::model::webhook::{Office, Progress};
+use crate::sentinel::ledger::Ledger;
 use crate::stdx::Rng;
-use crate::stdx::time::{Now, Wall};
+use crate::stdx::time::{Instant, Now};
 use slog::{Logger, info, warn};
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -32,8 +36,8 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-const TOTAL_TIMEOUT: Duration = Duration::from_secs(10);
-const BODY_BYTES_READ: usize = 4096;
+/// Listing the open problems visits every group, so it is not done for each event.
+const LIST_PROBLEMS_EVERY: Duration = Duration::from_secs(1);
 const SECRET_FILE_BYTES: usize = 4096;
 const CA_FILE_BYTES: usize = 1 << 20;
 
@@ -49,8 +53,117 @@ pub enum StartError {
 
 /// The handle. Ends its task when dropped.
 pub struct AlertSender {
-    inputs: mpsc::UnboundedSender<Input>,
+    inputs: mpsc::UnboundedSender<Message>,
     status: watch::Receiver<Vec<WebhookStatus>>,
+    setups: BTreeMap<String, Setup>,
+    /// `None` when no receiver keeps alerts open.
+    followed: Option<Followed>,
+}
+
+enum Message {
+    Input(Input),
+    OpenProblems(OpenProblems),
+    MajorityLost(Option<Instant>),
+    Replace(Box<(Target, WebhookClient)>),
+}
+
+/// What the task was last told about the ledger.
+#[derive(Default)]
+struct Followed {
+    /// The ledger's last event id and feature level.
+    version: Option<(u64, u16)>,
+    listed_at: Option<Instant>,
+    has_majority: bool,
+}
+
+/// The contents of a webhook's files that are read again when they change.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct WebhookSecrets {
+    pub url: Option<Secret>,
+    pub signing: Option<Secret>,
+    pub key: Option<Secret>,
+    pub proxy: Option<Secret>,
+    pub headers: BTreeMap<String, Secret>,
+}
+
+impl WebhookSecrets {
+    /// `read` gets the name of the setting and its path.
+    pub(crate) fn read<E>(
+        webhook: &WebhookConfig,
+        read: impl Fn(&'static str, &Path) -> Result<Secret, E>,
+    ) -> Result<Self, E> {
+        let optional = |key, path: &Option<PathBuf>| path.as_deref().map(|path| read(key, path)).transpose();
+        let mut headers = BTreeMap::new();
+        for (name, path) in &webhook.header_files {
+            headers.insert(name.clone(), read("header-files", path)?);
+        }
+        Ok(WebhookSecrets {
+            url: optional("url-file", &webhook.url_file)?,
+            signing: optional("secret-file", &webhook.secret_file)?,
+            key: optional("key-file", &webhook.key_file)?,
+            proxy: optional("proxy-file", &webhook.proxy_file)?,
+            headers,
+        })
+    }
+
+    /// The files that `read` reads.
+    pub(crate) fn paths(webhook: &WebhookConfig) -> impl Iterator<Item = PathBuf> {
+        let single = [&webhook.url_file, &webhook.secret_file, &webhook.key_file, &webhook.proxy_file];
+        single.into_iter().flatten().chain(webhook.header_files.values()).cloned()
+    }
+
+    fn warning(&self, target: &Target) -> Option<String> {
+        let text = self.signing.as_ref().filter(|_| target.format.standard)?;
+        let line = crate::alerts::Secret::bare_base64_line(text.expose())?;
+        Some(format!(
+            "webhook '{}': secret-file, line {line}: the secret looks like base64 but has no whsec_ prefix, so it \
+             signs as text, while Standard Webhooks libraries decode it; put whsec_ in front of it, or give the \
+             receiver whsec_ and the base64 of this line",
+            target.name
+        ))
+    }
+}
+
+/// The parts of a webhook that are read at the start only.
+struct Setup {
+    config: WebhookConfig,
+    template: Option<String>,
+    authority: Vec<reqwest::Certificate>,
+}
+
+impl Setup {
+    /// Without the certificates of `ca-file`.
+    fn read(webhook: &WebhookConfig) -> Result<(Setup, WebhookSecrets), StartError> {
+        let secrets = WebhookSecrets::read(webhook, |key, path| {
+            read(webhook, key, path, SECRET_FILE_BYTES).map(Secret::new)
+        })?;
+        let template = webhook.template_file.as_deref();
+        let template =
+            template.map(|path| read(webhook, "template-file", path, TEMPLATE_BYTES_MAX)).transpose()?;
+        Ok((Setup { config: webhook.clone(), template, authority: Vec::new() }, secrets))
+    }
+
+    fn build(&self, secrets: &WebhookSecrets) -> Result<(Target, WebhookClient), BadTarget> {
+        let text = |secret: &Secret| secret.expose().to_owned();
+        let files = Files {
+            url: secrets.url.as_ref().map(text),
+            secret: secrets.signing.as_ref().map(text),
+            key: secrets.key.as_ref().map(text),
+            template: self.template.clone(),
+            headers: secrets.headers.iter().map(|(name, value)| (name.clone(), text(value))).collect(),
+        };
+        let target = Target::new(&self.config, &files)?;
+        let proxy = secrets.proxy.as_ref().map(|url| url.expose().trim()).or(self.config.proxy.as_deref());
+        let proxy = proxy.map(|url| {
+            let proxy = Endpoint::parse_proxy(url)?;
+            // The HTTP client silently connects directly when it cannot parse a proxy's URL.
+            let valid = reqwest::Url::parse(url).is_ok_and(|url| url.as_str().parse::<hyper::Uri>().is_ok());
+            if valid { Ok(proxy) } else { Err("not a valid URL; percent-encode the user and the password") }
+        });
+        let proxy = proxy.transpose().map_err(|why| BadTarget::Proxy(target.name.clone(), why))?;
+        let client = WebhookClient::new(&target, proxy, self.authority.clone());
+        Ok((target, client))
+    }
 }
 
 impl AlertSender {
@@ -65,17 +178,18 @@ impl AlertSender {
         // A second installation is refused, and is as good.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let mut targets = Vec::new();
-        let mut lines = BTreeMap::new();
+        let mut clients = BTreeMap::new();
+        let mut setups = BTreeMap::new();
         for webhook in config {
-            let files = read_files(webhook)?;
-            let target = Target::new(webhook, &files)?;
-            let authority = authority(webhook)?;
-            let (host, allow_private) = (target.endpoint.host().clone(), target.allow_private);
-            let client = Door { host, allow_private }
-                .client(authority, TOTAL_TIMEOUT)
-                .map_err(|error| StartError::Client(webhook.name.clone(), guarded_http::innermost(&error)))?;
-            let url = Arc::from(target.endpoint.reveal());
-            lines.insert(target.name.clone(), Line { client, url });
+            let (mut setup, secrets) = Setup::read(webhook)?;
+            setup.authority = authority(webhook)?;
+            let (target, client) = setup.build(&secrets)?;
+            // Not fatal: a webhook that cannot deliver must not keep the sentinel from doing failovers.
+            for warning in warnings_of(&secrets, &target, &client) {
+                warn!(logger, "{}", warning);
+            }
+            clients.insert(target.name.clone(), Arc::new(client));
+            setups.insert(target.name.clone(), setup);
             targets.push(target);
         }
         let (inputs, input_queue) = mpsc::unbounded_channel();
@@ -83,7 +197,7 @@ impl AlertSender {
         let (status_sender, status) = watch::channel(Vec::new());
         let carrier = Carrier {
             delivery: Delivery::new(cluster, targets, rng),
-            lines,
+            clients,
             clock,
             logger,
             progress,
@@ -91,8 +205,9 @@ impl AlertSender {
             flights: JoinSet::new(),
             passengers: BTreeMap::new(),
         };
+        let followed = carrier.delivery.tracks_problems().then(Followed::default);
         tokio::spawn(carrier.run(input_queue));
-        Ok((AlertSender { inputs, status }, progress_queue))
+        Ok((AlertSender { inputs, status, setups, followed }, progress_queue))
     }
 
     /// The fleet has got its name; nothing is sent before.
@@ -118,9 +233,41 @@ impl AlertSender {
     /// What signs this webhook's requests from now on: the content of its secret file.
     pub fn renew(&self, webhook: &str, text: &str) -> Result<(), BadTarget> {
         Target::read_secrets(webhook, text)?;
-        let secret = crate::config::Secret::new(text.to_owned());
+        let secret = Secret::new(text.to_owned());
         self.give(Input::Renew { webhook: webhook.to_owned(), secret });
         Ok(())
+    }
+
+    /// Uses these secrets from the next request on, and returns a warning about them, if any. After an error
+    /// the old ones stay in use.
+    pub(crate) fn reload(
+        &self,
+        webhook: &str,
+        secrets: &WebhookSecrets,
+    ) -> Result<Option<String>, BadTarget> {
+        let Some(setup) = self.setups.get(webhook) else { return Ok(None) };
+        let (target, client) = setup.build(secrets)?;
+        let warning = secrets.warning(&target);
+        self.send(Message::Replace(Box::new((target, client))));
+        Ok(warning)
+    }
+
+    /// Passes on the ledger's open problems, and whether this sentinel has contact with a majority.
+    pub(crate) fn follow_ledger(&mut self, now: Now, ledger: &Ledger, has_majority: bool) {
+        let Some(followed) = &mut self.followed else { return };
+        let mut messages = Vec::new();
+        // A sentinel that never had a majority reports no loss: its ledger may be arbitrarily old.
+        if std::mem::replace(&mut followed.has_majority, has_majority) != has_majority {
+            messages.push(Message::MajorityLost((!has_majority).then_some(now.mono)));
+        }
+        let version = (ledger.last_event_id, ledger.feature_level());
+        let due = followed.listed_at.is_none_or(|at| now.mono.since(at) >= LIST_PROBLEMS_EVERY);
+        // A new level is passed on at once, because it selects the keys of the next alerts.
+        if followed.version.is_none_or(|(id, level)| level != version.1 || (due && id != version.0)) {
+            (followed.version, followed.listed_at) = (Some(version), Some(now.mono));
+            messages.push(Message::OpenProblems(ledger.open_problems(now.wall.as_millis())));
+        }
+        messages.into_iter().for_each(|message| self.send(message));
     }
 
     /// The webhooks that are ours, after every change.
@@ -129,8 +276,12 @@ impl AlertSender {
     }
 
     fn give(&self, input: Input) {
+        self.send(Message::Input(input));
+    }
+
+    fn send(&self, message: Message) {
         // The task ends only with this handle.
-        let _ = self.inputs.send(input);
+        let _ = self.inputs.send(message);
     }
 }
 
@@ -147,14 +298,9 @@ pub fn lay_over(known: &mut [WebhookStatus], ours: &[WebhookStatus]) {
     }
 }
 
-struct Line {
-    client: reqwest::Client,
-    url: Arc<str>,
-}
-
 struct Carrier<C> {
     delivery: Delivery,
-    lines: BTreeMap<String, Line>,
+    clients: BTreeMap<String, Arc<WebhookClient>>,
     clock: C,
     logger: Logger,
     progress: mpsc::UnboundedSender<Progress>,
@@ -165,7 +311,7 @@ struct Carrier<C> {
 }
 
 impl<C: Fn() -> Now> Carrier<C> {
-    async fn run(mut self, mut inputs: mpsc::UnboundedReceiver<Input>) {
+    async fn run(mut self, mut inputs: mpsc::UnboundedReceiver<Message>) {
         let mut actions = Vec::new();
         loop {
             let wakeup = self.delivery.next_wakeup().map(|at| at - (self.clock)().mono);
@@ -177,7 +323,7 @@ impl<C: Fn() -> Now> Carrier<C> {
             };
             let input = tokio::select! {
                 input = inputs.recv() => match input {
-                    Some(input) => input,
+                    Some(message) => self.take(message),
                     None => return,
                 },
                 Some(landed) = self.flights.join_next_with_id() => {
@@ -198,11 +344,26 @@ impl<C: Fn() -> Now> Carrier<C> {
         }
     }
 
+    /// A message that only changes state becomes a tick, which sends whatever is due because of it.
+    fn take(&mut self, message: Message) -> Input {
+        match message {
+            Message::Input(input) => return input,
+            Message::OpenProblems(open) => self.delivery.set_open_problems((self.clock)(), open),
+            Message::MajorityLost(since) => self.delivery.set_majority_lost(since),
+            Message::Replace(replacement) => {
+                let (target, client) = *replacement;
+                self.clients.insert(target.name.clone(), Arc::new(client));
+                self.delivery.replace_target((self.clock)(), target);
+            }
+        }
+        Input::Tick
+    }
+
     fn carry_out(&mut self, action: Action) {
         match action {
             Action::Send { webhook, request } => {
-                let Some(line) = self.lines.get(&webhook) else { return };
-                let flight = post(line.client.clone(), line.url.clone(), request, (self.clock)().wall);
+                let Some(client) = self.clients.get(&webhook) else { return };
+                let flight = client.clone().post(request, (self.clock)().wall);
                 let id = self.flights.spawn(flight).id();
                 self.passengers.insert(id, webhook);
             }
@@ -220,32 +381,9 @@ impl<C: Fn() -> Now> Carrier<C> {
     }
 }
 
-async fn post(client: reqwest::Client, url: Arc<str>, request: HttpRequest, at: Wall) -> Answer {
-    let mut post = client.post(&*url).body(request.body);
-    for (name, value) in request.headers {
-        post = post.header(name, value);
-    }
-    let mut response = match post.send().await {
-        Ok(response) => response,
-        Err(error) => return Answer::Failed(guarded_http::describe(&error, TOTAL_TIMEOUT)),
-    };
-    let code = response.status().as_u16();
-    let retry_after = response.headers().get("retry-after").and_then(|value| value.to_str().ok());
-    let retry_after = retry_after.and_then(|text| retry::retry_after(text, at));
-    // Read a little, so that an ordinary receiver is not met with a reset; the status is the answer.
-    let mut read = 0;
-    while read < BODY_BYTES_READ {
-        match response.chunk().await {
-            Ok(Some(chunk)) => read += chunk.len(),
-            Ok(None) | Err(_) => break,
-        }
-    }
-    Answer::Status { code, retry_after }
-}
-
 /// What a start would complain about, but for files that are not there or not ours to read.
 pub fn check(webhook: &WebhookConfig) -> Result<(), StartError> {
-    let tried = read_files(webhook).and_then(|files| Ok(Target::new(webhook, &files).map(drop)?));
+    let tried = Setup::read(webhook).and_then(|(setup, secrets)| Ok(setup.build(&secrets).map(drop)?));
     match tried {
         Err(StartError::File(..)) => Ok(()),
         other => other.and_then(|()| match authority(webhook) {
@@ -255,21 +393,20 @@ pub fn check(webhook: &WebhookConfig) -> Result<(), StartError> {
     }
 }
 
-fn read_files(webhook: &WebhookConfig) -> Result<Files, StartError> {
-    let optional = |key: &'static str, path: &Option<PathBuf>, most: usize| {
-        path.as_deref().map(|path| read(webhook, key, path, most)).transpose()
+/// What a start would warn of. Errors are left to [`check`].
+pub(crate) fn warnings(webhook: &WebhookConfig) -> Vec<String> {
+    let found = || {
+        let (mut setup, secrets) = Setup::read(webhook).ok()?;
+        setup.authority = authority(webhook).ok()?;
+        let (target, client) = setup.build(&secrets).ok()?;
+        Some(warnings_of(&secrets, &target, &client))
     };
-    let mut headers = BTreeMap::new();
-    for (name, path) in &webhook.header_files {
-        headers.insert(name.clone(), read(webhook, "header-files", path, SECRET_FILE_BYTES)?);
-    }
-    Ok(Files {
-        url: optional("url-file", &webhook.url_file, SECRET_FILE_BYTES)?,
-        secret: optional("secret-file", &webhook.secret_file, SECRET_FILE_BYTES)?,
-        key: optional("key-file", &webhook.key_file, SECRET_FILE_BYTES)?,
-        template: optional("template-file", &webhook.template_file, TEMPLATE_BYTES_MAX)?,
-        headers,
-    })
+    found().unwrap_or_default()
+}
+
+fn warnings_of(secrets: &WebhookSecrets, target: &Target, client: &WebhookClient) -> Vec<String> {
+    let no_client = client.build().err().map(|why| format!("webhook '{}': {why}", target.name));
+    secrets.warning(target).into_iter().chain(no_client).collect()
 }
 
 /// The authorities that this webhook's receiver may be certified by; none: the system's.

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::alerts::reach::Host;
+use crate::daemon::guarded_http::Door;
 use crate::model::event::EventKind;
 use crate::stdx::time::{Instant, Wall};
 use axum::Router;
@@ -177,6 +178,14 @@ async fn a_name_that_leads_inside_is_not_connected_to() {
     assert!(refused.contains("allow-private: yes"), "{refused}");
     let resolver = Door { host: Host::Name("hook.example".into()), allow_private: true };
     assert!(resolver.resolve("localhost".parse().unwrap()).await.is_ok());
+}
+
+#[tokio::test]
+async fn a_name_that_resolves_to_a_private_address_is_not_passed_to_a_proxy() {
+    let door = |allow_private| Door { host: Host::Name("localhost".into()), allow_private };
+    let refused = door(false).check_before_proxy().await.unwrap_err();
+    assert!(refused.contains("allow-private: yes"), "{refused}");
+    assert_eq!(door(true).check_before_proxy().await, Ok(()));
 }
 
 #[tokio::test]

@@ -90,6 +90,33 @@ async fn a_certificate_of_a_private_authority_is_trusted_where_that_is_named() {
 }
 
 #[tokio::test]
+async fn https_is_tunnelled_through_the_proxy_and_only_the_proxy_sees_its_password() {
+    let authority = Authority::new("ours");
+    let (port, mut requests) = receiver(acceptor("localhost", 2090, Some(&authority))).await;
+    let proxy = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut config = private(port, &authority);
+    config.proxy = Some(format!("http://me:pw@localhost:{}", proxy.local_addr().unwrap().port()));
+    let (sender, mut progress) = start(&[config]);
+    sender.own("ops", from(1));
+    sender.event(event(1));
+
+    let (mut client, _) = soon(async { proxy.accept().await.ok() }).await;
+    let mut head = String::new();
+    while !head.ends_with("\r\n\r\n") {
+        head.push(char::from(client.read_u8().await.unwrap()));
+    }
+    assert!(head.starts_with(&format!("CONNECT localhost:{port} ")), "{head}");
+    assert!(head.contains("Basic bWU6cHc=") && !head.contains("hunter2"), "{head}");
+    let mut upstream = tokio::net::TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+    client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+    tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut upstream).await });
+
+    let request = soon(requests.recv()).await;
+    assert!(request.contains("+switch-master") && !request.contains("bWU6cHc="), "{request}");
+    assert_eq!(soon(progress.recv()).await.up_to, 1);
+}
+
+#[tokio::test]
 async fn each_broken_certificate_is_refused_and_named_without_the_secrets_of_the_url() {
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
     for (acceptor, reason) in [

@@ -1,9 +1,11 @@
 //! Requests to receivers that a file names: webhooks and hooks.
 //!
 //! Promises: a connection goes only to addresses that were checked (`alerts::reach`); there is no second
-//! look-up that could answer otherwise, no redirect, no proxy of the environment. What is said of an error
-//! does not hold the URL, which may be a password. Has never heard of what is sent, or why.
+//! look-up that could answer otherwise, no redirect, no proxy of the environment. A configured proxy resolves
+//! the receiver's name itself, so there the check can only precede the request. What is said of an error
+//! does not hold the URL, which may be a password.
 
+use crate::alerts::Endpoint;
 use crate::alerts::reach::Host;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use std::error::Error;
@@ -13,6 +15,8 @@ use std::time::Duration;
 
 /// Whoever is there answers a connection sooner.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Behind a proxy, DNS queries for outside names may get no answer at all.
+const PROXY_LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The way to one receiver.
 #[derive(Clone)]
@@ -25,23 +29,43 @@ impl Door {
     /// `authority`: who may certify the receiver; empty: the system's. `limit` is for a whole request.
     pub(super) fn client(
         self,
-        authority: Vec<reqwest::Certificate>,
+        receiver: &Endpoint,
+        proxy: Option<&Endpoint>,
+        authority: &[reqwest::Certificate],
         limit: Duration,
     ) -> reqwest::Result<reqwest::Client> {
-        let mut builder = reqwest::Client::builder();
-        if !authority.is_empty() {
-            builder = builder.tls_certs_only(authority);
+        let mut builder = reqwest::Client::builder().no_proxy();
+        // Loading the system's certificates fails where there are none, and plain HTTP does not need them.
+        if !authority.is_empty() || !(receiver.is_https() || proxy.is_some_and(Endpoint::is_https)) {
+            builder = builder.tls_certs_only(authority.to_vec());
+        }
+        let mut resolver = self;
+        if let Some(proxy) = proxy {
+            builder = builder.proxy(reqwest::Proxy::all(proxy.reveal())?);
+            // The client connects to the proxy only, and a proxy is normally in a private network.
+            resolver = Door { host: proxy.host().clone(), allow_private: true };
         }
         builder
-            .no_proxy()
             .redirect(reqwest::redirect::Policy::none())
             .retry(reqwest::retry::never())
             .referer(false)
             .connect_timeout(CONNECT_TIMEOUT)
             .timeout(limit)
             .pool_max_idle_per_host(0)
-            .dns_resolver(Arc::new(self))
+            .dns_resolver(Arc::new(resolver))
             .build()
+    }
+
+    /// Applies the address rules to a receiver that is reached through a proxy. A name that does not resolve
+    /// here passes, because in many networks only the proxy can resolve outside names.
+    pub(super) async fn check_before_proxy(&self) -> Result<(), String> {
+        let Host::Name(name) = &self.host else { return Ok(()) };
+        match tokio::time::timeout(PROXY_LOOKUP_TIMEOUT, tokio::net::lookup_host((name.as_str(), 0))).await {
+            Ok(Ok(mut addresses)) => addresses
+                .try_for_each(|address| self.host.admits(address.ip(), self.allow_private))
+                .map_err(|why| format!("not sent to the proxy: {name}: {why}")),
+            Ok(Err(_)) | Err(_) => Ok(()),
+        }
     }
 }
 

@@ -39,3 +39,4 @@ pub mod state_writer;
 mod surroundings;
 pub mod systemd;
 pub mod tls_files;
+mod webhook_client;

@@ -125,7 +125,7 @@ catalogue! {
     HandoverBegins     "+handover"                      Notice  "the preferred replica caught up: the master is handed over to it";
     HandoverDropped    "-handover"                      Warning "the preferred replica does not become master after all; the text says why";
     WebhookTest        "+webhook-test"                  Notice  "an operator tests a webhook";
-    WebhookDisabled    "+webhook-disabled"              Warning "a receiver answered 410 Gone: nothing is sent to it until it is enabled";
+    WebhookDisabled    "+webhook-disabled"              Warning "a receiver answered that it is gone: nothing is sent to it until it is enabled";
     WebhookEnabled     "-webhook-disabled"              Warning "a webhook was enabled again";
     SyncQuorumRaised   "+sync-quorum-raised"            Warning "more replicas are in sync, so WAIT needs a higher count to survive a failover";
     ApplyError         "+replica-apply-error"           Warning "a replica cannot apply what its master sends: it acknowledges nothing until it has resynced";

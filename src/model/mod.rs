@@ -9,6 +9,7 @@ pub mod incident;
 pub mod info;
 pub mod policy;
 pub mod problem;
+pub(crate) mod problem_id;
 pub mod status;
 pub mod tls_fault;
 pub mod vouching;

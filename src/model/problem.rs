@@ -79,6 +79,17 @@ impl EventKind {
         }
     }
 
+    /// Whether an event of this kind can end a problem of the kind `problem`.
+    pub(crate) fn can_end(self, problem: EventKind) -> bool {
+        match self {
+            EventKind::MonitorEnd if problem.turn() == Turn::Begins => {
+                !matches!(problem, EventKind::FailoversHeld | EventKind::WebhookDisabled)
+            }
+            EventKind::ReplicaGone => problem.per_instance() && problem.turn() == Turn::Begins,
+            kind => kind.turn() == Turn::Ends(problem) || kind.also_ends().contains(&problem),
+        }
+    }
+
     /// For receivers that wake people: a problem, its end, or a moment that should be heard of.
     pub fn alarms(self) -> bool {
         self.turn() != Turn::Moment || !self.also_ends().is_empty() || ALARMS.contains(&self)
@@ -88,7 +99,14 @@ impl EventKind {
     pub fn per_instance(self) -> bool {
         matches!(
             self,
-            EventKind::SDown | EventKind::SDownEnd | EventKind::ApplyError | EventKind::ApplyErrorEnd
+            EventKind::SDown
+                | EventKind::SDownEnd
+                | EventKind::ApplyError
+                | EventKind::ApplyErrorEnd
+                | EventKind::ForeignData
+                | EventKind::ForeignDataEnd
+                | EventKind::CommandRefused
+                | EventKind::CommandObeyed
         )
     }
 }

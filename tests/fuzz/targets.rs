@@ -359,6 +359,14 @@ fn template(input: &[u8], _: &mut Rng) -> Verdict {
     }
 }
 
+fn webhook_error(input: &[u8], _: &mut Rng) -> Verdict {
+    let secrets = ["/hook/s3cr3tT0ken".to_owned(), "abc".to_owned()];
+    let reason = vedette::alerts::error_body::reason(input, &secrets).unwrap_or_default();
+    let printable = reason.bytes().all(|b| b == b' ' || b.is_ascii_graphic());
+    let safe = printable && reason.len() <= 180 && !reason.contains("s3cr3tT0ken") && !reason.contains("abc");
+    if safe { Ok(()) } else { Err(format!("unfit for a log: {reason:?}")) }
+}
+
 fn server_conf(input: &[u8], _: &mut Rng) -> Verdict {
     match ServerConfig::default().apply_text(&String::from_utf8_lossy(input), "redis.conf") {
         Err(error) => says(&error, &["redis.conf line "]),
@@ -426,6 +434,7 @@ targets! {
     sentinel_confs: sentinel_conf, 300, 8;
     sentinel_yamls: sentinel_yaml, 150, 8;
     templates: template, 300, 100;
+    webhook_errors: webhook_error, 500, 4;
     server_confs: server_conf, 300, 8;
     peer_frames: peers, 1500, 16;
 }

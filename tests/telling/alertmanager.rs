@@ -22,7 +22,7 @@ fn a_master_that_is_down_is_an_active_alert_until_it_is_back() {
         format!("--web.listen-address=127.0.0.1:{port}"),
         "--cluster.listen-address=".to_owned(),
     ];
-    let alertmanager = start("alertmanager", port, "prometheus-alertmanager", args, dir.path());
+    let mut alertmanager = start("alertmanager", port, "prometheus-alertmanager", args, dir.path());
     let report = || alertmanager.log();
     eventually("Alertmanager answers (Debian's package prometheus-alertmanager)", &report, || {
         get_json(port, "/api/v2/status").is_some()
@@ -31,7 +31,7 @@ fn a_master_that_is_down_is_an_active_alert_until_it_is_back() {
         "webhooks:\n  - {{ name: am, url: \"http://127.0.0.1:{port}/api/v2/alerts\", format: alertmanager }}\n"
     );
     // Without a replica nobody can take over, so the master stays down until it is back.
-    let fleet = Fleet::start(&Plan { nodes: 1, extra, ..Plan::default() });
+    let mut fleet = Fleet::start(&Plan { nodes: 1, extra, ..Plan::default() });
     let report = || format!("{}{}", alertmanager.log(), fleet.logs());
     eventually("all is well", &report, || active(port, "VedetteOdown").is_empty());
     fleet.data[0].stop();
@@ -45,8 +45,19 @@ fn a_master_that_is_down_is_an_active_alert_until_it_is_back() {
     assert_eq!(alert["labels"]["severity"], "critical");
     assert!(alert["annotations"]["summary"].as_str().unwrap().contains("master is down"), "{alert}");
     eventually("the sentinels' own view too", &report, || active(port, "VedetteSdown").len() == 1);
+
+    // Alertmanager forgets its alerts in a restart, and the sentinel that sent them is gone.
+    alertmanager.kill();
+    let leader = fleet.leader();
+    fleet.sentinels[leader].kill();
+    alertmanager.start();
+    let report = || format!("{}{}", alertmanager.log(), fleet.logs());
+    eventually("the new leader renews the alert", &report, || active(port, "VedetteOdown").len() == 1);
+
     fleet.data[0].resume();
     eventually("both are resolved", &report, || {
-        active(port, "VedetteOdown").is_empty() && active(port, "VedetteSdown").is_empty()
+        let servers_are_up =
+            active(port, "VedetteSdown").iter().all(|alert| alert["labels"]["sentinel"].is_string());
+        active(port, "VedetteOdown").is_empty() && servers_are_up
     });
 }

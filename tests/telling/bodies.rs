@@ -167,7 +167,8 @@ fn both_ends_of_a_problem_carry_one_key_and_a_switch_ends_what_the_dead_master_h
     let labels = |kind| -> Vec<(Value, bool)> {
         let body: Value = serde_json::from_slice(&dressed("alertmanager", &event(7, kind, "", &[]))).unwrap();
         let at = rfc3339_of(7);
-        body.as_array().unwrap().iter().map(|a| (a["labels"].clone(), a["endsAt"] == at.as_str())).collect()
+        let ended = |alert: &Value| alert["endsAt"].as_str().unwrap() < at.as_str();
+        body.as_array().unwrap().iter().map(|alert| (alert["labels"].clone(), ended(alert))).collect()
     };
     for (begins, ends) in [
         (EventKind::ODown, EventKind::ODownEnd),
@@ -188,6 +189,22 @@ fn both_ends_of_a_problem_carry_one_key_and_a_switch_ends_what_the_dead_master_h
         );
     }
     assert_eq!(pagerduty(EventKind::AbortNoGoodReplica), pagerduty(EventKind::ODown), "the same incident");
+}
+
+#[test]
+fn a_url_in_an_event_stands_in_code_quotes_in_chats_that_link_bare_urls() {
+    let reason = [("reason", "see `http://e.example/x\n</code> http://e.example/y")];
+    let event = event(7, EventKind::AbortVetoed, "master orders 10.0.0.1 6379 #http://e.example/z", &reason);
+    for (format, open, close) in [("discord", "`", "`"), ("telegram", "<code>", "</code>")] {
+        let body: Value = serde_json::from_slice(&dressed(format, &event)).unwrap();
+        let mut all = Vec::new();
+        texts(&body, &mut all);
+        assert!(all.iter().any(|text| text.contains("e.example")));
+        for text in all {
+            let text = text.replace(close, open);
+            assert!(text.split(open).step_by(2).all(|outside| !outside.contains("e.example")), "{text}");
+        }
+    }
 }
 
 /// A dead sentinel is told in every group, and is one problem: whoever hears of all groups hears it once, and

@@ -8,5 +8,6 @@ mod haproxy;
 mod held;
 mod measured;
 mod receiver;
+mod settings;
 mod tools;
 mod webhooks;

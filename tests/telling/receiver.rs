@@ -4,7 +4,7 @@ use crate::support::free_port;
 use serde_json::Value;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -13,13 +13,15 @@ use std::time::Duration;
 pub(super) struct Got {
     /// `webhook-id`.
     pub id: String,
+    /// The request line and the headers.
+    pub head: String,
     pub event: Value,
 }
 
 pub(super) struct Receiver {
     pub port: u16,
     got: Arc<Mutex<Vec<Got>>>,
-    code: Arc<AtomicU16>,
+    response: Arc<Mutex<String>>,
     open: Option<(Arc<AtomicBool>, JoinHandle<()>)>,
 }
 
@@ -29,20 +31,20 @@ impl Receiver {
         let bind = || TcpListener::bind(("127.0.0.1", free_port())).ok();
         let listener = (0..10).find_map(|_| bind()).expect("a port of its own");
         let port = listener.local_addr().unwrap().port();
-        let (got, code) = (Arc::default(), Arc::new(AtomicU16::new(200)));
-        let mut receiver = Receiver { port, got, code, open: None };
+        let mut receiver = Receiver { port, got: Arc::default(), response: Arc::default(), open: None };
+        receiver.say(200);
         receiver.serve(listener);
         receiver
     }
 
     fn serve(&mut self, listener: TcpListener) {
         let stop = Arc::new(AtomicBool::new(false));
-        let (stopped, got, code) = (stop.clone(), self.got.clone(), self.code.clone());
+        let (stopped, got, response) = (stop.clone(), self.got.clone(), self.response.clone());
         listener.set_nonblocking(true).unwrap();
         let thread = std::thread::spawn(move || {
             while !stopped.load(Ordering::SeqCst) {
                 match listener.accept() {
-                    Ok((stream, _)) => drop(answer(stream, &got, code.load(Ordering::SeqCst))),
+                    Ok((stream, _)) => drop(answer(stream, &got, &response)),
                     Err(_) => std::thread::sleep(Duration::from_millis(5)),
                 }
             }
@@ -52,7 +54,15 @@ impl Receiver {
 
     /// From now on every request gets this status; 503 asks for an hour of patience.
     pub(super) fn say(&self, code: u16) {
-        self.code.store(code, Ordering::SeqCst);
+        self.answer_with(code, if code == 503 { "retry-after: 3600\r\n" } else { "" }, "");
+    }
+
+    /// Each line of `headers` ends with CRLF.
+    pub(super) fn answer_with(&self, code: u16, headers: &str, body: &str) {
+        let length = body.len();
+        *self.response.lock().unwrap() = format!(
+            "HTTP/1.1 {code} so\r\n{headers}content-length: {length}\r\nconnection: close\r\n\r\n{body}"
+        );
     }
 
     /// Nobody listens any more: connections are refused.
@@ -85,7 +95,7 @@ impl Drop for Receiver {
     }
 }
 
-fn answer(mut stream: TcpStream, got: &Mutex<Vec<Got>>, code: u16) -> std::io::Result<()> {
+fn answer(mut stream: TcpStream, got: &Mutex<Vec<Got>>, response: &Mutex<String>) -> std::io::Result<()> {
     stream.set_nonblocking(false)?;
     stream.set_read_timeout(Some(Duration::from_secs(5)))?;
     let mut bytes = Vec::new();
@@ -104,9 +114,8 @@ fn answer(mut stream: TcpStream, got: &Mutex<Vec<Got>>, code: u16) -> std::io::R
         }
     };
     let id = header(&head, "webhook-id").unwrap_or_default();
-    got.lock().unwrap().push(Got { id, event: serde_json::from_str(&body).unwrap_or(Value::Null) });
-    let wait = if code == 503 { "retry-after: 3600\r\n" } else { "" };
-    let answer = format!("HTTP/1.1 {code} so\r\n{wait}content-length: 0\r\nconnection: close\r\n\r\n");
+    let answer = response.lock().unwrap().clone();
+    got.lock().unwrap().push(Got { id, head, event: serde_json::from_str(&body).unwrap_or(Value::Null) });
     stream.write_all(answer.as_bytes())
 }
 

@@ -6,6 +6,7 @@
 
 use super::webhook::{Flight, Webhook};
 use super::{Action, Answer, Remembered};
+use crate::alerts::Vendor;
 use crate::alerts::retry::{RETRY_AFTER_MAX, Verdict, verdict};
 use crate::model::webhook::{Progress, shorten};
 use crate::stdx::time::{Duration, Now};
@@ -26,6 +27,9 @@ impl Webhook {
         chance: f64,
         actions: &mut Vec<Action>,
     ) {
+        if self.renewal.in_flight {
+            return self.renewal_answered(now, answer, actions);
+        }
         let Some(flight) = self.in_flight.take() else { return };
         let Some(owned_since) = self.owned_since else { return };
         let held = match flight {
@@ -37,31 +41,22 @@ impl Webhook {
         else {
             return;
         };
-        let (judged, why, retry_after) = match answer {
-            Answer::Failed(why) => (Verdict::Later, why, None),
-            Answer::Status { code, retry_after } => {
-                let redirect = if matches!(code, 300..=399) { "; redirects are not followed" } else { "" };
-                (verdict(code), format!("the receiver answered {code}{redirect}"), retry_after)
-            }
-        };
+        let (judged, why, retry_after) = self.judge(answer);
         match judged {
             Verdict::Taken => {
                 self.failures_in_a_row = 0;
                 self.unfit = 0;
-                self.retry_at = None;
+                // A receiver whose rate limit is used up asks for a pause.
+                self.retry_at = retry_after.map(|wait| now.mono + wait.min(RETRY_AFTER_MAX));
                 self.last_error = None;
+                if let Some(resolved) = self.resolves.in_flight.take() {
+                    self.resolves.done.insert(resolved);
+                    return;
+                }
                 self.delivered += 1;
                 return self.done(flight, None, actions);
             }
-            Verdict::Gone => {
-                let why = format!("{why} (Gone): it wants no more until 'vedette webhooks enable'");
-                self.failed(&why, actions);
-                self.disabled = Some(why.clone());
-                let (webhook, up_to) = (self.target.name.clone(), self.cursor);
-                let progress =
-                    Progress { webhook, up_to, disabled: Some(shorten(&why)), ..Progress::default() };
-                return actions.push(Action::Progress(progress));
-            }
+            Verdict::Gone => return self.disable(&why, actions),
             Verdict::Unfit => self.unfit += 1,
             Verdict::Later => {}
         }
@@ -78,6 +73,34 @@ impl Webhook {
         if let Some(why) = given_up {
             self.bury(flight, event, &why, actions);
         }
+    }
+
+    /// The verdict, its description, and the wait that the receiver asked for.
+    pub(super) fn judge(&self, answer: Answer) -> (Verdict, String, Option<Duration>) {
+        let (code, retry_after, reason) = match answer {
+            Answer::Failed(why) => return (Verdict::Later, why, None),
+            Answer::Status { code, retry_after } => (code, retry_after, String::new()),
+            Answer::Error { code, retry_after, reason } => (code, retry_after, format!(": {reason}")),
+        };
+        let (verdict, note) = match code {
+            // Discord asks clients not to use a webhook again after a 404, and blocks those that keep trying.
+            404 if self.target.vendor() == Vendor::Discord => (Verdict::Gone, " (webhook deleted)"),
+            410 => (verdict(code), " (Gone)"),
+            300..=399 => (verdict(code), "; redirects are not followed"),
+            _ => (verdict(code), ""),
+        };
+        // The remedy takes the place of the reason, since the ledger keeps only a short text.
+        let reason = if verdict == Verdict::Gone { "" } else { &reason };
+        (verdict, format!("the receiver answered {code}{note}{reason}"), retry_after)
+    }
+
+    pub(super) fn disable(&mut self, why: &str, actions: &mut Vec<Action>) {
+        let why = format!("{why}: it wants no more until 'vedette webhooks enable'");
+        self.failed(&why, actions);
+        self.disabled = Some(why.clone());
+        let (webhook, up_to) = (self.target.name.clone(), self.cursor);
+        let progress = Progress { webhook, up_to, disabled: Some(shorten(&why)), ..Progress::default() };
+        actions.push(Action::Progress(progress));
     }
 
     fn failed(&mut self, why: &str, actions: &mut Vec<Action>) {

@@ -4,9 +4,13 @@
 //! Promises: one request in flight at most; while the webhook is ours its cursor never goes back. Has never
 //! heard of the other webhooks.
 
+use super::renewal::{FIRST_AFTER, Renewal};
 use super::{Action, Remembered};
-use crate::alerts::{Target, request};
-use crate::model::event::Event;
+use crate::alerts::problems::Problems;
+use crate::alerts::{
+    HttpRequest, Letter, Target, Vendor, alertmanager, pagerduty, request, unsigned_request,
+};
+use crate::model::problem_id::ProblemId;
 use crate::model::status::WebhookStatus;
 use crate::model::webhook::{DeadLetter, Office, Progress};
 use crate::stdx::time::{Duration, Instant, Now, Wall};
@@ -21,6 +25,15 @@ const SKIP_REPORT_AFTER: Duration = Duration::from_secs(5);
 pub(super) enum Flight {
     Queued(u64),
     Replayed(u64),
+}
+
+/// The progress of an event that needs several requests, as `-monitor` does for PagerDuty.
+#[derive(Default)]
+pub(super) struct Resolves {
+    event: u64,
+    pub done: BTreeSet<ProblemId>,
+    /// `None` while the event's own request, which comes last, is in flight.
+    pub in_flight: Option<ProblemId>,
 }
 
 pub(super) struct Webhook {
@@ -45,6 +58,8 @@ pub(super) struct Webhook {
     pub(super) replay: VecDeque<Remembered>,
     /// Done with, but the log does not know yet.
     replayed: BTreeSet<u64>,
+    pub(super) resolves: Resolves,
+    pub(super) renewal: Renewal,
 }
 
 impl Webhook {
@@ -65,6 +80,8 @@ impl Webhook {
             disabled: None,
             replay: VecDeque::new(),
             replayed: BTreeSet::new(),
+            resolves: Resolves::default(),
+            renewal: Renewal::new(),
         }
     }
 
@@ -77,7 +94,7 @@ impl Webhook {
         self.replay = again
             .map(|event| {
                 let arrived = known.iter().find(|held| held.event.id == event.id).map(|held| held.arrived);
-                Remembered { event, arrived: arrived.unwrap_or(now.mono) }
+                Remembered { event, arrived: arrived.unwrap_or(now.mono), ended: Vec::new() }
             })
             .collect();
         if self.disabled.is_some() && office.disabled.is_none() {
@@ -86,6 +103,7 @@ impl Webhook {
         }
         self.disabled = office.disabled;
         if office.wake {
+            self.renewal.due = now.mono;
             self.retry_at = None;
         }
         if self.owned_since.is_some() {
@@ -93,6 +111,7 @@ impl Webhook {
             return;
         }
         self.owned_since = Some(now.mono);
+        self.renewal.due = now.mono + FIRST_AFTER;
         self.replayed.clear();
         self.cursor = committed;
         self.reported = committed;
@@ -107,6 +126,7 @@ impl Webhook {
         &mut self,
         now: Now,
         ring: &BTreeMap<u64, Remembered>,
+        problems: &Problems,
         cluster: &str,
         actions: &mut Vec<Action>,
     ) {
@@ -115,7 +135,7 @@ impl Webhook {
         }
         self.pass_lost(ring, actions);
         self.retry_at = self.retry_at.filter(|&at| at > now.mono);
-        while self.in_flight.is_none() && self.disabled.is_none() {
+        while !self.is_busy() && self.disabled.is_none() {
             let next = ring.range(self.cursor + 1..).find(|(id, held)| {
                 let wanted = self.target.wants(&held.event);
                 if !wanted {
@@ -133,7 +153,19 @@ impl Webhook {
                 self.done(flight, None, actions);
                 continue;
             }
-            self.send(now.wall, flight, event, cluster, actions);
+            let ended = ring.get(&event.id).map_or(&[][..], |held| held.ended.as_slice());
+            let letter = Letter { event: &event, cluster, target: &self.target };
+            match next_request(&letter, ended, problems, &mut self.resolves, now.wall) {
+                Ok(request) => {
+                    self.in_flight = Some(flight);
+                    actions.push(Action::Send { webhook: self.target.name.clone(), request });
+                }
+                // It cannot be said in this format, now or later.
+                Err(why) => {
+                    self.failures += 1;
+                    self.bury(flight, event, &why, actions);
+                }
+            }
         }
         if self.cursor > self.reported {
             let at = *self.report_at.get_or_insert(now.mono + SKIP_REPORT_AFTER);
@@ -143,22 +175,13 @@ impl Webhook {
         }
     }
 
-    fn send(&mut self, at: Wall, flight: Flight, event: Event, cluster: &str, actions: &mut Vec<Action>) {
-        match request(&event, &self.target, cluster, at) {
-            Ok(request) => {
-                self.in_flight = Some(flight);
-                actions.push(Action::Send { webhook: self.target.name.clone(), request });
-            }
-            // It cannot be said in this format, now or later.
-            Err(why) => {
-                self.failures += 1;
-                self.bury(flight, event, &why, actions);
-            }
-        }
+    pub(super) fn is_busy(&self) -> bool {
+        self.in_flight.is_some() || self.renewal.in_flight
     }
 
     /// Delivered, or never to be.
     pub(super) fn done(&mut self, flight: Flight, dead: Option<DeadLetter>, actions: &mut Vec<Action>) {
+        self.resolves = Resolves::default();
         let replayed = match flight {
             Flight::Queued(id) => {
                 self.cursor = id;
@@ -187,7 +210,7 @@ impl Webhook {
     }
 
     pub(super) fn next_wakeup(&self) -> Option<Instant> {
-        let idle = self.in_flight.is_none() && self.disabled.is_none();
+        let idle = !self.is_busy() && self.disabled.is_none();
         [self.report_at, self.retry_at.filter(|_| idle)].into_iter().flatten().min()
     }
 
@@ -207,4 +230,33 @@ impl Webhook {
             ..WebhookStatus::default()
         }
     }
+}
+
+/// The next request for an event. `ended` are the problems that it ended without being their own end event.
+fn next_request(
+    letter: &Letter<'_>,
+    ended: &[ProblemId],
+    problems: &Problems,
+    resolves: &mut Resolves,
+    at: Wall,
+) -> Result<HttpRequest, String> {
+    let Letter { event, cluster, target } = *letter;
+    let further_ends = || problems.further_ends(event, ended, &target.filter);
+    let body = match target.vendor() {
+        Vendor::Alertmanager => alertmanager::body_at(letter, &further_ends(), at),
+        Vendor::PagerDuty => {
+            if resolves.event != event.id {
+                *resolves = Resolves { event: event.id, ..Resolves::default() };
+            }
+            let own = pagerduty::resolved(letter);
+            let is_left = |id: &ProblemId| !resolves.done.contains(id) && own.as_ref() != Some(id);
+            resolves.in_flight = further_ends().into_iter().find(is_left);
+            match &resolves.in_flight {
+                Some(id) => pagerduty::resolve_body(letter, id)?,
+                None => pagerduty::event_body(letter, problems.uses_legacy_keys())?,
+            }
+        }
+        Vendor::Discord | Vendor::Other => return request(event, target, cluster, at),
+    };
+    Ok(unsigned_request(target, body))
 }

@@ -6,10 +6,11 @@ use crate::config::Secret;
 use crate::config::http_users::HttpUser;
 use crate::config::sentinel::SentinelConfig;
 use crate::daemon::acl_file;
+use crate::daemon::alert_sender::WebhookSecrets;
 use crate::daemon::clock;
 use crate::daemon::secret_file::read;
 use crate::sentinel::{Auth, Input};
-use slog::{Logger, error, info};
+use slog::{Logger, error, info, warn};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default)]
@@ -20,8 +21,8 @@ pub(super) struct Secrets {
     pub sentinel_pass: Option<Secret>,
     /// By group name.
     pub masters: BTreeMap<String, Auth>,
-    /// By name: what signs their requests.
-    pub webhooks: BTreeMap<String, Secret>,
+    /// By name.
+    pub webhooks: BTreeMap<String, WebhookSecrets>,
     /// The text of `aclfile`.
     pub users: Option<Secret>,
     /// With the secret of each.
@@ -56,10 +57,10 @@ impl Secrets {
         }
         let mut webhooks = BTreeMap::new();
         for webhook in &config.webhooks {
-            let key = format!("secret-file of the webhook '{}'", webhook.name);
-            if let Some(secret) = optional(&key, &webhook.secret_file)? {
-                webhooks.insert(webhook.name.clone(), secret);
-            }
+            let secrets = WebhookSecrets::read(webhook, |key, path| {
+                read(&format!("{key} of the webhook '{}'", webhook.name), path, logger)
+            });
+            webhooks.insert(webhook.name.clone(), secrets?);
         }
         let users = config.aclfile.as_deref().map(acl_file::read);
         Ok(Secrets {
@@ -81,7 +82,7 @@ impl Secrets {
     pub(super) fn paths(config: &SentinelConfig) -> Vec<std::path::PathBuf> {
         let masters = config.masters.iter().filter_map(|master| master.auth_pass_file.clone());
         let users = config.http_users.iter().map(|user| user.secret_file.clone());
-        let webhooks = config.webhooks.iter().filter_map(|webhook| webhook.secret_file.clone());
+        let webhooks = config.webhooks.iter().flat_map(WebhookSecrets::paths);
         let own = [
             &config.cluster_secret_file,
             &config.requirepass_file,
@@ -147,13 +148,26 @@ impl Shell {
                 error!(self.logger, "{}", problem);
             }
         }
-        for (webhook, text) in &fresh.webhooks {
-            if self.secrets.webhooks.get(webhook) == Some(text) {
+        for (webhook, secrets) in &mut fresh.webhooks {
+            let Some(old) = self.secrets.webhooks.get(webhook).filter(|old| **old != *secrets) else {
                 continue;
-            }
-            match self.alerts.renew(webhook, text.expose()) {
-                Ok(()) => news.push("secret-file of a webhook"),
-                Err(why) => error!(self.logger, "{}; the secrets read before stay in force", why),
+            };
+            match self.alerts.reload(webhook, secrets) {
+                Ok(warning) => {
+                    warning.iter().for_each(|warning| warn!(self.logger, "{}", warning));
+                    let changes = [
+                        (secrets.signing != old.signing, "secret-file of a webhook"),
+                        (secrets.url != old.url, "url-file of a webhook"),
+                        (secrets.key != old.key, "key-file of a webhook"),
+                        (secrets.proxy != old.proxy, "proxy-file of a webhook"),
+                        (secrets.headers != old.headers, "header-files of a webhook"),
+                    ];
+                    news.extend(changes.into_iter().filter_map(|(changed, key)| changed.then_some(key)));
+                }
+                Err(why) => {
+                    error!(self.logger, "{}; the secrets read before stay in force", why);
+                    secrets.clone_from(old);
+                }
             }
         }
         if news.is_empty() {

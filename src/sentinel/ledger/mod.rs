@@ -14,6 +14,7 @@ mod limits;
 mod membership;
 mod plans;
 mod policy;
+mod problems;
 mod relocation;
 mod scribe;
 mod servers;

@@ -1,0 +1,182 @@
+//! Open and recently ended problems, for receivers that keep alerts open. Every sentinel tracks them, so a
+//! new leader has them at once.
+//!
+//! The state follows the events and is corrected by the ledger's list, which also has the problems that
+//! began before the oldest event this process saw.
+
+use crate::config::webhook::Filter;
+use crate::model::event::{Event, EventKind};
+use crate::model::problem::Turn;
+use crate::model::problem_id::{OpenProblems, ProblemId, Scope};
+use crate::stdx::time::Wall;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+/// Alertmanager asks its clients to repeat resolved alerts for this long.
+const REPEAT_ENDS_MS: u64 = 5 * 60 * 1000;
+/// Ended problems are removed after so many events, which bounds them when no ledger list arrives.
+const PRUNE_EVERY: u64 = 1024;
+
+pub(super) struct Problem {
+    pub opened_by: Event,
+    pub ended_ms: Option<u64>,
+}
+
+#[derive(Default)]
+pub(super) struct Problems {
+    known: BTreeMap<ProblemId, Problem>,
+    last_event: u64,
+    /// A list that is ahead of the events. It applies when they reach it.
+    pending: Option<OpenProblems>,
+    legacy_keys: bool,
+}
+
+impl Problems {
+    /// Returns the problems that `event` ends although it is not their own end event.
+    pub(super) fn apply(&mut self, event: &Event, now: Wall) -> Vec<ProblemId> {
+        if event.id <= self.last_event {
+            return Vec::new();
+        }
+        self.last_event = event.id;
+        let mut ended = Vec::new();
+        match event.kind.turn() {
+            Turn::Begins => {
+                let problem = Problem { opened_by: event.clone(), ended_ms: None };
+                self.known.insert(ProblemId::new(event.kind, event), problem);
+            }
+            Turn::Ends(kind) => {
+                if let Some(problem) = self.known.get_mut(&ProblemId::new(kind, event)) {
+                    problem.ended_ms.get_or_insert(event.at_ms);
+                }
+            }
+            Turn::Moment if event.kind.also_ends().is_empty() => {}
+            Turn::Moment => {
+                for (id, problem) in &mut self.known {
+                    if problem.ended_ms.is_none() && makes_obsolete(event, id) {
+                        problem.ended_ms = Some(event.at_ms);
+                        ended.push(id.clone());
+                    }
+                }
+            }
+        }
+        if event.id.is_multiple_of(PRUNE_EVERY) {
+            self.prune(now);
+        }
+        if let Some(open) = self.pending.take() {
+            self.reconcile(open, now);
+        }
+        ended
+    }
+
+    pub(super) fn reconcile(&mut self, open: OpenProblems, now: Wall) {
+        self.legacy_keys = !open.fleet_upgraded;
+        if open.as_of != self.last_event {
+            self.pending = (open.as_of > self.last_event).then_some(open);
+            return;
+        }
+        let mut listed: BTreeMap<ProblemId, Event> =
+            open.events.into_iter().map(|event| (ProblemId::new(event.kind, &event), event)).collect();
+        for (id, problem) in &mut self.known {
+            // The original event is kept, because it has the true start time and all details.
+            if problem.ended_ms.is_none()
+                && listed.remove(id).is_none()
+                && OpenProblems::KINDS.contains(&id.kind)
+            {
+                problem.ended_ms = Some(now.as_millis());
+            }
+        }
+        self.known
+            .extend(listed.into_iter().map(|(id, opened_by)| (id, Problem { opened_by, ended_ms: None })));
+        self.prune(now);
+    }
+
+    /// A sentinel of the first release may become leader, and it could not resolve a key that it does not know.
+    pub(super) fn uses_legacy_keys(&self) -> bool {
+        self.legacy_keys
+    }
+
+    pub(super) fn is_open(&self, id: &ProblemId) -> bool {
+        self.known.get(id).is_some_and(|problem| problem.ended_ms.is_none())
+    }
+
+    /// The alerts to resolve along with `event`. `ended` is what [`Problems::apply`] returned for it.
+    pub(super) fn further_ends(
+        &self,
+        event: &Event,
+        ended: &[ProblemId],
+        filter: &Filter,
+    ) -> BTreeSet<ProblemId> {
+        let own = match event.kind.turn() {
+            Turn::Ends(kind) => Some(ProblemId::new(kind, event)),
+            Turn::Begins | Turn::Moment => None,
+        };
+        let ended = || ended.iter().filter(|id| filter.covers(id));
+        let mut ends: BTreeSet<ProblemId> = ended().chain(&own).filter_map(ProblemId::legacy).collect();
+        // The legacy alert stands for all problems of its kind in the group, so it ends with the last of them.
+        ends.retain(|legacy| {
+            !self.open_from(legacy.kind, &Scope::Whole).any(|open| open.group == legacy.group)
+        });
+        ends.extend(ended().filter(|id| self.open_as(id, filter).is_none()).cloned());
+        ends
+    }
+
+    /// The alerts to repeat, in a stable order, starting behind `after`.
+    pub(super) fn to_repeat<'a>(
+        &'a self,
+        after: Option<&ProblemId>,
+        filter: &'a Filter,
+        now: Wall,
+    ) -> impl Iterator<Item = (&'a ProblemId, &'a Problem)> + use<'a> {
+        let mut previous = after.cloned();
+        let start = after.cloned().map_or(Bound::Unbounded, Bound::Excluded);
+        self.known.range((start, Bound::Unbounded)).filter_map(move |(id, problem)| {
+            let repeated = previous.as_ref().is_some_and(|previous| previous.is_same_alert(id));
+            if repeated || !filter.covers(id) || is_expired(problem, now) {
+                return None;
+            }
+            previous = Some(id.clone());
+            self.known.get_key_value(self.open_as(id, filter).unwrap_or(id))
+        })
+    }
+
+    /// An open problem that the receiver sees as the same alert as `id`.
+    fn open_as(&self, id: &ProblemId, filter: &Filter) -> Option<&ProblemId> {
+        if !matches!(id.scope, Scope::Sentinel(_)) {
+            return self.known.get_key_value(id).map(|(id, _)| id).filter(|id| self.is_open(id));
+        }
+        let same = self.open_from(id.kind, &id.scope);
+        same.take_while(|open| open.scope == id.scope).find(|open| filter.covers(open))
+    }
+
+    /// The open problems of this kind, from `scope` on.
+    fn open_from<'a>(
+        &'a self,
+        kind: EventKind,
+        scope: &Scope,
+    ) -> impl Iterator<Item = &'a ProblemId> + use<'a> {
+        let first = ProblemId { kind, scope: scope.clone(), group: String::new() };
+        let of_kind = self.known.range(first..).take_while(move |(id, _)| id.kind == kind);
+        of_kind.filter(|(_, problem)| problem.ended_ms.is_none()).map(|(id, _)| id)
+    }
+
+    fn prune(&mut self, now: Wall) {
+        self.known.retain(|_, problem| !is_expired(problem, now));
+    }
+}
+
+fn is_expired(problem: &Problem, now: Wall) -> bool {
+    problem.ended_ms.is_some_and(|ended| now.as_millis().saturating_sub(ended) > REPEAT_ENDS_MS)
+}
+
+/// The ledger drops these problems without an end event.
+fn makes_obsolete(event: &Event, id: &ProblemId) -> bool {
+    let same_server = id.server().is_some() && id.server() == event.instance.as_ref();
+    id.group == event.group
+        && match event.kind {
+            EventKind::MonitorEnd => true,
+            EventKind::ReplicaGone => same_server,
+            // The instance of this event is the new master, which is no longer down.
+            EventKind::SwitchMaster if id.kind == EventKind::SDown => same_server,
+            kind => kind.also_ends().contains(&id.kind),
+        }
+}
