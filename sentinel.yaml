@@ -109,7 +109,7 @@ peers:
 # A new sentinel of a fleet that stands: it waits until `vedette peer add ID HOST:PORT` is said there.
 #join: ["10.0.0.1:26379", "10.0.0.2:26379"]
 
-# Pace of the agreement. The defaults suit one data centre; for a WAN multiply all three alike.
+# Pace of the agreement. Election timeouts grow with the measured round trip; above 450 ms multiply all three alike.
 raft:
   # The leader shows itself this often.
   heartbeat-milliseconds: 75

@@ -3,7 +3,8 @@
 //!
 //! Actions are to be carried out in the order they were pushed: *persist before send* is a matter of
 //! line order here and of obedience in the shell. A shell that cannot persist must stop the process
-//! instead of going on.
+//! instead of going on. After [`Consensus::write_in_background`] the shell only starts each write and
+//! reports its end with [`Input::Persisted`]; what depends on a write is held back here until then.
 //!
 //! | file | one line |
 //! |---|---|
@@ -11,6 +12,8 @@
 //! | `members` | who takes part, and how that changes |
 //! | `mirror` | the log since the newest snapshot in memory, as the crate wants to read it |
 //! | `pace` | moments to ticks, and election timeouts from a seed |
+//! | `timeouts` | how measured latencies and failed elections lengthen the election timeout |
+//! | `writes` | background log writes, and the messages that wait for them |
 //! | `gate` | what a peer's message must satisfy before the crate, which panics on nonsense, sees it |
 //! | `start` | what a stored log must satisfy before a node starts from it |
 //! | `codec` | messages and stored records to and from bytes; total on any bytes |
@@ -22,6 +25,8 @@ mod mirror;
 mod node;
 mod pace;
 mod start;
+mod timeouts;
+mod writes;
 
 pub use members::{Change, ChangeError, MEMBERS_MAX, Members};
 pub use node::{Consensus, ProposeError, StateTooLarge};
@@ -43,12 +48,15 @@ pub enum Input {
     Message { from: NodeId, bytes: Vec<u8> },
     /// A message to this peer could not be delivered.
     Unreachable { peer: NodeId },
+    /// The first `count` [`Action::Persist`] since the start are on disk. Only for background writes.
+    Persisted { count: u64 },
 }
 
 /// What it asks for.
 #[derive(Debug)]
 pub enum Action {
-    /// One atomic, synced commit. Nothing after it may be done before it is on disk.
+    /// One atomic, synced commit. Nothing after it may be done before it is on disk, unless writes run in the
+    /// background.
     Persist(Persist),
     Send {
         to: NodeId,

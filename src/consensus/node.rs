@@ -12,10 +12,13 @@ pub use proposal::ProposeError;
 use super::gate::{self, Verdict};
 use super::members::Members;
 use super::mirror::Mirror;
-use super::pace::{HEARTBEAT_TICKS, Pace};
+use super::pace::{HEARTBEAT_TICKS, Pace, TICKS_MAX};
+use super::timeouts::Timeouts;
+use super::writes::{Contents, Writes};
 use super::{Action, HardState, Input, Persist, Role, Settings, StartError, Stored, codec, start};
 use crate::model::NodeId;
-use crate::stdx::time::Now;
+use crate::stdx::time::{Duration, Instant, Now};
+use raft::eraftpb::{Message, MessageType};
 use raft::{Config, RawNode, StateRole};
 
 /// Largest append message, the weight of entries not yet agreed, and of those applied at once.
@@ -30,6 +33,12 @@ type Standing = (Role, u64, Option<NodeId>);
 pub struct Consensus {
     node: RawNode<Mirror>,
     pace: Pace,
+    timeouts: Timeouts,
+    /// Ticks by which the leader's current quorum check has been postponed.
+    quorum_check_delay: usize,
+    writes: Writes,
+    /// The time of the newest input.
+    now: Instant,
     id: NodeId,
     compact_after: u64,
     /// A state that was too large is not made again before this is applied: making it takes long.
@@ -63,7 +72,9 @@ impl Consensus {
         let logger = &slog::Logger::root(slog::Discard, slog::o!());
         let snapshot = start::check(&settings, &stored)?;
         let mut actions = Vec::new();
+        let mut writes = Writes::default();
         if stored.snapshot.is_none() {
+            writes.issue(now.mono, Contents::default());
             // From here on the log, not the configuration, knows the voters.
             actions.push(Action::Persist(Persist { snapshot: Some(snapshot.clone()), ..Persist::default() }));
         }
@@ -78,7 +89,7 @@ impl Consensus {
             heartbeat_tick: HEARTBEAT_TICKS,
             min_election_tick: pace.min_ticks(),
             // The crate's range leaves its upper end out, ours does not.
-            max_election_tick: pace.max_ticks() + 1,
+            max_election_tick: pace.max_ticks().max(TICKS_MAX) + 1,
             applied,
             max_size_per_msg: MAX_APPEND,
             max_inflight_msgs: MAX_IN_FLIGHT,
@@ -96,6 +107,10 @@ impl Consensus {
         let conf = node.raft.prs().conf().to_conf_state();
         let mut this = Consensus {
             node,
+            timeouts: Timeouts::new(pace.min_timeout()),
+            quorum_check_delay: 0,
+            writes,
+            now: now.mono,
             pace,
             id: settings.id,
             compact_after: settings.compact_after_entries.max(1),
@@ -126,8 +141,30 @@ impl Consensus {
             Input::Tick => {}
             Input::Message { from, bytes } => self.receive(from, &bytes, actions),
             Input::Unreachable { peer } => self.node.report_unreachable(peer),
+            Input::Persisted { count } => self.persisted(count, actions),
         }
         self.carry_on(actions);
+    }
+
+    /// From now on the shell does not wait for an [`Action::Persist`]. It writes them in order and reports
+    /// [`Input::Persisted`].
+    pub(crate) fn write_in_background(&mut self) {
+        self.writes.enable_background();
+    }
+
+    /// A background write has been running for so long that the disk counts as hung.
+    pub(crate) fn is_disk_stalled(&self, now: Instant) -> bool {
+        self.writes.is_stalled(now)
+    }
+
+    /// The measured round trip between the leader and a majority.
+    pub(crate) fn set_round_trip(&mut self, round_trip: Duration) {
+        self.timeouts.set_round_trip(round_trip);
+    }
+
+    /// How long the last background write took.
+    pub(crate) fn write_duration(&self) -> Duration {
+        self.writes.duration()
     }
 
     /// A leader that is about to leave gives its place to the follower that is furthest along, of those that fit.
@@ -227,7 +264,7 @@ impl Consensus {
         if !self.ended {
             self.ended = true;
             let hard_state = Some(self.hard_state());
-            actions.push(Action::Persist(Persist { hard_state, ..Persist::default() }));
+            self.commit(Persist { hard_state, ..Persist::default() }, actions);
         }
     }
 
@@ -255,7 +292,13 @@ impl Consensus {
         let id = self.id;
         match gate::inspect(&message, &own) {
             // An error is the crate declining what it has no use for.
-            Verdict::Pass => drop(self.node.step(message)),
+            Verdict::Pass if self.is_premature(&message) => {}
+            Verdict::Pass => {
+                if message.get_msg_type() == MessageType::MsgRequestVoteResponse {
+                    self.timeouts.vote_answered(self.now, message.term);
+                }
+                drop(self.node.step(message));
+            }
             Verdict::Drop(why) => {
                 self.dropped += 1;
                 slog::warn!(self.logger, "a message of a peer is not believed";
@@ -287,6 +330,18 @@ impl Consensus {
             ),
         }
         self.follow_standing();
+    }
+
+    /// The crate assumes that a snapshot is durable before the next message, and the log before an election is won. Raft
+    /// tolerates the loss of these messages.
+    fn is_premature(&self, message: &Message) -> bool {
+        let log = &self.node.raft.raft_log;
+        match message.get_msg_type() {
+            _ if self.writes.snapshot_pending() => true,
+            MessageType::MsgRequestVoteResponse => self.writes.vote_pending(),
+            MessageType::MsgTimeoutNow => log.persisted < log.last_index(),
+            _ => false,
+        }
     }
 
     fn end(&mut self, message: String, actions: &mut Vec<Action>) {

@@ -18,6 +18,9 @@ const MAX_TICKS_AT_ONCE: u64 = FOLLOWER_TICKS as u64;
 /// A follower that hears its leader need not wake by itself: the next heartbeat comes before this.
 pub(super) const FOLLOWER_TICKS: usize = HEARTBEAT_TICKS * 3 / 2;
 
+/// The longest election timeout that the raft crate is configured to accept.
+pub(super) const TICKS_MAX: usize = 1 << 30;
+
 pub(super) struct Pace {
     tick: Duration,
     next: Instant,
@@ -47,6 +50,16 @@ impl Pace {
 
     pub(super) fn max_ticks(&self) -> usize {
         self.max_ticks
+    }
+
+    /// `ticks` scaled by the ratio of `timeout` to the configured minimum.
+    pub(super) fn scale(&self, ticks: usize, timeout: Duration) -> usize {
+        let scaled = ticks as u128 * timeout.as_micros() / self.min_timeout().as_micros();
+        usize::try_from(scaled).unwrap_or(usize::MAX).clamp(ticks, TICKS_MAX.max(ticks))
+    }
+
+    pub(super) fn min_timeout(&self) -> Duration {
+        self.tick * u32::try_from(self.min_ticks).unwrap_or(u32::MAX)
     }
 
     /// When that many ticks from now will have passed; at least one.

@@ -133,6 +133,7 @@ fn trouble(why: LinkError) -> Trouble {
         LinkError::AuthRefused => ("it wants a password, or another one", true),
         LinkError::Tls(fault) => (fault.sentence(), fault != TlsFault::Broken),
         LinkError::Malformed => ("what answers there speaks another protocol", true),
+        LinkError::Rejected(rejection) => (rejection.sentence(), true),
     };
     Trouble { text: text.to_owned(), refuses, hangs_up: why == LinkError::Reset }
 }

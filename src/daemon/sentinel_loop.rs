@@ -1,8 +1,8 @@
 //! One sentinel as a process: the core in the middle, its sockets, log and clock around it.
 //!
-//! Everything but HTTP happens on one thread, in one loop: an input goes in, the actions that come out are
-//! carried out strictly in their order, so what must be on disk before a message is sent is. Files are
-//! waited for where the answer depends on them: the log's own commit, ACL LOAD and SAVE, the list of members. Has never heard of votes, masters or failovers.
+//! Everything but HTTP and writing the Raft log (`log_writer`) happens on one thread, in one loop: an input goes
+//! in, and the actions that come out are carried out strictly in their order. Files are
+//! waited for where the answer depends on them: ACL LOAD and SAVE, the list of members. Has never heard of votes, masters or failovers.
 
 mod actions;
 mod announce;
@@ -17,13 +17,13 @@ mod founding;
 mod housekeeping;
 mod identity;
 mod links;
+mod log_writer;
 mod material;
 mod process;
 mod publisher;
 mod rejoin;
 mod requests;
 mod secrets;
-mod settling;
 mod sources;
 mod start;
 mod stopping;
@@ -39,20 +39,20 @@ use crate::daemon::errand_runner::{ErrandRunner, News, Report};
 use crate::daemon::panics;
 use crate::daemon::shutdown::Shutdown;
 use crate::daemon::systemd::Notifier;
-use crate::disk::raft_log::RaftLog;
 use crate::model::status::WebhookStatus;
 use crate::model::webhook::Progress;
-use crate::model::{Address, NodeId, TlsFault};
+use crate::model::{Address, NodeId};
 use crate::net::http::Door;
 use crate::net::link::Links;
 use crate::net::peer_link::{self, PeerLinks};
 use crate::net::served::Served;
 use crate::net::stream::Stream;
-use crate::sentinel::{Action, Input, Sentinel};
+use crate::sentinel::{Action, Input, LinkError, Sentinel};
 use crate::stdx::time::{Duration, Instant, Now};
 use asks::Asks;
 use clients::Clients;
 use connection::Newcomer;
+use log_writer::LogWriter;
 use material::Material;
 pub use material::unfit_material;
 use secrets::Secrets;
@@ -113,9 +113,7 @@ pub fn run(config: SentinelConfig, logger: Logger) -> Result<(), Fatal> {
 struct Shell {
     logger: Logger,
     core: Sentinel,
-    log: RaftLog,
-    /// Actions that wait until those before them have left this thread.
-    held: Vec<Action>,
+    log: LogWriter,
     /// The cluster that the log is bound to; empty until the fleet has a name.
     cluster: String,
     links: Links<Address>,
@@ -123,7 +121,7 @@ struct Shell {
     material: Material,
     fresh_secrets: mpsc::Receiver<Secrets>,
     secrets: Secrets,
-    tls_told: BTreeMap<Address, TlsFault>,
+    link_faults_logged: BTreeMap<Address, LinkError>,
     door: Arc<Door>,
     voters: Voters,
     to_peers: mpsc::Receiver<Stream>,
@@ -192,12 +190,14 @@ impl Shell {
         self.notifier.ready("in touch with nobody yet");
         loop {
             let now = clock::now();
-            self.notifier.beat(now.mono);
+            // A hung disk must trip the watchdog although this loop keeps running.
+            if !self.core.is_disk_stalled(now.mono) {
+                self.notifier.beat(now.mono);
+            }
             self.run_batch(now)?;
             self.tend_errands(now)?;
             self.tend_held(now)?;
             let may_exit = self.advance_stop(now)?;
-            self.settle().await?;
             self.look_around(now)?;
             if may_exit {
                 return Ok(());
@@ -220,6 +220,7 @@ impl Shell {
             Begun::Drill(news) => self.input(clock::now(), *news)?,
             Begun::Errand(news) => self.errand_news(news)?,
             Begun::Stop(name) => self.stopping = Some(name.to_owned()),
+            Begun::Log(progress) => self.log_progress(progress)?,
             Begun::Time => {}
         }
         Ok(())

@@ -299,13 +299,18 @@ fn whole<'a, T>(
 impl RaftLog {
     /// One atomic change, on disk when this returns. After an error the process must end.
     pub fn append(&mut self, persist: &Persist) -> Result<(), AppendError> {
-        self.try_append(persist).map_err(|error| self.failed(&error))
+        self.append_all(std::slice::from_ref(persist))
     }
 
-    fn try_append(&self, persist: &Persist) -> Result<(), Detail> {
+    /// The same for several changes, applied in order in one commit.
+    pub(crate) fn append_all(&mut self, batch: &[Persist]) -> Result<(), AppendError> {
+        self.try_append(batch).map_err(|error| self.failed(&error))
+    }
+
+    fn try_append(&self, batch: &[Persist]) -> Result<(), Detail> {
         let mut write = self.database.begin_write()?;
         write.set_two_phase_commit(true);
-        {
+        for persist in batch {
             let mut meta = write.open_table(META)?;
             let mut entries = write.open_table(ENTRIES)?;
             let mut bytes = Vec::new();

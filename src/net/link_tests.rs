@@ -1,6 +1,7 @@
 //! Real sockets against a server of a few lines that answers what the test tells it to.
 
 use super::*;
+use crate::sentinel::Rejection;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
@@ -97,6 +98,8 @@ async fn each_way_to_fail_has_its_name() {
     for (bytes, expected) in [
         (&b"HTTP/1.1 400 Bad Request\r\n\r\n"[..], LinkError::Malformed),
         (b"-NOAUTH Authentication required.\r\n", LinkError::AuthRefused),
+        (b"-ERR max number of clients reached\r\n", LinkError::Rejected(Rejection::MaxClients)),
+        (b"-DENIED Redis is running in protected mode\r\n", LinkError::Rejected(Rejection::ProtectedMode)),
         (b"$2000000\r\n", LinkError::Malformed),
         (b"", LinkError::Reset),
     ] {

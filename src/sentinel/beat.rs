@@ -4,6 +4,7 @@
 //! Promise: a moment is called confirmed only if a majority acknowledged a beat that was *sent* at
 //! it, in this term; so no other leader can have been elected before it.
 
+use super::latency::Latency;
 use crate::model::NodeId;
 use crate::stdx::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -23,6 +24,10 @@ pub struct Beat {
     stamps: BTreeMap<NodeId, u64>,
     /// As follower: beats of the leader, oldest first; all but the first say more than was applied.
     heard: VecDeque<Heard>,
+    /// As leader: from sending a beat to its confirmation by a majority.
+    round_trip: Latency,
+    /// As follower: the age of the leader's confirmation when a beat arrives. It spans two round trips.
+    lag: Latency,
 }
 
 #[derive(Debug)]
@@ -48,6 +53,7 @@ impl Beat {
         self.confirmed_at = None;
         self.stamps.clear();
         self.heard.clear();
+        (self.round_trip, self.lag) = Default::default();
     }
 
     /// A beat goes out now; its number. `alone`: this node by itself is a majority.
@@ -101,6 +107,36 @@ impl Beat {
         }
         let age_us = confirmed_ms_ago.saturating_mul(1000);
         let confirmed_at = Instant::from_micros(echo_us.saturating_sub(age_us));
+        self.note_commit(confirmed_at, commit);
+    }
+
+    /// As follower, after [`Beat::heard`].
+    pub fn measure_lag(&mut self, now: Instant) {
+        if let Some(heard) = self.heard.back() {
+            self.lag.record(now, now.since(heard.confirmed_at));
+        }
+    }
+
+    /// As leader, when [`Beat::confirmed_at`] has just advanced.
+    pub fn measure_round_trip(&mut self, now: Instant) {
+        if let Some(sent_at) = self.confirmed_at {
+            self.round_trip.record(now, now.since(sent_at));
+        }
+    }
+
+    /// Zero on a follower.
+    pub fn round_trip(&self) -> Duration {
+        self.round_trip.get()
+    }
+
+    /// Zero on the leader.
+    pub fn lag(&self) -> Duration {
+        self.lag.get()
+    }
+
+    /// The commit index was at most `commit` at `confirmed_at`. The leader notes its own too, because its disk may be
+    /// slower than the majority's.
+    pub fn note_commit(&mut self, confirmed_at: Instant, commit: u64) {
         if self.heard.len() == HEARD_MAX {
             // Keeps the first, which may be the only one that this node has caught up with.
             self.heard.remove(1);
@@ -121,7 +157,7 @@ impl Beat {
         self.confirmed_at.is_some_and(|at| now.since(at) < limit)
     }
 
-    /// As follower: all that the leader had agreed on at a moment within `limit`, when a majority
+    /// All that the leader had agreed on at a moment within `limit`, when a majority
     /// confirmed it, is applied here. `applied` is this node's own last index.
     pub fn follows(&self, now: Instant, limit: Duration, applied: u64) -> bool {
         let caught_up = self.heard.iter().rev().find(|heard| heard.commit <= applied);

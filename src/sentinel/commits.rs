@@ -12,6 +12,7 @@ pub(super) struct Commits {
     waiting: BTreeMap<u64, Instant>,
     count: u64,
     total: Duration,
+    latest: Duration,
 }
 
 impl Commits {
@@ -24,13 +25,20 @@ impl Commits {
     pub fn applied(&mut self, index: u64, now: Instant) {
         if let Some(at) = self.waiting.remove(&index) {
             self.count += 1;
-            self.total += now.since(at);
+            self.latest = now.since(at);
+            self.total += self.latest;
         }
+    }
+
+    /// How long the last commit of this term took.
+    pub fn latest(&self) -> Duration {
+        self.latest
     }
 
     /// What was proposed in another term may never be agreed.
     pub fn forget(&mut self) {
         self.waiting.clear();
+        self.latest = Duration::ZERO;
     }
 
     pub fn status(&self) -> CommitStatus {

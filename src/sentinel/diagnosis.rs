@@ -47,6 +47,7 @@ impl Work<'_> {
             Some(Complaint::CannotPersist) => return Situation::MasterCannotPersist,
             Some(Complaint::AuthRefused) => return Situation::MasterRefusesUs,
             Some(Complaint::Tls(fault)) => return Situation::MasterTls(fault),
+            Some(Complaint::Rejected(why)) => return Situation::MasterRejects(why),
             Some(Complaint::Other | Complaint::NotMaster) | None => {}
         }
         if master.refuses_login() {

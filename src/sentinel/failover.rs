@@ -33,7 +33,9 @@ pub(super) struct Conduct {
     phase: Phase,
     pub since: Instant,
     pub(super) frozen: BTreeMap<Address, Frozen>,
-    asked: BTreeMap<Address, Instant>,
+    asked: BTreeMap<Address, Asked>,
+    /// The group's longest round trip when this attempt began. Fixed, so that a deadline cannot outgrow a pause of writes.
+    round_trip: Duration,
     pub planned: Planned,
     pub veto: Veto,
     /// What the old master had when it stopped.
@@ -45,14 +47,23 @@ pub(super) struct Conduct {
     pub role_written: bool,
 }
 
+/// When a server was sent its order in the current phase.
+#[derive(Clone, Copy, Debug)]
+struct Asked {
+    /// Every INFO requested since then shows the order's effect, even if the order was repeated before the reply came.
+    first: Instant,
+    last: Instant,
+}
+
 impl Conduct {
-    fn new(failover: &Failover, now: Instant) -> Self {
+    fn new(failover: &Failover, now: Instant, round_trip: Duration) -> Self {
         Conduct {
             epoch: failover.epoch,
             phase: failover.phase,
             since: now,
             frozen: BTreeMap::new(),
             asked: BTreeMap::new(),
+            round_trip,
             planned: Planned::default(),
             veto: Veto::default(),
             handed_over: None,
@@ -60,6 +71,11 @@ impl Conduct {
             met_at: None,
             role_written: false,
         }
+    }
+
+    /// `floor`, or this many round trips if they take longer.
+    pub fn timeout(&self, floor: Duration, round_trips: u32) -> Duration {
+        floor.max(self.round_trip * round_trips)
     }
 
     /// The old master as it stood still, if it was asked to, and the replicas that do.
@@ -94,7 +110,7 @@ impl Work<'_> {
     pub(super) fn conduct(&mut self, failover: &Failover) {
         let stale = self.own.conduct.as_ref().is_none_or(|c| c.epoch != failover.epoch);
         if stale {
-            self.own.conduct = Some(Conduct::new(failover, self.now));
+            self.own.conduct = Some(Conduct::new(failover, self.now, self.group_round_trip()));
         }
         let Some(mut conduct) = self.own.conduct.take() else { return };
         if conduct.phase != failover.phase {
@@ -140,9 +156,11 @@ impl Work<'_> {
 
     /// May be asked now (again)?
     pub(super) fn due(&mut self, conduct: &mut Conduct, address: &Address) -> bool {
-        let due = conduct.asked.get(address).is_none_or(|at| self.now.since(*at) >= ASK_AGAIN);
+        let interval = ASK_AGAIN.max(self.round_trip(address) * 2);
+        let due = conduct.asked.get(address).is_none_or(|asked| self.now.since(asked.last) >= interval);
         if due {
-            conduct.asked.insert(address.clone(), self.now);
+            conduct.asked.entry(address.clone()).or_insert(Asked { first: self.now, last: self.now }).last =
+                self.now;
         }
         due
     }
@@ -219,7 +237,7 @@ impl Work<'_> {
             self.send(&old, Request::Fence { group: self.group.name.clone(), epoch: failover.epoch });
             self.ask(&old);
         }
-        let limit = self.group.settings.down_after().max(Duration::from_secs(2));
+        let limit = conduct.timeout(self.group.settings.down_after().max(Duration::from_secs(2)), 6);
         let limit = limit.min(self.group.settings.failover_timeout());
         if self.now.since(conduct.since) > limit {
             let reason = format!("{address} did not become master within {} ms", limit.as_millis());
@@ -230,7 +248,7 @@ impl Work<'_> {
             let reason = format!("{address} restarted before it was master");
             return self.abort(failover, conduct, AbortKind::ReplicaTimeout, reason);
         }
-        let told = conduct.asked.get(&address).copied();
+        let told = conduct.asked.get(&address).map(|asked| asked.first);
         let epoch = self.acting_epoch(failover.epoch);
         let is_master = match &facts.bundled {
             Some(bundled) => bundled.role == BundledRole::Master && bundled.epoch == epoch,
@@ -288,7 +306,7 @@ mod tests {
             equals: BTreeMap::new(),
             stages: BTreeMap::new(),
         };
-        let mut conduct = Conduct::new(&failover, Instant::ZERO);
+        let mut conduct = Conduct::new(&failover, Instant::ZERO, Duration::ZERO);
         let facts = Facts::read("run_id:aa\r\nrole:slave\r\n", Instant::ZERO, 1).unwrap();
         let [node, none] = ["node", ""].map(|text| Reply::Bulk(text.into()));
         let offset = |offset| Reply::Integer(offset);

@@ -72,7 +72,9 @@ impl Work<'_> {
             self.own.unvouched_since = None;
             return;
         }
-        let fresh = self.own.lease.is_vouched(self.now, LEASE_LOST_AFTER / 2);
+        // A first lease may need a commit of its length, a stamp, the grant, and an answer that shows it.
+        let limit = LEASE_LOST_AFTER.max(self.lease_round_trip() * 8);
+        let fresh = self.own.lease.is_vouched(self.now, limit / 2);
         if fresh {
             self.own.unvouched_since = None;
             if self.group.lease_lost {
@@ -80,7 +82,7 @@ impl Work<'_> {
             }
         } else {
             let since = *self.own.unvouched_since.get_or_insert(self.now);
-            if self.now.since(since) > LEASE_LOST_AFTER && !self.group.lease_lost {
+            if self.now.since(since) > limit && !self.group.lease_lost {
                 self.flag(master, EventKind::LeaseLost, "");
             }
         }

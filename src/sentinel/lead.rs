@@ -66,6 +66,8 @@ pub(super) struct Work<'a> {
     pub own: &'a mut Supervision,
     pub peers: &'a BTreeMap<NodeId, Peer>,
     pub office: Option<Office>,
+    /// Between the leader and a majority of the sentinels.
+    pub fleet_round_trip: Duration,
     pub bugs: Bugs,
     /// How often a calm instance is asked, at the least.
     pub ping_period: Duration,
@@ -134,12 +136,15 @@ impl Sentinel {
         let hook = failing_over.then(|| self.hook_of(name, HookKind::PreFailover)).flatten().cloned();
         self.identify_servers(now.mono, name, actions);
         let level = self.ledger.feature_level();
+        let fleet_round_trip = self.beat.round_trip();
+        let proposal_limit = self.commit_timeout(PROPOSAL_LIMIT);
         let Some(mut own) = self.groups.remove(name) else { return };
         let Some(group) = self.ledger.groups.get(name) else { return };
         let was_urgent = own.urgent;
         own.published = own.published.filter(|(index, at)| {
             let connected = |id| self.peers.get(&id).is_some_and(|peer| peer.connected);
-            now.mono.since(*at) < TOLD_WITHIN && !self.consensus.is_known_to(*index, connected)
+            now.mono.since(*at) < TOLD_WITHIN.max(fleet_round_trip * 2)
+                && !self.consensus.is_known_to(*index, connected)
         });
         if let Some(since) = self.leader_since.filter(|_| office.is_some() && !self.bugs.old_leases_forgotten)
         {
@@ -159,6 +164,7 @@ impl Sentinel {
             own: &mut own,
             peers: &self.peers,
             office,
+            fleet_round_trip,
             bugs: self.bugs,
             ping_period: self.ledger.fleet.ping_period(),
             hook,
@@ -198,7 +204,7 @@ impl Sentinel {
         } else if own.urgent || own.uneasy {
             next = next.min(now.mono + UNEASY);
         }
-        if own.in_flight.is_some_and(|(_, at)| now.mono.since(at) > PROPOSAL_LIMIT) {
+        if own.in_flight.is_some_and(|(_, at)| now.mono.since(at) > proposal_limit) {
             own.in_flight = None;
         }
         let free = own.in_flight.is_none() && !self.agenda.iter().any(|(of, _)| of == name);
@@ -243,6 +249,22 @@ impl Work<'_> {
 
     pub(super) fn master(&self) -> Option<&Instance> {
         self.registry.get(&self.group.master)
+    }
+
+    /// Zero for an instance that has never answered.
+    pub(super) fn round_trip(&self, address: &Address) -> Duration {
+        self.registry.get(address).map_or(Duration::ZERO, Instance::round_trip)
+    }
+
+    /// The longest round trip to a connected server of the group.
+    pub(super) fn group_round_trip(&self) -> Duration {
+        let servers = self.group.instances().filter_map(|address| self.registry.get(address));
+        servers.filter(|server| server.up()).map(Instance::round_trip).max().unwrap_or_default()
+    }
+
+    /// The longest that a LEASE and its answer may travel: through another sentinel to the master and back.
+    pub(super) fn lease_round_trip(&self) -> Duration {
+        self.fleet_round_trip + self.round_trip(&self.group.master)
     }
 
     /// Judges, for this sentinel and for the report to the leader.

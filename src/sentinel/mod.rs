@@ -21,6 +21,8 @@
 //! | `members` | the fleet itself: sentinels added, replaced, removed |
 //! | `last_words` | what one that cannot write its log leaves behind |
 //! | `beat` | touch with the majority |
+//! | `latency` | measured round trips, from which timeouts are derived |
+//! | `rejection` | errors with which a running server closes new connections |
 //! | `same_state` | whether those who read the same log came to the same state |
 //! | `silence` | sentinels that the leader does not hear |
 //! | `discovery`, `forgetting`, `resetting` | replicas that the master lists, that are gone for good, that are to be found anew |
@@ -86,6 +88,7 @@ mod health;
 mod identity;
 mod last_reign;
 mod last_words;
+mod latency;
 mod lead;
 mod lease;
 mod lease_length;
@@ -111,6 +114,7 @@ mod rebooting;
 mod reconcile;
 mod refusals;
 pub mod registry;
+mod rejection;
 mod relay;
 mod release;
 pub mod request;
@@ -154,6 +158,7 @@ pub use command::Command;
 pub use node::{Identity, Sentinel, StartError};
 pub use peer::PeerMessage;
 pub use propose::REMOVED;
+pub use rejection::Rejection;
 pub use request::{Request, RequestId};
 use std::collections::BTreeMap;
 pub use veto::Verdict;
@@ -245,6 +250,10 @@ pub enum Input {
         group: String,
         trouble: Option<String>,
     },
+    /// The first `count` [`Action::Persist`] since the start are on disk; see [`Sentinel::write_in_background`].
+    Persisted {
+        count: u64,
+    },
 }
 
 /// Why a link is down: the typed evidence that judgement rests on.
@@ -264,12 +273,15 @@ pub enum LinkError {
     Tls(TlsFault),
     /// Bytes that are no RESP.
     Malformed,
+    /// The server answered with an error and closed the connection.
+    Rejected(Rejection),
 }
 
 /// What it asks for. Carried out in the order pushed.
 #[derive(Debug)]
 pub enum Action {
-    /// One atomic, synced commit; if it fails the daemon must end.
+    /// One atomic, synced commit; if it fails the daemon must end. Later actions wait for it, unless
+    /// [`Sentinel::write_in_background`] was called.
     Persist(consensus::Persist),
     /// Best effort: a message to a peer whose link is down is dropped.
     SendPeer { to: NodeId, message: PeerMessage },

@@ -121,6 +121,22 @@ impl Sentinel {
         self.consensus.log_to(logger);
     }
 
+    /// From now on the shell does not wait for an [`Action::Persist`]. It writes them in order and reports
+    /// [`Input::Persisted`].
+    pub fn write_in_background(&mut self) {
+        self.consensus.write_in_background();
+    }
+
+    pub(crate) fn is_disk_stalled(&self, now: Instant) -> bool {
+        self.consensus.is_disk_stalled(now)
+    }
+
+    /// `floor`, or the time for a commit that queues behind another one, if that is longer.
+    pub(super) fn commit_timeout(&self, floor: Duration) -> Duration {
+        let round_trip = self.beat.round_trip().max(self.beat.lag() / 2);
+        floor.max(self.commits.latest().max(self.consensus.write_duration() + round_trip) * 3)
+    }
+
     pub fn handle(&mut self, now: Now, input: Input, actions: &mut Vec<Action>) {
         if self.ended || self.removed {
             return;
@@ -128,6 +144,7 @@ impl Sentinel {
         self.notice_own_pause(now.mono);
         match input {
             Input::Tick => {}
+            Input::Persisted { count } => self.drive(now, consensus::Input::Persisted { count }, actions),
             Input::PeerUp { id, uuid, run_id, address, log_version } => {
                 if !self.has_removed(id) {
                     self.peers.entry(id).or_default().log_version = log_version;

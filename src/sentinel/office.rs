@@ -71,6 +71,7 @@ impl Sentinel {
             let sequence = self.beat.send(now.mono, alone);
             let confirmed_ms_ago = self.beat.confirmed_ms_ago(now.mono);
             let (term, commit) = (self.consensus.term(), self.consensus.commit_index());
+            self.beat.note_commit(now.mono, commit);
             for to in self.consensus.members().ids().into_iter().filter(|id| *id != self.config.id) {
                 let echo_us = self.beat.stamp_of(to);
                 let message = PeerMessage::Beat { term, sequence, confirmed_ms_ago, commit, echo_us };

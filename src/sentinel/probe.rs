@@ -10,7 +10,7 @@ mod views;
 use super::Action;
 use super::ledger::Group;
 use super::node::{Sentinel, Timer};
-use super::registry::Link;
+use super::registry::{Instance, Link};
 use super::request::Request;
 use super::schedule;
 use crate::model::Address;
@@ -28,6 +28,12 @@ const HELLO_WHEN_FRESH: Duration = Duration::from_secs(1);
 const DIAL_PACE_MIN: Duration = Duration::from_millis(50);
 pub(super) const DIAL_PACE_MAX: Duration = Duration::from_millis(500);
 const DIAL_LIMIT: Duration = Duration::from_secs(1);
+/// For a path of unknown latency.
+const DIAL_LIMIT_LONG: Duration = Duration::from_secs(3);
+/// TCP, two for TLS 1.2, AUTH, CLIENT SETNAME, and one to spare.
+const DIAL_ROUND_TRIPS: u32 = 6;
+/// Of consecutive failed attempts, every so many get the long limit: the path may have become slower.
+const LONG_DIAL_EVERY: u32 = 8;
 
 /// What a silence may have begun before the first question that was not answered.
 fn leeway(down_after: Duration) -> Duration {
@@ -48,8 +54,14 @@ pub(super) fn calm_pace(group: &Group, period: Duration) -> Duration {
 
 /// A connection on which nothing was answered for this long is given up and made anew: the peer may
 /// be gone without a word.
-fn patience(down_after: Duration) -> Duration {
-    (down_after / 2).clamp(Duration::from_millis(100), Duration::from_secs(5))
+fn patience(down_after: Duration, instance: &Instance) -> Duration {
+    (down_after / 2).clamp(Duration::from_millis(100), Duration::from_secs(5)).max(instance.round_trip() * 3)
+}
+
+fn dial_limit(down_after: Duration, instance: &Instance) -> Duration {
+    let usual = patience(down_after, instance).min(DIAL_LIMIT).max(instance.round_trip() * DIAL_ROUND_TRIPS);
+    let retries_long = instance.dial_failures % LONG_DIAL_EVERY == LONG_DIAL_EVERY - 1;
+    if instance.latency.is_measured() && !retries_long { usual } else { usual.max(DIAL_LIMIT_LONG) }
 }
 
 impl Sentinel {
@@ -99,7 +111,7 @@ impl Sentinel {
         let Some(instance) = self.registry.get_mut(address) else { return };
         let next = match instance.link {
             Link::Down if instance.next_dial <= now => {
-                let limit = patience(down_after).min(DIAL_LIMIT);
+                let limit = dial_limit(down_after, instance);
                 instance.link = Link::Dialing { until: now + limit };
                 let timeout_ms = limit.as_millis() as u64;
                 actions.push(Action::Dial { instance: address.clone(), timeout_ms });
@@ -146,7 +158,7 @@ impl Sentinel {
                         send(instance, address, now, Request::Ping, group, next_request, actions);
                     }
                 }
-                let limit = patience(down_after);
+                let limit = patience(down_after, instance);
                 let oldest = instance.asked.front().map(|asked| asked.at + limit);
                 match oldest {
                     Some(at) if at <= now && !instance.hanging_up => {

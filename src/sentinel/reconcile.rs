@@ -253,8 +253,8 @@ impl Work<'_> {
 
     /// A corrective command, at most every so often, and INFO right behind it. Whether it was sent.
     pub(super) fn act(&mut self, address: &Address, request: Request) -> bool {
-        if let Some(at) = self.own.acts.get(address).map(|at| *at + REPEAT_AFTER).filter(|at| *at > self.now)
-        {
+        let interval = REPEAT_AFTER.max(self.round_trip(address) * 2);
+        if let Some(at) = self.own.acts.get(address).map(|at| *at + interval).filter(|at| *at > self.now) {
             self.next = self.next.min(at);
             return false;
         }
@@ -263,7 +263,7 @@ impl Work<'_> {
         }
         self.own.acts.insert(address.clone(), self.now);
         self.ask(address);
-        self.next = self.next.min(self.now + REPEAT_AFTER);
+        self.next = self.next.min(self.now + interval);
         true
     }
 }

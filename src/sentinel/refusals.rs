@@ -129,6 +129,7 @@ impl Work<'_> {
                      SENTINEL SET auth-pass"
                         .to_owned(),
                 ),
+                Some(Complaint::Rejected(why)) => Some(format!("not sent: it rejects connections: {why}")),
                 Some(Complaint::Tls(fault)) => Some(format!("not sent: there is no TLS session with it: {fault}")),
                 _ => None,
             };

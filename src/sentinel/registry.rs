@@ -3,8 +3,10 @@
 
 use crate::model::status::ProbeStatus;
 use crate::model::{Address, TlsFault};
+use crate::sentinel::Rejection;
 use crate::sentinel::facts::Facts;
 use crate::sentinel::foreign::Own;
+use crate::sentinel::latency::Latency;
 use crate::sentinel::other_sentinels::Audience;
 use crate::sentinel::request::{Request, RequestId};
 use crate::sentinel::servers::Ownership;
@@ -35,6 +37,8 @@ pub enum Complaint {
     /// It is there, and there is no TLS session with it.
     Tls(TlsFault),
     Other,
+    /// It closes new connections with this error.
+    Rejected(Rejection),
 }
 
 #[derive(Clone, Debug)]
@@ -95,6 +99,8 @@ pub struct Instance {
     pub audience: Audience,
     pub next_dial: Instant,
     pub dial_failures: u32,
+    /// From a request to its reply.
+    pub(crate) latency: Latency,
     /// For people; nothing is judged by it.
     pub probe: ProbeStatus,
 }
@@ -142,8 +148,13 @@ impl Instance {
             audience: Audience::default(),
             next_dial: now,
             dial_failures: 0,
+            latency: Latency::default(),
             probe: ProbeStatus::default(),
         }
+    }
+
+    pub(crate) fn round_trip(&self) -> Duration {
+        self.latency.get()
     }
 
     pub fn up(&self) -> bool {

@@ -1,6 +1,7 @@
 //! The named illnesses of a group: a closed list, one sentence for a person each. Derived from
 //! evidence and the ledger; nothing is decided by it.
 
+use super::Rejection;
 use super::decision::Cause;
 use super::registry::Complaint;
 use crate::model::status::REPLICA_AWAY;
@@ -17,6 +18,7 @@ pub enum Lack {
     Busy,
     RefusesUs,
     Apply,
+    Rejects(Rejection),
 }
 
 impl Lack {
@@ -30,6 +32,8 @@ impl Lack {
             Lack::Busy => "is busy with a script (SCRIPT KILL, or SHUTDOWN NOSAVE if that has written)",
             Lack::RefusesUs => "wants other credentials than ours",
             Lack::Apply => "cannot apply what it sends",
+            Lack::Rejects(Rejection::MaxClients) => "rejects connections (max number of clients reached)",
+            Lack::Rejects(Rejection::ProtectedMode) => "rejects connections (protected mode)",
         }
     }
 
@@ -39,6 +43,7 @@ impl Lack {
             Complaint::Loading => Some(Lack::Loads),
             Complaint::Busy => Some(Lack::Busy),
             Complaint::AuthRefused => Some(Lack::RefusesUs),
+            Complaint::Rejected(why) => Some(Lack::Rejects(why)),
             _ => None,
         }
     }
@@ -83,6 +88,7 @@ pub enum Situation {
     MasterBusy,
     MasterCannotPersist,
     MasterRefusesUs,
+    MasterRejects(Rejection),
     /// It takes orders from the sentinels of this other group only.
     MasterOfOtherGroup(String),
     /// A server of another installation answers at the master's address, for this reason.
@@ -155,7 +161,7 @@ impl Situation {
             Situation::MasterLoading => "master-loading",
             Situation::MasterBusy => "master-busy",
             Situation::MasterCannotPersist => "master-cannot-persist",
-            Situation::MasterRefusesUs => "master-refuses-us",
+            Situation::MasterRefusesUs | Situation::MasterRejects(_) => "master-refuses-us",
             Situation::MasterOfOtherGroup(_) | Situation::MasterForeign(_) => "master-of-other-group",
             Situation::MasterTls(_) => "master-tls",
             Situation::Refused(_) => "failover-refused",
@@ -230,6 +236,7 @@ impl Situation {
             Situation::MasterForeign(reason) => format!(
                 "The server at the master's address is not this group's, and clients are not sent there: {reason}."
             ),
+            Situation::MasterRejects(why) => format!("The master is alive and rejects new connections: {why}."),
             Situation::MasterTls(fault) => format!("There is no TLS session with the master: {fault}."),
             Situation::Refused(reason) => format!("A failover is needed and refused: {reason}."),
             Situation::FailingOver(cause) => format!("A failover is under way (cause: {}).", cause.name()),

@@ -27,7 +27,7 @@ pub fn excuse(instance: &Instance) -> Option<&'static str> {
         Complaint::Busy => Some("a script keeps it busy"),
         Complaint::CannotPersist => Some("it cannot save to its disk and refuses writes"),
         Complaint::NotMaster => Some("it is no master"),
-        Complaint::AuthRefused | Complaint::Tls(_) | Complaint::Other => None,
+        Complaint::AuthRefused | Complaint::Tls(_) | Complaint::Other | Complaint::Rejected(_) => None,
     }
 }
 

@@ -87,9 +87,18 @@ impl Failover {
         self.standby.as_ref().map(|standby| &standby.address).or(self.target.as_ref())
     }
 
-    fn pause_limit(&self) -> Duration {
-        if self.timeout_ms == 0 { PAUSE_LIMIT } else { Duration::from_millis(self.timeout_ms) }
+    /// The pause, the master's offset, the standby's offset and the fence take a round trip each.
+    fn pause_limit(&self, conduct: &Conduct) -> Duration {
+        if self.timeout_ms == 0 {
+            conduct.timeout(PAUSE_LIMIT, 10)
+        } else {
+            Duration::from_millis(self.timeout_ms)
+        }
     }
+}
+
+fn promotion_limit(conduct: &Conduct) -> Duration {
+    conduct.timeout(PROMOTION_LIMIT, 6)
 }
 
 /// How soon it is looked again whether all sentinels know the new master.
@@ -114,7 +123,7 @@ impl Work<'_> {
             // A predecessor may have fenced somebody for a master that was gone, and leaves no trace of that.
             conduct.planned.began_here = self.own.inherited != Some(failover.epoch);
             if gone {
-                if self.now.since(conduct.since) > failover.pause_limit() {
+                if self.now.since(conduct.since) > failover.pause_limit(conduct) {
                     let reason = format!(
                         "{master} does not answer, and a quorum does not find it down; FORCE replaces it all the same"
                     );
@@ -132,12 +141,12 @@ impl Work<'_> {
             return false;
         }
         if let Some(at) = conduct.planned.told_at {
-            if self.now.since(at) > PROMOTION_LIMIT {
+            if self.now.since(at) > promotion_limit(conduct) {
                 let why = self.own.refusals.of_moving(&standby.address);
                 let reason = format!(
                     "{} did not become master within {} ms{}",
                     standby.address,
-                    PROMOTION_LIMIT.as_millis(),
+                    promotion_limit(conduct).as_millis(),
                     why.map_or_else(String::new, |why| why.replace("#command", ":"))
                 );
                 self.abort(failover, conduct, AbortKind::ReplicaTimeout, reason);
@@ -150,7 +159,7 @@ impl Work<'_> {
         if failover.cause == Cause::Forced {
             let stopped =
                 conduct.planned.goal.is_some() && (!self.group.bundled || conduct.handed_over.is_some());
-            let late = self.now.since(since) > failover.pause_limit();
+            let late = self.now.since(since) > failover.pause_limit(conduct);
             if late || (gone && !stopped) {
                 conduct.planned.unplanned = true;
                 return false;
@@ -162,7 +171,7 @@ impl Work<'_> {
             self.abort(failover, conduct, AbortKind::RolledBack, reason);
             return true;
         }
-        if self.now.since(since) > failover.pause_limit() {
+        if self.now.since(since) > failover.pause_limit(conduct) {
             let reason = self.why_late(failover, standby, conduct);
             self.abort(failover, conduct, AbortKind::RolledBack, reason);
             return true;
@@ -188,7 +197,7 @@ impl Work<'_> {
     }
 
     fn why_late(&self, failover: &Failover, standby: &StandBy, conduct: &Conduct) -> String {
-        let limit = failover.pause_limit().as_millis();
+        let limit = failover.pause_limit(conduct).as_millis();
         let master = &self.group.master;
         if let Some(refusal) = conduct.planned.refusal.as_ref().filter(|_| conduct.handed_over.is_none()) {
             let other =

@@ -16,6 +16,7 @@ mod newest_copy;
 mod patience;
 mod rebuilt;
 mod refusals;
+mod rejections;
 mod replace;
 mod scripts;
 mod situations;

@@ -34,6 +34,7 @@ pub fn start(
     let (mut core, actions) = Sentinel::new(config, identity, stored, seed, now, Default::default())
         .map_err(|error| error.to_string())?;
     core.bugs = *bugs;
+    core.write_in_background();
     Ok((core, actions))
 }
 

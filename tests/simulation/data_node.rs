@@ -248,6 +248,8 @@ pub struct DataNode {
     /// recorded.
     pub detailed: bool,
     pub priority: u32,
+    /// The longest round trip to another server: a sync request waits that much longer for its answer.
+    pub round_trip_us: u64,
     /// Entries that a partial sync can reach back; `None`: all of them.
     pub backlog_size: Option<u64>,
     pub apply_fault: Option<ApplyFault>,
@@ -310,6 +312,7 @@ impl DataNode {
             seed,
             detailed: false,
             priority: 100,
+            round_trip_us: 0,
             backlog_size: None,
             apply_fault: None,
             apply_error: false,
@@ -551,7 +554,7 @@ impl DataNode {
             following.connected = false;
         }
         if !following.connected && now_us >= following.retry_us {
-            following.retry_us = now_us + RETRY_US * 4;
+            following.retry_us = now_us + RETRY_US * 4 + self.round_trip_us;
             self.next_link += 1;
             following.link = self.next_link;
             let epoch = self.bundled.then_some(self.epoch);

@@ -12,6 +12,7 @@ mod clock;
 mod data_node;
 mod dense;
 mod grid;
+mod latency;
 mod network;
 mod newest_copy;
 mod operations;
@@ -51,6 +52,11 @@ pub struct Outcome {
 
 pub fn run(plan: Plan, faults: Vec<Fault>) -> Outcome {
     let mut world = World::new(plan, faults);
+    play(&mut world);
+    outcome(world)
+}
+
+fn play(world: &mut World) {
     for index in 0..world.faults.len() {
         if world.faults[index].when == When::At {
             let at = QUIET_US + world.faults[index].at_ms * MS;
@@ -60,9 +66,8 @@ pub fn run(plan: Plan, faults: Vec<Fault>) -> Outcome {
     world.run_until(QUIET_US);
     world.begin_relay();
     world.run_until(QUIET_US + world.plan.chaos_ms * MS);
-    heal(&mut world);
-    converge(&mut world);
-    outcome(world)
+    heal(world);
+    converge(world);
 }
 
 fn outcome(world: World) -> Outcome {

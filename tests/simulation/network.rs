@@ -33,6 +33,8 @@ pub struct Network {
     holds: Vec<u16>,
     loses: Vec<u16>,
     slow_us: Vec<u64>,
+    /// A constant one-way delay that is no fault and never heals.
+    distance_us: Vec<u64>,
     extra_us: u64,
     loss: u32,
     duplicate: u32,
@@ -68,12 +70,22 @@ impl Network {
             holds: vec![0; HOSTS_MAX * HOSTS_MAX],
             loses: vec![0; HOSTS_MAX * HOSTS_MAX],
             slow_us: vec![0; HOSTS_MAX * HOSTS_MAX],
+            distance_us: vec![0; HOSTS_MAX * HOSTS_MAX],
             extra_us: 0,
             loss: 0,
             duplicate: 0,
             reorder: 0,
             last: BTreeMap::new(),
         }
+    }
+
+    pub fn set_round_trip(&mut self, a: Host, b: Host, round_trip_us: u64) {
+        self.distance_us[place(a, b)] = round_trip_us / 2;
+        self.distance_us[place(b, a)] = round_trip_us / 2;
+    }
+
+    pub fn distance_us(&self, from: Host, to: Host) -> u64 {
+        self.distance_us[place(from, to)]
     }
 
     pub fn is_blocked(&self, from: Host, to: Host) -> bool {
@@ -124,7 +136,7 @@ impl Network {
 
     pub fn delay(&mut self, from: Host, to: Host) -> u64 {
         let (low, high) = self.delay_us;
-        let mut delay = self.rng.u64(low..=high);
+        let mut delay = self.rng.u64(low..=high) + self.distance_us(from, to);
         let most = self.slow_us[place(from, to)] + self.extra_us;
         if most > 0 {
             delay += self.rng.u64(most / 8..=most);

@@ -22,10 +22,9 @@ use disk::Disk;
 pub use event::Event;
 use event::Queue;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use vedette::consensus::Persist;
 use vedette::model::Address;
 use vedette::resp::Reply;
-use vedette::sentinel::{Action, Command, Input, LinkError, PeerMessage, Sentinel};
+use vedette::sentinel::{Command, Input, LinkError, PeerMessage, Sentinel};
 use vedette::stdx::Rng;
 use vedette::stdx::time::{Instant, Now, Wall};
 
@@ -49,8 +48,6 @@ pub struct SentinelHost {
     pub disk: Disk,
     pub life: u64,
     pub paused: bool,
-    /// Waits for its disk: what is being written, and what is to be done then.
-    busy: Option<(Persist, Vec<Action>)>,
     clock: Clock,
     wall_skew_ms: i64,
     wake_generation: u64,
@@ -153,7 +150,6 @@ impl World {
                 disk: Disk::default(),
                 life: 0,
                 paused: false,
-                busy: None,
                 clock: Clock::new(rng.u64(1..1_000_000_000)),
                 wall_skew_ms: rng.i64(-5000..5000),
                 wake_generation: 0,
@@ -380,6 +376,7 @@ impl World {
             Event::Wake { sentinel, .. }
             | Event::Replied { sentinel, .. }
             | Event::Called { sentinel, .. }
+            | Event::Synced { sentinel, .. }
             | Event::LinkUp { sentinel, .. }
             | Event::LinkDown { sentinel, .. } => *sentinel,
             Event::Peer { to, .. } => *to,
@@ -394,7 +391,7 @@ impl World {
 
     fn stands_still(&self, host: Host) -> bool {
         match host.checked_sub(self.sentinels.len()) {
-            None => self.sentinels[host].paused || self.sentinels[host].busy.is_some(),
+            None => self.sentinels[host].paused,
             Some(node) => self.nodes[node].paused,
         }
     }

@@ -6,13 +6,17 @@
 //! out in this order and ends the process when a commit fails, so a batch may be called done as soon
 //! as its actions are pushed.
 //!
+//! With background writes, a batch is done only when the shell reports its commit. Until then its votes and
+//! acknowledgements are held here, its entries do not count for this node, and they are not applied.
+//!
 //! A commit index alone is no reason to write: it travels with the next durable commit, and a
 //! restarted node learns the rest from its leader.
 
 use super::Consensus;
 use crate::consensus::members::{self, Members};
 use crate::consensus::mirror::{record_from_entry, record_from_snapshot};
-use crate::consensus::{Action, Persist, SnapshotRecord, codec};
+use crate::consensus::writes::Contents;
+use crate::consensus::{Action, HardState, Persist, SnapshotRecord, codec};
 use crate::model::NodeId;
 use raft::SnapshotStatus;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
@@ -23,7 +27,10 @@ impl Consensus {
         while !self.ended && self.node.has_ready() {
             let mut ready = self.node.ready();
             let mut snapshots_to = Vec::new();
-            send(ready.take_messages(), &mut snapshots_to, actions);
+            let mut held = ready.take_messages();
+            if !self.must_stay_silent() {
+                self.send(std::mem::take(&mut held), &mut snapshots_to, actions);
+            }
             let entries = ready.take_entries();
             let snapshot = Some(ready.snapshot()).filter(|s| !s.is_empty()).map(record_from_snapshot);
             if ready.must_sync() {
@@ -39,7 +46,18 @@ impl Consensus {
                 let snapshot = snapshot.clone();
                 self.commit(Persist { snapshot, truncate_from, entries, hard_state }, actions);
             }
-            send(ready.take_persisted_messages(), &mut snapshots_to, actions);
+            held.extend(ready.take_persisted_messages());
+            if self.writes.any_pending() {
+                // A heartbeat response acknowledges no entries, and the leader steps down without it.
+                let silent = self.must_stay_silent();
+                let is_exempt =
+                    |m: &mut Message| !silent && m.get_msg_type() == MessageType::MsgHeartbeatResponse;
+                let exempt = held.extract_if(.., is_exempt).collect();
+                self.send(exempt, &mut snapshots_to, actions);
+                self.writes.hold(ready.number(), held);
+            } else {
+                self.send(held, &mut snapshots_to, actions);
+            }
             if let Some(SnapshotRecord { index, state, .. }) = snapshot {
                 self.applied = index;
                 self.members = Members::of_conf(&self.node.raft.prs().conf().to_conf_state());
@@ -47,21 +65,58 @@ impl Consensus {
                 actions.push(Action::Restore { index, state });
             }
             self.apply(ready.take_committed_entries(), actions);
-            let mut light = self.node.advance_append(ready);
-            send(light.take_messages(), &mut snapshots_to, actions);
-            self.apply(light.take_committed_entries(), actions);
-            self.node.advance_apply();
-            // Taken for delivered: if it was not, the next append is refused and it is sent again. So a
-            // lost snapshot never leaves its follower waiting for a word that nobody sends.
-            for peer in snapshots_to {
-                self.node.report_snapshot(peer, SnapshotStatus::Finish);
+            if self.writes.any_pending() {
+                self.node.advance_append_async(ready);
+            } else {
+                let mut light = self.node.advance_append(ready);
+                self.send(light.take_messages(), &mut snapshots_to, actions);
+                self.apply(light.take_committed_entries(), actions);
             }
+            self.finish_batch(snapshots_to);
             self.follow_standing();
             self.report_standing(actions);
         }
     }
 
+    /// The first `count` writes are durable.
+    pub(super) fn persisted(&mut self, count: u64, actions: &mut Vec<Action>) {
+        let (ready, messages) = self.writes.complete(self.now, count);
+        self.node.on_persist_ready(ready);
+        let mut snapshots_to = Vec::new();
+        self.send(messages, &mut snapshots_to, actions);
+        self.finish_batch(snapshots_to);
+    }
+
+    fn finish_batch(&mut self, snapshots_to: Vec<NodeId>) {
+        // The crate rejects an applied index beyond what is durable.
+        if !self.writes.snapshot_pending() {
+            self.node.advance_apply();
+        }
+        // Taken for delivered: if it was not, the next append is refused and it is sent again. So a
+        // lost snapshot never leaves its follower waiting for a word that nobody sends.
+        for peer in snapshots_to {
+            self.node.report_snapshot(peer, SnapshotStatus::Finish);
+        }
+    }
+
+    /// Nothing is sent in a term that a crash could still erase. A node with a hung disk sends nothing either, so that the
+    /// others elect a leader without it.
+    fn must_stay_silent(&self) -> bool {
+        let vote_unsaved = self.changes_vote(self.hard_state()) || self.writes.vote_pending();
+        self.writes.in_background() && (vote_unsaved || self.writes.is_stalled(self.now))
+    }
+
+    fn changes_vote(&self, state: HardState) -> bool {
+        (state.term, state.vote) != (self.stored.term, self.stored.vote)
+    }
+
     pub(super) fn commit(&mut self, persist: Persist, actions: &mut Vec<Action>) {
+        let contents = Contents {
+            term_or_vote: persist.hard_state.is_some_and(|state| self.changes_vote(state)),
+            snapshot: persist.snapshot.as_ref().is_some_and(|snapshot| snapshot.index > self.applied),
+            last_index: persist.entries.last().map(|entry| entry.index),
+        };
+        self.writes.issue(self.now, contents);
         self.node.mut_store().apply(&persist);
         self.stored = persist.hard_state.unwrap_or(self.stored);
         actions.push(Action::Persist(persist));
@@ -111,14 +166,16 @@ impl Consensus {
             actions.push(Action::RoleChanged { role, term, leader });
         }
     }
-}
 
-fn send(messages: Vec<Message>, snapshots_to: &mut Vec<NodeId>, actions: &mut Vec<Action>) {
-    for message in messages {
-        let Some(bytes) = codec::encode_message(&message) else { continue };
-        if message.get_msg_type() == MessageType::MsgSnapshot {
-            snapshots_to.push(message.to);
+    fn send(&mut self, messages: Vec<Message>, snapshots_to: &mut Vec<NodeId>, actions: &mut Vec<Action>) {
+        for message in messages {
+            let Some(bytes) = codec::encode_message(&message) else { continue };
+            match message.get_msg_type() {
+                MessageType::MsgSnapshot => snapshots_to.push(message.to),
+                MessageType::MsgRequestVote => self.timeouts.vote_requested(self.now, message.term),
+                _ => {}
+            }
+            actions.push(Action::Send { to: message.to, bytes });
         }
-        actions.push(Action::Send { to: message.to, bytes });
     }
 }

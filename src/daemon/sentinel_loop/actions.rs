@@ -1,24 +1,21 @@
-//! What the core asks for, carried out one by one. In which turn of the loop that happens is decided in
-//! [`settling`](super::settling).
+//! What the core asks for, carried out one by one.
 
+use super::log_writer::Progress;
 use super::{Fatal, Shell};
+use crate::daemon::clock;
 use crate::disk::raft_log::AppendError;
 use crate::model::event::{Event, Severity};
-use crate::sentinel::Action;
+use crate::sentinel::{Action, Input};
 use crate::stdx::time::{Duration, Instant, Now};
 use slog::{debug, info, warn};
 
 impl Shell {
-    /// In the order given: what must be on disk before a message leaves stands before it.
-    pub(super) fn carry_out_now(&mut self, now: Now, actions: Vec<Action>) -> Result<(), Fatal> {
+    /// In the order given. Log writes are only started here.
+    pub(super) fn carry_out(&mut self, now: Now, actions: Vec<Action>) -> Result<(), Fatal> {
         let mut wishes = Vec::new();
         for action in actions {
             match action {
-                Action::Persist(persist) => {
-                    if let Err(error) = self.log.append(&persist) {
-                        return Err(self.say_last_words(&error));
-                    }
-                }
+                Action::Persist(persist) => self.log.append(persist),
                 // A peer that is away misses it; Raft and the beats expect that.
                 Action::SendPeer { to, message } => drop(self.peers.send(to, &message)),
                 Action::Watch { instance, auth } => self.watch(instance, auth),
@@ -87,6 +84,13 @@ impl Shell {
         }
         self.run_errands(&event);
         self.alerts.event(event);
+    }
+
+    pub(super) fn log_progress(&mut self, progress: Progress) -> Result<(), Fatal> {
+        match progress {
+            Ok(count) => self.input(clock::now(), Input::Persisted { count }),
+            Err(error) => Err(self.say_last_words(&error)),
+        }
     }
 
     /// What was not written did not happen, so no vote and no acknowledgement leaves after this.

@@ -76,7 +76,7 @@ impl Shell {
             let full = others >= OTHERS_MAX
                 || self.batch.peers.len() >= PEER_EVENTS_MAX
                 || self.batch.links.len() >= LINK_EVENTS_MAX;
-            if full || !self.held.is_empty() || deadline <= clock::mono() {
+            if full || deadline <= clock::mono() {
                 break;
             }
             next = self.arrived().await;

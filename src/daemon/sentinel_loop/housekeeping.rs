@@ -19,7 +19,7 @@ impl Shell {
     pub(super) fn look_around(&mut self, now: Now) -> Result<(), Fatal> {
         let cluster = &self.core.ledger().cluster_id;
         if *cluster != self.cluster {
-            self.log.bind_cluster(cluster).map_err(Fatal::because)?;
+            self.log.bind_cluster(cluster);
             self.peers.set_cluster(cluster);
             self.alerts.named(cluster);
             self.cluster.clone_from(cluster);

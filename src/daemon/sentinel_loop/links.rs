@@ -51,12 +51,12 @@ impl Shell {
         let input = match event {
             LinkEvent::Up { whom: instance } => {
                 debug!(self.logger, "link up"; "instance" => %instance);
-                self.tls_told.remove(&instance);
+                self.link_faults_logged.remove(&instance);
                 Input::LinkUp { instance }
             }
             LinkEvent::Down { whom: instance, why } => {
                 debug!(self.logger, "link down"; "instance" => %instance, "why" => ?why);
-                self.tell_of_tls(&instance, why);
+                self.log_link_fault(&instance, why);
                 Input::LinkDown { instance, why }
             }
             LinkEvent::Replied { whom: instance, request, reply } => {
@@ -81,11 +81,16 @@ impl Shell {
     }
 
     /// Once for each instance and fault: it is dialled again and again meanwhile.
-    fn tell_of_tls(&mut self, instance: &Address, why: LinkError) {
-        if let LinkError::Tls(fault) = why
-            && self.tls_told.insert(instance.clone(), fault) != Some(fault)
-        {
-            error!(self.logger, "no TLS session with {}: {}", instance, fault);
+    fn log_link_fault(&mut self, instance: &Address, why: LinkError) {
+        let text = match why {
+            LinkError::Tls(fault) => format!("no TLS session with {instance}: {fault}"),
+            LinkError::Rejected(rejection) => {
+                format!("{instance} is alive and rejects connections: {rejection}")
+            }
+            _ => return,
+        };
+        if self.link_faults_logged.insert(instance.clone(), why) != Some(why) {
+            error!(self.logger, "{}", text);
         }
     }
 

@@ -38,6 +38,7 @@ pub(super) enum Begun {
     Ask(Ask),
     Drill(Box<Input>),
     Errand(News),
+    Log(super::log_writer::Progress),
     Stop(&'static str),
     /// It is time for something.
     Time,
@@ -56,9 +57,10 @@ enum Source {
     Errands,
     Stop,
     Alarm,
+    Log,
 }
 
-const SOURCES: [Source; 10] = [
+const SOURCES: [Source; 11] = [
     Source::Peers,
     Source::PeerConnections,
     Source::Newcomers,
@@ -69,6 +71,7 @@ const SOURCES: [Source; 10] = [
     Source::Errands,
     Source::Stop,
     Source::Alarm,
+    Source::Log,
 ];
 
 pub(super) struct Sources {
@@ -182,6 +185,7 @@ impl Shell {
             Source::Asks => some(self.asks.poll_next(context), Begun::Ask),
             Source::Drills => some(self.drills.poll_news(context), |news| Begun::Drill(Box::new(news))),
             Source::Errands => some(self.errand_news.poll_recv(context), Begun::Errand),
+            Source::Log => some(self.log.poll_progress(context), Begun::Log),
             Source::Stop => {
                 let Poll::Ready(name) = self.sources.stop.as_mut().poll(context) else {
                     return Poll::Pending;

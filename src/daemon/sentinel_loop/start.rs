@@ -93,6 +93,7 @@ pub(super) async fn start(
         }
     };
     core.log_to(logger.clone());
+    core.write_in_background();
     core.take_credentials(secrets.masters.clone(), secrets.cluster.as_ref(), &mut first);
     for problem in core.password_problems() {
         warn!(logger, "{}", problem);
@@ -157,14 +158,13 @@ pub(super) async fn start(
         drills: DrillRunner::new(&secrets, material.clone(), logger.clone()),
         logger,
         core,
-        log,
-        held: Vec::new(),
+        log: super::LogWriter::start(log).map_err(Fatal::because)?,
         cluster,
         links: Links::new(&run_id[..8]),
         material,
         fresh_secrets,
         secrets,
-        tls_told: BTreeMap::new(),
+        link_faults_logged: BTreeMap::new(),
         door,
         peers,
         peer_events,

@@ -5,7 +5,7 @@ use crate::model::Address;
 use crate::net::dial::DialError;
 use crate::net::stream::Stream;
 use crate::resp::{Reply, encode, reply};
-use crate::sentinel::{Auth, LinkError};
+use crate::sentinel::{Auth, LinkError, Rejection};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// Resolves, connects, logs in, names itself.
@@ -26,14 +26,17 @@ pub(super) async fn open(
         let mut argv = vec![auth.command.as_deref().unwrap_or("AUTH")];
         argv.extend(auth.user.as_deref());
         argv.push(&auth.password);
-        wire.write(&argv).await?;
-        if wire.read().await?.error().is_some_and(refuses_login) {
+        if wire.call(&argv).await?.error().is_some_and(refuses_login) {
             return Err(LinkError::AuthRefused);
         }
     }
-    wire.write(&["CLIENT", "SETNAME", client_name]).await?;
     // A server that knows no CLIENT SETNAME is none the worse for it.
-    if wire.read().await?.error().is_some_and(|text| text.starts_with("NOAUTH")) {
+    if wire
+        .call(&["CLIENT", "SETNAME", client_name])
+        .await?
+        .error()
+        .is_some_and(|text| text.starts_with("NOAUTH"))
+    {
         return Err(LinkError::AuthRefused);
     }
     // Nothing was asked that is not answered.
@@ -50,6 +53,19 @@ pub(super) struct Wire {
 }
 
 impl Wire {
+    async fn call(&mut self, argv: &[&str]) -> Result<Reply, LinkError> {
+        // A server that rejects the connection may have closed it already, and its reason can still be read.
+        let written = self.write(argv).await;
+        if written.is_err_and(|error| error != LinkError::Reset) {
+            written?;
+        }
+        let reply = self.read().await?;
+        match reply.error().and_then(Rejection::of) {
+            Some(rejection) => Err(LinkError::Rejected(rejection)),
+            None => written.map(|()| reply),
+        }
+    }
+
     async fn write(&mut self, argv: &[&str]) -> Result<(), LinkError> {
         let mut bytes = Vec::new();
         encode::command(&mut bytes, argv);

@@ -21,6 +21,7 @@ impl Work<'_> {
         let address = self.group.master.clone();
         let able = self.can_hand_over();
         let waited = self.now.since(conduct.since);
+        let limit = conduct.timeout(HANDOVER_LIMIT, 8);
         if conduct.handed_over.is_none() {
             if !able {
                 // Nobody to hand over: from here on like a failover for cause, under the same rule.
@@ -35,7 +36,7 @@ impl Work<'_> {
                     self.send(&address, request);
                 } else {
                     conduct.paused_at.get_or_insert(self.now);
-                    self.send(&address, Request::PauseWrites { ms: 2 * HANDOVER_LIMIT.as_millis() as u64 });
+                    self.send(&address, Request::PauseWrites { ms: 2 * limit.as_millis() as u64 });
                     self.ask(&address);
                 }
             }
@@ -45,7 +46,7 @@ impl Work<'_> {
             }
         }
         let Some(handed) = &conduct.handed_over else {
-            if waited > HANDOVER_LIMIT && failover.cause == Cause::Manual {
+            if waited > limit && failover.cause == Cause::Manual {
                 self.abort(
                     failover,
                     conduct,
@@ -53,7 +54,7 @@ impl Work<'_> {
                     "the master did not stop taking writes in time",
                 );
             }
-            return waited > HANDOVER_LIMIT && failover.cause == Cause::Forced;
+            return waited > limit && failover.cause == Cause::Forced;
         };
         let goal = handed.offset;
         let candidates: Vec<Address> = match &failover.target {
@@ -73,7 +74,7 @@ impl Work<'_> {
         if caught_up {
             return true;
         }
-        if waited > HANDOVER_LIMIT {
+        if waited > limit {
             if failover.cause == Cause::Forced {
                 return true;
             }
@@ -127,7 +128,7 @@ impl Work<'_> {
                 continue;
             }
             let still = Request::frozen_master();
-            let asked_at = conduct.asked.get(&address).copied();
+            let asked_at = conduct.asked.get(&address).map(|asked| asked.first);
             let held = asked_at.is_some_and(|at| facts.asked_at >= at) && facts.follows(&still);
             if held {
                 if let Some(frozen) = Frozen::from_facts(facts) {

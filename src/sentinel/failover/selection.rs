@@ -24,6 +24,11 @@ const LATECOMERS: Duration = Duration::from_millis(500);
 /// How long enough are waited for before the attempt is given up.
 const FREEZE_LIMIT: Duration = Duration::from_secs(3);
 
+/// Long enough for a reconnect, an INFO and the order to freeze.
+fn freeze_limit(conduct: &Conduct) -> Duration {
+    conduct.timeout(FREEZE_LIMIT, 10)
+}
+
 impl Work<'_> {
     pub(super) fn choose(&mut self, failover: &Failover, conduct: &mut Conduct) {
         let holding: BTreeMap<Address, RunId> = conduct
@@ -73,6 +78,7 @@ impl Work<'_> {
             })
             .flatten();
         let waited = self.now.since(conduct.since);
+        let (latecomers, freeze_limit) = (conduct.timeout(LATECOMERS, 3), freeze_limit(conduct));
         let silent_ones = self.group.replicas.iter().any(|address| {
             let reachable = self
                 .registry
@@ -88,7 +94,7 @@ impl Work<'_> {
                 let restarted = failover.cause == Cause::Restarted;
                 let speaks = self.master().and_then(Instance::current).is_some_and(|facts| !facts.loading);
                 let silent_master = restarted && speaks && conduct.handed_over.is_none();
-                if (silent_ones || silent_master) && self.now.since(met_at) < LATECOMERS {
+                if (silent_ones || silent_master) && self.now.since(met_at) < latecomers {
                     return;
                 }
                 // So may a master that was made a replica by mistake.
@@ -103,7 +109,7 @@ impl Work<'_> {
                 let may_stay = self.master_may_stay(failover.cause);
                 let silent_master = may_stay && conduct.handed_over.is_none();
                 let silent = silent_master || (may_stay && silent_ones);
-                if silent && waited < LATECOMERS {
+                if silent && waited < latecomers {
                     return;
                 }
                 if may_stay && self.reconfirm(failover, conduct) {
@@ -113,14 +119,14 @@ impl Work<'_> {
                 // Where nobody could be promoted anyway, one whose link stands is waited for even if it was silent for
                 // long: it may have much to do, or its answer stands behind many others here.
                 let may_come = silent_ones || self.linked_ones(conduct);
-                let patience = if take_risk || !may_come { LATECOMERS } else { FREEZE_LIMIT };
+                let patience = if take_risk || !may_come { latecomers } else { freeze_limit };
                 if (silent_ones || !take_risk) && waited < patience {
                     return;
                 }
                 let forced = failover.cause == Cause::Forced && may_stay;
                 if forced && self.has_the_most(conduct) {
                     // It has no less than those that answered: who fell silent a moment ago may have more.
-                    if waited < FREEZE_LIMIT && !self.unread(conduct).awaited.is_empty() {
+                    if waited < freeze_limit && !self.unread(conduct).awaited.is_empty() {
                         return;
                     }
                     return self.keep_master(failover, conduct, Some(short.explain()));
@@ -323,7 +329,9 @@ impl Work<'_> {
     /// So many failovers were made that none more is due, so the restarted master keeps its role or nothing changes.
     fn stay_or_give_up(&mut self, failover: &Failover, conduct: &Conduct) {
         let all_in = conduct.handed_over.is_some() && self.unread(conduct).awaited.is_empty();
-        if (!all_in && self.now.since(conduct.since) < FREEZE_LIMIT) || self.reconfirm(failover, conduct) {
+        if (!all_in && self.now.since(conduct.since) < freeze_limit(conduct))
+            || self.reconfirm(failover, conduct)
+        {
             return;
         }
         let reason = "the restarted master has less than its replicas, and the limit of automatic failovers is reached";

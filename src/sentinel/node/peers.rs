@@ -10,7 +10,7 @@ use crate::sentinel::lease::Stamped;
 use crate::sentinel::peer::View;
 use crate::sentinel::relay::ToRelay;
 use crate::sentinel::{Action, PeerMessage, propose};
-use crate::stdx::time::{Instant, Now};
+use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeSet;
 
 /// Another voter, as this one knows it.
@@ -53,6 +53,10 @@ impl Sentinel {
             PeerMessage::Beat { term, sequence, confirmed_ms_ago, commit, echo_us } => {
                 if term == self.consensus.term() && self.consensus.leader() == Some(from) {
                     self.beat.heard(echo_us, confirmed_ms_ago, commit);
+                    self.beat.measure_lag(now.mono);
+                    // Each of the two round trips in the lag also waits for the next heartbeat.
+                    let heartbeat = Duration::from_millis(self.config.raft.heartbeat_milliseconds);
+                    self.consensus.set_round_trip((self.beat.lag() / 2).saturating_sub(heartbeat));
                     let stamp_us = now.mono.as_micros();
                     let views = self.views(now.mono);
                     let message = PeerMessage::BeatAck { term, sequence, stamp_us, views };
@@ -69,7 +73,12 @@ impl Sentinel {
                     members.is_majority(&with_us)
                 };
                 // Made after that beat was sent: an answer that lay in a socket is as old as its beat.
+                let confirmed_before = self.beat.confirmed_at();
                 let made_at = self.beat.acknowledged(from, sequence, stamp_us, is_majority);
+                if self.beat.confirmed_at() > confirmed_before {
+                    self.beat.measure_round_trip(now.mono);
+                    self.consensus.set_round_trip(self.beat.round_trip());
+                }
                 let Some(made_at) = made_at else { return };
                 if peer.views_at.is_some_and(|known| known > made_at) {
                     return;

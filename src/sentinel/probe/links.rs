@@ -2,12 +2,15 @@
 //!
 //! Promise: a link that we closed ourselves proves nothing. Has never heard of a socket.
 
-use super::{DIAL_PACE_MAX, DIAL_PACE_MIN};
+use super::{DIAL_PACE_MAX, DIAL_PACE_MIN, calm_pace};
 use crate::model::Address;
 use crate::sentinel::LinkError;
 use crate::sentinel::node::Sentinel;
 use crate::sentinel::registry::{Complaint, Link};
 use crate::stdx::time::{Duration, Instant};
+
+/// A link that ends sooner, or before any reply, counts as a failed connection attempt.
+const ESTABLISHED_AFTER: Duration = Duration::from_millis(200);
 
 impl Sentinel {
     pub(in crate::sentinel) fn link_up(&mut self, now: Instant, address: &Address) {
@@ -18,7 +21,6 @@ impl Sentinel {
         instance.probe.connects += 1;
         instance.refused_since = None;
         instance.hanging_up = false;
-        instance.dial_failures = 0;
         instance.asked.clear();
         instance.next_info = now;
         instance.next_ping = now;
@@ -39,7 +41,8 @@ impl Sentinel {
 
     pub(in crate::sentinel) fn link_down(&mut self, now: Instant, address: &Address, why: LinkError) {
         let Some(instance) = self.registry.get_mut(address) else { return };
-        let was_up = instance.up();
+        let answered = instance.answered_at.is_some_and(|at| at >= instance.link_since);
+        let established = instance.up() && answered && now.since(instance.link_since) >= ESTABLISHED_AFTER;
         let ours = std::mem::replace(&mut instance.hanging_up, false);
         instance.link = Link::Down;
         instance.probe.failures += 1;
@@ -52,10 +55,11 @@ impl Sentinel {
             LinkError::Reset if !ours => {
                 instance.refused_since.get_or_insert(now);
             }
-            LinkError::AuthRefused | LinkError::Tls(_) => {
+            LinkError::AuthRefused | LinkError::Tls(_) | LinkError::Rejected(_) => {
                 // It lives; it is us it does not want, or we it: no promotion would mend that.
                 instance.complaint = Some(match why {
                     LinkError::Tls(fault) => Complaint::Tls(fault),
+                    LinkError::Rejected(rejection) => Complaint::Rejected(rejection),
                     _ => Complaint::AuthRefused,
                 });
                 instance.valid_at = now;
@@ -65,8 +69,12 @@ impl Sentinel {
             // A broken link that is dialled again at once will say more.
             LinkError::Reset | LinkError::Timeout | LinkError::Unreachable | LinkError::Malformed => {}
         }
-        let pause = if was_up {
+        let pause = if established {
+            instance.dial_failures = 0;
             Duration::ZERO
+        } else if let (LinkError::Rejected(_), Some(group)) = (why, self.ledger.group(&instance.group)) {
+            // Each rejection is a sign of life, so it takes the place of a PING.
+            calm_pace(group, self.ledger.fleet.ping_period())
         } else {
             let growth = DIAL_PACE_MIN * 2u32.saturating_pow(instance.dial_failures.min(8) / 4);
             instance.dial_failures = instance.dial_failures.saturating_add(1);

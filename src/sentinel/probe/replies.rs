@@ -34,6 +34,7 @@ impl Sentinel {
         // Answers come in order: what was skipped will never be answered.
         let Some(asked) = instance.asked.drain(..=at).next_back() else { return };
         instance.answered_at = Some(now);
+        instance.latency.record(now, now.since(asked.at));
         let group = instance.group.clone();
         if let Some(own) = self.groups.get_mut(&group) {
             own.refusals.note(address, &asked.request, reply);
@@ -87,7 +88,10 @@ fn pong(instance: &mut Instance, now: Instant, reply: &Reply, as_master: Option<
     instance.complaint = complaint;
     instance.note_loading(complaint, now);
     let valid = match complaint {
-        None | Some(Complaint::AuthRefused | Complaint::Tls(_) | Complaint::Other) => true,
+        None
+        | Some(Complaint::AuthRefused | Complaint::Tls(_) | Complaint::Other | Complaint::Rejected(_)) => {
+            true
+        }
         // A replica may take its time; a master that serves nobody for down-after has failed.
         Some(Complaint::Loading) => {
             as_master.is_none_or(|group| rebooting::counts_as_answer(instance, group, now))

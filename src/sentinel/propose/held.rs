@@ -34,7 +34,8 @@ impl Sentinel {
             return self.answer(asker, Some(NO_LEADER), actions);
         }
         // An election that ends without a leader is followed by one that has better luck.
-        let limit = Duration::from_millis(self.config.raft.election_milliseconds_max) * 2;
+        let limit =
+            self.commit_timeout(Duration::from_millis(self.config.raft.election_milliseconds_max) * 2);
         self.held.push_back(Held { asker, command, until: now.mono + limit });
     }
 
@@ -69,7 +70,8 @@ impl Sentinel {
         }
         let id = self.next_forward;
         self.next_forward += 1;
-        self.forwarded.insert(id, (session, now.mono + FORWARD_LIMIT));
+        let deadline = now.mono + self.commit_timeout(FORWARD_LIMIT);
+        self.forwarded.insert(id, (session, deadline));
         actions.push(Action::SendPeer { to, message: PeerMessage::Forward { id, argv } });
         Ok(())
     }

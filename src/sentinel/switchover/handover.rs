@@ -2,7 +2,7 @@
 //! published with those that hold as much. What each step waits for is here; when it has waited too long is
 //! `switchover`'s to say.
 
-use super::PROMOTION_LIMIT;
+use super::promotion_limit;
 use crate::model::{Address, Offset, ReplId, RunId};
 use crate::sentinel::decision::{AbortKind, Decision};
 use crate::sentinel::facts::{BundledRole, Facts};
@@ -37,6 +37,7 @@ impl Work<'_> {
     /// Writes wait at the master; then it says what it has.
     pub(super) fn stop_writes(&mut self, failover: &Failover, conduct: &mut Conduct) {
         let address = self.group.master.clone();
+        let length = failover.pause_limit(conduct) + promotion_limit(conduct) + PAUSE_SPARE;
         let planned = &mut conduct.planned;
         let Some(master) = self.registry.get(&address) else { return };
         // PUBLISH waits like a write, and everything on its connection behind it.
@@ -45,7 +46,6 @@ impl Work<'_> {
         if hello {
             self.unblock_master_link();
         } else if due && !planned.fenced && planned.refusal.is_none() {
-            let length = failover.pause_limit() + PROMOTION_LIMIT + PAUSE_SPARE;
             if self.send(&address, Request::PauseWrites { ms: length.as_millis() as u64 }) {
                 planned.pause_sent_at = Some(self.now);
             }

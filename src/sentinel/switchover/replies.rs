@@ -56,7 +56,9 @@ impl Sentinel {
             _ => None,
         });
         let Some((group, epoch)) = begun else { return self.answer(asker, None, actions) };
-        let waiting = Waiting { group, epoch, asker, until: now + WAIT_LIMIT, error: None };
+        // The follower's wait also covers this commit and a round trip, which takes no longer.
+        let until = now + WAIT_LIMIT.saturating_sub(self.commits.latest() * 2);
+        let waiting = Waiting { group, epoch, asker, until, error: None };
         self.failover_replies.waiting.push(waiting);
     }
 

@@ -59,7 +59,7 @@ impl Work<'_> {
             }
         }
         match best {
-            Some((_, standby)) if !silent || waited > EVERYBODY => {
+            Some((_, standby)) if !silent || waited > conduct.timeout(EVERYBODY, 3) => {
                 self.decisions.push(Decision::StandBy {
                     group: self.group.name.clone(),
                     epoch: failover.epoch,
@@ -67,10 +67,10 @@ impl Work<'_> {
                     run_id: standby.run_id,
                 });
             }
-            None if failover.cause == Cause::Forced && waited > EVERYBODY => {
+            None if failover.cause == Cause::Forced && waited > conduct.timeout(EVERYBODY, 3) => {
                 conduct.planned.unplanned = true;
             }
-            None if waited > failover.pause_limit() => {
+            None if waited > failover.pause_limit(conduct) => {
                 let reason = format!("no replica could take over: {}", obstacles.join("; "));
                 self.abort(failover, conduct, AbortKind::RolledBack, reason);
             }

@@ -3,9 +3,8 @@
 
 use super::{Event, MS, World};
 use crate::simulation::network::Host;
-use std::collections::VecDeque;
 use vedette::consensus::{Persist, Stored};
-use vedette::sentinel::Action;
+use vedette::sentinel::Input;
 
 #[derive(Default)]
 pub struct Disk {
@@ -13,8 +12,14 @@ pub struct Disk {
     /// What is there after a loss of power, where the disk lies.
     synced: Option<Box<Stored>>,
     slow_us: u64,
-    /// Not written yet, though what speaks of it has left: a planted bug.
-    late: VecDeque<Persist>,
+    /// Every commit takes at least this long, for the whole run.
+    pub commit_us: u64,
+    /// Writes that are not durable yet. The first `syncing` of them are in the running commit.
+    queue: Vec<Persist>,
+    syncing: usize,
+    /// Writes of this process that are durable, and how many it was told of.
+    durable: u64,
+    reported: u64,
     pub full: bool,
     /// Dies in the next sync; whether that one is there afterwards, and when the process starts again.
     torn: Option<(bool, u64)>,
@@ -27,68 +32,72 @@ impl Disk {
     }
 
     /// The process died: what it had not written is gone.
-    pub fn forget_late(&mut self) {
-        self.late.clear();
+    pub fn restart(&mut self) {
+        self.queue.clear();
+        (self.syncing, self.durable, self.reported) = (0, 0, 0);
     }
 }
 
 impl World {
-    /// True when the caller is to go on with what stands behind the sync.
-    pub(super) fn persist(&mut self, index: usize, persist: Persist, then: &mut Vec<Action>) -> bool {
+    /// As the daemon's log writer: writes queue up behind the running commit and share the next one.
+    pub(super) fn persist(&mut self, index: usize, persist: Persist) {
         let disk = &mut self.sentinels[index].disk;
-        if let Some((kept, restart_us)) = disk.torn.take() {
-            if kept {
+        disk.queue.push(persist);
+        if disk.syncing == 0 {
+            self.begin_commit(index);
+        }
+    }
+
+    fn begin_commit(&mut self, index: usize) {
+        let host = &mut self.sentinels[index];
+        let disk = &mut host.disk;
+        disk.syncing = disk.queue.len();
+        let took_us = disk.commit_us + if disk.slow_us > 0 { self.rng.u64(1..=disk.slow_us) } else { 0 };
+        if took_us == 0 {
+            return self.end_commit(index);
+        }
+        let event = Event::Synced { sentinel: index, life: host.life };
+        self.schedule(self.now_us + took_us, event);
+    }
+
+    fn end_commit(&mut self, index: usize) {
+        let disk = &mut self.sentinels[index].disk;
+        let batch: Vec<Persist> = disk.queue.drain(..std::mem::take(&mut disk.syncing)).collect();
+        let (torn, full) = (disk.torn.take(), disk.full);
+        if torn.map_or(!full, |(kept, _)| kept) {
+            for persist in batch {
                 self.checkers.persisted(index, &persist);
                 crate::simulation::adapter::persist(&mut disk.stored, persist, &self.plan.shell_bugs);
+                disk.durable += 1;
             }
+        }
+        if let Some((kept, restart_us)) = torn {
             self.note(format!("s{} dies in a sync (kept: {kept})", index + 1));
             self.kill_sentinel(index);
             self.restart_later(index, restart_us);
-            return false;
-        }
-        if disk.full {
+        } else if full {
             self.note(format!("s{} ends: its disk is full", index + 1));
             self.kill_sentinel(index);
             self.restart_later(index, 300 * MS);
-            return false;
+        } else if !disk.queue.is_empty() {
+            self.begin_commit(index);
         }
-        if self.plan.shell_bugs.sends_before_sync && (disk.slow_us > 0 || !disk.late.is_empty()) {
-            disk.late.push_back(persist);
-            let at_us = self.now_us + self.rng.u64(1..=disk.slow_us.max(1));
-            let event = Event::Synced { sentinel: index, life: self.sentinels[index].life };
-            self.schedule(at_us, event);
-            return true;
-        }
-        if disk.slow_us > 0 {
-            let took_us = self.rng.u64(1..=disk.slow_us);
-            let host = &mut self.sentinels[index];
-            host.busy = Some((persist, std::mem::take(then)));
-            let event = Event::Synced { sentinel: index, life: host.life };
-            self.schedule(self.now_us + took_us, event);
-            return false;
-        }
-        self.checkers.persisted(index, &persist);
-        crate::simulation::adapter::persist(&mut disk.stored, persist, &self.plan.shell_bugs);
-        true
     }
 
     pub(super) fn synced(&mut self, index: usize, life: u64) {
-        let host = &mut self.sentinels[index];
-        if host.life != life || host.core.is_none() {
-            return;
+        if self.sentinels[index].life == life {
+            self.end_commit(index);
+            self.report_persisted(index);
         }
-        if let Some(persist) = host.disk.late.pop_front() {
-            self.checkers.persisted(index, &persist);
-            crate::simulation::adapter::persist(&mut host.disk.stored, persist, &self.plan.shell_bugs);
-            return;
-        }
-        let Some((persist, then)) = host.busy.take() else { return };
-        self.checkers.persisted(index, &persist);
-        crate::simulation::adapter::persist(&mut host.disk.stored, persist, &self.plan.shell_bugs);
-        self.carry_out(index, then);
-        self.catch_up(index);
-        if !self.stands_still(index) {
-            self.rearm(index);
+    }
+
+    pub(super) fn report_persisted(&mut self, index: usize) {
+        let disk = &mut self.sentinels[index].disk;
+        let early = if self.plan.shell_bugs.sends_before_sync { disk.queue.len() as u64 } else { 0 };
+        let count = disk.durable + early;
+        if count > disk.reported {
+            disk.reported = count;
+            self.input(index, Input::Persisted { count });
         }
     }
 

@@ -58,7 +58,8 @@ impl World {
         host.watched.clear();
         host.connected_peers.clear();
         host.deferred.clear();
-        (host.busy, host.paused) = (None, false);
+        host.paused = false;
+        host.disk.restart();
         match started {
             Ok((core, actions)) => {
                 host.core = Some(core);
@@ -75,8 +76,8 @@ impl World {
         self.note(format!("kill s{}", index + 1));
         let host = &mut self.sentinels[index];
         host.core = None;
-        (host.paused, host.busy) = (false, None);
-        host.disk.forget_late();
+        host.paused = false;
+        host.disk.restart();
         host.life += 1;
         host.deferred.clear();
         host.links.clear();
@@ -149,20 +150,13 @@ impl World {
 
     pub(super) fn carry_out(&mut self, index: usize, actions: Vec<Action>) {
         let life = self.sentinels[index].life;
-        let mut actions = actions.into_iter();
-        while let Some(action) = actions.next() {
+        for action in actions {
             // It died in the middle of it.
             if self.sentinels[index].life != life {
                 return;
             }
             match action {
-                Action::Persist(persist) => {
-                    let mut then: Vec<Action> = actions.collect();
-                    if !self.persist(index, persist, &mut then) {
-                        return;
-                    }
-                    actions = then.into_iter();
-                }
+                Action::Persist(persist) => self.persist(index, persist),
                 Action::SendPeer { to, message } => {
                     let to = to as usize - 1;
                     if to < self.sentinels.len() && self.sentinels[index].connected_peers.contains(&to) {
@@ -215,6 +209,7 @@ impl World {
                 }
             }
         }
+        self.report_persisted(index);
     }
 
     fn dial(&mut self, index: usize, instance: Address, timeout_ms: u64) {
@@ -239,7 +234,20 @@ impl World {
         } else {
             Event::LinkDown { sentinel: index, life, channel: None, instance, why: LinkError::Refused }
         };
-        let delay = self.network.delay(from, to) + self.network.delay(to, from);
+        // TLS, AUTH and CLIENT SETNAME follow the TCP handshake.
+        let login_us = 6 * self.network.distance_us(from, to);
+        let delay = self.network.delay(from, to) + self.network.delay(to, from) + login_us;
+        if login_us > 0 && delay > timeout_ms * MS {
+            let why = LinkError::Timeout;
+            let event = Event::LinkDown {
+                sentinel: index,
+                life,
+                channel: None,
+                instance: self.nodes[node].node.address.clone(),
+                why,
+            };
+            return self.schedule(self.now_us + timeout_ms * MS, event);
+        }
         self.schedule(self.now_us + delay, event);
     }
 

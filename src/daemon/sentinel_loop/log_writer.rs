@@ -1,0 +1,93 @@
+//! Writes the Raft log on a thread of its own, so that a slow disk delays neither heartbeats, leases, probes nor clients.
+//! The core holds back whatever depends on a write until it is told that the write is durable.
+
+use crate::consensus::Persist;
+use crate::disk::raft_log::{AppendError, RaftLog};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::task::{Context, Poll};
+use std::thread::JoinHandle;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+
+/// How many writes are durable since the start. Nothing follows an error.
+pub(super) type Progress = Result<u64, AppendError>;
+
+enum Job {
+    Append(Persist),
+    BindCluster(String),
+}
+
+/// Raft's flow control bounds the queue. Dropping the writer waits for it to drain.
+pub(super) struct LogWriter {
+    jobs: Option<Sender<Job>>,
+    progress: UnboundedReceiver<Progress>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl LogWriter {
+    pub(super) fn start(log: RaftLog) -> std::io::Result<Self> {
+        let (jobs, queue) = channel();
+        let (report, progress) = unbounded_channel();
+        let thread = std::thread::Builder::new().name("raft-log".into()).spawn(move || {
+            if let Err(error) = write(log, &queue, &report) {
+                // The receiver is gone only when the process ends.
+                let _ = report.send(Err(error));
+            }
+        })?;
+        Ok(LogWriter { jobs: Some(jobs), progress, thread: Some(thread) })
+    }
+
+    pub(super) fn append(&self, persist: Persist) {
+        self.submit(Job::Append(persist));
+    }
+
+    pub(super) fn bind_cluster(&self, cluster: &str) {
+        self.submit(Job::BindCluster(cluster.to_owned()));
+    }
+
+    pub(super) fn poll_progress(&mut self, context: &mut Context<'_>) -> Poll<Option<Progress>> {
+        self.progress.poll_recv(context)
+    }
+
+    fn submit(&self, job: Job) {
+        if let Some(jobs) = &self.jobs {
+            // The thread ends early only after it has reported an error, which ends the process.
+            let _ = jobs.send(job);
+        }
+    }
+}
+
+impl Drop for LogWriter {
+    fn drop(&mut self) {
+        self.jobs = None;
+        if let Some(thread) = self.thread.take() {
+            let _ = thread.join();
+        }
+    }
+}
+
+/// Everything that was queued during one commit goes into the next one, so a slow disk builds no backlog.
+fn write(
+    mut log: RaftLog,
+    queue: &Receiver<Job>,
+    report: &UnboundedSender<Progress>,
+) -> Result<(), AppendError> {
+    let mut durable = 0;
+    while let Ok(first) = queue.recv() {
+        let (mut batch, mut cluster) = (Vec::new(), None);
+        for job in std::iter::once(first).chain(queue.try_iter()) {
+            match job {
+                Job::Append(persist) => batch.push(persist),
+                Job::BindCluster(name) => cluster = Some(name),
+            }
+        }
+        if !batch.is_empty() {
+            log.append_all(&batch)?;
+            durable += batch.len() as u64;
+            let _ = report.send(Ok(durable));
+        }
+        if let Some(cluster) = cluster {
+            log.bind_cluster(&cluster)?;
+        }
+    }
+    Ok(())
+}

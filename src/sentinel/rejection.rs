@@ -1,0 +1,39 @@
+//! Errors with which a running data server closes every new connection.
+
+use std::fmt;
+
+/// The server is alive and serves the clients it has, so this is no reason for a failover.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rejection {
+    MaxClients,
+    ProtectedMode,
+}
+
+impl Rejection {
+    /// Recognises the text of an error reply.
+    pub(crate) fn of(error: &str) -> Option<Self> {
+        if error.starts_with("ERR max number of clients") {
+            Some(Rejection::MaxClients)
+        } else {
+            error.starts_with("DENIED").then_some(Rejection::ProtectedMode)
+        }
+    }
+
+    /// The reason and the remedy.
+    pub(crate) fn sentence(self) -> &'static str {
+        match self {
+            Rejection::MaxClients => {
+                "max number of clients reached; close idle connections or raise maxclients"
+            }
+            Rejection::ProtectedMode => {
+                "protected mode denies connections from other hosts; set a password there, or protected-mode no"
+            }
+        }
+    }
+}
+
+impl fmt::Display for Rejection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.sentence())
+    }
+}
