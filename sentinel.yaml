@@ -106,7 +106,7 @@ peers:
 # all of them, the same on each; one that comes later is told how to join.
 #bootstrap-expect: 3
 
-# A new sentinel of a fleet that stands: it waits until `vedette peer add ID HOST:PORT` is said there.
+# A new sentinel of a fleet that stands: it joins as a non-voter, and votes after `vedette peer add ID HOST:PORT`.
 #join: ["10.0.0.1:26379", "10.0.0.2:26379"]
 
 # Pace of the agreement. Election timeouts grow with the measured round trip; above 450 ms multiply all three alike.

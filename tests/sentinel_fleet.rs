@@ -185,7 +185,7 @@ fn three_sentinels_tell_every_client_of_the_new_master() {
 }
 
 #[test]
-fn a_sentinel_that_lost_its_log_is_refused_and_says_what_to_do() {
+fn a_sentinel_that_lost_its_log_gets_its_vote_back() {
     let [master] = free_ports::<1>();
     let mut fleet = Fleet::start(master);
     fleet.wait_for("a leader", |port| {
@@ -202,18 +202,10 @@ fn a_sentinel_that_lost_its_log_is_refused_and_says_what_to_do() {
     lost.0.wait().unwrap();
     std::fs::remove_dir_all(fleet.home(2)).unwrap();
     let config = fleet.write_config(2, master);
-    let mut reborn = fleet.run(2, &config);
-    let started = Instant::now();
-    let status = loop {
-        if let Some(status) = reborn.0.try_wait().unwrap() {
-            break status;
-        }
-        assert!(started.elapsed() < PATIENCE, "it goes on under an id that may have voted");
-        std::thread::sleep(Duration::from_millis(20));
-    };
-    let log = std::fs::read_to_string(fleet.log(2)).unwrap();
-    assert_eq!(status.code(), Some(2), "a service manager would start it again for ever: {log}");
-    assert!(log.contains("its log was lost or replaced") && log.contains("vedette peer replace"), "{log}");
+    let _reborn = fleet.run(2, &config);
+    fleet.wait_for("the vote of the new directory", |_| {
+        std::fs::read_to_string(fleet.log(0)).unwrap().contains("+sentinel-voter 3")
+    });
 
     // And a second process on a port that is taken says so.
     let taken = fleet.run(2, &fleet.dir.path().join("0.yaml"));

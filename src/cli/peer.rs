@@ -26,7 +26,7 @@ pub(super) enum PeerAction {
         #[arg(long)]
         json: bool,
     },
-    /// Add a sentinel that waits with `--join` (its id must never have been used)
+    /// Give a vote to a non-voter, or to a new sentinel that is started with `--join`
     Add {
         id: NodeId,
         #[arg(value_name = "HOST:PORT")]

@@ -135,13 +135,14 @@ pub(super) fn sentinels(status: &Status) -> String {
     for peer in &status.peers {
         let own = peer.id == status.node;
         let leader = if status.raft_leader == Some(peer.id) { " leader" } else { "" };
+        let role = if peer.learner { " non-voter" } else { leader };
         let lost = match peer.connected {
             _ if peer.down => " (down)",
             false if !own => " (no link)",
             _ => "",
         };
         let mark = if own { "*" } else { "" };
-        peers.push(format!("{}{mark} {}{leader}{lost}", peer.id, peer.address));
+        peers.push(format!("{}{mark} {}{role}{lost}", peer.id, peer.address));
     }
     if !status.peers.iter().any(|peer| peer.id == status.node) {
         peers.insert(0, format!("{}* {}", status.node, status.raft_role));

@@ -4,6 +4,7 @@
 //! may be broken, restored from a backup, or of another version: nonsense is dropped here, and proof
 //! that *this* node lost part of its log ends it with a sentence.
 
+use super::codec;
 use super::members::{self, Members};
 use super::mirror::Mirror;
 use super::start::members_fault;
@@ -26,6 +27,31 @@ pub(super) enum Verdict {
     Contradiction {
         index: u64,
     },
+}
+
+/// What a message would do to a node, for owners that restrict a peer or a node with an empty log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum MessageClass {
+    /// From a leader. A node with an empty log can take only a snapshot from these.
+    Replication,
+    /// Asks for a vote, or sends the log from its first entry: both rely on the receiver's own list of voters.
+    Founding,
+    /// Counts towards a majority, starts an election, or cannot be decoded.
+    Response,
+}
+
+impl MessageClass {
+    pub(crate) fn of(bytes: &[u8]) -> Self {
+        let Ok(message) = codec::decode_message(bytes, 0, 0) else { return MessageClass::Response };
+        match message.get_msg_type() {
+            MessageType::MsgAppend if message.index == 0 => MessageClass::Founding,
+            MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => MessageClass::Founding,
+            MessageType::MsgAppend | MessageType::MsgHeartbeat | MessageType::MsgSnapshot => {
+                MessageClass::Replication
+            }
+            _ => MessageClass::Response,
+        }
+    }
 }
 
 /// What a node is, and whom it knows: never newer than the truth, so a leader or candidate that it does not know yet is

@@ -7,7 +7,7 @@ use super::{HardState, LogEntry, Persist, SnapshotRecord};
 use raft::eraftpb::{self, ConfState, Entry, EntryType, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use std::cell::Cell;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 pub(super) struct Mirror {
     snapshot: SnapshotRecord,
@@ -15,13 +15,15 @@ pub(super) struct Mirror {
     hard_state: HardState,
     /// Somebody needs a newer snapshot: one that names it as a member.
     wanted: Cell<bool>,
+    /// Learners added since the snapshot. If it names one of these ids, it means an earlier incarnation.
+    added: BTreeSet<u64>,
 }
 
 impl Mirror {
     /// Of parts that passed `start::check`.
     pub(super) fn new(snapshot: SnapshotRecord, entries: Vec<LogEntry>, hard_state: HardState) -> Self {
         let entries = entries.into_iter().map(entry_from_record).collect();
-        Mirror { snapshot, entries, hard_state, wanted: Cell::new(false) }
+        Mirror { snapshot, entries, hard_state, wanted: Cell::new(false), added: BTreeSet::new() }
     }
 
     pub(super) fn snapshot_record(&self) -> &SnapshotRecord {
@@ -35,6 +37,10 @@ impl Mirror {
 
     pub(super) fn want_snapshot(&self) {
         self.wanted.set(true);
+    }
+
+    pub(super) fn note_added(&mut self, ids: impl Iterator<Item = u64>) {
+        self.added.extend(ids);
     }
 
     /// Holds nothing and knows nobody: it waits to be added.
@@ -66,6 +72,7 @@ impl Mirror {
             let covered = usize::try_from(covered).unwrap_or(usize::MAX).min(self.entries.len());
             self.entries.drain(..covered);
             self.wanted.set(false);
+            self.added.clear();
             self.snapshot = snapshot.clone();
         }
         if let Some(from) = persist.truncate_from {
@@ -132,7 +139,11 @@ impl Storage for Mirror {
         // Index 0 is no state at all; the crate would panic on it. And a node that a snapshot does not
         // name throws it away without a word: it must get one of after it was added.
         let names = self.snapshot.voters.contains(&to) || self.snapshot.learners.contains(&to);
-        if self.snapshot.index == 0 || self.snapshot.index < request_index || !names {
+        if self.snapshot.index == 0
+            || self.snapshot.index < request_index
+            || !names
+            || self.added.contains(&to)
+        {
             self.wanted.set(true);
             return Err(StorageError::SnapshotTemporarilyUnavailable.into());
         }

@@ -28,6 +28,7 @@ mod start;
 mod timeouts;
 mod writes;
 
+pub(crate) use gate::MessageClass;
 pub use members::{Change, ChangeError, MEMBERS_MAX, Members};
 pub use node::{Consensus, ProposeError, StateTooLarge};
 pub use start::StartError;

@@ -124,6 +124,8 @@ struct Shell {
     link_faults_logged: BTreeMap<Address, LinkError>,
     door: Arc<Door>,
     voters: Voters,
+    logged_join_obstacle: Option<String>,
+    peer_search: Option<founding::PeerSearch>,
     to_peers: mpsc::Receiver<Stream>,
     peer_events: mpsc::Receiver<peer_link::LinkEvent>,
     clients: Clients,

@@ -2,7 +2,7 @@
 //! watched, and answered to whoever asked for it.
 
 use super::decision::{Decision, Entry};
-use super::ledger::Ledger;
+use super::ledger::{Ledger, MemberDecision};
 use super::node::{Sentinel, Timer};
 use super::propose::UNKNOWN_FATE;
 use super::registry::Instance;
@@ -107,13 +107,16 @@ impl Sentinel {
             }
         }
         if entry.decisions.iter().any(|d| {
-            use Decision::{Lead, Member, Own, Sentinel};
-            matches!(d, Member(_) | Sentinel { .. } | Lead { .. } | Own { .. })
+            use Decision::{FeatureLevel, Lead, Member, Own, Sentinel};
+            matches!(d, Member(_) | Sentinel { .. } | Lead { .. } | Own { .. } | FeatureLevel { .. })
         }) {
             self.sync_peers();
         }
         for decision in &entry.decisions {
             self.drill_applied(decision, replayed, actions);
+            if matches!(decision, Decision::Member(MemberDecision::Admit { .. })) {
+                self.check_binding(actions);
+            }
             if let Decision::Lead { node, .. } = decision {
                 self.check_binding(actions);
                 if !replayed {

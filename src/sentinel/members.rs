@@ -5,12 +5,20 @@
 //! sentinel first receives the log without a vote, and votes when it holds all that is agreed; one that
 //! replaces another takes its place in a single change of two sets, so a fleet with a dead sentinel
 //! never needs more of the living than before. A leader that is to go gives its place away first.
-//! Nothing of it happens while a failover is open. Has never heard of links or of configuration files.
+//! Nothing of it happens while a failover is open.
+//!
+//! Sentinels also join without an operator: `applicant` sends the requests of `join`, and `admission` grants them.
 
+mod admission;
+mod applicant;
+mod bindings;
 mod command;
 mod job;
+mod join;
 
+pub use bindings::{Bindings, LinkRefusal};
 pub use command::PeerCommand;
+pub use join::{JoinReply, JoinRequest, JoinVerdict};
 
 use super::api::peers::MemberFacts;
 use super::decision::{Decision, LOG_VERSION};
@@ -38,6 +46,9 @@ pub(super) struct Care {
     pub version: u64,
     /// Whose votes counted when it was last looked.
     known: Members,
+    applicant: applicant::Applicant,
+    requests: admission::RecentRequests,
+    next_record_check: Option<Instant>,
 }
 
 impl Sentinel {
@@ -45,6 +56,7 @@ impl Sentinel {
     /// does not name yet is kept while it is connected: this log may be behind.
     pub(super) fn sync_peers(&mut self) {
         self.settle_own_address();
+        self.recheck_peers();
         let (membership, votes) = (&self.ledger.membership, self.consensus.members());
         let own = self.config.id;
         self.care.version += 1;
@@ -53,6 +65,7 @@ impl Sentinel {
         }
         // The vote of one that is being replaced counts until the last step of it.
         self.peers.retain(|id, peer| {
+            peer.learner |= !membership.members.contains_key(id) && !votes.contains(*id);
             let unknown = peer.connected && !membership.is_removed(*id);
             membership.members.contains_key(id) || votes.contains(*id) || unknown
         });
@@ -200,6 +213,7 @@ impl Sentinel {
             .map(|(id, member)| {
                 let state = match member.learner {
                     _ if goes == Some(*id) => "leaving",
+                    true if self.ledger.admissions.non_voters.contains(id) => "non-voter",
                     true => "learner",
                     false => "voter",
                 };
@@ -217,6 +231,11 @@ impl Sentinel {
     /// The fleet told this sentinel that it is no member any more.
     pub fn is_removed(&self) -> bool {
         self.removed
+    }
+
+    /// It is a member without a vote.
+    pub(super) fn is_learner(&self) -> bool {
+        self.ledger.membership.members.get(&self.config.id).is_some_and(|member| member.learner)
     }
 
     /// Waits for a fleet to add it.

@@ -81,7 +81,9 @@ impl Sentinel {
         }
         if self.in_office() {
             self.raise_feature_level(now, actions);
+            self.tend_admissions(now, actions);
             self.tend_members(now, actions);
+            self.update_member_records(now, actions);
             self.tell_last_words(now, actions);
             self.tell_silence(now, actions);
         }
@@ -281,6 +283,7 @@ impl Sentinel {
         if self.has_removed(id) {
             return;
         }
+        let announced = address.clone();
         let address = self.moved_to(id).or(address);
         let bound = self.ledger.voters.get(&id).map(|voter| voter.uuid.as_str());
         let rejected = bound.is_some_and(|bound| bound != uuid) || RunId::parse(&run_id).is_none();
@@ -290,11 +293,15 @@ impl Sentinel {
         peer.learner |= !members.is_empty() && !members.contains_key(&id);
         peer.connected = true;
         peer.address = address.or(peer.address.take());
+        peer.announced = announced;
         peer.rejected = rejected;
         peer.heard_at = Some(now.mono);
         peer.uuid = uuid;
         peer.run_id = run_id;
         self.care.version += 1;
+        if !rejected {
+            self.note_linked(id);
+        }
         if self.in_office() && !rejected {
             let peer = &self.peers[&id];
             let address = peer.address.clone();

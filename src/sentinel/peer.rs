@@ -1,6 +1,7 @@
 //! What sentinels say to each other. Encoded by our own bounded codec; nothing here is parsed
 //! before the peer is authenticated.
 
+use super::members::JoinRequest;
 use crate::model::Address;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -32,6 +33,8 @@ pub enum PeerMessage {
     Relayed { group: String, instance: Address, generation: u64, stamp: u64, vouched: bool, version: u64 },
     /// The leader's answer, as an error or `None` for OK.
     Forwarded { id: u64, error: Option<String> },
+    /// Follower to leader, from feature level 6 on: a join request that the follower received.
+    Join(JoinRequest),
 }
 
 /// What one sentinel sees of one instance. Ages in milliseconds, so no two clocks are compared.

@@ -2,6 +2,7 @@
 //!
 //! Total on any bytes; every list and text is bounded, and a frame is at most [`MAX_FRAME`] bytes.
 
+use super::members::JoinRequest;
 use super::peer::{PeerMessage, View};
 use crate::model::Address;
 use crate::stdx::cursor::{Malformed, Put, Reader};
@@ -92,6 +93,10 @@ pub fn encode(message: &PeerMessage) -> Vec<u8> {
             out.put_flag(*vouched);
             out.put_u64(*version);
         }
+        PeerMessage::Join(request) => {
+            out.put_u8(30);
+            out.put_bytes(&request.encode());
+        }
     }
     out
 }
@@ -145,6 +150,7 @@ pub fn decode(bytes: &[u8]) -> Result<PeerMessage, Malformed> {
             vouched: reader.flag()?,
             version: reader.u64()?,
         },
+        30 => PeerMessage::Join(JoinRequest::decode(reader.bytes(MAX_WORD)?).ok_or(Malformed::Meaningless)?),
         kind => return Err(Malformed::NewerKind(kind)),
     };
     reader.end()?;

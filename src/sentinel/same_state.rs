@@ -16,7 +16,8 @@ const EVERY: Duration = Duration::from_secs(10);
 impl Sentinel {
     /// As leader, with a beat: as long as nobody comes or goes, because whoever takes a state stands still meanwhile.
     pub(super) fn tell_state(&mut self, now: Instant, actions: &mut Vec<Action>) {
-        let settled = self.ledger.membership.job.is_none() && self.consensus.members().learners.is_empty();
+        let only_non_voters = self.consensus.members().learners.is_subset(&self.ledger.admissions.non_voters);
+        let settled = self.ledger.membership.job.is_none() && only_non_voters;
         if now < self.next_state || !self.in_office() || !settled {
             return;
         }

@@ -153,6 +153,16 @@ impl Sentinel {
                         learner: peer.learner,
                     })
                 })
+                // Readers count a sentinel that does not list itself as a voter.
+                .chain(self.is_learner().then(|| PeerStatus {
+                    id: self.config.id,
+                    address: self.address.clone(),
+                    run_id: self.identity.run_id.clone(),
+                    connected: true,
+                    last_heard_ms: Some(0),
+                    down: false,
+                    learner: true,
+                }))
                 .collect(),
             groups,
             events: self.ledger.events.iter().skip(newest).cloned().collect(),

@@ -407,6 +407,17 @@ fn versioned(input: &[u8], _: &mut Rng) -> Verdict {
     }
 }
 
+fn join_message(input: &[u8], _: &mut Rng) -> Verdict {
+    use vedette::sentinel::members::{JoinReply, JoinRequest};
+    if let Some(request) = JoinRequest::decode(input) {
+        same("read back", JoinRequest::decode(&request.encode()), Some(request))?;
+    }
+    match JoinReply::decode(input) {
+        Some(reply) => same("read back", JoinReply::decode(&reply.encode()), Some(reply)),
+        None => Ok(()),
+    }
+}
+
 macro_rules! targets {
     ($($name:ident: $judge:ident, $mutations:literal, $mib:literal;)*) => { $(
         #[test]
@@ -425,6 +436,7 @@ targets! {
     restore_payloads: restore, 25, 32;
     append_only_files: log, 60, 32;
     versioned_records: versioned, 300, 8;
+    join_messages: join_message, 500, 4;
     manifests: manifest, 1500, 4;
     hostile_masters: master, 60, 32;
     hostile_replicas: replica, 60, 32;

@@ -40,7 +40,7 @@ fn says(fleet: &Fleet, at: usize, words: &str) {
 }
 
 #[test]
-fn three_unmodified_files_found_one_fleet_and_a_fourth_is_told_how_to_join() {
+fn three_unmodified_files_found_one_fleet_and_a_fourth_joins_without_a_vote() {
     let mut fleet = Fleet::data_only(&Plan::default());
     let master = fleet.data[0].port;
     let mut files = Vec::new();
@@ -78,11 +78,11 @@ fn three_unmodified_files_found_one_fleet_and_a_fourth_is_told_how_to_join() {
         assert!(agreed.iter().any(|(_, address)| *address == at), "{agreed:?}");
     }
 
-    // One too many, and later than all: it joins nothing and prints the way in.
+    // One too many, and later than all: it answers clients and has no vote.
     let (fourth, ..) = sentinel(&fleet, master, 4);
     fleet.sentinels.push(fourth);
-    says(&fleet, 3, &format!("vedette peer add 4 127.0.0.1:{} --sentinel", fleet.sentinels[3].port));
-    assert_eq!(fleet.named_by(&fleet.sentinels[3]), None);
+    fleet.wait("the fourth names the master", LONG, || fleet.named_by(&fleet.sentinels[3]) == Some(master));
+    assert_eq!(voters(fleet.sentinels[3].port), agreed);
     drop(fleet.sentinels.pop());
 
     // It is a fleet like any other: it fails over, and comes back from its disks without founding anything.

@@ -43,8 +43,6 @@ fn three_grow_to_five_under_a_writer_with_a_failover_between() {
     let writer = Writer::start(fleet.sentinels.iter().map(|sentinel| sentinel.port).collect());
     for id in [4, 5] {
         let process = newcomer(&fleet, id);
-        let answer = Wire::once(process.port, &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", super::fleet::GROUP]);
-        assert!(matches!(answer, None | Some(Reply::Null)), "nobody told it anything yet: {answer:?}");
         let at = format!("127.0.0.1:{}", process.port);
         fleet.sentinels.push(process);
         fleet.order(fleet.sentinels[1].port, &["SENTINEL", "PEER", "ADD", &id.to_string(), &at]);
@@ -111,17 +109,17 @@ fn a_removed_leader_falls_silent_and_the_others_go_on() {
     });
 }
 
-/// A sentinel that lost its directory comes back by exactly the line that its error prints, also where ids
+/// A sentinel whose log is damaged comes back by exactly the line that its error prints, also where ids
 /// beyond those of its file were used up; and it starts again from its file, changed as the error says.
 #[test]
-fn a_lost_directory_rejoins_by_the_printed_command() {
+fn a_damaged_log_rejoins_by_the_printed_command() {
     let mut fleet = Fleet::start(&Plan::default());
     let (asked, nobody) = (fleet.sentinels[0].port, format!("127.0.0.1:{}", free_ports(1)[0]));
     fleet.order(asked, &["SENTINEL", "PEER", "ADD", "4", &nobody]);
     fleet.order(asked, &["SENTINEL", "PEER", "REMOVE", "4"]);
     await_members(&fleet, &[1, 2, 3]);
     fleet.sentinels[2].kill();
-    fs::remove_dir_all(fleet.dir.path().join("sentinel-3")).unwrap();
+    fs::write(fleet.dir.path().join("sentinel-3/raft.redb"), "").unwrap();
     fleet.sentinels[2].start();
     fleet.wait("it ends with a remedy", PATIENCE, || fleet.sentinels[2].log().contains("--no-wait && "));
     let log = fleet.sentinels[2].log();
@@ -141,7 +139,7 @@ fn a_lost_directory_rejoins_by_the_printed_command() {
     fleet.sentinels[2].start();
     await_members(&fleet, &[1, 2, 5]);
     fleet.await_ready(2);
-    assert!(fleet.dir.path().join("sentinel-3/raft.redb.of-3").exists(), "the old log is kept");
+    assert!(fleet.dir.path().join("sentinel-3/raft.redb.damaged").exists(), "the old log is kept");
     fleet.sentinels[2].kill();
     let file = fleet.dir.path().join("sentinel-3.yaml");
     let text = fs::read_to_string(&file).unwrap().replace("id: 3", "id: 5");

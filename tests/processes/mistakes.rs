@@ -104,27 +104,6 @@ fn a_peer_off_loopback_needs_the_cluster_secret() {
     refused(&["sentinel", "--config", path.to_str().unwrap()], &["cluster-secret-file"]);
 }
 
-/// One sentinel of a running fleet loses its log: it must not vote again under its id, and says what to do.
-#[test]
-fn a_sentinel_that_lost_its_log_stays_out() {
-    let mut fleet = Fleet::start(&Plan::default());
-    fleet.sentinels[2].kill();
-    let home = fleet.dir.path().join(&fleet.sentinels[2].name);
-    fs::remove_dir_all(&home).unwrap();
-    fleet.sentinels[2].start();
-    let status = ended(&mut fleet.sentinels[2]);
-    let log = fleet.sentinels[2].log();
-    assert_eq!(status.code(), Some(2), "it should have refused to go on:\n{log}");
-    assert!(log.contains("sentinel-3"), "the directory is named:\n{log}");
-    assert!(!log.contains("panicked"), "{log}");
-    // The others do not mind.
-    let master = fleet.master().unwrap();
-    let index = fleet.index_of(master);
-    fleet.data[index].kill();
-    fleet.sentinels.truncate(2);
-    fleet.await_switch(master, Duration::from_secs(15));
-}
-
 #[test]
 fn a_corrupted_log_and_a_foreign_cluster_are_refused() {
     let mut fleet = Fleet::start(&Plan::default());

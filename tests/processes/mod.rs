@@ -17,6 +17,7 @@ mod patience;
 mod rebuilt;
 mod refusals;
 mod rejections;
+mod rejoin;
 mod replace;
 mod scripts;
 mod situations;

@@ -26,11 +26,9 @@ pub fn start(
     stored: Stored,
     seed: u64,
     now: Now,
-    index: usize,
-    life: u64,
+    identity: Identity,
     bugs: &vedette::sentinel::Bugs,
 ) -> Result<(Sentinel, Vec<Action>), String> {
-    let identity = Identity { uuid: uuid(index), run_id: run_id(index, life) };
     let (mut core, actions) = Sentinel::new(config, identity, stored, seed, now, Default::default())
         .map_err(|error| error.to_string())?;
     core.bugs = *bugs;

@@ -354,6 +354,11 @@ impl Checkers {
         }
     }
 
+    /// A new directory is a new Raft member. That no election counts both is checked by one leader per term.
+    pub fn forget_votes(&mut self, sentinel: usize) {
+        self.votes.retain(|(voter, _), _| *voter != sentinel);
+    }
+
     /// I12: one leader per term.
     pub fn stands(&mut self, sentinel: usize, role: Role, term: u64) {
         if role == Role::Leader {

@@ -13,6 +13,7 @@ mod data_node;
 mod dense;
 mod grid;
 mod latency;
+mod membership;
 mod network;
 mod newest_copy;
 mod operations;

@@ -94,6 +94,13 @@ pub enum Kind {
     FailoverTo,
     /// This bundled replica cannot apply writes. 1: it applies a part, so it needs a full sync.
     ApplyError,
+    /// The sentinel starts again with an empty directory. Bits: 1, at a new address; 2, although another one has not
+    /// rejoined yet.
+    Wipe,
+    /// A spare sentinel starts without being announced. 1: an operator gives it a vote when the time is over.
+    Join,
+    /// All sentinels stop, and start at new addresses with their directories and new peer lists.
+    Relocate,
 }
 
 pub const KINDS: [(Kind, &str); 26] = [
@@ -135,8 +142,12 @@ const OPERATION_KINDS: [(Kind, &str); 6] = [
     (Kind::ApplyError, "apply-error"),
 ];
 
+/// Drawn only in membership.rs.
+const MEMBERSHIP_KINDS: [(Kind, &str); 3] =
+    [(Kind::Wipe, "wipe"), (Kind::Join, "join"), (Kind::Relocate, "relocate")];
+
 fn kind_names() -> impl Iterator<Item = &'static (Kind, &'static str)> {
-    KINDS.iter().chain(&OPERATION_KINDS)
+    KINDS.iter().chain(&OPERATION_KINDS).chain(&MEMBERSHIP_KINDS)
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -314,6 +325,7 @@ fn draw_one(plan: &Plan, rng: &mut Rng, at_ms: u64, kind: Kind, persistent: bool
         Kind::Set => (Who::Nobody, Who::Nobody, rng.i64(0..4)),
         Kind::Maintenance => (if rng.bool() { Who::Nobody } else { node }, Who::Nobody, 0),
         Kind::Rogue => (node, Who::Nobody, 0),
+        Kind::Wipe | Kind::Join | Kind::Relocate => unreachable!("{kind:?} is drawn in membership.rs"),
         Kind::Move | Kind::Rollout | Kind::MoveAll | Kind::Reuse | Kind::FailoverTo | Kind::ApplyError => {
             unreachable!("{kind:?} is drawn in operations.rs")
         }

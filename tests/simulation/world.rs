@@ -5,6 +5,7 @@ mod addresses;
 mod copies;
 mod disk;
 mod event;
+mod joining;
 mod members;
 mod nodes;
 mod other_installation;
@@ -124,6 +125,7 @@ pub struct World {
     /// Called when a sentinel tells an event for the first time; for faults at a step of a failover.
     pub moments: super::grid::Moments,
     pub left_to_operator: bool,
+    pub joining: joining::Joining,
     addresses: addresses::Addresses,
     other: other_installation::OtherInstallation,
     newest_copy: NewestCopy,
@@ -163,6 +165,7 @@ impl World {
             network: Network::new(rng.u64(..)),
             client: super::client::Client::new(rng.u64(..), plan.sync_quorum()),
             checkers: Checkers::new(&plan),
+            joining: joining::Joining::new(&faults),
             faults,
             now_us: 0,
             sentinels,
@@ -380,6 +383,7 @@ impl World {
             | Event::LinkUp { sentinel, .. }
             | Event::LinkDown { sentinel, .. } => *sentinel,
             Event::Peer { to, .. } => *to,
+            Event::Join(event) => event.receiver(),
             Event::PeerClosed { at, .. } | Event::PeerLink { at, .. } => *at,
             Event::Command { node, .. }
             | Event::ClientWrite { node, .. }
@@ -425,13 +429,15 @@ impl World {
                     self.input(sentinel, Input::Tick);
                 }
             }
-            Event::Peer { from, to, life, message } => {
+            Event::Peer { from, directory, to, life, message } => {
                 let host = &self.sentinels[to];
-                if host.life == life && host.connected_peers.contains(&from) {
+                let is_current = host.life == life && directory == self.joining.directory(from);
+                if is_current && host.connected_peers.contains(&from) {
                     self.input(to, Input::Peer { from: from as u64 + 1, message });
                 }
             }
             Event::PeerClosed { at, peer, life } => self.peer_closed(at, peer, life),
+            Event::Join(event) => self.on_join(event),
             Event::Redial => self.redial(),
             Event::Operator { via, command } => self.operator(via, &command),
             Event::PeerLink { at, peer, up, life } => self.on_peer_link(at, peer, up, life),

@@ -17,7 +17,8 @@ impl Consensus {
         let behind = self.applied.saturating_sub(self.snapshot().index);
         let wanted = behind > 0 && self.node.store().snapshot_wanted();
         let may_be = !self.ended && !self.members.is_joint() && self.applied >= self.compact_next;
-        may_be && (wanted || behind >= self.compact_after)
+        // An expired non-voter could not start from a snapshot that does not name it.
+        may_be && self.members.contains(self.id) && (wanted || behind >= self.compact_after)
     }
 
     /// `state` is what applying everything up to `index` made: entries up to there are forgotten. An

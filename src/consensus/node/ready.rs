@@ -143,7 +143,8 @@ impl Consensus {
         let Ok((change, data)) = members::decode(bytes) else { return Vec::new() };
         match self.node.apply_conf_change(&change) {
             Ok(conf) => {
-                self.members = Members::of_conf(&conf);
+                let before = std::mem::replace(&mut self.members, Members::of_conf(&conf));
+                self.node.mut_store().note_added(self.members.learners.difference(&before.learners).copied());
                 self.members_since = index;
                 if !self.members.learners.is_empty() {
                     // Who was just added can begin with nothing older than this.

@@ -29,8 +29,10 @@ impl Shell {
         self.alerts.follow_ledger(now, self.core.ledger(), has_majority);
         if self.members_version != self.core.members_version() {
             self.members_version = self.core.members_version();
-            self.voters.update(&self.core);
             self.peers.set_peers(self.core.reach());
+            if self.voters.update(&self.core) {
+                self.peers.recheck();
+            }
             self.peers.set_statement(founding::statement(&self.core));
             if self.core.is_removed() && !std::mem::replace(&mut self.told_removed, true) {
                 self.cache.forget();
@@ -38,6 +40,7 @@ impl Shell {
                     master; stop it, and remove its directory"; "id" => self.core.id());
             }
         }
+        self.tend_joining(now);
         let role = (self.core.role(), self.core.term(), self.core.leader());
         if self.told_role != Some(role) {
             self.told_role = Some(role);

@@ -28,6 +28,16 @@ impl Shell {
                 warn!(self.logger, "no link to {}: {}", whom, error);
                 Ok(())
             }
+            LinkEvent::JoinRequested { request, reply } => {
+                let mut actions = Vec::new();
+                // The sender may have given up, and then asks again.
+                let _ = reply.send(self.core.answer_join(now, &request, &mut actions));
+                self.carry_out(now, actions)
+            }
+            LinkEvent::JoinReplied { address, reply } => {
+                self.core.join_replied(now.mono, address, reply);
+                Ok(())
+            }
             LinkEvent::Duplicate { id } => {
                 warn!(self.logger, "another process claims the id of a living peer and was turned away";
                     "peer" => id);
@@ -43,6 +53,30 @@ impl Shell {
             LinkEvent::Failed { whom, fatal: Some(refusal), .. } => {
                 let dir = self.core.config().dir.display();
                 Err(Fatal::Forgotten(format!("{dir}: {whom} refuses this sentinel: {refusal}")))
+            }
+        }
+    }
+
+    /// Sends the join requests that are due, and logs once why they are not granted.
+    pub(super) fn tend_joining(&mut self, now: Now) {
+        for (address, request) in self.core.join_requests(now.mono) {
+            self.peers.request_join(address, request);
+        }
+        if self.core.awaits_admission() {
+            self.peers.accept_unknown_peers();
+        }
+        let obstacle = self.core.join_obstacle(now.mono);
+        if obstacle != self.logged_join_obstacle {
+            if let Some(obstacle) = &obstacle {
+                warn!(self.logger, "{}", obstacle);
+            }
+            self.logged_join_obstacle = obstacle;
+        }
+        if let Some(search) = &mut self.peer_search {
+            if self.core.is_fresh(now.mono) || self.core.is_removed() {
+                self.peer_search = None;
+            } else {
+                search.hints().for_each(|address| self.peers.dial_hint(address));
             }
         }
     }

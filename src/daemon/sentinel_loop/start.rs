@@ -94,6 +94,7 @@ pub(super) async fn start(
     };
     core.log_to(logger.clone());
     core.write_in_background();
+    core.enable_joining(now.mono);
     core.take_credentials(secrets.masters.clone(), secrets.cluster.as_ref(), &mut first);
     for problem in core.password_problems() {
         warn!(logger, "{}", problem);
@@ -124,7 +125,8 @@ pub(super) async fn start(
         secret: peer_secret,
         way: peer_way,
         peers: core.reach(),
-        join: if core.is_joining() { config.join.clone() } else { Vec::new() },
+        // Also with a log: the members may all have moved since it was written.
+        join: config.join.clone(),
         statement: founding::statement(&core),
         check: voters.check(),
     };
@@ -152,6 +154,7 @@ pub(super) async fn start(
         .map_err(|why| Fatal::Unfit(format!("users: {why}")))?;
     let cache = Cache::telling(material.ways.names.clone(), now.mono);
     let fresh_secrets = material.watch(logger.clone())?;
+    let peer_search = founding::PeerSearch::start_if_moved(&core, &material, &secrets);
     let shell = Shell {
         asks: Asks::new(asks),
         clients,
@@ -169,6 +172,8 @@ pub(super) async fn start(
         peers,
         peer_events,
         voters,
+        logged_join_obstacle: None,
+        peer_search,
         to_peers,
         served: Served::default(),
         newcomers,

@@ -1,48 +1,38 @@
-//! Which data directory each member is bound to, and who was removed, for the tasks that judge peers
-//! at their door.
+//! Shares the core's [`Bindings`] with the tasks that accept peer links.
 //!
-//! A sentinel that lost its log has forgotten its votes; under its old id it could vote twice in one
-//! term. So it is turned away by whoever remembers, told why, and ends. One that was removed is told
-//! so, and answers nobody any more.
+//! A sentinel that lost its log has forgotten its votes and could vote twice in one term. It gets no link until the
+//! leader has admitted its new directory.
 
-use crate::model::NodeId;
 use crate::net::peer_link::{Check, Hello, Refusal};
 use crate::sentinel::Sentinel;
+use crate::sentinel::members::{Bindings, LinkRefusal};
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 #[derive(Clone, Default)]
 pub(super) struct Voters {
-    known: Arc<Mutex<Known>>,
-}
-
-#[derive(Default)]
-struct Known {
-    uuids: BTreeMap<NodeId, String>,
-    removed: BTreeSet<NodeId>,
+    bindings: Arc<Mutex<Bindings>>,
 }
 
 impl Voters {
-    pub(super) fn update(&self, core: &Sentinel) {
-        let ledger = core.ledger();
-        let used = ledger.membership.used.iter().copied();
-        let removed = used.filter(|id| core.has_removed(*id)).collect();
-        let uuids = ledger.voters.iter().map(|(id, voter)| (*id, voter.uuid.clone())).collect();
-        *self.known.lock() = Known { uuids, removed };
+    /// Whether anything changed.
+    pub(super) fn update(&self, core: &Sentinel) -> bool {
+        let (new, mut known) = (core.bindings(), self.bindings.lock());
+        let changed = *known != new;
+        *known = new;
+        changed
     }
 
     pub(super) fn check(&self) -> Arc<Check<'static>> {
-        let known = self.known.clone();
+        let bindings = self.bindings.clone();
         Arc::new(move |peer: &Hello| {
-            let known = known.lock();
-            if known.removed.contains(&peer.id) {
-                return Err(Refusal::Removed);
-            }
-            match known.uuids.get(&peer.id) {
-                Some(uuid) if *uuid != peer.uuid => Err(Refusal::LostLog),
-                _ => Ok(()),
-            }
+            let checked =
+                bindings.lock().check(peer.id, &peer.uuid, !peer.cluster.is_empty(), peer.log_version);
+            checked.map_err(|refusal| match refusal {
+                LinkRefusal::Removed => Refusal::Removed,
+                LinkRefusal::WrongDirectory => Refusal::LostLog,
+                LinkRefusal::NotAdmitted => Refusal::NotAdmitted,
+            })
         })
     }
 }

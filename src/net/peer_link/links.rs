@@ -6,6 +6,7 @@
 //! the older one was heard a moment ago and belongs to another life of that id: then two processes
 //! share an id, and the newcomer is refused.
 
+mod joining;
 mod live;
 
 use super::handshake::{self, PeerWay};
@@ -14,13 +15,14 @@ use super::queue::SendQueue;
 use super::{Check, HandshakeError, Hello, PeerIdentity, Refusal, Secret};
 use crate::model::{Address, NodeId};
 use crate::net::stream::Stream;
+use crate::sentinel::members::{JoinReply, JoinRequest};
 use crate::sentinel::{PeerMessage, peer_codec};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::{Notify, Semaphore, mpsc, watch};
+use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -70,11 +72,21 @@ pub enum LinkEvent {
         error: String,
         fatal: Option<Refusal>,
     },
+    /// Another sentinel asks to join and waits for the reply.
+    JoinRequested {
+        request: JoinRequest,
+        reply: oneshot::Sender<JoinReply>,
+    },
+    /// The outcome of our own join request; `None`: nobody answered.
+    JoinReplied {
+        address: Address,
+        reply: Option<JoinReply>,
+    },
 }
 
 struct Live {
     number: u64,
-    run_id: String,
+    peer: Hello,
     heard: Arc<Mutex<Instant>>,
     queue: Arc<SendQueue>,
     close: Arc<Notify>,
@@ -88,7 +100,11 @@ struct Shared {
     way: PeerWay,
     peers: Mutex<BTreeMap<NodeId, Vec<Address>>>,
     /// It knows nobody and takes whoever proves to be of a fleet.
-    joins: bool,
+    joins: AtomicBool,
+    /// Addresses with a join request under way.
+    join_targets: Mutex<BTreeSet<Address>>,
+    /// Ends the pause after a refusal, because the verdict may be different now.
+    redial: Notify,
     statement: Mutex<Vec<u8>>,
     check: Arc<Check<'static>>,
     events: mpsc::Sender<LinkEvent>,
@@ -118,7 +134,9 @@ impl PeerLinks {
             secret: Mutex::new(secret),
             way,
             peers: Mutex::default(),
-            joins: !join.is_empty(),
+            joins: AtomicBool::new(!join.is_empty()),
+            join_targets: Mutex::default(),
+            redial: Notify::new(),
             statement: Mutex::new(statement),
             check,
             events,
@@ -155,6 +173,43 @@ impl PeerLinks {
         }
     }
 
+    /// The daemon's check has changed: closes the links that it refuses now, and dials the missing ones at once.
+    pub(crate) fn recheck(&self) {
+        let peers: Vec<Hello> = self.shared.live.lock().values().map(|link| link.peer.clone()).collect();
+        for peer in peers.iter().filter(|peer| (self.shared.check)(peer).is_err()) {
+            self.tasks.lock().spawn(Arc::clone(&self.shared).end(peer.id));
+        }
+        self.shared.redial.notify_waiters();
+    }
+
+    /// Accepts unknown peers until the cluster is known: the leader need not be among the configured ones.
+    pub(crate) fn accept_unknown_peers(&self) {
+        self.shared.joins.store(true, Ordering::Relaxed);
+    }
+
+    /// Links to whichever member answers at `address`, unless there is a link to it already.
+    pub(crate) fn dial_hint(&self, address: Address) {
+        let shared = Arc::clone(&self.shared);
+        let Ok(permit) = Arc::clone(&shared.strangers).try_acquire_owned() else { return };
+        let mut tasks = self.tasks.lock();
+        while tasks.try_join_next().is_some() {}
+        tasks.spawn(async move {
+            let (identity, secret) = (shared.identity.lock().clone(), shared.secret.lock().clone());
+            let check = |peer: &Hello| {
+                let linked = shared.live.lock().contains_key(&peer.id);
+                if linked { Err(Refusal::Duplicate) } else { shared.judge(peer) }
+            };
+            let dialled =
+                handshake::connect(&address, &shared.way, &identity, &secret, handshake::ANYONE, &check)
+                    .await;
+            drop(permit);
+            // Anybody can publish a hint, so a failure is not worth a log line.
+            if let Ok(connection) = dialled {
+                shared.carry(connection).await;
+            }
+        });
+    }
+
     /// A connection to the sentinel port whose first byte, peeked at and not taken, is NUL.
     pub fn accept(&self, stream: impl Into<Stream>) {
         let stream = stream.into();
@@ -164,6 +219,7 @@ impl PeerLinks {
         while tasks.try_join_next().is_some() {}
         tasks.spawn(async move {
             let whom = stream.peer_addr().map_or_else(|_| "a stranger".to_owned(), |from| from.to_string());
+            let source = stream.peer_addr().ok().map(|from| from.ip());
             let identity = shared.identity.lock().clone();
             let check = |peer: &Hello| shared.judge(peer);
             let secret = shared.secret.lock().clone();
@@ -174,11 +230,7 @@ impl PeerLinks {
             };
             drop(permit);
             match accepted {
-                Ok(connection) if question::asks(&connection.peer) => {
-                    let statement = shared.statement.lock().clone();
-                    // It asks again if it did not get it.
-                    let _ = question::answer(connection, &statement).await;
-                }
+                Ok(connection) if question::asks(&connection.peer) => shared.answer(connection, source).await,
                 Ok(connection) => shared.carry(connection).await,
                 Err(error) => shared.failed(0, whom, &error).await,
             }
@@ -261,7 +313,8 @@ async fn keep_dialling(shared: Arc<Shared>, id: NodeId) {
         let jitter = Duration::from_millis(fastrand::u64(50..=100));
         // Two that dial each other in step would close each other's connection for ever.
         let pause = if id < identity.id { pause.max(OVERDUE) } else { pause };
-        tokio::time::sleep(pause + jitter).await;
+        let _ = tokio::time::timeout(pause, shared.redial.notified()).await;
+        tokio::time::sleep(jitter).await;
     }
 }
 

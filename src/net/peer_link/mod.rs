@@ -23,6 +23,7 @@ use std::time::Duration;
 pub use frame::{PeerReader, PeerWriter};
 pub use handshake::{PeerConnection, PeerWay, accept, connect};
 pub use links::{LinkEvent, LinkSettings, PeerLinks};
+pub(crate) use question::request_join;
 pub use question::{answer, ask, asks, id_of_asker};
 
 /// First bytes of either side; the digit is the version of all that follows.
@@ -115,11 +116,12 @@ refusals! {
     WrongId = 6 "another node id than expected answers at this address; correct `id` or `peers`";
     SameId = 7 "both sentinels are configured with the same id; every sentinel needs its own";
     UnknownPeer = 8 "the fleet does not know this node id; add it with: vedette peer add ID HOST:PORT --sentinel ANY-MEMBER";
-    LostLog = 9 "the node id is known to the fleet under another data directory: its log was lost or replaced, so it must not vote under this id again";
+    LostLog = 9 "the node id is known to the fleet under another data directory: its log was lost or replaced, so it must not vote from this directory";
     Duplicate = 10 "another living process with the same node id is connected; stop one of the two";
     Malformed = 11 "what was sent is no peer handshake";
     Removed = 12 "the sentinel was removed from the fleet, and its id is never used again";
     NotFounded = 13 "the sentinel there waits until its fleet is founded";
+    NotAdmitted = 14 "the node id has a new data directory, which the leader has not admitted yet";
 }
 
 impl Refusal {

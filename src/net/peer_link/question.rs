@@ -1,13 +1,13 @@
 //! One question and one answer between sentinels that may have no ids yet: after the same handshake as any
 //! link's, each side sends one frame, and that is all.
 //!
-//! Who asks bears a number above all ids, so it is never taken for a member. What is asked and answered
-//! are bytes to this file.
+//! Who asks bears a number above all ids, so it is never taken for a member.
 
 use super::frame::FrameError;
 use super::handshake::{self, PeerConnection, PeerWay};
 use super::{Check, HANDSHAKE, HandshakeError, Hello, PeerIdentity, Secret};
 use crate::model::{Address, NodeId};
+use crate::sentinel::members::{JoinReply, JoinRequest, JoinVerdict};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -50,8 +50,41 @@ pub async fn ask(
     secret: &Secret,
     ours: &[u8],
 ) -> Result<Vec<u8>, QuestionError> {
+    exchange(connect(address, way, identity, secret).await?, ours).await
+}
+
+/// Sends a join request. `None`: no sentinel that knows the cluster secret answers at `address`.
+pub(crate) async fn request_join(
+    address: &Address,
+    way: &PeerWay,
+    identity: &PeerIdentity,
+    secret: &Secret,
+    request: &JoinRequest,
+) -> Option<JoinReply> {
+    let connection = connect(address, way, identity, secret).await.ok()?;
+    let (from, has_fleet) = (connection.peer.id, !connection.peer.cluster.is_empty());
+    let reply = match exchange(connection, &request.encode()).await {
+        Ok(bytes) => JoinReply::decode(&bytes),
+        // The handshake alone shows that a fleet exists.
+        Err(_) if has_fleet => None,
+        Err(_) => return None,
+    };
+    // The first release, and a sentinel in bootstrap, answer with their statement.
+    let verdict = if has_fleet { JoinVerdict::Unsupported } else { JoinVerdict::NoFleet };
+    Some(reply.unwrap_or(JoinReply { from, verdict }))
+}
+
+async fn connect(
+    address: &Address,
+    way: &PeerWay,
+    identity: &PeerIdentity,
+    secret: &Secret,
+) -> Result<PeerConnection, HandshakeError> {
     let anyone: &Check<'_> = &|_| Ok(());
-    let connection = handshake::connect(address, way, identity, secret, handshake::ANYONE, anyone).await?;
+    handshake::connect(address, way, identity, secret, handshake::ANYONE, anyone).await
+}
+
+async fn exchange(connection: PeerConnection, ours: &[u8]) -> Result<Vec<u8>, QuestionError> {
     let PeerConnection { mut reader, mut writer, .. } = connection;
     let talk = async {
         writer.put(ours);
@@ -63,10 +96,18 @@ pub async fn ask(
 
 /// The other side of it, on a connection whose peer [`asks`]; brings what was said.
 pub async fn answer(connection: PeerConnection, ours: &[u8]) -> Result<Vec<u8>, QuestionError> {
+    answer_with(connection, |_: &[u8]| std::future::ready(Some(ours.to_vec()))).await
+}
+
+/// The same with an answer that depends on the question. `None` closes the connection without one.
+pub(super) async fn answer_with<F: Future<Output = Option<Vec<u8>>>>(
+    connection: PeerConnection,
+    respond: impl FnOnce(&[u8]) -> F,
+) -> Result<Vec<u8>, QuestionError> {
     let PeerConnection { mut reader, mut writer, .. } = connection;
     let talk = async {
         let theirs = reader.read_body().await?;
-        writer.put(ours);
+        writer.put(&respond(&theirs).await.ok_or(QuestionError::Late)?);
         writer.flush().await?;
         Ok(theirs)
     };

@@ -51,13 +51,18 @@ impl Facts {
         self.groups.iter().find(|group| group.name.as_bytes() == name)
     }
 
+    fn own_votes(&self) -> usize {
+        let has_no_vote = |state| matches!(state, "non-voter" | "learner");
+        usize::from(!self.members.iter().any(|member| member.own && has_no_vote(member.state)))
+    }
+
     pub fn voters(&self) -> usize {
-        1 + self.peers.iter().filter(|peer| !peer.learner).count()
+        self.own_votes() + self.peers.iter().filter(|peer| !peer.learner).count()
     }
 
     /// This sentinel and the others it can talk to.
     pub fn usable(&self) -> usize {
-        1 + self.peers.iter().filter(|peer| peer.connected && !peer.learner).count()
+        self.own_votes() + self.peers.iter().filter(|peer| peer.connected && !peer.learner).count()
     }
 }
 

@@ -11,7 +11,7 @@ use crate::sentinel::members::PeerCommand;
 pub struct MemberFacts {
     pub id: NodeId,
     pub address: Option<Address>,
-    /// `voter`, `learner` (has no vote yet), `joining` (was announced), `leaving`.
+    /// `voter`, `non-voter` (joined by itself), `learner` (votes once it has caught up), `joining` (was announced), `leaving`.
     pub state: &'static str,
     pub leader: bool,
     pub own: bool,

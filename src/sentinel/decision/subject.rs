@@ -1,7 +1,7 @@
 //! What a decision is about: which group, whether deliveries are touched, and which feature level it needs.
 
 use super::Decision;
-use crate::sentinel::ledger::{BASE_LEVEL, IDENTITY_LEVEL};
+use crate::sentinel::ledger::{BASE_LEVEL, IDENTITY_LEVEL, MemberDecision};
 
 impl Decision {
     /// The feature level from which on it may be proposed.
@@ -11,6 +11,7 @@ impl Decision {
             | Decision::Server { .. }
             | Decision::Branch { .. }
             | Decision::Uncounted { .. } => IDENTITY_LEVEL,
+            Decision::Member(MemberDecision::Admit { .. } | MemberDecision::Expire { .. }) => IDENTITY_LEVEL,
             // `FeatureLevel` itself is proposed only when every sentinel can read it.
             _ => BASE_LEVEL,
         }

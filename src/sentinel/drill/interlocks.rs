@@ -39,7 +39,7 @@ impl Sentinel {
         let away: Vec<String> = self
             .peers
             .iter()
-            .filter(|(_, peer)| !peer.connected || peer.rejected)
+            .filter(|(_, peer)| !peer.learner && (!peer.connected || peer.rejected))
             .map(|(id, _)| id.to_string())
             .collect();
         if !away.is_empty() {

@@ -393,7 +393,9 @@ impl Founding {
         let id = other.next_id.unwrap_or(self.expect as NodeId + 1);
         let own = &self.own.address;
         format!(
-            "{member} belongs to a fleet that stands, and this sentinel is none of its founders. To add it, stop it, run \
+            "{member} belongs to a fleet that stands, and this sentinel is none of its founders. It joins by itself when \
+             that fleet has a majority and all its members run this version. If the majority is lost for good, run \
+             `vedette recover` on a survivor. To add it by hand, stop it, run \
              `vedette peer add {id} {own} --sentinel {member} --no-wait`, and start it with `--id {id} --join {member}` \
              in place of --bootstrap-expect; to replace a dead sentinel, `vedette peer replace DEAD-ID {id} {own} \
              --sentinel {member} --no-wait`"

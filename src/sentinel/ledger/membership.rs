@@ -1,7 +1,7 @@
 //! The fleet itself, as agreed: which sentinels there are, where each is reached, which ids were ever
 //! used, and the one change that is under way. Applying what was decided about it.
 //!
-//! Promises: an id that was used once names nobody else ever; an entry here changes in the same log
+//! Promises: an id that an operator removed is never used again; an entry here changes in the same log
 //! entry as the vote it stands for. Has never heard of links or of who is up.
 
 use super::scribe::Scribe;
@@ -85,6 +85,15 @@ pub enum MemberDecision {
     Failing {
         id: NodeId,
     },
+    /// A join request is granted: the id becomes a learner, and its former data directory is refused from now on.
+    Admit {
+        id: NodeId,
+        address: Address,
+    },
+    /// A non-voter has been unreachable for too long.
+    Expire {
+        id: NodeId,
+    },
 }
 
 impl Membership {
@@ -129,8 +138,12 @@ impl Ledger {
                     return;
                 }
                 if let Job::Add { id, address, replaces } = job {
-                    if !membership.used.insert(*id) {
+                    let is_non_voter = self.admissions.non_voters.remove(id);
+                    if !membership.used.insert(*id) && !is_non_voter {
                         return;
+                    }
+                    if let Some(member) = membership.members.get_mut(id) {
+                        member.address = address.clone();
                     }
                     let place = replaces.map_or_else(String::new, |old| format!(" for {old}"));
                     tell(scribe, EventKind::SentinelJoining, *id, &format!("{address}{place}"));
@@ -150,11 +163,14 @@ impl Ledger {
                     tell(scribe, EventKind::SentinelVotes, *id, &address);
                 }
                 membership.finish(|job| job.adds(*id));
+                self.admissions.remove(*id);
                 if let Some(old) = replaced {
                     self.forget_member(*old, scribe);
                 }
             }
             MemberDecision::Gone { id } => self.forget_member(*id, scribe),
+            MemberDecision::Admit { id, address } => self.admit(*id, address, scribe),
+            MemberDecision::Expire { id } => self.expire_non_voter(*id, scribe),
             MemberDecision::Duplicate { id } => {
                 tell(scribe, EventKind::SentinelDuplicate, *id, "another living process has the same id");
             }
@@ -165,13 +181,14 @@ impl Ledger {
         }
     }
 
-    fn forget_member(&mut self, id: NodeId, scribe: &mut Scribe<'_>) {
+    pub(super) fn forget_member(&mut self, id: NodeId, scribe: &mut Scribe<'_>) {
         // Whoever keeps its silence open as a problem must hear that it is none any more.
         self.hear(id, 0, scribe);
         let member = self.membership.members.remove(&id);
         self.membership.finish(|job| matches!(job, Job::Remove { id: gone } if *gone == id) || job.adds(id));
-        self.own.remove(&id);
-        let voter = self.voters.remove(&id);
+        self.admissions.remove(id);
+        let voter = self.voters.get(&id).cloned();
+        self.unbind(id, false);
         if let Some(member) = member {
             let run_id = voter.map_or_else(String::new, |voter| format!(" {}", voter.run_id));
             tell(scribe, EventKind::SentinelGone, id, &format!("{}{run_id}", member.address));
@@ -222,7 +239,7 @@ impl Ledger {
 }
 
 /// About the fleet and no group of it.
-fn tell(scribe: &mut Scribe<'_>, kind: EventKind, id: NodeId, text: &str) {
+pub(super) fn tell(scribe: &mut Scribe<'_>, kind: EventKind, id: NodeId, text: &str) {
     let nowhere = Group::new("", &Address::new("-", 0), &Settings::with_quorum(1), 0);
     let event = scribe.tell(kind, &nowhere, None, format!("{id} {text}"));
     event.details.push(("sentinel".to_owned(), id.to_string()));

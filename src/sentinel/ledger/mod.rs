@@ -4,6 +4,7 @@
 //! `apply` is its only writer; events come into being there and nowhere else, with dense ids.
 
 mod abort;
+mod admissions;
 mod apply;
 mod drills;
 mod features;
@@ -95,6 +96,8 @@ pub struct Ledger {
     /// Absent until it first rises, so that the first release reads the snapshot and computes the same digest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     feature_level: Option<u16>,
+    #[serde(default, skip_serializing_if = "admissions::Admissions::is_empty")]
+    pub(crate) admissions: admissions::Admissions,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -79,7 +79,7 @@ impl PeerCommand {
                 return Err("ERR only a sentinel can say this, and only of itself".to_owned());
             }
             PeerCommand::Add { id, address } => {
-                if membership.address(*id) == Some(address) {
+                if membership.address(*id) == Some(address) && !ledger.admissions.non_voters.contains(id) {
                     return Ok(Vec::new());
                 }
                 Job::Add { id: *id, address: address.clone(), replaces: None }
@@ -129,17 +129,19 @@ fn fault(ledger: &Ledger, job: &Job) -> Option<String> {
             if *id == 0 || *id >= 1 << 32 {
                 return Some(format!("{id} is no id; the next free one is {next}"));
             }
-            if membership.used.contains(id) {
+            let is_non_voter = ledger.admissions.non_voters.contains(id);
+            if membership.used.contains(id) && !is_non_voter {
                 return Some(format!(
                     "the id {id} was used before, and ids are never used again; the next free one is {next}"
                 ));
             }
-            let taken =
-                membership.members.iter().find(|(id, m)| m.address == *address && Some(**id) != *replaces);
+            let mut others =
+                membership.members.iter().filter(|(other, _)| *other != id && Some(**other) != *replaces);
+            let taken = others.find(|(_, member)| member.address == *address);
             if let Some((other, _)) = taken {
                 return Some(format!("{address} is the address of sentinel {other}"));
             }
-            if membership.members.len() >= MEMBERS_MAX {
+            if membership.members.len() >= MEMBERS_MAX && !is_non_voter {
                 return Some(format!("a fleet has at most {MEMBERS_MAX} sentinels"));
             }
             *replaces
@@ -155,6 +157,9 @@ fn fault(ledger: &Ledger, job: &Job) -> Option<String> {
     };
     if matches!(job, Job::Add { .. }) {
         return member.learner.then(|| format!("sentinel {goes} has no vote yet; remove it instead"));
+    }
+    if member.learner {
+        return None;
     }
     let left = membership.voters().filter(|id| *id != goes).count();
     if left == 0 {

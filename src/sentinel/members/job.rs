@@ -60,6 +60,11 @@ impl Sentinel {
             Job::Remove { id } if members.contains(id) => {
                 self.change(now, Change::Remove(id), MemberDecision::Gone { id }, actions);
             }
+            // Its old incarnation has left Raft and no new one has been added.
+            Job::Remove { id } if self.ledger.membership.members.contains_key(&id) => {
+                self.care.not_before = Some(now.mono + RETRY);
+                let _ = self.propose(now, vec![Decision::Member(MemberDecision::Gone { id })], actions);
+            }
             // Done, as it turns out.
             Job::Add { .. } | Job::Remove { .. } => {
                 self.care.not_before = Some(now.mono + RETRY);
@@ -71,15 +76,25 @@ impl Sentinel {
     fn change(&mut self, now: Now, change: Change, told: MemberDecision, actions: &mut Vec<Action>) {
         // Whether it is taken or not: the next look is at what came of it.
         self.care.not_before = Some(now.mono + RETRY);
-        let decisions = vec![Decision::Member(told)];
+        if self.propose_change(now, change, vec![Decision::Member(told)], actions) {
+            self.care.not_before = Some(now.mono);
+        }
+    }
+
+    /// Proposes a Raft membership change and these decisions as one entry. False while another change is pending.
+    pub(super) fn propose_change(
+        &mut self,
+        now: Now,
+        change: Change,
+        decisions: Vec<Decision>,
+        actions: &mut Vec<Action>,
+    ) -> bool {
         let entry = Entry { at_ms: now.wall.as_millis(), by: self.config.id, decisions };
-        let Ok(data) = entry.encode() else { return };
+        let Ok(data) = entry.encode() else { return false };
         let mut out = Vec::new();
         let taken = self.consensus.change_members(now, change, &data, &mut out);
         self.carry_out(now, out, false, actions);
-        if taken.is_ok() {
-            self.care.not_before = Some(now.mono);
-        }
+        taken.is_ok()
     }
 
     /// It was connected before the log knew it: its data directory is bound to its id now.

@@ -9,7 +9,8 @@ impl Sentinel {
     /// In touch with the majority within an election time: what is answered from the ledger is what
     /// the fleet agreed on.
     pub fn is_fresh(&self, now: Instant) -> bool {
-        if self.removed {
+        // A rolling restart goes on when this sentinel answers, and by then the fleet needs its vote.
+        if self.removed || self.ledger.admissions.rejoining.contains(&self.config.id) {
             return false;
         }
         if self.bugs.stale_answers {

@@ -17,10 +17,12 @@ use std::collections::BTreeSet;
 #[derive(Clone, Debug, Default)]
 pub struct Peer {
     pub address: Option<Address>,
+    /// The address in its last handshake, which may be newer than the committed one.
+    pub announced: Option<Address>,
     pub uuid: String,
     pub run_id: String,
     pub connected: bool,
-    /// Its id is bound to another data directory: nothing it says is believed.
+    /// Its id is bound to another data directory: nothing it reports or acknowledges counts.
     pub rejected: bool,
     /// Receives the log and has no vote: what it sees is not counted.
     pub learner: bool,
@@ -46,7 +48,11 @@ impl Sentinel {
         message: PeerMessage,
         actions: &mut Vec<Action>,
     ) {
-        let Some(peer) = self.peers.get_mut(&from).filter(|peer| !peer.rejected) else { return };
+        let is_raft = match &message {
+            PeerMessage::Raft(bytes) if !self.accepts_raft(from, bytes) => return,
+            other => matches!(other, PeerMessage::Raft(_)),
+        };
+        let Some(peer) = self.peers.get_mut(&from).filter(|peer| is_raft || !peer.rejected) else { return };
         peer.heard_at = Some(now.mono);
         match message {
             PeerMessage::Raft(bytes) => self.drive(now, consensus::Input::Message { from, bytes }, actions),
@@ -106,6 +112,7 @@ impl Sentinel {
                     self.schedule.sooner(&Timer::Group(group), now.mono);
                 }
             }
+            PeerMessage::Join(request) => self.admit(now, &request, actions),
             PeerMessage::Forwarded { id, error } => {
                 if let Some((session, _)) = self.forwarded.remove(&id) {
                     actions.push(propose::respond(session, error.as_deref()));

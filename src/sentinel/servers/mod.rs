@@ -70,6 +70,7 @@ impl Sentinel {
     /// The answer to CLIENT LIST.
     pub(super) fn note_clients(&mut self, now: Instant, address: &Address, reply: &Reply) {
         let committed = self.ledger.voters.values().map(|voter| voter.run_id.as_str());
+        let committed = committed.chain(self.ledger.admissions.former_run_ids());
         let connected = self.peers.values().map(|peer| peer.run_id.as_str());
         let ours: Vec<&str> = committed.chain(connected).chain([self.identity.run_id.as_str()]).collect();
         let clients = reply.as_str().unwrap_or_default();

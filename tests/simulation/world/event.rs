@@ -12,10 +12,13 @@ pub enum Event {
     },
     Peer {
         from: usize,
+        /// The sender's: what an earlier directory sent does not arrive on a later one's link.
+        directory: u64,
         to: usize,
         life: u64,
         message: PeerMessage,
     },
+    Join(super::joining::JoinEvent),
     PeerClosed {
         at: usize,
         peer: usize,

@@ -99,6 +99,9 @@ impl World {
 
     /// As the peer links judge each other: both sides must want it. A member that was removed is told so.
     pub(super) fn lets_in(&mut self, at: usize, peer: usize) -> bool {
+        if self.joining.enabled && !self.can_link(at, peer) {
+            return false;
+        }
         let (Some(here), Some(there)) = (&self.sentinels[at].core, &self.sentinels[peer].core) else {
             return false;
         };
@@ -119,7 +122,11 @@ impl World {
             .connected_peers
             .iter()
             .copied()
-            .filter(|peer| core.is_removed() || core.has_removed(*peer as u64 + 1))
+            .filter(|peer| {
+                core.is_removed()
+                    || core.has_removed(*peer as u64 + 1)
+                    || (self.joining.enabled && self.link_refusal(at, *peer).is_some())
+            })
             .collect();
         for peer in gone {
             self.sentinels[at].connected_peers.remove(&peer);
@@ -172,6 +179,9 @@ impl World {
         if let Some(job) = &membership.job {
             return Err(job.describe());
         }
+        if self.joining.enabled {
+            self.all_joined(leader)?;
+        }
         let here = |at: &usize| !self.abandoned.contains(at) && !self.sentinels[*at].lost;
         Ok(membership.voters().map(|id| id as usize - 1).filter(here).collect())
     }
@@ -185,5 +195,5 @@ fn knows(one: &Sentinel, other: &Sentinel, id: u64) -> bool {
     }
     one.reach().contains_key(&id)
         || (!ours.is_empty() && ours == theirs)
-        || (one.is_joining() && ours.is_empty())
+        || ((one.is_joining() || one.awaits_admission()) && ours.is_empty())
 }

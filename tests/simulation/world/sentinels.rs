@@ -8,7 +8,7 @@ use vedette::model::Address;
 use vedette::model::event::{Event as ModelEvent, EventKind};
 use vedette::resp::Reply;
 use vedette::sentinel::decision::LOG_VERSION;
-use vedette::sentinel::{Action, Input, LinkError, Sentinel};
+use vedette::sentinel::{Action, Identity, Input, LinkError, Sentinel};
 
 impl World {
     fn config(&self, index: usize) -> SentinelConfig {
@@ -21,15 +21,17 @@ impl World {
         SentinelConfig {
             id: index as u64 + 1,
             bind: "10.0.0.1".into(),
+            announce_ip: self.joining.enabled.then(|| self.joining.address(index).host),
+            announce_port: self.joining.enabled.then(|| self.joining.address(index).port),
             lease_milliseconds: self.plan.lease_ms,
             port: sentinel_address(index).port,
             peers: (0..self.plan.sentinels)
                 .filter(|_| index < self.plan.sentinels)
-                .map(|peer| PeerConfig { id: peer as u64 + 1, address: sentinel_address(peer) })
+                .map(|peer| PeerConfig { id: peer as u64 + 1, address: self.joining.address(peer) })
                 .collect(),
             join: (0..self.plan.sentinels)
                 .filter(|_| index >= self.plan.sentinels)
-                .map(sentinel_address)
+                .map(|peer| self.joining.address(peer))
                 .collect(),
             masters: vec![MasterConfig {
                 address: node_address(0),
@@ -51,7 +53,8 @@ impl World {
         let now = self.sentinel_now(index);
         let stored = self.sentinels[index].disk.stored.clone();
         let life = self.sentinels[index].life + 1;
-        let started = adapter::start(&config, stored, seed, now, index, life, &self.plan.bugs);
+        let identity = Identity { uuid: self.joining.uuid(index), run_id: adapter::run_id(index, life) };
+        let started = adapter::start(&config, stored, seed, now, identity, &self.plan.bugs);
         let host = &mut self.sentinels[index];
         host.life = life;
         host.links.clear();
@@ -61,7 +64,10 @@ impl World {
         host.paused = false;
         host.disk.restart();
         match started {
-            Ok((core, actions)) => {
+            Ok((mut core, actions)) => {
+                if self.joining.enabled {
+                    core.enable_joining(now.mono);
+                }
                 host.core = Some(core);
                 self.note(format!("s{} starts (life {life})", index + 1));
                 self.carry_out(index, actions);
@@ -116,8 +122,10 @@ impl World {
                 return;
             }
             if self.sentinels[at].connected_peers.insert(peer) {
-                let (uuid, run_id) = (adapter::uuid(peer), adapter::run_id(peer, self.sentinels[peer].life));
-                self.input(at, Input::PeerUp { id, uuid, run_id, address: None, log_version: LOG_VERSION });
+                let (uuid, run_id) =
+                    (self.joining.uuid(peer), adapter::run_id(peer, self.sentinels[peer].life));
+                let address = self.joining.enabled.then(|| self.joining.address(peer));
+                self.input(at, Input::PeerUp { id, uuid, run_id, address, log_version: LOG_VERSION });
             }
         } else if self.sentinels[peer].core.is_none() && self.sentinels[at].connected_peers.remove(&peer) {
             self.input(at, Input::PeerDown { id });
@@ -135,6 +143,9 @@ impl World {
         self.rearm(index);
         if changed {
             self.drop_strangers(index);
+        }
+        if self.joining.enabled {
+            self.send_join_requests(index);
         }
     }
 
@@ -160,8 +171,13 @@ impl World {
                 Action::SendPeer { to, message } => {
                     let to = to as usize - 1;
                     if to < self.sentinels.len() && self.sentinels[index].connected_peers.contains(&to) {
-                        let life = self.sentinels[to].life;
-                        self.send(PEERS, index, to, Event::Peer { from: index, to, life, message });
+                        let (life, directory) = (self.sentinels[to].life, self.joining.directory(index));
+                        self.send(
+                            PEERS,
+                            index,
+                            to,
+                            Event::Peer { from: index, directory, to, life, message },
+                        );
                     }
                 }
                 Action::Watch { instance, .. } => {
@@ -308,6 +324,7 @@ impl World {
     fn client_list(&self, node: usize) -> Reply {
         let own = (0..self.sentinels.len()).filter(|sentinel| self.is_connected(*sentinel, node));
         let own = own.map(|sentinel| adapter::run_id(sentinel, self.sentinels[sentinel].life));
+        let own = own.chain(self.joining.lingering.iter().cloned());
         let line = |(id, run_id): (usize, String)| {
             format!(
                 "id={id} addr=10.0.0.1:{} laddr={} fd={id} name=sentinel-{}-cmd age=1 idle=0 flags=N db=0 cmd=ping\n",

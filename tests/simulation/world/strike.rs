@@ -139,6 +139,9 @@ impl World {
                 | Kind::Maintenance,
                 who,
             ) => self.ask(fault, who),
+            (Kind::Wipe, Some(host)) => self.wipe(host, fault.size, for_us),
+            (Kind::Join, _) => self.start_non_voter((fault.size == 1).then_some(for_us)),
+            (Kind::Relocate, _) => self.relocate_sentinels(for_us),
             (Kind::Rollout, _) => self.begin_rollout(fault.size, for_us),
             (Kind::Reuse, _) => self.reuse_address(fault.who, fault.size),
             (Kind::Move | Kind::MoveAll | Kind::FailoverTo | Kind::ApplyError, _) => {

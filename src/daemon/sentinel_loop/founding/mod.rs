@@ -8,6 +8,10 @@
 mod door;
 mod file;
 mod greeter;
+mod late;
+mod search;
+
+pub(super) use search::PeerSearch;
 
 use super::connection::Newcomer;
 use super::material::Material;
@@ -17,7 +21,7 @@ use crate::config::sentinel::{PeerConfig, SentinelConfig};
 use crate::daemon::clock;
 use crate::daemon::shutdown::Shutdown;
 use crate::daemon::systemd::Notifier;
-use crate::model::Address;
+use crate::model::{Address, NodeId};
 use crate::net::peer_link::{self, PeerIdentity, PeerWay, Refusal};
 use crate::net::stream::Stream;
 use crate::sentinel::Sentinel;
@@ -55,6 +59,11 @@ pub(super) async fn found(
     logger: &Logger,
 ) -> Result<bool, Fatal> {
     let Some(expect) = config.bootstrap_expect.filter(|_| config.founds()) else { return Ok(true) };
+    if let Some(id) = late::stored_id(&config.dir)? {
+        let host = search::current_host(config, None).await;
+        late::configure(config, id, host);
+        return Ok(true);
+    }
     let directory = Directory::open(&config.dir).map_err(Fatal::Failed)?;
     let kept = match file::read(&config.dir)? {
         Some(kept) => kept,
@@ -76,8 +85,14 @@ pub(super) async fn found(
     } else {
         let phase = Phase::start(config, expect, material, secrets, kept, directory, logger)?;
         match phase.run(doors).await? {
-            Some(kept) => kept,
-            None => return Ok(false),
+            Outcome::Founded(kept) => kept,
+            Outcome::Joins { id, member, own } => {
+                info!(logger, "a fleet exists: this sentinel joins it"; "id" => id, "member" => %member);
+                late::configure(config, id, Some(own.host));
+                config.join = vec![member];
+                return Ok(true);
+            }
+            Outcome::Stopped => return Ok(false),
         }
     };
     let Some((id, voters)) = kept.voters() else {
@@ -89,7 +104,8 @@ pub(super) async fn found(
     config.id = id;
     config.peers = voters.into_iter().map(|(id, address)| PeerConfig { id, address }).collect();
     // It may have moved since: then this file knows better than the founding.
-    let now = (configured_host(config), port(config));
+    let previous = config.own_peer().map(|own| own.address.host.clone());
+    let now = (search::current_host(config, previous).await, port(config));
     if let Some(own) = config.peers.iter_mut().find(|peer| peer.id == id) {
         own.address = Address::new(now.0.unwrap_or_else(|| own.address.host.clone()), now.1);
     }
@@ -133,7 +149,22 @@ fn port(config: &SentinelConfig) -> u16 {
     config.announce_port.unwrap_or(dialled)
 }
 
+enum Outcome {
+    Founded(Kept),
+    /// A fleet exists, and its leader `member` assigned this id.
+    Joins {
+        id: NodeId,
+        member: Address,
+        own: Address,
+    },
+    Stopped,
+}
+
 enum News {
+    IdAssigned {
+        id: NodeId,
+        member: Address,
+    },
     Answered {
         address: Address,
         answer: Result<Statement, String>,
@@ -218,7 +249,7 @@ impl Phase {
         })
     }
 
-    async fn run(mut self, doors: Doors<'_>) -> Result<Option<Kept>, Fatal> {
+    async fn run(mut self, doors: Doors<'_>) -> Result<Outcome, Fatal> {
         let Doors { clients, peers, shutdown, notifier } = doors;
         let mut door = Door::new(self.expect);
         let mut tick = tokio::time::interval(TICK);
@@ -232,19 +263,25 @@ impl Phase {
             tokio::select! {
                 name = shutdown.requested() => {
                     info!(self.logger, "stopping"; "reason" => name);
-                    return Ok(None);
+                    return Ok(Outcome::Stopped);
                 }
                 Some(newcomer) = clients.recv() => door.take(newcomer.stream),
                 Some(stream) = peers.recv() => self.take_question(stream),
                 Some(heard) = self.heard.recv() => self.hear(heard)?,
                 Some(news) = self.news.recv() => match news {
                     News::Answered { address, answer } => self.input(Input::Answered { address, answer })?,
+                    News::IdAssigned { id, member } => {
+                        // A founder that has promised has its id from the founding.
+                        if let Some(own) = self.identity.address.clone().filter(|_| self.kept.promised.is_empty()) {
+                            return Ok(Outcome::Joins { id, member, own });
+                        }
+                    }
                     News::Asked { address } => self.input(Input::Hello { address })?,
                 },
                 _ = tick.tick() => self.input(Input::Tick)?,
             }
         }
-        Ok(Some(self.kept))
+        Ok(Outcome::Founded(self.kept))
     }
 
     fn begin(&mut self, address: Address) {
@@ -299,12 +336,22 @@ impl Phase {
     fn ask(&mut self, address: Address) {
         let (way, identity, secret) = (self.way.clone(), self.identity.clone(), self.secret.clone());
         let (said, news) = (self.said.subscribe(), self.to_news.clone());
+        let (may_join, announced) = (self.kept.promised.is_empty(), self.config.announce_ip.is_some());
         self.tasks.spawn(async move {
             let ours = said.borrow().clone();
             let answer = match peer_link::ask(&address, &way, &identity, &secret, &ours).await {
                 Ok(bytes) => Statement::decode(&bytes),
                 Err(error) => Err(error.to_string()),
             };
+            let has_fleet = |other: &Statement| matches!(other.stage, Stage::Founded { .. } | Stage::Stands);
+            if may_join
+                && answer.as_ref().is_ok_and(has_fleet)
+                && let Some((id, member)) =
+                    late::request_id(&address, &way, &identity, &secret, announced).await
+            {
+                let _ = news.send(News::IdAssigned { id, member }).await;
+                return;
+            }
             let _ = news.send(News::Answered { address, answer }).await;
         });
     }

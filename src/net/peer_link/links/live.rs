@@ -29,7 +29,7 @@ impl Shared {
         let ours = self.identity.lock().cluster.clone();
         let known = self.peers.lock().contains_key(&peer.id);
         let of_our_fleet = !ours.is_empty() && ours == peer.cluster;
-        let joining = self.joins && ours.is_empty();
+        let joining = self.joins.load(Ordering::Relaxed) && ours.is_empty();
         if !(known || of_our_fleet || joining) {
             // It may have been removed, which is worth another word.
             (self.check)(peer)?;
@@ -39,7 +39,7 @@ impl Shared {
             .live
             .lock()
             .get(&peer.id)
-            .is_some_and(|link| link.run_id != peer.run_id && link.heard.lock().elapsed() < ALIVE);
+            .is_some_and(|link| link.peer.run_id != peer.run_id && link.heard.lock().elapsed() < ALIVE);
         if rival {
             // Best effort: it tries again within a second.
             let _ = self.events.try_send(LinkEvent::Duplicate { id: peer.id });
@@ -76,7 +76,7 @@ impl Shared {
         let number = self.numbers.fetch_add(1, Ordering::Relaxed);
         let live = Live {
             number,
-            run_id: peer.run_id.clone(),
+            peer: peer.clone(),
             heard: Arc::new(Mutex::new(Instant::now())),
             queue: Arc::default(),
             close: Arc::default(),

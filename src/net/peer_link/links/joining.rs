@@ -1,0 +1,49 @@
+//! Join requests on one-shot connections, in both directions.
+
+use super::{LinkEvent, PeerLinks, Shared};
+use crate::model::Address;
+use crate::net::peer_link::handshake::PeerConnection;
+use crate::net::peer_link::question;
+use crate::sentinel::members::JoinRequest;
+use std::net::IpAddr;
+use std::sync::Arc;
+use tokio::sync::oneshot;
+
+impl PeerLinks {
+    /// The outcome arrives as [`LinkEvent::JoinReplied`]. Skipped while a request to this address is under way.
+    pub(crate) fn request_join(&self, address: Address, request: JoinRequest) {
+        let shared = Arc::clone(&self.shared);
+        if !shared.join_targets.lock().insert(address.clone()) {
+            return;
+        }
+        let mut tasks = self.tasks.lock();
+        while tasks.try_join_next().is_some() {}
+        tasks.spawn(async move {
+            let (mut identity, secret) = (shared.identity.lock().clone(), shared.secret.lock().clone());
+            identity.id = question::id_of_asker(identity.id);
+            let reply = question::request_join(&address, &shared.way, &identity, &secret, &request).await;
+            shared.join_targets.lock().remove(&address);
+            let _ = shared.events.send(LinkEvent::JoinReplied { address, reply }).await;
+        });
+    }
+}
+
+impl Shared {
+    /// A join request is answered by the core, anything else with the bootstrap statement.
+    pub(super) async fn answer(&self, connection: PeerConnection, source: Option<IpAddr>) {
+        let respond = |question: &[u8]| {
+            let request = JoinRequest::decode(question);
+            async move {
+                let Some(mut request) = request else { return Some(self.statement.lock().clone()) };
+                if request.address.host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()) {
+                    request.address = Address::new(source?.to_canonical().to_string(), request.address.port);
+                }
+                let (reply, replied) = oneshot::channel();
+                self.events.send(LinkEvent::JoinRequested { request, reply }).await.ok()?;
+                Some(replied.await.ok()?.encode())
+            }
+        };
+        // The sender asks again if it gets no answer.
+        let _ = question::answer_with(connection, respond).await;
+    }
+}

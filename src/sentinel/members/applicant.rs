@@ -1,0 +1,257 @@
+//! The side of a sentinel that sends join requests.
+//!
+//! An empty log can mean a first start or a lost directory, and only the peers know which. So a sentinel with an empty
+//! log asks them before it votes. Once any of them has reported a fleet, it helps to found no other one.
+
+use super::join::{JoinReply, JoinRequest, JoinVerdict};
+use crate::consensus::MessageClass;
+use crate::model::{Address, NodeId};
+use crate::sentinel::node::Sentinel;
+use crate::stdx::time::{Duration, Instant};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// How long unreachable peers delay the first election. Covers a host name that does not resolve at the first try.
+const UNREACHABLE_WAIT: Duration = Duration::from_secs(2);
+const REQUEST_INTERVAL: Duration = Duration::from_millis(100);
+/// After this long the wait is for an operator, and requests slow down.
+const FAST_PERIOD: Duration = Duration::from_secs(10);
+const SLOW_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
+/// An obstacle is reported only if it outlasts an election.
+const REPORT_AFTER: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Mode {
+    /// Waits for the first round of replies.
+    Probing,
+    /// No fleet is known: it votes among its configured peers.
+    #[default]
+    Founding,
+    /// A fleet exists and counts it as a voter: it votes for that fleet's members only.
+    LateFounder,
+    /// A fleet exists: it waits for that fleet's snapshot.
+    Joining,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Applicant {
+    mode: Mode,
+    /// When it began to ask; `None`: the shell sends no join requests.
+    since: Option<Instant>,
+    next_request: Option<Instant>,
+    /// The peers that it would found a fleet with; empty with `--join`.
+    cofounders: BTreeMap<NodeId, Address>,
+    /// The latest reply from each address; `None`: unreachable.
+    replies: BTreeMap<Address, Option<JoinReply>>,
+    /// Why it is not admitted, and since when.
+    obstacle: Option<(JoinVerdict, Instant)>,
+}
+
+impl Applicant {
+    fn new(now: Instant, cofounders: BTreeMap<NodeId, Address>, joins: bool) -> Self {
+        let mode = if joins { Mode::Joining } else { Mode::Probing };
+        let mut this = Applicant { mode, since: Some(now), cofounders, ..Applicant::default() };
+        this.update_mode(now);
+        this
+    }
+
+    fn has_verdict(&self, wanted: impl Fn(&JoinVerdict) -> bool) -> bool {
+        self.replies.values().flatten().any(|reply| wanted(&reply.verdict))
+    }
+
+    fn note_reply(&mut self, now: Instant, address: Address, reply: Option<JoinReply>) {
+        use JoinVerdict::{Accepted, Duplicate, Founder, Full, NoMajority, Removed, Unsupported};
+        self.replies.insert(address, reply);
+        self.update_mode(now);
+        // The most informative verdict wins: one member without a majority says nothing about the others.
+        let ranked = [Removed, Duplicate, Full, Accepted, Founder, Unsupported, NoMajority];
+        let verdict = ranked.into_iter().find(|verdict| self.has_verdict(|given| given == verdict));
+        if verdict.as_ref() != self.obstacle.as_ref().map(|(known, _)| known) {
+            self.obstacle = verdict.map(|verdict| (verdict, now));
+        }
+    }
+
+    fn update_mode(&mut self, now: Instant) {
+        use JoinVerdict::{Founder, NoFleet, Unsupported};
+        let replies = || self.cofounders.values().map(|address| self.replies.get(address));
+        let all_without_fleet = replies().all(|reply| matches!(reply, Some(Some(r)) if r.verdict == NoFleet));
+        let all_answered = replies().all(|reply| matches!(reply, Some(Some(_))));
+        let waited = self.since.is_some_and(|since| now.since(since) >= UNREACHABLE_WAIT);
+        let probed = all_answered || (waited && replies().all(|reply| reply.is_some()));
+        self.mode = match self.mode {
+            _ if self.has_verdict(|verdict| !matches!(verdict, NoFleet | Founder | Unsupported)) => {
+                Mode::Joining
+            }
+            Mode::Probing if !probed => Mode::Probing,
+            // Every directory is lost, so there is no state left to protect.
+            _ if all_without_fleet && !self.cofounders.is_empty() => Mode::Founding,
+            Mode::Joining => Mode::Joining,
+            _ if self.has_verdict(|verdict| *verdict != NoFleet) => Mode::LateFounder,
+            Mode::Probing => Mode::Founding,
+            mode => mode,
+        };
+    }
+
+    /// Whether Raft may see this message while the log is empty.
+    pub(super) fn accepts(&self, from: NodeId, class: MessageClass) -> bool {
+        match self.mode {
+            Mode::Probing => false,
+            Mode::Founding => true,
+            Mode::LateFounder => {
+                let has_fleet =
+                    |reply: &JoinReply| reply.from == from && reply.verdict != JoinVerdict::NoFleet;
+                let in_fleet =
+                    !self.cofounders.contains_key(&from) || self.replies.values().flatten().any(has_fleet);
+                in_fleet && class != MessageClass::Response
+            }
+            Mode::Joining => class == MessageClass::Replication,
+        }
+    }
+
+    fn take_turn(&mut self, now: Instant) -> bool {
+        let Some(since) = self.since.filter(|_| self.next_request.is_none_or(|at| at <= now)) else {
+            return false;
+        };
+        let interval = if now.since(since) < FAST_PERIOD { REQUEST_INTERVAL } else { SLOW_REQUEST_INTERVAL };
+        self.next_request = Some(now + interval);
+        true
+    }
+}
+
+impl Sentinel {
+    /// Called once after the start by a shell that delivers [`Self::join_requests`]. Without it, a sentinel with an empty
+    /// log votes at once.
+    pub fn enable_joining(&mut self, now: Instant) {
+        let (own, joins) = (self.config.id, self.config.joins());
+        let cofounders = self.config.peers.iter().filter(|peer| peer.id != own && !joins);
+        let cofounders = cofounders.map(|peer| (peer.id, peer.address.clone())).collect();
+        self.care.applicant = Applicant::new(now, cofounders, joins);
+    }
+
+    pub(super) fn has_empty_log(&self) -> bool {
+        self.consensus.last_index() == 0
+    }
+
+    /// It knows that a fleet exists and has not received its state, so it cannot know that fleet's members.
+    pub fn awaits_admission(&self) -> bool {
+        self.has_empty_log() && self.care.applicant.mode == Mode::Joining
+    }
+
+    /// The requests that are due. Each outcome is to be passed to [`Self::join_replied`]. The Raft timer wakes the
+    /// shell often enough to call this.
+    pub fn join_requests(&mut self, now: Instant) -> Vec<(Address, JoinRequest)> {
+        let (id, empty_log) = (self.config.id, self.has_empty_log());
+        // The leader cannot tell a non-voter that it has expired, because that happens while it is unreachable.
+        let may_have_expired = !self.consensus.members().voters.contains(&id) && !self.is_fresh(now);
+        if self.removed || !(empty_log || may_have_expired) || !self.care.applicant.take_turn(now) {
+            return Vec::new();
+        }
+        let configured = self.config.announce_ip.as_deref();
+        let address = self.config.announced().unwrap_or_else(|| {
+            // The receiver puts the connection's source address in the place of an unspecified one.
+            let host = configured.or(self.config.bind.only()).unwrap_or("0.0.0.0");
+            let tls = self.config.tls_peers || self.config.port == 0;
+            let port = if tls { self.config.tls_port } else { self.config.port };
+            Address::new(host, self.config.announce_port.unwrap_or(port))
+        });
+        let request = JoinRequest {
+            id,
+            uuid: self.identity.uuid.clone(),
+            run_id: self.identity.run_id.clone(),
+            announced: configured.is_some() || self.config.announced().is_some(),
+            address,
+            empty_log,
+        };
+        let targets: BTreeSet<Address> =
+            self.reach().into_values().flatten().chain(self.config.join.clone()).collect();
+        self.care.applicant.replies.retain(|address, _| targets.contains(address));
+        targets.into_iter().map(|target| (target, request.clone())).collect()
+    }
+
+    /// `None`: no sentinel answered at this address.
+    pub fn join_replied(&mut self, now: Instant, address: Address, reply: Option<JoinReply>) {
+        let waited = self.awaits_admission();
+        self.care.applicant.note_reply(now, address, reply);
+        if waited != self.awaits_admission() {
+            self.care.version += 1;
+        }
+    }
+
+    /// Why this sentinel has not been admitted, with the remedy.
+    pub fn join_obstacle(&self, now: Instant) -> Option<String> {
+        let (verdict, since) = self.care.applicant.obstacle.as_ref()?;
+        if !self.has_empty_log() || self.removed || now.since(*since) < REPORT_AFTER {
+            return None;
+        }
+        let (id, address) = (self.config.id, &self.address);
+        let reason = match verdict {
+            JoinVerdict::NoMajority => "its fleet has no majority. Start the missing sentinels with their directories. \
+                 If those are lost, stop a sentinel that still has its directory and run `vedette recover` there"
+                .to_owned(),
+            JoinVerdict::Duplicate => format!(
+                "another running sentinel has the id {id}. Stop that one, or give this one an id of its own"
+            ),
+            JoinVerdict::Unsupported => format!(
+                "its fleet admits sentinels by itself only after all members have run this version at the same time. \
+                 Until then use `vedette peer add {id} {address}`"
+            ),
+            JoinVerdict::Removed => {
+                format!("the id {id} was removed from its fleet. Start it with an empty directory and a new id")
+            }
+            JoinVerdict::Full => format!(
+                "its fleet takes no more non-voters. Stop another one, or use `vedette peer add {id} {address}`"
+            ),
+            _ => return None,
+        };
+        Some(format!("this sentinel has an empty directory and waits to join: {reason}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use MessageClass::{Founding, Replication, Response};
+
+    fn address(id: NodeId) -> Address {
+        Address::new("10.0.0.1", id as u16)
+    }
+
+    fn third_of_three() -> Applicant {
+        Applicant::new(Instant::ZERO, [1, 2].map(|id| (id, address(id))).into(), false)
+    }
+
+    fn reply(applicant: &mut Applicant, ms: u64, from: NodeId, verdict: Option<JoinVerdict>) {
+        let reply = verdict.map(|verdict| JoinReply { from, verdict });
+        applicant.note_reply(Instant::from_millis(ms), address(from), reply);
+    }
+
+    #[test]
+    fn an_unreachable_peer_delays_the_first_election() {
+        let mut applicant = third_of_three();
+        reply(&mut applicant, 10, 1, None);
+        reply(&mut applicant, 10, 2, Some(JoinVerdict::NoFleet));
+        assert!(!applicant.accepts(2, Founding));
+        reply(&mut applicant, 2000, 1, None);
+        assert!(applicant.accepts(2, Founding) && applicant.accepts(2, Response));
+    }
+
+    #[test]
+    fn a_survivor_prevents_founding_until_it_is_empty_too() {
+        let mut applicant = third_of_three();
+        reply(&mut applicant, 10, 2, Some(JoinVerdict::NoFleet));
+        reply(&mut applicant, 10, 1, Some(JoinVerdict::NoMajority));
+        reply(&mut applicant, 60_000, 1, None);
+        assert!(!applicant.accepts(2, Founding) && !applicant.accepts(2, Response));
+        assert!(applicant.accepts(1, Replication));
+        reply(&mut applicant, 61_000, 1, Some(JoinVerdict::NoFleet));
+        assert!(applicant.accepts(2, Founding));
+    }
+
+    #[test]
+    fn a_late_founder_votes_only_for_members_of_the_fleet() {
+        let mut applicant = third_of_three();
+        reply(&mut applicant, 10, 1, Some(JoinVerdict::Founder));
+        reply(&mut applicant, 10, 2, Some(JoinVerdict::NoFleet));
+        assert!(applicant.accepts(1, Founding));
+        assert!(!applicant.accepts(2, Founding) && !applicant.accepts(2, Response));
+    }
+}

@@ -1,0 +1,107 @@
+//! Sentinels as pods: they lose their directories, are scaled up and move, while the usual faults go on.
+
+use super::schedule::{Fault, Kind, Plan, When, Who, draw_timed, write};
+use super::sweep::run_to_its_end;
+use super::world::{Event, MS, World};
+use super::{QUIET_US, SECOND, report};
+use vedette::stdx::Rng;
+
+fn fault(at_ms: u64, for_ms: u64, kind: Kind, who: Who, size: i64) -> Fault {
+    Fault { when: When::At, at_ms, for_ms, kind, who, with: Who::Nobody, size }
+}
+
+fn draw(plan: &Plan) -> Vec<Fault> {
+    let mut rng = Rng::with_seed(plan.seed);
+    let mut faults = if rng.u32(0..4) == 0 { Vec::new() } else { draw_timed(plan, &mut rng, 500, 3_000) };
+    faults.retain(|fault| !matches!(fault.kind, Kind::DiskLies | Kind::Add | Kind::Replace | Kind::Remove));
+    let mut at_ms = 0;
+    while at_ms < plan.chaos_ms {
+        let anybody = Who::Sentinel(rng.usize(0..plan.sentinels + plan.spares));
+        let down_ms = rng.u64(1..1_500);
+        faults.push(match rng.u32(0..20) {
+            0 => fault(at_ms, down_ms, Kind::Relocate, Who::Nobody, 0),
+            1..=2 => fault(at_ms, down_ms, Kind::Join, Who::Nobody, rng.i64(0..2)),
+            3..=8 => fault(at_ms, down_ms, Kind::Wipe, Who::Leader, rng.i64(0..2)),
+            _ => fault(at_ms, down_ms, Kind::Wipe, anybody, rng.i64(0..2)),
+        });
+        at_ms += rng.u64(50..1_200);
+    }
+    faults.retain(|fault| fault.at_ms < plan.chaos_ms);
+    faults.sort_by_key(|fault| fault.at_ms);
+    faults
+}
+
+/// More seeds: `VEDETTE_MEMBERSHIP_SEEDS=<count>`.
+#[test]
+fn promises_hold_while_sentinels_lose_directories_join_and_move() {
+    let seeds = std::env::var("VEDETTE_MEMBERSHIP_SEEDS").map_or(12, |count| count.parse().unwrap());
+    let mut rejoined = 0;
+    for seed in 1..=seeds {
+        let plan = Plan { spares: 2, core: false, chaos_ms: 15_000, ..Plan::from_seed(seed) };
+        let faults = draw(&plan);
+        let outcome = run_to_its_end(&plan, faults.clone());
+        assert!(outcome.failure.is_none(), "{}\n{}", report(&plan, &outcome), write(&plan, &faults));
+        let mistaken = outcome.trace.iter().find(|(_, line)| line.contains("another fleet"));
+        assert_eq!(mistaken, None, "{}", write(&plan, &faults));
+        rejoined += outcome.trace.iter().filter(|(_, line)| line.contains("+sentinel-voter")).count() as u64;
+    }
+    assert!(rejoined > seeds, "only {rejoined} sentinels got their vote back");
+}
+
+/// Runs the faults without the final healing.
+fn after(plan: Plan, faults: Vec<Fault>, seconds: u64) -> World {
+    let mut world = World::new(plan, faults);
+    for index in 0..world.faults.len() {
+        world.schedule(QUIET_US + world.faults[index].at_ms * MS, Event::Strike { index });
+    }
+    run_on(&mut world, seconds);
+    world
+}
+
+fn run_on(world: &mut World, seconds: u64) {
+    world.run_until(world.now_us.max(QUIET_US) + seconds * SECOND);
+    assert_eq!(world.checkers.failure(), None);
+}
+
+fn members(world: &World) -> Vec<(u64, bool)> {
+    let leader = world.whom(Who::Leader).expect("a leader");
+    let members = &world.sentinels[leader].core.as_ref().unwrap().ledger().membership.members;
+    members.iter().map(|(id, member)| (*id, member.learner)).collect()
+}
+
+#[test]
+fn two_emptied_sentinels_found_no_fleet_even_after_the_survivor_stops() {
+    let faults = vec![
+        fault(0, 10, Kind::Wipe, Who::Sentinel(1), 2),
+        fault(0, 10, Kind::Wipe, Who::Sentinel(2), 2),
+        fault(5_000, 60_000, Kind::Kill, Who::Sentinel(0), 0),
+    ];
+    let world = after(Plan::calm(1), faults, 12);
+    for host in &world.sentinels[1..] {
+        assert_eq!(host.core.as_ref().unwrap().term(), 0, "it took part in an election");
+    }
+}
+
+#[test]
+fn an_unreachable_non_voter_expires_and_returns_with_its_directory() {
+    let faults =
+        vec![fault(0, 0, Kind::Join, Who::Nobody, 0), fault(3_000, 35_000, Kind::Kill, Who::Sentinel(3), 0)];
+    let mut world = after(Plan { spares: 1, ..Plan::calm(1) }, faults, 10);
+    let all = [(1, false), (2, false), (3, false), (4, true)];
+    assert_eq!(members(&world), all);
+    run_on(&mut world, 26);
+    assert_eq!(members(&world), all[..3]);
+    run_on(&mut world, 6);
+    assert_eq!(members(&world), all);
+    assert!(world.answer(3).is_some());
+}
+
+/// Its log knows none of the directories that the others have now.
+#[test]
+fn a_sentinel_that_missed_a_rolling_restart_catches_up() {
+    let mut faults = vec![fault(0, 16_000, Kind::Kill, Who::Sentinel(4), 0)];
+    faults.extend((0..4).map(|at| fault(1_000 + at as u64 * 3_500, 10, Kind::Wipe, Who::Sentinel(at), 0)));
+    let world = after(Plan { sentinels: 5, ..Plan::calm(1) }, faults, 20);
+    assert!((0..4).all(|at| world.joining.directory(at) == 1), "a restart was skipped");
+    assert_eq!(world.voters(), Ok(vec![0, 1, 2, 3, 4]));
+}

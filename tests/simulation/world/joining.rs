@@ -1,0 +1,208 @@
+//! Sentinels that join without an operator: lost directories, non-voters and new addresses. Only worlds whose schedule has
+//! one of these faults send join requests, so the other seeds keep their stories.
+
+use super::{Event, MS, PEERS, World, sentinel_address};
+use crate::simulation::adapter;
+use crate::simulation::schedule::{Fault, Kind};
+use std::collections::{BTreeMap, BTreeSet};
+use vedette::model::Address;
+use vedette::sentinel::Command;
+use vedette::sentinel::decision::LOG_VERSION;
+use vedette::sentinel::members::{JoinReply, JoinRequest, LinkRefusal, PeerCommand};
+
+#[derive(Default)]
+pub struct Joining {
+    pub enabled: bool,
+    /// How often each host lost its directory.
+    directories: BTreeMap<usize, u64>,
+    addresses: BTreeMap<usize, Address>,
+    moves: u64,
+    /// Hosts that have not answered a client since they lost their directory.
+    recovering: BTreeSet<usize>,
+    /// Run ids of vanished machines, whose connections the servers still list.
+    pub lingering: Vec<String>,
+}
+
+#[derive(Clone, Debug)]
+pub enum JoinEvent {
+    Request { from: usize, life: u64, to: usize, request: JoinRequest },
+    Reply { to: usize, life: u64, address: Address, reply: Option<JoinReply> },
+}
+
+impl Joining {
+    pub fn new(faults: &[Fault]) -> Self {
+        let enabled =
+            faults.iter().any(|fault| matches!(fault.kind, Kind::Wipe | Kind::Join | Kind::Relocate));
+        Joining { enabled, ..Joining::default() }
+    }
+
+    pub fn directory(&self, index: usize) -> u64 {
+        self.directories.get(&index).copied().unwrap_or(0)
+    }
+
+    pub fn uuid(&self, index: usize) -> String {
+        adapter::uuid(index + 1000 * self.directory(index) as usize)
+    }
+
+    pub fn address(&self, index: usize) -> Address {
+        self.addresses.get(&index).cloned().unwrap_or_else(|| sentinel_address(index))
+    }
+
+    fn relocate(&mut self, index: usize) {
+        self.moves += 1;
+        let address =
+            Address::new(format!("10.9.{}.{}", self.moves, index + 1), sentinel_address(index).port);
+        self.addresses.insert(index, address);
+    }
+}
+
+impl JoinEvent {
+    pub fn receiver(&self) -> usize {
+        let (JoinEvent::Request { to, .. } | JoinEvent::Reply { to, .. }) = self;
+        *to
+    }
+}
+
+impl World {
+    /// Like a rolling restart, it waits until the previous sentinel answers clients, unless bit 2 is set.
+    pub(super) fn wipe(&mut self, index: usize, options: i64, down_us: u64) {
+        let waits = options & 2 == 0 && !self.joining.recovering.is_empty();
+        if waits || !self.sentinels.get(index).is_some_and(|host| host.enrolled) {
+            return;
+        }
+        self.note(format!("s{} loses its directory", index + 1));
+        let run_id = adapter::run_id(index, self.sentinels[index].life);
+        let mut cores = self.sentinels.iter().filter_map(|host| host.core.as_ref());
+        if cores.any(|core| core.ledger().voters.values().any(|voter| voter.run_id == run_id)) {
+            self.joining.lingering.push(run_id);
+        }
+        self.replace_process(index, down_us);
+        self.sentinels[index].disk.stored = Default::default();
+        self.checkers.forget_votes(index);
+        *self.joining.directories.entry(index).or_default() += 1;
+        self.joining.recovering.insert(index);
+        if options & 1 == 1 {
+            self.joining.relocate(index);
+        }
+    }
+
+    pub(super) fn relocate_sentinels(&mut self, down_us: u64) {
+        self.note("all sentinels move".to_owned());
+        for index in 0..self.sentinels.len() {
+            self.joining.relocate(index);
+            if self.sentinels[index].enrolled {
+                self.replace_process(index, down_us);
+            }
+        }
+    }
+
+    /// The links close however soon the next process starts.
+    fn replace_process(&mut self, index: usize, down_us: u64) {
+        self.kill_sentinel(index);
+        for at in (0..self.sentinels.len()).filter(|at| *at != index) {
+            let life = self.sentinels[at].life;
+            self.schedule(self.now_us, Event::PeerClosed { at, peer: index, life });
+        }
+        self.restart_later(index, down_us);
+    }
+
+    /// Starts a spare. With `promote_after_us`, an operator then gives it a vote.
+    pub(super) fn start_non_voter(&mut self, promote_after_us: Option<u64>) {
+        let Some(index) = self.sentinels.iter().position(|host| !host.enrolled) else { return };
+        self.sentinels[index].enrolled = true;
+        self.start_sentinel(index);
+        if let Some(after_us) = promote_after_us {
+            let add = PeerCommand::Add { id: index as u64 + 1, address: self.joining.address(index) };
+            self.schedule(
+                self.now_us + after_us,
+                Event::Operator { via: 0, command: Box::new(Command::Peer(add)) },
+            );
+        }
+    }
+
+    pub(super) fn send_join_requests(&mut self, from: usize) {
+        if self.joining.recovering.contains(&from) && self.answer(from).is_some() {
+            self.joining.recovering.remove(&from);
+        }
+        let (now, life) = (self.sentinel_now(from), self.sentinels[from].life);
+        let Some(core) = &mut self.sentinels[from].core else { return };
+        for (address, request) in core.join_requests(now.mono) {
+            let answers = |to: &usize| {
+                self.joining.address(*to) == address
+                    && self.sentinels[*to].core.is_some()
+                    && self.network.reachable(from, *to)
+                    && self.network.reachable(*to, from)
+            };
+            match (0..self.sentinels.len()).find(answers) {
+                Some(to) => {
+                    self.send(PEERS, from, to, Event::Join(JoinEvent::Request { from, life, to, request }))
+                }
+                None => {
+                    let failed = JoinEvent::Reply { to: from, life, address, reply: None };
+                    self.schedule(self.now_us + MS, Event::Join(failed));
+                }
+            }
+        }
+    }
+
+    pub(super) fn on_join(&mut self, event: JoinEvent) {
+        let now = self.sentinel_now(event.receiver());
+        match event {
+            JoinEvent::Request { from, life, to, request } => {
+                let is_open = self.sentinels[from].life == life;
+                let Some(core) = self.sentinels[to].core.as_mut().filter(|_| is_open) else { return };
+                let mut actions = Vec::new();
+                let reply = Some(core.answer_join(now, &request, &mut actions));
+                let address = self.joining.address(to);
+                self.send(PEERS, to, from, Event::Join(JoinEvent::Reply { to: from, life, address, reply }));
+                self.carry_out(to, actions);
+                self.rearm(to);
+            }
+            JoinEvent::Reply { to, life, address, reply } => {
+                let host = &mut self.sentinels[to];
+                if let Some(core) = host.core.as_mut().filter(|_| host.life == life) {
+                    core.join_replied(now.mono, address, reply);
+                }
+            }
+        }
+    }
+
+    /// What `at` says to `peer` in the handshake.
+    pub(super) fn link_refusal(&self, at: usize, peer: usize) -> Option<LinkRefusal> {
+        let (here, there) = (self.sentinels[at].core.as_ref()?, self.sentinels[peer].core.as_ref()?);
+        let has_fleet = !there.ledger().cluster_id.is_empty();
+        here.bindings().check(peer as u64 + 1, &self.joining.uuid(peer), has_fleet, LOG_VERSION).err()
+    }
+
+    /// One of the two knows where the other is now, and neither refuses the other's directory.
+    pub(super) fn can_link(&mut self, a: usize, b: usize) -> bool {
+        let dials = |from: usize, to: usize| {
+            self.sentinels[from].core.as_ref().is_some_and(|core| {
+                let known = core.reach().remove(&(to as u64 + 1)).unwrap_or_default();
+                known.iter().chain(&core.config().join).any(|at| *at == self.joining.address(to))
+            })
+        };
+        let is_dialled = dials(a, b) || dials(b, a);
+        let refusals = [self.link_refusal(a, b), self.link_refusal(b, a)];
+        if is_dialled && refusals.contains(&Some(LinkRefusal::WrongDirectory)) {
+            self.checkers.fail(format!("s{} or s{} is refused for good", a + 1, b + 1));
+        }
+        is_dialled && refusals == [None, None]
+    }
+
+    /// At rest every sentinel answers clients, is listed at its address, and the founders vote.
+    pub(super) fn all_joined(&self, leader: usize) -> Result<(), String> {
+        let membership = adapter::membership(&self.sentinels[leader]).ok_or("nobody leads")?;
+        let expected = |at: &usize| self.sentinels[*at].enrolled && !self.abandoned.contains(at);
+        for index in (0..self.sentinels.len()).filter(expected) {
+            let listed = membership.members.get(&(index as u64 + 1)).is_some_and(|member| {
+                let is_founder = index < self.plan.sentinels;
+                member.address == self.joining.address(index) && !(is_founder && member.learner)
+            });
+            if !listed || self.answer(index).is_none() {
+                return Err(format!("s{} has not joined: {membership:?}", index + 1));
+            }
+        }
+        Ok(())
+    }
+}
