@@ -34,17 +34,19 @@ fn draw(plan: &Plan) -> Vec<Fault> {
 /// More seeds: `VEDETTE_MEMBERSHIP_SEEDS=<count>`.
 #[test]
 fn promises_hold_while_sentinels_lose_directories_join_and_move() {
-    let seeds = std::env::var("VEDETTE_MEMBERSHIP_SEEDS").map_or(12, |count| count.parse().unwrap());
-    let mut rejoined = 0;
+    let seeds = std::env::var("VEDETTE_MEMBERSHIP_SEEDS").map_or(20, |count| count.parse().unwrap());
+    let (mut rejoined, mut failures) = (0, Vec::new());
     for seed in 1..=seeds {
         let plan = Plan { spares: 2, core: false, chaos_ms: 15_000, ..Plan::from_seed(seed) };
         let faults = draw(&plan);
         let outcome = run_to_its_end(&plan, faults.clone());
-        assert!(outcome.failure.is_none(), "{}\n{}", report(&plan, &outcome), write(&plan, &faults));
-        let mistaken = outcome.trace.iter().find(|(_, line)| line.contains("another fleet"));
-        assert_eq!(mistaken, None, "{}", write(&plan, &faults));
-        rejoined += outcome.trace.iter().filter(|(_, line)| line.contains("+sentinel-voter")).count() as u64;
+        let count = |text: &str| outcome.trace.iter().filter(|(_, line)| line.contains(text)).count() as u64;
+        rejoined += count("+sentinel-voter");
+        if outcome.failure.is_some() || count("another fleet") > 0 {
+            failures.push(format!("{}\n{}", report(&plan, &outcome), write(&plan, &faults)));
+        }
     }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
     assert!(rejoined > seeds, "only {rejoined} sentinels got their vote back");
 }
 

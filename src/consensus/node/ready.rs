@@ -10,7 +10,7 @@
 //! acknowledgements are held here, its entries do not count for this node, and they are not applied.
 //!
 //! A commit index alone is no reason to write: it travels with the next durable commit, and a
-//! restarted node learns the rest from its leader.
+//! restarted node learns the rest from its leader. Membership changes are the exception.
 
 use super::Consensus;
 use crate::consensus::members::{self, Members};
@@ -128,11 +128,23 @@ impl Consensus {
             let Entry { index, term, .. } = entry;
             let data = match entry.get_entry_type() {
                 EntryType::EntryNormal => entry.data.to_vec(),
-                _ => self.apply_change(index, &entry.context),
+                _ => {
+                    self.persist_commit(index, actions);
+                    self.apply_change(index, &entry.context)
+                }
             };
             if !data.is_empty() {
                 actions.push(Action::Apply { index, term, data });
             }
+        }
+    }
+
+    /// A membership change takes effect when it is applied, so a restart must apply it again without a leader. Otherwise
+    /// a promoted learner would come back without its vote, which the next election may need.
+    fn persist_commit(&mut self, index: u64, actions: &mut Vec<Action>) {
+        if self.stored.commit < index {
+            let hard_state = Some(HardState { commit: index, ..self.stored });
+            self.commit(Persist { hard_state, ..Persist::default() }, actions);
         }
     }
 
