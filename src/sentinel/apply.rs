@@ -138,6 +138,8 @@ impl Sentinel {
     }
 
     fn restore(&mut self, now: Now, state: &[u8], replayed: bool, actions: &mut Vec<Action>) {
+        // The first snapshot holds the fleet's history. A client must not take an old `+switch-master` in it for news.
+        let replayed = replayed || self.ledger.applied == 0;
         match Ledger::decode(state) {
             Err(error) => return self.end(error.to_string(), false, actions),
             Ok(ledger) => self.ledger = ledger,

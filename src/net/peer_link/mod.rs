@@ -116,7 +116,7 @@ refusals! {
     WrongId = 6 "another node id than expected answers at this address; correct `id` or `peers`";
     SameId = 7 "both sentinels are configured with the same id; every sentinel needs its own";
     UnknownPeer = 8 "the fleet does not know this node id; add it with: vedette peer add ID HOST:PORT --sentinel ANY-MEMBER";
-    LostLog = 9 "the node id is known to the fleet under another data directory: its log was lost or replaced, so it must not vote from this directory";
+    LostLog = 9 "the node id is known to the fleet under another data directory: its log was lost or replaced";
     Duplicate = 10 "another living process with the same node id is connected; stop one of the two";
     Malformed = 11 "what was sent is no peer handshake";
     Removed = 12 "the sentinel was removed from the fleet, and its id is never used again";
