@@ -263,6 +263,7 @@ impl Sentinel {
     ) -> Option<Decision> {
         let known = self.ledger.voters.get(&node);
         let same = known.is_some_and(|v| v.run_id == run_id && v.address.as_ref() == Some(address));
+        let same = same && self.ledger.membership.address(node).is_none_or(|listed| listed == address);
         (!same && !uuid.is_empty()).then(|| Decision::Sentinel {
             node,
             uuid: uuid.to_owned(),

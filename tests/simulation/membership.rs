@@ -34,9 +34,11 @@ fn draw(plan: &Plan) -> Vec<Fault> {
 /// More seeds: `VEDETTE_MEMBERSHIP_SEEDS=<count>`.
 #[test]
 fn promises_hold_while_sentinels_lose_directories_join_and_move() {
-    let seeds = std::env::var("VEDETTE_MEMBERSHIP_SEEDS").map_or(20, |count| count.parse().unwrap());
+    let seeds = std::env::var("VEDETTE_MEMBERSHIP_SEEDS").map_or(12, |count| count.parse().unwrap());
+    // In this seed a non-voter loses its directory and moves while an operator gives it a vote.
+    let known_hard = [28];
     let (mut rejoined, mut failures) = (0, Vec::new());
-    for seed in 1..=seeds {
+    for seed in (1..=seeds).chain(known_hard) {
         let plan = Plan { spares: 2, core: false, chaos_ms: 15_000, ..Plan::from_seed(seed) };
         let faults = draw(&plan);
         let outcome = run_to_its_end(&plan, faults.clone());

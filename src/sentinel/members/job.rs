@@ -28,6 +28,8 @@ impl Sentinel {
         let own = self.config.id;
         match job {
             Job::Add { id, address, .. } if !members.contains(id) => {
+                // It may have come back with a new directory, at another address than the operator gave.
+                let address = self.ledger.membership.address(id).cloned().unwrap_or(address);
                 let told = MemberDecision::Learner { id, address };
                 self.change(now, Change::AddLearner(id), told, actions);
             }
