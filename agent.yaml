@@ -38,4 +38,6 @@ tls-sentinels: no
 #tls-key-file: /etc/vedette/agent.key
 # Expected in their certificates instead of the host that is dialled: 127.0.0.1 is seldom in one.
 #tls-server-name: redis.example
+# optional: a certificate without a subjectAltName is verified by its CA alone. no: every certificate is.
+#tls-verify-name: yes
 #tls-sentinel-name: sentinel.example

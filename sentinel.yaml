@@ -25,6 +25,9 @@ tls-port: 0
 #tls-ca-cert-file: /etc/vedette/ca.crt
 # yes: clients and peers must show a certificate of that CA; optional: judged if shown; no: not asked.
 tls-auth-clients: yes
+# Whether the certificate of a data server or a peer must name it. optional: only one that has a
+# subjectAltName must. no: the CA alone decides, as in Redis.
+tls-verify-name: yes
 # yes: peers are dialled by TLS and not let in without it (`peers` then names TLS ports). They prove
 # the cluster secret inside all the same.
 tls-peers: no

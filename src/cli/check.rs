@@ -28,7 +28,8 @@ pub(super) fn run(file: &Path) -> Result<(), Failure> {
         Ok(config) => {
             surroundings(&config, &text, &shown.to_string())?;
             let mut said: String = validate::warnings(&config)
-                .iter()
+                .into_iter()
+                .chain(super::check_certificates::notes(&config))
                 .map(|warning| format!("{shown}: note: {warning}\n"))
                 .collect();
             said.push_str(&format!(

@@ -6,6 +6,7 @@
 //! that the fleet does not know); `vedette lock` ends as its command did.
 
 mod check;
+mod check_certificates;
 mod check_files;
 mod client;
 mod daemons;

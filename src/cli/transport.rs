@@ -1,6 +1,7 @@
 //! The bytes below an operator's connection: plain, or TLS with the flags that redis-cli has.
 
 use super::Failure;
+use crate::config::tls::VerifyName;
 use crate::config::tls_rules::TlsRules;
 use crate::daemon::tls_files;
 use crate::model::{Address, TlsFault};
@@ -27,6 +28,9 @@ pub(super) struct TlsOptions {
     /// The name to expect in the sentinel's certificate, instead of the host that is dialled
     #[arg(long, global = true, value_name = "NAME", requires = "tls")]
     sni: Option<String>,
+    /// Whether that certificate must name the sentinel: yes, optional (only if it has a subjectAltName) or no [default: yes]
+    #[arg(long, global = true, env = "VEDETTE_TLS_VERIFY_NAME", value_name = "MODE", value_parser = VerifyName::parse)]
+    tls_verify_name: Option<VerifyName>,
 }
 
 pub(super) enum Transport {
@@ -52,7 +56,8 @@ impl TlsOptions {
             _ => None,
         };
         let pems = ClientPems { ca: read("--cacert", ca)?, identity, rules: TlsRules::default() };
-        Connector::new(&pems, self.sni.clone()).map_err(|error| Failure::usage(format!("TLS: {error}")))
+        Connector::verifying(&pems, self.sni.clone(), self.tls_verify_name.unwrap_or_default())
+            .map_err(|error| Failure::usage(format!("TLS: {error}")))
     }
 
     /// The connection as these options want it.
@@ -85,6 +90,9 @@ pub(super) fn failure(to: &Address, fault: TlsFault) -> Failure {
         TlsFault::UnknownCa => "its certificate is not signed by the CA of --cacert",
         TlsFault::WrongName => {
             "its certificate is for another name; say which with --sni NAME, or use the name it has"
+        }
+        TlsFault::NoAltName => {
+            "its certificate has no subjectAltName; add --tls-verify-name optional to accept it by its CA as redis-cli does, or give its common name with --sni NAME"
         }
         TlsFault::WantsCertificate => "it wants a client certificate: give --cert FILE and --key FILE",
         TlsFault::OursRefused => "it does not accept the certificate of --cert",

@@ -42,6 +42,9 @@ pub struct AgentConfig {
     /// Expected in the certificates instead of the host that is dialled.
     #[serde(default)]
     pub tls_server_name: Option<String>,
+    /// For the server and the sentinels.
+    #[serde(default)]
+    pub tls_verify_name: super::tls::VerifyName,
     #[serde(default)]
     pub tls_sentinel_name: Option<String>,
     /// Commands that were renamed on the server, and what they are called there.

@@ -10,7 +10,7 @@ use super::drills::DrillConfig;
 use super::hooks::HooksConfig;
 use super::http_users::{HttpUser, HttpView};
 use super::policy::Policy;
-use super::tls::AuthClients;
+use super::tls::{AuthClients, VerifyName};
 use super::validate::validate;
 pub use super::webhook::WebhookConfig;
 use super::yes_no;
@@ -40,6 +40,9 @@ pub struct SentinelConfig {
     pub tls_ca_cert_file: Option<PathBuf>,
     #[serde(default)]
     pub tls_auth_clients: AuthClients,
+    /// For data servers and peers.
+    #[serde(default)]
+    pub tls_verify_name: VerifyName,
     /// Peers talk by TLS, and by nothing else.
     #[serde(default, with = "yes_no")]
     pub tls_peers: bool,

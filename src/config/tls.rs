@@ -36,6 +36,49 @@ impl AuthClients {
     }
 }
 
+/// `tls-verify-name`: whether a server's certificate must name the server. Its CA is verified in any case.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum VerifyName {
+    #[default]
+    #[serde(alias = "true")]
+    Yes,
+    /// Only a certificate that has a subjectAltName must.
+    Optional,
+    /// As in Redis.
+    #[serde(alias = "false")]
+    No,
+}
+
+impl VerifyName {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            VerifyName::Yes => "yes",
+            VerifyName::Optional => "optional",
+            VerifyName::No => "no",
+        }
+    }
+
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        let all = [VerifyName::Yes, VerifyName::Optional, VerifyName::No];
+        let found = all.into_iter().find(|mode| mode.name().eq_ignore_ascii_case(text));
+        found.ok_or_else(|| "expected yes, optional or no".to_owned())
+    }
+
+    /// What is accepted that the default refuses.
+    pub(crate) fn warning(self) -> Option<String> {
+        let accepted = match self {
+            VerifyName::Yes => return None,
+            VerifyName::Optional => "a certificate without a subjectAltName",
+            VerifyName::No => "every certificate",
+        };
+        Some(format!(
+            "tls-verify-name is {}: {accepted} is verified by its CA alone, as in Redis; yes also requires the server's name",
+            self.name()
+        ))
+    }
+}
+
 /// A side that takes connections.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ServerFiles {

@@ -44,6 +44,7 @@ pub fn warnings(config: &SentinelConfig) -> Vec<String> {
     if config.aclfile.is_some() && !config.users.is_empty() {
         warnings.push("users: not used, because `aclfile` is set; keep users in one place".to_owned());
     }
+    warnings.extend(config.tls_verify_name.warning());
     let voters = config.peers.len();
     if config.joins() || config.founds() {
         // The fleet that it joins, or founds, is not described here.

@@ -41,7 +41,10 @@ pub fn run(config: AgentConfig, logger: Logger) -> Result<(), Fatal> {
         command: None,
     });
     let dialling = |files: Option<ClientFiles>| {
-        files.map(|files| Dialling::start(files, &logger)).transpose().map_err(Fatal)
+        files
+            .map(|files| Dialling::verifying(files, config.tls_verify_name, &logger))
+            .transpose()
+            .map_err(Fatal)
     };
     let to_server = dialling(config.tls_to_server())?;
     let to_sentinels = dialling(config.tls_to_sentinels())?;

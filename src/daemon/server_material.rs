@@ -40,7 +40,8 @@ impl Tls {
     fn read(config: &ServerConfig, logger: &Logger) -> Result<Self, String> {
         let serving = config.tls_server()?;
         let serving = serving.map(|files| Serving::start(files, config.tls_auth_clients, None, logger));
-        let dialling = config.tls_dialling()?.map(|files| Dialling::start(files, logger));
+        let dialling =
+            config.tls_dialling()?.map(|files| Dialling::verifying(files, config.tls.verify_name, logger));
         Ok(Tls {
             serving: serving.transpose()?,
             dialling: dialling.transpose()?,

@@ -1,7 +1,7 @@
 //! Certificates, keys and CAs from their files to what `net::tls` serves and dials with, again when
 //! they change. Has never heard of ports.
 
-use crate::config::tls::{AuthClients, ClientFiles, ServerFiles};
+use crate::config::tls::{AuthClients, ClientFiles, ServerFiles, VerifyName};
 use crate::net::tls::{Acceptor, ClientAuth, ClientPems, Connector, ServerPems, dates};
 use slog::{Logger, error, info, warn};
 use std::io::Read;
@@ -131,8 +131,13 @@ pub struct Dialling {
 
 impl Dialling {
     pub fn start(files: ClientFiles, logger: &Logger) -> Result<Self, String> {
+        Self::verifying(files, VerifyName::Yes, logger)
+    }
+
+    /// The same, with the setting `tls-verify-name`.
+    pub(crate) fn verifying(files: ClientFiles, verify: VerifyName, logger: &Logger) -> Result<Self, String> {
         let current = client_pems(&files)?;
-        let connector = Connector::new(&current, files.server_name.clone())
+        let connector = Connector::verifying(&current, files.server_name.clone(), verify)
             .map_err(|error| named(files.identity.as_ref().map_or(&files.ca, |(own, _)| own), &error))?;
         if let (Some((path, key)), Some((pem, _))) = (&files.identity, &current.identity) {
             warn_of_mode(key, logger);

@@ -23,6 +23,10 @@ pub enum TlsFault {
     NotTls,
     /// They closed or garbled the handshake.
     Broken,
+    /// Their certificate has no subjectAltName, and no setting says how to verify it then.
+    NoAltName,
+    /// Their certificate is X.509 version 1, and its issuer is an intermediate CA or has name constraints.
+    Version1,
 }
 
 impl TlsFault {
@@ -38,6 +42,8 @@ impl TlsFault {
             TlsFault::NothingInCommon => "nothing-in-common",
             TlsFault::NotTls => "not-tls",
             TlsFault::Broken => "broken",
+            TlsFault::NoAltName => "no-alt-name",
+            TlsFault::Version1 => "version-1",
         }
     }
 
@@ -65,6 +71,12 @@ impl TlsFault {
             }
             TlsFault::Broken => {
                 "it ended the TLS handshake without a word; does it speak TLS, and does it want a client certificate?"
+            }
+            TlsFault::NoAltName => {
+                "its certificate has no subjectAltName; set tls-verify-name to optional to accept it by its CA as Redis does, or tls-server-name (tls-peer-name for sentinels) to its common name, or reissue it: openssl req -new -key server.key -subj /CN=NAME -addext subjectAltName=IP:ADDRESS | openssl x509 -req -CA ca.crt -CAkey ca.key -days 365 -copy_extensions copy -out server.crt"
+            }
+            TlsFault::Version1 => {
+                "its certificate is X.509 version 1, which is accepted only directly from a CA in tls-ca-cert-file that has no name constraints; add its issuer to that file, or reissue it: openssl req -new -key server.key -subj /CN=NAME -addext subjectAltName=IP:ADDRESS | openssl x509 -req -CA ca.crt -CAkey ca.key -days 365 -copy_extensions copy -out server.crt"
             }
         }
     }
@@ -95,3 +107,5 @@ impl std::fmt::Display for TlsFault {
         f.write_str(self.sentence())
     }
 }
+
+impl std::error::Error for TlsFault {}

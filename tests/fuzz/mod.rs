@@ -5,6 +5,7 @@
 //! target adds. `VEDETTE_FUZZ_SECONDS=600 cargo test --test tests fuzz::` looks longer, at each target.
 
 pub mod bench;
+mod certificates;
 mod mutate;
 pub mod peak;
 mod supervision;

@@ -1,6 +1,7 @@
 //! What is fuzzed, and what each reader promises.
 
 use super::bench::{Bench, now};
+use super::certificates::certificate;
 use super::{Target, Verdict, corpus};
 use crc_fast::CrcAlgorithm;
 use vedette::config::sentinel_conf::{self, Fleet};
@@ -437,6 +438,7 @@ targets! {
     append_only_files: log, 60, 32;
     versioned_records: versioned, 300, 8;
     join_messages: join_message, 500, 4;
+    certificates: certificate, 1500, 4;
     manifests: manifest, 1500, 4;
     hostile_masters: master, 60, 32;
     hostile_replicas: replica, 60, 32;

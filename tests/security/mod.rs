@@ -13,6 +13,7 @@ mod server_secrets;
 mod slow_handshake;
 mod tls_agent;
 mod tls_fleet;
+mod tls_openssl;
 mod tls_peers;
 mod tls_server;
 mod tls_tools;

@@ -40,8 +40,15 @@ const LEFT_OUT: &[(&[&str], &str)] = &[
 /// `sentinel` directives of the whole process that are ours by the same name.
 const FLEET_KEYS: &[&str] =
     &["announce-ip", "announce-port", "resolve-hostnames", "announce-hostnames", "deny-scripts-reconfig"];
-const TLS_KEYS: &[&str] =
-    &["tls-port", "tls-cert-file", "tls-key-file", "tls-ca-cert-file", "tls-auth-clients", "tls-replication"];
+const TLS_KEYS: &[&str] = &[
+    "tls-port",
+    "tls-cert-file",
+    "tls-key-file",
+    "tls-ca-cert-file",
+    "tls-auth-clients",
+    "tls-replication",
+    "tls-verify-name",
+];
 /// `sentinel KEY group value`.
 const GROUP_KEYS: &[&str] = &[
     "down-after-milliseconds",

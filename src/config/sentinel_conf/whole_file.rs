@@ -81,6 +81,7 @@ impl Reading {
         let id = fleet.id.or_else(|| own.filter(|_| fleet.peers.len() == 1).map(|(id, _)| *id));
         let founds = fleet.bootstrap_expect.is_some();
         self.speak_tls(fleet, id, &port);
+        self.accept_certificates_of_redis();
         match id {
             Some(_) if !self.errors.is_empty() => Err(self.errors),
             None if founds && !self.errors.is_empty() => Err(self.errors),
@@ -91,6 +92,15 @@ impl Reading {
                 self.errors.push(ConfigError::key("", message));
                 Err(self.errors)
             }
+        }
+    }
+
+    /// Redis checks no names, so the certificates of a sentinel.conf often have none.
+    fn accept_certificates_of_redis(&mut self) {
+        let last = |key: &str| self.keys.iter().rev().find(|(known, _)| *known == key);
+        let dials = last("tls-replication").is_some_and(|(_, value)| value.eq_ignore_ascii_case("yes"));
+        if dials && last("tls-verify-name").is_none() {
+            self.keys.push(("tls-verify-name", "optional".to_owned()));
         }
     }
 

@@ -3,7 +3,7 @@
 use super::ServerConfig;
 use super::directives::{Directive, live, start};
 use super::values::{choice, maybe, number, yes_no, yes_no_text};
-use crate::config::tls::{AuthClients, ClientFiles, ServerFiles};
+use crate::config::tls::{AuthClients, ClientFiles, ServerFiles, VerifyName};
 use crate::config::tls_rules::{TlsRules, Versions, newest_suites, older_suites};
 use std::path::PathBuf;
 
@@ -16,6 +16,7 @@ pub struct TlsConfig {
     newest_suites: String,
     /// A directory of CAs in the place of one file.
     pub ca_dir: Option<PathBuf>,
+    pub(crate) verify_name: VerifyName,
 }
 
 macro_rules! file {
@@ -112,6 +113,11 @@ pub(super) const ROWS: &[Directive] = &[
         "tls-server-name",
         |c| c.tls_server_name.clone().unwrap_or_default(),
         |c, w| maybe(w).map(|v| c.tls_server_name = v),
+    ),
+    start(
+        "tls-verify-name",
+        |c| c.tls.verify_name.name().to_owned(),
+        |c, w| VerifyName::parse(&w.join(" ")).map(|v| c.tls.verify_name = v),
     ),
     live(
         "tls-protocols",

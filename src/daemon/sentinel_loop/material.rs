@@ -74,14 +74,16 @@ impl Material {
         let port = serve(config.tls_port != 0, None).map_err(Fatal::Failed)?;
         let page =
             serve(config.tls_http && config.http.is_some(), Some("http/1.1")).map_err(Fatal::Failed)?;
-        let peers = config.tls_to_peers().map(|files| Dialling::start(files, logger));
+        let peers =
+            config.tls_to_peers().map(|files| Dialling::verifying(files, config.tls_verify_name, logger));
         let mut groups = BTreeMap::new();
         // The empty name is no group's: it stands for those that no file describes.
         for name in config.masters.iter().map(|master| master.name.as_str()).chain([""]) {
             if let Some(files) = config.tls_to_group(name)
                 && !groups.contains_key(&files)
             {
-                let dialling = Dialling::start(files.clone(), logger).map_err(Fatal::Failed)?;
+                let dialling = Dialling::verifying(files.clone(), config.tls_verify_name, logger)
+                    .map_err(Fatal::Failed)?;
                 groups.insert(files, dialling);
             }
         }

@@ -1,7 +1,7 @@
-//! When a certificate ends: the one thing of it that people must be told before it is too late. Reads
-//! no more of the DER than is needed to get there.
+//! When a certificate ends: the one thing of it that people must be told before it is too late.
 
 use super::material::certificates;
+use super::x509::Certificate;
 
 /// The end of the certificate that ends first, in milliseconds since the Unix epoch; `None` when the
 /// text holds none that can be read.
@@ -9,48 +9,16 @@ pub fn first_end_ms(pem: &[u8]) -> Option<u64> {
     certificates(pem)?.iter().filter_map(|certificate| not_after_ms(certificate)).min()
 }
 
-const SEQUENCE: u8 = 0x30;
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
 
-/// Certificate > tbsCertificate > [version], serial, algorithm, issuer, validity > notBefore, notAfter.
 fn not_after_ms(der: &[u8]) -> Option<u64> {
-    let (tag, certificate, _) = element(der)?;
-    let (inner, tbs, _) = element(certificate)?;
-    if tag != SEQUENCE || inner != SEQUENCE {
-        return None;
-    }
-    let mut rest = tbs;
-    let (tag, _, after) = element(rest)?;
-    // The version is there for everything but version 1.
-    rest = if tag == 0xa0 { after } else { rest };
-    for _ in 0..3 {
-        rest = element(rest)?.2;
-    }
-    let (_, validity, _) = element(rest)?;
-    let (_, _, after) = element(validity)?;
-    let (tag, text, _) = element(after)?;
+    let [_, (tag, text)] = Certificate::parse(der)?.validity;
     moment(tag, text)
 }
 
-/// Tag, content, and what follows.
-fn element(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
-    let (&tag, rest) = der.split_first()?;
-    let (&first, rest) = rest.split_first()?;
-    let (length, rest) = match first {
-        0..=0x7f => (usize::from(first), rest),
-        0x81..=0x84 => {
-            let (bytes, rest) = rest.split_at_checked(usize::from(first & 0x7f))?;
-            (bytes.iter().fold(0, |length, byte| length << 8 | usize::from(*byte)), rest)
-        }
-        _ => return None,
-    };
-    let (content, after) = rest.split_at_checked(length)?;
-    Some((tag, content, after))
-}
-
 /// `YYMMDDHHMMSSZ` or `YYYYMMDDHHMMSSZ`.
-fn moment(tag: u8, text: &[u8]) -> Option<u64> {
+pub(super) fn moment(tag: u8, text: &[u8]) -> Option<u64> {
     let text = std::str::from_utf8(text).ok()?.strip_suffix('Z')?;
     let (year, rest) = match tag {
         UTC_TIME => {

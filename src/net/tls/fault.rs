@@ -1,8 +1,9 @@
 //! From what rustls and the socket say to a typed fault.
 
 use crate::model::TlsFault;
-use rustls::{AlertDescription, CertificateError, Error};
+use rustls::{AlertDescription, CertificateError, Error, OtherError};
 use std::io;
+use std::sync::Arc;
 
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
@@ -30,6 +31,11 @@ pub fn fault_of(error: &io::Error) -> Option<TlsFault> {
     (error.kind() == io::ErrorKind::InvalidData).then_some(TlsFault::Broken)
 }
 
+/// Carries a fault that rustls has no error for through a handshake.
+pub(super) fn as_error(fault: TlsFault) -> Error {
+    CertificateError::Other(OtherError(Arc::new(fault))).into()
+}
+
 fn fault(error: &Error) -> TlsFault {
     match error {
         Error::InvalidCertificate(certificate) => match certificate {
@@ -40,6 +46,9 @@ fn fault(error: &Error) -> TlsFault {
             CertificateError::UnknownIssuer | CertificateError::BadSignature => TlsFault::UnknownCa,
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
                 TlsFault::WrongName
+            }
+            CertificateError::Other(other) => {
+                other.0.downcast_ref().copied().unwrap_or(TlsFault::BadCertificate)
             }
             _ => TlsFault::BadCertificate,
         },

@@ -1,11 +1,14 @@
 //! Certificates, keys and roots from PEM text to what rustls works with. Every mistake is a sentence.
 
+use super::verify::{ClientVerifier, NameRule, ServerVerifier, Trust};
+use super::version_1::Version1;
+use super::x509::Certificate;
 use crate::config::tls_rules::{Suites, TlsRules, Versions};
-use rustls::client::WebPkiServerVerifier;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::WebPkiClientVerifier;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
 use std::sync::Arc;
 
@@ -114,13 +117,44 @@ fn roots(pem: &[u8]) -> Result<Arc<RootCertStore>, MaterialError> {
     Ok(Arc::new(store))
 }
 
+fn trust(ca: &[u8], rules: &TlsRules) -> Result<Trust, MaterialError> {
+    Ok(Trust { roots: roots(ca)?, algorithms: provider(rules).signature_verification_algorithms })
+}
+
+/// Our own certificate chain with its key.
+fn identity(
+    certificate: &[u8],
+    private: &[u8],
+    rules: &TlsRules,
+) -> Result<Arc<SingleCertAndKey>, MaterialError> {
+    let chain = certificates(certificate).ok_or(MaterialError::NoCertificate)?;
+    let (private, provider) = (key(private)?, provider(rules));
+    let certified = match chain.first().and_then(|first| Version1::parse(first)) {
+        None => CertifiedKey::from_der(chain, private, &provider).map_err(mismatch_or)?,
+        Some(old) => {
+            let signer = provider.key_provider.load_private_key(private).map_err(unusable)?;
+            if signer.public_key().is_some_and(|public| public.as_ref() != old.key_info()) {
+                return Err(MaterialError::Mismatch);
+            }
+            CertifiedKey::new(chain, signer)
+        }
+    };
+    Ok(Arc::new(certified.into()))
+}
+
+/// The common name of the first certificate in a PEM text, if that has no subjectAltName. Empty if it has neither.
+pub fn common_name_only(pem: &[u8]) -> Option<String> {
+    let chain = certificates(pem)?;
+    let certificate = Certificate::parse(chain.first()?).filter(|first| !first.has_alt_name)?;
+    Some(certificate.common_name().unwrap_or_default().to_owned())
+}
+
 pub(super) fn server_name(text: &str) -> Result<ServerName<'static>, MaterialError> {
     ServerName::try_from(text.to_owned()).map_err(|_| MaterialError::Name(text.to_owned()))
 }
 
 pub(super) fn server(pems: &ServerPems) -> Result<Arc<ServerConfig>, MaterialError> {
-    let chain = certificates(&pems.certificate).ok_or(MaterialError::NoCertificate)?;
-    let key = key(&pems.key)?;
+    let own = identity(&pems.certificate, &pems.key, &pems.rules)?;
     let builder = ServerConfig::builder_with_provider(provider(&pems.rules))
         .with_protocol_versions(&versions(&pems.rules))
         .map_err(unusable)?;
@@ -128,31 +162,34 @@ pub(super) fn server(pems: &ServerPems) -> Result<Arc<ServerConfig>, MaterialErr
         (ClientAuth::Off, _) => builder.with_no_client_auth(),
         (_, None) => return Err(MaterialError::ClientsWithoutCa),
         (clients, Some(ca)) => {
-            let verifier = WebPkiClientVerifier::builder_with_provider(roots(ca)?, provider(&pems.rules));
+            let trust = trust(ca, &pems.rules)?;
+            let verifier =
+                WebPkiClientVerifier::builder_with_provider(trust.roots.clone(), provider(&pems.rules));
             let verifier = match clients {
                 ClientAuth::Optional => verifier.allow_unauthenticated(),
                 _ => verifier,
             };
-            builder.with_client_cert_verifier(verifier.build().map_err(unusable)?)
+            let version_3 = verifier.build().map_err(unusable)?;
+            builder.with_client_cert_verifier(Arc::new(ClientVerifier { trust, version_3 }))
         }
     };
-    let mut config = builder.with_single_cert(chain, key).map_err(mismatch_or)?;
+    let mut config = builder.with_cert_resolver(own);
     config.ignore_client_order = pems.rules.server_chooses;
     config.alpn_protocols.extend(pems.alpn.map(|name| name.as_bytes().to_vec()));
     Ok(Arc::new(config))
 }
 
-pub(super) fn client(pems: &ClientPems) -> Result<Arc<ClientConfig>, MaterialError> {
-    let verifier = WebPkiServerVerifier::builder_with_provider(roots(&pems.ca)?, provider(&pems.rules));
+pub(super) fn client(pems: &ClientPems, names: NameRule) -> Result<Arc<ClientConfig>, MaterialError> {
+    let verifier = ServerVerifier { trust: trust(&pems.ca, &pems.rules)?, names };
     let builder = ClientConfig::builder_with_provider(provider(&pems.rules))
         .with_protocol_versions(&versions(&pems.rules))
         .map_err(unusable)?
-        .with_webpki_verifier(verifier.build().map_err(unusable)?);
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier));
     let config = match &pems.identity {
         None => builder.with_no_client_auth(),
         Some((certificate, private)) => {
-            let chain = certificates(certificate).ok_or(MaterialError::NoCertificate)?;
-            builder.with_client_auth_cert(chain, key(private)?).map_err(mismatch_or)?
+            builder.with_client_cert_resolver(identity(certificate, private, &pems.rules)?)
         }
     };
     Ok(Arc::new(config))

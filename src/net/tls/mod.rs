@@ -8,10 +8,14 @@
 pub mod dates;
 mod fault;
 mod material;
+mod verify;
+mod version_1;
+mod x509;
 
 pub use fault::{TlsError, fault_of};
-pub use material::{ClientAuth, ClientPems, MaterialError, ServerPems};
+pub use material::{ClientAuth, ClientPems, MaterialError, ServerPems, common_name_only};
 
+use crate::config::tls::VerifyName;
 use crate::net::stream::Stream;
 use parking_lot::RwLock;
 use rustls::pki_types::ServerName;
@@ -20,6 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+use verify::NameRule;
 
 /// Within this the handshake is done, or nothing.
 pub const HANDSHAKE: Duration = Duration::from_secs(5);
@@ -69,19 +74,30 @@ pub struct Connector {
     config: RwLock<Arc<ClientConfig>>,
     /// Expected in their certificates instead of the host that is dialled.
     server_name: Option<String>,
+    names: NameRule,
 }
 
 impl Connector {
     pub fn new(pems: &ClientPems, server_name: Option<String>) -> Result<Self, MaterialError> {
+        Self::verifying(pems, server_name, VerifyName::Yes)
+    }
+
+    /// The same, with the setting `tls-verify-name`.
+    pub(crate) fn verifying(
+        pems: &ClientPems,
+        server_name: Option<String>,
+        verify: VerifyName,
+    ) -> Result<Self, MaterialError> {
         if let Some(name) = &server_name {
             material::server_name(name)?;
         }
-        Ok(Connector { config: RwLock::new(material::client(pems)?), server_name })
+        let names = NameRule { verify, configured: server_name.is_some() };
+        Ok(Connector { config: RwLock::new(material::client(pems, names)?), server_name, names })
     }
 
     /// For connections from now on.
     pub fn replace(&self, pems: &ClientPems) -> Result<(), MaterialError> {
-        let config = material::client(pems)?;
+        let config = material::client(pems, self.names)?;
         *self.config.write() = config;
         Ok(())
     }
