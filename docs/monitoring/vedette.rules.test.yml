@@ -119,7 +119,7 @@ tests:
         eval_time: 3m
         exp_alerts:
           - exp_labels: { severity: critical }
-            exp_annotations: { summary: "no sentinel leads: there is no majority, and no failover can happen" }
+            exp_annotations: { summary: "no sentinel leads: there is no majority, and no failover can happen; if the majority is lost for good, use vedette recover" }
       - alertname: VedetteWebhookFailing
         eval_time: 20m
         exp_alerts:

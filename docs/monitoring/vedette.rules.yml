@@ -107,7 +107,7 @@ groups:
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "no sentinel leads: there is no majority, and no failover can happen"
+          summary: "no sentinel leads: there is no majority, and no failover can happen; if the majority is lost for good, use vedette recover"
       - alert: VedetteAbsent
         expr: absent(vedette_build_info)
         for: 2m

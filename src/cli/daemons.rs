@@ -113,7 +113,7 @@ pub(super) fn is_conf(file: &Path, text: &str) -> bool {
 }
 
 /// The configuration and what a sentinel.conf had that was left out; complaints name the file.
-fn read_sentinel(options: &SentinelStart) -> Result<(SentinelConfig, Vec<String>), Failure> {
+pub(super) fn read_sentinel(options: &SentinelStart) -> Result<(SentinelConfig, Vec<String>), Failure> {
     // One of them is there: the command line says so.
     let file = options.file.as_ref().or(options.config.as_ref()).cloned().unwrap_or_default();
     let shown = file.display();

@@ -20,6 +20,7 @@ mod lock;
 mod lock_child;
 mod peer;
 mod policy;
+mod recover;
 mod render;
 mod screen;
 mod server_secrets;
@@ -115,6 +116,10 @@ enum Command {
         #[command(subcommand)]
         action: peer::PeerAction,
     },
+    /// Rebuild the fleet from one stopped sentinel, after a majority of the sentinels is lost for good
+    ///
+    /// Give it the file and flags that this sentinel is started with. Groups, settings and incidents are kept.
+    Recover(recover::RecoverOptions),
     /// Show every group, its master and replicas, and the sentinels; status 1 when one is not well
     Status {
         #[command(flatten)]
@@ -268,6 +273,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Server { words } => daemons::server(&cli.process, &words),
         Command::Sentinel { options } => daemons::sentinel(&cli.process, &options),
         Command::Peer { action } => peer::run(&action),
+        Command::Recover(options) => recover::run(&options),
         Command::Status { to, json } => status::run(&to, json),
         Command::Watch { to } => watch::run(&to),
         Command::Failover(options) => failover::run(&options),

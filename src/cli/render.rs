@@ -1,6 +1,7 @@
 //! A status snapshot as text for people: the words and columns that `status`, `watch` and `up` share.
 
 use super::{events, policy};
+use crate::model::recovery::REMEDY;
 use crate::model::status::{GroupStatus, InstanceStatus, Status, Vouched};
 use comfy_table::{Table, presets};
 
@@ -24,7 +25,10 @@ pub(super) fn status(status: &Status) -> String {
             "This sentinel was removed from the fleet and knows nothing new: stop it, and ask another one.\n\n",
         );
     } else if !status.fresh {
-        text.push_str("This sentinel is out of touch with the majority: what it shows may be old.\n\n");
+        text.push_str(&format!(
+            "This sentinel is out of touch with the majority: what it shows may be old.\n\
+             Start the missing sentinels; {REMEDY}.\n\n"
+        ));
     }
     if let Some(lost) = status.lost_sentinels() {
         text.push_str(&format!("{lost}\n\n"));

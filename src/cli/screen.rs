@@ -120,7 +120,7 @@ fn draw_title(frame: &mut Frame, area: Rect, view: &View) {
     } else if let Some(status) = view.status.as_ref().filter(|status| !status.fresh) {
         let lost = status.lost_sentinels().map_or(String::new(), |lost| format!(": {lost}"));
         spans.push(Span::styled(
-            format!("  out of touch with the majority{lost}"),
+            format!("  out of touch with the majority{lost} (if it is lost for good: vedette recover)"),
             Style::new().fg(Color::Red),
         ));
     } else if let Some(lost) = view.status.as_ref().and_then(Status::lost_sentinels) {

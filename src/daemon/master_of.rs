@@ -1,6 +1,7 @@
 //! The question that every client asks a sentinel first: who is the master of a group.
 
 use crate::model::Address;
+use crate::model::recovery::REMEDY;
 use crate::net::client::Client;
 use std::time::Duration;
 
@@ -30,7 +31,7 @@ pub(super) async fn master_of(
         return Err(match knows(client, group, deadline).await {
             Some(false) => format!("it knows no group named '{group}'"),
             _ => format!(
-                "it names no master for '{group}': it is out of touch with the majority of sentinels, or there is none yet"
+                "it names no master for '{group}': it is out of touch with the majority of sentinels, or there is none yet; {REMEDY}"
             ),
         });
     };

@@ -18,9 +18,11 @@ mod housekeeping;
 mod identity;
 mod links;
 mod log_writer;
+mod majority_warning;
 mod material;
 mod process;
 mod publisher;
+pub(crate) mod recover;
 mod rejoin;
 mod requests;
 mod secrets;
@@ -154,6 +156,7 @@ struct Shell {
     members_version: u64,
     told_removed: bool,
     told_outgrown: bool,
+    majority_warning: majority_warning::MajorityWarning,
     limit_warnings: capacity::LimitWarnings,
     told_unreadable: Option<String>,
     told_unlike_file: bool,

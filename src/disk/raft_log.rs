@@ -15,11 +15,12 @@ use redb::{Database, DatabaseError, ReadableDatabase, ReadableTable, TableDefini
 use rustix::fs::{FlockOperation, flock};
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, chown};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
 const FILE: &str = "raft.redb";
+const BACKUP: &str = "raft.redb.before-recover";
 const UNFINISHED: &str = "raft.redb.new";
 /// Version of the tables and of the records in them. Every later format must keep it in `meta`.
 const FORMAT: u64 = 1;
@@ -304,16 +305,35 @@ impl RaftLog {
 
     /// The same for several changes, applied in order in one commit.
     pub(crate) fn append_all(&mut self, batch: &[Persist]) -> Result<(), AppendError> {
-        self.try_append(batch).map_err(|error| self.failed(&error))
+        self.try_append(batch, None).map_err(|error| self.failed(&error))
     }
 
-    fn try_append(&self, batch: &[Persist]) -> Result<(), Detail> {
+    /// Stores one change and binds the log to another cluster, in one commit.
+    pub(crate) fn replace(&mut self, persist: &Persist, cluster: &str) -> Result<(), AppendError> {
+        self.try_append(std::slice::from_ref(persist), Some(cluster)).map_err(|error| self.failed(&error))
+    }
+
+    /// Copies the log to a new file beside it. The copy keeps the log's owner, so that a sentinel can use it even if
+    /// root made it.
+    pub(crate) fn back_up(&self) -> io::Result<PathBuf> {
+        let dir = self.path.parent().unwrap_or(Path::new("."));
+        let (backup, owner) = (free_name(dir, BACKUP), std::fs::metadata(&self.path)?);
+        super::atomic_file::replace(&backup, &std::fs::read(&self.path)?)?;
+        // Only root may give a file away, and every other user owns both already.
+        let _ = chown(&backup, Some(owner.uid()), Some(owner.gid()));
+        Ok(backup)
+    }
+
+    fn try_append(&self, batch: &[Persist], cluster: Option<&str>) -> Result<(), Detail> {
         let mut write = self.database.begin_write()?;
         write.set_two_phase_commit(true);
         for persist in batch {
             let mut meta = write.open_table(META)?;
             let mut entries = write.open_table(ENTRIES)?;
             let mut bytes = Vec::new();
+            if let Some(cluster) = cluster {
+                meta.insert("cluster", cluster.as_bytes())?;
+            }
             if let Some(snapshot) = &persist.snapshot {
                 entries.retain_in(..=snapshot.index, |_, _| false)?;
                 codec::put_snapshot(&mut bytes, snapshot);

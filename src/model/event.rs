@@ -130,6 +130,7 @@ catalogue! {
     SyncQuorumRaised   "+sync-quorum-raised"            Warning "more replicas are in sync, so WAIT needs a higher count to survive a failover";
     ApplyError         "+replica-apply-error"           Warning "a replica cannot apply what its master sends: it acknowledges nothing until it has resynced";
     ApplyErrorEnd      "-replica-apply-error"           Notice  "the replica applies its master's stream again";
+    FleetRecovered     "+fleet-recovered"               Warning "the fleet was rebuilt from one sentinel with vedette recover";
 }
 
 impl EventKind {

@@ -10,6 +10,7 @@ pub mod info;
 pub mod policy;
 pub mod problem;
 pub(crate) mod problem_id;
+pub(crate) mod recovery;
 pub mod status;
 pub mod tls_fault;
 pub mod vouching;

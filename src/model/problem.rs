@@ -14,6 +14,7 @@ const ALARMS: &[EventKind] = &[
     EventKind::AbortReplicaTimeout,
     EventKind::DataLossRisk,
     EventKind::FailoverEndTimeout,
+    EventKind::FleetRecovered,
     EventKind::RebootEmpty,
     EventKind::SentinelDisk,
     EventKind::WebhookDropped,

@@ -23,6 +23,8 @@ use crate::model::status::{GroupStatus, InstanceStatus, Status};
 use serde_json::{Value, json};
 use std::net::IpAddr;
 
+const RECOVER: &str = "If that majority is lost for good, use `vedette recover`.";
+
 #[derive(Clone, Debug, PartialEq)]
 pub struct Answer {
     pub code: u16,
@@ -59,7 +61,7 @@ pub fn ready(status: &Status) -> Answer {
         (false, _) if status.removed => {
             (503, "This sentinel was removed from the fleet; stop it.".to_owned())
         }
-        (false, _) => (503, "Out of touch with the majority of the sentinels.".to_owned()),
+        (false, _) => (503, format!("Out of touch with the majority of the sentinels. {RECOVER}")),
         (true, None) => (503, "No leader is known.".to_owned()),
     };
     Answer::new(code, text).with("fresh", status.fresh).with("leader", status.raft_leader)
@@ -176,14 +178,16 @@ fn read<'a>(
     };
     let Some(group) = status.groups.iter().find(|group| group.name == question.group) else {
         let text = if status.fresh {
-            "No group of this name is watched."
+            "No group of this name is watched.".to_owned()
         } else {
-            "No group of this name is known, and this sentinel is out of touch with the majority."
+            format!(
+                "No group of this name is known, and this sentinel is out of touch with the majority. {RECOVER}"
+            )
         };
         return Err(Answer::new(if status.fresh { 404 } else { 503 }, text).with("certain", status.fresh));
     };
     if !status.fresh && group.mode != "available" {
-        let text = "Out of touch with the majority of the sentinels; ask another one.";
+        let text = format!("Out of touch with the majority of the sentinels; ask another one. {RECOVER}");
         return Err(stamp(Answer::new(503, text), status, group));
     }
     Ok((group, asked))

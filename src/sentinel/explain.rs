@@ -13,6 +13,7 @@ use super::successor::{self, Choice};
 use super::{loss::Loss, subjective};
 use crate::consensus::Role;
 use crate::model::explain::{Blocker, CandidateExplanation, Explanation};
+use crate::model::recovery::REMEDY;
 use crate::model::{Address, NodeId, vouching};
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeSet;
@@ -85,7 +86,8 @@ impl Sentinel {
             .collect();
         let usable = in_touch.len();
         if !self.is_fresh(now.mono) || !members.is_majority(&in_touch) {
-            let reason = format!("{usable} of {voters} sentinels are in touch, and a majority must agree");
+            let reason =
+                format!("{usable} of {voters} sentinels are in touch, and a majority must agree; {REMEDY}");
             block("majority", reason);
         }
         let quorum = group.settings.quorum.max(1);

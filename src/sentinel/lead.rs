@@ -350,7 +350,7 @@ impl Work<'_> {
 
     /// The order matters: facts first, then the open failover or the need for one, then upkeep.
     fn lead(&mut self, verdict: Verdict) {
-        if self.take_back() || self.raise_epochs() || self.find_master() {
+        if self.catch_up_after_recovery() || self.take_back() || self.raise_epochs() || self.find_master() {
             if self.hold.is_some() {
                 self.settle_hold(verdict);
             }

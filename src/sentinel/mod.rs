@@ -19,6 +19,7 @@
 //! | `founding` | how a fleet comes to be from sentinels that see each other |
 //! | `first_master`, `last_reign` | who is the master of a group that is new, or that no log remembers |
 //! | `members` | the fleet itself: sentinels added, replaced, removed |
+//! | `recovery` | a fleet rebuilt from one survivor, after its majority was lost |
 //! | `last_words` | what one that cannot write its log leaves behind |
 //! | `beat` | touch with the majority |
 //! | `latency` | measured round trips, from which timeouts are derived |
@@ -112,6 +113,7 @@ mod propose;
 mod prospect;
 mod rebooting;
 mod reconcile;
+pub mod recovery;
 mod refusals;
 pub mod registry;
 mod rejection;

@@ -13,8 +13,8 @@ use crate::model::NodeId;
 use crate::resp::{Protocol, Writer};
 use crate::stdx::time::Now;
 
-const NO_LEADER: &str =
-    "ERR no sentinel leads: a majority of the fleet cannot be reached; nothing was changed, try again";
+const NO_LEADER: &str = "ERR no sentinel leads: a majority of the fleet cannot be reached; nothing was changed, try again; \
+    if that majority is lost for good, use `vedette recover`";
 /// What a sentinel that is no member any more answers.
 pub const REMOVED: &str = "ERR this sentinel was removed from the fleet; ask another one, and stop this one";
 pub(super) const UNKNOWN_FATE: &str =

@@ -75,6 +75,9 @@ impl Work<'_> {
         if !self.group.bundled && promoted_at.is_some_and(|at| master.asked_at < at) {
             return More::Unknown;
         }
+        if self.holds_missed_writes(rogue) {
+            return More::Yes;
+        }
         // Of two that went on from the same history before this fleet was there, either may be the older one.
         let before = |id: &ReplId| self.group.ancestors.iter().any(|ancestor| ancestor.history == *id);
         let before_us = self.group.failovers == 0 && rogue.history2.as_ref().is_some_and(before);

@@ -15,6 +15,7 @@ mod mistakes;
 mod newest_copy;
 mod patience;
 mod rebuilt;
+mod recover;
 mod refusals;
 mod rejections;
 mod rejoin;

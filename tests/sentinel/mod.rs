@@ -167,6 +167,8 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
         }
         ["blind", "leader", port] => world.blind_leader(&address(port), true),
         ["see"] => world.blind_leader(&address("1"), false),
+        ["recover"] => world.recover(false),
+        ["recover", "stale"] => world.recover(true),
         ["copy", "disks"] => world.copy_disks(),
         ["restore", "disks"] => world.restore_disks(),
         ["disk", "of", "leader", "fails"] => world.fail_disk_of_leader(),

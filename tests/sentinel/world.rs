@@ -1,6 +1,8 @@
 //! Three sentinel cores and a few data servers wired in memory: no fault but those of the script,
 //! every message one millisecond, every seed fixed. What is worth telling goes to the transcript.
 
+mod recovery;
+
 use super::illness::Illness;
 use super::node::Node;
 use std::collections::{BTreeMap, BTreeSet};

@@ -19,8 +19,9 @@ impl Shell {
     pub(super) fn look_around(&mut self, now: Now) -> Result<(), Fatal> {
         let cluster = &self.core.ledger().cluster_id;
         if *cluster != self.cluster {
-            self.log.bind_cluster(cluster);
-            self.peers.set_cluster(cluster);
+            let name = self.core.ledger().cluster_name();
+            self.log.bind_cluster(&name);
+            self.peers.set_cluster(&name);
             self.alerts.named(cluster);
             self.cluster.clone_from(cluster);
         }
@@ -78,6 +79,8 @@ impl Shell {
         if self.core.is_fresh(now.mono) {
             self.limit_warnings.check(now.mono, self.core.ledger(), self.core.config(), &self.logger);
         }
+        let no_majority = !self.core.is_fresh(now.mono) && !self.core.is_removed() && !self.core.is_joining();
+        self.majority_warning.check(now.mono, no_majority, &self.logger);
         if self.small_due <= now.mono {
             self.small_due = now.mono + self.small_every;
             self.small_every = (self.small_every * 2).min(SMALL_EVERY_MAX);
@@ -114,6 +117,10 @@ fn summary(status: &Status) -> String {
         .collect();
     let groups = status.groups.len();
     let health = if sick.is_empty() { "all well".to_owned() } else { sick.join(", ") };
-    let touch = if status.fresh { "" } else { ", out of touch with the majority" };
+    let touch = if status.fresh {
+        ""
+    } else {
+        ", out of touch with the majority (if it is lost for good: vedette recover)"
+    };
     format!("{}{touch}; {groups} groups, {health}", status.raft_role)
 }

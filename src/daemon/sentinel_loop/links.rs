@@ -50,6 +50,10 @@ impl Shell {
                 }
                 self.input(now, Input::Removed)
             }
+            LinkEvent::Failed { whom, fatal: Some(refusal @ Refusal::Superseded), .. } => {
+                let (dir, remedy) = (self.core.config().dir.display(), super::recover::SUPERSEDED_REMEDY);
+                Err(Fatal::Unfit(format!("{dir}: {whom} refuses this sentinel: {refusal}. {remedy}")))
+            }
             LinkEvent::Failed { whom, fatal: Some(refusal), .. } => {
                 let dir = self.core.config().dir.display();
                 Err(Fatal::Forgotten(format!("{dir}: {whom} refuses this sentinel: {refusal}")))

@@ -101,7 +101,7 @@ pub(super) async fn start(
     }
     let cluster = core.ledger().cluster_id.clone();
     if !cluster.is_empty() {
-        log.bind_cluster(&cluster).map_err(Fatal::because)?;
+        log.bind_cluster(&core.ledger().cluster_name()).map_err(Fatal::because)?;
     }
 
     let (alerts, alert_progress) =
@@ -115,7 +115,7 @@ pub(super) async fn start(
     let (peer_sender, peer_events) = mpsc::channel(PEER_QUEUE);
     let links = peer_link::LinkSettings {
         identity: peer_link::PeerIdentity {
-            cluster: cluster.clone(),
+            cluster: core.ledger().cluster_name(),
             id: config.id,
             uuid: node.uuid,
             run_id: life,
@@ -130,6 +130,7 @@ pub(super) async fn start(
         statement: founding::statement(&core),
         check: voters.check(),
     };
+    super::recover::ask_if_superseded(&links, &peer_sender);
     let peers = PeerLinks::start(links, peer_sender);
     let (ask_sender, asks) = mpsc::channel(http::ASKS_MAX);
     let (status, status_reader) = watch::channel(Arc::new(Status::default()));
@@ -196,6 +197,7 @@ pub(super) async fn start(
         members_version: 0,
         told_removed: false,
         told_outgrown: false,
+        majority_warning: Default::default(),
         limit_warnings: LimitWarnings::new(descriptors),
         told_unreadable: None,
         told_unlike_file: false,

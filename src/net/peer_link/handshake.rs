@@ -225,7 +225,7 @@ impl Side<'_> {
             return Err(Refusal::WrongId);
         }
         if !ours.cluster.is_empty() && !peer.cluster.is_empty() && ours.cluster != peer.cluster {
-            return Err(Refusal::OtherCluster);
+            return Err(Refusal::of_other_cluster(&ours.cluster, peer));
         }
         (self.check)(peer)
     }

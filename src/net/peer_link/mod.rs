@@ -122,6 +122,7 @@ refusals! {
     Removed = 12 "the sentinel was removed from the fleet, and its id is never used again";
     NotFounded = 13 "the sentinel there waits until its fleet is founded";
     NotAdmitted = 14 "the node id has a new data directory, which the leader has not admitted yet";
+    Superseded = 15 "the fleet was rebuilt with `vedette recover`, and the sentinel still has a log from before";
 }
 
 impl Refusal {
@@ -132,7 +133,17 @@ impl Refusal {
     /// Whether the side that is refused must take part no more. Only what the whole fleet agrees on is: a
     /// sentinel of another cluster refuses everybody, and must not bring a healthy fleet down by doing so.
     pub fn is_fatal(self) -> bool {
-        matches!(self, Refusal::LostLog | Refusal::Removed)
+        matches!(self, Refusal::LostLog | Refusal::Removed | Refusal::Superseded)
+    }
+
+    /// For a peer with another cluster name than `ours`.
+    fn of_other_cluster(ours: &str, peer: &Hello) -> Self {
+        match crate::model::recovery::supersedes(ours, &peer.cluster) {
+            // The first release does not know the code, and also stops voting when it is told this.
+            true if peer.log_version < crate::sentinel::ledger::IDENTITY_LEVEL => Refusal::Removed,
+            true => Refusal::Superseded,
+            false => Refusal::OtherCluster,
+        }
     }
 }
 

@@ -136,7 +136,7 @@ async fn a_node_that_lost_its_log_is_told_so_whichever_side_dialled() {
     assert_eq!(error(one).fatal(), None);
     let two = error(two);
     assert_eq!(two.fatal(), Some(Refusal::LostLog));
-    assert!(two.to_string().contains("must not vote under this id again"), "{two}");
+    assert!(two.to_string().contains("its log was lost or replaced"), "{two}");
 }
 
 #[tokio::test]

@@ -129,7 +129,7 @@ fn verdict(status: &Status) -> Element {
         let lost = status.lost_sentinels().map_or(String::new(), |lost| format!("{lost} "));
         let text = format!(
             "{lost}What is shown below is the last that was agreed, and may have been overtaken. Start what is missing, \
-             or ask another sentinel."
+             or ask another sentinel. If the majority is lost for good, use `vedette recover`."
         );
         ("bad", "This sentinel is out of touch with the majority".to_owned(), text)
     } else if total == 0 {

@@ -13,8 +13,8 @@ use crate::resp::Writer;
 use std::borrow::Cow;
 
 /// redis-py tries the next sentinel after a LOADING error, but passes other errors on to the application.
-const NO_GROUPS_YET: &str =
-    "LOADING This sentinel has not received the list of masters from the majority, ask another one";
+const NO_GROUPS_YET: &str = "LOADING This sentinel has not received the list of masters from the majority, ask another one; \
+    if that majority is lost for good, use `vedette recover`";
 
 impl Call<'_, '_> {
     /// The named group, or the error is written.
@@ -30,7 +30,7 @@ impl Call<'_, '_> {
     pub(super) fn shown_group(&mut self) -> Option<usize> {
         let index = self.known_group()?;
         if withheld(self.facts, &self.facts.groups[index]) {
-            self.error("NOQUORUM This sentinel is out of touch with the majority, ask another one");
+            self.error(super::NO_MAJORITY);
             return None;
         }
         Some(index)
@@ -157,6 +157,7 @@ pub(super) fn ckquorum(call: &mut Call<'_, '_>) -> Outcome {
     }
     if no_majority {
         reasons.push("Not enough available Sentinels to reach the majority and authorize a failover");
+        reasons.push("If that majority is lost for good, use `vedette recover`");
     }
     call.error(&format!("NOQUORUM {usable} usable Sentinels. {}", reasons.join(". ")))
 }

@@ -33,6 +33,9 @@ pub use groups::write_address;
 use crate::resp::Writer;
 use crate::sentinel::command::Command;
 
+const NO_MAJORITY: &str = "NOQUORUM This sentinel is out of touch with the majority, ask another one; \
+    if that majority is lost for good, use `vedette recover`";
+
 /// What is asked about drills.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DrillQuery {

@@ -14,7 +14,7 @@ pub(super) const HELP: &[&str] = &[
 pub(super) fn vouch(call: &mut Call<'_, '_>) -> Outcome {
     let Some(index) = call.known_group() else { return Outcome::Replied };
     if !call.facts.fresh {
-        return call.error("NOQUORUM This sentinel is out of touch with the majority, ask another one");
+        return call.error(super::NO_MAJORITY);
     }
     let group = &call.facts.groups[index];
     let master = &group.master.address;

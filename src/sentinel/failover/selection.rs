@@ -73,7 +73,10 @@ impl Work<'_> {
         let last_resort = (all_there_is && holding.is_empty())
             .then(|| {
                 let mut own = conduct.frozen.clone();
-                own.retain(|address, copy| !self.is_foreign(address) && !self.took_foreign_data(copy));
+                let is_ours = |address: &Address| {
+                    !self.is_foreign(address) || (forced && self.may_be_last_copy(address))
+                };
+                own.retain(|address, copy| is_ours(address) && !self.took_foreign_data(copy));
                 successor::last_resort(self.group, &own)
             })
             .flatten();
@@ -181,6 +184,7 @@ impl Work<'_> {
             return self.abort(failover, conduct, AbortKind::ReplicaTimeout, reason);
         }
         let risk = risk.or_else(|| self.newer_copy(failover, conduct, chosen));
+        let risk = risk.or_else(|| self.risk_of_stale_sync_set());
         let holds = |frozen: &Frozen| frozen.holds(self.group);
         let equals = conduct
             .frozen

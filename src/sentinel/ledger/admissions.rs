@@ -68,7 +68,7 @@ impl Ledger {
             tell(scribe, EventKind::SentinelGone, id, &text);
         }
         self.unbind(id, true);
-        if was_voter || self.admissions.rejoining.contains(&id) {
+        if was_voter || self.admissions.rejoining.contains(&id) || self.lost_voters().any(|lost| lost == id) {
             self.admissions.rejoining.insert(id);
             tell(scribe, EventKind::SentinelJoining, id, &format!("{address} for {id}"));
         } else if !is_being_added {

@@ -56,7 +56,10 @@ impl Ledger {
                 self.raise_feature_level(*level);
                 scribe.level = self.feature_level();
             }
-            Decision::Member(decision) => self.decide_members(decision, scribe),
+            Decision::Member(decision) => {
+                self.decide_members(decision, scribe);
+                self.track_regrowth(scribe);
+            }
             Decision::Silence { node, silent_ms } => self.hear(*node, *silent_ms, scribe),
             Decision::Sentinel { node, uuid, run_id, address } => {
                 // Gone meanwhile: it is not brought back by what was proposed before.

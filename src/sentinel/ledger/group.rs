@@ -85,6 +85,9 @@ pub struct Group {
     /// What is known about the server behind each address. Default records are left out.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub servers: BTreeMap<Address, ServerRecord>,
+    /// Set by `vedette recover`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) recovered: Option<super::recovered::GroupRecovery>,
 }
 
 /// What one process of a stock server had from its operator, and has from the fleet.
@@ -332,6 +335,7 @@ impl Group {
             managed: BTreeMap::new(),
             id: None,
             servers: BTreeMap::new(),
+            recovered: None,
         }
     }
 

@@ -16,6 +16,7 @@ mod membership;
 mod plans;
 mod policy;
 mod problems;
+mod recovered;
 mod relocation;
 mod scribe;
 mod servers;
@@ -41,6 +42,7 @@ pub use incidents::{INCIDENTS_MAX, Incidents};
 pub(crate) use limits::groups_max;
 pub use membership::{Job, Member, MemberDecision, Membership};
 pub use policy::{FleetHeld, Handover, Held, Pause, Policy, Recovery};
+pub(crate) use recovered::Survivor;
 pub use servers::{Absence, ServerRecord};
 
 /// Recent events kept for those who connect late and for webhooks that lag.
@@ -98,6 +100,9 @@ pub struct Ledger {
     feature_level: Option<u16>,
     #[serde(default, skip_serializing_if = "admissions::Admissions::is_empty")]
     pub(crate) admissions: admissions::Admissions,
+    /// Set by `vedette recover`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    recovery: Option<recovered::FleetRecovery>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

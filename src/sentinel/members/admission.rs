@@ -161,7 +161,7 @@ impl Sentinel {
         let same_address = membership.members.keys().copied().find(has_address);
         let rejoining = self.ledger.admissions.rejoining.iter().copied();
         let is_vacant = |id: &NodeId| !reserved.contains_key(id) && !self.is_running(*id, now);
-        let vacant = membership.voters().chain(rejoining).find(is_vacant);
+        let vacant = membership.voters().chain(rejoining).chain(self.ledger.lost_voters()).find(is_vacant);
         let unused = membership.next_id().max(reserved.keys().last().map_or(0, |id| id + 1));
         if earlier.is_none() && reserved.len() >= MEMBERS_MAX {
             return JoinVerdict::Full;

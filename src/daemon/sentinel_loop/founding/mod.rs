@@ -95,6 +95,30 @@ pub(super) async fn found(
             Outcome::Stopped => return Ok(false),
         }
     };
+    take_voters(config, &kept)?;
+    // It may have moved since: then this file knows better than the founding.
+    let previous = config.own_peer().map(|own| own.address.host.clone());
+    let now = (search::current_host(config, previous).await, port(config));
+    if let Some(own) = config.peers.iter_mut().find(|peer| peer.id == config.id) {
+        own.address = Address::new(now.0.unwrap_or_else(|| own.address.host.clone()), now.1);
+    }
+    Ok(true)
+}
+
+/// Fills in `id` and `peers` of a `bootstrap-expect` sentinel from its directory, without waiting for anybody.
+pub(super) fn recall(config: &mut SentinelConfig) -> Result<(), Fatal> {
+    if !config.founds() {
+        return Ok(());
+    }
+    if let Some(id) = late::stored_id(&config.dir)? {
+        late::configure(config, id, None);
+    } else if let Some(kept) = file::read(&config.dir)?.filter(|kept| kept.founded) {
+        take_voters(config, &kept)?;
+    }
+    Ok(())
+}
+
+fn take_voters(config: &mut SentinelConfig, kept: &Kept) -> Result<(), Fatal> {
     let Some((id, voters)) = kept.voters() else {
         return Err(Fatal::Failed(format!(
             "{}: its founding does not name this sentinel",
@@ -103,13 +127,7 @@ pub(super) async fn found(
     };
     config.id = id;
     config.peers = voters.into_iter().map(|(id, address)| PeerConfig { id, address }).collect();
-    // It may have moved since: then this file knows better than the founding.
-    let previous = config.own_peer().map(|own| own.address.host.clone());
-    let now = (search::current_host(config, previous).await, port(config));
-    if let Some(own) = config.peers.iter_mut().find(|peer| peer.id == id) {
-        own.address = Address::new(now.0.unwrap_or_else(|| own.address.host.clone()), now.1);
-    }
-    Ok(true)
+    Ok(())
 }
 
 /// What a sentinel of a fleet that stands says to those who would found one.

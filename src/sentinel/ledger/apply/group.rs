@@ -295,6 +295,9 @@ impl Group {
     fn set(&mut self, options: &[(String, String)], scribe: &mut Scribe<'_>) {
         for (name, value) in options {
             if self.settings.set(name, value).is_ok() {
+                if name.eq_ignore_ascii_case("quorum") {
+                    self.keep_quorum();
+                }
                 let told = crate::sentinel::settings::told(name, value);
                 scribe.master(EventKind::Set, self, &self.master, &told);
             }

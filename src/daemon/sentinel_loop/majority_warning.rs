@@ -1,0 +1,29 @@
+//! The log line of a sentinel that stays without its majority: one per outage, and none for an ordinary election.
+
+use crate::model::recovery::REMEDY;
+use crate::stdx::time::{Duration, Instant};
+use slog::{Logger, warn};
+
+const WARN_AFTER: Duration = Duration::from_secs(3);
+
+#[derive(Default)]
+pub(super) struct MajorityWarning {
+    lost_since: Option<Instant>,
+    logged: bool,
+}
+
+impl MajorityWarning {
+    pub(super) fn check(&mut self, now: Instant, lost: bool, logger: &Logger) {
+        if !lost {
+            *self = MajorityWarning::default();
+            return;
+        }
+        let since = *self.lost_since.get_or_insert(now);
+        if now.since(since) >= WARN_AFTER && !std::mem::replace(&mut self.logged, true) {
+            warn!(
+                logger,
+                "no majority of the sentinels can be reached, so no failover can happen: start the missing ones; {REMEDY}"
+            );
+        }
+    }
+}

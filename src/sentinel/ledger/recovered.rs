@@ -1,0 +1,180 @@
+//! What `vedette recover` changes in the ledger, and what the ledger remembers of it.
+//!
+//! The lost majority may have committed entries that the survivor never received. So every counter that servers or
+//! receivers have seen jumps ahead: epochs, sync set versions and event ids. A group keeps its old epoch until the leader
+//! has compared it with its servers (`recovery::catch_up`), because a server with a higher epoch is how a missed
+//! failover shows.
+
+use super::scribe::{Scribe, detail};
+use super::{EVENTS_MAX, Group, IDENTITY_LEVEL, Ledger, Member, MemberDecision, Voter};
+use crate::model::event::EventKind;
+use crate::model::{Address, Epoch, NodeId, ReplId, recovery};
+use crate::sentinel::decision::{AbortKind, Decision, Entry};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// More log entries or events than a fleet produces while one of its sentinels is away.
+const JUMP: u64 = 10_000_000;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct FleetRecovery {
+    /// How often the fleet was recovered.
+    generation: u32,
+    nonce: u32,
+    /// Voters that were dropped and have no replacement yet.
+    lost: BTreeSet<NodeId>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct GroupRecovery {
+    /// Epochs below this one are from before the recovery.
+    pub epoch_floor: Epoch,
+    /// The master's replication ID as the survivor knew it.
+    pub history: Option<ReplId>,
+    /// The version of the sync set as the survivor knew it, after the jump.
+    sync_set_version: u64,
+    /// The operator's quorum, while a lower one is in force because the fleet is too small for it.
+    quorum: Option<usize>,
+}
+
+/// The sentinel from whose log the fleet is recovered.
+pub(crate) struct Survivor {
+    pub id: NodeId,
+    pub address: Address,
+    pub voter: Voter,
+}
+
+impl Ledger {
+    /// The cluster name in peer handshakes. It changes with every recovery, so diverged logs never meet.
+    pub(crate) fn cluster_name(&self) -> String {
+        match &self.recovery {
+            Some(done) => recovery::cluster_name(&self.cluster_id, done.generation, done.nonce),
+            None => self.cluster_id.clone(),
+        }
+    }
+
+    /// Voters that a recovery dropped. A replacement with such an id gets its vote back by itself.
+    pub(crate) fn lost_voters(&self) -> impl Iterator<Item = NodeId> {
+        self.recovery.iter().flat_map(|recovery| &recovery.lost).copied()
+    }
+
+    /// Makes the survivor the only member. The result is the state at `index`, the first index of the new fleet.
+    pub(crate) fn recover(&mut self, survivor: Survivor, index: u64, at_ms: u64, nonce: u32) {
+        let Survivor { id, address, voter } = survivor;
+        self.raise_feature_level(IDENTITY_LEVEL);
+        self.epoch_base = self.epoch_base.saturating_add(JUMP);
+        self.last_event_id = self.last_event_id.saturating_add(JUMP);
+        let first_new_id = self.last_event_id.saturating_add(1);
+        self.leader = None;
+
+        let earlier = self.recovery.take();
+        let generation = earlier.as_ref().map_or(1, |earlier| earlier.generation.saturating_add(1));
+        let mut lost = earlier.map(|earlier| earlier.lost).unwrap_or_default();
+        lost.extend(self.membership.voters());
+        lost.extend(&self.admissions.rejoining);
+        lost.remove(&id);
+        let dropped: Vec<NodeId> = self.membership.members.keys().copied().filter(|m| *m != id).collect();
+
+        let removals = dropped.iter().map(|id| Decision::Member(MemberDecision::Gone { id: *id }));
+        let decisions = self.groups.values().filter_map(close_failover).chain(removals).collect();
+        self.apply(index, &Entry { at_ms, by: id, decisions });
+
+        // The new cluster name keeps the old directories out, so replacements may use the ids again.
+        self.membership.used.retain(|used| !dropped.contains(used));
+        self.membership.used.insert(id);
+        self.membership.job = None;
+        self.admissions.remove(id);
+        self.membership.members.insert(id, Member { address, learner: false });
+        self.voters.clear();
+        self.voters.insert(id, voter);
+        self.recovery = Some(FleetRecovery { generation, nonce, lost });
+
+        let epoch_floor = self.epoch_at(index);
+        let (mut last_id, level) = (self.last_event_id, self.feature_level());
+        let mut scribe =
+            Scribe { at_ms, level, leader: String::new(), last_id: &mut last_id, out: Vec::new() };
+        for group in self.groups.values_mut() {
+            group.recover(epoch_floor, &mut scribe);
+        }
+        // Last, so that the events of many groups cannot push it out.
+        let text = format!("{id} is the only sentinel now; decisions that it had not received are lost");
+        detail(scribe.fleet(EventKind::FleetRecovered, text), "sentinel", id);
+        self.events.extend(scribe.out);
+        self.last_event_id = last_id;
+        self.events.drain(..self.events.len().saturating_sub(EVENTS_MAX));
+        // A webhook counts the ids between its cursor and the oldest event as dropped; the skipped ids were no events.
+        if self.events.front().is_some_and(|oldest| oldest.id >= first_new_id) {
+            self.webhooks.values_mut().for_each(|cursor| *cursor = cursor.saturating_add(JUMP));
+        }
+    }
+
+    /// Called after every change of membership: lowered quorums rise again as the fleet grows.
+    pub(super) fn track_regrowth(&mut self, scribe: &mut Scribe<'_>) {
+        let Some(recovery) = &mut self.recovery else { return };
+        let voters: BTreeSet<NodeId> = self.membership.voters().collect();
+        recovery.lost.retain(|id| !self.membership.used.contains(id));
+        for group in self.groups.values_mut() {
+            group.fit_quorum(voters.len(), scribe);
+        }
+    }
+}
+
+/// An open failover is not continued: the lost majority may have promoted another server in its epoch.
+fn close_failover(group: &Group) -> Option<Decision> {
+    let failover = group.failover.as_ref()?;
+    let (group, epoch) = (group.name.clone(), failover.epoch);
+    Some(match failover.switched() {
+        true => Decision::End { group, epoch, timeout: true },
+        false => Decision::Abort {
+            group,
+            epoch,
+            kind: AbortKind::ReplicaTimeout,
+            reason: "interrupted by the loss of the sentinel majority".to_owned(),
+            untouched: true,
+        },
+    })
+}
+
+impl Group {
+    fn recover(&mut self, epoch_floor: Epoch, scribe: &mut Scribe<'_>) {
+        // Servers that took part in an interrupted failover then show an epoch above the group's.
+        self.last_epoch = self.epoch;
+        self.refused = None;
+        // A bundled master ignores a sync set that is older than the one it has.
+        for set in &mut self.sets {
+            set.version = set.version.saturating_add(JUMP);
+        }
+        let lowered = self.recovered.take().and_then(|earlier| earlier.quorum);
+        let quorum = Some(lowered.unwrap_or(self.settings.quorum));
+        let (history, sync_set_version) = (self.history.clone(), self.sync_set().version);
+        self.recovered = Some(GroupRecovery { epoch_floor, history, sync_set_version, quorum });
+        self.fit_quorum(1, scribe);
+    }
+
+    fn fit_quorum(&mut self, voters: usize, scribe: &mut Scribe<'_>) {
+        let Some(recovered) = &mut self.recovered else { return };
+        let Some(wanted) = recovered.quorum else { return };
+        let quorum = wanted.min(voters.max(1));
+        recovered.quorum = (quorum < wanted).then_some(wanted);
+        if std::mem::replace(&mut self.settings.quorum, quorum) != quorum {
+            scribe.master(EventKind::Set, self, &self.master, &format!("quorum {quorum}"));
+        }
+    }
+
+    /// A quorum that the operator sets after a recovery stays as it is.
+    pub(super) fn keep_quorum(&mut self) {
+        if let Some(recovered) = &mut self.recovered {
+            recovered.quorum = None;
+        }
+    }
+
+    /// No master has been confirmed or promoted since the last recovery. Unlike the epoch, this outlasts an aborted failover.
+    pub(crate) fn has_recovered_sync_set(&self) -> bool {
+        self.recovered.as_ref().is_some_and(|recovered| recovered.sync_set_version == self.sync_set().version)
+    }
+
+    /// The group has no epoch from after the last recovery yet, so the ledger may be behind its servers.
+    pub(crate) fn predates_recovery(&self) -> bool {
+        self.recovered.as_ref().is_some_and(|recovered| self.epoch < recovered.epoch_floor)
+    }
+}
