@@ -130,5 +130,5 @@ tests:
         exp_alerts:
           - exp_labels: { webhook: old, severity: warning }
             exp_annotations:
-              summary: "the receiver of the webhook old answered 410 Gone"
+              summary: "the receiver of the webhook old says that it is gone"
               description: "`vedette webhooks enable old` when it is there again."

@@ -130,5 +130,5 @@ groups:
         expr: max by (webhook) (vedette_webhook_disabled) == 1
         labels: { severity: warning }
         annotations:
-          summary: "the receiver of the webhook {{ $labels.webhook }} answered 410 Gone"
+          summary: "the receiver of the webhook {{ $labels.webhook }} says that it is gone"
           description: "`vedette webhooks enable {{ $labels.webhook }}` when it is there again."

@@ -148,7 +148,7 @@ pub(super) fn webhooks(m: &Metrics, status: &Status) -> Result<(), prometheus::E
     )?;
     m.gauge(
         "vedette_webhook_disabled",
-        "1 while nothing is sent because the receiver answered 410 Gone.",
+        "1 while nothing is sent because the receiver said that the webhook is gone.",
         label,
         hooks(&|w| flag(w.disabled.is_some())),
     )?;

@@ -280,8 +280,8 @@ impl Sentinel {
             let gone = match group.run_id {
                 Some(_) => String::new(),
                 None => format!(
-                    "; if that is gone for good, SENTINEL REMOVE {name}, then SENTINEL MONITOR {name} with the address of a server that \
-                     has its data"
+                    "; if that is gone for good, SENTINEL REMOVE {name}, then REPLICAOF NO ONE at a server that has its data, \
+                     and SENTINEL MONITOR {name} with its address"
                 ),
             };
             return refuse(&format!("none answers; start {}{gone}", all.join(" or ")));

@@ -265,7 +265,7 @@ fn an_append_only_file_is_neither_loaded_nor_rewritten() {
     server.wait();
     // A refused rewrite leaves its temporary base, which is not part of the log.
     let mut after = files(&log);
-    after.remove(&log.join("temp-appendonly.aof.base.rdb"));
+    after.retain(|path, _| !path.to_string_lossy().contains("temp-appendonly.aof.base.rdb"));
     assert!(after == before);
 }
 
