@@ -45,10 +45,12 @@ impl Work<'_> {
         let due = planned.pause_sent_at.is_none_or(|at| self.now.since(at) >= PAUSE_AGAIN);
         if hello {
             self.unblock_master_link();
-        } else if due && !planned.fenced && planned.refusal.is_none() {
-            if self.send(&address, Request::PauseWrites { ms: length.as_millis() as u64 }) {
-                planned.pause_sent_at = Some(self.now);
-            }
+        } else if due
+            && !planned.fenced
+            && planned.refusal.is_none()
+            && self.send(&address, Request::PauseWrites { ms: length.as_millis() as u64 })
+        {
+            planned.pause_sent_at = Some(self.now);
         }
         let Some(paused_at) = planned.paused_at else { return };
         if planned.goal.is_some() {
