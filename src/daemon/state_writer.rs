@@ -26,6 +26,7 @@ enum Job {
     Keep(Order, Option<GroupId>),
     Release { ticket: u64, master: Option<Address> },
     ForgetReleasedRole,
+    SetConfiguredRole(Option<Address>),
 }
 
 impl Job {
@@ -36,6 +37,10 @@ impl Job {
                 Some(Input::Kept { ticket, result: file.keep(&record) })
             }
             Job::Release { ticket, master } => Some(Input::Kept { ticket, result: file.release(master) }),
+            Job::SetConfiguredRole(replicaof) => {
+                file.set_configured_role(replicaof);
+                None
+            }
             // No order has ticket 0, so the engine only logs the failure.
             Job::ForgetReleasedRole => {
                 file.forget_released_role().err().map(|why| Input::Kept { ticket: 0, result: Err(why) })
@@ -80,6 +85,10 @@ impl StateWriter {
     pub(crate) fn release(&self, ticket: u64, master: Option<Address>) {
         // The thread lives as long as this sender.
         let _ = self.orders.send(Job::Release { ticket, master });
+    }
+
+    pub(crate) fn set_configured_role(&self, replicaof: Option<Address>) {
+        let _ = self.orders.send(Job::SetConfiguredRole(replicaof));
     }
 
     pub(crate) fn forget_released_role(&self) {

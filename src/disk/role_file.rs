@@ -10,7 +10,7 @@ const BYTES_MAX: u64 = 4096;
 #[derive(Debug)]
 pub(crate) struct RoleFile {
     path: PathBuf,
-    /// `replicaof` as the configuration gave it at the start.
+    /// `replicaof` as the configuration will give it at the next start.
     configured: Option<Address>,
 }
 
@@ -40,6 +40,10 @@ impl RoleFile {
         }
         *replicaof = role.into_master();
         Ok(())
+    }
+
+    pub(crate) fn set_configured(&mut self, replicaof: Option<Address>) {
+        self.configured = replicaof;
     }
 
     pub(crate) fn store(&self, master: Option<Address>) -> Result<(), String> {

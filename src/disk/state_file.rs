@@ -84,6 +84,10 @@ impl StateFile {
             .map_err(|error| format!("{} cannot be removed: {error}", self.path.display()))
     }
 
+    pub(crate) fn set_configured_role(&mut self, replicaof: Option<Address>) {
+        self.role.set_configured(replicaof);
+    }
+
     pub(crate) fn forget_released_role(&self) -> Result<(), String> {
         self.role.remove()
     }

@@ -84,8 +84,8 @@ impl Beat {
         stamp_us: u64,
         is_majority: impl Fn(&BTreeSet<NodeId>) -> bool,
     ) -> Option<Instant> {
-        let stamp = self.stamps.entry(from).or_default();
-        *stamp = (*stamp).max(stamp_us);
+        // Not the maximum: the clock of a sentinel that returns on a rebooted or new machine starts lower.
+        self.stamps.insert(from, stamp_us);
         let open = self.open.iter_mut().find(|open| open.sequence == sequence)?;
         open.from.insert(from);
         if !open.confirmed && is_majority(&open.from) {
@@ -174,6 +174,16 @@ mod tests {
     /// The leader is one of `voters` and not among those who acknowledge.
     fn of(voters: usize) -> impl Fn(&BTreeSet<NodeId>) -> bool {
         move |from| from.len() + 1 >= crate::stdx::tally::majority(voters)
+    }
+
+    #[test]
+    fn the_stamp_of_a_rebooted_follower_replaces_its_old_one() {
+        let mut beat = Beat::default();
+        for stamp_us in [9_000_000_000, 7] {
+            let sequence = beat.send(Instant::ZERO, false);
+            beat.acknowledged(2, sequence, stamp_us, of(3));
+        }
+        assert_eq!(beat.stamp_of(2), 7);
     }
 
     #[test]

@@ -128,7 +128,8 @@ impl Sentinel {
     }
 
     pub(crate) fn is_disk_stalled(&self, now: Instant) -> bool {
-        self.consensus.is_disk_stalled(now)
+        // A removed sentinel takes no more input, so it never learns that its last write has ended.
+        !self.removed && self.consensus.is_disk_stalled(now)
     }
 
     /// `floor`, or the time for a commit that queues behind another one, if that is longer.

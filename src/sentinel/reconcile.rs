@@ -75,8 +75,11 @@ impl Work<'_> {
         let Some(facts) = self.registry.get(&self.group.master).and_then(Instance::current) else { return };
         let stands_still = facts.bundled.is_none() && facts.follows(&Request::frozen_master());
         if stands_still && facts.run_id == self.group.run_id {
+            // Also in maintenance: a switchover that was undone there must not leave the group without a master.
             let master = self.group.master.clone();
-            self.promote_stock(&master);
+            if self.act(&master, Request::ReplicaOfNoOne) {
+                self.write_role(&master);
+            }
         }
     }
 

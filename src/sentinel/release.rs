@@ -64,8 +64,17 @@ impl Sentinel {
             let Some(group) = self.ledger.groups.get(group).filter(|group| !group.failing_over()) else {
                 continue;
             };
+            // Only their supervision keeps replicas from copying an emptied or foreign master (P4).
+            let master = self.registry.get(&group.master).and_then(|master| master.answering());
+            if master.is_some_and(|facts| facts.run_id != group.run_id && !facts.awaiting()) {
+                continue;
+            }
             for address in group.instances() {
                 let Some(instance) = self.registry.get_mut(address) else { continue };
+                // A replaced master that was not demoted yet would take writes again (P3).
+                if *address != group.master && instance.current().is_some_and(|facts| facts.is_master()) {
+                    continue;
+                }
                 if !instance.current().and_then(|facts| facts.bundled.as_ref()).is_some_and(|b| b.can_release)
                 {
                     continue;

@@ -206,7 +206,7 @@ impl Server {
             Run::Session(handler) => {
                 let result = handler(&mut self.hub, session, now, argv, out);
                 if result.is_ok() {
-                    self.after_session_command(session, argv);
+                    self.after_session_command(now, session, argv);
                 }
                 result.map_err(CommandError::from)
             }
@@ -298,7 +298,7 @@ impl Server {
         }
     }
 
-    fn after_session_command(&mut self, session: &mut Session, argv: &[&[u8]]) {
+    fn after_session_command(&mut self, now: Now, session: &mut Session, argv: &[&[u8]]) {
         if let Some(order) = self.hub.auth.acl.order.take() {
             self.block(session);
             self.actions.push(Action::AclFile { session: session.id, order });
@@ -312,6 +312,8 @@ impl Server {
             // A sentinel holds writes back only for a planned switchover.
             let ms = crate::stdx::number::parse_i64(ms).and_then(|ms| u64::try_from(ms).ok());
             self.hub.announce_failover(ms.unwrap_or(0).div_ceil(1000));
+        } else if argv[0].eq_ignore_ascii_case(b"client") {
+            self.keep_final_pause(now);
         } else if argv[0].eq_ignore_ascii_case(b"reset") {
             self.forget_transaction(session.id);
             session.multi = None;

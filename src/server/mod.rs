@@ -176,6 +176,8 @@ pub enum Action {
     },
     /// REPLICAOF changed the role, so the one stored at a release no longer applies.
     ForgetReleasedRole,
+    /// CONFIG REWRITE has put this `replicaof` into the configuration file.
+    RoleConfigured(Option<Address>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -61,7 +61,9 @@ fn switchover_after_a_pause(data: Data, mode: &str, delay: Duration) {
     fleet.write(old, &["SET", "last", "1"]);
     if matches!(data, Data::Stock) {
         fleet.wait("it pings every second", PATIENCE, || {
-            setting(old, "repl-ping-replica-period").as_deref() == Some("1")
+            ["repl-ping-replica-period", "min-replicas-to-write"]
+                .iter()
+                .all(|name| setting(old, name).as_deref() == Some("1"))
         });
     }
     // The new period applies from the next connection on.

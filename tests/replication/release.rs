@@ -75,3 +75,13 @@ fn the_acl_alone_decides_who_may_send_orders_from_another_host() {
     assert_eq!(ask("ACL SETUSER default -@admin\r\n"), "+OK\r\n");
     assert!(ask("VEDETTE RELEASE g\r\n").starts_with("-NOPERM"));
 }
+
+#[test]
+fn a_fenced_replica_is_released_as_a_replica() {
+    let (master, server) = (Process::vedette(&[]), Process::vedette(&[]));
+    let mut wire = server.connect();
+    assert!(wire.line(&format!("VEDETTE FOLLOW g 2 127.0.0.1 {}", master.port)).is_ok());
+    assert!(wire.line("VEDETTE FENCE g 3").error().is_none());
+    assert!(wire.line("VEDETTE RELEASE g").is_ok());
+    assert_eq!(info(&mut wire, "master_port"), Some(master.port.to_string()));
+}

@@ -125,6 +125,13 @@ impl Recovery {
                 other.address
             )));
         }
+        if let Some(other) = others.iter().find(|other| other.presence == Presence::OtherFleet) {
+            return Err(Fatal::Failed(format!(
+                "the sentinel at {} runs in another fleet, which may supervise the same groups; nothing was changed. Stop \
+                 it, empty its directory, and start it again only when the recovered sentinel runs",
+                other.address
+            )));
+        }
         let describe = |other: &OtherVoter| match &other.presence {
             Presence::Member => Some(format!("sentinel {} answers at {}", other.id, other.address)),
             Presence::Unverified(why) => {

@@ -82,6 +82,7 @@ pub(super) fn carry_out(engine: &Arc<Engine>, hands: &Hands, actions: Vec<Action
                 let _ = hands.state.send_with_group_id(state_writer::Order { ticket, record }, group_id);
             }
             Action::Release { ticket, master } => hands.state.release(ticket, master),
+            Action::RoleConfigured(replicaof) => hands.state.set_configured_role(replicaof),
             Action::ForgetReleasedRole => hands.state.forget_released_role(),
             Action::KeepDivergent { report, content } => {
                 // Before the link to the new master: the loop waits for the disk.

@@ -295,6 +295,9 @@ impl Work<'_> {
         }
         let Some(office) = self.office else { return self.now };
         let by_replicas = conduct.frozen.values().filter_map(|f| f.heard_at).max();
+        // In available mode a replica may have renewed the lease just before its own restart, which erased the time.
+        let restarted = conduct.frozen.values().map(|f| f.at).min().filter(|_| !self.group.settings.safe());
+        let by_replicas = by_replicas.or(restarted);
         // It counts by what it was told last, perhaps by another leader.
         let granted = office.lease + self.own.lease_extension.earlier_excess();
         let told = if self.own.lease.was_told(&self.group.master) { granted } else { office.longest };

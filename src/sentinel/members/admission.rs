@@ -75,6 +75,7 @@ impl Sentinel {
             JoinVerdict::Unsupported
         } else if membership.is_removed(id)
             || membership.job == Some(Job::Remove { id })
+            || matches!(membership.job, Some(Job::Add { replaces: Some(old), .. }) if old == id)
             || ledger.admissions.is_replaced(&request.uuid)
         {
             JoinVerdict::Removed

@@ -58,7 +58,8 @@ impl Sentinel {
             PeerMessage::Raft(bytes) => self.drive(now, consensus::Input::Message { from, bytes }, actions),
             PeerMessage::Beat { term, sequence, confirmed_ms_ago, commit, echo_us } => {
                 if term == self.consensus.term() && self.consensus.leader() == Some(from) {
-                    self.beat.heard(echo_us, confirmed_ms_ago, commit);
+                    // A stamp from before a reboot can lie in the future, and would keep this sentinel fresh until then.
+                    self.beat.heard(echo_us.min(now.mono.as_micros()), confirmed_ms_ago, commit);
                     self.beat.measure_lag(now.mono);
                     // Each of the two round trips in the lag also waits for the next heartbeat.
                     let heartbeat = Duration::from_millis(self.config.raft.heartbeat_milliseconds);

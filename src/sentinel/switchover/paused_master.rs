@@ -70,7 +70,10 @@ impl Work<'_> {
     /// replaced like a failed master.
     pub(super) fn is_paused_entirely(&self, conduct: &mut Conduct) -> bool {
         let answered = self.master().and_then(|master| master.answered_at);
-        if answered.is_some_and(|at| at > conduct.since) {
+        // It may only be out of reach. Then nothing but `min-replicas-to-write` stops it when its replicas leave.
+        let needs_replicas =
+            self.group.managed.get(&self.group.master).is_some_and(|set| set.value.count > 0);
+        if !needs_replicas || answered.is_some_and(|at| at > conduct.since) {
             return false;
         }
         let replicas = self.group.replicas.iter().filter_map(|a| self.registry.get(a)?.since(conduct.since));

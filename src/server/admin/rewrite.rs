@@ -65,6 +65,8 @@ impl Server {
         match edited {
             Ok(()) => {
                 self.log(Level::Info, "CONFIG REWRITE: the configuration file says what is in force");
+                let replicaof = self.config_in_force().replicaof.clone();
+                self.actions.push(crate::server::Action::RoleConfigured(replicaof));
                 Ok(())
             }
             Err(why) => {

@@ -347,6 +347,14 @@ impl Server {
         }
     }
 
+    /// CLIENT UNPAUSE, which sentinels send after a switchover was undone, must not admit writes that the final snapshot
+    /// lacks.
+    pub(in crate::server) fn keep_final_pause(&mut self, now: Now) {
+        if self.admin.snapshot.is_ending() && self.hub.pause.is_none() {
+            self.hub.pause(now.mono + ENDING_MAX, true);
+        }
+    }
+
     /// A base on its way is not worth waiting for, and a snapshot lacks the newest writes. One that is
     /// walked already is there soon. Gives back who waited for it.
     fn abandon_unfinished(&mut self) -> Vec<SessionId> {

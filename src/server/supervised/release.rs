@@ -117,9 +117,9 @@ impl Server {
         match (&self.replication.role, supervision.told_before) {
             (Role::Master, _) | (Role::Awaiting, Some(Told::Master)) => None,
             (Role::Replica(upstream), _) => Some(upstream.master.clone()),
-            (Role::Awaiting, Some(Told::Replica)) if !supervision.peers.is_empty() => {
-                supervision.peers.first().cloned()
-            }
+            // Fenced: only a former master has a history of its own, and a former replica's peer is its master.
+            (Role::Awaiting, _) if supervision.history.is_some() => None,
+            (Role::Awaiting, _) if !supervision.peers.is_empty() => supervision.peers.first().cloned(),
             (Role::Awaiting, _) => self.config.replicaof.clone(),
         }
     }
