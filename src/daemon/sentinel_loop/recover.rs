@@ -231,7 +231,8 @@ pub(super) fn ask_if_superseded(links: &LinkSettings, events: &mpsc::Sender<Link
     if links.identity.cluster.is_empty() {
         return;
     }
-    for address in links.peers.values().flatten().cloned() {
+    for address in links.peers.values().flatten() {
+        let address = address.clone();
         let (way, secret, events) = (links.way.clone(), links.secret.clone(), events.clone());
         let identity = asker(links.identity.cluster.clone());
         tokio::spawn(async move {
