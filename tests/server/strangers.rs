@@ -60,9 +60,9 @@ fn without_a_password_a_stranger_is_refused_and_the_log_says_how_to_change_that(
 fn a_stranger_is_served_with_a_password_or_when_protected_mode_is_off() {
     let text = heard("PING\\r\\nQUIT\\r\\n", &["--protected-mode", "no"]);
     assert!(section(&text, "stranger: ").starts_with("+PONG"), "{text}");
-    // Whoever may come in is still no sentinel.
+    // As for REPLICAOF, the ACL alone decides who may send orders.
     let text = heard("VEDETTE FENCE g 1\\r\\nQUIT\\r\\n", &["--protected-mode", "no"]);
-    assert!(section(&text, "stranger: ").starts_with("-NOPERM"), "{text}");
+    assert!(section(&text, "stranger: ").starts_with("*7"), "{text}");
     let auth = "PING\\r\\nAUTH secret\\r\\nPING\\r\\nQUIT\\r\\n";
     let text = heard(auth, &["--requirepass", "secret"]);
     let said = section(&text, "stranger: ");

@@ -128,7 +128,8 @@ impl Wire {
         }
         let _ = self.stream.set_read_timeout(Some(while_));
         let mut one = [0];
-        let silent = matches!(self.stream.read(&mut one), Err(error) if matches!(error.kind(), std::io::ErrorKind::WouldBlock | std::io::ErrorKind::TimedOut));
+        // Unlike `read`, this retries when a signal for another test's child interrupts it.
+        let silent = matches!(self.stream.read_exact(&mut one), Err(error) if matches!(error.kind(), std::io::ErrorKind::WouldBlock | std::io::ErrorKind::TimedOut));
         let _ = self.stream.set_read_timeout(Some(DEADLINE));
         if !silent {
             self.buffer.push(one[0]);
