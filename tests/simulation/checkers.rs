@@ -59,6 +59,8 @@ pub struct Checkers {
     risky: BTreeSet<u64>,
     /// A loss was told with a master that keeps its role, and it has not heard yet that it does.
     kept_at_risk: bool,
+    /// The members that the last `+sync-set` named.
+    sync_set: String,
     /// An operator takes the loss of the newest attempt.
     forced: bool,
     planned: BTreeSet<u64>,
@@ -98,6 +100,7 @@ impl Checkers {
             news: 0,
             risky: BTreeSet::new(),
             kept_at_risk: false,
+            sync_set: String::new(),
             forced: false,
             planned: BTreeSet::new(),
             votes: BTreeMap::new(),
@@ -432,7 +435,15 @@ impl Checkers {
             self.planned.remove(&attempt);
         }
         // Of a master that keeps its role it says what is gone everywhere; that nobody had more is checked all the same.
-        if event.kind == EventKind::DataLossRisk && (detail("kept").is_none() || self.forced || !self.safe) {
+        // The exception: a server outside the sync set is not waited for (docs/identity.md), and the event names it.
+        if event.kind == EventKind::SyncSet {
+            self.sync_set = detail("members").unwrap_or_default().to_owned();
+        }
+        let unread = detail("reason").and_then(|text| text.strip_suffix(" did not answer and may have more"));
+        let given_up =
+            unread.is_some_and(|names| names.split(", ").all(|name| !self.sync_set.contains(name)));
+        let is_taken = detail("kept").is_none() || self.forced || !self.safe || given_up;
+        if event.kind == EventKind::DataLossRisk && is_taken {
             let attempt = event.epoch.max(self.newest_attempt());
             self.risky.insert(attempt);
             self.kept_at_risk = detail("kept").is_some();
