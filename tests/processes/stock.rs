@@ -179,8 +179,11 @@ fn replicas_of_a_dead_master_keep_what_its_snapshot_has_not_though_no_failover_i
     for (name, value) in [("failovers-max", "1"), ("failovers-window", "600000")] {
         fleet.order(fleet.sentinels[0].port, &["SENTINEL", "SET", GROUP, name, value]);
     }
-    fleet.fail_over(PATIENCE);
-    let successor = fleet.master().unwrap();
+    // A hang, because a failover is taken off the count once the old process is gone and the group is whole again.
+    fleet.data[index].stop();
+    let (successor, _) = fleet.await_switch(first, PATIENCE);
+    fleet.data[index].resume();
+    fleet.await_replicas(successor);
     // Started again, only this one is a master by its command line.
     let to = format!("127.0.0.1:{first}");
     let back = ["SENTINEL", "FAILOVER", GROUP, "COORDINATED", "TO", &to];
