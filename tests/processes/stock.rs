@@ -183,7 +183,9 @@ fn replicas_of_a_dead_master_keep_what_its_snapshot_has_not_though_no_failover_i
     fleet.data[index].stop();
     let (successor, _) = fleet.await_switch(first, PATIENCE);
     fleet.data[index].resume();
-    fleet.await_replicas(successor);
+    let others: Vec<u16> =
+        fleet.data.iter().map(|process| process.port).filter(|p| *p != successor).collect();
+    fleet.await_sync_set(&others);
     // Started again, only this one is a master by its command line.
     let to = format!("127.0.0.1:{first}");
     let back = ["SENTINEL", "FAILOVER", GROUP, "COORDINATED", "TO", &to];
