@@ -9,14 +9,14 @@ use sd_notify::NotifyState;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// Frequent beats leave nearly all of `WatchdogSec` for a stall.
+/// Frequent notifications leave nearly all of `WatchdogSec` for a stall.
 const BEAT_PERIOD_MAX: Duration = Duration::from_secs(1);
 /// A process that computes for longer without a turn of its loop is taken to be stuck.
 const LONG_COMMAND_MAX: Duration = Duration::from_secs(600);
 /// The share of one core from which a process counts as computing. An idle or deadlocked one uses far less.
 const BUSY_SHARE_MIN: f64 = 0.05;
 
-/// Decides, once per beat period, whether to beat in place of a loop that is blocked by a long command.
+/// Decides, once per period, whether to notify the watchdog in place of a loop that is blocked by a long command.
 #[derive(Debug, Default)]
 struct StallMonitor {
     beats: u64,

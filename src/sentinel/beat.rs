@@ -24,9 +24,9 @@ pub struct Beat {
     stamps: BTreeMap<NodeId, u64>,
     /// As follower: beats of the leader, oldest first; all but the first say more than was applied.
     heard: VecDeque<Heard>,
-    /// As leader: from sending a beat to its confirmation by a majority.
+    /// As leader: from sending a heartbeat to its confirmation by a majority.
     round_trip: Latency,
-    /// As follower: the age of the leader's confirmation when a beat arrives. It spans two round trips.
+    /// As follower: the age of the leader's confirmation when a heartbeat arrives. It spans two round trips.
     lag: Latency,
 }
 
@@ -157,7 +157,7 @@ impl Beat {
         self.confirmed_at.is_some_and(|at| now.since(at) < limit)
     }
 
-    /// All that the leader had agreed on at a moment within `limit`, when a majority
+    /// All that the leader had committed at a moment within `limit`, when a majority
     /// confirmed it, is applied here. `applied` is this node's own last index.
     pub fn follows(&self, now: Instant, limit: Duration, applied: u64) -> bool {
         let caught_up = self.heard.iter().rev().find(|heard| heard.commit <= applied);

@@ -83,7 +83,7 @@ impl Orders {
         std::mem::take(&mut self.pending).into_values().map(|pending| pending.session).collect()
     }
 
-    /// The files must tell the latest reign in the end, so an order does not overtake a newer one
+    /// The files must hold the latest epoch in the end, so an order does not overtake a newer one
     /// that is on its way to the disk.
     pub(super) fn check(&self, epoch: Epoch, told: Told) -> Result<(), Refusal> {
         match self.pending.values().max_by_key(|pending| pending.epoch) {
