@@ -1,4 +1,4 @@
-//! How handlers reach keys: expiry, hits and idle times are seen to here and nowhere else.
+//! Key access for command handlers. Lazy expiry, hit and miss counts and idle times are handled only here.
 
 use super::effects::Note;
 use super::{CommandError, Unit};
@@ -13,15 +13,15 @@ impl Unit<'_> {
         (self.now.wall.as_millis() / 1000) as u32
     }
 
-    /// Past its time, for whoever asks. The author of a stream or a log says himself which keys go, and until then they
-    /// are there for what he does.
+    /// Whether the entry is expired for this command. Commands from the replication stream or the AOF still
+    /// see expired keys, because those sources delete keys explicitly.
     #[inline]
     pub fn hides(&self, entry: &Entry) -> bool {
         !self.obeys && entry.is_expired(self.now_ms())
     }
 
-    /// Where a key is for a writer. One past its time is deleted first, except on a replica: there
-    /// the master's commands see what the master had.
+    /// Locates a key for writing. An expired key is deleted first, except on a replica, where the master's
+    /// commands must see the same keys as on the master.
     #[inline]
     pub fn place(&mut self, key: &[u8]) -> Place {
         self.place_in(self.db, key)
@@ -32,8 +32,8 @@ impl Unit<'_> {
         self.for_writer(self.keyspace.locate(db, key), key)
     }
 
-    /// For a key that was read ahead. Inlined, for loops over many: a place that goes through memory costs as much as
-    /// finding it.
+    /// Like `place`, for a prefetched key. Inlined for loops over many keys: returning a `Place` through
+    /// memory costs as much as the lookup.
     #[inline(always)]
     pub fn place_near(&mut self, key: &[u8], seen: Seen) -> Place {
         self.for_writer(self.keyspace.locate_near(self.db, key, seen), key)
@@ -55,13 +55,13 @@ impl Unit<'_> {
         }
     }
 
-    /// Where a key is now, for a request that has asked [`Unit::place`] for it before: a second look is no second use.
+    /// Locates a key again after a call to `place`, without counting a second access.
     #[inline]
     pub fn place_again(&self, key: &[u8]) -> Place {
         self.keyspace.locate(self.db, key)
     }
 
-    /// Deletes a key that is past its time; where it would be.
+    /// Deletes an expired key and returns the place where it would be inserted.
     #[cold]
     fn expire(&mut self, db: usize, key: &[u8]) -> Place {
         self.keyspace.remove(db, key);
@@ -69,7 +69,7 @@ impl Unit<'_> {
         self.keyspace.locate(db, key)
     }
 
-    /// Where a key is for a reader; `None` when there is none, or it is past its time.
+    /// Locates a key for reading. Returns `None` if it is missing or expired.
     #[inline]
     pub fn peek(&mut self, key: &[u8]) -> Option<Place> {
         let place = self.keyspace.locate(self.db, key);
@@ -82,7 +82,7 @@ impl Unit<'_> {
         Some(place)
     }
 
-    /// A value for a reader, counted as hit or miss.
+    /// Reads a value and counts a keyspace hit or miss.
     #[inline]
     pub fn read(&mut self, key: &[u8]) -> Option<&Value> {
         let place = self.peek(key);
@@ -95,14 +95,14 @@ impl Unit<'_> {
         self.keyspace.at(place).map(|entry| entry.value())
     }
 
-    /// Where a writer finds what it reads, counted as hit or miss.
+    /// Locates a source key of a write command and counts a keyspace hit or miss.
     pub fn source(&mut self, key: &[u8]) -> Place {
         let place = self.place(key);
         self.count_read(key, place.is_found());
         place
     }
 
-    /// A reader looked for a key: a hit or a miss.
+    /// Counts a keyspace hit or miss.
     #[inline]
     pub fn count_read(&mut self, key: &[u8], found: bool) {
         if found {
@@ -115,17 +115,17 @@ impl Unit<'_> {
         }
     }
 
-    /// Whether a key is there for a writer.
+    /// Whether the key exists, using the lookup rules for writes.
     pub fn exists(&mut self, key: &[u8]) -> bool {
         self.place(key).is_found()
     }
 
-    /// A value where it was found.
+    /// Returns the value at `place`.
     pub fn value_at(&self, place: Place) -> Option<&Value> {
         self.keyspace.at(place).map(|entry| entry.value())
     }
 
-    /// Puts a value in place of whatever the key held.
+    /// Stores a value, replacing any existing one.
     pub fn store(&mut self, key: &[u8], value: Value, expire_at_ms: Option<u64>) {
         let place = self.place(key);
         match self.keyspace.value_mut(place) {
@@ -141,7 +141,7 @@ impl Unit<'_> {
         }
     }
 
-    /// Deletes a key; whether there was one.
+    /// Deletes a key and returns whether it existed.
     pub fn delete(&mut self, key: &[u8]) -> bool {
         let place = self.place(key);
         let Some((value, _)) = self.keyspace.remove_at(place) else { return false };
@@ -152,7 +152,7 @@ impl Unit<'_> {
         true
     }
 
-    /// The same; a heavy value is freed later, whatever the configuration says.
+    /// Like `delete`, but a large value is always freed in the background, regardless of the configuration.
     pub fn unlink(&mut self, key: &[u8]) -> bool {
         let place = self.place(key);
         let Some((value, _)) = self.keyspace.remove_at(place) else { return false };
@@ -163,7 +163,7 @@ impl Unit<'_> {
         true
     }
 
-    /// To be said of every key that is made here.
+    /// Records a `new` keyspace event. Call this for every key that a command creates.
     #[inline]
     pub fn note_new(&mut self, db: usize, key: &[u8]) {
         if self.effects.noting {
@@ -171,14 +171,15 @@ impl Unit<'_> {
         }
     }
 
-    /// To be said of every request that may have made a consumer.
+    /// Records a consumer creation event if `is_new`. Call this from every command that may create a
+    /// consumer.
     pub fn note_met(&mut self, key: &[u8], is_new: bool) {
         if is_new && self.effects.noting {
             self.effects.notes.push(Note::Met(key.into()));
         }
     }
 
-    /// No key holds an empty collection.
+    /// Deletes the key if its collection is empty, because no key may hold an empty collection.
     pub fn delete_if_empty(&mut self, place: Place) -> bool {
         let empty = self.value_at(place).is_some_and(Value::is_empty_collection);
         if empty {
@@ -188,7 +189,7 @@ impl Unit<'_> {
     }
 }
 
-/// For one type: reading by key, changing at a place, and changing what may have to be made first.
+/// Generates the accessors for one value type: read by key, modify at a place, and get or create.
 macro_rules! typed_access {
     ($kind:ty, $variant:ident, $read:ident, $at:ident, $change:ident, $make:ident, $make_at:ident, $new:expr) => {
         impl Unit<'_> {
@@ -219,13 +220,13 @@ macro_rules! typed_access {
                 }
             }
 
-            /// With the seed that collections grow by.
+            /// Gets or creates the value. Also returns the hash seed that collections need to grow.
             pub fn $make(&mut self, key: &[u8]) -> Result<(&mut $kind, &HashSeed), CommandError> {
                 let place = self.place(key);
                 self.$make_at(place, key)
             }
 
-            /// The same for one who has the place of `key` already.
+            /// Gets or creates the value when the caller has already located `key`.
             #[inline]
             pub fn $make_at(
                 &mut self,

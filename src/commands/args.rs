@@ -1,4 +1,4 @@
-//! Words of a request to numbers and options, with Redis' errors.
+//! Parses command arguments into numbers and options, with the same errors as Redis.
 
 use super::{CommandError, long_double};
 use crate::stdx::number::{parse_f64, parse_i64, read_f64};
@@ -16,8 +16,8 @@ pub fn float(word: &[u8]) -> Result<f64, CommandError> {
     parse_f64(word).ok_or(CommandError::NotFloat)
 }
 
-/// Whether a sum can be made of it, which has more digits and a wider range than a double: Redis'
-/// `getLongDoubleFromObject`.
+/// Checks that the argument is a valid `long double`, which has more precision and range than a double.
+/// Equivalent to Redis' `getLongDoubleFromObject`.
 pub fn summand(word: &[u8]) -> Result<(), CommandError> {
     let is_number = read_f64(word).is_some() && long_double::is_in_range(word);
     if is_number { Ok(()) } else { Err(CommandError::NotFloat) }
@@ -32,18 +32,18 @@ pub fn int32(word: &[u8]) -> Result<i64, CommandError> {
     Ok(value)
 }
 
-/// The number of a database that is there.
+/// Parses the index of an existing database.
 pub fn db(word: &[u8], keyspace: &Keyspace) -> Result<usize, CommandError> {
     db_at(int32(word)?, keyspace)
 }
 
-/// The same of a number that was read.
+/// Validates an already parsed database index.
 pub fn db_at(index: i64, keyspace: &Keyspace) -> Result<usize, CommandError> {
     let found = u64::try_from(index).ok().and_then(|number| keyspace.database(number).ok());
     found.ok_or("ERR DB index is out of range".into())
 }
 
-/// A number not below `least`, else `error`, also when it is no number at all.
+/// Parses an integer of at least `least`. Returns `error` if it is smaller or not an integer.
 pub fn at_least(word: &[u8], least: i64, error: &'static str) -> Result<usize, CommandError> {
     let value = parse_i64(word).filter(|&value| value >= least).ok_or(error)?;
     Ok(usize::try_from(value).unwrap_or(usize::MAX))
@@ -55,8 +55,8 @@ pub fn count(word: &[u8]) -> Result<usize, CommandError> {
     at_least(word, 0, NOT_POSITIVE)
 }
 
-/// A range of indexes as LRANGE, GETRANGE and ZRANGE take it: negative ones count from the end,
-/// both ends belong to it. Empty when nothing is left.
+/// Resolves an inclusive index range as in LRANGE, GETRANGE and ZRANGE. Negative indexes count from the end.
+/// The result may be empty.
 pub fn span(start: i64, stop: i64, len: usize) -> std::ops::Range<usize> {
     let len = len as i64;
     let start = if start < 0 { (start + len).max(0) } else { start };
@@ -64,7 +64,7 @@ pub fn span(start: i64, stop: i64, len: usize) -> std::ops::Range<usize> {
     if start > stop || start >= len { 0..0 } else { start as usize..stop as usize + 1 }
 }
 
-/// `count` words of a request as owned ones, for propagation.
+/// Copies arguments for propagation.
 pub fn owned(words: &[&[u8]]) -> Vec<Vec<u8>> {
     words.iter().map(|word| word.to_vec()).collect()
 }
@@ -104,7 +104,7 @@ impl<'a> ScanOptions<'a> {
     }
 }
 
-/// As C's `strtoul` reads it: nothing is 0, and a minus sign wraps.
+/// Parses a SCAN cursor like C's `strtoul`: an empty string is 0 and a negative number wraps.
 pub fn cursor(word: &[u8]) -> Result<u64, CommandError> {
     let digits = |word: &[u8]| -> Option<u64> {
         if word.iter().any(|byte| !byte.is_ascii_digit()) {
@@ -120,7 +120,7 @@ pub fn cursor(word: &[u8]) -> Result<u64, CommandError> {
     .ok_or("ERR invalid cursor".into())
 }
 
-/// How many elements a random choice may be asked for: negative means with repetition.
+/// Parses the count of a random sampling command. A negative count allows repeats.
 pub fn sample_count(word: &[u8]) -> Result<i64, CommandError> {
     let count = int(word)?;
     if count == i64::MIN {
@@ -132,7 +132,7 @@ pub fn sample_count(word: &[u8]) -> Result<i64, CommandError> {
     Ok(count)
 }
 
-/// With values or scores half as many, so that twice the count is still a count.
+/// Checks that twice the count fits in an `i64`, for replies that include values or scores.
 pub fn check_doubled(count: i64) -> Result<(), CommandError> {
     if !(-i64::MAX / 2..=i64::MAX / 2).contains(&count) {
         return Err("ERR value is out of range".into());

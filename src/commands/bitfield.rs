@@ -1,4 +1,4 @@
-//! BITFIELD: integers of any width at any bit of a string.
+//! BITFIELD: integers of arbitrary width at arbitrary bit offsets in a string.
 
 use super::args::{int, is};
 use super::bitmap::{bytes_to_change, offset};
@@ -28,8 +28,8 @@ impl Kind {
         }
     }
 
-    /// Redis measures how far a signed number is below the largest one in 64 bits. For the least of
-    /// all numbers that overflows, and it saturates at the other end.
+    /// Reproduces a Redis quirk. Redis computes the distance from a signed value to the maximum in 64 bits.
+    /// For very negative values this overflows, and the value saturates to the maximum.
     fn as_redis_takes(self, value: i64, overflow: Overflow) -> i128 {
         let (value, (_, most)) = (i128::from(value), self.limits());
         let overflows = self.width < 64 && most - value > i128::from(i64::MAX);
@@ -43,7 +43,7 @@ impl Kind {
         }
     }
 
-    /// The low bits as a number of this kind.
+    /// Interprets the low bits as an integer of this type.
     fn of_bits(self, bits: u64) -> i64 {
         let unused = 64 - self.width;
         let top = bits << unused;
@@ -54,7 +54,7 @@ impl Kind {
         self.of_bits(bits::integer(bytes, offset, self.width))
     }
 
-    /// What is stored for a result that may not fit; `None` to leave things as they are.
+    /// Applies the overflow mode to a result. `None` means the field stays unchanged.
     fn fit(self, value: i128, overflow: Overflow) -> Option<i64> {
         let (least, most) = self.limits();
         match overflow {
@@ -120,13 +120,13 @@ fn parse(unit: &Unit<'_>, words: &[&[u8]]) -> Result<Vec<Step>, CommandError> {
     Ok(steps)
 }
 
-/// Changes the bytes; the answer, and whether they are other ones now.
+/// Runs one operation. Returns the reply value and whether the bytes changed.
 fn run(step: &Step, bytes: &mut [u8]) -> (Option<i64>, bool) {
     let Step { kind, offset, change, overflow } = *step;
     let old = kind.read(bytes, offset);
     let wanted = match change {
         Change::None => return (Some(old), false),
-        // Without a sign even a negative number counts as one, a large one.
+        // For an unsigned field, a negative value is treated as a large positive one.
         Change::Set(value) if kind.is_signed => kind.as_redis_takes(value, overflow),
         Change::Set(value) => i128::from(value as u64),
         Change::Add(value) => i128::from(old) + i128::from(value),
@@ -176,14 +176,14 @@ fn bitfield_ro(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> D
 const B: &str = "@bitmap";
 
 pub(super) const COMMANDS: &[DataCommand] = &[
-    row("bitfield", Arity::AtLeast(2), WRITE | DENYOOM, KEY_1, B, "Integers inside a string", bitfield),
+    row("bitfield", Arity::AtLeast(2), WRITE | DENYOOM, KEY_1, B, "Reads and modifies integer fields in a string", bitfield),
     row(
         "bitfield_ro",
         Arity::AtLeast(2),
         READONLY | FAST,
         KEY_1,
         B,
-        "Reads integers in a string",
+        "Reads integer fields in a string",
         bitfield_ro,
     ),
 ];

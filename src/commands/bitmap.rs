@@ -1,5 +1,4 @@
-//! Strings as rows of bits: single ones, counts, searches, and whole strings joined bit by bit.
-//! Integers inside strings are in `bitfield`.
+//! Bitmap commands: SETBIT, GETBIT, BITCOUNT, BITPOS and BITOP.
 
 use super::args::{int, is};
 use super::{CommandError, DataCommand, Done, Unit, row};
@@ -11,10 +10,11 @@ use crate::store::{Str, Value};
 use std::ops::Range;
 
 const BAD_OFFSET: &str = "ERR bit offset is not an integer or out of range";
-/// As sds strings grow: by twice their size, then by this.
+/// Limit on spare capacity. As with Redis sds strings, capacity doubles up to this size and then grows by
+/// this amount.
 const SPARE_BYTES_MAX: usize = 1 << 20;
 
-/// The offset of a bit; with `#` in front it counts integers of `width` bits, where there is one.
+/// Parses a bit offset. If `width` is given, a `#` prefix multiplies the offset by it.
 pub(super) fn offset(unit: &Unit<'_>, word: &[u8], width: Option<u32>) -> Result<u64, CommandError> {
     let (number, scale) = match (word, width) {
         ([b'#', rest @ ..], Some(width)) => (rest, i64::from(width)),
@@ -28,8 +28,8 @@ pub(super) fn offset(unit: &Unit<'_>, word: &[u8], width: Option<u32>) -> Result
     Ok(offset)
 }
 
-/// The bytes of a string that may be changed in place, made or lengthened to hold bit `last`; and
-/// whether that was needed.
+/// Returns the string's bytes for in-place modification, creating or extending the string to hold bit `last`.
+/// The flag is true if it was created or extended.
 pub(super) fn bytes_to_change<'a>(
     unit: &'a mut Unit<'_>,
     key: &[u8],
@@ -78,7 +78,7 @@ fn getbit(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     Ok(())
 }
 
-/// BYTE or BIT: how many bits a step of the range has.
+/// Parses BYTE or BIT into the number of bits per range unit.
 fn unit_bits(word: Option<&&[u8]>) -> Result<i64, CommandError> {
     match word {
         None => Ok(8),
@@ -88,7 +88,7 @@ fn unit_bits(word: Option<&&[u8]>) -> Result<i64, CommandError> {
     }
 }
 
-/// The bits from `start` to `stop`, both counted in steps, from the end if negative.
+/// Converts an inclusive range in units of `step` bits to a bit range. Negative indexes count from the end.
 fn span(start: i64, stop: i64, step: i64, bytes: usize) -> Range<u64> {
     let total = bytes as i64 * 8 / step;
     let from_end = |at: i64| if at < 0 { (total.saturating_add(at)).max(0) } else { at };
@@ -107,7 +107,7 @@ fn bitcount(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done
         [] => 0..bytes.len() as u64 * 8,
         [start, stop, rest @ ..] if rest.len() <= 1 => {
             let (start, stop) = (int(start)?, int(stop)?);
-            // Redis' oddity: this is nothing before the unit is looked at.
+            // Redis quirk: this range counts as empty before the unit argument is validated.
             if start < 0 && stop < 0 && start > stop {
                 0..0
             } else {
@@ -127,7 +127,7 @@ fn bitpos(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
         _ => return Err("ERR The bit argument must be 1 or 0.".into()),
     };
     let Some(string) = unit.read_str(argv[1])? else {
-        // Zeros without end.
+        // A missing key is treated as an infinite run of zeros.
         reply.integer(if bit { -1 } else { 0 });
         return Ok(());
     };
@@ -145,7 +145,7 @@ fn bitpos(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     };
     let position = match bits::find(bytes, bit, range.clone()) {
         Some(position) => position as i64,
-        // Behind a string without a given end the zeros begin.
+        // Without an explicit end, the string is treated as padded with zeros.
         None if !bit && !has_end && !range.is_empty() => range.end as i64,
         None => -1,
     };
@@ -172,7 +172,7 @@ impl Operation {
         }
     }
 
-    /// Joins the next string, which counts as followed by zeros, into the result.
+    /// Combines the next string, padded with zeros, into the result.
     fn join(self, result: &mut [u8], next: &[u8]) {
         let (front, rest) = result.split_at_mut(next.len());
         let pairs = front.iter_mut().zip(next);
@@ -226,8 +226,8 @@ const TARGET_AND_KEYS: Keys = Keys { first: 2, last: -1, step: 1 };
 
 pub(super) const COMMANDS: &[DataCommand] = &[
     row("setbit", Arity::Exactly(4), WRITE | DENYOOM, KEY_1, B, "Sets a bit of a string", setbit),
-    row("getbit", Arity::Exactly(3), READONLY | FAST, KEY_1, B, "A bit of a string", getbit),
-    row("bitcount", Arity::AtLeast(2), READONLY, KEY_1, B, "How many bits are set", bitcount),
-    row("bitpos", Arity::AtLeast(3), READONLY, KEY_1, B, "The first bit that is set or not", bitpos),
-    row("bitop", Arity::AtLeast(4), WRITE | DENYOOM, TARGET_AND_KEYS, B, "Joins strings bit by bit", bitop),
+    row("getbit", Arity::Exactly(3), READONLY | FAST, KEY_1, B, "Returns a bit of a string", getbit),
+    row("bitcount", Arity::AtLeast(2), READONLY, KEY_1, B, "Counts the set bits in a string", bitcount),
+    row("bitpos", Arity::AtLeast(3), READONLY, KEY_1, B, "Finds the first set or clear bit", bitpos),
+    row("bitop", Arity::AtLeast(4), WRITE | DENYOOM, TARGET_AND_KEYS, B, "Stores the result of a bitwise operation on strings", bitop),
 ];

@@ -1,7 +1,7 @@
-//! What a write did. Nothing dirty means nothing propagated. What is propagated carries absolute
-//! times and chosen members, never relative ones: a replica throws no dice and reads no clock.
+//! Side effects of a command. A command that changed nothing is not propagated. Propagated commands carry
+//! absolute times and the chosen members, so a replica needs neither an RNG nor a clock to apply them.
 
-/// What the replication stream and the AOF get in place of the request.
+/// The form in which a command is written to the replication stream and the AOF.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Propagate {
     /// The request as it came, if anything is dirty.
@@ -13,18 +13,18 @@ pub enum Propagate {
     Rewritten(Vec<Vec<Vec<u8>>>),
 }
 
-/// What cannot be told from a request and what it left: written down only while somebody listens.
+/// An event that cannot be derived from the command and its result. Recorded only while there is a listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Note {
-    /// A key was made.
+    /// A key was created.
     New(usize, Box<[u8]>),
-    /// A reader looked for a key that is not there.
+    /// A read found no key.
     Missed(usize, Box<[u8]>),
-    /// A key was deleted by a command that may delete several, or one in place of a result.
+    /// A key was deleted by a multi-key delete, or because the result to store was empty.
     Deleted(usize, Box<[u8]>),
-    /// A stream was cut besides being added to.
+    /// A stream was trimmed while an entry was added.
     Trimmed(Box<[u8]>),
-    /// A group of this stream met a consumer that it did not know.
+    /// A consumer was created in a group of this stream.
     Met(Box<[u8]>),
 }
 
@@ -34,21 +34,21 @@ pub struct Effects {
     /// Changes to data, as Redis counts them for `save` points.
     pub dirty: u64,
     pub propagate: Propagate,
-    /// Keys found past their time and deleted on the way, with their database: `DEL` goes out before the command.
+    /// Database and name of each key that expired lazily. A `DEL` for each is propagated before the command.
     pub expired: Vec<(usize, Box<[u8]>)>,
-    /// Databases that were emptied or changed places, with all their keys.
+    /// Databases that were flushed or swapped.
     pub replaced: Vec<usize>,
-    /// All databases were emptied: what the disk has of them must go too.
+    /// All databases were flushed, so the data on disk must be cleared too.
     pub flushed: bool,
     pub keyspace_hits: u64,
     pub keyspace_misses: u64,
-    /// Somebody wants to know which keys change: notes are taken.
+    /// Whether to record `notes`. Set while there is a listener for key changes.
     pub noting: bool,
     pub notes: Vec<Note>,
 }
 
 impl Effects {
-    /// Ready for the next unit, keeping allocations.
+    /// Resets the effects for the next command, keeping allocations.
     pub fn clear(&mut self) {
         self.dirty = 0;
         self.propagate = Propagate::AsGiven;

@@ -1,4 +1,4 @@
-//! Commands about the times of keys.
+//! Key expiry commands.
 
 use super::args::{int, owned};
 use super::{CommandError, DataCommand, Done, Unit, row};
@@ -37,7 +37,7 @@ impl Conditions {
         Ok(c)
     }
 
-    /// A key without a time counts as one that never ends.
+    /// A key without an expiry is treated as having an infinite TTL.
     fn allow(&self, current_ms: Option<u64>, at_ms: i64) -> bool {
         let current = current_ms.map_or(i64::MAX, |ms| ms as i64);
         !(self.if_none && current_ms.is_some()
@@ -99,7 +99,8 @@ fn pexpireat(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Don
     expire_generic(unit, argv, reply, false, true)
 }
 
-/// -2 without a key, -1 without a time, else what `show` makes of the time.
+/// Replies -2 for a missing key, -1 for a key without an expiry, and otherwise `show` applied to the expiry
+/// time.
 fn time_of(unit: &mut Unit<'_>, key: &[u8], reply: &mut Writer<'_>, show: impl Fn(u64) -> u64) {
     let place = unit.peek(key);
     unit.count_read(key, place.is_some());
@@ -144,14 +145,14 @@ const K: &str = "@keyspace";
 
 pub(super) const COMMANDS: &[DataCommand] = &[
     row("expire", Arity::AtLeast(3), WRITE | FAST, KEY_1, K, "Sets a key's time to live", expire),
-    row("pexpire", Arity::AtLeast(3), WRITE | FAST, KEY_1, K, "The same in milliseconds", pexpire),
-    row("expireat", Arity::AtLeast(3), WRITE | FAST, KEY_1, K, "Sets when a key ends", expireat),
-    row("pexpireat", Arity::AtLeast(3), WRITE | FAST, KEY_1, K, "The same in milliseconds", pexpireat),
-    row("ttl", Arity::Exactly(2), READONLY | FAST, KEY_1, K, "Seconds a key has left", ttl),
-    row("pttl", Arity::Exactly(2), READONLY | FAST, KEY_1, K, "Milliseconds a key has left", pttl),
-    row("expiretime", Arity::Exactly(2), READONLY | FAST, KEY_1, K, "When a key ends", expiretime),
-    row("pexpiretime", Arity::Exactly(2), READONLY | FAST, KEY_1, K, "The same in milliseconds", pexpiretime),
-    row("persist", Arity::Exactly(2), WRITE | FAST, KEY_1, K, "Takes a key's time away", persist),
+    row("pexpire", Arity::AtLeast(3), WRITE | FAST, KEY_1, K, "Sets a key's time to live in milliseconds", pexpire),
+    row("expireat", Arity::AtLeast(3), WRITE | FAST, KEY_1, K, "Sets a key's expiry as a Unix time", expireat),
+    row("pexpireat", Arity::AtLeast(3), WRITE | FAST, KEY_1, K, "Sets a key's expiry as a Unix time in milliseconds", pexpireat),
+    row("ttl", Arity::Exactly(2), READONLY | FAST, KEY_1, K, "Returns a key's time to live in seconds", ttl),
+    row("pttl", Arity::Exactly(2), READONLY | FAST, KEY_1, K, "Returns a key's time to live in milliseconds", pttl),
+    row("expiretime", Arity::Exactly(2), READONLY | FAST, KEY_1, K, "Returns a key's expiry as a Unix time", expiretime),
+    row("pexpiretime", Arity::Exactly(2), READONLY | FAST, KEY_1, K, "Returns a key's expiry as a Unix time in milliseconds", pexpiretime),
+    row("persist", Arity::Exactly(2), WRITE | FAST, KEY_1, K, "Removes a key's expiry", persist),
 ];
 
 #[cfg(test)]

@@ -1,11 +1,11 @@
-//! Emptying databases.
+//! FLUSHDB and FLUSHALL.
 
 use super::args::is;
 use super::{CommandError, DataCommand, Done, Unit, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, NO_KEYS, WRITE};
 
-/// Whether the memory is freed out of the way.
+/// Whether the memory is freed in the background.
 fn is_lazy(unit: &Unit<'_>, argv: &[&[u8]]) -> Result<bool, CommandError> {
     match argv {
         [_] => Ok(unit.keyspace.lazy.flushed),

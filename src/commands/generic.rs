@@ -1,4 +1,4 @@
-//! Commands about keys whatever they hold: being there, names, copies.
+//! Commands that work on keys of any type: existence, deletion, renaming, copying and moving.
 
 use super::args::{db, db_at, int32, is};
 use super::{CommandError, DataCommand, Done, Unit, row};
@@ -25,7 +25,7 @@ fn unlink(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
 fn exists(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     let mut found = 0;
     for key in &argv[1..] {
-        // Asking is no use of a key: idle times go on.
+        // EXISTS does not count as an access, so the idle time is not reset.
         let is_there = unit.peek(key).is_some();
         unit.count_read(key, is_there);
         found += i64::from(is_there);
@@ -51,7 +51,7 @@ fn type_of(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done 
     Ok(())
 }
 
-/// Keys that RANDOMKEY looks at one after the other when chance found none that lives.
+/// Maximum number of keys that RANDOMKEY scans after random sampling found only expired keys.
 const SEARCHED_MAX: usize = 10_000;
 
 fn randomkey(unit: &mut Unit<'_>, _argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
@@ -65,10 +65,11 @@ fn randomkey(unit: &mut Unit<'_>, _argv: &[&[u8]], reply: &mut Writer<'_>) -> Do
         }
         expired = Some(key).filter(|_| unit.keep_expired);
     }
-    // Nearly everything has expired: any key that has not will do. A large data set is not searched to its end.
+    // Almost all keys have expired, so take any live one. The scan is bounded to keep large databases
+    // responsive.
     let now_ms = unit.now_ms();
     let live = unit.keyspace.iter(unit.db).take(SEARCHED_MAX).find(|entry| !entry.is_expired(now_ms));
-    // A replica gives one that its master has not deleted yet rather than none, as Redis does.
+    // As in Redis, a replica returns an expired key that its master has not deleted yet rather than nil.
     match live.map(|entry| entry.key()).or(expired.as_deref()) {
         Some(key) => reply.bulk(key),
         None => reply.null(),
@@ -93,7 +94,7 @@ fn rename_to(unit: &mut Unit<'_>, argv: &[&[u8]], only_if_absent: bool) -> Resul
         let replaces = unit.exists(to);
         unit.store(to, value, expire_at_ms);
         unit.keyspace.keep_access(unit.db, to, access);
-        // Redis deletes what stood there and makes it anew.
+        // Redis deletes the destination and creates it again, which emits a `new` event.
         if replaces {
             unit.note_new(unit.db, to);
         }
@@ -190,15 +191,15 @@ const K: &str = "@keyspace";
 pub(super) const COMMANDS: &[DataCommand] = &[
     row("del", Arity::AtLeast(2), WRITE, KEYS_ALL, K, "Deletes keys", del),
     row("unlink", Arity::AtLeast(2), WRITE | FAST, KEYS_ALL, K, "Deletes keys", unlink),
-    row("exists", Arity::AtLeast(2), READONLY | FAST, KEYS_ALL, K, "How many of the keys are there", exists),
-    row("touch", Arity::AtLeast(2), READONLY | FAST, KEYS_ALL, K, "Notes a use of keys", touch),
-    row("type", Arity::Exactly(2), READONLY | FAST, KEY_1, K, "What a key holds", type_of),
-    row("randomkey", Arity::Exactly(1), READONLY, NO_KEYS, K, "Some key", randomkey),
-    row("rename", Arity::Exactly(3), WRITE, KEY_1_2, K, "Gives a key another name", rename),
-    row("renamenx", Arity::Exactly(3), WRITE | FAST, KEY_1_2, K, "Renames to a name that is free", renamenx),
+    row("exists", Arity::AtLeast(2), READONLY | FAST, KEYS_ALL, K, "Counts how many of the keys exist", exists),
+    row("touch", Arity::AtLeast(2), READONLY | FAST, KEYS_ALL, K, "Updates the last access time of keys", touch),
+    row("type", Arity::Exactly(2), READONLY | FAST, KEY_1, K, "Returns the type of a key", type_of),
+    row("randomkey", Arity::Exactly(1), READONLY, NO_KEYS, K, "Returns a random key", randomkey),
+    row("rename", Arity::Exactly(3), WRITE, KEY_1_2, K, "Renames a key", rename),
+    row("renamenx", Arity::Exactly(3), WRITE | FAST, KEY_1_2, K, "Renames a key if the new name does not exist", renamenx),
     row("copy", Arity::AtLeast(3), WRITE | DENYOOM, KEY_1_2, K, "Copies a key", copy),
     row("move", Arity::Exactly(3), WRITE | FAST, KEY_1, K, "Moves a key to another database", move_key),
-    row("dbsize", Arity::Exactly(1), READONLY | FAST, NO_KEYS, K, "How many keys there are", dbsize),
+    row("dbsize", Arity::Exactly(1), READONLY | FAST, NO_KEYS, K, "Returns the number of keys", dbsize),
     row("swapdb", Arity::Exactly(3), WRITE | FAST, NO_KEYS, K, "Swaps two databases", swapdb),
 ];
 

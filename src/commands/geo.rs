@@ -1,4 +1,4 @@
-//! Places in sorted sets: adding, asking where and how far. Searches are in `geo_search`.
+//! GEOADD, GEOPOS, GEOHASH and GEODIST. Positions are stored as sorted set scores.
 
 use super::args::{float, is};
 use super::{CommandError, DataCommand, Done, Unit, row};
@@ -19,7 +19,7 @@ pub(super) fn point(longitude: &[u8], latitude: &[u8]) -> Result<Point, CommandE
     Ok(point)
 }
 
-/// Metres in a unit.
+/// Parses a distance unit into its length in metres.
 pub(super) fn unit_m(word: &[u8]) -> Result<f64, CommandError> {
     match word.to_ascii_lowercase().as_slice() {
         b"m" => Ok(1.0),
@@ -55,7 +55,7 @@ pub(super) fn reply_point(reply: &mut Writer<'_>, point: Point) {
     reply_coordinate(reply, point.latitude);
 }
 
-/// Becomes a ZADD, here and for replicas.
+/// Executed and propagated as a ZADD.
 fn geoadd(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     let is_option = |word: &&&[u8]| ["nx", "xx", "ch"].iter().any(|name| is(word, name));
     let options = argv[2..].iter().take_while(is_option).count();
@@ -117,8 +117,8 @@ fn geodist(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done 
 const G: &str = "@geo";
 
 pub(super) const COMMANDS: &[DataCommand] = &[
-    row("geoadd", Arity::AtLeast(5), WRITE | DENYOOM, KEY_1, G, "Adds places", geoadd),
-    row("geopos", Arity::AtLeast(2), READONLY, KEY_1, G, "Where members are", geopos),
-    row("geohash", Arity::AtLeast(2), READONLY, KEY_1, G, "Where members are, as geohashes", geohash_text),
-    row("geodist", Arity::AtLeast(4), READONLY, KEY_1, G, "How far two members are apart", geodist),
+    row("geoadd", Arity::AtLeast(5), WRITE | DENYOOM, KEY_1, G, "Adds members with their positions", geoadd),
+    row("geopos", Arity::AtLeast(2), READONLY, KEY_1, G, "Returns the positions of members", geopos),
+    row("geohash", Arity::AtLeast(2), READONLY, KEY_1, G, "Returns the positions of members as geohashes", geohash_text),
+    row("geodist", Arity::AtLeast(4), READONLY, KEY_1, G, "Returns the distance between two members", geodist),
 ];

@@ -1,4 +1,4 @@
-//! Who is near: GEOSEARCH and the older GEORADIUS family, replied or stored.
+//! GEOSEARCH, GEOSEARCHSTORE and the older GEORADIUS commands.
 
 use super::args::{int, is};
 use super::geo::{place_of, point, reply_distance, reply_point, unit_m};
@@ -10,17 +10,17 @@ use crate::stdx::number::{format_f64, parse_f64};
 use crate::store::tree::Scored;
 use crate::store::{SmallBytes, ZSet};
 
-/// How many ranks are looked at before a limit is looked at again.
+/// Number of members visited between checks of the result limit.
 const RANKS_AT_A_TIME: usize = 64;
 
-/// What tells the commands apart.
+/// The argument syntax of each command.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Form {
-    /// GEORADIUS: longitude, latitude, radius, unit stand first.
+    /// GEORADIUS: starts with longitude, latitude, radius and unit.
     Radius,
     /// GEORADIUSBYMEMBER: member, radius, unit.
     RadiusByMember,
-    /// GEOSEARCH: all is said by options.
+    /// GEOSEARCH: everything is given as options.
     Search,
     SearchStore,
 }
@@ -34,14 +34,14 @@ enum Order {
 
 struct Query<'a> {
     center: Option<Point>,
-    /// A center was named, though its member may be missing with the whole key.
+    /// A center was given. `center` can still be `None` if the key does not exist.
     has_center: bool,
     shape: Option<(Shape, f64)>,
     with_distance: bool,
     with_hash: bool,
     with_point: bool,
     order: Order,
-    /// 0: all of them.
+    /// 0 means no limit.
     count: usize,
     any: bool,
     store: Option<&'a [u8]>,
@@ -87,7 +87,7 @@ fn member_center(zset: Option<&ZSet>, member: &[u8]) -> Result<Option<Point>, Co
 }
 
 impl<'a> Query<'a> {
-    /// `zset` is what the key holds: members that are no center are refused on the way.
+    /// `zset` is the key's value. It is needed to reject a center member that does not exist.
     fn parse(
         form: Form,
         may_store: bool,
@@ -228,7 +228,7 @@ impl<'a> Query<'a> {
         Ok(())
     }
 
-    /// All that is inside, sorted and cut as asked for.
+    /// Returns the members inside the shape, sorted and truncated as requested.
     fn search(&self, zset: &ZSet) -> (Vec<Found>, f64) {
         let (Some(center), Some((shape, unit_m))) = (self.center, self.shape) else {
             return (Vec::new(), 1.0);
@@ -262,7 +262,7 @@ impl<'a> Query<'a> {
                 at = next;
             }
         }
-        // The nearest few are what a count without an order means.
+        // COUNT without an order returns the nearest members.
         let order = match self.order {
             Order::Unsorted if self.count > 0 && !self.any => Order::Nearest,
             order => order,
@@ -321,7 +321,8 @@ fn search(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, form: For
                 found.iter().map(|one| Scored { score: score(one), member: one.member.clone() }).collect();
             super::zset_range::store_result(unit, target, &scored);
             if !scored.is_empty() {
-                // Replicas get the members: their sines may differ in the last digit.
+                // Propagate the resulting members, because trigonometric functions on a replica may differ in
+                // the last digit.
                 let mut command = super::args::owned(&[b"ZADD", target]);
                 for entry in &scored {
                     command.extend([format_f64(entry.score).into_bytes(), entry.member.to_vec()]);
@@ -363,18 +364,18 @@ const G: &str = "@geo";
 const PUT: u32 = WRITE | DENYOOM;
 
 pub(super) const COMMANDS: &[DataCommand] = &[
-    row("geosearch", Arity::AtLeast(7), READONLY, KEY_1, G, "Members within a circle or a box", geosearch),
-    row("geosearchstore", Arity::AtLeast(8), PUT, KEY_1_2, G, "The same, stored", geosearchstore),
-    row("georadius", Arity::AtLeast(6), PUT, KEY_1, G, "Members within a circle", georadius),
-    row("georadius_ro", Arity::AtLeast(6), READONLY, KEY_1, G, "The same, never stored", georadius_ro),
-    row("georadiusbymember", Arity::AtLeast(5), PUT, KEY_1, G, "Members around one", georadiusbymember),
+    row("geosearch", Arity::AtLeast(7), READONLY, KEY_1, G, "Returns members within a circle or a box", geosearch),
+    row("geosearchstore", Arity::AtLeast(8), PUT, KEY_1_2, G, "Stores members within a circle or a box", geosearchstore),
+    row("georadius", Arity::AtLeast(6), PUT, KEY_1, G, "Returns or stores members within a radius of a position", georadius),
+    row("georadius_ro", Arity::AtLeast(6), READONLY, KEY_1, G, "Returns members within a radius of a position", georadius_ro),
+    row("georadiusbymember", Arity::AtLeast(5), PUT, KEY_1, G, "Returns or stores members within a radius of a member", georadiusbymember),
     row(
         "georadiusbymember_ro",
         Arity::AtLeast(5),
         READONLY,
         KEY_1,
         G,
-        "The same, never stored",
+        "Returns members within a radius of a member",
         georadiusbymember_ro,
     ),
 ];

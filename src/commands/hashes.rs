@@ -194,7 +194,8 @@ fn hrandfield(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Do
         }
     };
     if wanted < 0 {
-        // The same one as often as it comes. Any number may be asked for, so none is gathered first.
+        // Repeats are allowed and the count is unbounded, so write each field directly instead of collecting
+        // them.
         reply.array(wanted.unsigned_abs() as usize * width);
         for _ in 0..wanted.unsigned_abs() {
             if reply.is_full() {
@@ -228,17 +229,17 @@ const GET: u32 = READONLY | FAST;
 pub(super) const COMMANDS: &[DataCommand] = &[
     row("hset", Arity::AtLeast(4), PUT, KEY_1, H, "Sets fields", hset),
     row("hmset", Arity::AtLeast(4), PUT, KEY_1, H, "Sets fields", hmset),
-    row("hsetnx", Arity::Exactly(4), PUT, KEY_1, H, "Sets a field that is not there", hsetnx),
-    row("hget", Arity::Exactly(3), GET, KEY_1, H, "The value of a field", hget),
-    row("hmget", Arity::AtLeast(3), GET, KEY_1, H, "The values of fields", hmget),
-    row("hgetall", Arity::Exactly(2), READONLY, KEY_1, H, "All fields with their values", hgetall),
+    row("hsetnx", Arity::Exactly(4), PUT, KEY_1, H, "Sets a field if it does not exist", hsetnx),
+    row("hget", Arity::Exactly(3), GET, KEY_1, H, "Returns the value of a field", hget),
+    row("hmget", Arity::AtLeast(3), GET, KEY_1, H, "Returns the values of fields", hmget),
+    row("hgetall", Arity::Exactly(2), READONLY, KEY_1, H, "Returns all fields and values", hgetall),
     row("hdel", Arity::AtLeast(3), WRITE | FAST, KEY_1, H, "Removes fields", hdel),
-    row("hlen", Arity::Exactly(2), GET, KEY_1, H, "How many fields there are", hlen),
-    row("hexists", Arity::Exactly(3), GET, KEY_1, H, "Whether a field is there", hexists),
-    row("hkeys", Arity::Exactly(2), READONLY, KEY_1, H, "All fields", hkeys),
-    row("hvals", Arity::Exactly(2), READONLY, KEY_1, H, "All values", hvals),
+    row("hlen", Arity::Exactly(2), GET, KEY_1, H, "Returns the number of fields", hlen),
+    row("hexists", Arity::Exactly(3), GET, KEY_1, H, "Checks whether a field exists", hexists),
+    row("hkeys", Arity::Exactly(2), READONLY, KEY_1, H, "Returns all fields", hkeys),
+    row("hvals", Arity::Exactly(2), READONLY, KEY_1, H, "Returns all values", hvals),
     row("hincrby", Arity::Exactly(4), PUT, KEY_1, H, "Adds an integer to a field", hincrby),
     row("hincrbyfloat", Arity::Exactly(4), PUT, KEY_1, H, "Adds a decimal to a field", hincrbyfloat),
-    row("hstrlen", Arity::Exactly(3), GET, KEY_1, H, "The length of a field's value", hstrlen),
-    row("hrandfield", Arity::AtLeast(2), READONLY, KEY_1, H, "Some fields", hrandfield),
+    row("hstrlen", Arity::Exactly(3), GET, KEY_1, H, "Returns the length of a field's value", hstrlen),
+    row("hrandfield", Arity::AtLeast(2), READONLY, KEY_1, H, "Returns random fields", hrandfield),
 ];

@@ -1,5 +1,4 @@
-//! HyperLogLog commands: how many different elements were added. The bytes are in
-//! `store::hyperloglog`; to everybody else they are a string.
+//! HyperLogLog commands. The encoding is in `store::hyperloglog`. Other commands see the value as a string.
 
 use super::args::{is, owned};
 use super::{CommandError, DataCommand, Done, Unit, row};
@@ -20,12 +19,12 @@ fn check(string: &Str) -> Result<&Str, CommandError> {
     if hll::is_one(string.bytes(&mut itoa::Buffer::new())) { Ok(string) } else { Err(NOT_ONE.into()) }
 }
 
-/// A copy of what is there, if anything is.
+/// Returns a copy of the HyperLogLog at `place`, if any.
 fn copy_at(unit: &Unit<'_>, place: Place) -> Result<Option<Vec<u8>>, CommandError> {
     unit.str_at(place)?.map(|string| Ok(check(string)?.to_vec())).transpose()
 }
 
-/// Puts bytes in the place of the old ones; the key keeps its time.
+/// Replaces the value and keeps the key's expiry.
 fn put(unit: &mut Unit<'_>, place: Place, key: &[u8], bytes: Vec<u8>) {
     let value = Value::Str(Str::grown(bytes));
     match unit.keyspace.value_mut(place) {
@@ -37,7 +36,7 @@ fn put(unit: &mut Unit<'_>, place: Place, key: &[u8], bytes: Vec<u8>) {
     }
 }
 
-/// Adds all elements; whether a register changed.
+/// Adds all elements and returns whether a register changed.
 fn add_all(bytes: &mut Vec<u8>, elements: &[&[u8]], sparse_max: usize) -> Result<bool, CommandError> {
     let mut changed = false;
     for element in elements {
@@ -58,7 +57,7 @@ fn pfadd(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
         Some(string) => hll::is_dense(check(string)?.bytes(&mut itoa::Buffer::new())),
     };
     let changed = if is_dense {
-        // Registers have nothing in them to be wrong, so they are changed where they are.
+        // The dense encoding cannot be corrupt, so an update cannot fail halfway and is safe in place.
         match unit.change_str(place)? {
             Some(string) => add_all(string.make_raw(), &argv[2..], sparse_max)?,
             None => false,
@@ -67,7 +66,7 @@ fn pfadd(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
         let mut bytes = copy_at(unit, place)?.unwrap_or_else(hll::empty);
         let changed = add_all(&mut bytes, &argv[2..], sparse_max)?;
         if is_new {
-            // As Redis leaves a new one: not yet counted.
+            // As in Redis, a new HyperLogLog has no cached cardinality.
             hll::forget_cached(&mut bytes);
         }
         if changed || is_new {
@@ -94,7 +93,7 @@ fn pfcount(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done 
     }
     let count = hll::count(bytes)?;
     reply.integer(count as i64);
-    // The bytes remember it. A replica waits until its master says so.
+    // Cache the cardinality in the value. A replica does so only on its master's command.
     if !unit.keep_expired || unit.obeys {
         let (at, patch) = hll::cache_bytes(count);
         let place = unit.keyspace.locate(unit.db, key);
@@ -186,7 +185,7 @@ fn pfdebug(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done 
     Ok(())
 }
 
-/// That both encodings agree, and that counts are as near as they must be.
+/// Checks that both encodings give the same count and that the error is within bounds.
 fn pfselftest(_: &mut Unit<'_>, _: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     let (mut sparse, mut dense) = (hll::empty(), hll::empty());
     hll::make_dense(&mut dense)?;
@@ -201,7 +200,7 @@ fn pfselftest(_: &mut Unit<'_>, _: &[&[u8]], reply: &mut Writer<'_>) -> Done {
                     "ERR TESTFAILED dense/sparse disagree at {n}: {b}, {a}"
                 )));
             }
-            // Four times the standard error, and one for small numbers.
+            // Allow 4 times the standard error, plus 1 for small counts.
             if a.abs_diff(n) as f64 > n as f64 * 4.0 * 0.008_125 + 1.0 {
                 return Err(CommandError::Text(format!("ERR TESTFAILED Too big error: {a} instead of {n}")));
             }
@@ -217,16 +216,16 @@ const KEY_2: Keys = Keys { first: 2, last: 2, step: 1 };
 
 pub(super) const COMMANDS: &[DataCommand] = &[
     row("pfadd", Arity::AtLeast(2), PUT | FAST, KEY_1, H, "Adds elements to a HyperLogLog", pfadd),
-    row("pfcount", Arity::AtLeast(2), READONLY | MAY_REPLICATE, KEYS_ALL, H, "How many it has seen", pfcount),
+    row("pfcount", Arity::AtLeast(2), READONLY | MAY_REPLICATE, KEYS_ALL, H, "Returns the approximate cardinality", pfcount),
     row("pfmerge", Arity::AtLeast(2), PUT, KEYS_ALL, H, "Merges HyperLogLogs into the first", pfmerge),
-    row("pfdebug", Arity::Exactly(3), PUT | ADMIN, KEY_2, H, "How a HyperLogLog is held", pfdebug),
+    row("pfdebug", Arity::Exactly(3), PUT | ADMIN, KEY_2, H, "Inspects the internals of a HyperLogLog", pfdebug),
     row(
         "pfselftest",
         Arity::Exactly(1),
         ADMIN,
         crate::resp::spec::NO_KEYS,
         H,
-        "Counts to try itself",
+        "Runs the HyperLogLog self-test",
         pfselftest,
     ),
 ];

@@ -1,4 +1,4 @@
-//! LCS: what two strings have in common, in order.
+//! LCS: the longest common subsequence of two strings.
 
 use super::args::{int, is};
 use super::{CommandError, DataCommand, Done, Unit, row};
@@ -6,7 +6,7 @@ use crate::resp::Writer;
 use crate::resp::spec::{Arity, KEY_1_2, READONLY};
 use crate::store::{Str, Value};
 
-/// The table of lengths is no larger, whatever strings may be.
+/// Upper bound on the size of the length table, regardless of `proto-max-bulk-len`.
 const TABLE_BYTES_MAX: usize = 512 << 20;
 
 #[derive(Default)]
@@ -42,7 +42,7 @@ impl Options {
     }
 }
 
-/// Lengths of the longest common subsequence of every two beginnings.
+/// LCS length for every pair of prefixes.
 struct Lengths {
     cells: Vec<u32>,
     row: usize,
@@ -70,14 +70,14 @@ impl Lengths {
     }
 }
 
-/// A piece that both have, with where it begins in each.
+/// A common substring and its offset in each string.
 struct Match {
     in_a: usize,
     in_b: usize,
     len: usize,
 }
 
-/// From the last to the first, as Redis walks.
+/// Returns the matches from last to first, in the same order as Redis.
 fn matches(a: &[u8], b: &[u8], lengths: &Lengths) -> Vec<Match> {
     let (mut i, mut j) = (a.len(), b.len());
     let mut found: Vec<Match> = Vec::new();
@@ -148,4 +148,4 @@ fn lcs(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
 }
 
 pub(super) const COMMANDS: &[DataCommand] =
-    &[row("lcs", Arity::AtLeast(3), READONLY, KEY_1_2, "@string", "What two strings have in common", lcs)];
+    &[row("lcs", Arity::AtLeast(3), READONLY, KEY_1_2, "@string", "Finds the longest common subsequence of two strings", lcs)];

@@ -1,4 +1,4 @@
-//! List commands that look inside: by index, by value.
+//! List commands that access elements by index or by value.
 
 use super::args::{int, is};
 use super::{CommandError, DataCommand, Done, Unit, row};
@@ -7,7 +7,7 @@ use crate::resp::spec::{Arity, DENYOOM, KEY_1, READONLY, WRITE};
 use crate::stdx::number::parse_i64;
 use crate::store::Word;
 
-/// An index from either end.
+/// Resolves an index. Negative indexes count from the end.
 fn resolve(index: i64, len: usize) -> Option<usize> {
     let index = if index < 0 { index.checked_add(len as i64)? } else { index };
     usize::try_from(index).ok().filter(|&index| index < len)
@@ -106,7 +106,7 @@ fn lpos(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
         }
         return Ok(());
     };
-    // The lowest integer has no opposite, and Redis skips nothing for it.
+    // `i64::MIN` cannot be negated. Redis skips no matches for it.
     let skip = rank.checked_abs().map_or(0, |rank| rank as usize - 1);
     let wanted = match count {
         None => 1,
@@ -136,9 +136,9 @@ fn lpos(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
 const L: &str = "@list";
 
 pub(super) const COMMANDS: &[DataCommand] = &[
-    row("lindex", Arity::Exactly(3), READONLY, KEY_1, L, "The item at an index", lindex),
+    row("lindex", Arity::Exactly(3), READONLY, KEY_1, L, "Returns the element at an index", lindex),
     row("lset", Arity::Exactly(4), WRITE | DENYOOM, KEY_1, L, "Sets the item at an index", lset),
-    row("linsert", Arity::Exactly(5), WRITE | DENYOOM, KEY_1, L, "Inserts beside another item", linsert),
-    row("lrem", Arity::Exactly(4), WRITE, KEY_1, L, "Removes items equal to one", lrem),
-    row("lpos", Arity::AtLeast(3), READONLY, KEY_1, L, "Where an item is", lpos),
+    row("linsert", Arity::Exactly(5), WRITE | DENYOOM, KEY_1, L, "Inserts an element before or after another", linsert),
+    row("lrem", Arity::Exactly(4), WRITE, KEY_1, L, "Removes elements equal to a value", lrem),
+    row("lpos", Arity::AtLeast(3), READONLY, KEY_1, L, "Returns the indexes of matching elements", lpos),
 ];

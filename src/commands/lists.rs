@@ -1,5 +1,4 @@
-//! List commands that push, pop and move. The blocking ones of the server reuse [`pop`] and
-//! [`move_item`].
+//! List commands that push, pop and move. The server's blocking variants reuse [`pop`] and [`move_item`].
 
 use super::args::{at_least, count, int, is, owned, span};
 use super::{CommandError, DataCommand, Done, Unit, row};
@@ -40,7 +39,7 @@ impl Side {
     }
 }
 
-/// Takes up to `count` items; `None` when the key is not there. Counts as one change.
+/// Pops up to `count` items. Returns `None` if the key does not exist.
 pub fn pop(
     unit: &mut Unit<'_>,
     key: &[u8],
@@ -58,7 +57,8 @@ pub fn pop(
     Ok(Some(items))
 }
 
-/// Moves one item from a list to another, or round the same one; `None` when there is none.
+/// Moves one item to another list, or rotates the list if both keys are the same. Returns `None` if the
+/// source does not exist.
 pub fn move_item(
     unit: &mut Unit<'_>,
     from: &[u8],
@@ -72,7 +72,7 @@ pub fn move_item(
     }
     let target = unit.place(to);
     unit.list_at(target)?;
-    // The target was reached last and may have removed an expired key: look the source up anew.
+    // Looking up the target may have removed an expired key, which invalidates the source's place.
     let source = unit.place_again(from);
     let Some(item) = unit.change_list(source)?.and_then(|list| from_side.pop(list)) else { return Ok(None) };
     if from == to {
@@ -176,7 +176,7 @@ fn rpoplpush(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Don
     Ok(())
 }
 
-/// What LMPOP and ZMPOP say.
+/// Arguments of LMPOP and ZMPOP.
 pub struct MultiPop<'a, S> {
     pub keys: &'a [&'a [u8]],
     pub side: S,
@@ -184,7 +184,7 @@ pub struct MultiPop<'a, S> {
 }
 
 impl<'a, S> MultiPop<'a, S> {
-    /// The words from `numkeys` on.
+    /// Parses the arguments starting at `numkeys`.
     pub fn parse(
         words: &'a [&'a [u8]],
         parse_side: fn(&[u8]) -> Result<S, CommandError>,
@@ -246,7 +246,7 @@ fn ltrim(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
         let range = span(start, stop, list.len());
         let before = list.len();
         list.keep(range.start, range.end);
-        // Counted even when nothing went, as Redis does.
+        // Counts as a change even if nothing was removed, as in Redis.
         let removed = (before - list.len()).max(1);
         unit.effects.dirty += removed as u64;
         unit.delete_if_empty(place);
@@ -259,16 +259,16 @@ const L: &str = "@list";
 const PUT: u32 = WRITE | DENYOOM;
 
 pub(super) const COMMANDS: &[DataCommand] = &[
-    row("lpush", Arity::AtLeast(3), PUT | FAST, KEY_1, L, "Puts items before a list", lpush),
-    row("rpush", Arity::AtLeast(3), PUT | FAST, KEY_1, L, "Puts items behind a list", rpush),
-    row("lpushx", Arity::AtLeast(3), PUT | FAST, KEY_1, L, "Puts items before a list that is there", lpushx),
-    row("rpushx", Arity::AtLeast(3), PUT | FAST, KEY_1, L, "Puts items behind a list that is there", rpushx),
-    row("lpop", Arity::AtLeast(2), WRITE | FAST, KEY_1, L, "Takes the first items", lpop),
-    row("rpop", Arity::AtLeast(2), WRITE | FAST, KEY_1, L, "Takes the last items", rpop),
+    row("lpush", Arity::AtLeast(3), PUT | FAST, KEY_1, L, "Prepends elements to a list", lpush),
+    row("rpush", Arity::AtLeast(3), PUT | FAST, KEY_1, L, "Appends elements to a list", rpush),
+    row("lpushx", Arity::AtLeast(3), PUT | FAST, KEY_1, L, "Prepends elements to an existing list", lpushx),
+    row("rpushx", Arity::AtLeast(3), PUT | FAST, KEY_1, L, "Appends elements to an existing list", rpushx),
+    row("lpop", Arity::AtLeast(2), WRITE | FAST, KEY_1, L, "Removes and returns the first elements", lpop),
+    row("rpop", Arity::AtLeast(2), WRITE | FAST, KEY_1, L, "Removes and returns the last elements", rpop),
     row("lmove", Arity::Exactly(5), PUT, KEY_1_2, L, "Moves an item to another list", lmove),
     row("rpoplpush", Arity::Exactly(3), PUT, KEY_1_2, L, "Moves the last item to another list", rpoplpush),
-    row("lmpop", Arity::AtLeast(4), WRITE, NO_KEYS, L, "Takes items of the first list that is there", lmpop),
-    row("llen", Arity::Exactly(2), READONLY | FAST, KEY_1, L, "The length of a list", llen),
-    row("lrange", Arity::Exactly(4), READONLY, KEY_1, L, "A part of a list", lrange),
-    row("ltrim", Arity::Exactly(4), WRITE, KEY_1, L, "Keeps a part of a list", ltrim),
+    row("lmpop", Arity::AtLeast(4), WRITE, NO_KEYS, L, "Pops elements from the first non-empty list", lmpop),
+    row("llen", Arity::Exactly(2), READONLY | FAST, KEY_1, L, "Returns the length of a list", llen),
+    row("lrange", Arity::Exactly(4), READONLY, KEY_1, L, "Returns a range of a list", lrange),
+    row("ltrim", Arity::Exactly(4), WRITE, KEY_1, L, "Trims a list to a range", ltrim),
 ];

@@ -1,33 +1,33 @@
-//! The sums of INCRBYFLOAT and HINCRBYFLOAT. Redis adds in x86's `long double` (64 bits of mantissa)
-//! and prints 17 decimals, so 0.1 + 0.2 is 0.3 and 1000.1 shows its noise; doubles would say
-//! otherwise, and a replica must hold what a client was told. So these few operations are done here
-//! bit for bit, on plain big integers.
+//! Addition for INCRBYFLOAT and HINCRBYFLOAT. Redis adds x86 `long double` values (64-bit mantissa) and
+//! prints 17 decimals, so 0.1 + 0.2 is 0.3 while 1000.1 shows rounding error. Doubles would give different
+//! results, and a replica must store the value that the client received. This module therefore emulates the
+//! operations exactly with big integers.
 
 use crate::stdx::number::read_f64;
 use std::cmp::Ordering;
 
-/// What Redis reads at most of such a number.
+/// Redis' limit on the length of the number.
 const TEXT_BYTES_MAX: usize = 5 * 1024;
 const DECIMALS: usize = 17;
 const MANTISSA_BITS: usize = 64;
-/// Powers of ten far outside of what a `long double` can hold.
+/// Clamp for decimal exponents, far outside the range of a `long double`.
 const EXPONENT_MAX: i64 = 20_000;
-/// Of the first digit, from the smallest to the largest.
+/// Valid decimal exponents of the leading digit.
 const DECIMAL_EXPONENTS: std::ops::RangeInclusive<i64> = -4951..=4932;
-/// As many digits at a time as a word of a large number takes.
+/// Decimal digits that fit in one word of a `Big`.
 const DIGITS: u32 = 9;
-/// Of two: from here on it is infinite.
+/// Binary exponent at which a value becomes infinite.
 const EXPONENT_BINARY_MAX: i64 = 16_384;
 
-/// `value` and `increment` added, as Redis prints the sum. `None` when that is not finite; both
+/// Adds `value` and `increment` and formats the sum like Redis. Returns `None` if the sum is not finite. Both
 /// must have been accepted by [`read_f64`].
 pub fn add(value: &[u8], increment: &[u8]) -> Option<String> {
     let (a, b) = (LongDouble::parse(value)?, LongDouble::parse(increment)?);
     a.add(&b).print()
 }
 
-/// Whether a `long double` can hold it; the rest is what `strtold` calls out of range. `text` must have been accepted by
-/// [`read_f64`].
+/// Whether the number fits in a `long double`, meaning `strtold` would not report a range error. `text` must
+/// have been accepted by [`read_f64`].
 pub fn is_in_range(text: &[u8]) -> bool {
     let text = String::from_utf8_lossy(text).to_ascii_lowercase();
     let text = text.trim_start_matches(['+', '-']);
@@ -42,13 +42,13 @@ pub fn is_in_range(text: &[u8]) -> bool {
     DECIMAL_EXPONENTS.contains(&(first + power_of(power)))
 }
 
-/// What stands behind the `e`, within what can matter.
+/// Parses the exponent after the `e`, clamped to `EXPONENT_MAX`.
 fn power_of(text: &str) -> i64 {
     let far = if text.starts_with('-') { -EXPONENT_MAX } else { EXPONENT_MAX };
     text.parse::<i64>().unwrap_or(far).clamp(-EXPONENT_MAX, EXPONENT_MAX)
 }
 
-/// Sign, whole number and power of two.
+/// Sign, integer mantissa and binary exponent.
 #[derive(Clone)]
 struct LongDouble {
     negative: bool,
@@ -74,7 +74,7 @@ impl LongDouble {
         let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
         let mut mantissa = Big::default();
         for digit in whole.bytes().chain(fraction.bytes()) {
-            // "inf" ends here.
+            // Returns `None` for "inf".
             let digit = char::from(digit).to_digit(10)?;
             mantissa.multiply_add(10, digit);
         }
@@ -84,7 +84,8 @@ impl LongDouble {
             steps(power).for_each(|step| number.mantissa.multiply_add(step, 0));
             number.round(false);
         } else {
-            // Enough bits that the quotient fills the mantissa, and the rest only says whether it was exact.
+            // Shift far enough for the quotient to fill the mantissa. The remainder only indicates whether
+            // the division was exact.
             let shift = (-power as usize) * 10 / 3 + MANTISSA_BITS + 2;
             number.mantissa.shift_left(shift);
             number.exponent -= shift as i64;
@@ -97,7 +98,8 @@ impl LongDouble {
         Some(number)
     }
 
-    /// To 64 bits, the nearest, a tie to the even one. `inexact`: a bit more than what stands there.
+    /// Rounds to 64 bits, to nearest with ties to even. `inexact` means the true value is slightly larger
+    /// than the mantissa.
     fn round(&mut self, inexact: bool) {
         let bits = self.mantissa.bits();
         if bits <= MANTISSA_BITS {
@@ -153,7 +155,7 @@ fn steps(power: i64) -> impl Iterator<Item = u32> {
     (0..many).map(|_| 10u32.pow(DIGITS)).chain(std::iter::once(10u32.pow(rest as u32)))
 }
 
-/// A whole number, 32 bits a word, the lowest first; no zero word at the end.
+/// An unsigned big integer in 32-bit words, least significant first, without leading zero words.
 #[derive(Clone, Default)]
 struct Big(Vec<u32>);
 
@@ -192,7 +194,7 @@ impl Big {
         }
     }
 
-    /// The remainder.
+    /// Divides in place and returns the remainder.
     fn divide(&mut self, divisor: u32) -> u32 {
         let mut rest = 0u64;
         for word in self.0.iter_mut().rev() {

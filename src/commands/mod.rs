@@ -1,6 +1,6 @@
-//! Data commands: `(unit, argv, reply)`, leaving effects behind. One file a family: the functions,
-//! then at its foot the table that is all the rest of the house knows of them. Knows keys and
-//! words; has never heard of a connection, a role or a file.
+//! Data commands. A handler takes `(ctx, argv, reply)` and records its side effects in `Effects`. Each
+//! command family has one module, which ends with the table that exposes its commands. Handlers do not depend
+//! on connections, replication roles or files.
 
 mod access;
 mod args;
@@ -45,7 +45,7 @@ use crate::stdx::Rng;
 use crate::stdx::time::Now;
 pub use effects::{Effects, Propagate};
 
-/// One unit of execution: a plain command, or one command of an EXEC.
+/// Context for executing one command, either standalone or inside an EXEC.
 pub struct Unit<'a> {
     pub now: Now,
     pub keyspace: &'a mut crate::store::Keyspace,
@@ -53,30 +53,30 @@ pub struct Unit<'a> {
     pub db: usize,
     pub rng: &'a mut Rng,
     pub effects: &'a mut Effects,
-    /// On a replica a key past its time is hidden but stays until the master says DEL.
+    /// Set on a replica, where an expired key is hidden but kept until the master sends DEL.
     pub keep_expired: bool,
-    /// The master said it, or the log: it is done as it was there.
+    /// The command comes from the master or the AOF and must have the same effect as it had originally.
     pub obeys: bool,
-    /// `CLIENT NO-TOUCH`: what the client does is no use of a key.
+    /// `CLIENT NO-TOUCH`: the command does not update key access times.
     pub no_touch: bool,
-    /// `proto-max-bulk-len`: how long a command may make a string.
+    /// `proto-max-bulk-len`: the maximum length of a string that a command may create.
     pub string_bytes_max: usize,
-    /// A script called it: the same data must give the same answer.
+    /// The command was called by a script, so its reply must be deterministic.
     pub in_script: bool,
 }
 
-/// Reads argv, changes or reads the keyspace, writes one reply. An error takes back what was
-/// written of the reply; a handler that returns one must not have changed data.
+/// Executes a command and writes one reply. On error the partial reply is discarded, and the handler must not
+/// have changed any data.
 pub type Handler = fn(&mut Unit<'_>, &[&[u8]], &mut Writer<'_>) -> Result<(), CommandError>;
 
-/// A line of a family's table.
+/// An entry in a command table.
 #[derive(Clone, Copy)]
 pub struct DataCommand {
     pub spec: CommandSpec,
     pub handler: Handler,
 }
 
-/// The error texts that several commands share, word for word as Redis 7 gives them.
+/// Errors shared by several commands, with the exact texts of Redis 7.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CommandError {
     #[error("WRONGTYPE Operation against a key holding the wrong kind of value")]
@@ -106,10 +106,10 @@ impl From<&'static str> for CommandError {
     }
 }
 
-/// What a handler gives back.
+/// Return type of a handler.
 pub(crate) type Done = Result<(), CommandError>;
 
-/// Every family's table.
+/// The command tables of all families.
 pub fn families() -> &'static [&'static [DataCommand]] {
     &[
         strings::COMMANDS,
@@ -145,7 +145,7 @@ pub fn families() -> &'static [&'static [DataCommand]] {
     ]
 }
 
-/// A line of a table.
+/// Builds a command table entry.
 const fn row(
     name: &'static str,
     arity: crate::resp::spec::Arity,

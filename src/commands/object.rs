@@ -1,4 +1,4 @@
-//! OBJECT: how a key is held.
+//! OBJECT: inspects the internal representation of a key.
 
 use super::args::is;
 use super::{CommandError, DataCommand, Done, Unit, row};
@@ -28,7 +28,7 @@ const HELP: &[&str] = &[
 const NO_FREQUENCIES: &str = "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.";
 const NO_IDLE_TIMES: &str = "ERR An LFU maxmemory policy is selected, idle time not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.";
 
-/// What Redis says of the small integers that all its keys share.
+/// The reference count that Redis reports for shared small integers.
 const SHARED_REFERENCES: i64 = i32::MAX as i64;
 
 fn object(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
@@ -47,7 +47,7 @@ fn object(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     }
     let now_s = (unit.now_ms() / 1000) as u32;
     let place = unit.peek(argv[2]);
-    // Counted as in Redis, which tells nobody that the key is missing.
+    // As in Redis, a miss is counted but emits no `keymiss` event.
     match place {
         Some(_) => unit.effects.keyspace_hits += 1,
         None => unit.effects.keyspace_misses += 1,
@@ -79,4 +79,4 @@ fn object(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
 const KEY_2: Keys = Keys { first: 2, last: 2, step: 1 };
 
 pub(super) const COMMANDS: &[DataCommand] =
-    &[row("object", Arity::AtLeast(2), READONLY, KEY_2, "@keyspace", "How a key is held", object)];
+    &[row("object", Arity::AtLeast(2), READONLY, KEY_2, "@keyspace", "Inspects the internals of a key", object)];

@@ -1,4 +1,4 @@
-//! Walks over all keys, or over what one key holds.
+//! KEYS, SCAN, HSCAN, SSCAN and ZSCAN.
 
 use super::args::{ScanOptions, cursor};
 use super::{DataCommand, Done, Unit, row};
@@ -39,7 +39,7 @@ fn scan(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     Ok(())
 }
 
-/// The head of a SCAN reply: the next cursor and how many words follow.
+/// Writes the header of a SCAN reply: the next cursor and the number of elements.
 fn page(reply: &mut Writer<'_>, next: u64, words: usize) {
     reply.array(2);
     reply.bulk(next.to_string().as_bytes());
@@ -87,7 +87,7 @@ fn sscan(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     Ok(())
 }
 
-/// Scores up to here are whole numbers in a listpack of Redis: half of what an integer can be.
+/// Redis stores integral scores up to this magnitude as integers in a listpack.
 const WHOLE_MAX: f64 = (i64::MAX / 2) as f64;
 
 fn zscan(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
@@ -98,7 +98,7 @@ fn zscan(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
         Some(zset) => {
             let options = ScanOptions::parse(&argv[3..], false)?;
             let is_packed = zset.encoding() == "listpack";
-            // Redis shows what it keeps, and a whole number is kept as one in a listpack.
+            // Redis replies with the stored form, and a listpack stores an integral score as an integer.
             let shown = |score: f64| match is_packed && score == score.trunc() && score.abs() <= WHOLE_MAX {
                 true => itoa::Buffer::new().format(score as i64).to_owned(),
                 false => format_f64(score),
@@ -115,9 +115,9 @@ fn zscan(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
 }
 
 pub(super) const COMMANDS: &[DataCommand] = &[
-    row("keys", Arity::Exactly(2), READONLY, NO_KEYS, "@keyspace", "All keys that match a pattern", keys),
-    row("scan", Arity::AtLeast(2), READONLY, NO_KEYS, "@keyspace", "A slice of the keys", scan),
-    row("hscan", Arity::AtLeast(3), READONLY, KEY_1, "@hash", "A slice of a hash", hscan),
-    row("sscan", Arity::AtLeast(3), READONLY, KEY_1, "@set", "A slice of a set", sscan),
-    row("zscan", Arity::AtLeast(3), READONLY, KEY_1, "@sortedset", "A slice of a sorted set", zscan),
+    row("keys", Arity::Exactly(2), READONLY, NO_KEYS, "@keyspace", "Returns all keys that match a pattern", keys),
+    row("scan", Arity::AtLeast(2), READONLY, NO_KEYS, "@keyspace", "Iterates over keys", scan),
+    row("hscan", Arity::AtLeast(3), READONLY, KEY_1, "@hash", "Iterates over the fields of a hash", hscan),
+    row("sscan", Arity::AtLeast(3), READONLY, KEY_1, "@set", "Iterates over the members of a set", sscan),
+    row("zscan", Arity::AtLeast(3), READONLY, KEY_1, "@sortedset", "Iterates over the members of a sorted set", zscan),
 ];

@@ -1,4 +1,4 @@
-//! DUMP and RESTORE: one value as bytes that any Redis takes.
+//! DUMP and RESTORE: one value in Redis' serialization format.
 
 use super::args::{int, is, owned};
 use super::{CommandError, DataCommand, Done, Unit, row};
@@ -71,21 +71,21 @@ fn restore(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done 
     let at_ms = match (ttl_ms, options.is_absolute) {
         (0, _) => None,
         (at_ms, true) => Some(at_ms),
-        // Redis adds them without a look, and loses the key.
+        // Redis does not check this sum for overflow and loses the key.
         (ttl_ms, false) => match ttl_ms.checked_add(now_ms).filter(|&at_ms| at_ms <= i64::MAX as u64) {
             Some(at_ms) => Some(at_ms),
             None => return Err("ERR invalid expire time in 'restore' command".into()),
         },
     };
     reply.ok();
-    // What has ended already is not worth making; a replica waits for its master to say so.
+    // Do not create a key that has already expired. A replica waits for its master's DEL instead.
     if at_ms.is_some_and(|at_ms| at_ms <= now_ms) && !unit.keep_expired {
         unit.effects.dirty += u64::from(unit.delete(key));
         unit.effects.rewrite(owned(&[b"DEL", key]));
         return Ok(());
     }
     if unit.exists(key) {
-        // Redis takes the old one away first.
+        // Redis deletes the old key first, which results in a `new` event.
         unit.note_new(unit.db, key);
     }
     unit.store(key, value, at_ms);
@@ -105,7 +105,7 @@ fn restore(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done 
 const K: &str = "@keyspace";
 
 pub(super) const COMMANDS: &[DataCommand] = &[
-    row("dump", Arity::Exactly(2), READONLY, KEY_1, K, "A value as bytes", dump),
-    row("restore", Arity::AtLeast(4), WRITE | DENYOOM, KEY_1, K, "Makes a key of such bytes", restore),
-    row("restore-asking", Arity::AtLeast(4), WRITE | DENYOOM, KEY_1, K, "RESTORE, said by MIGRATE", restore),
+    row("dump", Arity::Exactly(2), READONLY, KEY_1, K, "Serializes the value of a key", dump),
+    row("restore", Arity::AtLeast(4), WRITE | DENYOOM, KEY_1, K, "Creates a key from a serialized value", restore),
+    row("restore-asking", Arity::AtLeast(4), WRITE | DENYOOM, KEY_1, K, "RESTORE as sent by MIGRATE", restore),
 ];

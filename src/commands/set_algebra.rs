@@ -13,7 +13,7 @@ enum Operation {
     Difference,
 }
 
-/// The members of the result; stops at `limit`.
+/// Computes the members of the result, up to `limit`.
 fn combine(
     unit: &mut Unit<'_>,
     keys: &[&[u8]],
@@ -21,7 +21,8 @@ fn combine(
     limit: usize,
     storing: bool,
 ) -> Result<Vec<SmallBytes>, CommandError> {
-    // First all lookups (they may delete expired keys), then all places again: those stay good.
+    // Look up all keys first, because a lookup may delete an expired key. Places found in the second pass
+    // then stay valid.
     for key in keys {
         if storing {
             let place = unit.source(key);
@@ -142,11 +143,11 @@ const S: &str = "@set";
 const STORE: u32 = WRITE | DENYOOM;
 
 pub(super) const COMMANDS: &[DataCommand] = &[
-    row("sunion", Arity::AtLeast(2), READONLY, KEYS_ALL, S, "Members of any set", sunion),
-    row("sinter", Arity::AtLeast(2), READONLY, KEYS_ALL, S, "Members of every set", sinter),
-    row("sdiff", Arity::AtLeast(2), READONLY, KEYS_ALL, S, "Members of the first set only", sdiff),
+    row("sunion", Arity::AtLeast(2), READONLY, KEYS_ALL, S, "Returns the union of sets", sunion),
+    row("sinter", Arity::AtLeast(2), READONLY, KEYS_ALL, S, "Returns the intersection of sets", sinter),
+    row("sdiff", Arity::AtLeast(2), READONLY, KEYS_ALL, S, "Returns the difference of sets", sdiff),
     row("sunionstore", Arity::AtLeast(3), STORE, KEYS_ALL, S, "Stores a union", sunionstore),
     row("sinterstore", Arity::AtLeast(3), STORE, KEYS_ALL, S, "Stores an intersection", sinterstore),
     row("sdiffstore", Arity::AtLeast(3), STORE, KEYS_ALL, S, "Stores a difference", sdiffstore),
-    row("sintercard", Arity::AtLeast(3), READONLY, NO_KEYS, S, "The size of an intersection", sintercard),
+    row("sintercard", Arity::AtLeast(3), READONLY, NO_KEYS, S, "Returns the size of an intersection", sintercard),
 ];

@@ -1,4 +1,4 @@
-//! Set commands about one set (and SMOVE); unions and the like are in `set_algebra`.
+//! Commands on a single set, and SMOVE.
 
 use super::args::{count, owned, sample_count};
 use super::{CommandError, DataCommand, Done, Unit, row};
@@ -8,7 +8,7 @@ use crate::stdx::Rng;
 use crate::store::{Set, SmallBytes};
 use std::collections::HashSet;
 
-/// Leaves `count` of `all`, each as likely as the others.
+/// Keeps `count` uniformly chosen elements of `all`.
 pub(super) fn choose<T>(all: &mut Vec<T>, count: usize, rng: &mut Rng) {
     let count = count.min(all.len());
     for place in 0..count {
@@ -18,8 +18,8 @@ pub(super) fn choose<T>(all: &mut Vec<T>, count: usize, rng: &mut Rng) {
     all.truncate(count);
 }
 
-/// So many different ones by drawing until that many came, or none where choosing among all is quicker: three times as
-/// many are there in Redis too before it draws.
+/// Samples until `wanted` distinct elements are found. Returns `None` unless the collection has more than 3
+/// times that many, because shuffling is then faster. Redis uses the same threshold.
 pub(super) fn draw<T>(
     len: usize,
     wanted: usize,
@@ -198,11 +198,11 @@ const GET: u32 = READONLY | FAST;
 pub(super) const COMMANDS: &[DataCommand] = &[
     row("sadd", Arity::AtLeast(3), WRITE | DENYOOM | FAST, KEY_1, S, "Adds members", sadd),
     row("srem", Arity::AtLeast(3), WRITE | FAST, KEY_1, S, "Removes members", srem),
-    row("sismember", Arity::Exactly(3), GET, KEY_1, S, "Whether a member is there", sismember),
-    row("smismember", Arity::AtLeast(3), GET, KEY_1, S, "Which members are there", smismember),
-    row("smembers", Arity::Exactly(2), READONLY, KEY_1, S, "All members", smembers),
-    row("scard", Arity::Exactly(2), GET, KEY_1, S, "How many members there are", scard),
-    row("spop", Arity::AtLeast(2), WRITE | FAST, KEY_1, S, "Takes some members", spop),
-    row("srandmember", Arity::AtLeast(2), READONLY, KEY_1, S, "Some members", srandmember),
+    row("sismember", Arity::Exactly(3), GET, KEY_1, S, "Checks whether a member exists", sismember),
+    row("smismember", Arity::AtLeast(3), GET, KEY_1, S, "Checks whether each member exists", smismember),
+    row("smembers", Arity::Exactly(2), READONLY, KEY_1, S, "Returns all members", smembers),
+    row("scard", Arity::Exactly(2), GET, KEY_1, S, "Returns the number of members", scard),
+    row("spop", Arity::AtLeast(2), WRITE | FAST, KEY_1, S, "Removes and returns random members", spop),
+    row("srandmember", Arity::AtLeast(2), READONLY, KEY_1, S, "Returns random members", srandmember),
     row("smove", Arity::Exactly(4), WRITE | FAST, KEY_1_2, S, "Moves a member to another set", smove),
 ];

@@ -1,4 +1,4 @@
-//! SORT: what a list, set or sorted set holds, in order of itself or of other keys.
+//! SORT: sorts the elements of a list, set or sorted set by their own value or by other keys.
 
 use super::args::{int, is, owned};
 use super::{CommandError, DataCommand, Done, Propagate, Unit, row};
@@ -11,7 +11,7 @@ use std::ops::Range;
 
 #[derive(Default)]
 struct Query<'a> {
-    /// The pattern of the keys to sort by; one without a star means not to sort.
+    /// The BY pattern. A pattern without `*` disables sorting.
     by: Option<&'a [u8]>,
     limit: Option<(i64, i64)>,
     gets: Vec<&'a [u8]>,
@@ -51,7 +51,7 @@ impl<'a> Query<'a> {
         Ok(query)
     }
 
-    /// A pattern without a star: nothing is sorted.
+    /// Whether the BY pattern has no `*`, which disables sorting.
     fn keeps_order(&self) -> bool {
         self.by.is_some_and(|by| !by.contains(&b'*'))
     }
@@ -64,10 +64,10 @@ impl<'a> Query<'a> {
     }
 }
 
-/// What an element is compared by.
+/// The sort key of an element.
 enum Weight {
     Number(f64),
-    /// Another key's bytes, if there is one.
+    /// The value of the BY key, if it exists.
     Bytes(Option<SmallBytes>),
     Itself,
 }
@@ -80,15 +80,15 @@ struct Item {
 fn compare(a: &Item, b: &Item) -> Ordering {
     let by_weight = match (&a.weight, &b.weight) {
         (Weight::Number(a), Weight::Number(b)) => a.partial_cmp(b).unwrap_or(Ordering::Equal),
-        // None stands before all others.
+        // A missing value sorts first.
         (Weight::Bytes(a), Weight::Bytes(b)) => a.cmp(b),
         _ => Ordering::Equal,
     };
-    // Never left to chance: a replica's set is walked in another order.
+    // Break ties deterministically, because a replica iterates its set in a different order.
     by_weight.then_with(|| a.element.cmp(&b.element))
 }
 
-/// As C's `strtod` reads a string, up to its first NUL; nothing at all is 0.
+/// Parses like C's `strtod`, up to the first NUL. An empty string is 0.
 fn number(bytes: &[u8]) -> Option<f64> {
     let bytes = bytes.split(|&byte| byte == 0).next().unwrap_or_default();
     if bytes.is_empty() {
@@ -100,8 +100,8 @@ fn number(bytes: &[u8]) -> Option<f64> {
     (value.is_finite() || is_spelt_out).then_some(value)
 }
 
-/// The value a pattern names for an element: `#` is the element itself, `*` stands for it in the
-/// name of a key, and `->` leads to a field of a hash.
+/// Resolves a pattern for an element: `#` is the element itself, `*` is replaced by the element to form a
+/// key, and `->` selects a hash field.
 fn lookup(unit: &mut Unit<'_>, pattern: &[u8], element: &[u8]) -> Option<SmallBytes> {
     if pattern == b"#" {
         return Some(SmallBytes::new(element));
@@ -121,15 +121,15 @@ fn lookup(unit: &mut Unit<'_>, pattern: &[u8], element: &[u8]) -> Option<SmallBy
     }
 }
 
-/// What the key holds, in the order it holds it, backwards if asked for; and whether it is a set, which has no order.
-/// Where nothing is left to sort only what was asked for is looked at: a page of a long list costs no more than the page.
+/// Returns the key's elements in stored order (reversed if requested) and whether the key is an unordered
+/// set. If no sorting is needed, only the requested range is read, so paging through a long list stays cheap.
 fn elements(
     unit: &mut Unit<'_>,
     key: &[u8],
     query: &Query<'_>,
 ) -> Result<(Vec<SmallBytes>, bool), CommandError> {
     let backwards = query.keeps_order() && query.descending;
-    // Counted from the end that it begins at.
+    // The range is relative to the end where iteration starts.
     let wanted = |len: usize| match query.range(len) {
         _ if !query.keeps_order() => 0..len,
         range if backwards => len - range.end..len - range.start,
@@ -163,7 +163,7 @@ fn elements(
 
 fn sorted(unit: &mut Unit<'_>, key: &[u8], query: &Query<'_>) -> Result<Vec<SmallBytes>, CommandError> {
     let (mut found, is_set) = elements(unit, key, query)?;
-    // A set that is stored, or seen by a script, must come out the same everywhere.
+    // The order of a set must be deterministic if it is stored or returned to a script.
     let forced = query.keeps_order() && is_set && (query.store.is_some() || unit.in_script);
     if query.keeps_order() && !forced {
         if is_set {
@@ -226,7 +226,7 @@ fn sort_generic(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, rea
         return Ok(());
     }
     unit.effects.dirty += results.len() as u64;
-    // Replicas get the result: the keys it was sorted by may end there at another moment.
+    // Propagate the result, because the BY and GET keys may expire at a different time on a replica.
     let (mut list, mut push) = (List::new(unit.keyspace.seed()), owned(&[b"RPUSH", target]));
     for result in results {
         let item = result.unwrap_or_else(|| SmallBytes::new(b""));
@@ -249,8 +249,8 @@ fn sort_ro(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done 
 const K: &str = "@keyspace";
 
 pub(super) const COMMANDS: &[DataCommand] = &[
-    row("sort", Arity::AtLeast(2), WRITE | DENYOOM, KEY_1, K, "The elements of a key in order", sort),
-    row("sort_ro", Arity::AtLeast(2), READONLY, KEY_1, K, "The same, never stored", sort_ro),
+    row("sort", Arity::AtLeast(2), WRITE | DENYOOM, KEY_1, K, "Sorts the elements of a key and optionally stores them", sort),
+    row("sort_ro", Arity::AtLeast(2), READONLY, KEY_1, K, "Returns the sorted elements of a key", sort_ro),
 ];
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Who has which entry: XACK, XCLAIM, XAUTOCLAIM.
+//! Ownership of pending stream entries: XACK, XCLAIM and XAUTOCLAIM.
 
 use super::args::{int, is, owned};
 use super::stream_ids::{self, no_group, parse_strict, reply_entry, reply_id, strict};
@@ -9,8 +9,8 @@ use crate::stdx::number::parse_i64;
 use crate::store::stream_group::{ConsumerId, Group, Pending};
 use crate::store::{Stream, StreamId};
 
-/// What a replica is told of an entry that changed hands; one that is gone from the stream it takes
-/// off its list when it hears this.
+/// Builds the XCLAIM that propagates a change of owner. If the entry was deleted from the stream, the command
+/// makes the replica drop it from the pending list.
 pub fn claim_words(key: &[u8], name: &[u8], group: &Group, id: StreamId) -> Vec<Vec<u8>> {
     let none = Pending { consumer: ConsumerId::MAX, delivered_at_ms: 0, deliveries: 0 };
     let pending = group.pending().get(&id).copied().unwrap_or(none);
@@ -36,7 +36,7 @@ fn xack(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     Ok(())
 }
 
-/// The options behind the ids of XCLAIM.
+/// The options that follow the IDs in XCLAIM.
 #[derive(Default)]
 struct Claim {
     force: bool,
@@ -47,8 +47,8 @@ struct Claim {
 }
 
 impl Claim {
-    /// A time in the future or before all time is taken for now, as in Redis: clients compute it
-    /// with clocks of their own. What a master says stands.
+    /// As in Redis, a future or negative time is replaced by the current time, because clients compute it
+    /// from their own clocks. A future time sent by the master is kept.
     fn parse(words: &[&[u8]], now_ms: u64, obeys: bool) -> Result<Claim, CommandError> {
         let mut claim = Claim::default();
         let mut at = 0;
@@ -60,7 +60,7 @@ impl Claim {
             };
             let time = |ms: i64| match u64::try_from(ms) {
                 Ok(ms) if ms <= now_ms || obeys => Some(ms),
-                // -1 is what Redis takes for not given; that too is now.
+                // Redis treats -1 as "not given", which also means the current time.
                 _ => Some(now_ms),
             };
             match value {
@@ -93,7 +93,7 @@ impl Claim {
     }
 }
 
-/// An entry whose pending mark outlived it is let go of. Whether it is still there.
+/// Returns whether the entry still exists. If it was deleted, removes it from the pending list.
 fn is_there(
     stream: &mut Stream,
     key: &[u8],
@@ -123,7 +123,8 @@ fn reply_claimed(reply: &mut Writer<'_>, stream: &Stream, ids: &[StreamId], just
     }
 }
 
-/// `met`: the consumer was made by what it claimed, which a replica sees by itself.
+/// Records the side effects of a claim. `consumer_created` needs no extra command, because the propagated
+/// XCLAIM creates the consumer on a replica.
 fn settle(unit: &mut Unit<'_>, key: &[u8], met: bool, commands: Vec<Vec<Vec<u8>>>) {
     unit.note_met(key, met);
     if !commands.is_empty() {
@@ -182,13 +183,13 @@ fn xclaim(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     Ok(())
 }
 
-/// Delivered too lately to be claimed.
+/// Whether the entry has been idle for less than `min_idle_ms`.
 fn is_fresh(pending: &Pending, now_ms: u64, min_idle_ms: i64) -> bool {
     let idle_ms = (now_ms as i64).wrapping_sub(pending.delivered_at_ms as i64);
     min_idle_ms > 0 && idle_ms < min_idle_ms
 }
 
-/// How many pending entries XAUTOCLAIM looks at for each it may claim.
+/// Number of pending entries that XAUTOCLAIM scans per entry it may claim.
 const ATTEMPTS_PER_CLAIM: usize = 10;
 
 fn xautoclaim(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
@@ -217,7 +218,7 @@ fn xautoclaim(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Do
     let Some(stream) = unit.change_stream(place)? else { return Ok(()) };
     let mut commands = Vec::new();
     let Some(group) = stream.group(name) else { return Ok(()) };
-    // One more than is looked at: where the next call goes on.
+    // Fetch one extra ID as the cursor for the next call.
     let attempts = count.saturating_mul(ATTEMPTS_PER_CLAIM);
     let looked_at: Vec<StreamId> =
         group.pending().range(start..).map(|(id, _)| *id).take(attempts.saturating_add(1)).collect();
@@ -257,15 +258,15 @@ const X: &str = "@stream";
 const PUT: u32 = WRITE | FAST;
 
 pub(super) const COMMANDS: &[DataCommand] = &[
-    row("xack", Arity::AtLeast(4), PUT, KEY_1, X, "Takes entries off the pending list", xack),
-    row("xclaim", Arity::AtLeast(6), PUT, KEY_1, X, "Gives pending entries to another consumer", xclaim),
+    row("xack", Arity::AtLeast(4), PUT, KEY_1, X, "Acknowledges pending entries", xack),
+    row("xclaim", Arity::AtLeast(6), PUT, KEY_1, X, "Transfers pending entries to a consumer", xclaim),
     row(
         "xautoclaim",
         Arity::AtLeast(6),
         PUT,
         KEY_1,
         X,
-        "Gives whatever was pending for long to a consumer",
+        "Transfers idle pending entries to a consumer",
         xautoclaim,
     ),
 ];

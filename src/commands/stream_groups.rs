@@ -40,14 +40,14 @@ const SUBCOMMANDS: &[(&str, Arity)] = &[
     ("help", Arity::Exactly(2)),
 ];
 
-/// What a replica is told of how far a group has read.
+/// Builds the XGROUP SETID that propagates a group's read position.
 pub fn setid_words(key: &[u8], name: &[u8], group: &Group) -> Vec<Vec<u8>> {
     let read = group.entries_read.map_or("-1".to_owned(), |read| read.to_string());
     let id = group.last_id.to_string();
     super::args::owned(&[b"XGROUP", b"SETID", key, name, id.as_bytes(), b"ENTRIESREAD", read.as_bytes()])
 }
 
-/// The words behind the id: whether the stream may be made, and the group's counter.
+/// Parses the options after the ID: MKSTREAM and ENTRIESREAD.
 fn options(argv: &[&[u8]]) -> Result<(bool, Option<u64>), CommandError> {
     let (creates, sets) = (is(argv[1], "create"), is(argv[1], "setid"));
     let (mut make, mut read) = (false, None);
@@ -152,6 +152,6 @@ pub(super) const COMMANDS: &[DataCommand] = &[row(
     WRITE | DENYOOM,
     KEY_2,
     "@stream",
-    "Makes and changes consumer groups",
+    "Manages consumer groups",
     xgroup,
 )];

@@ -1,4 +1,4 @@
-//! Words of a request to stream ids, and entries to replies.
+//! Parses stream IDs and writes stream entries as replies.
 
 use super::CommandError;
 use crate::resp::Writer;
@@ -8,10 +8,10 @@ use crate::store::stream_node::EntryView;
 use std::io::Write;
 
 const INVALID: &str = "ERR Invalid stream ID specified as stream command argument";
-/// Longer is no id.
+/// Maximum length of a stream ID argument.
 const WORD_BYTES_MAX: usize = 127;
 
-/// As Redis' `string2ull`: canonical, or else as C's `strtoull` takes it.
+/// Parses like Redis' `string2ull`: the canonical form first, then the rules of C's `strtoull`.
 fn number(word: &[u8]) -> Option<u64> {
     if let Some(value) = parse_i64(word) {
         return u64::try_from(value).ok();
@@ -28,7 +28,7 @@ fn number(word: &[u8]) -> Option<u64> {
     Some(if negative { value.wrapping_neg() } else { value })
 }
 
-/// `ms`, `ms-seq`; what stands for the missing `seq`. `None` for the sequence of `ms-*`.
+/// Parses `ms`, `ms-seq` or `ms-*`. The sequence is `missing_seq` for `ms` and `None` for `ms-*`.
 fn parts(word: &[u8], missing_seq: u64) -> Option<(u64, Option<u64>)> {
     if word.len() > WORD_BYTES_MAX {
         return None;
@@ -40,7 +40,7 @@ fn parts(word: &[u8], missing_seq: u64) -> Option<(u64, Option<u64>)> {
     }
 }
 
-/// An id in full or without its sequence; `-` and `+` are none.
+/// Parses an ID with an optional sequence. Rejects `-` and `+`.
 pub fn parse_strict(word: &[u8]) -> Option<StreamId> {
     let (ms, seq) = parts(word, 0)?;
     Some(StreamId::new(ms, seq?))
@@ -50,7 +50,7 @@ pub fn strict(word: &[u8]) -> Result<StreamId, CommandError> {
     parse_strict(word).ok_or(INVALID.into())
 }
 
-/// What XADD may be told: `ms-seq`, or `ms-*` without a sequence.
+/// Parses an XADD ID: `ms-seq`, or `ms-*` for an automatic sequence.
 pub fn partial(word: &[u8]) -> Result<(u64, Option<u64>), CommandError> {
     parts(word, 0).ok_or(INVALID.into())
 }
@@ -67,7 +67,7 @@ pub fn any(word: &[u8], missing_seq: u64) -> Result<StreamId, CommandError> {
     }
 }
 
-/// The word without the parenthesis that leaves the id itself out.
+/// Strips the `(` prefix of an exclusive bound. Returns `None` if the bound is inclusive.
 fn exclusive(word: &[u8]) -> Option<&[u8]> {
     word.strip_prefix(b"(").filter(|rest| !rest.is_empty())
 }
@@ -80,7 +80,7 @@ fn bound(word: &[u8], missing_seq: u64) -> Result<StreamId, CommandError> {
     }
 }
 
-/// Where an interval begins.
+/// Parses the start of an interval.
 pub fn start(word: &[u8]) -> Result<StreamId, CommandError> {
     let id = bound(word, 0)?;
     if exclusive(word).is_none() {
@@ -89,7 +89,7 @@ pub fn start(word: &[u8]) -> Result<StreamId, CommandError> {
     id.next().ok_or("ERR invalid start ID for the interval".into())
 }
 
-/// Where an interval ends.
+/// Parses the end of an interval.
 pub fn end(word: &[u8]) -> Result<StreamId, CommandError> {
     let id = bound(word, u64::MAX)?;
     if exclusive(word).is_none() {
@@ -101,7 +101,7 @@ pub fn end(word: &[u8]) -> Result<StreamId, CommandError> {
 pub fn reply_id(reply: &mut Writer<'_>, id: StreamId) {
     let mut text = [0; 41];
     let mut rest = &mut text[..];
-    // Two numbers of twenty digits and a dash always have room.
+    // The buffer always fits two 20-digit numbers and a dash.
     let _ = write!(rest, "{id}");
     let left = rest.len();
     reply.bulk(&text[..41 - left]);
@@ -124,7 +124,7 @@ pub fn reply_entries<'a>(reply: &mut Writer<'_>, entries: impl Iterator<Item = E
     entries.iter().for_each(|entry| reply_entry(reply, entry));
 }
 
-/// COUNT as the readers take it: none and 0 are all there is.
+/// Converts COUNT to a limit. Zero or a negative value means no limit.
 pub fn limit(count: i64) -> usize {
     if count <= 0 { usize::MAX } else { usize::try_from(count).unwrap_or(usize::MAX) }
 }
@@ -134,7 +134,7 @@ pub fn no_group(key: &[u8], group: &[u8], tail: &str) -> CommandError {
     CommandError::Text(format!("NOGROUP No such key '{key}' or consumer group '{group}'{tail}"))
 }
 
-/// What containers of subcommands answer to one they do not know, or with words it does not take.
+/// Checks that the subcommand exists and has a valid number of arguments.
 pub fn check_subcommand(
     argv: &[&[u8]],
     known: &[(&str, crate::resp::spec::Arity)],
@@ -154,7 +154,7 @@ pub fn check_subcommand(
     }
 }
 
-/// Known, but not with these words.
+/// The error for a known subcommand with invalid arguments.
 pub fn subcommand_syntax(argv: &[&[u8]]) -> CommandError {
     let given = String::from_utf8_lossy(argv[1]).into_owned();
     let container = String::from_utf8_lossy(argv[0]).to_ascii_uppercase();

@@ -1,4 +1,4 @@
-//! XINFO: a stream, its groups and their consumers, looked at from outside.
+//! XINFO: reports on a stream, its groups and their consumers.
 
 use super::args::{int, is};
 use super::stream_ids::{check_subcommand, limit, reply_entries, reply_entry, reply_id, subcommand_syntax};
@@ -45,8 +45,8 @@ fn id(reply: &mut Writer<'_>, name: &str, id: StreamId) {
     reply_id(reply, id);
 }
 
-/// How many nodes Redis' radix tree has for these keys: one for each end, one where keys part, one
-/// for each run of bytes between. All from `depth` on, the keys sorted and agreeing up to there.
+/// Counts the nodes that Redis' radix tree would have for these keys: one per leaf, one per branch and one
+/// per compressed run. `keys` must be sorted and share their first `depth` bytes.
 fn radix_nodes(keys: &[[u8; 16]], depth: usize) -> i64 {
     let (Some(first), Some(last)) = (keys.first(), keys.last()) else { return 1 };
     if keys.len() == 1 {
@@ -58,7 +58,8 @@ fn radix_nodes(keys: &[[u8; 16]], depth: usize) -> i64 {
     below + 1 + i64::from(fork > depth)
 }
 
-/// More keys are not looked at for a figure that nobody acts on; the others count as these do.
+/// Maximum number of keys examined for `radix-tree-nodes`. The figure is only informational, so it is
+/// extrapolated for the rest.
 const COUNTED_KEYS_MAX: usize = 1024;
 
 fn head(stream: &Stream, reply: &mut Writer<'_>) {
@@ -209,6 +210,6 @@ pub(super) const COMMANDS: &[DataCommand] = &[row(
     READONLY,
     KEY_2,
     "@stream",
-    "A stream, its groups and consumers",
+    "Returns information about a stream, its groups or consumers",
     xinfo,
 )];

@@ -1,4 +1,4 @@
-//! XPENDING: what a group was given and has not acknowledged.
+//! XPENDING: entries that were delivered to a group but not acknowledged.
 
 use super::args::{int, is};
 use super::stream_ids::{self, limit, no_group, reply_id};
@@ -8,7 +8,7 @@ use crate::resp::spec::{Arity, KEY_1, READONLY};
 use crate::store::StreamId;
 use crate::store::stream_group::{Group, Pending};
 
-/// The long form's words.
+/// Arguments of the extended form.
 struct Slice<'a> {
     min_idle_ms: i64,
     start: StreamId,
@@ -74,7 +74,7 @@ fn xpending(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done
     let wanted = if slice.count <= 0 || slice.start > slice.end { 0 } else { limit(slice.count) };
     let end = slice.end.max(slice.start);
     let found: Vec<(StreamId, Pending)> = match slice.consumer.map(|name| group.consumer_id(name)) {
-        // A name that is not there has nothing.
+        // An unknown consumer has no pending entries.
         Some(None) => Vec::new(),
         Some(Some(id)) => {
             let ids = group.consumer(id).map(|consumer| consumer.pending.range(slice.start..=end));
@@ -103,6 +103,6 @@ pub(super) const COMMANDS: &[DataCommand] = &[row(
     READONLY,
     KEY_1,
     "@stream",
-    "What is not acknowledged yet",
+    "Returns unacknowledged entries of a consumer group",
     xpending,
 )];

@@ -44,14 +44,14 @@ fn xrevrange(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Don
 const X: &str = "@stream";
 
 pub(super) const COMMANDS: &[DataCommand] = &[
-    row("xrange", Arity::AtLeast(4), READONLY, KEY_1, X, "Entries between two ids", xrange),
+    row("xrange", Arity::AtLeast(4), READONLY, KEY_1, X, "Returns entries in a range of IDs", xrange),
     row(
         "xrevrange",
         Arity::AtLeast(4),
         READONLY,
         KEY_1,
         X,
-        "Entries between two ids, newest first",
+        "Returns entries in a range of IDs, newest first",
         xrevrange,
     ),
 ];

@@ -1,4 +1,4 @@
-//! XREAD and XREADGROUP as they answer at once; the server's waiting forms try these again.
+//! Non-blocking XREAD and XREADGROUP. The server's blocking variants retry these handlers.
 
 use super::args::{int, is};
 use super::stream_claims::claim_words;
@@ -19,10 +19,10 @@ const DOLLAR_IN_GROUP: &str = "ERR The $ ID is meaningless in the context of XRE
 const NEW_WITHOUT_GROUP: &str =
     "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.";
 
-/// The words of a request.
+/// Parsed arguments of XREAD or XREADGROUP.
 #[derive(Clone, Copy, Debug)]
 pub struct Asked<'a> {
-    /// Milliseconds to wait, 0 for ever; `None` not to wait.
+    /// Milliseconds to block. 0 blocks forever and `None` does not block.
     pub block_ms: Option<u64>,
     count: i64,
     /// Group and consumer.
@@ -32,7 +32,7 @@ pub struct Asked<'a> {
     pub ids: &'a [&'a [u8]],
 }
 
-/// Where the first key stands, counted with the options before it.
+/// Index of the first key in `argv`.
 fn streams_at(argv: &[&[u8]]) -> Option<usize> {
     let mut at = 1;
     while at < argv.len() {
@@ -47,7 +47,7 @@ fn streams_at(argv: &[&[u8]]) -> Option<usize> {
     None
 }
 
-/// Where the keys stand: the first half of what follows STREAMS.
+/// Indexes of the keys: the first half of the arguments after STREAMS.
 pub fn key_positions(argv: &[&[u8]]) -> std::ops::Range<usize> {
     let at = streams_at(argv).unwrap_or(argv.len());
     at..at + argv.len().saturating_sub(at) / 2
@@ -98,7 +98,7 @@ impl<'a> Asked<'a> {
     }
 }
 
-/// The words in full for whoever waits: `$` becomes the id it stands for now.
+/// Copies the arguments for a blocked client, replacing each `$` with the stream's current last ID.
 pub fn fixed_words(argv: &[&[u8]], mut last_id: impl FnMut(&[u8]) -> StreamId) -> Vec<Box<[u8]>> {
     let keys = key_positions(argv);
     let ids = keys.end..keys.end + keys.len();
@@ -112,13 +112,13 @@ pub fn fixed_words(argv: &[&[u8]], mut last_id: impl FnMut(&[u8]) -> StreamId) -
     argv.iter().enumerate().map(fix).collect()
 }
 
-/// What one of the streams is asked for.
+/// Where to start reading one stream.
 #[derive(Clone, Copy)]
 enum From {
     After(StreamId),
-    /// What nobody of the group was given yet.
+    /// Entries not yet delivered to the group.
     New,
-    /// What this consumer was given and has not acknowledged.
+    /// This consumer's pending entries.
     History(StreamId),
 }
 
@@ -139,7 +139,7 @@ fn from_of(
         (b">", None) => Err(NEW_WITHOUT_GROUP.into()),
         (b">", Some(_)) => Ok(From::New),
         (word, None) => stream_ids::strict(word).map(From::After),
-        // Redis takes the greatest id for `>`.
+        // Redis represents `>` as the maximum ID.
         (word, Some(_)) => match stream_ids::strict(word)? {
             StreamId::MAX => Ok(From::New),
             id => Ok(From::History(id)),
@@ -147,7 +147,7 @@ fn from_of(
     }
 }
 
-/// Whether there is an answer now.
+/// Whether the read can be answered without blocking.
 fn is_served(stream: &Stream, from: From, group: Option<(&[u8], &[u8])>) -> bool {
     let has_after = |id| stream.last_id() > id && stream.newest().is_some_and(|newest| newest.id > id);
     match from {
@@ -171,7 +171,8 @@ fn read(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, is_group: b
         };
         targets.push((key, from_of(stream, key, word, asked.group)?));
     }
-    // How many are served shows on the way: what one target reads is not new to the next.
+    // The number of streams in the reply is only known afterwards: if a key is repeated, the first read
+    // consumes its new entries.
     let (mut body, mut commands, mut served) = (Vec::new(), Vec::new(), 0);
     let mut part = Writer::new(&mut body, reply.protocol());
     for (key, from) in targets {
@@ -214,7 +215,7 @@ fn created_words(key: &[u8], group: &[u8], consumer: &[u8]) -> Vec<Vec<u8>> {
     super::args::owned(&[b"XGROUP", b"CREATECONSUMER", key, group, consumer])
 }
 
-/// Hands new entries to a consumer.
+/// Delivers new entries to a consumer.
 fn deliver(
     unit: &mut Unit<'_>,
     key: &[u8],
@@ -234,7 +235,7 @@ fn deliver(
     for entry in &entries {
         reply_entry(reply, entry);
         read = match read {
-            // No more than replicas can be told.
+            // Capped at the largest value that can be propagated.
             Some(read) if !stream.has_holes_from(entry.id) => {
                 Some(read.saturating_add(1).min(i64::MAX as u64))
             }
@@ -261,8 +262,7 @@ fn deliver(
     Ok(())
 }
 
-/// What a consumer has not acknowledged yet, from behind `after` on; an entry that was deleted
-/// meanwhile comes without its fields.
+/// Replies with the consumer's pending entries after `after`. A deleted entry is returned without fields.
 fn history(
     unit: &mut Unit<'_>,
     key: &[u8],
@@ -298,7 +298,7 @@ fn history(
                 id,
                 Pending { delivered_at_ms: now_ms, deliveries: old.deliveries.saturating_add(1), ..old },
             );
-            // Redis keeps this to itself; here a replica counts deliveries as its master does.
+            // Redis does not propagate this. We do, so that replicas have the same delivery counts.
             commands.push(claim_words(key, name, group, id));
         }
     }
@@ -323,7 +323,7 @@ pub(super) const COMMANDS: &[DataCommand] = &[
         READONLY | BLOCKING,
         NO_KEYS,
         X,
-        "Entries behind an id, of several streams",
+        "Reads entries after an ID from one or more streams",
         xread,
     ),
     row(
@@ -332,7 +332,7 @@ pub(super) const COMMANDS: &[DataCommand] = &[
         WRITE | BLOCKING,
         NO_KEYS,
         X,
-        "Entries for a consumer of a group",
+        "Reads entries as a member of a consumer group",
         xreadgroup,
     ),
 ];

@@ -1,10 +1,10 @@
-//! MAXLEN, MINID, LIMIT and the other words that XADD and XTRIM share.
+//! MAXLEN, MINID, LIMIT and the other options shared by XADD and XTRIM.
 
 use super::args::{int, is};
 use super::{CommandError, stream_ids};
 use crate::store::stream::{Keep, Stream, Trim};
 
-/// A hundred nodes, and as Redis bounds them.
+/// Default LIMIT: 100 nodes' worth of entries, bounded as in Redis.
 fn default_limit(node_entries: usize) -> u64 {
     match (node_entries as u64).saturating_mul(100) {
         0 => 10_000,
@@ -16,15 +16,15 @@ fn default_limit(node_entries: usize) -> u64 {
 pub struct Options {
     pub trim: Option<Trim>,
     pub only_existing: bool,
-    /// Where the id stands (XADD).
+    /// Index of the ID argument of XADD.
     pub id_at: usize,
-    /// The id that was asked for, its sequence where one was given; none for `*`.
+    /// The requested ID and its sequence, if given. `None` for `*`.
     pub id: Option<(u64, Option<u64>)>,
 }
 
 impl Options {
-    /// From the third word on. `obeys` a master: what it let go is let go, whatever it was limited to.
-    /// `node_entries`: of a full node.
+    /// Parses from the third argument on. With `from_master`, LIMIT is ignored so that the replica trims
+    /// exactly what the master trimmed. `node_entries` is the capacity of a node.
     pub fn parse(
         argv: &[&[u8]],
         is_xadd: bool,
@@ -91,7 +91,8 @@ impl Options {
     }
 }
 
-/// The words that make a replica let the same go: exactly what is left, where it was left to us.
+/// Builds exact trim arguments for propagation, so that a replica gets the same result from an approximate
+/// trim.
 pub fn exact_words(trim: Trim, stream: &Stream) -> [Vec<u8>; 3] {
     let left = match trim.keep {
         Keep::Len(_) if trim.approximate => Keep::Len(stream.len()),

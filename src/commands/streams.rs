@@ -1,4 +1,4 @@
-//! Stream commands that add and take away: XADD, XTRIM, XDEL, XLEN, XSETID.
+//! Basic stream commands: XADD, XTRIM, XDEL, XLEN and XSETID.
 
 use super::args::{int, is, owned};
 use super::effects::Note;
@@ -9,11 +9,11 @@ use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, READONLY, WRITE};
 use crate::store::{Stream, StreamId};
 
-/// Redis refuses an entry beyond a gibibyte.
+/// Redis rejects entries larger than 1 GiB.
 const ENTRY_BYTES_MAX: usize = 1 << 30;
 const NOT_ABOVE: &str = "ERR The ID specified in XADD is equal or smaller than the target stream top item";
 
-/// The id a new entry gets.
+/// Chooses the ID of a new entry.
 fn choose_id(
     asked: Option<(u64, Option<u64>)>,
     last: StreamId,
@@ -58,7 +58,7 @@ fn xadd(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     }
     let (stream, _) = unit.make_stream_at(place, argv[1])?;
     stream.push(id, words, limits);
-    // What everyone else gets: the id that was chosen, and exactly what was let go.
+    // Propagate the generated ID and the exact result of trimming.
     let mut command = owned(&[argv[0], argv[1]]);
     if let Some(trim) = options.trim {
         let gone = stream.trim(trim);
@@ -167,8 +167,8 @@ const X: &str = "@stream";
 
 pub(super) const COMMANDS: &[DataCommand] = &[
     row("xadd", Arity::AtLeast(5), WRITE | DENYOOM | FAST, KEY_1, X, "Adds an entry to a stream", xadd),
-    row("xtrim", Arity::AtLeast(4), WRITE, KEY_1, X, "Lets old entries go", xtrim),
+    row("xtrim", Arity::AtLeast(4), WRITE, KEY_1, X, "Removes the oldest entries", xtrim),
     row("xdel", Arity::AtLeast(3), WRITE | FAST, KEY_1, X, "Deletes entries", xdel),
-    row("xlen", Arity::Exactly(2), READONLY | FAST, KEY_1, X, "How many entries there are", xlen),
+    row("xlen", Arity::Exactly(2), READONLY | FAST, KEY_1, X, "Returns the number of entries", xlen),
     row("xsetid", Arity::AtLeast(3), WRITE | DENYOOM | FAST, KEY_1, X, "Sets the last id", xsetid),
 ];

@@ -1,4 +1,4 @@
-//! String commands that work on a part: lengths, ranges, appending.
+//! Substring commands: APPEND, STRLEN, GETRANGE and SETRANGE.
 
 use super::args::{int, span};
 use super::{CommandError, DataCommand, Done, Unit, row};
@@ -49,8 +49,8 @@ fn getrange(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done
     };
     let mut scratch = itoa::Buffer::new();
     let bytes = string.bytes(&mut scratch);
-    // Redis' oddity: two negative ends in the wrong order are nothing, even when both clip to 0;
-    // and a negative end clips to the first byte.
+    // Redis quirks: two negative indexes in the wrong order give an empty result even if both clamp to 0, and
+    // a negative end clamps to the first byte.
     let stop = if stop < 0 { (stop + bytes.len() as i64).max(0) } else { stop };
     let range = if int(argv[3])? < 0 && start < 0 && start > int(argv[3])? {
         0..0
@@ -78,7 +78,7 @@ fn setrange(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done
             bytes.resize(end, 0);
         }
         bytes[offset..end].copy_from_slice(patch);
-        // Room to spare marks what was changed in place.
+        // Spare capacity marks a string that was modified in place.
         bytes.reserve(1);
     };
     match unit.change_str(place)? {
@@ -99,8 +99,8 @@ const S: &str = "@string";
 
 pub(super) const COMMANDS: &[DataCommand] = &[
     row("append", Arity::Exactly(3), WRITE | DENYOOM | FAST, KEY_1, S, "Appends to a string", append),
-    row("strlen", Arity::Exactly(2), READONLY | FAST, KEY_1, S, "The length of a string", strlen),
-    row("getrange", Arity::Exactly(4), READONLY, KEY_1, S, "A part of a string", getrange),
-    row("substr", Arity::Exactly(4), READONLY, KEY_1, S, "A part of a string", getrange),
+    row("strlen", Arity::Exactly(2), READONLY | FAST, KEY_1, S, "Returns the length of a string", strlen),
+    row("getrange", Arity::Exactly(4), READONLY, KEY_1, S, "Returns a substring", getrange),
+    row("substr", Arity::Exactly(4), READONLY, KEY_1, S, "Returns a substring", getrange),
     row("setrange", Arity::Exactly(4), WRITE | DENYOOM, KEY_1, S, "Overwrites a part of a string", setrange),
 ];

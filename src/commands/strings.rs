@@ -1,4 +1,4 @@
-//! String commands that set, get and count; those that cut are in `string_range`.
+//! String commands that set, get and increment values.
 
 use super::args::{int, is, owned};
 use super::{CommandError, DataCommand, Done, Unit, long_double, row};
@@ -21,8 +21,8 @@ fn get(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     Ok(())
 }
 
-/// Writes a string where the key is or would be, in its old memory if that fits. The time goes
-/// unless `keep_expire`.
+/// Writes a string at `place`, reusing the old allocation if it fits. The expiry is replaced unless
+/// `keep_expire` is set.
 #[inline(always)]
 fn put(unit: &mut Unit<'_>, place: Place, key: &[u8], bytes: &[u8], expire: Option<u64>, keep_expire: bool) {
     match unit.keyspace.value_mut(place) {
@@ -64,7 +64,7 @@ impl TimeUnit {
         Some(TimeUnit { is_seconds, is_absolute })
     }
 
-    /// The absolute time a word means.
+    /// Converts the argument to a Unix time in milliseconds.
     fn at_ms(self, word: &[u8], now_ms: u64, command: &str) -> Result<u64, CommandError> {
         let invalid = || CommandError::Text(format!("ERR invalid expire time in '{command}' command"));
         let value = int(word)?;
@@ -365,20 +365,20 @@ const S: &str = "@string";
 const PUT: u32 = WRITE | DENYOOM;
 
 pub(super) const COMMANDS: &[DataCommand] = &[
-    row("get", Arity::Exactly(2), READONLY | FAST, KEY_1, S, "The string of a key", get),
-    row("set", Arity::AtLeast(3), PUT, KEY_1, S, "Sets the string of a key", set),
-    row("setnx", Arity::Exactly(3), PUT | FAST, KEY_1, S, "Sets a key that is not there", setnx),
-    row("setex", Arity::Exactly(4), PUT, KEY_1, S, "Sets a key for some seconds", setex),
-    row("psetex", Arity::Exactly(4), PUT, KEY_1, S, "Sets a key for some milliseconds", psetex),
-    row("getset", Arity::Exactly(3), PUT | FAST, KEY_1, S, "Sets a key, replies the old string", getset),
-    row("getdel", Arity::Exactly(2), WRITE | FAST, KEY_1, S, "Replies a string and deletes its key", getdel),
-    row("getex", Arity::AtLeast(2), WRITE | FAST, KEY_1, S, "Replies a string and changes its time", getex),
-    row("mget", Arity::AtLeast(2), READONLY | FAST, KEYS_ALL, S, "The strings of several keys", mget),
+    row("get", Arity::Exactly(2), READONLY | FAST, KEY_1, S, "Returns the string value of a key", get),
+    row("set", Arity::AtLeast(3), PUT, KEY_1, S, "Sets the string value of a key", set),
+    row("setnx", Arity::Exactly(3), PUT | FAST, KEY_1, S, "Sets a key if it does not exist", setnx),
+    row("setex", Arity::Exactly(4), PUT, KEY_1, S, "Sets a key with a time to live in seconds", setex),
+    row("psetex", Arity::Exactly(4), PUT, KEY_1, S, "Sets a key with a time to live in milliseconds", psetex),
+    row("getset", Arity::Exactly(3), PUT | FAST, KEY_1, S, "Sets a key and returns its old value", getset),
+    row("getdel", Arity::Exactly(2), WRITE | FAST, KEY_1, S, "Returns a string and deletes its key", getdel),
+    row("getex", Arity::AtLeast(2), WRITE | FAST, KEY_1, S, "Returns a string and changes its expiry", getex),
+    row("mget", Arity::AtLeast(2), READONLY | FAST, KEYS_ALL, S, "Returns the string values of several keys", mget),
     row("mset", Arity::AtLeast(3), PUT, KEYS_PAIRS, S, "Sets several keys", mset),
-    row("msetnx", Arity::AtLeast(3), PUT, KEYS_PAIRS, S, "Sets several keys if none is there", msetnx),
-    row("incr", Arity::Exactly(2), PUT | FAST, KEY_1, S, "Adds one", incr),
-    row("decr", Arity::Exactly(2), PUT | FAST, KEY_1, S, "Takes away one", decr),
-    row("incrby", Arity::Exactly(3), PUT | FAST, KEY_1, S, "Adds an integer", incrby),
-    row("decrby", Arity::Exactly(3), PUT | FAST, KEY_1, S, "Takes away an integer", decrby),
-    row("incrbyfloat", Arity::Exactly(3), PUT | FAST, KEY_1, S, "Adds a decimal", incrbyfloat),
+    row("msetnx", Arity::AtLeast(3), PUT, KEYS_PAIRS, S, "Sets several keys if none of them exists", msetnx),
+    row("incr", Arity::Exactly(2), PUT | FAST, KEY_1, S, "Increments an integer by one", incr),
+    row("decr", Arity::Exactly(2), PUT | FAST, KEY_1, S, "Decrements an integer by one", decr),
+    row("incrby", Arity::Exactly(3), PUT | FAST, KEY_1, S, "Increments an integer by a number", incrby),
+    row("decrby", Arity::Exactly(3), PUT | FAST, KEY_1, S, "Decrements an integer by a number", decrby),
+    row("incrbyfloat", Arity::Exactly(3), PUT | FAST, KEY_1, S, "Increments a floating-point value", incrbyfloat),
 ];

@@ -1,4 +1,4 @@
-//! Unions, intersections and differences of sorted sets; plain sets join in with score 1.
+//! Unions, intersections and differences of sorted sets. Members of plain sets have score 1.
 
 use super::args::is;
 use super::zset_range::store_result;
@@ -27,7 +27,7 @@ enum Aggregate {
 impl Aggregate {
     fn join(self, a: f64, b: f64) -> f64 {
         match self {
-            // Infinities of both signs make 0, as Redis says.
+            // As in Redis, the sum of opposite infinities is 0.
             Aggregate::Sum if (a + b).is_nan() => 0.0,
             Aggregate::Sum => a + b,
             Aggregate::Min if b < a => b,
@@ -49,7 +49,7 @@ struct Query<'a> {
 }
 
 impl<'a> Query<'a> {
-    /// `words` from `numkeys` on.
+    /// `args` starts at `numkeys`.
     fn parse(
         unit: &mut Unit<'_>,
         name: &[u8],
@@ -123,9 +123,9 @@ impl<'a> Query<'a> {
         Ok(())
     }
 
-    /// Where the inputs lie, with their weights, in the order of the query. `None`: no such key.
+    /// Returns the inputs and their weights in query order. A missing key is `None`.
     fn inputs<'u>(&self, unit: &'u mut Unit<'_>) -> Result<Vec<(Option<Input<'u>>, f64)>, CommandError> {
-        // What is past its time goes first: it would move the others.
+        // Delete expired keys first, because a deletion invalidates the places of other keys.
         for key in &self.keys {
             unit.place(key);
         }
@@ -143,7 +143,7 @@ impl<'a> Query<'a> {
         found.zip(&self.weights).map(|(input, weight)| Ok((input?, *weight))).collect()
     }
 
-    /// The result in its order.
+    /// Returns the result in sorted order.
     fn run(&self, unit: &mut Unit<'_>) -> Result<Vec<Scored>, CommandError> {
         let seed = unit.keyspace.seed().clone();
         let inputs = self.inputs(unit)?;
@@ -167,7 +167,7 @@ impl<'a> Query<'a> {
         let mut result = ZSet::default();
         for (input, weight) in inputs {
             input.visit(&mut |member, score| {
-                // A product that is no number counts as 0.
+                // A NaN product counts as 0.
                 let score = or_zero(score * weight);
                 let score = result.score(member).map_or(score, |old| self.aggregate.join(old, score));
                 result.insert(seed, score, member);
@@ -179,7 +179,8 @@ impl<'a> Query<'a> {
         entries
     }
 
-    /// The smallest input is walked and looked up in the others: what they hold besides costs nothing.
+    /// Iterates over the smallest input and looks each member up in the others, so the size of the others
+    /// does not matter.
     fn intersection(&self, inputs: Vec<(Option<Input<'_>>, f64)>) -> Vec<Scored> {
         let wanted = inputs.len();
         let mut inputs: Vec<_> =
@@ -218,7 +219,7 @@ fn or_zero(score: f64) -> f64 {
     if score.is_nan() { 0.0 } else { score }
 }
 
-/// A collection where it lies.
+/// A borrowed input collection.
 #[derive(Clone, Copy)]
 enum Input<'a> {
     Sorted(&'a ZSet),
@@ -240,9 +241,9 @@ impl Input<'_> {
         }
     }
 
-    /// As long as `goes_on` says so.
+    /// Visits members until `visitor` returns false.
     fn visit(self, goes_on: &mut impl FnMut(&[u8], f64) -> bool) {
-        /// Members that are looked at between two questions.
+        /// Number of members visited between checks for an early stop.
         const STRIDE: usize = 64;
         match self {
             Input::Sorted(zset) => {
@@ -312,11 +313,11 @@ const Z: &str = "@sortedset";
 const STORE: u32 = WRITE | DENYOOM;
 
 pub(super) const COMMANDS: &[DataCommand] = &[
-    row("zunion", Arity::AtLeast(3), READONLY, NO_KEYS, Z, "Members of any", zunion),
-    row("zinter", Arity::AtLeast(3), READONLY, NO_KEYS, Z, "Members of all", zinter),
-    row("zdiff", Arity::AtLeast(3), READONLY, NO_KEYS, Z, "Members of the first only", zdiff),
+    row("zunion", Arity::AtLeast(3), READONLY, NO_KEYS, Z, "Returns the union of sorted sets", zunion),
+    row("zinter", Arity::AtLeast(3), READONLY, NO_KEYS, Z, "Returns the intersection of sorted sets", zinter),
+    row("zdiff", Arity::AtLeast(3), READONLY, NO_KEYS, Z, "Returns the difference of sorted sets", zdiff),
     row("zunionstore", Arity::AtLeast(4), STORE, KEY_1, Z, "Stores a union", zunionstore),
     row("zinterstore", Arity::AtLeast(4), STORE, KEY_1, Z, "Stores an intersection", zinterstore),
     row("zdiffstore", Arity::AtLeast(4), STORE, KEY_1, Z, "Stores a difference", zdiffstore),
-    row("zintercard", Arity::AtLeast(3), READONLY, NO_KEYS, Z, "The size of an intersection", zintercard),
+    row("zintercard", Arity::AtLeast(3), READONLY, NO_KEYS, Z, "Returns the size of an intersection", zintercard),
 ];

@@ -1,5 +1,5 @@
-//! Ranges of sorted sets: by rank, by score, by bytes; read, counted, stored or removed. Whatever
-//! they are asked by, they become ranges of ranks first.
+//! Commands that read, count, store or remove a sorted set range by rank, score or lexicographic order. Every
+//! range is first converted to a range of ranks.
 
 use super::args::{int, is, owned, span};
 use super::zsets::reply_scored;
@@ -18,7 +18,7 @@ enum By {
     Bytes,
 }
 
-/// A limit of a range by score.
+/// One bound of a score range.
 struct ScoreBound {
     score: f64,
     exclusive: bool,
@@ -29,14 +29,15 @@ fn score_bound(word: &[u8]) -> Result<ScoreBound, CommandError> {
         [b'(', rest @ ..] => (true, rest),
         rest => (false, rest),
     };
-    // As C's `strtod`: leading space is passed over, nothing is 0, and a bound may lie beyond all scores.
+    // As with C's `strtod`, leading whitespace is skipped, an empty string is 0, and out-of-range values are
+    // accepted.
     let number = number.trim_ascii_start();
     let score = if number.is_empty() { Some(0.0) } else { read_f64(number) };
     let score = score.ok_or("ERR min or max is not a float")?;
     Ok(ScoreBound { score, exclusive })
 }
 
-/// A limit of a range by bytes.
+/// One bound of a lexicographic range.
 enum BytesBound {
     Lowest,
     Highest,
@@ -85,7 +86,7 @@ impl BytesBound {
     }
 }
 
-/// What a range asks for, understood before the key is looked at.
+/// A range, parsed before the key is looked up.
 enum Wanted {
     Ranks(i64, i64),
     Scores(ScoreBound, ScoreBound),
@@ -101,7 +102,7 @@ impl Wanted {
         })
     }
 
-    /// The ranks, from the lowest score; `reverse` matters to ranks only.
+    /// Returns the ranks in ascending score order. `reverse` only affects ranges given by rank.
     fn ranks(&self, zset: &ZSet, reverse: bool) -> Range<usize> {
         let (start, end) = match self {
             Wanted::Ranks(start, stop) => {
@@ -131,13 +132,13 @@ struct Query<'a> {
     wanted: Wanted,
     reverse: bool,
     with_scores: bool,
-    /// Offset and count; a negative offset is nothing, a negative count everything.
+    /// Offset and count. A negative offset selects nothing, and a negative count means no limit.
     limit: Option<(i64, i64)>,
 }
 
 impl<'a> Query<'a> {
-    /// `words`: key, two limits, options. `by` and `reverse` are given for the old commands, whose
-    /// names say them; these know no options that choose them.
+    /// `args` holds the key, two bounds and the options. The legacy commands pass `by` and `reverse` and do
+    /// not accept the options that set them.
     fn parse(words: &[&'a [u8]], by: Option<By>, reverse: bool, storing: bool) -> Result<Self, CommandError> {
         let is_new = by.is_none();
         let (mut by, mut reverse, mut with_scores, mut limit) =
@@ -286,7 +287,8 @@ fn remove_range(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, by:
         unit.delete_if_empty(place);
         unit.effects.dirty += members.len() as u64;
         if by == By::Bytes {
-            // Where scores differ the range depends on how the tree grew: name the members.
+            // If scores differ, a lexicographic range depends on the shape of the tree, so propagate the
+            // members.
             let mut command = owned(&[b"ZREM", argv[1]]);
             command.extend(members.iter().map(|member| member.to_vec()));
             unit.effects.rewrite(command);
@@ -313,16 +315,16 @@ const FOUR: Arity = Arity::Exactly(4);
 const FOUR_UP: Arity = Arity::AtLeast(4);
 
 pub(super) const COMMANDS: &[DataCommand] = &[
-    row("zrange", FOUR_UP, READONLY, KEY_1, Z, "A range by rank, score or bytes", zrange),
-    row("zrevrange", FOUR_UP, READONLY, KEY_1, Z, "A range by rank from the highest", zrevrange),
-    row("zrangebyscore", FOUR_UP, READONLY, KEY_1, Z, "A range by score", zrangebyscore),
-    row("zrevrangebyscore", FOUR_UP, READONLY, KEY_1, Z, "A range by score, downwards", zrevrangebyscore),
-    row("zrangebylex", FOUR_UP, READONLY, KEY_1, Z, "A range by bytes", zrangebylex),
-    row("zrevrangebylex", FOUR_UP, READONLY, KEY_1, Z, "A range by bytes, downwards", zrevrangebylex),
+    row("zrange", FOUR_UP, READONLY, KEY_1, Z, "Returns a range by rank, score or lexicographic order", zrange),
+    row("zrevrange", FOUR_UP, READONLY, KEY_1, Z, "Returns a range by rank, in reverse order", zrevrange),
+    row("zrangebyscore", FOUR_UP, READONLY, KEY_1, Z, "Returns a range by score", zrangebyscore),
+    row("zrevrangebyscore", FOUR_UP, READONLY, KEY_1, Z, "Returns a range by score, in reverse order", zrevrangebyscore),
+    row("zrangebylex", FOUR_UP, READONLY, KEY_1, Z, "Returns a lexicographic range", zrangebylex),
+    row("zrevrangebylex", FOUR_UP, READONLY, KEY_1, Z, "Returns a lexicographic range, in reverse order", zrevrangebylex),
     row("zrangestore", Arity::AtLeast(5), WRITE | DENYOOM, KEY_1_2, Z, "Stores a range", zrangestore),
-    row("zcount", FOUR, READONLY | FAST, KEY_1, Z, "How many are in a range of scores", zcount),
-    row("zlexcount", FOUR, READONLY | FAST, KEY_1, Z, "How many are in a range of bytes", zlexcount),
+    row("zcount", FOUR, READONLY | FAST, KEY_1, Z, "Counts the members in a score range", zcount),
+    row("zlexcount", FOUR, READONLY | FAST, KEY_1, Z, "Counts the members in a lexicographic range", zlexcount),
     row("zremrangebyrank", FOUR, WRITE, KEY_1, Z, "Removes a range of ranks", zremrangebyrank),
     row("zremrangebyscore", FOUR, WRITE, KEY_1, Z, "Removes a range of scores", zremrangebyscore),
-    row("zremrangebylex", FOUR, WRITE, KEY_1, Z, "Removes a range of bytes", zremrangebylex),
+    row("zremrangebylex", FOUR, WRITE, KEY_1, Z, "Removes a lexicographic range", zremrangebylex),
 ];

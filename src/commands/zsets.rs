@@ -1,5 +1,5 @@
-//! Sorted set commands about members: scores, ranks, pops. Ranges are in `zset_range`, unions and
-//! the like in `zset_algebra`. The blocking pops of the server reuse [`pop`].
+//! Sorted set commands on individual members: scores, ranks and pops. The server's blocking pops reuse
+//! [`pop`].
 
 use super::args::{check_doubled, float, is, owned, sample_count};
 use super::lists::MultiPop;
@@ -17,7 +17,7 @@ pub enum End {
     Max,
 }
 
-/// Takes up to `count` members from one end; `None` when the key is not there.
+/// Pops up to `count` members from one end. Returns `None` if the key does not exist.
 pub fn pop(
     unit: &mut Unit<'_>,
     key: &[u8],
@@ -70,7 +70,7 @@ struct AddOptions {
 
 enum Added {
     Refused,
-    /// The score it had, and the one it has.
+    /// The old and new scores.
     Done(Option<f64>, f64),
 }
 
@@ -333,7 +333,8 @@ fn zrandmember(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> D
     };
     let (len, count) = (zset.len(), wanted.unsigned_abs() as usize);
     if wanted < 0 {
-        // The same one as often as it comes. Any number may be asked for, so none is gathered first.
+        // Repeats are allowed and the count is unbounded, so write each member directly instead of collecting
+        // them.
         let flat = with_scores && reply.protocol() == Protocol::Resp2;
         reply.array(if flat { count * 2 } else { count });
         for _ in 0..count {
@@ -364,15 +365,15 @@ const GET: u32 = READONLY | FAST;
 
 pub(super) const COMMANDS: &[DataCommand] = &[
     row("zadd", Arity::AtLeast(4), PUT, KEY_1, Z, "Adds members with scores", zadd),
-    row("zincrby", Arity::Exactly(4), PUT, KEY_1, Z, "Adds to a score", zincrby),
+    row("zincrby", Arity::Exactly(4), PUT, KEY_1, Z, "Increments the score of a member", zincrby),
     row("zrem", Arity::AtLeast(3), WRITE | FAST, KEY_1, Z, "Removes members", zrem),
-    row("zcard", Arity::Exactly(2), GET, KEY_1, Z, "How many members there are", zcard),
-    row("zscore", Arity::Exactly(3), GET, KEY_1, Z, "The score of a member", zscore),
-    row("zmscore", Arity::AtLeast(3), GET, KEY_1, Z, "The scores of members", zmscore),
-    row("zrank", Arity::AtLeast(3), GET, KEY_1, Z, "The rank of a member", zrank),
-    row("zrevrank", Arity::AtLeast(3), GET, KEY_1, Z, "The rank from the highest score", zrevrank),
-    row("zpopmin", Arity::AtLeast(2), WRITE | FAST, KEY_1, Z, "Takes the lowest", zpopmin),
-    row("zpopmax", Arity::AtLeast(2), WRITE | FAST, KEY_1, Z, "Takes the highest", zpopmax),
-    row("zmpop", Arity::AtLeast(4), WRITE, NO_KEYS, Z, "Takes of the first set that is there", zmpop),
-    row("zrandmember", Arity::AtLeast(2), READONLY, KEY_1, Z, "Some members", zrandmember),
+    row("zcard", Arity::Exactly(2), GET, KEY_1, Z, "Returns the number of members", zcard),
+    row("zscore", Arity::Exactly(3), GET, KEY_1, Z, "Returns the score of a member", zscore),
+    row("zmscore", Arity::AtLeast(3), GET, KEY_1, Z, "Returns the scores of members", zmscore),
+    row("zrank", Arity::AtLeast(3), GET, KEY_1, Z, "Returns the rank of a member", zrank),
+    row("zrevrank", Arity::AtLeast(3), GET, KEY_1, Z, "Returns the rank of a member, in reverse order", zrevrank),
+    row("zpopmin", Arity::AtLeast(2), WRITE | FAST, KEY_1, Z, "Removes and returns the lowest-scoring members", zpopmin),
+    row("zpopmax", Arity::AtLeast(2), WRITE | FAST, KEY_1, Z, "Removes and returns the highest-scoring members", zpopmax),
+    row("zmpop", Arity::AtLeast(4), WRITE, NO_KEYS, Z, "Pops members from the first non-empty sorted set", zmpop),
+    row("zrandmember", Arity::AtLeast(2), READONLY, KEY_1, Z, "Returns random members", zrandmember),
 ];

@@ -1,8 +1,9 @@
-//! `users` and `aclfile` of `sentinel.yaml`. A line may hold a password, so it is never shown.
+//! The `users` and `aclfile` keys of `sentinel.yaml`. A user line may contain a password, so it is never
+//! printed.
 
 use serde::{Deserialize, Serialize};
 
-/// A user as ACL LIST writes it without its first word: `alice on >secret ~* &* +@all`.
+/// A user in ACL LIST format, without the leading `user`: `alice on >secret ~* &* +@all`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct UserLine(pub String);

@@ -1,11 +1,11 @@
-//! Where instances are really reached: NAT rules, and what this sentinel says of itself.
+//! Address translation: NAT rules and the address that this sentinel announces.
 
 use super::ConfigError;
 use super::sentinel::SentinelConfig;
 use crate::model::Address;
 use serde::{Deserialize, Serialize};
 
-/// An address (or a whole host) as announced, and where to dial instead.
+/// Maps an announced address (or a whole host) to the one to dial instead.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct NatRule {
@@ -15,12 +15,12 @@ pub struct NatRule {
 }
 
 impl NatRule {
-    /// Both as addresses, or `None` when they are not both.
+    /// Parses both sides as `host:port`. `None` if either side is not an address.
     pub fn addresses(&self) -> Option<(Address, Address)> {
         Some((self.announced.parse().ok()?, self.dial.parse().ok()?))
     }
 
-    /// Both as hosts, or `None` when they are not both.
+    /// Returns both sides as hosts without ports. `None` if either side is not a bare host.
     pub fn hosts(&self) -> Option<(&str, &str)> {
         let is_host = |text: &str| {
             let probe = if text.contains(':') { format!("[{text}]:1") } else { format!("{text}:1") };
@@ -31,7 +31,7 @@ impl NatRule {
 }
 
 impl SentinelConfig {
-    /// Where clients and peers are told that this sentinel is.
+    /// The address that this sentinel announces to clients and peers.
     pub fn announced(&self) -> Option<Address> {
         let own = self.own_peer();
         let host = self.announce_ip.clone().or_else(|| own.map(|own| own.address.host.clone()))?;
@@ -61,7 +61,7 @@ pub fn validate(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
     if config.announce_port == Some(0) {
         errors.push(ConfigError::key(
             "announce-port",
-            "0 is no port; leave the key out to announce the port of `peers`",
+            "0 is not a valid port; omit this key to announce the port listed in `peers`",
         ));
     }
     if config.resolve_hostnames {
@@ -74,7 +74,7 @@ pub fn validate(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
     for (key, address) in names.filter(|(_, address)| !address.is_ip()) {
         errors.push(ConfigError::key(
             key,
-            format!("{address} is a host name; write its address, or set `resolve-hostnames: yes`"),
+            format!("{address} is a host name; use an IP address, or set `resolve-hostnames: yes`"),
         ));
     }
 }

@@ -1,4 +1,4 @@
-//! `agent.yaml`: which server the agent stands beside, and whom it asks.
+//! `agent.yaml`: the local server that the agent guards and the sentinels that it queries.
 
 use super::ConfigError;
 use crate::model::Address;
@@ -10,9 +10,9 @@ use std::path::PathBuf;
 #[serde(rename_all = "kebab-case", deny_unknown_fields, expecting = "settings, as `group: mymaster`")]
 pub struct AgentConfig {
     pub group: String,
-    /// Where the agent reaches the server: on this host.
+    /// Address of the server on this host.
     pub server: Address,
-    /// The server as the sentinels know it; `server` when absent.
+    /// Address of the server as known to the sentinels. Defaults to `server`.
     #[serde(default)]
     pub announced: Option<Address>,
     pub sentinels: Vec<Address>,
@@ -28,7 +28,7 @@ pub struct AgentConfig {
     /// A user of the sentinels other than `default`.
     #[serde(default)]
     pub sentinel_user: Option<String>,
-    /// The server is dialled by TLS, the sentinels are.
+    /// Use TLS for the connection to the server.
     #[serde(default, with = "super::yes_no")]
     pub tls_server: bool,
     #[serde(default, with = "super::yes_no")]
@@ -39,15 +39,15 @@ pub struct AgentConfig {
     pub tls_cert_file: Option<PathBuf>,
     #[serde(default)]
     pub tls_key_file: Option<PathBuf>,
-    /// Expected in the certificates instead of the host that is dialled.
+    /// Name expected in the server's certificate, instead of the dialled host.
     #[serde(default)]
     pub tls_server_name: Option<String>,
-    /// For the server and the sentinels.
+    /// Applies to both the server and the sentinels.
     #[serde(default)]
     pub tls_verify_name: super::tls::VerifyName,
     #[serde(default)]
     pub tls_sentinel_name: Option<String>,
-    /// Commands that were renamed on the server, and what they are called there.
+    /// Commands renamed on the server: original name to new name.
     #[serde(default)]
     pub rename_commands: BTreeMap<String, String>,
 }
@@ -63,10 +63,10 @@ pub fn parse(text: &str) -> Result<AgentConfig, Vec<ConfigError>> {
     let config: AgentConfig = super::yaml::read(text, "agent.yaml")?;
     let mut errors = Vec::new();
     if config.group.is_empty() {
-        errors.push(ConfigError::key("group", "is empty; give the name that the sentinels watch it under"));
+        errors.push(ConfigError::key("group", "is empty; give the group name that the sentinels monitor"));
     }
     if config.sentinels.is_empty() || config.sentinels.len() > SENTINELS_MAX {
-        let text = format!("name every sentinel of the fleet, 1 to {SENTINELS_MAX} addresses host:port");
+        let text = format!("list every sentinel of the fleet: 1 to {SENTINELS_MAX} addresses as host:port");
         errors.push(ConfigError::key("sentinels", text));
     }
     if !LEASE_MS.contains(&config.lease_milliseconds) {

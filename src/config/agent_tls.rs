@@ -1,4 +1,4 @@
-//! How the host agent dials by TLS: its server and the sentinels may each want it or not.
+//! TLS settings of the host agent. TLS is enabled separately for the server and for the sentinels.
 
 use super::ConfigError;
 use super::agent::AgentConfig;
@@ -6,7 +6,7 @@ use super::tls::ClientFiles;
 use super::tls_rules::TlsRules;
 
 impl AgentConfig {
-    /// `None`: in plain text.
+    /// TLS files for the connection to the server. `None` means plaintext.
     pub fn tls_to_server(&self) -> Option<ClientFiles> {
         self.tls_server.then_some(())?;
         self.files(self.tls_server_name.clone())
@@ -29,11 +29,11 @@ impl AgentConfig {
 
 pub fn validate(config: &AgentConfig, errors: &mut Vec<ConfigError>) {
     if config.tls_cert_file.is_some() != config.tls_key_file.is_some() {
-        let text = "a certificate and its key go together: set tls-cert-file and tls-key-file";
+        let text = "a certificate and its key are both required: set tls-cert-file and tls-key-file";
         errors.push(ConfigError::key("tls-cert-file", text));
     }
     if (config.tls_server || config.tls_sentinels) && config.tls_ca_cert_file.is_none() {
-        let text = "what is dialled by TLS is verified by its CA: set tls-ca-cert-file";
+        let text = "TLS connections need a CA certificate to verify the other side: set tls-ca-cert-file";
         errors.push(ConfigError::key("tls-ca-cert-file", text));
     }
 }

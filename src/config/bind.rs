@@ -1,5 +1,5 @@
-//! Where to listen, in Redis' words: `*` is every IPv4 address, `::*` every IPv6 one, and an address
-//! with a `-` before it may be missing on this machine.
+//! Listen addresses in Redis `bind` syntax: `*` is every IPv4 address, `::*` is every IPv6 address, and a
+//! leading `-` marks an address that may be unavailable on this machine.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::net::IpAddr;
@@ -8,7 +8,7 @@ use std::net::IpAddr;
 pub struct Bind(pub Vec<String>);
 
 impl Bind {
-    /// Where Redis listens when nothing is said.
+    /// The Redis default: all IPv4 and IPv6 addresses.
     pub fn everywhere() -> Self {
         Bind(vec!["*".to_owned(), "-::*".to_owned()])
     }
@@ -17,19 +17,19 @@ impl Bind {
         self.0.iter().map(|host| host.strip_prefix('-').unwrap_or(host))
     }
 
-    /// The first at which nobody can listen; empty when none is named.
+    /// The first invalid entry, or an empty string if the list is empty.
     pub fn fault(&self) -> Option<&str> {
         let sound = |host: &str| !host.is_empty() && host.bytes().all(|b| b.is_ascii_graphic());
         let none = self.0.is_empty().then_some("");
         none.or_else(|| self.hosts().find(|host| !sound(host) || is_no_address(host)))
     }
 
-    /// Those that have to be looked up.
+    /// The entries that are host names and need DNS resolution.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.hosts().filter(|host| !is_every(host) && *host != "localhost" && host.parse::<IpAddr>().is_err())
     }
 
-    /// The first one, for a sentinel that knows no better name of itself yet.
+    /// The first address. A sentinel uses it as its own until it knows a better one.
     pub fn first(&self) -> &str {
         match self.hosts().next() {
             Some("*") | None => "0.0.0.0",
@@ -38,19 +38,19 @@ impl Bind {
         }
     }
 
-    /// The one address by which others can come; `None` where there are several.
+    /// The only listen address. `None` if there are several or it is a wildcard.
     pub fn only(&self) -> Option<&str> {
         let mut hosts = self.hosts();
         hosts.next().filter(|host| !is_every(host) && hosts.next().is_none())
     }
 
-    /// Whether nobody on another machine is heard.
+    /// Whether all listen addresses are loopback, so that no remote client can connect.
     pub fn is_loopback(&self) -> bool {
         let near = |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
         self.hosts().all(near)
     }
 
-    /// Whether a connection to this address of the machine is heard.
+    /// Whether connections to the local address `ip` are accepted.
     pub fn covers(&self, ip: IpAddr) -> bool {
         self.hosts().any(|host| match host {
             "*" => ip.is_ipv4(),
@@ -61,8 +61,8 @@ impl Bind {
         })
     }
 
-    /// What others are told when this machine reaches a master from `local`: that address if somebody is
-    /// heard there, else one where somebody is.
+    /// The address to announce when this machine connects to a master from `local`: `local` if it is covered,
+    /// otherwise the first specific listen address.
     pub fn reached_by(&self, local: IpAddr) -> String {
         let named = self.hosts().find(|host| !is_every(host)).filter(|_| !self.covers(local));
         named.map_or_else(|| local.to_string(), str::to_owned)
@@ -73,16 +73,17 @@ fn is_every(host: &str) -> bool {
     matches!(host, "*" | "::*") || host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified())
 }
 
-/// Written as an address and none, as `300.1.1.1`: no machine has it, and no name looks like that.
+/// Whether `host` looks like an IP address but is not one, such as `300.1.1.1`. It cannot be a host name
+/// either.
 fn is_no_address(host: &str) -> bool {
     let is_four_numbers =
         host.split('.').count() == 4 && host.bytes().all(|b| b.is_ascii_digit() || b == b'.');
-    // Behind a `%` stands the interface of a link-local address.
+    // A `%` introduces the interface of a link-local address.
     let has_colons = host.contains(':') && host != "::*" && !host.contains('%');
     (is_four_numbers || has_colons) && host.parse::<IpAddr>().is_err()
 }
 
-/// Addresses with blanks between them, as `bind` has them in a file of Redis.
+/// Parses space-separated addresses, as in the `bind` directive of Redis.
 impl From<&str> for Bind {
     fn from(text: &str) -> Self {
         Bind(text.split_whitespace().map(str::to_owned).collect())

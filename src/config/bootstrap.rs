@@ -1,13 +1,13 @@
-//! `bootstrap-expect`: what it needs and what it excludes.
+//! Validation of `bootstrap-expect`: the keys it requires and the keys it conflicts with.
 
 use super::ConfigError;
 use super::sentinel::SentinelConfig;
 
-/// More founders than that are no fleet of voters.
+/// Maximum number of voters in a bootstrapped fleet.
 const EXPECT_MAX: usize = 32;
 
 impl SentinelConfig {
-    /// The fleet is founded by those that see each other; `peers` and `id` follow from that.
+    /// Whether this sentinel bootstraps the fleet by discovery, which then determines `peers` and `id`.
     pub fn founds(&self) -> bool {
         self.bootstrap_expect.is_some() && !self.joins()
     }
@@ -18,17 +18,18 @@ pub(super) fn validate(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
     let mut refuse = |message: String| errors.push(ConfigError::key("bootstrap-expect", message));
     if !(2..=EXPECT_MAX).contains(&expect) {
         refuse(format!(
-            "{expect} sentinels found no fleet; give the number of all its sentinels, 2 to {EXPECT_MAX} (three are usual)"
+            "{expect} is out of range; give the total number of sentinels, 2 to {EXPECT_MAX} (usually 3)"
         ));
     }
     if !config.peers.is_empty() {
-        refuse("`peers` names the founders already; give one of the two".to_owned());
+        refuse("conflicts with `peers`, which already lists the initial members; keep only one of the two".to_owned());
     } else if config.id != 0 {
-        refuse("the id follows from the founding; remove `id`, or give `join` beside it to enter a fleet that stands".to_owned());
+        refuse("ids are assigned during bootstrap; remove `id`, or add `join` to join an existing fleet".to_owned());
     }
     if config.masters.is_empty() {
         refuse(
-            "sentinels find each other at their masters, and there are none; add `masters`, or give `peers`"
+            "sentinels discover each other through their masters, but none is configured; add `masters`, \
+             or use `peers`"
                 .to_owned(),
         );
     }
@@ -38,7 +39,8 @@ pub(super) fn validate(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
         errors.push(ConfigError::key(
             "cluster-secret-file",
             format!(
-                "the master {} is not on loopback, so the sentinels may be anywhere and must prove who they are; name a file with the same secret on every sentinel",
+                "the master {} is not on loopback, so sentinels may be remote and must authenticate each \
+                 other; name a file with the same secret on every sentinel",
                 far.address
             ),
         ));
@@ -60,20 +62,20 @@ mod tests {
         let config = parse(&format!("dir: /x\nbootstrap-expect: 3\n{masters}")).unwrap();
         assert!(config.founds() && config.id == 0);
         for (text, words) in [
-            ("bootstrap-expect: 1\n", "1 sentinels found no fleet"),
+            ("bootstrap-expect: 1\n", "1 is out of range"),
             ("bootstrap-expect: 3\nid: 2\n", "remove `id`"),
             ("bootstrap-expect: 3\npeers: [{ id: 1, address: \"127.0.0.1:1\" }]\n", "one of the two"),
         ] {
             let said = complaints(&format!("dir: /x\n{text}{masters}"));
             assert!(said.contains(words), "{text}: {said}");
         }
-        assert!(complaints("dir: /x\nbootstrap-expect: 3\n").contains("find each other at their masters"));
+        assert!(complaints("dir: /x\nbootstrap-expect: 3\n").contains("discover each other through their masters"));
         let far = masters.replace("127.0.0.1", "10.0.0.1");
         assert!(complaints(&format!("dir: /x\nbootstrap-expect: 3\n{far}")).contains("cluster-secret-file"));
         let quorum = masters.replace("m,", "m, quorum: 4,");
         assert!(complaints(&format!("dir: /x\nbootstrap-expect: 3\n{quorum}")).contains("never be reached"));
         let joins =
             parse(&format!("id: 4\ndir: /x\nbootstrap-expect: 3\njoin: [\"127.0.0.1:1\"]\n{masters}"));
-        assert!(!joins.unwrap().founds(), "a late one joins by the same file");
+        assert!(!joins.unwrap().founds(), "a sentinel added later joins with the same file");
     }
 }

@@ -1,7 +1,7 @@
-//! `drills:` of sentinel.yaml: failover drills that the fleet runs by itself, on a schedule in UTC.
+//! The `drills` key of `sentinel.yaml`: failover drills that the fleet runs on a UTC schedule.
 //!
-//! Promise: a drill that passed [`check`] has a schedule that can be computed and a window that can be
-//! compared. Has never heard of fleets, nor of the time it is now.
+//! A drill that passed validation has a computable schedule and a valid window. This module does not read the
+//! clock.
 
 use super::ConfigError;
 use crate::model::drill::{SCENARIOS, Scenario};
@@ -16,18 +16,19 @@ pub struct DrillConfig {
     pub group: String,
     /// `planned`, `hang` or `kill`.
     pub scenario: String,
-    /// Cron, in UTC: minute hour day-of-month month day-of-week, with seconds before them if six are given.
+    /// Cron expression in UTC: minute, hour, day of month, month, day of week. With 6 fields, the first is
+    /// seconds.
     pub schedule: String,
-    /// `HH:MM-HH:MM` in UTC; no drill of this group begins outside. Absent: always.
+    /// `HH:MM-HH:MM` in UTC. No drill of this group starts outside this window. Default: no restriction.
     #[serde(default)]
     pub window: Option<String>,
-    /// Least time since the group's last failover and the last drill's end.
+    /// Minimum time since the group's last failover and since the end of the last drill.
     #[serde(default = "cool_down_seconds")]
     pub cool_down_seconds: u64,
-    /// Longest time without an acknowledged write; absent: measured, not judged.
+    /// Maximum time without an acknowledged write. If absent, the gap is measured but not checked.
     #[serde(default)]
     pub slo_gap_ms: Option<u64>,
-    /// The master of before gets its place back by a planned switchover.
+    /// Restore the original master afterwards with a planned switchover.
     #[serde(default = "super::sentinel::defaults::yes", with = "super::yes_no")]
     pub return_master: bool,
 }
@@ -36,7 +37,7 @@ pub fn cool_down_seconds() -> u64 {
     3600
 }
 
-/// A schedule that ran for years would still be short of this.
+/// One year.
 const COOL_DOWN_S_MAX: u64 = 366 * 86_400;
 pub const SLO_GAP_MS_MAX: u64 = 600_000;
 const DRILLS_MAX: usize = 64;
@@ -47,7 +48,7 @@ impl DrillConfig {
         Scenario::parse(&self.scenario).filter(|scenario| scenario.row().live)
     }
 
-    /// When it is due next, after a moment in milliseconds since the Unix epoch.
+    /// The next scheduled time after `after_ms`. Both are milliseconds since the Unix epoch.
     pub fn next_after(&self, after_ms: u64) -> Option<u64> {
         let cron: Cron = self.schedule.parse().ok()?;
         let after = DateTime::<Utc>::from_timestamp_millis(i64::try_from(after_ms).ok()?)?;
@@ -61,7 +62,7 @@ impl DrillConfig {
     }
 }
 
-/// A part of the day in UTC; one that ends before it begins passes midnight.
+/// A range of the day in UTC minutes. It wraps past midnight if `to` is less than `from`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Window {
     from: u32,
@@ -90,31 +91,31 @@ impl Window {
     }
 }
 
-/// Everything wrong with the list; `groups` are the names under `masters`.
+/// Appends all errors in `drills`. `groups` are the names under `masters`.
 pub(super) fn check(drills: &[DrillConfig], groups: &[&str], errors: &mut Vec<ConfigError>) {
     if drills.len() > DRILLS_MAX {
-        errors.push(ConfigError::key("drills", format!("more than {DRILLS_MAX} drills; give fewer")));
+        errors.push(ConfigError::key("drills", format!("more than {DRILLS_MAX} drills; remove some")));
     }
     for (index, drill) in drills.iter().enumerate() {
         let mut refuse = |field: &str, message: String| {
             errors.push(ConfigError::key(format!("drills[{index}].{field}"), message));
         };
         if !super::validate::is_group_name(&drill.name) {
-            refuse("name", format!("'{}' is no name; use letters, digits, '.', '-' and '_'", drill.name));
+            refuse("name", format!("'{}' is not a valid name; use letters, digits, '.', '-' and '_'", drill.name));
         }
         if drills[..index].iter().any(|other| other.name == drill.name) {
             refuse("name", format!("two drills are named '{}'; rename one", drill.name));
         }
         // A group may also be added at run time, by SENTINEL MONITOR.
         if !super::validate::is_group_name(&drill.group) {
-            refuse("group", format!("'{}' is no group; one of: {}", drill.group, groups.join(", ")));
+            refuse("group", format!("'{}' is not a valid group name; use one of: {}", drill.group, groups.join(", ")));
         }
         if drill.scenario().is_none() {
             let known: Vec<&str> = SCENARIOS.iter().filter(|row| row.live).map(|row| row.name).collect();
             refuse(
                 "scenario",
                 format!(
-                    "'{}' cannot be done to a fleet that serves; one of: {}",
+                    "'{}' is not a scenario that can run on a live fleet; use one of: {}",
                     drill.scenario,
                     known.join(", ")
                 ),
@@ -124,21 +125,22 @@ pub(super) fn check(drills: &[DrillConfig], groups: &[&str], errors: &mut Vec<Co
             Err(error) => refuse(
                 "schedule",
                 format!(
-                    "'{}' is no cron schedule ({error}); as \"0 3 * * 2\" for Tuesdays at 03:00 UTC",
+                    "'{}' is not a valid cron schedule ({error}); for example, \"0 3 * * 2\" is Tuesdays \
+                     at 03:00 UTC",
                     drill.schedule
                 ),
             ),
-            // A fixed moment: whether a schedule ever comes due does not depend on the day it is read.
+            // A fixed start time keeps the result independent of the day on which the file is read.
             Ok(_) if drill.next_after(1_767_225_600_000).is_none() => {
-                refuse("schedule", format!("'{}' never comes due; correct its day or month", drill.schedule));
+                refuse("schedule", format!("'{}' never matches a date; correct its day or month", drill.schedule));
             }
             Ok(_) => {}
         }
         if drill.window.as_deref().is_some_and(|text| Window::parse(text).is_none()) {
-            refuse("window", "expected HH:MM-HH:MM in UTC, as \"02:00-05:00\"".to_owned());
+            refuse("window", "expected HH:MM-HH:MM in UTC, such as \"02:00-05:00\"".to_owned());
         }
         if drill.cool_down_seconds > COOL_DOWN_S_MAX {
-            refuse("cool-down-seconds", format!("more than {COOL_DOWN_S_MAX}; give seconds up to a year"));
+            refuse("cool-down-seconds", format!("must be at most {COOL_DOWN_S_MAX} seconds (one year)"));
         }
         if drill.slo_gap_ms.is_some_and(|ms| !(1..=SLO_GAP_MS_MAX).contains(&ms)) {
             refuse("slo-gap-ms", format!("give milliseconds from 1 to {SLO_GAP_MS_MAX}"));

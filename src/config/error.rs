@@ -1,13 +1,13 @@
-//! What is wrong with a configuration, where, and what to do about it.
+//! The configuration error type: location, key and message.
 
 use std::fmt;
 
-/// One complaint. Shown as `line 5 column 3: masters[0]: ...`; the caller puts the file name before it.
+/// One error, displayed as `line 5 column 3: masters[0]: ...`. The caller prepends the file name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigError {
-    /// Line and column, both from 1, of the key, or of what cannot be read; `None` where the text has no such key.
+    /// 1-based line and column of the key or the syntax error. `None` if the key is not in the text.
     pub at: Option<(usize, usize)>,
-    /// The key as a path, `masters[1].quorum`; empty when the sentence names it.
+    /// The key path, such as `masters[1].quorum`. Empty if the message names the key.
     pub key: String,
     /// One sentence: what is wrong and the remedy.
     pub message: String,

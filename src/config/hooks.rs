@@ -1,5 +1,5 @@
-//! Programs and addresses that are asked or told around a failover. One hook of a kind for a group; a group's
-//! own takes the place of the one for all.
+//! Hooks: programs and URLs that are called around a failover. A group has at most one hook of each kind, and
+//! its own hook overrides the global one.
 
 use super::ConfigError;
 use crate::stdx::time::Duration;
@@ -9,34 +9,34 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
 pub struct HooksConfig {
-    /// Asked before a successor is named; may refuse.
+    /// Called before a replica is selected for promotion. It can veto the failover.
     pub pre_failover: Option<HookConfig>,
-    /// Told when a failover is complete.
+    /// Called when a failover is complete.
     pub post_failover: Option<HookConfig>,
-    /// Told as soon as clients may use the new master.
+    /// Called as soon as clients may use the new master.
     pub post_failover_master: Option<HookConfig>,
-    /// Told when an attempt was given up.
+    /// Called when a failover attempt is aborted.
     pub on_failure: Option<HookConfig>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct HookConfig {
-    /// An absolute path; gets the JSON on its standard input.
+    /// Absolute path of a program that receives the JSON on its standard input.
     #[serde(default)]
     pub program: Option<PathBuf>,
-    /// Gets the JSON as a POST.
+    /// URL that receives the JSON in a POST request.
     #[serde(default)]
     pub url: Option<String>,
     #[serde(default = "deadline_ms")]
     pub deadline_milliseconds: u64,
-    /// What a pre-failover hook that fails or is late counts for.
+    /// The verdict to assume when a pre-failover hook fails or times out.
     #[serde(default)]
     pub on_error: OnError,
-    /// Whether a pre-failover hook is asked about a failover that an operator forces.
+    /// Whether a pre-failover hook is called for a failover that an operator forces.
     #[serde(default)]
     pub forced: Forced,
-    /// As for webhooks: the URL's host *name* may lead to loopback or a private network.
+    /// As for webhooks: allow the URL's host *name* to resolve to a loopback or private address.
     #[serde(default, with = "super::yes_no")]
     pub allow_private: bool,
 }
@@ -57,7 +57,7 @@ pub enum Forced {
     Skip,
 }
 
-/// The kinds, as people and programs are told them.
+/// The kinds of hook.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum HookKind {
     PreFailover,
@@ -102,7 +102,7 @@ fn deadline_ms() -> u64 {
 }
 
 const DEADLINE_MS_MAX: u64 = 10 * 60 * 1000;
-/// A failover waits for the answer: longer than this would be an outage of its own.
+/// The failover blocks on this hook, so a longer deadline would itself be an outage.
 const PRE_DEADLINE_MS_MAX: u64 = 30_000;
 
 pub(super) fn validate(key: &str, hooks: &HooksConfig, errors: &mut Vec<ConfigError>) {
@@ -113,7 +113,7 @@ pub(super) fn validate(key: &str, hooks: &HooksConfig, errors: &mut Vec<ConfigEr
             |field: &str, text: String| errors.push(ConfigError::key(format!("{key}{field}"), text));
         match (&hook.program, &hook.url) {
             (Some(program), None) if !program.is_absolute() => {
-                refuse(".program", format!("{} is no absolute path; begin it with /", program.display()));
+                refuse(".program", format!("{} is not an absolute path; it must start with /", program.display()));
             }
             (None, Some(url)) if !super::validate::is_http_url(url) => {
                 refuse(".url", "expected http://host[:port]/path or https://host[:port]/path".to_owned());
@@ -133,10 +133,10 @@ pub(super) fn validate(key: &str, hooks: &HooksConfig, errors: &mut Vec<ConfigEr
     }
 }
 
-/// A script as Redis Sentinel runs it.
+/// Validates the path of a Redis Sentinel notification or reconfiguration script.
 pub(super) fn validate_script(key: String, path: Option<&PathBuf>, errors: &mut Vec<ConfigError>) {
     if let Some(path) = path.filter(|path| !path.is_absolute()) {
         errors
-            .push(ConfigError::key(key, format!("{} is no absolute path; begin it with /", path.display())));
+            .push(ConfigError::key(key, format!("{} is not an absolute path; it must start with /", path.display())));
     }
 }

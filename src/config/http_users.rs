@@ -1,4 +1,4 @@
-//! Who may do what on the HTTP side: the keys `http-users` and `http-view` of `sentinel.yaml`.
+//! HTTP access control: the `http-users` and `http-view` keys of `sentinel.yaml`.
 
 use super::ConfigError;
 use serde::{Deserialize, Serialize};
@@ -9,7 +9,7 @@ use std::path::PathBuf;
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct HttpUser {
     pub name: String,
-    /// Holds the one secret that is this user's password (Basic) and token (Bearer).
+    /// File with the secret that serves as both this user's Basic password and Bearer token.
     pub secret_file: PathBuf,
     #[serde(default)]
     pub may: HttpRight,
@@ -18,14 +18,14 @@ pub struct HttpUser {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum HttpRight {
-    /// Look at everything, change nothing.
+    /// Read-only access.
     #[default]
     View,
-    /// Look, and do what the page and the API offer.
+    /// Read access, plus the actions of the status page and the API.
     Act,
 }
 
-/// Who may look without being a user. Health answers are for everybody in either case.
+/// Who has read access. Health endpoints are public in either case.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum HttpView {
@@ -41,7 +41,7 @@ pub fn validate(users: &[HttpUser], view: HttpView, errors: &mut Vec<ConfigError
         let fits = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_' | b'@');
         if user.name.is_empty() || user.name.len() > 64 || !user.name.bytes().all(fits) {
             let message = format!(
-                "'{}' is no user name; use letters, digits, '.', '-', '_' and '@' (at most 64)",
+                "'{}' is not a valid user name; use letters, digits, '.', '-', '_' and '@' (at most 64)",
                 user.name
             );
             errors.push(ConfigError::key(key.clone(), message));
@@ -53,7 +53,7 @@ pub fn validate(users: &[HttpUser], view: HttpView, errors: &mut Vec<ConfigError
     if view == HttpView::Users && users.is_empty() {
         errors.push(ConfigError::key(
             "http-view",
-            "nobody could look: add http-users, or write `http-view: anybody`",
+            "access is limited to users, but none is defined: add http-users, or set `http-view: anybody`",
         ));
     }
 }

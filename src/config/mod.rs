@@ -1,4 +1,5 @@
-//! Text to typed configuration, with every default and unit named. Knows no file and no socket.
+//! Parses configuration text into typed settings with explicit defaults and units. Does no file or socket
+//! I/O.
 
 pub mod acl_users;
 pub mod addresses;

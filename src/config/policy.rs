@@ -1,19 +1,19 @@
-//! What a group's failovers are allowed to do and whom they prefer: the keys of one entry of
-//! `masters` that limit, hold or steer decisions. The same names serve `SENTINEL SET`.
+//! Per-group failover policy: the keys of a `masters` entry that limit or hold failovers or influence replica
+//! selection. `SENTINEL SET` uses the same names.
 //!
-//! Has never heard of a failover: these are numbers with bounds and their texts.
+//! This module only holds and validates the values.
 
 use crate::model::Address;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
 
-/// More servers in one group than anybody runs.
+/// Maximum number of servers with a zone in one group.
 pub const ZONES_MAX: usize = 128;
 pub const FAILOVERS_MAX: u64 = 100;
 pub const WINDOW_MS_MIN: u64 = 1000;
 pub const WINDOW_MS_MAX: u64 = 7 * 24 * 3600 * 1000;
 pub const SYNC_QUORUM_MAX: usize = 128;
-/// Shorter than a server may take to restart, a replica would be forgotten that is on its way back.
+/// A lower value could forget a replica that is only restarting.
 pub const FORGET_AFTER_MS_MIN: u64 = 60_000;
 pub const FORGET_AFTER_MS_MAX: u64 = 365 * 24 * 3600 * 1000;
 
@@ -26,14 +26,14 @@ pub struct Policy {
     /// A promotion that would lose more than this is refused; `None`: no limit.
     pub max_loss_bytes: Option<u64>,
     pub max_loss_seconds: Option<u64>,
-    /// n, the replicas that must acknowledge before WAIT's promise holds; `None`: by the number of
-    /// data nodes.
+    /// Number of replicas that must acknowledge a write for it to survive a failover (the WAIT guarantee).
+    /// `None`: derived from the number of data nodes.
     pub sync_quorum: Option<usize>,
     pub prefer_zone: Option<String>,
     pub zones: BTreeMap<Address, String>,
-    /// Hand over to the preferred replica afterwards when it was behind at the failover.
+    /// If the preferred replica was behind during a failover, switch over to it afterwards.
     pub prefer_handover: bool,
-    /// A replica that is down and on no master's list for so long is forgotten; 0: never.
+    /// Forget a replica that has been down and unlisted by any master for this long; 0: never.
     pub forget_replicas_after_ms: u64,
 }
 
@@ -54,7 +54,7 @@ impl Default for Policy {
 }
 
 impl Policy {
-    /// What is wrong with it, as (key, remedy).
+    /// Validation errors as (key, message) pairs.
     pub fn complaints(&self) -> Vec<(&'static str, String)> {
         let mut wrong = Vec::new();
         if self.failovers_max > FAILOVERS_MAX {
@@ -80,7 +80,7 @@ impl Policy {
             let shown: String = zone.chars().filter(|c| !c.is_control()).take(64).collect();
             wrong.push((
                 "zones",
-                format!("'{shown}' is no zone; use letters, digits, '.', '-' and '_' (at most 64)"),
+                format!("'{shown}' is not a valid zone name; use letters, digits, '.', '-' and '_' (at most 64)"),
             ));
         }
         if self.zones.len() > ZONES_MAX {
@@ -92,7 +92,7 @@ impl Policy {
             wrong.push((
                 "prefer-zone",
                 format!(
-                    "no server is in the zone '{wanted}'; say which are with zones: {{ \"HOST:PORT\": {wanted} }}"
+                    "no server is in the zone '{wanted}'; assign one with zones: {{ \"HOST:PORT\": {wanted} }}"
                 ),
             ));
         }
@@ -120,7 +120,7 @@ pub fn is_zone(text: &str) -> bool {
     (1..=64).contains(&text.len()) && text.bytes().all(allowed)
 }
 
-/// Reads what [`Policy::zones_text`] writes; an empty text is no zone at all.
+/// Parses the output of [`Policy::zones_text`]. An empty string gives an empty map.
 pub fn zones_from_text(text: &str) -> Option<BTreeMap<Address, String>> {
     let pair = |pair: &str| {
         let (server, zone) = pair.rsplit_once('=')?;

@@ -1,24 +1,22 @@
-//! Commands that a data server knows by other names (`rename-command` in its redis.conf): a table from
-//! the name that is meant to the word that is sent.
-//!
-//! Has never heard of what the commands do.
+//! Commands renamed on a data server (`rename-command` in its redis.conf): a map from the standard name to
+//! the name to send.
 
 use super::ConfigError;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// More commands than anybody is sent.
+/// Well above the number of distinct commands that are sent to a server.
 pub const RENAMES_MAX: usize = 64;
 const NAME_BYTES_MAX: usize = 128;
 
-/// By the upper-case name.
+/// Keyed by the upper-case standard name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Renames(BTreeMap<String, String>);
 
 impl Renames {
-    /// `OLD NEW`, as `rename-command` says it; a command under its own name is none. `None`: no such
-    /// words, or too many of them.
+    /// Adds a rename, as `rename-command OLD NEW` does. Renaming a command to itself removes the entry.
+    /// Returns `None` if a name is invalid or the map is full.
     pub fn take(&mut self, old: &str, new: &str) -> Option<()> {
         if !is_word(old) || !is_word(new) {
             return None;
@@ -33,7 +31,7 @@ impl Renames {
         Some(())
     }
 
-    /// Pairs of words with spaces between them.
+    /// Adds renames from space-separated `OLD NEW` pairs.
     pub fn take_text(&mut self, text: &str) -> Option<()> {
         let words: Vec<&str> = text.split_ascii_whitespace().collect();
         if !words.len().is_multiple_of(2) {
@@ -42,13 +40,13 @@ impl Renames {
         words.chunks(2).try_for_each(|pair| self.take(pair[0], pair[1]))
     }
 
-    /// Reads back with [`Renames::take_text`].
+    /// Formats the map so that [`Renames::take_text`] can parse it.
     pub fn text(&self) -> String {
         let pairs: Vec<String> = self.0.iter().map(|(old, new)| format!("{old} {new}")).collect();
         pairs.join(" ")
     }
 
-    /// What is to be said for this command.
+    /// The name to send for `command`.
     pub fn of<'a>(&'a self, command: &'a str) -> &'a str {
         self.get(command).unwrap_or(command)
     }
@@ -63,7 +61,7 @@ impl Renames {
         self.0.get(command).or_else(|| self.0.get(other)).map(String::as_str)
     }
 
-    /// A request in the words of that server.
+    /// Replaces the command name in `argv` if it is renamed.
     pub fn apply(&self, argv: &mut [Vec<u8>]) {
         if self.0.is_empty() {
             return;
@@ -76,7 +74,7 @@ impl Renames {
         }
     }
 
-    /// What a file says, in any case.
+    /// Builds the map from a configuration file. The original names are case-insensitive.
     pub fn from_file(map: &BTreeMap<String, String>) -> Self {
         let mut renames = Renames::default();
         for (old, new) in map {
@@ -96,7 +94,8 @@ pub fn validate(key: String, map: &BTreeMap<String, String>, errors: &mut Vec<Co
     if map.iter().any(|(old, new)| renames.take(old, new).is_none()) {
         errors.push(ConfigError::key(
             key,
-            format!("give command names without spaces and what they are called there, as {{ CONFIG: \"b840fc02\" }} (at most {RENAMES_MAX})"),
+            format!("map each command to its new name, both without spaces, such as {{ CONFIG: \"b840fc02\" }} \
+                 (at most {RENAMES_MAX} entries)"),
         ));
     }
 }
@@ -123,7 +122,7 @@ mod tests {
         assert_eq!(by_the_new_name.of("SLAVEOF"), "moved");
         assert_eq!(renames.text(), "CONFIG GUESSME SLAVEOF x");
         renames.take("CONFIG", "config").unwrap();
-        assert_eq!(renames.text(), "SLAVEOF x", "its own name again");
+        assert_eq!(renames.text(), "SLAVEOF x", "renaming a command to itself removes the entry");
         for bad in ["config", "a b c", "a \u{1}b"] {
             assert_eq!(renames.clone().take_text(bad), None, "{bad}");
         }

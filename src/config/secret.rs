@@ -1,24 +1,24 @@
-//! A secret as a value that cannot be printed by accident: it has no Display and its Debug says
-//! nothing. Reading the file it comes from is the shell's work.
+//! A secret that cannot be printed by accident: it has no `Display`, and its `Debug` is redacted. The caller
+//! reads the secret file.
 
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(String);
 
 impl Secret {
-    /// The content of a secret file: one trailing line end belongs to the editor, not to the secret.
-    /// `None` when nothing is left.
+    /// Builds a secret from file contents, without the one trailing newline that editors add. `None` if the
+    /// result is empty.
     pub fn from_file_text(text: &str) -> Option<Self> {
         let text = text.strip_suffix('\n').unwrap_or(text);
         let text = text.strip_suffix('\r').unwrap_or(text);
         (!text.is_empty()).then(|| Secret(text.to_owned()))
     }
 
-    /// As given in a directive, where every character counts.
+    /// Builds a secret from a directive's value, verbatim.
     pub fn new(text: String) -> Self {
         Secret(text)
     }
 
-    /// The one way to its text: easy to find when reviewing who sees secrets.
+    /// The only accessor for the text, so that uses are easy to audit.
     pub fn expose(&self) -> &str {
         &self.0
     }

@@ -1,6 +1,6 @@
-//! `sentinel.yaml` as types. Names are kebab-case as Redis users know them; unknown keys are errors.
+//! The types of `sentinel.yaml`. Keys are kebab-case, as in Redis, and unknown keys are errors.
 //!
-//! Promise: what `parse` returns has passed every check of `validate`.
+//! A configuration returned by `parse` has passed every check of `validate`.
 
 use super::ConfigError;
 use super::acl_users::UserLine;
@@ -22,14 +22,14 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields, expecting = "settings, as `port: 26379`")]
 pub struct SentinelConfig {
-    /// This voter; unique in the fleet, never 0. Absent while `bootstrap-expect` is to give it.
+    /// Raft node ID: unique in the fleet and never 0. Omitted when `bootstrap-expect` assigns it.
     #[serde(default)]
     pub id: NodeId,
     #[serde(default = "defaults::bind")]
     pub bind: Bind,
     #[serde(default = "defaults::port")]
     pub port: u16,
-    /// TLS for clients, operators and peers; 0: off. `port: 0` then turns plain text off.
+    /// TLS port for clients, operators and peers; 0: off. If set, `port: 0` disables plaintext.
     #[serde(default)]
     pub tls_port: u16,
     #[serde(default)]
@@ -40,48 +40,48 @@ pub struct SentinelConfig {
     pub tls_ca_cert_file: Option<PathBuf>,
     #[serde(default)]
     pub tls_auth_clients: AuthClients,
-    /// For data servers and peers.
+    /// Applies to data servers and peers.
     #[serde(default)]
     pub tls_verify_name: VerifyName,
-    /// Peers talk by TLS, and by nothing else.
+    /// Require TLS between peers.
     #[serde(default, with = "yes_no")]
     pub tls_peers: bool,
-    /// Expected in peers' certificates instead of the host that is dialled.
+    /// Name expected in peers' certificates, instead of the dialled host.
     #[serde(default)]
     pub tls_peer_name: Option<String>,
-    /// Data servers are dialled by TLS; a group may say otherwise.
+    /// Connect to data servers over TLS. A group can override this.
     #[serde(default, with = "yes_no")]
     pub tls_replication: bool,
-    /// The HTTP side is HTTPS.
+    /// Serve HTTPS instead of HTTP.
     #[serde(default, with = "yes_no")]
     pub tls_http: bool,
-    /// What peers and clients are told, where it is not the address in `peers`.
+    /// Host announced to peers and clients, if it differs from the address in `peers`.
     #[serde(default)]
     pub announce_ip: Option<String>,
     #[serde(default)]
     pub announce_port: Option<u16>,
     #[serde(default)]
     pub nat_map: Vec<NatRule>,
-    /// Host names are allowed where an address stands.
+    /// Allow host names in addresses.
     #[serde(default = "defaults::yes", with = "yes_no")]
     pub resolve_hostnames: bool,
-    /// Clients are given names as they were written, not the addresses they lead to.
+    /// Give clients the configured host names instead of the resolved IP addresses.
     #[serde(default = "defaults::yes", with = "yes_no")]
     pub announce_hostnames: bool,
     /// Status page, metrics, health, JSON; absent: off.
     #[serde(default)]
     pub http: Option<Address>,
-    /// Who may act there, and who may look.
+    /// Users of the HTTP interface and their permissions.
     #[serde(default)]
     pub http_users: Vec<HttpUser>,
     #[serde(default)]
     pub http_view: HttpView,
     pub dir: PathBuf,
-    /// Needed as soon as a peer is not on loopback.
+    /// Required if any peer is not on loopback.
     #[serde(default)]
     pub cluster_secret_file: Option<PathBuf>,
-    /// With what this sentinel logs in as a client of sentinels, where that is not `requirepass-file`:
-    /// the canary of a live drill does.
+    /// User with which this sentinel authenticates as a client of other sentinels, as the canary of a live
+    /// drill does. Only needed if `requirepass-file` does not apply.
     #[serde(default)]
     pub sentinel_user: Option<String>,
     #[serde(default)]
@@ -89,21 +89,22 @@ pub struct SentinelConfig {
     /// Clients' password (Redis' directive).
     #[serde(default)]
     pub requirepass_file: Option<PathBuf>,
-    /// Users of this port, each as ACL LIST writes one (without the word `user`).
+    /// ACL users of the sentinel port, in ACL LIST format without the leading `user`.
     #[serde(default)]
     pub users: Vec<UserLine>,
-    /// Users in a file instead, for ACL LOAD and SAVE.
+    /// ACL file to use instead of `users`. Enables ACL LOAD and ACL SAVE.
     #[serde(default)]
     pub aclfile: Option<PathBuf>,
     #[serde(default = "defaults::yes", with = "yes_no")]
     pub protected_mode: bool,
-    /// The voters that found the fleet; afterwards the agreed log knows them.
+    /// The initial voters. After bootstrap, membership comes from the Raft log.
     #[serde(default)]
     pub peers: Vec<PeerConfig>,
-    /// Sentinels of a fleet that stands, which this one joins when it is new.
+    /// Sentinels of an existing fleet, which this sentinel joins on its first start.
     #[serde(default)]
     pub join: Vec<Address>,
-    /// Found the fleet as soon as so many sentinels of the same masters see each other, instead of `peers`.
+    /// Alternative to `peers`: bootstrap the fleet once this many sentinels of the same masters have
+    /// discovered each other.
     #[serde(default)]
     pub bootstrap_expect: Option<usize>,
     #[serde(default)]
@@ -118,20 +119,20 @@ pub struct SentinelConfig {
     /// How long a master's lease lasts.
     #[serde(default = "defaults::lease_ms")]
     pub lease_milliseconds: u64,
-    /// When more than this part of all groups lose their master together, automatic failovers are
-    /// held. 0: off.
+    /// Hold automatic failovers when more than this percentage of groups lose their master at the same time;
+    /// 0: off.
     #[serde(default)]
     pub blast_radius_percent: u64,
     /// SENTINEL SET may not name scripts (Redis' directive).
     #[serde(default = "defaults::yes", with = "yes_no")]
     pub deny_scripts_reconfig: bool,
-    /// For every group that has none of its own.
+    /// Default hooks for groups that do not define their own.
     #[serde(default)]
     pub hooks: HooksConfig,
-    /// Passwords of a sentinel.conf, which holds them itself.
+    /// Passwords given inline in a sentinel.conf.
     #[serde(skip)]
     pub inline: super::sentinel_conf::InlineSecrets,
-    /// Where this was read from, for people.
+    /// Path of the configuration file, for messages.
     #[serde(skip)]
     pub file: PathBuf,
 }
@@ -146,7 +147,7 @@ pub struct PeerConfig {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Mode {
-    /// Refuse rather than lose a write that WAIT promised.
+    /// Refuse to fail over rather than lose a write that WAIT acknowledged.
     #[default]
     Safe,
     /// Promote the best replica seen and mark the event.
@@ -158,15 +159,15 @@ pub enum Mode {
 pub struct MasterConfig {
     pub name: String,
     pub address: Address,
-    /// Servers of the group that its master may not list: one that is down now is known all the same.
+    /// Known replicas that the master might not list, for example because they are currently down.
     #[serde(default)]
     pub replicas: Vec<Address>,
     #[serde(default = "defaults::quorum")]
     pub quorum: usize,
     #[serde(default = "defaults::down_after_ms")]
     pub down_after_milliseconds: u64,
-    /// How long a refused or reset connection, seen by a quorum and by the replicas, is waited for
-    /// before the master counts as dead. 0: off, silence alone counts.
+    /// How long to wait before declaring the master dead once a quorum and the replicas see refused or reset
+    /// connections. 0: off, so only the down-after timeout applies.
     #[serde(default = "defaults::crash_grace_ms")]
     pub crash_grace_milliseconds: u64,
     #[serde(default = "defaults::failover_timeout_ms")]
@@ -175,14 +176,14 @@ pub struct MasterConfig {
     pub parallel_syncs: usize,
     #[serde(default)]
     pub mode: Mode,
-    /// A stock master's `min-replicas-to-write` follows the replicas that are in sync.
+    /// Keep a stock Redis master's `min-replicas-to-write` in line with its in-sync replicas.
     #[serde(default = "defaults::yes", with = "yes_no")]
     pub manage_min_replicas: bool,
     #[serde(default)]
     pub auth_user: Option<String>,
     #[serde(default)]
     pub auth_pass_file: Option<PathBuf>,
-    /// Commands that were renamed on its servers, and what they are called there.
+    /// Commands renamed on the group's servers: original name to new name.
     #[serde(default)]
     pub rename_commands: BTreeMap<String, String>,
     /// Milliseconds that a master may load its data after a reboot; 0: no longer than down-after.
@@ -196,17 +197,17 @@ pub struct MasterConfig {
     pub client_reconfig_script: Option<PathBuf>,
     #[serde(default)]
     pub hooks: HooksConfig,
-    /// Absent: as `tls-replication` says.
+    /// Defaults to `tls-replication`.
     #[serde(default, with = "yes_no::option")]
     pub tls: Option<bool>,
-    /// These three are those of the sentinel where they are absent.
+    /// This and the next two files default to the sentinel's own.
     #[serde(default)]
     pub tls_ca_cert_file: Option<PathBuf>,
     #[serde(default)]
     pub tls_cert_file: Option<PathBuf>,
     #[serde(default)]
     pub tls_key_file: Option<PathBuf>,
-    /// Expected in the servers' certificates instead of the host that is dialled.
+    /// Name expected in the servers' certificates, instead of the dialled host.
     #[serde(default)]
     pub tls_server_name: Option<String>,
     /// Automatic failovers per window before this group's are held; 0: no limit.
@@ -234,7 +235,7 @@ pub struct MasterConfig {
 }
 
 impl MasterConfig {
-    /// The keys that limit and steer its failovers.
+    /// The group's failover policy.
     pub fn policy(&self) -> Policy {
         Policy {
             failovers_max: self.failovers_max,
@@ -268,14 +269,14 @@ impl Default for RaftConfig {
     }
 }
 
-/// A whole `sentinel.yaml`. Complaints come all at once: of what cannot be read, and when there is none, of what
-/// does not fit.
+/// Parses and validates a `sentinel.yaml`. Returns all parse errors or, if there are none, all validation
+/// errors.
 pub fn parse(text: &str) -> Result<SentinelConfig, Vec<ConfigError>> {
     SentinelConfig::read(text, |_| {})
 }
 
 impl SentinelConfig {
-    /// Text, with what the command line says in place of it, checked as a whole.
+    /// Parses `text`, applies command-line overrides with `adjust`, and validates the result.
     pub fn read(text: &str, adjust: impl FnOnce(&mut Self)) -> Result<Self, Vec<ConfigError>> {
         let mut config: SentinelConfig = super::yaml::read(text, "sentinel.yaml")?;
         adjust(&mut config);
@@ -287,7 +288,7 @@ impl SentinelConfig {
         self.peers.iter().find(|peer| peer.id == self.id)
     }
 
-    /// A new sentinel that founds nothing and waits to be added.
+    /// Whether this sentinel joins an existing fleet instead of bootstrapping one.
     pub fn joins(&self) -> bool {
         !self.join.is_empty()
     }
@@ -297,7 +298,7 @@ impl SentinelConfig {
     }
 }
 
-/// Defaults, each a named function because serde wants them so.
+/// Default values. serde requires a named function for each.
 pub mod defaults {
     pub fn bind() -> super::Bind {
         "127.0.0.1".into()

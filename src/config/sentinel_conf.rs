@@ -1,9 +1,8 @@
-//! An unmodified `sentinel.conf` of Redis or Valkey, read as our own configuration.
+//! Imports an unmodified Redis or Valkey `sentinel.conf`.
 //!
-//! Promises: the file is only read; what cannot be honoured is refused by name and line, what has no
-//! meaning here is left out with a word why, and nothing is dropped in silence. What comes out is the
-//! text of a `sentinel.yaml`, so both kinds of file pass the same checks. Passwords that stand in the
-//! file are kept beside that text and never in it.
+//! The file is never written. No directive is dropped silently: an unsupported one is rejected with its name
+//! and line, and an irrelevant one is skipped with a reason. The result is `sentinel.yaml` text, so both
+//! formats pass the same validation. Inline passwords are returned separately and never appear in that text.
 
 mod directives;
 mod sentinel_yaml;
@@ -18,7 +17,7 @@ use crate::stdx::words::split_words;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// Passwords of a file that holds them itself.
+/// Passwords given inline in a sentinel.conf.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InlineSecrets {
     pub requirepass: Option<Secret>,
@@ -27,13 +26,13 @@ pub struct InlineSecrets {
     pub masters: BTreeMap<String, (Option<String>, Secret)>,
 }
 
-/// What the command line adds: who the sentinels are, which no sentinel.conf says.
+/// Fleet membership from the command line, because a sentinel.conf does not define it.
 #[derive(Clone, Debug, Default)]
 pub struct Fleet {
     pub id: Option<NodeId>,
     pub peers: Vec<(NodeId, Address)>,
     pub join: Vec<Address>,
-    /// Found the fleet when so many see each other.
+    /// Bootstrap the fleet once this many sentinels have discovered each other.
     pub bootstrap_expect: Option<usize>,
 }
 
@@ -41,17 +40,17 @@ pub struct Fleet {
 pub struct Import {
     pub yaml: String,
     pub secrets: InlineSecrets,
-    /// One line for each directive that was left out: where, which, why.
+    /// One message per skipped directive, with its line, name and the reason.
     pub left_out: Vec<String>,
-    /// What is taken over and means something else here.
+    /// Notes on imported directives that behave differently in Vedette.
     pub notes: Vec<String>,
 }
 
-/// A group as the lines read so far have it.
+/// A group's settings parsed so far.
 #[derive(Default)]
 struct Group {
     address: Option<Address>,
-    /// Each with its line.
+    /// Line number and address of each replica.
     replicas: Vec<(usize, Address)>,
     quorum: u64,
     keys: Vec<(&'static str, String)>,
@@ -59,7 +58,7 @@ struct Group {
     renames: Renames,
 }
 
-/// What the lines read so far say.
+/// Parser state: the settings from the lines read so far.
 #[derive(Default)]
 struct Reading {
     keys: Vec<(&'static str, String)>,
@@ -76,7 +75,8 @@ struct Reading {
     line: usize,
 }
 
-/// Whether this is such a file and no YAML, by its first line that says something: `port 26379`, not `port: 26379`.
+/// Whether `text` is a sentinel.conf rather than YAML, based on its first non-comment line: `port 26379`, not
+/// `port: 26379`.
 pub fn is_one(text: &str) -> bool {
     let mut lines = text.lines().map(str::trim);
     let first = lines.find(|line| !line.is_empty() && !line.starts_with('#')).unwrap_or_default();
@@ -98,7 +98,7 @@ pub fn import(text: &str, fleet: &Fleet) -> Result<Import, Vec<ConfigError>> {
             .and_then(|words| words.into_iter().map(|word| String::from_utf8(word).ok()).collect());
         match words {
             Some(words) => reading.directive(words),
-            None => reading.refuse("", "quotes are not closed, or it is no text"),
+            None => reading.refuse("", "quotes are unbalanced, or the line is not valid UTF-8"),
         }
         // Stop at once: each further line would search the list of groups.
         if let Some(message) = limits::GROUPS.exceeded_by(reading.groups.len()) {
@@ -113,7 +113,7 @@ pub fn import(text: &str, fleet: &Fleet) -> Result<Import, Vec<ConfigError>> {
     reading.finish(fleet)
 }
 
-/// A configuration to start from; complaints name the line.
+/// Imports and validates a sentinel.conf. Also returns the messages about skipped directives.
 pub fn read(
     text: &str,
     fleet: &Fleet,
@@ -123,7 +123,7 @@ pub fn read(
     let with_secret = |config: &mut SentinelConfig| {
         config.cluster_secret_file = cluster_secret_file.map(Path::to_owned);
     };
-    // Nobody has seen the text that this was made into, so lines of it would mislead.
+    // The user never sees the generated YAML, so its line numbers would mislead.
     let unplaced = |errors: Vec<ConfigError>| {
         errors.into_iter().map(|error| ConfigError { at: None, ..error }).collect::<Vec<_>>()
     };

@@ -1,4 +1,4 @@
-//! Files as they lie in /etc, read as they stand.
+//! Tests that import unmodified `sentinel.conf` files.
 
 use super::*;
 
@@ -50,7 +50,7 @@ fn a_stock_file_starts_as_it_stands() {
     let master = &config.masters[0];
     assert_eq!((master.name.as_str(), master.quorum), ("mymaster", 2));
     assert_eq!((master.down_after_milliseconds, master.parallel_syncs), (5000, 2));
-    assert_eq!(master.failover_timeout, 180_000, "Redis' default where the file is silent");
+    assert_eq!(master.failover_timeout, 180_000, "the Redis default applies when the file omits it");
     let known: Vec<String> = master.replicas.iter().map(ToString::to_string).collect();
     assert_eq!(known, ["127.0.0.1:6380", "[::1]:6381"], "each once, however often Valkey wrote it");
     assert_eq!(master.auth_user.as_deref(), Some("watcher"));
@@ -62,7 +62,7 @@ fn a_stock_file_starts_as_it_stands() {
     }
 }
 
-/// A server that changed its group stays in the file of Redis Sentinel, which forgets nobody.
+/// Redis Sentinel never forgets a replica, so a server that moved to another group is listed in both.
 #[test]
 fn a_replica_that_two_groups_name_is_left_to_the_master_that_lists_it() {
     let text = "sentinel monitor a 127.0.0.1 6379 2\nsentinel known-slave a 127.0.0.1 6380\n\
@@ -152,14 +152,14 @@ fn sentinels_that_take_tls_only_speak_it_to_each_other() {
     let text = "port 0\ntls-port 26379\ntls-cert-file /c\ntls-key-file /k\ntls-ca-cert-file /ca\n\
                 tls-replication yes\ndir /d\nsentinel monitor m 127.0.0.1 6379 2\n";
     assert!(read(text, &fleet(), None).unwrap().0.tls_peers);
-    // Both ports: the one counts under which the sentinels are named.
+    // With both ports open, the port listed in `peers` decides.
     let both = text.replace("port 0\n", "port 7000\n");
     let (config, left_out) = read(&both.replace("26379", "26380"), &fleet(), None).unwrap();
     assert!(config.tls_peers && left_out.is_empty(), "{left_out:?}");
     let plain = text.replace("port 0\n", "port 26380\n");
     let (config, left_out) = read(&plain, &fleet(), None).unwrap();
     assert!(!config.tls_peers && left_out[0].contains("plain text at port 26380"), "{left_out:?}");
-    // It could never form.
+    // Without a plaintext port or peer TLS, the fleet could never form.
     let errors = read(&text.replace("replication yes", "replication no"), &fleet(), None).unwrap_err();
     assert!(errors[0].key == "tls-peers" && errors[0].message.contains("tls-peers: yes"), "{errors:?}");
 }

@@ -1,4 +1,4 @@
-//! `sentinel.yaml` as people get it right and wrong.
+//! Tests for valid and invalid `sentinel.yaml` files.
 
 use super::*;
 use crate::config::validate::warnings;
@@ -52,7 +52,7 @@ fn the_annotated_file_names_every_key() {
     assert!(config.http.is_some() && config.requirepass_file.is_some());
     assert!(config.cluster_secret_file.is_some());
     assert!(config.masters[0].auth_user.is_some() && config.masters[0].auth_pass_file.is_some());
-    // Whatever key the types have, the file has: a new setting without its line fails here.
+    // Every key of the types must appear in the file, so an undocumented setting fails here.
     let keys = |value: &serde_yaml::Value| -> Vec<String> {
         let map = value.as_mapping().unwrap();
         map.keys().map(|key| key.as_str().unwrap().to_owned()).collect()
@@ -68,7 +68,7 @@ fn the_annotated_file_names_every_key() {
             keys(&at(&types)).into_iter().filter(|key| !keys(&at(&file)).contains(key)).collect();
         assert!(missing.is_empty(), "{path}: {missing:?} are missing from sentinel.yaml");
     }
-    // Each hook shows some of its keys, all of them together every one.
+    // No single hook shows all keys, but together they must.
     let of_hooks = |root: &serde_yaml::Value| -> std::collections::BTreeSet<String> {
         root["hooks"].as_mapping().unwrap().values().flat_map(keys).collect()
     };
@@ -97,7 +97,7 @@ fn unreadable_text_is_refused_with_its_place() {
         ),
         ("id: 1\ndir: /x\nprotected-mode: [yes]\n", (3, 1), "protected-mode: expected yes or no"),
         ("id: 1\ndir: /x\nhttp: 26380\n", (3, 1), "http: expected host:port"),
-        ("id: 1\nport: 1\ndir: /x\nport: 2\n", (4, 1), "port: stands on line 2 already"),
+        ("id: 1\nport: 1\ndir: /x\nport: 2\n", (4, 1), "port: duplicate key, first set on line 2"),
         ("id: one\ndir: /x\n", (1, 1), "id: invalid type: string \"one\", expected a whole number"),
         ("id: 1\ndir: /x\nport: 70000\n", (3, 1), "expected a port, 0 to 65535"),
         (
@@ -119,7 +119,7 @@ fn unreadable_text_is_refused_with_its_place() {
     assert!(parse(&oversized).unwrap_err()[0].message.contains("limit of 4 MiB"));
 }
 
-/// Only the first of several was told, and what follows from one is none.
+/// All errors are reported, without follow-on errors caused by earlier ones.
 #[test]
 fn every_mistake_is_told_at_once() {
     let text = "id: one\ndir: /x\nprotected-mode: ja\ncolour: red\nhttp: 26380\npeers:\n\
@@ -143,7 +143,7 @@ fn every_mistake_is_told_at_once() {
     assert_eq!(told, wanted, "{errors:#?}");
 }
 
-/// A sentinel.conf under another name was printed whole, passwords too.
+/// The error for a misnamed sentinel.conf must not echo the file, which may contain passwords.
 #[test]
 fn a_file_of_another_kind_is_not_repeated() {
     let text = "port 26379\nsentinel monitor m 127.0.0.1 6379 2\nsentinel down-after-milliseconds m 5000\n\
@@ -154,12 +154,12 @@ fn a_file_of_another_kind_is_not_repeated() {
 
 #[test]
 fn each_rule_names_its_key_and_remedy() {
-    // One change to a good file, the key it breaks, and a word of the remedy.
+    // Each case: an edit to a valid file, the key in error, and part of the expected message.
     let webhook = "webhooks:\n  - { name: ops, url: \"https://ops.example/hook\" }\n";
     let good = format!("{MINIMAL}{webhook}");
     assert!(parse(&good).is_ok());
     let cases: &[(&str, &str, &str, &str)] = &[
-        ("id: 1\ndir", "id: 0\ndir", "id", "from 1 on"),
+        ("id: 1\ndir", "id: 0\ndir", "id", "starting from 1"),
         ("id: 1\ndir", "id: 9\ndir", "peers", "add it"),
         ("id: 2,", "id: 1,", "peers[1].id", "its own"),
         ("id: 2,", "id: 0,", "peers[1].id", "from 1"),
@@ -167,8 +167,8 @@ fn each_rule_names_its_key_and_remedy() {
         ("127.0.0.1:26479", "10.0.0.2:26479", "cluster-secret-file", "secret"),
         ("dir:", "port: 0\ndir:", "port", "26379"),
         ("dir:", "bind: \"\"\ndir:", "bind", "listen"),
-        ("dir:", "bind: 300.1.1.1\ndir:", "bind", "'300.1.1.1' is no address"),
-        ("dir:", "http: 300.1.1.1:26380\ndir:", "http", "'300.1.1.1' is no address"),
+        ("dir:", "bind: 300.1.1.1\ndir:", "bind", "'300.1.1.1' is not a valid address"),
+        ("dir:", "http: 300.1.1.1:26380\ndir:", "http", "'300.1.1.1' is not a valid address"),
         ("dir:", "http: 127.0.0.1:26379\ndir:", "http", "26380"),
         ("dir: /var/lib/vedette/sentinel-1", "dir: \"\"", "dir", "directory"),
         ("name: mymaster", "name: \"my master\"", "masters[0].name", "letters"),
@@ -237,7 +237,7 @@ fn each_rule_names_its_key_and_remedy() {
         let errors = parse(&text).expect_err(to);
         assert_eq!(errors.len(), 1, "{to}: {errors:?}");
         assert_eq!(errors[0].key, *key, "{to}: {}", errors[0]);
-        // With its line, if the file has the key at all.
+        // The error has a line number if the file contains the key.
         let last = key.rsplit('.').next().unwrap().split('[').next().unwrap();
         let line = errors[0].at.map(|(line, _)| text.lines().nth(line - 1).unwrap());
         assert!(line.is_none_or(|line| line.contains(last)), "{to}: {}", errors[0]);
@@ -252,7 +252,7 @@ fn doubtful_fleets_are_warned_about() {
     assert!(warnings(&parse(&text).unwrap())[0].contains("odd number"));
     let text = MINIMAL.replace("dir:", "port: 7000\ndir:");
     assert!(warnings(&parse(&text).unwrap())[0].contains("port mapping"));
-    // As the annotated file is after `peers` alone was edited.
+    // The annotated file after editing only `peers`.
     let far = MINIMAL.replace("127.0.0.1:26", "10.0.0.1:26") + "cluster-secret-file: /s\n";
     let told = |text: &str| warnings(&parse(text).unwrap()).iter().any(|text| text.starts_with("bind: "));
     assert!(told(&far) && !told(MINIMAL));

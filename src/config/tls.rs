@@ -1,5 +1,5 @@
-//! TLS as configured: which files, and who must show a certificate. The same words for the sentinel's
-//! keys and the server's directives, as Redis names them.
+//! TLS settings: certificate files and client authentication. The sentinel's keys and the server's directives
+//! both use the Redis names.
 
 use super::ConfigError;
 use super::sentinel::{MasterConfig, SentinelConfig};
@@ -14,7 +14,7 @@ pub enum AuthClients {
     #[default]
     #[serde(alias = "true")]
     Yes,
-    /// Asked for, and judged where it is shown.
+    /// A client certificate is requested, and verified if presented.
     Optional,
     #[serde(alias = "false")]
     No,
@@ -43,7 +43,7 @@ pub enum VerifyName {
     #[default]
     #[serde(alias = "true")]
     Yes,
-    /// Only a certificate that has a subjectAltName must.
+    /// Verify the name only if the certificate has a subjectAltName.
     Optional,
     /// As in Redis.
     #[serde(alias = "false")]
@@ -65,7 +65,7 @@ impl VerifyName {
         found.ok_or_else(|| "expected yes, optional or no".to_owned())
     }
 
-    /// What is accepted that the default refuses.
+    /// A warning if this mode accepts certificates that the default rejects.
     pub(crate) fn warning(self) -> Option<String> {
         let accepted = match self {
             VerifyName::Yes => return None,
@@ -79,28 +79,28 @@ impl VerifyName {
     }
 }
 
-/// A side that takes connections.
+/// TLS files for accepting connections.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ServerFiles {
     pub certificate: PathBuf,
     pub key: PathBuf,
-    /// A file, or a directory of them.
+    /// A CA file or a directory of CA files.
     pub ca: Option<PathBuf>,
     pub rules: TlsRules,
 }
 
-/// A side that makes them.
+/// TLS files for outgoing connections.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClientFiles {
     pub ca: PathBuf,
     pub identity: Option<(PathBuf, PathBuf)>,
-    /// Expected in the other side's certificate instead of the host that is dialled.
+    /// Name expected in the remote certificate, instead of the dialled host.
     pub server_name: Option<String>,
     pub rules: TlsRules,
 }
 
 impl SentinelConfig {
-    /// What the TLS port and HTTPS are served with.
+    /// TLS files for the TLS port and HTTPS.
     pub fn tls_server(&self) -> Option<ServerFiles> {
         Some(ServerFiles {
             certificate: self.tls_cert_file.clone()?,
@@ -110,7 +110,7 @@ impl SentinelConfig {
         })
     }
 
-    /// How peers are dialled; `None`: in plain text.
+    /// TLS files for connections to peers. `None` means plaintext.
     pub fn tls_to_peers(&self) -> Option<ClientFiles> {
         self.tls_peers.then_some(())?;
         Some(ClientFiles {
@@ -121,8 +121,8 @@ impl SentinelConfig {
         })
     }
 
-    /// How the data servers of a group are dialled; `None`: in plain text. A group that no file
-    /// describes follows `tls-replication`.
+    /// TLS files for connections to a group's data servers. `None` means plaintext. A group that is not in
+    /// the file follows `tls-replication`.
     pub fn tls_to_group(&self, name: &str) -> Option<ClientFiles> {
         let group = self.masters.iter().find(|master| master.name == name);
         group.and_then(|group| group.tls).unwrap_or(self.tls_replication).then_some(())?;
@@ -140,13 +140,13 @@ impl SentinelConfig {
 pub fn validate(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
     let mut refuse = |key: &str, message: &str| errors.push(ConfigError::key(key, message));
     if config.port == 0 && config.tls_port == 0 {
-        refuse("port", "0 turns plain text off, then `tls-port` is needed; the usual one is 26379");
+        refuse("port", "0 disables the plaintext port, so `tls-port` is required; the usual port is 26379");
     }
     if config.port != 0 && config.port == config.tls_port {
-        refuse("tls-port", "the same as `port`; set `port: 0` to take TLS only, or give it another number");
+        refuse("tls-port", "must differ from `port`; use another number, or set `port: 0` to accept TLS only");
     }
     if config.tls_cert_file.is_some() != config.tls_key_file.is_some() {
-        refuse("tls-cert-file", "a certificate and its key go together: set tls-cert-file and tls-key-file");
+        refuse("tls-cert-file", "a certificate and its key are both required: set tls-cert-file and tls-key-file");
     }
     let serves = config.tls_port != 0 || config.tls_http;
     if serves && config.tls_server().is_none() {
@@ -156,20 +156,21 @@ pub fn validate(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
     {
         refuse(
             "tls-auth-clients",
-            "clients are to show a certificate, and nothing says which are good: set tls-ca-cert-file, or `tls-auth-clients: no`",
+            "a CA is needed to verify client certificates: set tls-ca-cert-file, or `tls-auth-clients: no`",
         );
     }
     if config.tls_peers && config.tls_ca_cert_file.is_none() {
-        refuse("tls-peers", "peers are verified by their CA: set tls-ca-cert-file");
+        refuse("tls-peers", "a CA is needed to verify peers: set tls-ca-cert-file");
     }
     if config.tls_peers && config.tls_port == 0 {
-        refuse("tls-peers", "peers then come by TLS, so this sentinel needs a `tls-port`");
+        refuse("tls-peers", "peers will connect over TLS, so this sentinel needs a `tls-port`");
     }
     let has_peers = config.peers.len() > 1 || config.joins() || config.founds();
     if config.port == 0 && config.tls_port != 0 && !config.tls_peers && has_peers {
         refuse(
             "tls-peers",
-            "with `port: 0` nobody is heard in plain text, and that is how peers come: set `tls-peers: yes` on every sentinel (in a sentinel.conf `tls-replication yes`), or give `port` a number",
+            "`port: 0` disables the plaintext port that peers connect to: set `tls-peers: yes` on every \
+             sentinel (`tls-replication yes` in a sentinel.conf), or use a nonzero `port`",
         );
     }
     for (index, master) in config.masters.iter().enumerate() {
@@ -177,13 +178,13 @@ pub fn validate(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
         if wants && config.tls_to_group(&master.name).is_none() {
             errors.push(ConfigError::key(
                 format!("masters[{index}].tls"),
-                "its servers are verified by their CA: set tls-ca-cert-file for the group or for all",
+                "a CA is needed to verify the group's servers: set tls-ca-cert-file for the group or globally",
             ));
         }
         if master.tls_cert_file.is_some() != master.tls_key_file.is_some() {
             errors.push(ConfigError::key(
                 format!("masters[{index}].tls-cert-file"),
-                "a certificate and its key go together: set tls-cert-file and tls-key-file",
+                "a certificate and its key are both required: set tls-cert-file and tls-key-file",
             ));
         }
     }

@@ -1,13 +1,13 @@
-//! Which versions of TLS and which cipher suites may be spoken, as Redis' directives say it: names of
-//! OpenSSL, and the words of its lists. Only what is good is spoken at all, so a list can but narrow it.
+//! Allowed TLS versions and cipher suites, parsed from the OpenSSL syntax that Redis directives use. Only
+//! secure suites are supported, so a list can only narrow the set.
 
-/// The default is all that is spoken here.
+/// The default allows everything that is supported.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TlsRules {
     pub versions: Versions,
-    /// Of version 1.2 and of 1.3, by their registered names.
+    /// Suites for TLS 1.2 and TLS 1.3, by their rustls names.
     pub suites: [Suites; 2],
-    /// The server's order counts, not the client's.
+    /// Prefer the server's cipher order over the client's.
     pub server_chooses: bool,
 }
 
@@ -16,9 +16,9 @@ pub enum Versions {
     /// 1.2 and 1.3.
     #[default]
     All,
-    /// 1.3 alone: between our own kind.
+    /// TLS 1.3 only. Used between sentinels.
     Newest,
-    /// 1.2 alone.
+    /// TLS 1.2 only.
     Older,
 }
 
@@ -26,11 +26,11 @@ pub enum Versions {
 pub enum Suites {
     #[default]
     All,
-    /// The best first.
+    /// In order of preference.
     These(Vec<&'static str>),
 }
 
-/// As OpenSSL calls them, and as they are registered.
+/// TLS 1.2 suites as (OpenSSL name, IANA name).
 const OLDER: [(&str, &str); 6] = [
     ("ECDHE-ECDSA-AES256-GCM-SHA384", "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"),
     ("ECDHE-ECDSA-AES128-GCM-SHA256", "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"),
@@ -45,23 +45,23 @@ const NEWEST: [(&str, &str); 3] = [
     ("TLS_CHACHA20_POLY1305_SHA256", "TLS13_CHACHA20_POLY1305_SHA256"),
 ];
 
-/// Words of OpenSSL's lists that hold every suite there is here.
+/// OpenSSL cipher list keywords that include every supported suite.
 const ALL: [&str; 6] = ["DEFAULT", "ALL", "HIGH", "ECDHE", "EECDH", "AEAD"];
 
 impl TlsRules {
-    /// 1.3 alone.
+    /// Rules that allow only TLS 1.3.
     pub fn newest() -> Self {
         TlsRules { versions: Versions::Newest, ..TlsRules::default() }
     }
 }
 
 impl Versions {
-    /// `tls-protocols`: words as `TLSv1.2 TLSv1.3`; none: all.
+    /// Parses `tls-protocols`, such as `TLSv1.2 TLSv1.3`. An empty string allows both.
     pub fn parse(text: &str) -> Result<Versions, String> {
         let words: Vec<String> = text.split_whitespace().map(str::to_ascii_lowercase).collect();
         let has = |name: &str| words.iter().any(|word| word == name);
         if let Some(other) = words.iter().find(|word| !matches!(word.as_str(), "tlsv1.2" | "tlsv1.3")) {
-            return Err(format!("'{other}' is not spoken; choose of TLSv1.2 and TLSv1.3"));
+            return Err(format!("'{other}' is not supported; use TLSv1.2, TLSv1.3 or both"));
         }
         Ok(match (has("tlsv1.2"), has("tlsv1.3")) {
             (true, false) => Versions::Older,
@@ -71,18 +71,18 @@ impl Versions {
     }
 }
 
-/// `tls-ciphers`: suites of version 1.2.
+/// Parses `tls-ciphers`, the TLS 1.2 suites.
 pub fn older_suites(text: &str) -> Result<Suites, String> {
     suites(text, &OLDER)
 }
 
-/// `tls-ciphersuites`: those of 1.3.
+/// Parses `tls-ciphersuites`, the TLS 1.3 suites.
 pub fn newest_suites(text: &str) -> Result<Suites, String> {
     suites(text, &NEWEST)
 }
 
-/// A list as OpenSSL reads it: names that are not known are passed over, for a list is written for many
-/// versions of it; one that leaves nothing is a mistake.
+/// Parses a cipher list as OpenSSL does. Unknown names are ignored because lists are written for many OpenSSL
+/// versions. A list that selects no suite is an error.
 fn suites(text: &str, known: &[(&'static str, &'static str)]) -> Result<Suites, String> {
     let mut chosen: Vec<&'static str> = Vec::new();
     let words = || text.split([':', ',', ' ', ';']).filter(|word| !word.is_empty());
@@ -107,7 +107,7 @@ fn suites(text: &str, known: &[(&'static str, &'static str)]) -> Result<Suites, 
     }
     if chosen.is_empty() {
         let names: Vec<&str> = known.iter().map(|(name, _)| *name).collect();
-        return Err(format!("none of these cipher suites is spoken; choose of {}", names.join(":")));
+        return Err(format!("none of these cipher suites is supported; choose from {}", names.join(":")));
     }
     Ok(Suites::These(chosen))
 }
@@ -121,7 +121,7 @@ mod tests {
         assert_eq!(Versions::parse(""), Ok(Versions::All));
         assert_eq!(Versions::parse("TLSv1.3 tlsv1.2"), Ok(Versions::All));
         assert_eq!(Versions::parse("TLSv1.2"), Ok(Versions::Older));
-        assert!(Versions::parse("TLSv1.1 TLSv1.2").unwrap_err().contains("'tlsv1.1' is not spoken"));
+        assert!(Versions::parse("TLSv1.1 TLSv1.2").unwrap_err().contains("'tlsv1.1' is not supported"));
     }
 
     #[test]
@@ -136,7 +136,7 @@ mod tests {
             panic!("a list");
         };
         assert_eq!(most.len(), 5);
-        assert!(older_suites("AES128-SHA").unwrap_err().contains("choose of ECDHE-ECDSA"));
+        assert!(older_suites("AES128-SHA").unwrap_err().contains("choose from ECDHE-ECDSA"));
         assert_eq!(newest_suites("TLS_CHACHA20_POLY1305_SHA256"), these(&["TLS13_CHACHA20_POLY1305_SHA256"]));
     }
 }

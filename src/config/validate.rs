@@ -1,5 +1,5 @@
-//! What a well-formed `sentinel.yaml` must also satisfy. Every complaint names the key and the
-//! remedy; all of them are given at once, so a file is repaired in one round.
+//! Semantic validation of a parsed `sentinel.yaml`. Every error names the key and the fix, and all errors are
+//! reported together so that the file can be corrected in one pass.
 
 use super::ConfigError;
 use super::bind::Bind;
@@ -7,7 +7,7 @@ use super::sentinel::{MasterConfig, SentinelConfig};
 use super::{limits, webhook};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Everything wrong with it, in the order of the file.
+/// Returns all validation errors, in file order.
 pub fn validate(config: &SentinelConfig) -> Vec<ConfigError> {
     // The other checks cost time and output for each item, so an oversized list is reported alone.
     let mut errors = limits::check_counts(config);
@@ -38,7 +38,7 @@ pub fn validate(config: &SentinelConfig) -> Vec<ConfigError> {
     errors
 }
 
-/// What is allowed but seldom meant.
+/// Returns warnings about settings that are valid but probably unintended.
 pub fn warnings(config: &SentinelConfig) -> Vec<String> {
     let mut warnings = Vec::new();
     if config.aclfile.is_some() && !config.users.is_empty() {
@@ -47,12 +47,12 @@ pub fn warnings(config: &SentinelConfig) -> Vec<String> {
     warnings.extend(config.tls_verify_name.warning());
     let voters = config.peers.len();
     if config.joins() || config.founds() {
-        // The fleet that it joins, or founds, is not described here.
+        // The file does not list the members of a joined or bootstrapped fleet.
     } else if voters == 1 {
-        warnings.push("peers: a single sentinel cannot survive its own machine; three are usual".to_owned());
+        warnings.push("peers: a single sentinel is a single point of failure; three are usual".to_owned());
     } else if voters.is_multiple_of(2) {
         warnings.push(format!(
-            "peers: {voters} voters bear no more failures than {}; an odd number is usual",
+            "peers: {voters} voters tolerate no more failures than {}; an odd number is usual",
             voters - 1
         ));
     }
@@ -61,25 +61,27 @@ pub fn warnings(config: &SentinelConfig) -> Vec<String> {
         && own.address.port != config.tls_port
     {
         warnings.push(format!(
-            "port: this sentinel listens on {} but its peers are told {} (right only behind a port mapping)",
+            "port: this sentinel listens on {} but `peers` lists it as {} (correct only behind a port mapping)",
             config.port, own.address
         ));
     }
     let peers = config.peers.iter().map(|peer| &peer.address).chain(&config.join);
-    // Who founds a fleet finds its peers at the masters.
+    // A bootstrapping sentinel discovers its peers through the masters.
     let masters = config.masters.iter().map(|master| &master.address).filter(|_| config.founds());
     if config.bind.is_loopback()
         && let Some(far) = peers.chain(masters).find(|address| !address.is_loopback())
     {
         warnings.push(format!(
-            "bind: at {} only this machine is heard, and {far} is elsewhere: no other sentinel would reach this one; give this machine's address there, or \"*\" for every one",
+            "bind: {} accepts only local connections, but {far} is remote, so no other sentinel could \
+             reach this one; bind to this machine's address, or to \"*\" for all addresses",
             config.bind.0.join(" ")
         ));
     }
     for master in &config.masters {
         if config.peers.len() > 1 && master.address.is_loopback() && !config.all_peers_on_loopback() {
             warnings.push(format!(
-                "masters: '{}' is at {}, which is another machine for each sentinel; give the address that all of them and the clients can reach",
+                "masters: '{}' is at the loopback address {}, which is a different machine for each \
+                 sentinel; give an address that all sentinels and clients can reach",
                 master.name, master.address
             ));
         }
@@ -97,14 +99,15 @@ fn fleet(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
     if config.id == 0 && !config.founds() {
         errors.push(ConfigError::key(
             "id",
-            "missing field `id`, or 0, which is no id; give each sentinel its own number from 1 on",
+            "missing field `id`, or the invalid id 0; give each sentinel its own number, starting from 1",
         ));
     }
     if let Some(host) = config.bind.fault() {
         errors.push(ConfigError::key(
             "bind",
             format!(
-                "'{host}' is no address to listen on; give one, as 127.0.0.1, or a list, as [\"10.0.0.1\", \"-::1\"]; \"*\" is every one"
+                "'{host}' is not a valid address to listen on; give one address, such as 127.0.0.1, a \
+                 list, such as [\"10.0.0.1\", \"-::1\"], or \"*\" for all addresses"
             ),
         ));
     }
@@ -112,7 +115,8 @@ fn fleet(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
     if let Some(host) = http.as_ref().and_then(Bind::fault) {
         errors.push(ConfigError::key(
             "http",
-            format!("'{host}' is no address to listen on; give one of this machine, as 127.0.0.1:26380"),
+            format!("'{host}' is not a valid address to listen on; give an address of this machine, such as \
+                 127.0.0.1:26380"),
         ));
     }
     if config.http.as_ref().is_some_and(|http| {
@@ -126,7 +130,7 @@ fn fleet(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
         ));
     }
     if config.dir.as_os_str().is_empty() {
-        errors.push(ConfigError::key("dir", "give a directory of this sentinel's own for its log"));
+        errors.push(ConfigError::key("dir", "is empty; give a directory that only this sentinel uses for its Raft log"));
     }
     super::bootstrap::validate(config, errors);
     if config.founds() {
@@ -135,14 +139,16 @@ fn fleet(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
     if config.peers.is_empty() && !config.joins() {
         errors.push(ConfigError::key(
             "peers",
-            "list every sentinel of the fleet, this one too, as - { id: 1, address: \"10.0.0.1:26379\" }; or give `bootstrap-expect` to found it from sentinels that see each other, or `join` to enter one that stands",
+            "list every sentinel of the fleet, including this one, in the form - { id: 1, address: \
+             \"10.0.0.1:26379\" }; or set `bootstrap-expect` to form the fleet by discovery, or `join` to \
+             join an existing fleet",
         ));
         return;
     }
     let (mut ids, mut addresses) = (BTreeSet::new(), BTreeSet::new());
     for (index, peer) in config.peers.iter().enumerate() {
         if peer.id == 0 {
-            errors.push(ConfigError::key(format!("peers[{index}].id"), "0 is no id; count from 1"));
+            errors.push(ConfigError::key(format!("peers[{index}].id"), "0 is not a valid id; ids start from 1"));
         }
         if !ids.insert(peer.id) {
             errors.push(ConfigError::key(
@@ -170,7 +176,8 @@ fn fleet(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
         errors.push(ConfigError::key(
             "cluster-secret-file",
             format!(
-                "the peer {far} is not on loopback, so peers must prove who they are; name a file with the same secret on every sentinel"
+                "the peer {far} is not on loopback, so peers must authenticate each other; name a file \
+                 with the same secret on every sentinel"
             ),
         ));
     }
@@ -192,7 +199,7 @@ fn masters(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
                 format!("another group already watches {}; one server belongs to one group", master.address),
             ));
         }
-        // How many there are, a fleet that is joined knows better.
+        // A joining sentinel does not know the number of voters yet.
         let voters = if config.joins() { 0 } else { config.bootstrap_expect.unwrap_or(config.peers.len()) };
         check_master(&key, master, voters, errors);
         super::hooks::validate(&format!("{key}.hooks"), &master.hooks, errors);
@@ -203,7 +210,7 @@ fn masters(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
     }
 }
 
-/// A server stands in one group, once.
+/// Checks that each server is listed only once across all groups.
 fn replicas(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
     let masters = config.masters.iter().enumerate();
     let mut places: BTreeMap<_, _> = masters
@@ -215,7 +222,7 @@ fn replicas(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
             let key = format!("masters[{index}].replicas[{at}]");
             if let Some(place) = places.get(replica) {
                 let message =
-                    format!("{replica} stands at {place} too; one server belongs to one group, once");
+                    format!("{replica} is already listed at {place}; list each server only once, in one group");
                 errors.push(ConfigError::key(key, message));
             } else {
                 places.insert(replica, key);
@@ -231,13 +238,13 @@ fn check_master(key: &str, master: &MasterConfig, voters: usize, errors: &mut Ve
         refuse(
             "name",
             format!(
-                "'{}' is no group name; use letters, digits, '.', '-' and '_' (at most 128)",
+                "'{}' is not a valid group name; use letters, digits, '.', '-' and '_' (at most 128)",
                 master.name
             ),
         );
     }
     if master.quorum == 0 {
-        refuse("quorum", "0 sentinels cannot agree on anything; give 1 or more".to_owned());
+        refuse("quorum", "0 is not a valid quorum; give 1 or more".to_owned());
     } else if voters > 0 && master.quorum > voters {
         refuse(
             "quorum",
@@ -250,7 +257,7 @@ fn check_master(key: &str, master: &MasterConfig, voters: usize, errors: &mut Ve
     let reboot = master.master_reboot_down_after_period;
     between(&mut refuse, "master-reboot-down-after-period", reboot, 0, DAY_MS);
     if master.parallel_syncs == 0 {
-        refuse("parallel-syncs", "0 would never re-point a replica; give 1 or more".to_owned());
+        refuse("parallel-syncs", "0 would never reconfigure a replica; give 1 or more".to_owned());
     }
     for (field, message) in master.policy().complaints() {
         refuse(field, message);
@@ -281,7 +288,8 @@ fn timing(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
         refuse(
             "raft.election-milliseconds-min",
             format!(
-                "{} is too near to the heartbeat of {} ms: a single late message would start an election; give at least three heartbeats",
+                "{} is too close to the heartbeat interval of {} ms: a single late message would start an \
+                 election; give at least three heartbeats",
                 raft.election_milliseconds_min, raft.heartbeat_milliseconds
             ),
         );
@@ -289,7 +297,7 @@ fn timing(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
     if raft.election_milliseconds_max <= raft.election_milliseconds_min {
         refuse(
             "raft.election-milliseconds-max",
-            "must be above election-milliseconds-min, so that two candidates do not start together for ever; twice the minimum is usual".to_owned(),
+            "must be above election-milliseconds-min to avoid repeated split votes; twice the minimum is usual".to_owned(),
         );
     }
     between(&mut refuse, "lease-milliseconds", config.lease_milliseconds, 100, 60_000);
@@ -297,14 +305,14 @@ fn timing(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
         refuse(
             "blast-radius-percent",
             format!(
-                "{} is no part of all groups; give 1 to 100, or 0 to turn it off",
+                "{} is out of range: use 1 to 100, or 0 to disable",
                 config.blast_radius_percent
             ),
         );
     }
 }
 
-/// Enough to know that a request can be made of it: scheme, host, a port that is a number.
+/// A minimal check that a request can be built from `url`: scheme, host and numeric port.
 pub(super) fn is_http_url(url: &str) -> bool {
     let Some(rest) = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")) else {
         return false;

@@ -1,5 +1,5 @@
-//! One webhook of `sentinel.yaml`: where it leads, what it tells, and in whose words. Secrets are
-//! never in here, only the files that hold them.
+//! One webhook of `sentinel.yaml`: destination, event filter and format. It holds the paths of secret files,
+//! never the secrets.
 
 use super::ConfigError;
 use super::sentinel::defaults;
@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-/// The webhook formats that `alerts` can dress an event in. The names stand here because
-/// configuration lies below `alerts`; a test there holds the two together.
+/// The webhook formats that `alerts` can render. They are listed here because `config` cannot depend on
+/// `alerts`; a test there keeps the two lists in sync.
 pub const WEBHOOK_FORMATS: &[&str] = &[
     "generic",
     "cloudevents",
@@ -26,11 +26,11 @@ pub const WEBHOOK_FORMATS: &[&str] = &[
     "telegram",
     "template",
 ];
-/// Those that keep a problem open until they hear of its end.
+/// Formats whose receivers keep an alert open until it is resolved.
 pub const PAIRING_FORMATS: &[&str] = &["pagerduty", "alertmanager"];
-/// Those that people read as they talk.
+/// Formats for chat services.
 pub const CHAT_FORMATS: &[&str] = &["slack", "teams", "discord", "telegram"];
-/// Headers that the delivery itself writes.
+/// Headers that the HTTP client sets itself.
 const OWN_HEADERS: &[&str] = &["host", "content-length", "transfer-encoding", "connection"];
 const HEADERS_MAX: usize = 32;
 const HEADER_BYTES_MAX: usize = 4096;
@@ -43,23 +43,23 @@ pub struct WebhookConfig {
     /// Either this or `url-file`.
     #[serde(default)]
     pub url: String,
-    /// Holds the URL, where the URL itself is the password (Slack, Teams, Discord, Telegram).
+    /// File with the URL, for services where the URL is a secret (Slack, Teams, Discord, Telegram).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url_file: Option<PathBuf>,
     /// A row of `alerts::FORMATS`.
     #[serde(default = "defaults::webhook_format")]
     pub format: String,
-    /// Event names, `*` and `?` allowed; empty: what `severity` says.
+    /// Event names, with `*` and `?` wildcards. If empty, `severity` selects the events.
     #[serde(default)]
     pub events: Vec<String>,
-    /// The least severity told. Without it: any when `events` names some, else what suits the readers of the
-    /// format: what alarms or is news to people, and warnings to a program.
+    /// Minimum severity to send. The default is any severity if `events` is set. Otherwise it depends on the
+    /// format: alerts for pagers, alerts and notable events for chats, and warnings for other receivers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub severity: Option<Severity>,
-    /// Groups, `*` and `?` allowed; empty: all, and what concerns the fleet.
+    /// Group names, with `*` and `?` wildcards. If empty, all groups and fleet-wide events.
     #[serde(default)]
     pub groups: Vec<String>,
-    /// One signing secret a line; two while they are being rotated.
+    /// File with one signing secret per line; two during rotation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret_file: Option<PathBuf>,
     /// The integration key of PagerDuty.
@@ -68,23 +68,22 @@ pub struct WebhookConfig {
     /// The chat of Telegram: a number or @channel.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chat: Option<String>,
-    /// The body, in Jinja's language, for the format `template`.
+    /// The Jinja template of the body, for the format `template`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub template: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub template_file: Option<PathBuf>,
-    /// Further headers of every request.
+    /// Extra headers for every request.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub headers: BTreeMap<String, String>,
-    /// The same, each value in a file: `Authorization: /etc/vedette/hook.token`.
+    /// Extra headers whose values are read from files: `Authorization: /etc/vedette/hook.token`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub header_files: BTreeMap<String, PathBuf>,
-    /// Certificates (PEM) of the authority that the receiver's certificate must come from, instead
-    /// of the system's.
+    /// CA certificates (PEM) for verifying the receiver, instead of the system's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_file: Option<PathBuf>,
-    /// The URL's host *name* may lead to loopback or a private network (10/8, 172.16/12, 192.168/16,
-    /// 100.64/10, fc00::/7). An IP address or `localhost` in the URL needs no permission.
+    /// Allow the URL's host *name* to resolve to a loopback or private address (10/8, 172.16/12, 192.168/16,
+    /// 100.64/10, `fc00::/7`). An IP address or `localhost` in the URL is always allowed.
     #[serde(default, with = "yes_no")]
     pub allow_private: bool,
     /// The HTTP proxy for this webhook's requests: `http://host:port` or `https://host:port`.
@@ -96,7 +95,7 @@ pub struct WebhookConfig {
 }
 
 impl WebhookConfig {
-    /// Everything but the name and the URL as it is by default.
+    /// A webhook with default settings.
     pub fn new(name: &str, url: &str) -> Self {
         WebhookConfig {
             name: name.to_owned(),
@@ -132,16 +131,16 @@ impl WebhookConfig {
     }
 }
 
-/// Which events a webhook is told.
+/// Selects the events that are sent to a webhook.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Filter {
     webhook: String,
     events: Vec<String>,
     severity: Option<Severity>,
     groups: Vec<String>,
-    /// Its receiver keeps problems open: it must hear of the end of each that it heard of.
+    /// The receiver keeps alerts open, so it must get the resolving event of every alert sent to it.
     pairs: bool,
-    /// Its receiver is a chat.
+    /// The receiver is a chat service.
     chats: bool,
 }
 
@@ -151,7 +150,7 @@ impl Filter {
             return event.payload == self.webhook;
         }
         let its_group = self.includes_group(&event.group);
-        // Told of every group, and this is what was told of another one a moment ago.
+        // A webhook for all groups has just received the same event for another group.
         let again = self.groups.is_empty() && event.detail("same_as").is_some();
         let unfiltered = self.events.is_empty() && self.severity.is_none();
         let asked_for = if self.chats && unfiltered { event.is_news() } else { self.names(event.kind) };
@@ -168,7 +167,7 @@ impl Filter {
             || self.groups.iter().any(|glob| glob::matches(glob.as_bytes(), group.as_bytes()))
     }
 
-    /// The kind is asked for by itself.
+    /// Whether the filter selects this kind directly.
     fn names(&self, kind: EventKind) -> bool {
         let severe = |least: Severity| kind.row().severity >= self.severity.unwrap_or(least);
         if !self.events.is_empty() {
@@ -181,7 +180,7 @@ impl Filter {
         severe(Severity::Warning)
     }
 
-    /// It ends something that was told.
+    /// Whether this kind resolves a problem that the filter selects.
     fn ends(&self, kind: EventKind) -> bool {
         match kind.turn() {
             Turn::Ends(begin) => self.names(begin),
@@ -191,14 +190,14 @@ impl Filter {
     }
 }
 
-/// Complaints about one webhook; `key` is its place in the file.
+/// Validates one webhook. `key` is its key path in the file.
 pub(super) fn check(key: &str, webhook: &WebhookConfig, errors: &mut Vec<ConfigError>) {
     let mut refuse =
         |field: &str, message: String| errors.push(ConfigError::key(format!("{key}.{field}"), message));
     if !is_group_name(&webhook.name) {
         refuse(
             "name",
-            format!("'{}' is no name; use letters, digits, '.', '-' and '_' (at most 128)", webhook.name),
+            format!("'{}' is not a valid name; use letters, digits, '.', '-' and '_' (at most 128)", webhook.name),
         );
     }
     match (&webhook.url_file, webhook.url.as_str()) {
@@ -222,7 +221,7 @@ pub(super) fn check(key: &str, webhook: &WebhookConfig, errors: &mut Vec<ConfigE
     }
     let format = webhook.format.as_str();
     if !WEBHOOK_FORMATS.contains(&format) {
-        refuse("format", format!("'{format}' is no format; one of: {}", WEBHOOK_FORMATS.join(", ")));
+        refuse("format", format!("'{format}' is not a valid format; use one of: {}", WEBHOOK_FORMATS.join(", ")));
     }
     for (index, glob) in webhook.events.iter().enumerate() {
         if !CATALOGUE.iter().any(|row| glob::matches(glob.as_bytes(), row.name.as_bytes())) {
@@ -265,15 +264,15 @@ pub(super) fn check(key: &str, webhook: &WebhookConfig, errors: &mut Vec<ConfigE
     }
 }
 
-/// What may stand in a request: a token, and a printable value.
+/// Checks that a header has a valid, unreserved name and a printable value.
 pub fn check_header(name: &str, value: &str) -> Result<(), &'static str> {
     let token = |b: u8| b.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&b);
     if name.is_empty() || name.len() > 128 || !name.bytes().all(token) {
-        return Err("is no name of a header");
+        return Err("is not a valid header name");
     }
     let lower = name.to_ascii_lowercase();
     if OWN_HEADERS.contains(&lower.as_str()) || lower.starts_with("webhook-") {
-        return Err("is written by the delivery itself");
+        return Err("is reserved: Vedette sets this header itself");
     }
     if value.is_empty() || value.len() > HEADER_BYTES_MAX || !value.bytes().all(|b| (32..127).contains(&b)) {
         return Err("its value must be 1 to 4096 printable characters");

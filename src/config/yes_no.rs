@@ -27,7 +27,7 @@ pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D
     read(Either::deserialize(deserializer)?)
 }
 
-/// The same where the key may be absent.
+/// The same for optional keys.
 pub mod option {
     use super::{Either, read};
     use serde::{Deserialize, Deserializer, Serializer};

@@ -1,8 +1,8 @@
-//! Messages of the raft crate, and the records of the durable log, to and from bytes.
+//! Encoding of Raft messages and durable log records.
 //!
-//! Total on any bytes and bounded before anything is kept, so the crate's own protobuf never parses
-//! what came over a wire or from a disk. Numbers are capped far below overflow: the crate adds to
-//! them without looking.
+//! Decoding never panics and checks sizes before it allocates, so the raft crate's protobuf code never parses
+//! data from the network or the disk. Numbers are capped far below overflow because the crate adds to them
+//! unchecked.
 
 use super::members::LEARNER_BIT;
 use super::mirror::{entry_from_record, record_from_entry, record_from_snapshot, snapshot_from_record};
@@ -11,17 +11,17 @@ use crate::model::NodeId;
 use crate::stdx::cursor::{Malformed, Put, Reader};
 use raft::eraftpb::{Message, MessageType};
 
-/// Terms and indexes beyond this are refused: no fleet lives that long.
+/// Larger terms and indexes are rejected: no real fleet reaches them.
 const MAX_NUMBER: u64 = 1 << 56;
-/// While one set replaces another both are named.
+/// A joint configuration lists both the old and the new voters.
 const MAX_VOTERS: usize = 2 * MEMBERS_MAX;
 const MAX_ENTRIES: usize = 65_536;
-/// The crate marks a handed-over campaign with a word of sixteen letters.
+/// The crate marks a leadership transfer campaign with a 16-byte context.
 const MAX_CONTEXT: usize = 64;
 /// Index, term, kind, length.
 const ENTRY_HEAD: usize = 8 + 8 + 1 + 4;
 
-/// What travels, with the number it travels under. Others are local to a node or never used by us.
+/// Message types that are sent to peers, with their wire codes. The other types are node-local or unused.
 const KINDS: [(u8, MessageType); 10] = [
     (1, MessageType::MsgAppend),
     (2, MessageType::MsgAppendResponse),
@@ -35,7 +35,7 @@ const KINDS: [(u8, MessageType); 10] = [
     (10, MessageType::MsgTimeoutNow),
 ];
 
-/// `None`: a message of a kind that does not travel.
+/// Returns `None` for a message type that is never sent to peers.
 pub(super) fn encode_message(message: &Message) -> Option<Vec<u8>> {
     let (kind, _) = KINDS.iter().find(|(_, kind)| *kind == message.get_msg_type())?;
     let mut out = Vec::with_capacity(96);
@@ -51,7 +51,7 @@ pub(super) fn encode_message(message: &Message) -> Option<Vec<u8>> {
     }
     let snapshot = message.has_snapshot().then(|| record_from_snapshot(message.get_snapshot()));
     out.put_option(snapshot.as_ref(), put_snapshot);
-    // Only where it says something: the first version knows no such field, and is never asked for its state.
+    // Written only when set: the first version does not know this field, and is never asked for a snapshot.
     if message.request_snapshot != 0 {
         out.put_u64(message.request_snapshot);
     }
@@ -63,7 +63,7 @@ fn numbers(message: &Message) -> [u64; 6] {
     [term, log_term, index, commit, commit_term, reject_hint]
 }
 
-/// Sender and receiver are not in the bytes: the link knows them.
+/// The sender and receiver are not encoded, because the peer link identifies them.
 pub(super) fn decode_message(bytes: &[u8], from: NodeId, to: NodeId) -> Result<Message, Malformed> {
     let mut reader = Reader::new(bytes);
     let kind = reader.u8()?;
@@ -154,10 +154,10 @@ pub fn read_hard_state(reader: &mut Reader<'_>) -> Result<HardState, Malformed> 
     Ok(HardState { term: number(reader)?, vote: reader.u64()?, commit: number(reader)? })
 }
 
-/// What a message says, in one line for golden scripts and debug logs.
+/// A one-line summary of a message, for golden scripts and debug logs.
 pub fn describe(bytes: &[u8]) -> String {
     let Ok(message) = decode_message(bytes, 0, 0) else {
-        return "bytes that are no message".to_owned();
+        return "undecodable message".to_owned();
     };
     let mut text = format!("{:?} term={}", message.get_msg_type(), message.term).replacen("Msg", "", 1);
     let mut field = |name: &str, value: u64| {

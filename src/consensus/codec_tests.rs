@@ -1,4 +1,4 @@
-//! Messages to bytes and back, and bytes that are none.
+//! Round trips of the message codec, and malformed input.
 
 use super::*;
 use proptest::prelude::*;

@@ -1,8 +1,8 @@
-//! What a peer's message must satisfy before the raft crate sees it.
+//! Validates a peer's message before the raft crate sees it.
 //!
-//! The crate trusts its peers and panics on what cannot be. Peers are authenticated, but one of them
-//! may be broken, restored from a backup, or of another version: nonsense is dropped here, and proof
-//! that *this* node lost part of its log ends it with a sentence.
+//! The crate trusts its peers and panics on impossible input. Peers are authenticated, but one may be faulty,
+//! restored from a backup, or on another version. Invalid messages are dropped here. Evidence that *this*
+//! node lost part of its log stops the node with an error message.
 
 use super::codec;
 use super::members::{self, Members};
@@ -14,16 +14,17 @@ use raft::eraftpb::{EntryType, Message, MessageType};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Pass,
-    /// Not believable; the word is for a log.
+    /// The message is invalid. The reason is logged.
     Drop(&'static str),
-    /// It confirms entries that were never sent: another leader of this term wrote them, before a disk forgot the term.
+    /// The peer acknowledges entries that were never sent. Another leader of this term wrote them, before a
+    /// disk lost the term.
     Ahead,
-    /// The fleet knows this node to hold entries that it does not hold.
+    /// This node acknowledged entries that are no longer in its log.
     LostLog {
         committed: u64,
         last: u64,
     },
-    /// The fleet agreed on another entry where this node knows one to be agreed.
+    /// The leader's log differs from this node's at an index that this node has committed.
     Contradiction {
         index: u64,
     },
@@ -54,8 +55,8 @@ impl MessageClass {
     }
 }
 
-/// What a node is, and whom it knows: never newer than the truth, so a leader or candidate that it does not know yet is
-/// heard, and an answer to what it never asked is not.
+/// The receiving node's state. Its membership may be out of date, so requests from unknown nodes are
+/// accepted, but responses from them are not.
 pub(super) struct Own<'a> {
     pub id: NodeId,
     pub term: u64,
@@ -75,22 +76,22 @@ pub(super) fn inspect(message: &Message, own: &Own<'_>) -> Verdict {
             | MessageType::MsgRequestPreVote
     );
     if message.from == id || message.from == 0 || !(asks || members.contains(message.from)) {
-        return Verdict::Drop("its sender is no other member");
+        return Verdict::Drop("the sender is not another member");
     }
     if message.term == 0 {
-        return Verdict::Drop("it has no term");
+        return Verdict::Drop("the message has no term");
     }
     let last = log.last();
     match message.get_msg_type() {
-        // What it would be given from the first entry on does not name the voters of before.
+        // Replaying the log from its first entry would not give this node the initial voters.
         MessageType::MsgAppend if message.index == 0 && log.knows_nobody() => {
-            Verdict::Drop("a node that joins begins with a snapshot")
+            Verdict::Drop("a joining node must start from a snapshot")
         }
         MessageType::MsgAppend => match append(message) {
             Verdict::Pass if message.term >= term => contradiction(message, log, committed),
             other => other,
         },
-        // A leader tells each node no more than it knows that node to hold.
+        // A leader never sends a commit index beyond what the follower has acknowledged.
         MessageType::MsgHeartbeat if message.term >= term && message.commit > last => {
             Verdict::LostLog { committed: message.commit, last }
         }
@@ -106,14 +107,14 @@ pub(super) fn inspect(message: &Message, own: &Own<'_>) -> Verdict {
 }
 
 fn append(message: &Message) -> Verdict {
-    // The crate knows places it does not hold as of term 0, and would find them equal.
+    // The crate reports term 0 for indexes that it does not hold, so this would count as a match.
     if (message.index == 0) != (message.log_term == 0) {
-        return Verdict::Drop("it follows an entry without a term");
+        return Verdict::Drop("the previous index and term are inconsistent");
     }
     let (mut index, mut newest) = (message.index, message.log_term);
     for entry in message.entries.iter() {
         if entry.index != index + 1 || entry.term < newest || entry.term > message.term || entry.term == 0 {
-            return Verdict::Drop("its entries are not in order");
+            return Verdict::Drop("the entries are out of order");
         }
         let known = match entry.get_entry_type() {
             EntryType::EntryNormal => true,
@@ -121,14 +122,14 @@ fn append(message: &Message) -> Verdict {
             EntryType::EntryConfChangeV2 => members::decode(&entry.context).is_ok(),
         };
         if !known {
-            return Verdict::Drop("it changes the members in a way that this version does not know");
+            return Verdict::Drop("the membership change is not supported by this version");
         }
         (index, newest) = (entry.index, entry.term);
     }
     Verdict::Pass
 }
 
-/// Whoever leads holds all that was ever agreed, so long as no disk lost what it had confirmed.
+/// A leader holds every committed entry, unless a disk lost data that it had acknowledged.
 fn contradiction(message: &Message, log: &Mirror, committed: u64) -> Verdict {
     let held = message.entries.iter().map(|entry| (entry.index, entry.term));
     let mut held = std::iter::once((message.index, message.log_term)).chain(held);
@@ -141,11 +142,11 @@ fn contradiction(message: &Message, log: &Mirror, committed: u64) -> Verdict {
 fn snapshot(message: &Message) -> Verdict {
     let metadata = message.get_snapshot().get_metadata();
     if metadata.index == 0 || metadata.term == 0 || metadata.term > message.term {
-        return Verdict::Drop("its snapshot has no valid place in the log");
+        return Verdict::Drop("the snapshot has an invalid index or term");
     }
     let conf = metadata.get_conf_state();
     if members_fault(&conf.voters, &conf.learners).is_some() {
-        return Verdict::Drop("its snapshot names no valid set of voters");
+        return Verdict::Drop("the snapshot has an invalid set of voters");
     }
     Verdict::Pass
 }

@@ -1,9 +1,8 @@
-//! Who takes part, and how that changes: one change at a time, learner first.
+//! Raft membership and its changes: one change at a time, and a new node starts as a learner.
 //!
-//! A change is an entry of the log like any other and holds from the moment it is applied. It carries
-//! data of its owner, so what the owner knows of its members can never be of another age than the
-//! votes. It is written in our own codec; the crate's protobuf never reads it. A node that joins knows
-//! no member until a snapshot tells it, so a snapshot always names them.
+//! A change is an ordinary log entry and takes effect when it is applied. It carries the caller's data, so
+//! the caller's member records always match the Raft configuration. It is encoded with our own codec, not the
+//! crate's protobuf. A joining node learns the members from a snapshot, so every snapshot lists them.
 
 use super::ProposeError;
 use crate::model::NodeId;
@@ -12,14 +11,14 @@ use crate::stdx::tally;
 use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState};
 use std::collections::BTreeSet;
 
-/// A fleet has no more; what a peer says beyond it is not believed.
+/// Maximum fleet size. Larger member lists from peers are rejected.
 pub const MEMBERS_MAX: usize = 32;
 const STEPS_MAX: usize = 4;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
     pub voters: BTreeSet<NodeId>,
-    /// The voters of before, whose majority counts too while one replaces another; else empty.
+    /// The old voters of a joint configuration, whose majority is also required. Empty otherwise.
     pub outgoing: BTreeSet<NodeId>,
     pub learners: BTreeSet<NodeId>,
 }
@@ -33,7 +32,7 @@ impl Members {
         }
     }
 
-    /// Everyone, in the order of ids.
+    /// All member IDs, in ascending order.
     pub fn ids(&self) -> BTreeSet<NodeId> {
         self.voters.iter().chain(&self.outgoing).chain(&self.learners).copied().collect()
     }
@@ -42,26 +41,27 @@ impl Members {
         self.voters.contains(&id) || self.outgoing.contains(&id) || self.learners.contains(&id)
     }
 
-    /// One voter is being replaced by another: both sets of voters must agree to everything.
+    /// Whether the configuration is joint: a voter is being replaced, and commits need a majority of both
+    /// sets.
     pub fn is_joint(&self) -> bool {
         !self.outgoing.is_empty()
     }
 
-    /// Whether these are enough to agree on something, by every set that counts.
+    /// Whether the nodes in `of` form a majority of every active voter set.
     pub fn is_majority(&self, of: &BTreeSet<NodeId>) -> bool {
         let enough = |set: &BTreeSet<NodeId>| set.intersection(of).count() >= tally::majority(set.len());
         enough(&self.voters) && (self.outgoing.is_empty() || enough(&self.outgoing))
     }
 }
 
-/// What may be asked for.
+/// A membership change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
     /// A new node receives the log and has no vote.
     AddLearner(NodeId),
-    /// A learner gets its vote.
+    /// Makes a learner a voter.
     Promote(NodeId),
-    /// A learner takes a voter's place, in one change of two sets.
+    /// Replaces a voter with a learner, through a joint configuration.
     Replace {
         joins: NodeId,
         leaves: NodeId,
@@ -69,37 +69,37 @@ pub enum Change {
     Remove(NodeId),
 }
 
-/// Why the members do not change.
+/// Why a membership change was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
     #[error(transparent)]
     Propose(#[from] ProposeError),
-    #[error("another change of the members is not settled yet")]
+    #[error("another membership change is still in progress")]
     Unsettled,
     #[error("{0}")]
     Invalid(&'static str),
 }
 
 impl Change {
-    /// What forbids it, given who takes part. `own`: the leader that would propose it.
+    /// Returns why the change is invalid for `members`, if it is. `own` is the leader that would propose it.
     pub(super) fn fault(self, members: &Members, own: NodeId) -> Option<&'static str> {
         let fault = match self {
-            Change::AddLearner(0) => "0 is no id",
+            Change::AddLearner(0) => "0 is not a valid node id",
             Change::AddLearner(id) if members.contains(id) => "the node is a member already",
             Change::AddLearner(_) if members.ids().len() >= MEMBERS_MAX => "there are too many members",
-            Change::Promote(id) if !members.learners.contains(&id) => "only a learner gets a vote",
+            Change::Promote(id) if !members.learners.contains(&id) => "only a learner can be promoted",
             Change::Replace { joins, .. } if !members.learners.contains(&joins) => {
-                "only a learner takes a place"
+                "only a learner can replace a voter"
             }
             Change::Replace { leaves, .. } if !members.voters.contains(&leaves) => {
-                "only a voter's place can be taken"
+                "only a voter can be replaced"
             }
-            Change::Remove(id) if !members.contains(id) => "the node is no member",
+            Change::Remove(id) if !members.contains(id) => "the node is not a member",
             Change::Remove(id) if members.voters.len() == 1 && members.voters.contains(&id) => {
                 "the last voter cannot leave"
             }
             Change::Remove(id) | Change::Replace { leaves: id, .. } if id == own => {
-                "a leader gives its place away before it leaves"
+                "the leader must transfer leadership before it is removed"
             }
             _ => return None,
         };
@@ -115,7 +115,7 @@ impl Change {
         }
     }
 
-    /// The bytes of its entry, with its owner's data.
+    /// Encodes the log entry, including the caller's data.
     pub(super) fn encode(self, data: &[u8]) -> Vec<u8> {
         let steps = self.steps();
         let mut out = Vec::with_capacity(16 + data.len());
@@ -150,7 +150,8 @@ fn conf_change(steps: &[(u8, NodeId)]) -> ConfChangeV2 {
     ConfChangeV2 { changes: changes.collect::<Vec<_>>().into(), ..ConfChangeV2::default() }
 }
 
-/// What an entry asks of the crate, and its owner's data. No bytes at all: leave the joint state.
+/// Decodes an entry into the configuration change and the caller's data. An empty entry leaves the joint
+/// configuration.
 pub(super) fn decode(bytes: &[u8]) -> Result<(ConfChangeV2, Vec<u8>), Malformed> {
     if bytes.is_empty() {
         return Ok((ConfChangeV2::default(), Vec::new()));
@@ -170,8 +171,8 @@ pub(super) fn decode(bytes: &[u8]) -> Result<(ConfChangeV2, Vec<u8>), Malformed>
     if steps.is_empty() { Err(Malformed::Meaningless) } else { Ok((conf_change(&steps), data)) }
 }
 
-/// Marks a learner in the list of members of a stored snapshot: the lists of before there were any
-/// read as they always did.
+/// Marks a learner in a stored snapshot's member list, so that lists written before learners existed decode
+/// unchanged.
 pub(super) const LEARNER_BIT: u64 = 1 << 63;
 
 #[cfg(test)]
@@ -186,7 +187,7 @@ mod tests {
     fn while_one_replaces_another_both_sets_must_agree() {
         let members = Members { voters: set(&[1, 2, 4]), outgoing: set(&[1, 2, 3]), learners: set(&[9]) };
         assert!(members.is_majority(&set(&[1, 2])));
-        assert!(!members.is_majority(&set(&[1, 4])), "1 and 4 are no majority of the voters of before");
+        assert!(!members.is_majority(&set(&[1, 4])), "1 and 4 are not a majority of the outgoing voters");
         assert!(members.is_majority(&set(&[1, 3, 4])));
         assert!(!members.is_majority(&set(&[1, 9])), "a learner has no vote");
         assert_eq!(members.ids(), set(&[1, 2, 3, 4, 9]));

@@ -1,7 +1,7 @@
-//! The log since the newest snapshot, in memory, as the raft crate wants to read it.
+//! In-memory copy of the log since the latest snapshot. Implements the raft crate's `Storage`.
 //!
-//! Promises: holds exactly what the [`Persist`]s so far make of what was stored; entries follow the
-//! snapshot without a gap. Bounded by compaction: its owner asks `snapshot_due`.
+//! It always equals the stored log with every [`Persist`] so far applied, and its entries follow the snapshot
+//! without a gap. Compaction bounds its size: the caller polls `snapshot_due`.
 
 use super::{HardState, LogEntry, Persist, SnapshotRecord};
 use raft::eraftpb::{self, ConfState, Entry, EntryType, Snapshot};
@@ -13,14 +13,14 @@ pub(super) struct Mirror {
     snapshot: SnapshotRecord,
     entries: VecDeque<Entry>,
     hard_state: HardState,
-    /// Somebody needs a newer snapshot: one that names it as a member.
+    /// A peer needs a newer snapshot that lists it as a member.
     wanted: Cell<bool>,
     /// Learners added since the snapshot. If it names one of these ids, it means an earlier incarnation.
     added: BTreeSet<u64>,
 }
 
 impl Mirror {
-    /// Of parts that passed `start::check`.
+    /// The arguments must have passed `start::check`.
     pub(super) fn new(snapshot: SnapshotRecord, entries: Vec<LogEntry>, hard_state: HardState) -> Self {
         let entries = entries.into_iter().map(entry_from_record).collect();
         Mirror { snapshot, entries, hard_state, wanted: Cell::new(false), added: BTreeSet::new() }
@@ -30,7 +30,7 @@ impl Mirror {
         &self.snapshot
     }
 
-    /// Whether somebody cannot be served before there is a newer snapshot.
+    /// Whether a peer is waiting for a newer snapshot.
     pub(super) fn snapshot_wanted(&self) -> bool {
         self.wanted.get()
     }
@@ -43,7 +43,7 @@ impl Mirror {
         self.added.extend(ids);
     }
 
-    /// Holds nothing and knows nobody: it waits to be added.
+    /// Whether this node has no configuration yet and is waiting to be added to a fleet.
     pub(super) fn knows_nobody(&self) -> bool {
         self.snapshot.voters.is_empty()
     }
@@ -56,7 +56,7 @@ impl Mirror {
         self.snapshot.index + self.entries.len() as u64
     }
 
-    /// The term of the entry at `index`, when it is the snapshot's or still here.
+    /// The term of the entry at `index`, unless it was compacted or is beyond the log.
     pub(super) fn term_at(&self, index: u64) -> Option<u64> {
         if index == self.snapshot.index {
             return Some(self.snapshot.term);
@@ -65,7 +65,7 @@ impl Mirror {
         self.entries.get(position).map(|entry| entry.term)
     }
 
-    /// The same change that the disk makes, in the same order.
+    /// Applies the same change as the disk does, in the same order.
     pub(super) fn apply(&mut self, persist: &Persist) {
         if let Some(snapshot) = &persist.snapshot {
             let covered = snapshot.index.saturating_sub(self.snapshot.index);
@@ -109,7 +109,7 @@ impl Storage for Mirror {
         }
         let mut budget = max_size.into().unwrap_or(u64::MAX);
         let mut found: Vec<Entry> = Vec::new();
-        // No more than the log's length, which is in memory: the casts cannot cut.
+        // Both values are at most the in-memory log's length, so the casts cannot truncate.
         for entry in self.entries.range((low - first) as usize..(high - first) as usize) {
             let size = raft::util::entry_approximate_size(entry) as u64;
             if size > budget && !found.is_empty() {
@@ -136,8 +136,8 @@ impl Storage for Mirror {
     }
 
     fn snapshot(&self, request_index: u64, to: u64) -> raft::Result<Snapshot> {
-        // Index 0 is no state at all; the crate would panic on it. And a node that a snapshot does not
-        // name throws it away without a word: it must get one of after it was added.
+        // A snapshot at index 0 has no state and would make the crate panic. A node silently discards a
+        // snapshot that does not list it, so it needs one taken after it was added.
         let names = self.snapshot.voters.contains(&to) || self.snapshot.learners.contains(&to);
         if self.snapshot.index == 0
             || self.snapshot.index < request_index
@@ -165,7 +165,8 @@ pub(super) fn entry_from_record(record: LogEntry) -> Entry {
     });
     entry.index = record.index;
     entry.term = record.term;
-    // What a change asks for stands in the entry's context, in our codec; its data would be protobuf.
+    // A membership change is stored in the entry's context, in our codec, because the crate parses `data` as
+    // protobuf.
     match record.kind {
         0 => entry.data = record.data.into(),
         _ => entry.context = record.data.into(),

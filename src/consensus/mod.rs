@@ -1,22 +1,22 @@
-//! Consensus: the `raft` crate driven as a state machine. Knows entries and peers by number; has
-//! never heard of a master, a socket or a file.
+//! Consensus: drives the `raft` crate as a state machine. It does no I/O, and knows entries and peers only by
+//! number.
 //!
-//! Actions are to be carried out in the order they were pushed: *persist before send* is a matter of
-//! line order here and of obedience in the shell. A shell that cannot persist must stop the process
-//! instead of going on. After [`Consensus::write_in_background`] the shell only starts each write and
-//! reports its end with [`Input::Persisted`]; what depends on a write is held back here until then.
+//! The caller must execute actions in the order they were pushed, because that order enforces *persist before
+//! send*. A caller that cannot persist must stop the process. After [`Consensus::write_in_background`] the
+//! caller only starts each write and reports its completion with [`Input::Persisted`]. Messages that depend
+//! on a write are held here until then.
 //!
-//! | file | one line |
+//! | module | purpose |
 //! |---|---|
-//! | `node` | [`Consensus`]: drives the crate, turns each of its `Ready` batches into actions in the safe order |
-//! | `members` | who takes part, and how that changes |
-//! | `mirror` | the log since the newest snapshot in memory, as the crate wants to read it |
-//! | `pace` | moments to ticks, and election timeouts from a seed |
-//! | `timeouts` | how measured latencies and failed elections lengthen the election timeout |
+//! | `node` | [`Consensus`]: drives the crate and turns each `Ready` batch into safely ordered actions |
+//! | `members` | membership and its changes |
+//! | `mirror` | in-memory log since the latest snapshot |
+//! | `pace` | conversion of time to ticks, and seeded election timeouts |
+//! | `timeouts` | election timeout adjusted for measured latency and failed elections |
 //! | `writes` | background log writes, and the messages that wait for them |
-//! | `gate` | what a peer's message must satisfy before the crate, which panics on nonsense, sees it |
-//! | `start` | what a stored log must satisfy before a node starts from it |
-//! | `codec` | messages and stored records to and from bytes; total on any bytes |
+//! | `gate` | validation of peer messages, because the crate panics on invalid ones |
+//! | `start` | validation of the settings and the stored log at startup |
+//! | `codec` | encoding of messages and stored records; decoding never panics |
 
 pub mod codec;
 mod gate;
@@ -37,15 +37,15 @@ use crate::model::NodeId;
 
 /// The largest proposal, in bytes.
 pub const MAX_PROPOSAL: usize = 256 * 1024;
-/// The largest state a snapshot may carry, in bytes: one frame between peers holds it.
+/// Maximum size of a snapshot's state, in bytes. It must fit in one peer frame.
 pub const MAX_STATE: usize = 8 * 1024 * 1024;
 
-/// What can happen to it.
+/// An input to the state machine.
 #[derive(Debug)]
 pub enum Input {
-    /// The moment named by `next_wakeup` has come.
+    /// The time returned by `next_wakeup` has been reached.
     Tick,
-    /// Bytes of a message of an authenticated peer, in our own bounded codec.
+    /// An encoded message from an authenticated peer.
     Message { from: NodeId, bytes: Vec<u8> },
     /// A message to this peer could not be delivered.
     Unreachable { peer: NodeId },
@@ -53,7 +53,7 @@ pub enum Input {
     Persisted { count: u64 },
 }
 
-/// What it asks for.
+/// An action that the caller must execute.
 #[derive(Debug)]
 pub enum Action {
     /// One atomic, synced commit. Nothing after it may be done before it is on disk, unless writes run in the
@@ -63,14 +63,14 @@ pub enum Action {
         to: NodeId,
         bytes: Vec<u8>,
     },
-    /// This entry is agreed. Given once per start and in order. Indexes may skip: entries that a new
-    /// leader writes for its own sake are empty and kept back.
+    /// A committed entry. Emitted in order, once per process start. Indexes may skip, because a new leader's
+    /// empty entries are not emitted.
     Apply {
         index: u64,
         term: u64,
         data: Vec<u8>,
     },
-    /// The state up to `index` is this; what was applied before is replaced.
+    /// Replaces the applied state with a snapshot of the state at `index`.
     Restore {
         index: u64,
         state: Vec<u8>,
@@ -81,7 +81,7 @@ pub enum Action {
         term: u64,
         leader: Option<NodeId>,
     },
-    /// This node must not go on; the text says why and what to do. Nothing follows it, now or later.
+    /// The node must stop. The message gives the reason and the fix. No further actions are emitted.
     Fatal {
         message: String,
     },
@@ -117,17 +117,18 @@ pub struct HardState {
 pub struct LogEntry {
     pub index: u64,
     pub term: u64,
-    /// 0 normal, 2 a change of the members (1 was one of an older crate and is never written).
+    /// 0 for a normal entry, 2 for a membership change. 1 is the crate's older change format and is never
+    /// written.
     pub kind: u8,
     pub data: Vec<u8>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotRecord {
-    /// 0: no state yet; the record then only names the founding voters.
+    /// 0 if there is no state yet. The record then only lists the bootstrap voters.
     pub index: u64,
     pub term: u64,
-    /// Who votes, and who only receives the log, at this index.
+    /// The voters at this index.
     pub voters: Vec<NodeId>,
     pub learners: Vec<NodeId>,
     pub state: Vec<u8>,
@@ -144,7 +145,7 @@ pub struct Persist {
     pub hard_state: Option<HardState>,
 }
 
-/// What the disk held at start.
+/// The log as read from disk at startup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stored {
     pub snapshot: Option<SnapshotRecord>,
@@ -155,12 +156,12 @@ pub struct Stored {
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub id: NodeId,
-    /// The voters of a log that is still empty; afterwards the log knows. None: this node waits until
-    /// a fleet that stands adds it.
+    /// The bootstrap voters, used only while the log is empty. If there are none, the node waits until an
+    /// existing fleet adds it.
     pub voters: Vec<NodeId>,
     pub heartbeat_ms: u64,
     pub election_ms_min: u64,
     pub election_ms_max: u64,
-    /// Compact when this many entries lie behind the newest snapshot.
+    /// Compact when this many entries follow the latest snapshot.
     pub compact_after_entries: u64,
 }

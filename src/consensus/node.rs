@@ -1,5 +1,5 @@
-//! One voter: drives the raft crate. What comes in is here and in `proposal`; `ready` turns what the crate
-//! makes of it into actions.
+//! One Raft node, which drives the raft crate. Inputs are handled here and in `proposal`. `ready` turns the
+//! crate's output into actions.
 
 mod compaction;
 mod proposal;
@@ -21,13 +21,13 @@ use crate::stdx::time::{Duration, Instant, Now};
 use raft::eraftpb::{Message, MessageType};
 use raft::{Config, RawNode, StateRole};
 
-/// Largest append message, the weight of entries not yet agreed, and of those applied at once.
+/// Byte limits for one append message, for all uncommitted entries, and for entries applied in one batch.
 const MAX_APPEND: u64 = 256 * 1024;
 const MAX_UNCOMMITTED: u64 = 4 * 1024 * 1024;
 const MAX_APPLIED_AT_ONCE: u64 = 1024 * 1024;
 const MAX_IN_FLIGHT: usize = 64;
 
-/// What was last reported with [`Action::RoleChanged`].
+/// Role, term and leader, as reported with [`Action::RoleChanged`].
 type Standing = (Role, u64, Option<NodeId>);
 
 pub struct Consensus {
@@ -41,17 +41,18 @@ pub struct Consensus {
     now: Instant,
     id: NodeId,
     compact_after: u64,
-    /// A state that was too large is not made again before this is applied: making it takes long.
+    /// After a state was too large, no snapshot is attempted until this index is applied, because serializing
+    /// is slow.
     compact_next: u64,
-    /// What the disk holds once all actions so far are carried out.
+    /// The hard state on disk once all actions so far have been executed.
     stored: HardState,
     applied: u64,
     members: Members,
-    /// Where in the log they last changed.
+    /// Index of the last membership change.
     members_since: u64,
     standing: Standing,
-    /// The drawn election timeout, in ticks, and the standing it was drawn for; the crate's own draw
-    /// is overwritten with it.
+    /// The randomized election timeout in ticks, which overrides the crate's own. `drawn_for` is the role
+    /// state it was chosen for.
     timeout: usize,
     drawn_for: Standing,
     /// Ended by [`Action::Fatal`].
@@ -61,8 +62,8 @@ pub struct Consensus {
 }
 
 impl Consensus {
-    /// A voter as the disk left it, and the actions that bring its owner up to date: the snapshot's
-    /// state, then what is known to be agreed behind it.
+    /// Creates a node from its stored log. Also returns the actions that restore the caller's state: the
+    /// snapshot, then the committed entries after it.
     pub fn new(
         settings: Settings,
         stored: Stored,
@@ -75,7 +76,7 @@ impl Consensus {
         let mut writes = Writes::default();
         if stored.snapshot.is_none() {
             writes.issue(now.mono, Contents::default());
-            // From here on the log, not the configuration, knows the voters.
+            // From now on the voters come from the log, not from the configuration.
             actions.push(Action::Persist(Persist { snapshot: Some(snapshot.clone()), ..Persist::default() }));
         }
         let applied = snapshot.index;
@@ -88,7 +89,7 @@ impl Consensus {
             election_tick: pace.min_ticks(),
             heartbeat_tick: HEARTBEAT_TICKS,
             min_election_tick: pace.min_ticks(),
-            // The crate's range leaves its upper end out, ours does not.
+            // The crate's range excludes its upper bound, and ours includes it.
             max_election_tick: pace.max_ticks().max(TICKS_MAX) + 1,
             applied,
             max_size_per_msg: MAX_APPEND,
@@ -101,7 +102,7 @@ impl Consensus {
         };
         let mirror = Mirror::new(snapshot, stored.entries, stored.hard_state);
         let node = RawNode::new(&config, mirror, logger).map_err(|error| StartError::Settings {
-            what: format!("the raft settings are refused: {error}"),
+            what: format!("invalid raft settings: {error}"),
         })?;
         let standing = (Role::Follower, stored.hard_state.term, None);
         let conf = node.raft.prs().conf().to_conf_state();
@@ -135,7 +136,8 @@ impl Consensus {
         if self.ended {
             return;
         }
-        // First: a leader's word must start a new count, not share it with ticks from before it.
+        // Advance time first, so that earlier ticks do not count against the election timer that this message
+        // resets.
         self.pass_time(now, actions);
         match input {
             Input::Tick => {}
@@ -167,7 +169,7 @@ impl Consensus {
         self.writes.duration()
     }
 
-    /// A leader that is about to leave gives its place to the follower that is furthest along, of those that fit.
+    /// Transfers leadership to the most up-to-date active voter for which `fits` returns true.
     pub fn hand_over(&mut self, fits: impl Fn(NodeId) -> bool, actions: &mut Vec<Action>) {
         if self.ended || self.role() != Role::Leader {
             return;
@@ -175,7 +177,7 @@ impl Consensus {
         let progress = self.node.raft.prs().iter();
         let votes = |id: &NodeId| *id != self.id && self.members.voters.contains(id);
         let others = progress.filter(|(id, progress)| votes(id) && progress.recent_active && fits(**id));
-        // By id among equals, so that the choice does not hang on a hash map's order.
+        // Ties are broken by ID, so that the choice does not depend on hash map order.
         let furthest = others.max_by_key(|(id, progress)| (progress.matched, **id)).map(|(id, _)| *id);
         if let Some(successor) = furthest {
             self.node.transfer_leader(successor);
@@ -203,8 +205,8 @@ impl Consensus {
         Some(self.node.raft.leader_id).filter(|&id| id != 0)
     }
 
-    /// A leader that has applied an entry of its own term, and with it all its predecessors agreed on:
-    /// only now does its state speak for the fleet.
+    /// Whether this node is the leader and has applied an entry of its own term, and thus all earlier
+    /// committed entries. Only then is its state authoritative.
     pub fn leads_and_is_current(&self) -> bool {
         self.role() == Role::Leader && self.node.raft.apply_to_current_term()
     }
@@ -217,49 +219,50 @@ impl Consensus {
         self.node.raft.raft_log.committed
     }
 
-    /// The index of the newest entry handed out, empty ones included.
+    /// Index of the last applied entry, including empty entries.
     pub fn applied(&self) -> u64 {
         self.applied
     }
 
-    /// Who takes part, as of the newest applied entry.
+    /// The membership as of the last applied entry.
     pub fn members(&self) -> &Members {
         &self.members
     }
 
-    /// As leader: whether this node holds all that is agreed, as far as it has said.
+    /// Leader only: whether node `id` has acknowledged all committed entries.
     pub fn has_caught_up(&self, id: NodeId) -> bool {
         let progress = self.node.raft.prs().get(id);
         progress.is_some_and(|progress| progress.matched >= self.commit_index())
     }
 
-    /// As leader: whether all those that fit have read of the agreement on this entry, as far as they have said.
+    /// Leader only: whether every peer selected by `fits` has reported a commit index of at least `index`.
     pub fn is_known_to(&self, index: u64, fits: impl Fn(NodeId) -> bool) -> bool {
         let mut others = self.node.raft.prs().iter().filter(|(id, _)| **id != self.id && fits(**id));
         others.all(|(_, progress)| progress.committed_index >= index)
     }
 
-    /// Where an operator hears what is rare and grave here; until this is said, nowhere.
+    /// Sets the logger for rare, serious events. They are discarded until this is called.
     pub fn log_to(&mut self, logger: slog::Logger) {
         self.logger = logger;
     }
 
-    /// Asks the leader for its state, whatever this node has applied: both read the same log and came to different
-    /// states. Until the snapshot is here this node takes no entries, so nothing is asked for while some are on their
-    /// way that the leader might need it for.
+    /// Requests a snapshot from the leader, because the two nodes applied the same log and reached different
+    /// states. This node accepts no entries until the snapshot arrives, so no request is made while it has
+    /// uncommitted entries: the leader might need it to commit them.
     pub fn adopt_state(&mut self, why: &str, actions: &mut Vec<Action>) {
         if self.ended || self.last_index() > self.commit_index() {
             return;
         }
-        // Refused: there is no leader, or nothing of its term here yet, or it was asked already.
+        // The request fails if there is no leader, no entry of the leader's term here yet, or a request is
+        // already pending.
         if self.node.request_snapshot().is_ok() {
-            slog::warn!(self.logger, "the leader is asked for its state, which takes the place of this node's";
+            slog::warn!(self.logger, "requesting a snapshot from the leader to replace this node's state";
                 "why" => why, "index" => self.last_index(), "leader" => self.leader());
         }
         self.carry_on(actions);
     }
 
-    /// No vote, no word from here on: this node is no member any more. What was agreed stays on disk.
+    /// Stops voting and sending, because this node is no longer a member. Committed entries stay on disk.
     pub fn leave(&mut self, actions: &mut Vec<Action>) {
         if !self.ended {
             self.ended = true;
@@ -268,7 +271,7 @@ impl Consensus {
         }
     }
 
-    /// Messages of peers that were not believed since the start.
+    /// Number of peer messages dropped as invalid since startup.
     pub fn dropped(&self) -> u64 {
         self.dropped
     }
@@ -291,7 +294,7 @@ impl Consensus {
         };
         let id = self.id;
         match gate::inspect(&message, &own) {
-            // An error is the crate declining what it has no use for.
+            // An error from `step` only means that the crate ignored the message.
             Verdict::Pass if self.is_premature(&message) => {}
             Verdict::Pass => {
                 if message.get_msg_type() == MessageType::MsgRequestVoteResponse {
@@ -301,30 +304,31 @@ impl Consensus {
             }
             Verdict::Drop(why) => {
                 self.dropped += 1;
-                slog::warn!(self.logger, "a message of a peer is not believed";
+                slog::warn!(self.logger, "dropped an invalid Raft message";
                     "peer" => from, "why" => why, "message" => codec::describe(bytes));
             }
             Verdict::Ahead => {
                 self.dropped += 1;
-                slog::warn!(self.logger, "a peer confirms entries that were never sent";
+                slog::warn!(self.logger, "a peer acknowledged entries that were never sent";
                     "peer" => from, "message" => codec::describe(bytes));
-                // It takes nothing from a shorter log. With one as long it goes on, and its owner sees that the states differ.
+                // The peer accepts nothing from a shorter log. Once this log is as long, replication resumes
+                // and the caller detects that the states differ.
                 if self.role() == Role::Leader {
                     let _ = self.node.propose(Vec::new(), Vec::new());
                 }
             }
             Verdict::LostLog { committed, last } => self.end(
                 format!(
-                    "node {id} lost part of its raft log: the fleet agreed on entries up to {committed} \
-                     with this node's word for it, but its log ends at {last}. Was the data directory \
-                     restored from a backup?"
+                    "node {id} lost part of its raft log: it acknowledged committed entries up to \
+                     {committed}, but its log ends at {last}. Was the data directory restored from a \
+                     backup?"
                 ),
                 actions,
             ),
             Verdict::Contradiction { index } => self.end(
                 format!(
-                    "node {id} knows entry {index} of the raft log to be agreed, and the fleet agreed on another one in \
-                     its place. Was the data directory of one of its members restored from a backup?"
+                    "node {id} has committed entry {index} of the raft log, but the fleet committed a \
+                     different entry at that index. Was a member's data directory restored from a backup?"
                 ),
                 actions,
             ),

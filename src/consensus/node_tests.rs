@@ -1,4 +1,4 @@
-//! Nonsense from peers, and stored logs that contradict themselves.
+//! Invalid peer messages and inconsistent stored logs.
 
 use super::*;
 use crate::consensus::mirror::{entry_from_record, snapshot_from_record};
@@ -83,7 +83,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What the disk makes of the actions.
+/// Applies the `Persist` actions to a simulated disk.
 fn carry_out(stored: &mut Stored, actions: &mut Vec<Action>) {
     for action in actions.drain(..) {
         let Action::Persist(persist) = action else { continue };
@@ -132,7 +132,7 @@ proptest! {
                     carry_out(&mut stored, &mut actions);
                     let again = Consensus::new(settings(), stored.clone(), ms, Now::at_millis(ms));
                     if let Err(StartError::NotAMember { .. }) = again {
-                        // A snapshot without us: the fleet says we are no member.
+                        // The snapshot does not list this node, so it was removed from the fleet.
                         return Ok(());
                     }
                     (node, actions) = again.unwrap();
@@ -169,9 +169,9 @@ fn a_stored_log_that_contradicts_itself_is_refused_with_the_place() {
     type Change = fn(&mut Settings, &mut Stored);
     let cases: [(&str, Change); 9] = [
         ("entry 7 follows entry 5", |_, stored| stored.entries[1].index = 7),
-        ("entry 6 is of term 1 but", |_, stored| stored.entries[1].term = 1),
-        ("up to 9 are said to be committed", |_, stored| stored.hard_state.commit = 9),
-        ("up to 3 are said to be committed", |_, stored| stored.hard_state.commit = 3),
+        ("entry 6 has term 1 but", |_, stored| stored.entries[1].term = 1),
+        ("the commit index is 9", |_, stored| stored.hard_state.commit = 9),
+        ("the commit index is 3", |_, stored| stored.hard_state.commit = 3),
         ("node's own term is 2", |_, stored| stored.hard_state.term = 2),
         ("entry 5 of the stored raft log changes", |_, stored| stored.entries[0].kind = 1),
         ("not one of the voters [1, 2, 3]", |settings, _| settings.id = 4),
@@ -203,8 +203,8 @@ fn a_state_too_large_to_send_is_not_compacted() {
     assert_eq!(
         (node.entry_count(), node.snapshot_due()),
         (entries, false),
-        "all is kept, and it is not made again"
+        "all entries are kept, and the snapshot is not retried"
     );
     agree(&mut node, 3);
-    assert!(node.snapshot_due(), "until as much was agreed again");
+    assert!(node.snapshot_due(), "retried after as many entries are committed again");
 }

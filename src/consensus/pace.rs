@@ -1,21 +1,20 @@
-//! Moments to ticks, and election timeouts from a seed.
+//! Converts time to Raft ticks and generates election timeouts from a seed.
 //!
-//! The raft crate counts ticks. A quarter of a heartbeat is one: fine enough that two nodes seldom
-//! draw the same timeout; ticks that would do nothing are made up for later, so that an idle node need
-//! not wake for each.
+//! One tick is a quarter of a heartbeat interval, which is fine enough that two nodes rarely pick the same
+//! timeout. Ticks with no effect are run later in a batch, so an idle node does not wake for each one.
 
 use super::Settings;
 use crate::stdx::Rng;
 use crate::stdx::time::{Duration, Instant};
 
-/// Ticks of one heartbeat.
+/// Ticks per heartbeat interval.
 pub(super) const HEARTBEAT_TICKS: usize = 4;
 
-/// After a pause of the process no more than this many ticks are made up for. A resumed follower
-/// must first read what its leader sent meanwhile instead of calling an election on it.
+/// Maximum number of ticks to catch up after a process pause. A resumed follower must read the leader's
+/// queued messages before it starts an election.
 const MAX_TICKS_AT_ONCE: u64 = FOLLOWER_TICKS as u64;
 
-/// A follower that hears its leader need not wake by itself: the next heartbeat comes before this.
+/// Longest sleep of a follower. A healthy leader's next heartbeat arrives sooner, so the timer rarely fires.
 pub(super) const FOLLOWER_TICKS: usize = HEARTBEAT_TICKS * 3 / 2;
 
 /// The longest election timeout that the raft crate is configured to accept.
@@ -30,7 +29,7 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    /// Of settings that passed `start::check`.
+    /// `settings` must have passed `start::check`.
     pub(super) fn new(settings: &Settings, seed: u64, now: Instant) -> Self {
         let tick_us = (settings.heartbeat_ms * 1000 / HEARTBEAT_TICKS as u64).max(1);
         let ticks = |ms: u64| usize::try_from((ms * 1000).div_ceil(tick_us)).unwrap_or(usize::MAX);
@@ -62,12 +61,12 @@ impl Pace {
         self.tick * u32::try_from(self.min_ticks).unwrap_or(u32::MAX)
     }
 
-    /// When that many ticks from now will have passed; at least one.
+    /// The time at which `ticks` more ticks (at least 1) will have passed.
     pub(super) fn after(&self, ticks: usize) -> Instant {
         self.next + self.tick * u32::try_from(ticks.saturating_sub(1)).unwrap_or(u32::MAX)
     }
 
-    /// How many ticks `now` is worth since the last call.
+    /// Number of ticks that became due since the last call.
     pub(super) fn due(&mut self, now: Instant) -> u64 {
         if now < self.next {
             return 0;
@@ -83,7 +82,7 @@ impl Pace {
         ticks
     }
 
-    /// A fresh election timeout in ticks, both ends included.
+    /// A random election timeout in ticks. Both bounds are inclusive.
     pub(super) fn draw(&mut self) -> usize {
         self.rng.usize(self.min_ticks..=self.max_ticks)
     }

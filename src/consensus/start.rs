@@ -1,5 +1,5 @@
-//! What settings and a stored log must satisfy before a node starts from them. The raft crate panics
-//! on a log that contradicts itself; here that is an error which names the place and the remedy.
+//! Validates the settings and the stored log at startup. The raft crate panics on an inconsistent log, so
+//! this returns an error with the location and the fix instead.
 
 use super::{Settings, SnapshotRecord, Stored, members};
 use crate::model::NodeId;
@@ -15,8 +15,8 @@ pub enum StartError {
     )]
     NotAMember { id: NodeId, voters: Vec<NodeId> },
     #[error(
-        "the stored raft log contradicts itself: {what}. It was damaged or put together from parts of \
-         different age, so this node must not vote on it"
+        "the stored raft log is inconsistent: {what}. It is damaged or was assembled from files of \
+         different ages, so this node must not vote with it"
     )]
     Contradiction { what: String },
     #[error(
@@ -34,15 +34,15 @@ fn contradiction<T>(what: String) -> Result<T, StartError> {
     Err(StartError::Contradiction { what })
 }
 
-/// The snapshot to start from (for an empty log one that names the founding voters), if all is well.
+/// Returns the snapshot to start from. For an empty log, it only lists the bootstrap voters.
 pub(super) fn check(settings: &Settings, stored: &Stored) -> Result<SnapshotRecord, StartError> {
     check_settings(settings)?;
     let founded = || SnapshotRecord { voters: settings.voters.clone(), ..SnapshotRecord::default() };
     let snapshot = stored.snapshot.clone().unwrap_or_else(founded);
-    // A node that joins has been told nothing yet.
+    // A joining node has received nothing yet.
     let joins = snapshot.index == 0 && snapshot.voters.is_empty();
     if joins && !stored.entries.is_empty() {
-        return contradiction("it holds entries but no voter ever".to_owned());
+        return contradiction("it has entries but no voters".to_owned());
     }
     if !joins {
         if let Some(what) = members_fault(&snapshot.voters, &snapshot.learners) {
@@ -54,7 +54,7 @@ pub(super) fn check(settings: &Settings, stored: &Stored) -> Result<SnapshotReco
     }
     if (snapshot.index == 0) != (snapshot.term == 0) {
         let SnapshotRecord { index, term, .. } = snapshot;
-        return contradiction(format!("its snapshot is at index {index} but of term {term}"));
+        return contradiction(format!("its snapshot has index {index} but term {term}"));
     }
     let (mut index, mut term) = (snapshot.index, snapshot.term);
     for entry in &stored.entries {
@@ -63,7 +63,7 @@ pub(super) fn check(settings: &Settings, stored: &Stored) -> Result<SnapshotReco
         }
         if entry.term < term || entry.term == 0 {
             return contradiction(format!(
-                "entry {} is of term {} but the one before it of term {term}",
+                "entry {} has term {} but the previous entry has term {term}",
                 entry.index, entry.term
             ));
         }
@@ -76,13 +76,13 @@ pub(super) fn check(settings: &Settings, stored: &Stored) -> Result<SnapshotReco
     let hard_state = stored.hard_state;
     if hard_state.term < term {
         return contradiction(format!(
-            "its newest entry is of term {term} but the node's own term is {}",
+            "its last entry has term {term} but the node's own term is {}",
             hard_state.term
         ));
     }
     if hard_state.commit < snapshot.index || hard_state.commit > index {
         return contradiction(format!(
-            "entries up to {} are said to be committed but it holds {} to {index}",
+            "the commit index is {} but the log holds entries {} to {index}",
             hard_state.commit,
             snapshot.index + 1,
         ));
@@ -116,7 +116,7 @@ fn check_settings(settings: &Settings) -> Result<(), StartError> {
     Ok(())
 }
 
-/// What is wrong with a set of members, as the end of a sentence.
+/// Describes what is wrong with a member set. The text has no subject, so that callers can add one.
 pub(super) fn members_fault(voters: &[NodeId], learners: &[NodeId]) -> Option<String> {
     if voters.is_empty() {
         return Some("names no voter".to_owned());
@@ -124,7 +124,7 @@ pub(super) fn members_fault(voters: &[NodeId], learners: &[NodeId]) -> Option<St
     if voters.contains(&0) || learners.contains(&0) {
         return Some("names a voter 0, which is reserved".to_owned());
     }
-    // The crate ends in a loop of crashes over an id that is both.
+    // The crate would panic on every start if an ID were both a voter and a learner.
     let mut sorted = [voters, learners].concat();
     sorted.sort_unstable();
     let twice = sorted.windows(2).find(|pair| pair[0] == pair[1])?;

@@ -1,4 +1,4 @@
-//! The file of `aclfile`, of a server and of a sentinel alike. Has never heard of what its lines say.
+//! Reads and writes the `aclfile` of a server or sentinel. Does not parse the rules.
 
 use crate::disk::atomic_file;
 use crate::session::acl::Order;
@@ -12,13 +12,13 @@ pub(super) fn read(path: &Path) -> Result<String, String> {
         .map_err(|error| format!("cannot read {shown}: {error}"))?
         .ok_or_else(|| {
             format!(
-                "{shown} is not there; create it, empty or with a line 'user default on nopass ~* &* +@all'"
+                "{shown} does not exist; create it, empty or with a line 'user default on nopass ~* &* +@all'"
             )
         })?;
-    String::from_utf8(bytes).map_err(|_| format!("{shown} is not text"))
+    String::from_utf8(bytes).map_err(|_| format!("{shown} is not valid UTF-8"))
 }
 
-/// What ACL LOAD or SAVE asked for. Rare and small: who calls it waits for the disk.
+/// Executes ACL LOAD or ACL SAVE. Blocks on disk I/O, which is acceptable because both are rare and small.
 pub(super) fn carry_out(path: Option<&Path>, order: &Order) -> Result<String, String> {
     let path = path.ok_or("no aclfile is configured")?;
     match order {

@@ -1,4 +1,4 @@
-//! The host agent as a process: links to its server and to the sentinels around the core.
+//! The host agent process: connects the agent state machine to its server and to the sentinels.
 
 use crate::agent::trouble::Trouble;
 use crate::agent::{Action, Agent, Input, Plan, Whom};
@@ -18,13 +18,13 @@ use crate::stdx::time::Duration;
 use slog::{Logger, info, warn};
 use std::path::PathBuf;
 
-/// Why the process ends with status 1, with the remedy.
+/// An error that ends the process with status 1. The message includes the remedy.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Fatal(String);
 
-/// Runs until it is asked to stop. A server that is fenced then stays so for as long as the fence
-/// lasts: whoever stops the agent does not vouch.
+/// Runs until shutdown is requested. A fenced server stays fenced until the fence expires: stopping the agent
+/// does not grant a write lease.
 pub fn run(config: AgentConfig, logger: Logger) -> Result<(), Fatal> {
     let renames = Renames::from_file(&config.rename_commands);
     let password = |key: &str, file: &Option<PathBuf>| {
@@ -75,8 +75,8 @@ pub fn run(config: AgentConfig, logger: Logger) -> Result<(), Fatal> {
             lease: Duration::from_millis(config.lease_milliseconds),
         };
         let mut agent = Agent::new(plan, clock::mono());
-        info!(logger, "stands beside {}", config.server; "group" => &config.group);
-        notifier.ready("asking the sentinels");
+        info!(logger, "agent started for server {}", config.server; "group" => &config.group);
+        notifier.ready("querying the sentinels");
         let mut input = Input::Tick;
         loop {
             let now = clock::mono();
@@ -106,7 +106,7 @@ pub fn run(config: AgentConfig, logger: Logger) -> Result<(), Fatal> {
                     LinkEvent::Up { whom } => Input::Up(whom),
                     LinkEvent::Down { whom, why } => Input::Down { whom, why: trouble(why) },
                     LinkEvent::Replied { whom, request, reply } => Input::Replied { whom, id: request, reply },
-                    // Nobody was asked to say anything by himself.
+                    // The agent does not subscribe to push messages.
                     LinkEvent::Called { .. } | LinkEvent::Tried { .. } => Input::Tick,
                 },
                 name = shutdown.requested() => {
@@ -121,34 +121,35 @@ pub fn run(config: AgentConfig, logger: Logger) -> Result<(), Fatal> {
             };
         }
     });
-    // A name lookup that hangs does not keep the process.
+    // A hung DNS lookup must not delay the exit.
     runtime.shutdown_background();
     ended
 }
 
-/// In words. A handshake that breaks off may be that of a process that ends.
+/// Describes a link error. An interrupted TLS handshake is not a refusal, because the peer may be shutting
+/// down.
 fn trouble(why: LinkError) -> Trouble {
     let (text, refuses) = match why {
-        LinkError::Refused => ("nothing listens there", false),
-        LinkError::Reset => ("it closed the connection; does it want TLS?", false),
-        LinkError::Timeout => ("no answer in time", false),
-        LinkError::Unreachable => ("there is no way to it, or its name is not known", false),
-        LinkError::AuthRefused => ("it wants a password, or another one", true),
+        LinkError::Refused => ("connection refused", false),
+        LinkError::Reset => ("connection closed by the peer; does it require TLS?", false),
+        LinkError::Timeout => ("timed out", false),
+        LinkError::Unreachable => ("host is unreachable or its name does not resolve", false),
+        LinkError::AuthRefused => ("password is missing or wrong", true),
         LinkError::Tls(fault) => (fault.sentence(), fault != TlsFault::Broken),
-        LinkError::Malformed => ("what answers there speaks another protocol", true),
+        LinkError::Malformed => ("the peer does not speak the Redis protocol", true),
         LinkError::Rejected(rejection) => (rejection.sentence(), true),
     };
     Trouble { text: text.to_owned(), refuses, hangs_up: why == LinkError::Reset }
 }
 
-/// Certificates that change count for connections from then on.
+/// Reloads certificates when their files change. Only new connections use the new certificates.
 fn renew(mut sides: Vec<Dialling>, logger: &Logger) -> Result<(), Fatal> {
     if sides.is_empty() {
         return Ok(());
     }
     let paths: Vec<_> = sides.iter().flat_map(Dialling::paths).collect();
     let mut due = reload::watch(move || paths.clone())
-        .map_err(|error| Fatal(format!("cannot listen to signals: {error}")))?;
+        .map_err(|error| Fatal(format!("cannot install signal handlers: {error}")))?;
     let logger = logger.clone();
     tokio::spawn(async move {
         while due.recv().await.is_some() {

@@ -1,6 +1,6 @@
-//! One moment to be woken at: a timer of the kernel's that is waited for like a socket. The runtime's own timers
-//! wake a process up to four times for one moment (once at each edge of a slot, and once because a timer was set);
-//! for a calm sentinel that was most of what it cost.
+//! A one-shot timer on a `timerfd`, polled like a socket. Tokio timers wake the process up to 4 times per
+//! deadline (at each timer wheel slot boundary, and when the timer is set), which would dominate the CPU use
+//! of an idle sentinel.
 
 use super::clock;
 use crate::stdx::time::{Duration, Instant};
@@ -15,12 +15,12 @@ use tokio::io::unix::AsyncFd;
 
 pub struct Alarm {
     timer: AsyncFd<OwnedFd>,
-    /// When it rings; nothing once it has.
+    /// The current deadline; `None` after the timer has fired.
     set_to: Option<Instant>,
 }
 
 impl Alarm {
-    /// Inside the runtime that is to be woken.
+    /// Must be called inside the runtime that the timer will wake.
     pub fn new() -> io::Result<Self> {
         let timer = timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
         // SAFETY: an `OwnedFd` names the same open file from here until it is dropped, which `AsyncFd` does itself.
@@ -28,22 +28,24 @@ impl Alarm {
         Ok(Alarm { timer, set_to: None })
     }
 
-    /// Rings at `at`, and at no moment that was named before.
-    #[expect(clippy::expect_used, reason = "broken invariant: the timer is ours and the moment valid")]
+    /// Sets the deadline to `at`, replacing any earlier deadline.
+    #[expect(clippy::expect_used, reason = "invariant: the descriptor and the timeout are valid")]
     pub fn set(&mut self, at: Instant) {
         if self.set_to == Some(at) {
             return;
         }
-        // Disks may have taken their time since the moment was worked out. Nothing at all would disarm it.
+        // Read the clock again, since disk I/O may have delayed the caller. A zero value would disarm the
+        // timer.
         let left = at.since(clock::mono()).max(Duration::from_micros(1));
         let value = Timespec { tv_sec: left.as_secs() as i64, tv_nsec: i64::from(left.subsec_nanos()) };
         let once = Itimerspec { it_interval: Timespec { tv_sec: 0, tv_nsec: 0 }, it_value: value };
         timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &once)
-            .expect("a timer of our own takes any moment that is not negative");
+            .expect("timerfd_settime accepts any non-negative timeout");
         self.set_to = Some(at);
     }
 
-    /// Whether it rang since the last call. Setting it anew takes back what the kernel has counted, so nothing is read.
+    /// Ready if the timer has fired since the last call. Rearming resets the kernel's expiration count, so
+    /// the descriptor is never read.
     pub fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
         // An error means that the runtime is ending.
         if let Ok(mut rang) = ready!(self.timer.poll_read_ready(context)) {
@@ -70,7 +72,7 @@ mod tests {
         assert!(clock::mono() >= begun + Duration::from_millis(40));
         let again = poll_fn(|context| Poll::Ready(alarm.poll(context))).await;
         assert!(again.is_pending(), "it rang twice");
-        // Past already.
+        // A deadline in the past fires immediately.
         alarm.set(begun);
         poll_fn(|context| alarm.poll(context)).await;
     }

@@ -1,16 +1,15 @@
-//! Carries alerts: the clock, the dice and the HTTP client around `alerts::delivery`.
+//! Sends alerts: runs `alerts::delivery` with a real clock, RNG and HTTP client.
 //!
-//! For the sentinel's loop, which must give it, in this order:
-//! 1. every `Action::Emit`, replayed or not, owner or not: [`AlertSender::event`];
-//! 2. every `Action::Webhook`: [`AlertSender::own`] or [`AlertSender::disown`];
+//! The sentinel loop must pass in, in this order:
+//! 1. every `Action::Emit`, even if replayed or owned by another node: [`AlertSender::event`];
+//! 2. every `Action::Webhook`: [`AlertSender::own`] or [`AlertSender::disown`].
 //!
-//! and hand on what comes back: each [`Progress`] as `Input::Webhook`, and [`status`] laid
-//! over the snapshot's webhooks with [`lay_over`]. In each turn it calls `follow_ledger`.
-//! None of these calls waits for anything.
+//! It must feed each [`Progress`] back as `Input::Webhook`, merge [`status`] into the snapshot's webhooks
+//! with [`merge_status`], and call `follow_ledger` in every iteration. None of these calls blocks.
 //!
-//! Requests follow no redirect, heed no proxy of the environment, connect within 5 s and end within
-//! 10 s; at most 4 KB of an answer are read. Dropping the sender drops what
-//! is in flight: the next owner sends it again.
+//! Requests do not follow redirects and ignore proxy environment variables. The connect timeout is 5 s, the
+//! total timeout is 10 s, and at most 4 KB of a response are read. Dropping the sender cancels requests in
+//! flight; the next owner resends them.
 //!
 //! [`status`]: AlertSender::status
 
@@ -47,11 +46,11 @@ pub enum StartError {
     Target(#[from] BadTarget),
     #[error("webhook '{0}': {1} {2}: {3}")]
     File(String, &'static str, PathBuf, String),
-    #[error("webhook '{0}': no HTTPS client can be made ({1}); are the system's CA certificates installed?")]
+    #[error("webhook '{0}': cannot create an HTTPS client ({1}); are the system's CA certificates installed?")]
     Client(String, String),
 }
 
-/// The handle. Ends its task when dropped.
+/// Handle to the delivery task. Dropping it stops the task.
 pub struct AlertSender {
     inputs: mpsc::UnboundedSender<Message>,
     status: watch::Receiver<Vec<WebhookStatus>>,
@@ -67,7 +66,7 @@ enum Message {
     Replace(Box<(Target, WebhookClient)>),
 }
 
-/// What the task was last told about the ledger.
+/// The ledger state last sent to the delivery task.
 #[derive(Default)]
 struct Followed {
     /// The ledger's last event id and feature level.
@@ -167,7 +166,7 @@ impl Setup {
 }
 
 impl AlertSender {
-    /// Must be called inside a tokio runtime. `clock` is the daemon's clock, `rng` its chance.
+    /// Must be called inside a tokio runtime. `clock` and `rng` are the daemon's clock and RNG.
     pub fn start(
         config: &[WebhookConfig],
         cluster: String,
@@ -175,7 +174,7 @@ impl AlertSender {
         clock: impl Fn() -> Now + Send + 'static,
         rng: Rng,
     ) -> Result<(AlertSender, mpsc::UnboundedReceiver<Progress>), StartError> {
-        // A second installation is refused, and is as good.
+        // Fails only if a provider is already installed, which is fine.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let mut targets = Vec::new();
         let mut clients = BTreeMap::new();
@@ -210,27 +209,27 @@ impl AlertSender {
         Ok((AlertSender { inputs, status, setups, followed }, progress_queue))
     }
 
-    /// The fleet has got its name; nothing is sent before.
+    /// Sets the cluster name. No alert is sent until it is known.
     pub fn named(&self, cluster: &str) {
         self.give(Input::Named { cluster: cluster.to_owned() });
     }
 
-    /// An agreed event, in the order of ids.
+    /// Queues a committed event. Events must arrive in ID order.
     pub fn event(&self, event: Event) {
         self.give(Input::Event(event));
     }
 
-    /// Deliveries of this webhook are ours.
+    /// Makes this node responsible for delivering to `webhook`.
     pub fn own(&self, webhook: &str, office: Office) {
         self.give(Input::Own { webhook: webhook.to_owned(), office });
     }
 
-    /// They are another node's.
+    /// Stops delivering to `webhook`, which another node now owns.
     pub fn disown(&self, webhook: &str) {
         self.give(Input::Disown { webhook: webhook.to_owned() });
     }
 
-    /// What signs this webhook's requests from now on: the content of its secret file.
+    /// Replaces the webhook's signing secret. `text` is the content of its secret file.
     pub fn renew(&self, webhook: &str, text: &str) -> Result<(), BadTarget> {
         Target::read_secrets(webhook, text)?;
         let secret = Secret::new(text.to_owned());
@@ -270,7 +269,7 @@ impl AlertSender {
         messages.into_iter().for_each(|message| self.send(message));
     }
 
-    /// The webhooks that are ours, after every change.
+    /// Watches the status of the webhooks that this node owns.
     pub fn status(&self) -> watch::Receiver<Vec<WebhookStatus>> {
         self.status.clone()
     }
@@ -285,13 +284,13 @@ impl AlertSender {
     }
 }
 
-/// What the owner knows about its webhooks replaces what the log knows about them. Dead letters are
-/// the log's.
+/// Merges the owner's live webhook status into the replicated status. Dead letters always come from the
+/// replicated status.
 pub fn lay_over(known: &mut [WebhookStatus], ours: &[WebhookStatus]) {
     for ours in ours {
         if let Some(known) = known.iter_mut().find(|known| known.name == ours.name) {
             let agreed = std::mem::take(known);
-            // How far it is, and what was given up on the way, is agreed together.
+            // The delivery position and the abandoned events are committed together, so keep them consistent.
             let WebhookStatus { dead, given_up, delivered_up_to, .. } = agreed;
             *known = WebhookStatus { dead, given_up, delivered_up_to, ..ours.clone() };
         }
@@ -306,7 +305,7 @@ struct Carrier<C> {
     progress: mpsc::UnboundedSender<Progress>,
     status: watch::Sender<Vec<WebhookStatus>>,
     flights: JoinSet<Answer>,
-    /// Whose answer each flight will bring.
+    /// The webhook name for each request in flight.
     passengers: BTreeMap<tokio::task::Id, String>,
 }
 
@@ -329,7 +328,7 @@ impl<C: Fn() -> Now> Carrier<C> {
                 Some(landed) = self.flights.join_next_with_id() => {
                     let (id, answer) = match landed {
                         Ok(landed) => landed,
-                        Err(error) => (error.id(), Answer::Failed("the request was cut off".to_owned())),
+                        Err(error) => (error.id(), Answer::Failed("the request was interrupted".to_owned())),
                     };
                     let Some(webhook) = self.passengers.remove(&id) else { continue };
                     Input::Answered { webhook, answer }
@@ -371,17 +370,17 @@ impl<C: Fn() -> Now> Carrier<C> {
                 if progress.dead.is_empty() && progress.lost == 0 && progress.disabled.is_none() {
                     info!(self.logger, "webhook delivered"; "webhook" => &progress.webhook, "up_to" => progress.up_to);
                 }
-                // The loop that reads this ends only together with us.
+                // The receiving loop lives as long as this task.
                 let _ = self.progress.send(progress);
             }
             Action::Notice { webhook, text } => {
-                warn!(self.logger, "webhook trouble"; "webhook" => webhook, "what" => text);
+                warn!(self.logger, "webhook problem"; "webhook" => webhook, "what" => text);
             }
         }
     }
 }
 
-/// What a start would complain about, but for files that are not there or not ours to read.
+/// Validates a webhook as start-up would, but ignores missing or unreadable files.
 pub fn check(webhook: &WebhookConfig) -> Result<(), StartError> {
     let tried = Setup::read(webhook).and_then(|(setup, secrets)| Ok(setup.build(&secrets).map(drop)?));
     match tried {
@@ -393,7 +392,7 @@ pub fn check(webhook: &WebhookConfig) -> Result<(), StartError> {
     }
 }
 
-/// What a start would warn of. Errors are left to [`check`].
+/// Returns the warnings that start-up would log. Errors are left to [`check`].
 pub(crate) fn warnings(webhook: &WebhookConfig) -> Vec<String> {
     let found = || {
         let (mut setup, secrets) = Setup::read(webhook).ok()?;
@@ -409,14 +408,14 @@ fn warnings_of(secrets: &WebhookSecrets, target: &Target, client: &WebhookClient
     secrets.warning(target).into_iter().chain(no_client).collect()
 }
 
-/// The authorities that this webhook's receiver may be certified by; none: the system's.
+/// Loads the CA certificates of `ca-file`. An empty list means that the system CAs are used.
 fn authority(webhook: &WebhookConfig) -> Result<Vec<reqwest::Certificate>, StartError> {
     let Some(path) = &webhook.ca_file else { return Ok(Vec::new()) };
     let text = read(webhook, "ca-file", path, CA_FILE_BYTES)?;
     let refuse = |why: &str| StartError::File(webhook.name.clone(), "ca-file", path.clone(), why.to_owned());
     let certificates = reqwest::Certificate::from_pem_bundle(text.as_bytes())
-        .map_err(|_| refuse("is no PEM certificate"))?;
-    if certificates.is_empty() { Err(refuse("holds no certificate (PEM)")) } else { Ok(certificates) }
+        .map_err(|_| refuse("is not a valid PEM certificate"))?;
+    if certificates.is_empty() { Err(refuse("contains no PEM certificate")) } else { Ok(certificates) }
 }
 
 fn read(webhook: &WebhookConfig, key: &'static str, path: &Path, most: usize) -> Result<String, StartError> {
@@ -427,7 +426,7 @@ fn read(webhook: &WebhookConfig, key: &'static str, path: &Path, most: usize) ->
     if bytes.len() > most {
         return Err(refuse(format!("larger than {most} bytes")));
     }
-    String::from_utf8(bytes).map_err(|_| refuse("not text".to_owned()))
+    String::from_utf8(bytes).map_err(|_| refuse("not valid UTF-8".to_owned()))
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use tokio::sync::Mutex;
 
 const SECRET: &[u8] = b"a secret of the test";
 
-/// Answers as scripted, then 200, and tells the test what it got.
+/// Sends the scripted responses, then 200, and forwards each request to the test.
 #[derive(Clone)]
 struct Receiver {
     script: Arc<Mutex<VecDeque<Response>>>,
@@ -128,7 +128,7 @@ async fn a_redirect_is_not_followed_and_no_error_shows_the_url() {
     assert_eq!(told, "the receiver answered 307; redirects are not followed");
     soon(requests.recv()).await;
     assert_eq!(soon(progress.recv()).await.up_to, 1, "the second try is answered 200");
-    assert!(never.try_recv().is_err(), "the place it was sent to heard nothing");
+    assert!(never.try_recv().is_err(), "the redirect target got no request");
 }
 
 #[tokio::test]
@@ -204,7 +204,7 @@ fn the_owner_knows_better_than_the_log() {
         |name: &str, pending| WebhookStatus { name: name.into(), pending, ..WebhookStatus::default() };
     let mut known = vec![status("a", 0), WebhookStatus { given_up: 3, ..status("b", 0) }];
     lay_over(&mut known, &[status("b", 5), status("c", 1)]);
-    assert_eq!(known[1].given_up, 3, "what was given up is the log's");
+    assert_eq!(known[1].given_up, 3, "given_up comes from the replicated status");
     let seen: Vec<(&str, u64)> = known.iter().map(|w| (w.name.as_str(), w.pending)).collect();
     assert_eq!(seen, [("a", 0), ("b", 5)]);
 }

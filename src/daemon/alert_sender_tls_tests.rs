@@ -1,4 +1,4 @@
-//! Against real TLS receivers on loopback: one that is in order, and each mistake by its name.
+//! Tests against real TLS receivers on loopback: a valid one, and one for each certificate error.
 
 use super::tests::{event, from, soon, start, webhook};
 use super::*;
@@ -24,7 +24,7 @@ impl Authority {
     }
 }
 
-/// Ends in this year; signed by nobody else without an authority.
+/// A TLS acceptor whose certificate expires in year `end`. It is self-signed if `by` is `None`.
 fn acceptor(name: &str, end: i32, by: Option<&Authority>) -> TlsAcceptor {
     let _ = rustls::crypto::ring::default_provider().install_default();
     let mut parameters = CertificateParams::new(vec![name.to_owned()]).unwrap();
@@ -43,7 +43,7 @@ fn acceptor(name: &str, end: i32, by: Option<&Authority>) -> TlsAcceptor {
     TlsAcceptor::from(Arc::new(config))
 }
 
-/// Says 200 to whoever gets through the handshake; what it read goes to the test.
+/// Replies 200 to every client that completes the handshake, and forwards the request to the test.
 async fn receiver(acceptor: TlsAcceptor) -> (u16, mpsc::UnboundedReceiver<String>) {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -121,9 +121,9 @@ async fn each_broken_certificate_is_refused_and_named_without_the_secrets_of_the
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
     for (acceptor, reason) in [
         (acceptor("localhost", 2002, Some(&ours)), "has expired"),
-        (acceptor("other.example", 2090, Some(&ours)), "is for another name"),
-        (acceptor("localhost", 2090, None), "an authority that is not trusted here"),
-        (acceptor("localhost", 2090, Some(&theirs)), "an authority that is not trusted here"),
+        (acceptor("other.example", 2090, Some(&ours)), "does not match the URL's host name"),
+        (acceptor("localhost", 2090, None), "signed by an untrusted CA"),
+        (acceptor("localhost", 2090, Some(&theirs)), "signed by an untrusted CA"),
     ] {
         let (port, mut requests) = receiver(acceptor).await;
         let (sender, _progress) = start(&[private(port, &ours)]);
@@ -136,7 +136,7 @@ async fn each_broken_certificate_is_refused_and_named_without_the_secrets_of_the
         let told = told.await[0].last_error.clone().unwrap();
         assert!(told.contains(reason), "{told}");
         assert!(!told.contains("hunter2"), "{told}");
-        assert!(requests.try_recv().is_err(), "nothing was said to it");
+        assert!(requests.try_recv().is_err(), "no request was sent");
     }
 }
 

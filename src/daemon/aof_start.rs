@@ -1,8 +1,7 @@
-//! The append-only file at the start: read if there is one, begun if there is none. A damaged one is
-//! never started over.
+//! Loads the AOF at start-up, or creates it if there is none. A corrupt AOF is never replaced with a new one.
 //!
-//! With `appendonly yes` and no log, but a snapshot, the snapshot becomes the base of the log: whoever
-//! turns the log on must not find an empty server.
+//! With `appendonly yes`, no AOF and an existing RDB snapshot, the snapshot becomes the AOF base, so that
+//! enabling the AOF does not empty the server.
 
 use super::clock;
 use super::loading::{Counted, not_loaded};
@@ -20,26 +19,26 @@ use std::fs::File;
 use std::io::{BufReader, Read, Seek, SeekFrom};
 use std::path::Path;
 
-/// Read back at a time, under the lock: about a millisecond.
+/// Bytes replayed per acquisition of the engine lock: about 1 ms of work.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// The files of the log, as configured.
+/// The configured AOF directory.
 pub fn folder(config: &ServerConfig) -> Folder {
     Folder::new(config.dir.join(&config.aof.directory), &config.aof.filename)
 }
 
-/// What there is to write to, and what was read.
+/// The open AOF and the replication position loaded from it.
 pub struct Opened {
     pub log: Log,
     pub position: Option<Position>,
 }
 
-/// A server without a log, which may be told to begin one.
+/// The AOF state for `appendonly no`. The AOF can still be enabled at run time.
 pub fn closed(config: &ServerConfig, logger: &Logger) -> Log {
     let folder = folder(config);
     match folder.manifest() {
         Ok(Some(manifest)) => {
-            warn!(logger, "there is an append-only file, but appendonly is no: it is neither read nor written";
+            warn!(logger, "ignoring the existing append-only file because appendonly is no";
                 "directory" => %folder.dir().display());
             Log::closed(folder, manifest)
         }
@@ -48,7 +47,7 @@ pub fn closed(config: &ServerConfig, logger: &Logger) -> Log {
     }
 }
 
-/// Reads the data set that the log holds and opens it for more. `snapshot`: of `dbfilename`.
+/// Loads the data set from the AOF and opens the AOF for appending. `snapshot` is the path of `dbfilename`.
 pub fn open(
     server: &Mutex<Server>,
     config: &ServerConfig,
@@ -72,7 +71,7 @@ pub fn open(
         )),
     })? {
         Some(manifest) => {
-            // A move from an older version that was interrupted.
+            // Finish an interrupted upgrade from the single-file AOF format.
             if let Some(base) = &manifest.base
                 && base.name == config.aof.filename
                 && !folder.path(&base.name).exists()
@@ -84,13 +83,14 @@ pub fn open(
         }
         None if folder.has_files() => {
             return Err(ServerError(format!(
-                "{} holds files of a log, but {} is missing; restore it, or move the directory away to start without them",
+                "{} contains AOF files, but {} is missing; restore it, or move the directory away to start \
+                 without them",
                 folder.dir().display(),
                 folder.manifest_path().display()
             )));
         }
         None if old.is_file() => {
-            info!(logger, "the append-only file of an older version becomes the base of a new one"; "file" => %old.display());
+            info!(logger, "using the old-format append-only file as the base of a multi-part AOF"; "file" => %old.display());
             folder.take_over(&old, &config.aof.filename).map_err(unusable)?
         }
         None => return begin(server, config, folder, snapshot, progress, logger),
@@ -101,7 +101,7 @@ pub fn open(
     Ok(Opened { log, position })
 }
 
-/// No log yet.
+/// Creates the first AOF.
 fn begin(
     server: &Mutex<Server>,
     config: &ServerConfig,
@@ -112,7 +112,7 @@ fn begin(
 ) -> Result<Opened, ServerError> {
     let unusable = |error: std::io::Error| {
         ServerError(format!(
-            "{} cannot be begun ({error}); free space, give this user access, or start with appendonly no",
+            "{} cannot be created ({error}); free space, give this user access, or start with appendonly no",
             folder.dir().display()
         ))
     };
@@ -120,14 +120,14 @@ fn begin(
     let mut position = None;
     let manifest = if let Ok(file) = snapshot.metadata() {
         progress.expect(file.len());
-        // Nothing is left out for its age: what comes after it was written to keys that were there.
+        // Keep expired keys: later commands in the AOF may depend on them.
         let loaded = load_base(server, snapshot, progress)?.0;
-        info!(logger, "there is no append-only file yet: it begins with the snapshot";
+        info!(logger, "creating the append-only file from the RDB snapshot";
             "keys" => loaded.keyspace.total_len(), "file" => %snapshot.display());
         position = loaded.position.clone();
         server.lock().load(now, loaded);
         folder.begin(BaseKind::Snapshot, |path| {
-            // A snapshot is replaced, never changed, so one more name for it is enough.
+            // Snapshots are replaced, never modified in place, so a hard link is safe.
             std::fs::hard_link(snapshot, path).or_else(|_| std::fs::copy(snapshot, path).map(drop))
         })
     } else if !config.aof.rdb_preamble {
@@ -140,7 +140,7 @@ fn begin(
     Ok(Opened { log: Log::open(folder.clone(), manifest).map_err(unusable)?, position })
 }
 
-/// An RDB, and how many of the file's bytes it took.
+/// Loads the RDB snapshot at the start of the file. Also returns its length in bytes.
 fn load_base(server: &Mutex<Server>, path: &Path, progress: &Progress) -> Result<(Loaded, u64), ServerError> {
     let fault = |error: RdbError| not_loaded(path, &error, "to start without it");
     let file = File::open(path).map_err(|error| fault(RdbError::Io(error.to_string())))?;
@@ -174,21 +174,23 @@ fn read(
         let bytes = end.valid_bytes;
         if !is_last {
             return Err(ServerError(format!(
-                "{} ends in the middle of a command after byte {bytes}, and it is not the last file of the log; restore a good copy, or look with redis-check-aof what would be lost",
+                "{} ends in the middle of a command after byte {bytes}, and it is not the last file of the \
+                 AOF; restore a good copy, or run redis-check-aof to see what would be lost",
                 path.display()
             )));
         }
         if !load_truncated {
             return Err(ServerError(format!(
-                "{} ends in the middle of a command after byte {bytes}; start with aof-load-truncated yes to cut it off there, or restore a good copy",
+                "{} ends in the middle of a command after byte {bytes}; start with aof-load-truncated yes \
+                 to truncate it there, or restore a good copy",
                 path.display()
             )));
         }
         let file = File::options().write(true).open(&path);
         file.and_then(|file| file.set_len(bytes).and_then(|()| file.sync_all())).map_err(|error| {
-            ServerError(format!("{} cannot be cut at byte {bytes} ({error})", path.display()))
+            ServerError(format!("{} cannot be truncated at byte {bytes} ({error})", path.display()))
         })?;
-        warn!(logger, "the append-only file ended in the middle of a command: cut off there";
+        warn!(logger, "the append-only file ended in the middle of a command and was truncated";
             "file" => %path.display(), "at_byte" => bytes);
     }
     server.lock().replay_ends(now);
@@ -208,7 +210,7 @@ fn read_part(
     let fault = |error: &dyn std::fmt::Display| ServerError(format!("{}: {error}", path.display()));
     let unreadable = |error: std::io::Error| {
         ServerError(format!(
-            "{} cannot be read ({error}); restore it, or move the whole directory away to start without the log",
+            "{} cannot be read ({error}); restore it, or move the whole directory away to start without the AOF",
             path.display()
         ))
     };
@@ -231,14 +233,14 @@ fn read_part(
             Ok(count) => {
                 let mut server = server.lock();
                 let result = server.replay(replay, now, &piece[..count]);
-                // Who wants to know how far it is gets a word in.
+                // A fair unlock lets clients that poll the loading progress take the lock.
                 MutexGuard::unlock_fair(server);
                 progress.advance(count as u64);
                 result.map_err(|error| match error {
                     // Nothing is wrong with the file.
                     ReplayFault::NoDatabase { .. } => fault(&error),
                     _ => fault(&format_args!(
-                        "{error}; restore a good copy, or look with redis-check-aof what would be lost"
+                        "{error}; restore a good copy, or run redis-check-aof to see what would be lost"
                     )),
                 })?;
             }

@@ -1,11 +1,14 @@
-//! The writing of the append-only file. With `appendfsync always` one thread takes what the engine
-//! queued, writes and syncs it, and all that waits at one moment shares one sync. With `everysec` and
-//! `no` whoever is about to answer writes what is queued himself, because a thread that has to be woken
-//! costs more than the write; the thread syncs each second. Only the thread changes files.
+//! The AOF writer. With `appendfsync always`, the writer thread writes and fsyncs the engine's queue, and all
+//! waiting commands share one fsync. With `everysec` and `no`, the thread that is about to reply writes the
+//! queue itself, because waking another thread costs more than the write; with `everysec` the writer thread
+//! fsyncs every second. Only the writer thread rotates or replaces files.
 //!
-//! Promises: in order, whoever writes; nothing is told to be with the kernel or on the disk that is not;
-//! after a failed sync the file is trusted no more until a new base is taken, because a second sync
-//! would succeed without having written anything; no answer waits behind a sync of `everysec`.
+//! Invariants:
+//! - Bytes are written in order, whichever thread writes them.
+//! - A position is reported as written or fsynced only after it is.
+//! - After a failed fsync the file is not trusted until a new base is installed, because a second fsync would
+//!   succeed without writing anything.
+//! - No reply waits for an `everysec` fsync.
 
 use crate::config::server::aof::Fsync;
 use crate::disk::aof::Log;
@@ -21,12 +24,12 @@ use std::thread::Thread;
 use std::time::{Duration, Instant};
 
 const SYNC_PERIOD: Duration = Duration::from_secs(1);
-/// A sync that a policy holds back is not looked for without a pause.
+/// Minimum interval between checks for a due fsync, to avoid busy waiting.
 const LOOK_MIN: Duration = Duration::from_millis(20);
 const RETRY: Duration = Duration::from_millis(200);
-/// Another one's write is soon over; a change of files is not waited for.
+/// Long enough to wait for another thread's write, but not for a file rotation.
 const PATIENCE: Duration = Duration::from_micros(100);
-/// How long the end of the process waits for the disk.
+/// Maximum time that shutdown waits for the disk.
 const FINISH_MAX: Duration = Duration::from_secs(10);
 
 struct Unpark(Thread);
@@ -37,7 +40,7 @@ impl Wake for Unpark {
     }
 }
 
-/// Writing, as those see it who answer clients.
+/// Handle to the AOF writer, used by the threads that reply to clients.
 pub struct AofWriter {
     shared: Arc<Shared>,
     ended: Mutex<Receiver<()>>,
@@ -72,13 +75,13 @@ impl AofWriter {
         Ok(AofWriter { shared, ended: Mutex::new(ended) })
     }
 
-    /// Hands what is queued to the kernel, up to the first change of files. Where that is not possible
-    /// now, the thread does it, and the gate opens later.
+    /// Writes queued bytes up to the next file change. If that is not possible now, the writer thread does it
+    /// and the reply gate opens later.
     pub fn write_now(&self) {
         self.shared.write_now();
     }
 
-    /// The same if nobody who answers will do it.
+    /// Like `write_now`, for queued bytes that no reply will flush.
     pub fn write_if_waiting(&self) {
         let queue = &self.shared.queue;
         if queue.waiting_bytes() > 0 && queue.policy().fsync != Fsync::Always {
@@ -86,7 +89,7 @@ impl AofWriter {
         }
     }
 
-    /// Returns when all that was queued is on the disk, or the disk does not take it; whether it did end.
+    /// Waits until the queue is on disk or writing has failed. Returns false on timeout.
     pub fn finish(&self) -> bool {
         self.shared.queue.finish();
         self.ended.lock().recv_timeout(FINISH_MAX).is_ok()
@@ -97,24 +100,24 @@ struct Shared {
     queue: Arc<Queue>,
     gate: Arc<Gate>,
     tell: Box<dyn Fn(Told) + Send + Sync>,
-    /// Held from taking out of the queue until that is written: this keeps the order.
+    /// Held from dequeuing until the write completes, which preserves the order.
     pen: Mutex<Pen>,
 }
 
 struct Pen {
     log: Log,
-    /// Taken, not carried out.
+    /// Dequeued but not yet processed.
     pending: VecDeque<Item>,
-    /// Positions: handed to the kernel, and confirmed by the disk.
+    /// Positions up to which the AOF is written and fsynced.
     written: u64,
     synced: u64,
     last_sync: Instant,
     in_trouble: bool,
-    /// What is written now is part of nothing (a sync failed, the log is closed): it is dropped.
+    /// Writes are discarded, because an fsync failed or the AOF is closed.
     is_void: bool,
-    /// What is written is part of the log, or will be when its base is taken.
+    /// Whether written positions may be reported. False from a fresh rotation until its base is installed.
     counts: bool,
-    /// The thread sleeps until it is called, with nothing to sync.
+    /// The writer thread has nothing to fsync and is parked until woken.
     dozes: bool,
 }
 
@@ -155,7 +158,8 @@ impl Shared {
     }
 
     fn write_now(&self) {
-        // Held: somebody writes, maybe without the newest bytes, or files are changed, which takes long.
+        // If the lock is held, another thread is writing (perhaps without the newest bytes) or a slow file
+        // change is in progress. Leave the work to the writer thread.
         let Some(mut pen) = self.pen.try_lock_for(PATIENCE) else { return self.queue.call() };
         if pen.in_trouble || !pen.pending.is_empty() {
             return self.queue.call();
@@ -172,7 +176,7 @@ impl Shared {
         }
     }
 
-    /// For LATENCY.
+    /// Reports a slow operation to the LATENCY monitor.
     fn note_slow(&self, event: &'static str, began: Instant) {
         let slow_ms = self.queue.policy().slow_ms;
         let took = began.elapsed();
@@ -181,7 +185,7 @@ impl Shared {
         }
     }
 
-    /// With the pen put down: who answers meanwhile writes on.
+    /// Fsyncs without holding the lock, so that other threads can keep writing.
     fn sync_if_due(&self, closing: bool) {
         let policy = self.queue.policy();
         let (file, written) = {
@@ -192,7 +196,8 @@ impl Shared {
             let second = pen.last_sync.elapsed() >= SYNC_PERIOD;
             match policy.fsync {
                 _ if closing => {}
-                // Nothing counts as on the disk meanwhile; the queue calls when the pause is over.
+                // No position is reported as durable during the pause. The queue wakes this thread when it
+                // ends.
                 _ if policy.paused => return,
                 Fsync::Always => {}
                 Fsync::EverySecond if second => {}
@@ -211,7 +216,7 @@ impl Shared {
 }
 
 impl Pen {
-    /// What stands before the last fresh rotation need not be completed.
+    /// Drops the items before the last fresh rotation, which supersedes them.
     fn drop_superseded(&mut self, shared: &Shared) {
         let fresh = |item: &Item| matches!(item, Item::Rotate { fresh: true, .. });
         let Some(last) = self.pending.iter().rposition(fresh) else { return };
@@ -243,7 +248,7 @@ impl Pen {
         }
     }
 
-    /// Whether it worked; otherwise they are the first to be written again.
+    /// Returns false on failure and requeues the bytes at the front for a retry.
     fn write(&mut self, shared: &Shared, bytes: Vec<u8>, end: u64) -> bool {
         let began = Instant::now();
         let result = if self.is_void { Ok(()) } else { self.log.append(&bytes) };
@@ -263,8 +268,8 @@ impl Pen {
         true
     }
 
-    /// A base that is done gives back the space of all that it stands for; bytes in front of it belong
-    /// into the file that began with it.
+    /// Installs a finished base ahead of bytes that failed to write, to free the space of the files it
+    /// replaces. Those bytes belong to the incremental file that was opened with that base.
     fn take_base_early(&mut self, shared: &Shared) {
         let is_mark = |item: &Item| !matches!(item, Item::Bytes { .. });
         let mark = self.pending.iter().position(is_mark);
@@ -285,7 +290,7 @@ impl Pen {
             self.sync(shared);
         }
         if self.is_void && !fresh {
-            (shared.tell)(Told::RotateFailed("the log is given up".into()));
+            (shared.tell)(Told::RotateFailed("the AOF is no longer being written".into()));
             return;
         }
         match self.log.rotate(fresh) {
@@ -310,7 +315,7 @@ impl Pen {
         let taken = result.is_ok();
         (shared.tell)(Told::Rewritten(result.map(|()| self.log.bytes())));
         if taken {
-            // What was unsure before it is in the base.
+            // The base contains all earlier writes whose durability was uncertain.
             self.counts = true;
             self.sync(shared);
         }
@@ -322,7 +327,7 @@ impl Pen {
             .then(|| SYNC_PERIOD.saturating_sub(self.last_sync.elapsed()).max(LOOK_MIN))
     }
 
-    /// Where the pen must not be put down: files are about to change.
+    /// Fsyncs while holding the lock, before a file change.
     fn sync(&mut self, shared: &Shared) {
         if self.is_void {
             return;
@@ -337,7 +342,7 @@ impl Pen {
             Ok(()) => self.reached(shared, position),
             Err(error) => {
                 self.is_void = true;
-                (shared.tell)(Told::Poisoned(format!("a sync failed ({error})")));
+                (shared.tell)(Told::Poisoned(format!("fsync failed ({error})")));
             }
         }
     }

@@ -1,8 +1,8 @@
-//! Which files in its directory a data server has for itself: the append-only file while it is on, the
-//! snapshot while there are points to save at.
+//! Lock files for the files that a data server writes: the AOF while it is enabled, and the RDB snapshot
+//! while save points are configured.
 //!
-//! Servers may share a directory, as with Redis, as long as no two of them write the same file: each would
-//! take what the other wrote for rubbish, or for its own. What was taken is kept until the process ends.
+//! As with Redis, servers may share a directory if they write different files. With a shared file, each would
+//! treat the other's data as corrupt or as its own. Locks are held until the process exits.
 
 use crate::config::server::ServerConfig;
 use crate::disk::claim::Claim;
@@ -11,7 +11,7 @@ use slog::{Logger, warn};
 use std::path::PathBuf;
 
 pub(super) struct Claims {
-    /// `None`: it could not be locked, which was said.
+    /// `None` means that locking failed and a warning was logged.
     held: Mutex<Vec<(PathBuf, Option<Claim>)>>,
     logger: Logger,
 }
@@ -21,7 +21,8 @@ impl Claims {
         Claims { held: Mutex::default(), logger: logger.clone() }
     }
 
-    /// All that this configuration writes by itself, or the directive at fault and why.
+    /// Locks every file that this configuration writes automatically. An error holds the directive and the
+    /// reason.
     pub(super) fn take(&self, config: &ServerConfig) -> Result<(), (&'static str, String)> {
         if config.aof.enabled {
             self.take_log(config).map_err(|why| ("appendonly", why))?;
@@ -30,7 +31,9 @@ impl Claims {
             let file = config.dir.join(&config.dbfilename);
             self.take_one(config.dir.join(format!("{}.lock", config.dbfilename)), || {
                 format!(
-                    "{} is saved to by another running server, and each would write over the other's data; stop that one, or start this one with another --dir or --dbfilename, or with --save \"\"",
+                    "{} is in use by another running server, and the two would overwrite each other's \
+                     data; stop that server, or start this one with another --dir or --dbfilename, or with \
+                     --save \"\"",
                     file.display()
                 )
             })
@@ -39,13 +42,14 @@ impl Claims {
         Ok(())
     }
 
-    /// The append-only file, which BGREWRITEAOF writes also where it is off.
+    /// Locks the AOF. BGREWRITEAOF needs this even with `appendonly no`.
     pub(super) fn take_log(&self, config: &ServerConfig) -> Result<(), String> {
         let (directory, name) = (&config.aof.directory, &config.aof.filename);
-        // Beside the directory of the log: in there are only files that Redis knows.
+        // The lock file is outside the AOF directory, which must contain only files that Redis recognises.
         self.take_one(config.dir.join(format!("{directory}.{name}.lock")), || {
             format!(
-                "the append-only file in {} belongs to another running server, and two would destroy it; stop that one, or start this one with another --dir or --appendfilename",
+                "the append-only file in {} belongs to another running server, and sharing would corrupt \
+                 it; stop that server, or start this one with another --dir or --appendfilename",
                 config.dir.join(directory).display()
             )
         })
@@ -59,7 +63,7 @@ impl Claims {
         let claim = match Claim::take(&path) {
             Ok(None) => return Err(refusal()),
             Ok(claim) => claim,
-            // A directory that cannot be written, or a file system without locks: no reason to stay away.
+            // A read-only directory or a file system without locks must not prevent start-up.
             Err(error) => {
                 warn!(
                     self.logger,

@@ -11,17 +11,17 @@ pub fn mono() -> Instant {
     Instant::from_micros(time.tv_sec as u64 * 1_000_000 + time.tv_nsec as u64 / 1000)
 }
 
-/// Microseconds since the Unix epoch: for people, who compare them with other logs.
+/// Microseconds since the Unix epoch, for timestamps that operators compare with other logs.
 pub fn wall_micros() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros() as u64
 }
 
-/// The moment on both clocks. The wall clock is asked by way of the C library, as most programs do: so a test can
-/// set it for one process (`tests/chaos/clock.c`), which the kernel cannot. It is not asked again before its
-/// millisecond can be over, so a step of it is noticed that much later at most.
+/// Reads both clocks. The wall clock is read through libc so that the chaos tests can override it for one
+/// process, which the kernel cannot do. It is cached until its millisecond ends, so a clock step is noticed
+/// at most 1 ms late.
 pub fn now() -> Now {
     thread_local! {
-        /// The wall clock's last word, and until when that is true.
+        /// The last wall clock reading and the monotonic time at which it expires.
         static SAID: Cell<(Wall, Instant)> = const { Cell::new((Wall(0), Instant::ZERO)) };
     }
     let (mono, (wall, until)) = (mono(), SAID.get());
@@ -30,7 +30,7 @@ pub fn now() -> Now {
     }
     let wall_us = wall_micros();
     let wall = Wall(wall_us / 1000);
-    // Less the microsecond that is under way, of which both clocks say nothing.
+    // 999, not 1000: both clocks truncate the current microsecond.
     SAID.set((wall, Instant::from_micros(mono.as_micros() + 999 - wall_us % 1000)));
     Now { mono, wall }
 }

@@ -1,5 +1,5 @@
-//! The data server's engine behind its lock, as threads of connections see it, and what other threads
-//! tell it. Whatever waits for the loop wakes it.
+//! The data server's engine behind its lock, shared by the I/O threads, with an inbox for other threads. Any
+//! call that leaves work for the server loop wakes the loop.
 
 use super::aof_writer::AofWriter;
 use super::clock;
@@ -19,7 +19,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::Waker;
 use tokio::sync::Notify;
 
-/// A condition that lasts is told this often.
+/// Minimum interval between log lines for a persistent condition.
 const ACCEPT_TOLD_PERIOD: Duration = Duration::from_secs(5);
 const SUSPECT_TOLD_PERIOD: Duration = Duration::from_millis(200);
 
@@ -27,22 +27,22 @@ const SUSPECT_TOLD_PERIOD: Duration = Duration::from_millis(200);
 pub(super) struct Engine {
     pub(super) server: Mutex<Server>,
     pub(super) gate: Arc<Gate>,
-    /// Set before anybody is served.
+    /// Set before any request is served.
     pub(super) log: OnceLock<AofWriter>,
-    /// What one request may hold: a word of it, and the whole.
+    /// Maximum size of one argument and of a whole request.
     bulk_bytes_max: AtomicUsize,
     request_bytes_max: AtomicUsize,
     /// Seconds; 0: never.
     keepalive_s: AtomicU64,
-    /// As the loop last saw it; spares connections the lock when no snapshot is being made.
+    /// Whether a snapshot is in progress, cached by the loop so that connections can check without the lock.
     pub(super) is_walking: AtomicBool,
-    /// When it was last told that connections cannot be accepted.
+    /// Time of the last log line about an accept error.
     told_accept: Mutex<Instant>,
-    /// And that a stranger knocked.
+    /// Time of the last log line about a suspicious connection.
     told_suspect: Mutex<Instant>,
-    /// Wakes the loop: actions wait, or an earlier deadline.
+    /// Wakes the loop when actions are pending or a deadline has moved earlier.
     pub(super) stirred: Notify,
-    /// Inputs from other threads, for the loop to hand in.
+    /// Inputs from other threads, which the loop passes to the server.
     pub(super) inbox: Mutex<Vec<Input>>,
     pub(super) logger: Logger,
 }
@@ -70,7 +70,7 @@ impl Engine {
         self.stirred.notify_one();
     }
 
-    /// Does something with the engine held, and wakes the loop if that left work for it.
+    /// Runs `work` under the engine lock, and wakes the loop if that left work for it.
     #[inline]
     fn act<T>(&self, work: impl FnOnce(&mut Server, Now) -> T) -> T {
         let mut server = self.server.lock();
@@ -84,7 +84,7 @@ impl Engine {
         result
     }
 
-    /// What connections go by, as configured.
+    /// Applies the configured connection limits.
     pub(super) fn set_limits(&self, config: &ServerConfig) {
         let bytes = |bytes| usize::try_from(bytes).unwrap_or(usize::MAX);
         self.bulk_bytes_max.store(bytes(config.proto_max_bulk_bytes), Relaxed);
@@ -92,7 +92,7 @@ impl Engine {
         self.keepalive_s.store(config.tcp_keepalive_s, Relaxed);
     }
 
-    /// What nobody's answer waits for is written too.
+    /// Writes queued AOF bytes that no reply will flush.
     pub(super) fn write_waiting(&self) {
         if let Some(log) = self.log.get() {
             log.write_if_waiting();
@@ -178,7 +178,7 @@ impl Service for Engine {
     fn suspect(&self, peer: SocketAddr, what: &str) {
         let now = clock::mono();
         let mut told = self.told_suspect.lock();
-        // A stranger that knocks without end must not fill the disk.
+        // Rate-limited so that repeated connections cannot fill the disk.
         if now.since(*told) >= SUSPECT_TOLD_PERIOD {
             *told = now;
             warn!(self.logger, "closed a connection: {what}"; "peer" => %peer);

@@ -1,8 +1,8 @@
-//! Runs scripts and hooks: child processes and requests around `sentinel::errands`.
+//! Runs scripts and hooks as child processes or HTTP requests, driven by the hook job queue.
 //!
-//! A child gets a process group of its own; at its limit the whole group is killed, and it is reaped in any
-//! case. Requests follow the rules of webhooks (`alerts::reach`): no redirect, no proxy, no second look-up.
-//! Nothing here waits for anything else: the sentinel's loop goes on while programs run.
+//! Each child gets its own process group, which is killed on timeout. The child is always reaped. Requests
+//! follow the webhook address rules (`alerts::reach`): no redirects, no proxy, no second DNS lookup. No call
+//! blocks the sentinel loop.
 
 use crate::alerts::target::Endpoint;
 use crate::config::hooks::HookConfig;
@@ -22,7 +22,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
 use tokio::sync::mpsc;
 
-/// What comes back to the sentinel's loop.
+/// A job event sent back to the sentinel loop.
 #[derive(Debug)]
 pub enum News {
     Started { job: JobId, pid: u32 },
@@ -30,16 +30,16 @@ pub enum News {
     Answered { group: String, epoch: Epoch, verdict: Verdict },
 }
 
-/// What the loop is to tell the core.
+/// A result that the loop must pass to the sentinel core.
 #[derive(Debug)]
 pub enum Report {
     Progress(Done),
     Told { kind: EventKind, payload: String },
 }
 
-/// Of what a hook says on its standard output, or answers, this much is read.
+/// Maximum bytes kept from a hook's standard output or HTTP response.
 const ANSWER_BYTES_MAX: u64 = 4096;
-/// What a program said right before its end has arrived within this.
+/// Time to wait for remaining output after a program exits.
 const LAST_WORDS: Duration = Duration::from_millis(200);
 
 pub struct ErrandRunner {
@@ -50,7 +50,7 @@ pub struct ErrandRunner {
 
 impl ErrandRunner {
     pub fn new(logger: Logger) -> (Self, mpsc::UnboundedReceiver<News>) {
-        // A second installation is refused, and is as good.
+        // Fails only if a provider is already installed, which is fine.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let (news, queue) = mpsc::unbounded_channel();
         (ErrandRunner { errands: Errands::default(), news, logger }, queue)
@@ -92,18 +92,18 @@ impl ErrandRunner {
                     Some(path) => ended(run_program(path, &[], &body, limit, started).await, &logger),
                     None => match post(&hook, body).await {
                         Ok((200..=299, _)) => Ending::Exit(0),
-                        // Told plainly that it is not wanted: not again.
+                        // A 4xx response is an explicit rejection, so do not retry.
                         Ok((400..=499, _)) => Ending::Exit(2),
                         Ok(_) | Err(_) => Ending::Exit(1),
                     },
                 },
             };
-            // The loop that reads this ends only together with us.
+            // The receiving loop lives as long as this runner.
             let _ = news.send(News::Ended { job, ending });
         });
     }
 
-    /// Asks a pre-failover hook; its answer comes as [`News::Answered`], within its deadline.
+    /// Runs a pre-failover hook. The result arrives as [`HookEvent::Answered`] within the hook's deadline.
     pub fn ask(&self, group: String, epoch: Epoch, hook: HookConfig, body: Vec<u8>) {
         let (news, logger) = (self.news.clone(), self.logger.clone());
         tokio::spawn(async move {
@@ -135,8 +135,7 @@ impl ErrandRunner {
         });
     }
 
-    /// What PENDING-SCRIPTS shows.
-    /// `done`: what the fleet knows to have been run.
+    /// The jobs listed by SENTINEL PENDING-SCRIPTS. `done` is the replicated record of completed jobs.
     pub fn facts(&self, now: Instant, done: &Done) -> Vec<ScriptFacts> {
         let scripts = self.errands.jobs().map(|job| {
             let (pid, time) = match job.state {
@@ -146,7 +145,7 @@ impl ErrandRunner {
             let argv = words(&job.errand);
             ScriptFacts { argv, pid, time_ms: time.as_millis() as u64, retries: job.retries }
         });
-        // How far it is with each, only the leader knows.
+        // Only the leader knows the progress of these jobs.
         let others = self.errands.of_others(done).map(|(_, errand)| ScriptFacts {
             argv: words(errand),
             pid: None,
@@ -169,13 +168,13 @@ fn ended(run: Result<Run, String>, logger: &Logger) -> Ending {
         Ok(run) => run.ending,
         Err(why) => {
             warn!(logger, "{}", why);
-            // As Redis: what cannot be executed is not tried again.
+            // As in Redis, a program that cannot be executed is not retried.
             Ending::Exit(2)
         }
     }
 }
 
-/// The first line is the reason; without one, what it did.
+/// Uses the first non-empty line of output as the reason, or `otherwise` if there is none.
 fn denied(said: &str, otherwise: &str) -> Verdict {
     let line = said.lines().map(str::trim).find(|line| !line.is_empty());
     Verdict::Deny(line.unwrap_or(otherwise).to_owned())
@@ -186,7 +185,7 @@ struct Run {
     said: String,
 }
 
-/// Kills a whole process group unless told that it ended.
+/// Kills the process group on drop, unless the PID has been cleared.
 struct Group(Option<rustix::process::Pid>);
 
 impl Group {
@@ -235,7 +234,7 @@ async fn run_program(
         let read = async {
             if let Some(mut stdout) = stdout {
                 let _ = (&mut stdout).take(ANSWER_BYTES_MAX).read_to_end(&mut said).await;
-                // Read to its end all the same: whoever writes into a closed pipe is killed.
+                // Drain the rest: writing to a closed pipe would kill the child with SIGPIPE.
                 let _ = tokio::io::copy(&mut stdout, &mut tokio::io::sink()).await;
             }
         };
@@ -251,7 +250,7 @@ async fn run_program(
             }
         };
         if talks {
-            // Its end counts, and not that of whoever inherited its output.
+            // The child's exit ends the job, even if a descendant still holds its stdout.
             let _ = tokio::time::timeout(LAST_WORDS, talk).await;
         }
         status
@@ -259,19 +258,19 @@ async fn run_program(
     let status = match tokio::time::timeout(limit, work).await {
         Err(_) => {
             group.kill();
-            // Reaped: a killed child ends at once.
+            // Reap the child. It exits promptly after SIGKILL.
             let _ = child.wait().await;
             return Ok(Run { ending: Ending::TimedOut, said: String::new() });
         }
         Ok(status) => status.map_err(failed)?,
     };
-    // What it left behind in its group is its own business: a script may start a daemon.
+    // Leave the rest of the process group running: a script may start a daemon.
     group.0 = None;
     let ending = status.code().map_or_else(|| Ending::Signal(status.signal().unwrap_or(0)), Ending::Exit);
     Ok(Run { ending, said: String::from_utf8_lossy(&said).into_owned() })
 }
 
-/// POSTs JSON; the status and the beginning of the answer. Errors never hold the URL.
+/// POSTs JSON and returns the status and the start of the response body. Errors never contain the URL.
 async fn post(hook: &HookConfig, body: Vec<u8>) -> Result<(u16, String), String> {
     let endpoint = Endpoint::parse(hook.url.as_deref().unwrap_or_default()).map_err(str::to_owned)?;
     let (limit, describe) = (hook.deadline(), |error| guarded_http::describe(&error, hook.deadline()));

@@ -18,7 +18,7 @@ fn hook(program: Option<std::path::PathBuf>, url: Option<String>, deadline_milli
 
 async fn run(path: &Path, words: &[&str], limit_ms: u64) -> Run {
     let words: Vec<String> = words.iter().map(|&word| word.to_owned()).collect();
-    // A file that another thread of this process has open for writing while it forks is busy: once more.
+    // Retry on ETXTBSY, which occurs if another thread forks while the script is open for writing.
     for _ in 0..50 {
         match run_program(path, &words, &[], Duration::from_millis(limit_ms), |_| {}).await {
             Ok(run) => return run,
@@ -60,7 +60,7 @@ async fn one_that_runs_too_long_is_killed_with_its_children_and_reaped() {
     assert_eq!(ran.ending, Ending::TimedOut);
     let child = std::fs::read_to_string(&note).unwrap();
     let stat = format!("/proc/{}/stat", child.trim());
-    // Gone, or dead and waiting for its new parent to notice.
+    // Gone, or a zombie that its new parent has not reaped yet.
     let gone = || {
         let text = std::fs::read_to_string(&stat).unwrap_or_default();
         text.rsplit_once(") ").is_none_or(|(_, rest)| rest.starts_with('Z'))

@@ -1,20 +1,21 @@
-//! The thread that frees what the engine took out of sight, and gives free memory back to the machine, so that no
-//! client waits for either.
+//! The lazy-free thread. It drops values that the engine has unlinked and returns free memory to the OS, so
+//! that clients wait for neither.
 
 use super::memory_meter;
 use crate::store::garbage::Garbage;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
-/// Less than this is not worth a look at all that the threads hold.
+/// Minimum freed bytes that justify purging the heaps of all threads.
 const PURGE_BYTES_MIN: u64 = 4 << 20;
-/// mimalloc has no thread of its own: pages that have been free for a second (its `purge_delay`) are given back by
-/// whoever calls it next, 7 MB a millisecond, and by nobody in an idle server. This thread comes first.
+/// mimalloc has no background thread. Pages that have been free for 1 s (`purge_delay`) are released by the
+/// next caller, at 7 MB/ms, and never in an idle server. A shorter period makes this thread do that work
+/// first.
 const PURGE_PERIOD: Duration = Duration::from_millis(800);
 
-/// Starts the thread; it ends with the sender. `freed` is called when nothing more waits, `everywhere`
-/// with what those threads are to do that made most of the garbage: memory goes back to the machine
-/// through the thread that took it, and a thread that is idle would never look.
+/// Starts the thread, which exits when the sender is dropped. `freed` is called when the queue is empty.
+/// `everywhere` must run its argument on the threads that allocated most of the garbage: only the allocating
+/// thread can return memory to the OS, and an idle thread would never do so.
 pub fn start(
     freed: impl Fn() + Send + 'static,
     everywhere: impl Fn(fn()) + Send + 'static,
@@ -30,7 +31,8 @@ pub fn start(
             memory_meter::flush();
             let left = memory_meter::allocated_bytes();
             freed_bytes += before.saturating_sub(left);
-            // A look costs as much as there is left, so it must be earned.
+            // A purge costs time proportional to the live heap, so require a proportional amount of freed
+            // memory.
             if freed_bytes >= PURGE_BYTES_MIN.max(left / 8) {
                 freed_bytes = 0;
                 everywhere(memory_meter::purge);

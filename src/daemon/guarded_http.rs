@@ -1,9 +1,9 @@
-//! Requests to receivers that a file names: webhooks and hooks.
+//! HTTP client setup for configured webhooks and hooks.
 //!
-//! Promises: a connection goes only to addresses that were checked (`alerts::reach`); there is no second
-//! look-up that could answer otherwise, no redirect, no proxy of the environment. A configured proxy resolves
-//! the receiver's name itself, so there the check can only precede the request. What is said of an error
-//! does not hold the URL, which may be a password.
+//! Connections go only to addresses that passed the `alerts::reach` check: there is no second DNS lookup, no
+//! redirect and no proxy from the environment. A configured proxy resolves the receiver's name itself, so in
+//! that case the check can only run before the request. Error messages never contain the URL, which may be a
+//! secret.
 
 use crate::alerts::Endpoint;
 use crate::alerts::reach::Host;
@@ -13,12 +13,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Whoever is there answers a connection sooner.
+/// A reachable receiver accepts a connection well within this time.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Behind a proxy, DNS queries for outside names may get no answer at all.
 const PROXY_LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The way to one receiver.
+/// A DNS resolver that enforces the address rules for one receiver.
 #[derive(Clone)]
 pub(super) struct Door {
     pub host: Host,
@@ -26,7 +26,8 @@ pub(super) struct Door {
 }
 
 impl Door {
-    /// `authority`: who may certify the receiver; empty: the system's. `limit` is for a whole request.
+    /// Builds the HTTP client. `authority` lists the trusted CAs; if it is empty, the system CAs are used.
+    /// `limit` is the timeout of a whole request.
     pub(super) fn client(
         self,
         receiver: &Endpoint,
@@ -83,7 +84,7 @@ impl Resolve for Door {
     }
 }
 
-/// What went wrong, without the URL.
+/// Describes the error without the URL.
 pub(super) fn describe(error: &reqwest::Error, limit: Duration) -> String {
     if error.is_timeout() {
         let limit = if error.is_connect() { limit.min(CONNECT_TIMEOUT) } else { limit };
@@ -96,7 +97,7 @@ pub(super) fn describe(error: &reqwest::Error, limit: Duration) -> String {
     format!("{what}: {}", innermost(error))
 }
 
-/// What is wrong with the certificate, when that is what it is.
+/// Describes the certificate error, if `error` is one.
 fn certificate_fault(error: &reqwest::Error) -> Option<String> {
     use rustls::CertificateError as Fault;
     let mut inner: Option<&dyn Error> = Some(error);
@@ -105,7 +106,7 @@ fn certificate_fault(error: &reqwest::Error) -> Option<String> {
         if let Some(rustls::Error::InvalidCertificate(fault)) = layer.downcast_ref() {
             break fault;
         }
-        // An I/O error hides what it was made of from `source`.
+        // `io::Error::source` skips the wrapped error, so use `get_ref`.
         let carried = layer.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref);
         inner = carried.map(|carried| carried as &dyn Error).or_else(|| layer.source());
     };
@@ -115,24 +116,24 @@ fn certificate_fault(error: &reqwest::Error) -> Option<String> {
             "is not valid yet; is the clock right?".to_owned()
         }
         Fault::NotValidForName | Fault::NotValidForNameContext { .. } => {
-            "is for another name than the URL's".to_owned()
+            "does not match the URL's host name".to_owned()
         }
         Fault::UnknownIssuer => {
-            "comes from an authority that is not trusted here: add it to the system's, or name it in a webhook's `ca-file`".to_owned()
+            "is signed by an untrusted CA: add the CA to the system trust store or to the webhook's `ca-file`".to_owned()
         }
         Fault::Revoked => "was revoked".to_owned(),
         other => format!("is not accepted: {other}"),
     })
 }
 
-/// The outer layers of a client's error only say that there is an inner one, and may name the URL.
+/// Returns the root cause. The outer errors add no information and may contain the URL.
 pub(super) fn innermost(error: &reqwest::Error) -> String {
     let mut inner: &dyn Error = error;
     while let Some(source) = inner.source() {
         inner = source;
     }
     match inner.downcast_ref::<reqwest::Error>() {
-        Some(_) => "the HTTP client refused it".to_owned(),
+        Some(_) => "the HTTP client rejected the request".to_owned(),
         None => inner.to_string(),
     }
 }

@@ -1,5 +1,5 @@
-//! Reads the data set in a thread of its own, while connections are heard already; then gives the log
-//! its writer and lets requests in. A damaged data set is never started over.
+//! Loads the data set on a separate thread while connections are already accepted, then starts the AOF writer
+//! and admits requests. A corrupt data set is never replaced with an empty one.
 
 use super::aof_start;
 use super::aof_writer::AofWriter;
@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::oneshot::{self, Receiver};
 
-/// How much more time systemd is asked for while it lasts.
+/// Start-up timeout extension requested from systemd while loading.
 pub(super) const EXTENSION: Duration = Duration::from_secs(20);
 
 pub(super) struct Loader {
@@ -30,7 +30,7 @@ pub(super) struct Loader {
     pub progress: Arc<Progress>,
 }
 
-/// A load under way, as the loop sees it.
+/// Handle to a load in progress.
 pub(super) struct Loading(Option<Receiver<Result<(), ServerError>>>);
 
 impl Loading {
@@ -40,7 +40,7 @@ impl Loading {
             .name("load".into())
             // The receiver is gone when the process ends meanwhile.
             .spawn(move || drop(sender.send(loader.load())))
-            .map_err(|error| ServerError(format!("cannot start the thread that loads: {error}")))?;
+            .map_err(|error| ServerError(format!("cannot start the loader thread: {error}")))?;
         Ok(Loading(Some(receiver)))
     }
 
@@ -48,17 +48,17 @@ impl Loading {
         self.0.is_none()
     }
 
-    /// Waits for its end. Nothing is lost when the future is dropped.
+    /// Waits for the load to finish. Cancel safe.
     pub(super) async fn ended(&mut self) -> Result<(), ServerError> {
         let Some(receiver) = &mut self.0 else { return Ok(()) };
         let result = receiver.await;
         self.0 = None;
-        result.unwrap_or_else(|_| Err(ServerError("the thread that loads ended without a word".into())))
+        result.unwrap_or_else(|_| Err(ServerError("the loader thread exited without a result".into())))
     }
 }
 
 impl Loader {
-    /// The data set of the log, or without one of the last snapshot, if there is one.
+    /// Loads the AOF if it is enabled, otherwise the RDB snapshot if there is one.
     fn load(self) -> Result<(), ServerError> {
         let Loader { engine, config, snapshot, progress, .. } = &self;
         let (log, position) = if config.aof.enabled {
@@ -72,8 +72,8 @@ impl Loader {
         let tell = engine.clone();
         let writer =
             AofWriter::start(log, self.queue.clone(), engine.gate.clone(), move |input| tell.tell(input))
-                .map_err(|error| ServerError(format!("cannot start the log's thread: {error}")))?;
-        // It is the first and only one.
+                .map_err(|error| ServerError(format!("cannot start the AOF writer thread: {error}")))?;
+        // Cannot fail: the writer is set only here.
         let _ = engine.log.set(writer);
         let mut server = engine.server.lock();
         let now = clock::now();
@@ -114,7 +114,7 @@ impl Loader {
     }
 }
 
-/// Why an image was not loaded, with the remedy; `away`: what it would be moved away for.
+/// Describes an RDB load error with its remedy. `away` completes the advice "move it away ...".
 pub(super) fn not_loaded(path: &Path, error: &RdbError, away: &str) -> ServerError {
     let path = path.display();
     ServerError(match error {
@@ -129,7 +129,7 @@ pub(super) fn not_loaded(path: &Path, error: &RdbError, away: &str) -> ServerErr
     })
 }
 
-/// Tells how much of a file was read.
+/// A reader that reports loading progress.
 pub(super) struct Counted<'a> {
     pub file: File,
     pub progress: &'a Progress,

@@ -1,9 +1,8 @@
-//! Where log records go: one asynchronous drain per process, made once at the start.
+//! Sets up the single asynchronous log drain of the process.
 //!
-//! Promises: a slow terminal or a full pipe never stops a loop (records beyond the queue are counted
-//! and the count is logged); nothing is coloured unless a person looks; everything goes to stderr, so
-//! stdout stays free for what a command prints, or to the file that a data server was given. Has never
-//! heard of what is logged.
+//! A slow terminal or a full pipe never blocks a loop: records that overflow the queue are dropped and their
+//! count is logged. Colour is used only on a terminal. Logs go to stderr or to the data server's `logfile`,
+//! which keeps stdout free for command output.
 
 use super::log_lines::SingleLine;
 use crate::stdx::text::one_line;
@@ -14,7 +13,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Records that wait for the writer; about a second of a very talkative minute.
+/// Capacity of the writer's queue: about 1 s of very heavy logging.
 const QUEUE_RECORDS: usize = 4096;
 
 /// How a record is written.
@@ -22,15 +21,15 @@ const QUEUE_RECORDS: usize = 4096;
 pub enum LogFormat {
     /// `journal` when started by systemd with its journal on stderr, else `terminal`.
     Auto,
-    /// A line for people; coloured only on a terminal.
+    /// Human-readable lines; coloured only on a terminal.
     Terminal,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
     /// A line with the `<N>` priority prefix that journald reads.
     Journal,
 }
 
-/// What is worth writing. Redis' own words (`debug`, `verbose`, `notice`, `warning`) are taken too.
+/// The minimum level to log. Also accepts the Redis names `debug`, `verbose`, `notice` and `warning`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogLevel(pub Level);
 
@@ -47,7 +46,7 @@ impl FromStr for LogLevel {
             "trace" => Level::Trace,
             other => {
                 return Err(format!(
-                    "'{other}' is no log level; choose error, warning, info, debug or trace"
+                    "'{other}' is not a valid log level; choose error, warning, info, debug or trace"
                 ));
             }
         };
@@ -55,14 +54,14 @@ impl FromStr for LogLevel {
     }
 }
 
-/// The one level of the process, so that it can be changed while it runs.
+/// The process-wide log level, which can change at run time.
 static LEVEL: AtomicUsize = AtomicUsize::new(4);
 
 pub fn set_level(level: LogLevel) {
     LEVEL.store(level.0.as_usize(), Ordering::Relaxed);
 }
 
-/// As Redis calls the level that holds.
+/// The Redis name of the current log level.
 pub fn level_name() -> &'static str {
     match Level::from_usize(LEVEL.load(Ordering::Relaxed)) {
         None | Some(Level::Critical | Level::Error) => "nothing",
@@ -73,7 +72,7 @@ pub fn level_name() -> &'static str {
     }
 }
 
-/// The level of Redis' word: its `debug` is more than its `verbose`.
+/// Parses a Redis log level name. In Redis, `debug` logs more than `verbose`.
 pub fn level_named(word: &str) -> Option<LogLevel> {
     Some(LogLevel(match word.to_ascii_lowercase().as_str() {
         "debug" => Level::Trace,
@@ -85,13 +84,13 @@ pub fn level_named(word: &str) -> Option<LogLevel> {
     }))
 }
 
-/// Writes what still waits when it is dropped; keep it until the process ends.
-#[must_use = "records that still wait are lost without it"]
+/// Flushes queued records when dropped. Keep it until the process exits.
+#[must_use = "queued records are lost without it"]
 pub struct LogGuard {
     _writer: slog_async::AsyncGuard,
 }
 
-/// Starts the process' one writer.
+/// Starts the log writer, which writes to stderr.
 pub fn start(format: LogFormat, level: LogLevel) -> (Logger, LogGuard) {
     let format = match format {
         LogFormat::Auto if stderr_is_the_journal() => LogFormat::Journal,
@@ -110,8 +109,8 @@ pub fn start(format: LogFormat, level: LogLevel) -> (Logger, LogGuard) {
     }
 }
 
-/// The same into a file (`logfile`), never coloured. It is opened for each line, as Redis does it: whoever
-/// moves it away finds the next line in a new one.
+/// Starts the log writer for a `logfile`, without colour. As in Redis, the file is reopened for each line, so
+/// log rotation needs no signal.
 pub fn start_in_file(path: PathBuf, format: LogFormat, level: LogLevel) -> io::Result<(Logger, LogGuard)> {
     let file = LogFile(path);
     file.open()?;
@@ -162,8 +161,8 @@ where
     (Logger::root(drain.ignore_res(), o!()), LogGuard { _writer: writer })
 }
 
-/// systemd names the journal's socket by device and inode; an unrelated variable that leaked in from
-/// a parent names another file.
+/// `JOURNAL_STREAM` holds the device and inode of the journal socket. Compare them with stderr, because the
+/// variable may be inherited from an unrelated parent.
 fn stderr_is_the_journal() -> bool {
     let Ok(named) = std::env::var("JOURNAL_STREAM") else { return false };
     let Ok(stat) = rustix::fs::fstat(rustix::stdio::stderr()) else { return false };

@@ -1,4 +1,4 @@
-//! What the kernel tells of this process and its machine, and what is asked of it for the whole process.
+//! Reads process and host statistics from the kernel, and sets process-wide limits.
 
 use crate::config::server::ServerConfig;
 use crate::config::server::oom::OomConfig;
@@ -10,10 +10,10 @@ use std::sync::OnceLock;
 
 /// For files, links and listening sockets.
 const OTHER_DESCRIPTORS: u64 = 61;
-/// Its epoll, its alarm and its ring.
+/// Each I/O thread has an epoll instance, a wakeup descriptor and an `io_uring`.
 const IO_THREAD_DESCRIPTORS: usize = 3;
 
-/// User and system time of this process, and of its first thread alone.
+/// User and system CPU time of this process and of its main thread.
 pub(super) fn cpu_seconds() -> [[f64; 2]; 2] {
     let first = format!("/proc/self/task/{}/stat", std::process::id());
     ["/proc/self/stat", &first].map(cpu_seconds_in)
@@ -42,7 +42,7 @@ pub(super) fn machine_bytes() -> u64 {
     info.totalram.saturating_mul(u64::from(info.mem_unit))
 }
 
-/// Memory of this process that is in RAM, as the kernel tells it; 0 when it does not.
+/// Resident set size of this process, or 0 if it is unavailable.
 pub(super) fn resident_bytes() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
@@ -56,7 +56,7 @@ fn descriptors_wanted(config: &ServerConfig) -> u64 {
     (config.clients_max + handshakes + config.io_threads * IO_THREAD_DESCRIPTORS) as u64 + OTHER_DESCRIPTORS
 }
 
-/// How many there are now, after as many as are wanted were asked for.
+/// Tries to raise the descriptor limit to `wanted`. Returns the resulting limit.
 pub(super) fn raise_descriptors(wanted: u64) -> u64 {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let limit = getrlimit(Resource::Nofile);
@@ -69,24 +69,24 @@ pub(super) fn raise_descriptors(wanted: u64) -> u64 {
     if raised.is_ok() { reachable } else { have }
 }
 
-/// Where there are fewer than `maxclients` needs, that is lowered, as Redis does: clients would take those of its
-/// files, and no snapshot could be written.
+/// Raises the descriptor limit, and lowers `maxclients` if the limit is still too low, as Redis does.
+/// Otherwise clients could use up the descriptors needed to write a snapshot.
 pub(super) fn raise_descriptor_limit(config: &mut ServerConfig, logger: &Logger) {
     let wanted = descriptors_wanted(config);
     let have = raise_descriptors(wanted);
     if have < wanted {
         config.clients_max = spare_descriptors(config, have).max(1) as usize;
-        warn!(logger, "maxclients is lowered: there are fewer descriptors than it needs; raise the limit (ulimit -n)";
+        warn!(logger, "maxclients is lowered because the file descriptor limit is too low; raise the limit (ulimit -n)";
             "wanted" => wanted, "have" => have, "maxclients" => config.clients_max);
     }
 }
 
-/// What is left for clients.
+/// Descriptors available for clients.
 fn spare_descriptors(config: &ServerConfig, have: u64) -> u64 {
     have.saturating_sub(descriptors_wanted(config) - config.clients_max as u64)
 }
 
-/// The same while it runs: in Redis' words why not.
+/// Raises the descriptor limit for a run-time change. The error text matches Redis.
 pub(super) fn has_descriptors_for(config: &ServerConfig) -> Result<(), String> {
     let wanted = descriptors_wanted(config);
     let have = raise_descriptors(wanted);
@@ -99,10 +99,10 @@ pub(super) fn has_descriptors_for(config: &ServerConfig) -> Result<(), String> {
     ))
 }
 
-/// How gladly the kernel ends this process when memory runs out.
+/// Sets the OOM killer score adjustment of this process.
 pub(super) fn set_oom_score(config: &OomConfig, is_replica: bool) -> Result<(), String> {
     const PATH: &str = "/proc/self/oom_score_adj";
-    // As it was before anybody changed it.
+    // The value at process start.
     static INITIAL: OnceLock<i32> = OnceLock::new();
     let read = || std::fs::read_to_string(PATH).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0);
     let score = config.score(is_replica, *INITIAL.get_or_init(read));
@@ -110,20 +110,19 @@ pub(super) fn set_oom_score(config: &OomConfig, is_replica: bool) -> Result<(), 
         return Ok(());
     }
     std::fs::write(PATH, score.to_string()).map_err(|error| {
-        format!("{PATH} does not take {score} ({error}); less than before needs CAP_SYS_RESOURCE")
+        format!("cannot write {score} to {PATH} ({error}); lowering the score needs CAP_SYS_RESOURCE")
     })
 }
 
-/// Memory comes in small pages from now on, as with Redis' `disable-thp`: the kernel clears a huge page when it
-/// is first touched, and on a virtual machine that has never used that memory this takes ten milliseconds, in
-/// the middle of somebody's command.
+/// Disables transparent huge pages, like `disable-thp` in Redis. The kernel zeroes a huge page on first
+/// access, which can stall a command for 10 ms on a VM that has not used that memory before.
 pub(super) fn forgo_huge_pages(logger: &Logger) {
     if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
-        warn!(logger, "huge pages stay on, which makes some answers slow ({error})");
+        warn!(logger, "cannot disable transparent huge pages, which may increase latency ({error})");
     }
 }
 
-/// What INFO tells of where this process runs.
+/// Host and process details for INFO.
 pub fn place_of(config: &ServerConfig) -> Place {
     let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     let shown =
@@ -138,11 +137,11 @@ pub fn place_of(config: &ServerConfig) -> Place {
     }
 }
 
-/// The end that a drill asks for: the real one.
+/// Kills this process with SIGKILL for a drill.
 pub(super) fn crash(logger: &Logger) {
-    crit!(logger, "a failover drill ends this process by SIGKILL");
+    crit!(logger, "killing this process with SIGKILL for a failover drill");
     let own = rustix::process::getpid();
     if let Err(error) = rustix::process::kill_process(own, rustix::process::Signal::KILL) {
-        error!(logger, "cannot end this process: {error}");
+        error!(logger, "cannot kill this process: {error}");
     }
 }

@@ -1,11 +1,11 @@
-//! The question that every client asks a sentinel first: who is the master of a group.
+//! Queries a sentinel for the master of a group.
 
 use crate::model::Address;
 use crate::model::recovery::REMEDY;
 use crate::net::client::Client;
 use std::time::Duration;
 
-/// Whether it watches such a group, if it says.
+/// Whether the sentinel monitors `group`, or `None` if the query fails.
 pub(super) async fn knows(client: &mut Client, group: &str, deadline: Duration) -> Option<bool> {
     let reply = client.call(&["SENTINEL", "MASTER", group], deadline).await.ok()?;
     match reply.error() {
@@ -14,7 +14,7 @@ pub(super) async fn knows(client: &mut Client, group: &str, deadline: Duration) 
     }
 }
 
-/// An error is what this sentinel has to say instead, or what is wrong with it.
+/// Returns the master's address. The error is the sentinel's error reply or a description of the failure.
 pub(super) async fn master_of(
     client: &mut Client,
     group: &str,
@@ -25,13 +25,14 @@ pub(super) async fn master_of(
     if let Some(error) = reply.error() {
         return Err(error.to_owned());
     }
-    let unknown = || format!("it names no master for '{group}'");
+    let unknown = || format!("it reports no master for '{group}'");
     let Some([host, port]) = reply.as_array() else {
-        // Clients are told the same in both cases, but people are not.
+        // The reply is the same in both cases, but an operator needs to know which applies.
         return Err(match knows(client, group, deadline).await {
             Some(false) => format!("it knows no group named '{group}'"),
             _ => format!(
-                "it names no master for '{group}': it is out of touch with the majority of sentinels, or there is none yet; {REMEDY}"
+                "it reports no master for '{group}': it has lost contact with the majority of sentinels, \
+                 or there is none yet; {REMEDY}"
             ),
         });
     };

@@ -1,19 +1,18 @@
-//! The allocator that counts: how many bytes the process has allocated, in the sizes that the allocator
-//! hands out, is what `used_memory` and `maxmemory` mean. Each thread counts for itself and adds to the
-//! sum now and then, so that counting takes a few instructions and no cache line is fought over; the
-//! sum is wrong by less than [`FLUSH_BYTES`] a thread.
+//! A counting allocator. `used_memory` and `maxmemory` refer to its total, which uses the allocator's size
+//! classes. Each thread counts locally and flushes to the global total occasionally, which keeps counting
+//! cheap and avoids cache line contention. The total is off by less than [`FLUSH_BYTES`] per thread.
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
-/// A thread keeps at most so much to itself.
+/// Limit of a thread's unflushed count.
 const FLUSH_BYTES: i64 = 16 << 10;
 /// Above this the allocator rounds to pages.
 const PAGED_BYTES: usize = 64 << 10;
 
 static ALLOCATED: AtomicI64 = AtomicI64::new(0);
-/// The most that it was since somebody asked.
+/// Peak since the last call to `take_peak_bytes`.
 static PEAK: AtomicI64 = AtomicI64::new(0);
 
 thread_local! {
@@ -23,7 +22,7 @@ thread_local! {
 /// An allocator whose use is counted.
 pub struct Counting<A>(pub A);
 
-/// What the allocator takes for a request: steps of sixteen bytes, then four to every doubling.
+/// The allocator's size class for a request: 16-byte steps, then 4 classes per doubling.
 #[inline]
 const fn taken_bytes(bytes: usize) -> usize {
     if bytes <= 128 {
@@ -57,7 +56,8 @@ fn add(sum: i64) {
     }
 }
 
-/// Adds what this thread keeps to the sum: before it ends, or when it freed what others wait for.
+/// Adds this thread's count to the total. Call it before the thread exits, or after freeing memory that other
+/// threads wait for.
 pub fn flush() {
     KEPT.with(|kept| {
         add(kept.replace(0));
@@ -70,32 +70,30 @@ pub fn allocated_bytes() -> u64 {
     u64::try_from(ALLOCATED.load(Relaxed) + kept).unwrap_or(0)
 }
 
-/// The most that was allocated since this was last asked.
+/// Returns the peak allocation since the last call, and resets it.
 pub fn take_peak_bytes() -> u64 {
     u64::try_from(PEAK.swap(ALLOCATED.load(Relaxed), Relaxed)).unwrap_or(0)
 }
 
-// The crate is named so that its symbols are there for whoever links this library.
+// Referencing the crate links its symbols into users of this library.
 use mimalloc as _;
 
 unsafe extern "C" {
     fn mi_collect(force: bool);
 }
 
-/// Asks the allocator to give back what this thread does not use.
+/// Returns this thread's unused memory to the OS.
 pub fn purge() {
-    // SAFETY: the allocator's own function, safe at any time from any thread; it only gives back
-    // pages that hold nothing.
+    // SAFETY: `mi_collect` may be called at any time from any thread. It releases only empty pages.
     unsafe { mi_collect(true) };
 }
 
-// SAFETY: every call goes to the allocator inside with the arguments it came with, and its answer is
-// given back; counting touches no memory of theirs and allocates nothing (the thread's cell is const
-// and needs no destructor).
+// SAFETY: calls are forwarded to the inner allocator, and its results are returned. Counting neither touches
+// the blocks nor allocates (the thread-local is const and has no destructor).
 unsafe impl<A: GlobalAlloc> GlobalAlloc for Counting<A> {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        // SAFETY: the caller's promise is passed on.
+        // SAFETY: the caller upholds the `GlobalAlloc` contract.
         let block = unsafe { self.0.alloc(layout) };
         if !block.is_null() {
             note(taken_bytes(layout.size()) as i64);
@@ -105,14 +103,14 @@ unsafe impl<A: GlobalAlloc> GlobalAlloc for Counting<A> {
 
     #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        // SAFETY: the caller's promise is passed on.
+        // SAFETY: the caller upholds the `GlobalAlloc` contract.
         unsafe { self.0.dealloc(block, layout) };
         note(-(taken_bytes(layout.size()) as i64));
     }
 
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        // SAFETY: the caller's promise is passed on.
+        // SAFETY: the caller upholds the `GlobalAlloc` contract.
         let block = unsafe { self.0.alloc_zeroed(layout) };
         if !block.is_null() {
             note(taken_bytes(layout.size()) as i64);
@@ -120,15 +118,16 @@ unsafe impl<A: GlobalAlloc> GlobalAlloc for Counting<A> {
         block
     }
 
-    /// mimalloc leaves a block where it is until less than half of it is used. Whoever shrinks here does it
-    /// to save memory, so a block that fits a smaller size is moved.
+    /// mimalloc keeps a block in place until less than half of it is used. Callers shrink in order to save
+    /// memory, so move any block that fits a smaller size class.
     #[inline]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         if taken_bytes(size) < taken_bytes(layout.size()) {
-            // SAFETY: the caller promises that `size` with this alignment is a layout, and not empty.
+            // SAFETY: the caller guarantees that `size` is non-zero and forms a valid layout with this
+            // alignment.
             let smaller = unsafe { Layout::from_size_align_unchecked(size, layout.align()) };
-            // SAFETY: as above; the old block is read and freed as the caller promises it may be, and
-            // the new one is another, with room for `size` bytes, which is less than the old one has.
+            // SAFETY: `smaller` is valid, and the caller guarantees that `block` may be read and freed. The
+            // new block does not overlap it, and both hold at least `size` bytes.
             unsafe {
                 let moved = self.alloc(smaller);
                 if !moved.is_null() {
@@ -138,7 +137,7 @@ unsafe impl<A: GlobalAlloc> GlobalAlloc for Counting<A> {
                 return moved;
             }
         }
-        // SAFETY: the caller's promise is passed on.
+        // SAFETY: the caller upholds the `GlobalAlloc` contract.
         let moved = unsafe { self.0.realloc(block, layout, size) };
         if !moved.is_null() {
             note(taken_bytes(size) as i64 - taken_bytes(layout.size()) as i64);
@@ -183,6 +182,6 @@ mod tests {
         // SAFETY: as above.
         unsafe { counting.dealloc(block, layout) };
         assert!(allocated_bytes() < before + (1 << 19));
-        assert!(take_peak_bytes() >= before + (1 << 19), "nobody looked meanwhile, and it is known");
+        assert!(take_peak_bytes() >= before + (1 << 19), "the peak is recorded without polling");
     }
 }

@@ -1,5 +1,5 @@
-//! Carries keys to another server, for MIGRATE: one connection, all keys at once, one line of
-//! answer each. In a thread of its own, for it waits for the network.
+//! Sends keys to another server for MIGRATE: one connection, all keys pipelined, one reply line per key. Runs
+//! on its own thread because it blocks on the network.
 
 use crate::net::tls::Connector;
 use crate::server::migrate::{Carrier, Errand, Outcome};
@@ -9,13 +9,13 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A line of answer is not longer than this.
+/// Maximum length of a reply line.
 const LINE_BYTES_MAX: u64 = 4096;
 const CONNECTING: &str = "IOERR error or timeout connecting to the client";
 const WRITING: &str = "IOERR error or timeout writing to target instance";
 const READING: &str = "IOERR error or timeout reading to target instance";
 
-/// `connector`: what the other server is dialled by TLS with, asked each time.
+/// `connector` returns the TLS connector, if any. It is called for each migration.
 pub(super) fn carrier(connector: impl Fn() -> Option<Arc<Connector>> + Send + Sync + 'static) -> Carrier {
     Arc::new(move |errand| {
         let mut outcome = Outcome::default();
@@ -78,7 +78,7 @@ fn connect(errand: &Errand, timeout: Duration) -> std::io::Result<TcpStream> {
     Err(last)
 }
 
-/// What the other server said against it.
+/// Reads one reply line. Returns the error text for an error reply and `None` for a status reply.
 fn answer(reader: &mut impl BufRead) -> Result<Option<String>, String> {
     let mut line = Vec::new();
     let read = reader.take(LINE_BYTES_MAX).read_until(b'\n', &mut line);

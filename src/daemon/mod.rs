@@ -1,5 +1,5 @@
-//! Where a core meets its shells: the only reader of the clock and of entropy, and the owner of the
-//! process. Decides nothing.
+//! The process runtime: connects the state machines to I/O. It is the only module that reads the clock and
+//! entropy, and it contains no decision logic.
 
 mod acl_file;
 pub mod agent_loop;

@@ -2,11 +2,11 @@
 
 use std::path::PathBuf;
 
-/// Removed with this.
+/// Removes the file when dropped.
 pub struct PidFile(PathBuf);
 
 impl PidFile {
-    /// An error says what cannot be written and what helps; the server runs without it, as Redis does.
+    /// Writes the file. As in Redis, an error is not fatal; its message includes the remedy.
     pub fn write(path: PathBuf) -> Result<PidFile, String> {
         let text = format!("{}\n", std::process::id());
         std::fs::write(&path, text).map_err(|error| {
@@ -21,7 +21,7 @@ impl PidFile {
 
 impl Drop for PidFile {
     fn drop(&mut self) {
-        // Somebody else's by now: left alone.
+        // Leave the file alone if another process has overwritten it.
         let own = std::process::id().to_string();
         if std::fs::read_to_string(&self.0).is_ok_and(|text| text.trim() == own) {
             let _ = std::fs::remove_file(&self.0);

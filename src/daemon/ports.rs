@@ -1,7 +1,7 @@
-//! The TCP ports that a data server is reached at, and their change while it runs.
+//! The data server's TCP listeners, which can be changed at run time.
 //!
-//! Promises: connections that are up are left alone; when new ports cannot be listened to, the old ones
-//! are still there; a port that stays is not closed for a moment unless its new addresses need that.
+//! Established connections are not affected. If the new ports cannot be bound, the old ones stay in use. An
+//! unchanged port is closed briefly only if its new addresses require that.
 
 use super::engine::Engine;
 use crate::config::server::ServerConfig;
@@ -32,7 +32,7 @@ impl Kind {
         }
     }
 
-    /// As the directive is called.
+    /// The name of the configuration directive.
     fn name(self) -> &'static str {
         match self {
             Kind::Plain => "port",
@@ -40,7 +40,7 @@ impl Kind {
         }
     }
 
-    /// Nothing when its port is 0.
+    /// Returns no listeners if the port is 0.
     pub(super) fn bind(self, config: &ServerConfig, logger: &Logger) -> Result<Vec<TcpListener>, BindError> {
         match self.port(config) {
             0 => Ok(Vec::new()),
@@ -49,9 +49,9 @@ impl Kind {
     }
 }
 
-/// Listens at this port of every address that the machine has.
+/// Listens on `port` at every configured address that exists on this host.
 pub(super) fn bind(config: &ServerConfig, port: u16, logger: &Logger) -> Result<Vec<TcpListener>, BindError> {
-    let missing = |host: &str| warn!(logger, "bind: this machine has no {}; going on without it", host);
+    let missing = |host: &str| warn!(logger, "bind: address {} is not available on this host; skipping it", host);
     listener::bind(&config.bind, port, config.tcp_backlog, missing)
 }
 
@@ -59,16 +59,16 @@ pub(super) struct Ports {
     engine: Weak<Engine>,
     threads: Arc<IoThreads>,
     runtime: Handle,
-    /// Where TLS is agreed on, once a port speaks it.
+    /// The runtime for TLS handshakes, started with the first TLS port.
     tls_runtime: Mutex<Option<Handle>>,
     handshakes_max: usize,
     open: Mutex<Vec<Open>>,
 }
 
-/// Listened to, and not accepted from yet.
+/// Listeners that are bound but not yet accepting.
 type Bound = Vec<(Kind, Vec<TcpListener>)>;
 
-/// Where connections are accepted.
+/// A listener with a running accept task.
 struct Open {
     kind: Kind,
     /// The same socket as the task has.
@@ -78,7 +78,7 @@ struct Open {
 
 impl Drop for Open {
     fn drop(&mut self) {
-        // The task lets go of it only when it is its turn; the port is to be free at once.
+        // The aborted task closes its socket only when next polled, but the port must be free immediately.
         if let Some(socket) = &self.socket {
             let _ = SockRef::from(socket).shutdown(Shutdown::Both);
         }
@@ -135,7 +135,7 @@ impl Ports {
         }
     }
 
-    /// Listens where the new configuration says; the directive that it fails for, and why.
+    /// Switches to the listeners of `new`. An error holds the failing directive and the reason.
     pub(super) fn change(
         &self,
         old: &ServerConfig,
@@ -161,7 +161,7 @@ impl Ports {
                 self.serve(kind, listeners, tls.filter(|_| kind == Kind::Tls));
             }
         };
-        // Beside the old ones first; addresses that overlap with theirs need these closed.
+        // Try with the old listeners still open. Overlapping addresses require closing them first.
         if let Ok(fresh) = bind(new) {
             close();
             serve(fresh);
@@ -178,7 +178,7 @@ impl Ports {
         match bind(old) {
             Ok(again) => serve(again),
             Err((_, error)) => {
-                error!(engine.logger, "the ports before cannot be listened to again: {error}");
+                error!(engine.logger, "cannot listen on the previous ports again: {error}");
             }
         }
         Err((if old.bind == new.bind { kind.name() } else { "bind" }, why.to_string()))

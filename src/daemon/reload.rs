@@ -1,4 +1,4 @@
-//! When files are to be read again: SIGHUP, or one of them changed. Reads none itself.
+//! Signals that files should be reloaded, on SIGHUP or when one changes. Does not read the files.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
-/// How often files are looked at. A change counts when two looks in a row see the same, so that a
-/// file is not read while it is being written.
+/// A change is reported after 2 consecutive polls agree, so that a file is not read while it is being
+/// written.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,12 +16,12 @@ pub enum Why {
     Changed,
 }
 
-/// Length, moment and place of each file; `None` for one that is not there. The moment is that of any change: a file
-/// that could not be read may get another owner and no other content.
+/// Size, ctime and inode of each file; `None` for a missing file. Uses ctime because an unreadable file may
+/// be fixed by changing only its owner.
 type Look = Vec<(PathBuf, Option<(u64, i64, i64, u64)>)>;
 
-/// Told each time, from now on; `paths` is asked at each look. Needs a runtime; ends when the receiver
-/// is dropped.
+/// Sends a message whenever a reload is due. `paths` is called for each poll. Needs a tokio runtime, and
+/// stops when the receiver is dropped.
 pub fn watch(
     paths: impl Fn() -> Vec<PathBuf> + Send + Sync + 'static,
 ) -> std::io::Result<mpsc::Receiver<Why>> {
@@ -63,7 +63,7 @@ pub fn watch(
     Ok(receiver)
 }
 
-/// On a thread of its own: a directory that hangs must not hold the loop.
+/// Runs on a blocking thread so that a hung file system cannot stall the loop.
 async fn look(paths: Vec<PathBuf>) -> Look {
     let look = move || {
         let one = |path: PathBuf| {
@@ -90,12 +90,12 @@ mod tests {
             move || paths.clone()
         })
         .unwrap();
-        // Time for the first look; what is written before it would be no change.
+        // Wait for the first poll. An earlier write would not count as a change.
         tokio::time::sleep(Duration::from_millis(300)).await;
         std::fs::write(&path, "two and more").unwrap();
         let why = tokio::time::timeout(Duration::from_secs(20), told.recv()).await.unwrap();
         assert_eq!(why, Some(Why::Changed));
-        // Found by a reviewer: a key that could not be read was not looked at again when its owner was put right.
+        // A permission change must trigger a reload too, because it can make an unreadable key readable.
         std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
         let why = tokio::time::timeout(Duration::from_secs(20), told.recv()).await.unwrap();
         assert_eq!(why, Some(Why::Changed));

@@ -1,4 +1,4 @@
-//! The engine as the link to a master sees it: every call takes the lock once.
+//! The engine interface used by the replication link to a master. Each call takes the engine lock once.
 
 use super::clock;
 use super::engine::Engine;
@@ -65,7 +65,7 @@ impl Follower for Engine {
 
     fn stream(&self, generation: u64, bytes: &[u8]) -> Result<Applied, LinkFault> {
         let applied = self.with(|server, now| server.link_stream(now, generation, bytes));
-        // Before it is acknowledged.
+        // Write to the AOF before the offset is acknowledged.
         self.write_waiting();
         applied
     }

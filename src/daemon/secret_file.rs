@@ -1,6 +1,6 @@
-//! One secret from one file. A file that others may read is taken, and warned about.
+//! Reads one secret from a file. A file that other users can read is accepted with a warning.
 //!
-//! Promise: what is wrong is told with the key and the path, and without a word of what the file holds.
+//! Errors name the setting and the path, and never include the file's content.
 
 use crate::config::Secret;
 use slog::{Logger, warn};

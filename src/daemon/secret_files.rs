@@ -1,8 +1,8 @@
-//! Passwords of the bundled server that stand in files (`requirepass-file`, `masterauth-file`): read at
-//! the start, and again on SIGHUP or when one of them changed.
+//! The data server's password files (`requirepass-file`, `masterauth-file`). They are read at start-up, on
+//! SIGHUP and when they change.
 //!
-//! Promises: a file that is no good ends the start, and later leaves the old password in force; what is
-//! wrong is told without a word of what the file holds.
+//! An invalid file is fatal at start-up; on reload the old password stays in use. Errors never include the
+//! file's content.
 
 use super::secret_file::read;
 use crate::config::Secret;
@@ -11,14 +11,14 @@ use crate::server::NewSecrets;
 use slog::Logger;
 use std::path::PathBuf;
 
-/// The files, and what was read of them last.
+/// The password files and their last content.
 pub struct SecretFiles {
     requirepass: Option<(PathBuf, Secret)>,
     masterauth: Option<(PathBuf, Secret)>,
 }
 
 impl SecretFiles {
-    /// Puts what the files hold into the configuration.
+    /// Reads the files and stores the passwords in `config`.
     pub fn read_into(config: &mut ServerConfig, logger: &Logger) -> Result<Self, String> {
         let first = |key: &str, path: &Option<PathBuf>| {
             let own = path.as_ref().map(|path| read(key, path, logger).map(|secret| (path.clone(), secret)));
@@ -38,7 +38,7 @@ impl SecretFiles {
         Ok(files)
     }
 
-    /// What is new since the last time. What cannot be read is told in the second half.
+    /// Rereads the files. Returns the passwords that changed, and an error for each unusable file.
     pub fn reload(&mut self, logger: &Logger) -> (NewSecrets, Vec<String>) {
         let mut wrong = Vec::new();
         let mut again = |key: &str, own: &mut Option<(PathBuf, Secret)>| {
@@ -50,7 +50,7 @@ impl SecretFiles {
                     Some(secret)
                 }
                 Err(why) => {
-                    wrong.push(format!("{why}; the password read before stays in force"));
+                    wrong.push(format!("{why}; keeping the previous password"));
                     None
                 }
             }

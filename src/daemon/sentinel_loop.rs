@@ -1,8 +1,9 @@
-//! One sentinel as a process: the core in the middle, its sockets, log and clock around it.
+//! The sentinel process: connects the sentinel core to sockets, the Raft log and the clock. Contains no
+//! election or failover logic.
 //!
-//! Everything but HTTP and writing the Raft log (`log_writer`) happens on one thread, in one loop: an input goes
-//! in, and the actions that come out are carried out strictly in their order. Files are
-//! waited for where the answer depends on them: ACL LOAD and SAVE, the list of members. Has never heard of votes, masters or failovers.
+//! Everything except HTTP and Raft log writes (`log_writer`) runs in one loop on one thread. Each input
+//! produces actions, which are executed strictly in order. The loop blocks on a file only when a reply
+//! depends on it: ACL LOAD, ACL SAVE and the member list.
 
 mod actions;
 mod announce;
@@ -67,16 +68,17 @@ pub use users::wrong_users;
 use view::Cache;
 use voters::Voters;
 
-/// Why the process ends: one or two sentences with the remedy.
+/// An error that ends the process. The message includes the remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum Fatal {
-    /// Another start may go better.
+    /// A restart may succeed.
     #[error("{0}")]
     Failed(String),
-    /// No other start changes that, as with a log by which it must not vote: a person has to look.
+    /// A restart will not help and an operator must intervene, for example if the Raft log is unsafe to vote
+    /// with.
     #[error("{0}")]
     Unfit(String),
-    /// The same, and only a new id helps. Becomes `Unfit` with the command for it, see `rejoin`.
+    /// Like `Unfit`, but the remedy is to rejoin. Converted to `Unfit` with the rejoin command appended.
     #[error("{0}")]
     Forgotten(String),
 }
@@ -87,7 +89,7 @@ impl Fatal {
     }
 }
 
-/// Messages to peers and to clients that were written last leave within this.
+/// Time allowed at exit for flushing output to peers and clients.
 const LAST_WORDS: Duration = Duration::from_millis(100);
 
 /// Runs a sentinel until it is asked to stop (`Ok`) or cannot go on.
@@ -101,22 +103,22 @@ pub fn run(config: SentinelConfig, logger: Logger) -> Result<(), Fatal> {
         let Some((shell, first)) = start::start(config, logger.clone(), shutdown).await? else {
             return Ok(());
         };
-        // Not before: what a damaged log makes the database do becomes an error that says so.
+        // Installed after start-up, where a database panic caused by a corrupt log is converted to an error.
         panics::end_the_process(&logger);
-        // As a task: to wake the future that `block_on` drives, the runtime writes to itself each time.
+        // Spawned as a task because waking the `block_on` future costs the runtime a write syscall each time.
         tokio::spawn(shell.run(first)).await.unwrap_or_else(|error| Err(Fatal::because(error)))
     });
-    // A name lookup that hangs does not keep the process.
+    // A hung DNS lookup must not delay the exit.
     runtime.shutdown_background();
     ended
 }
 
-/// The core and everything around it.
+/// The sentinel core and all its I/O state.
 struct Shell {
     logger: Logger,
     core: Sentinel,
     log: LogWriter,
-    /// The cluster that the log is bound to; empty until the fleet has a name.
+    /// The cluster ID that the Raft log is bound to; empty until the cluster has one.
     cluster: String,
     links: Links<Address>,
     peers: PeerLinks,
@@ -133,7 +135,7 @@ struct Shell {
     clients: Clients,
     served: Served,
     newcomers: mpsc::Receiver<Newcomer>,
-    /// What users of the HTTP side ask for.
+    /// Commands submitted over HTTP.
     asks: Asks,
     alerts: AlertSender,
     alert_progress: mpsc::UnboundedReceiver<Progress>,
@@ -150,7 +152,8 @@ struct Shell {
     started: Instant,
     status_due: Instant,
     small_due: Instant,
-    /// Longer each time: how long a start takes depends on the machine and the number of groups.
+    /// Grows after each release, because the duration of start-up depends on the machine and the number of
+    /// groups.
     small_every: Duration,
     told_role: Option<(Role, u64, Option<NodeId>)>,
     members_version: u64,
@@ -163,7 +166,7 @@ struct Shell {
     stopping: Option<String>,
     /// Set while a leader that is stopping waits for its successor.
     transfer: Option<stopping::Transfer>,
-    /// The log could not be written and the others were told: nothing may be done any more.
+    /// A Raft log write failed and the peers were notified. No further action is allowed.
     last_words_said: bool,
 }
 
@@ -176,7 +179,7 @@ impl Shell {
                     self.served.next().await;
                 }
             };
-            // That it takes all its time is what is meant.
+            // The future never completes, so the timeout is expected.
             let _ = tokio::time::timeout(LAST_WORDS, words).await;
         }
         match ended {
@@ -192,7 +195,7 @@ impl Shell {
 
     async fn work(&mut self, first: Vec<Action>) -> Result<(), Fatal> {
         self.carry_out(clock::now(), first)?;
-        self.notifier.ready("in touch with nobody yet");
+        self.notifier.ready("no quorum contact yet");
         loop {
             let now = clock::now();
             // A hung disk must trip the watchdog although this loop keeps running.

@@ -1,5 +1,5 @@
-//! `vedette server`: one engine behind a lock, the listeners and threads that bring it requests, and
-//! the one loop that carries out its actions. Decides nothing.
+//! `vedette server`: the engine behind its lock, the listeners and I/O threads that feed it requests, and the
+//! loop that executes its actions. Contains no decision logic.
 
 mod actions;
 mod start;
@@ -32,13 +32,13 @@ use start::{equip, open_state, start_hands};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// How long clients have to take what waits for them when the process ends.
+/// Time allowed at exit for clients to receive pending replies.
 const FAREWELL: Duration = Duration::from_millis(50);
-/// Loading that takes no longer is over before the first client is heard.
+/// If loading takes longer than this, connections are accepted while it continues.
 const HEARD_AFTER: std::time::Duration = std::time::Duration::from_millis(200);
 const MEMORY_PERIOD: Duration = Duration::from_millis(100);
 
-/// Why the server could not start or go on; the text names place and remedy.
+/// A fatal server error. The message says where it occurred and how to fix it.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct ServerError(pub String);
@@ -47,10 +47,10 @@ pub struct ServerError(pub String);
 pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> {
     panics::end_the_process(&logger);
     check_directory(&config)?;
-    // As it is shown and written into files: true wherever the next process is started.
+    // The path is displayed and written to files, so it must not depend on the working directory.
     let absolute = std::fs::canonicalize(&config.dir).ok().filter(|path| path.to_str().is_some());
     config.dir = absolute.unwrap_or(config.dir);
-    // Before anything is read, for reading mends what seems to be left over.
+    // Lock before loading, because loading cleans up files that look like leftovers.
     let claims = Arc::new(Claims::new(&logger));
     claims.take(&config).map_err(|(_, why)| ServerError(why))?;
     machine::raise_descriptor_limit(&mut config, &logger);
@@ -75,7 +75,7 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
         .as_ref()
         .map(|path| unix::bind(&config.dir.join(path), config.unix.mode, config.tcp_backlog));
     let unix = unix.transpose().map_err(ServerError)?;
-    // With another way in port 0 is none, else any free one.
+    // Port 0 disables plain TCP if there is another listener; otherwise it selects a free port.
     let is_reached = config.tls_port != 0 || unix.is_some();
     let listeners = match config.port {
         0 if is_reached => Vec::new(),
@@ -103,24 +103,24 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
     {
         slog::info!(
             engine.logger,
-            "io_uring is not to be had ({error}): each socket takes its own system calls"
+            "io_uring is unavailable ({error}): using separate system calls for each socket"
         );
     }
     let hands = start_hands(&config, state, &engine, &threads, &material)?;
     let clients_max = config.clients_max;
-    // Found again wherever the process goes.
+    // Absolute, so that it stays valid if the working directory changes.
     let config_file = config.file.as_ref().and_then(|path| std::path::absolute(path).ok());
     let snapshot = config.dir.join(&config.dbfilename);
     let loader = Loader { engine: engine.clone(), config, snapshot, queue, progress };
     let ended = runtime.block_on(async {
         let mut loading = Loading::begin(loader)?;
         let mut signals =
-            Signals::listen().map_err(|error| ServerError(format!("cannot listen to signals: {error}")))?;
-        // A small data set is there before the first client is heard.
+            Signals::listen().map_err(|error| ServerError(format!("cannot install signal handlers: {error}")))?;
+        // Let a small data set finish loading before the first client is accepted.
         tokio::select! {
             result = loading.ended() => result?,
             () = tokio::time::sleep(HEARD_AFTER) => {
-                info!(logger, "loading takes a while: clients are heard, and told so");
+                info!(logger, "still loading the data set; accepting connections and replying LOADING");
             }
             _ = signals.next(false) => return Ok(()),
         }
@@ -135,7 +135,7 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
             material: material.clone(),
             file: config_file,
         }));
-        // Until the end of the loop: then the file is removed.
+        // Dropped when the loop ends, which removes the socket file.
         let mut _socket_file = None;
         if let Some(unix::Bound { listener, file }) = unix {
             let path = file.path.display().to_string();
@@ -145,15 +145,15 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
         }
         material
             .watch(&engine, hands.aclfile.clone())
-            .map_err(|error| ServerError(format!("cannot listen to signals: {error}")))?;
+            .map_err(|error| ServerError(format!("cannot install signal handlers: {error}")))?;
         turn(&engine, &hands, signals, loading).await
     });
-    // A look at a file, or a name, that hangs does not keep the process.
+    // A hung file access or DNS lookup must not delay the exit.
     runtime.shutdown_background();
     ended
 }
 
-/// The loop: what is due is handled, what was asked for is carried out, then it sleeps.
+/// The server loop: handles due inputs, executes the resulting actions, then sleeps.
 async fn turn(
     engine: &Arc<Engine>,
     hands: &Hands,
@@ -179,7 +179,7 @@ async fn turn(
     loop {
         let now = clock::now();
         notifier.beat(now.mono);
-        // Where there is much to load or to save.
+        // Extend systemd's timeout while a large data set is loaded or saved.
         if (is_ending || !loading.is_over()) && now.mono.since(extended) >= loading::EXTENSION / 2 {
             extended = now.mono;
             notifier.takes_longer(loading::EXTENSION);
@@ -203,7 +203,7 @@ async fn turn(
             is_ending = server.is_ending();
             engine.is_walking.store(server.is_walking(), Relaxed);
             walk = (server.is_walking() && !is_ending).then(|| walk.unwrap_or_else(Courtesy::begin));
-            // Slices of a walk follow each other closely: whoever waits for the engine comes in between.
+            // Snapshot slices run back to back, so unlock fairly to let waiting threads in between them.
             MutexGuard::unlock_fair(server);
             (wakeup, oom)
         };
@@ -216,7 +216,7 @@ async fn turn(
         if let Some(code) = carry_out(engine, hands, actions) {
             finish_log(engine);
             tokio::time::sleep(FAREWELL).await;
-            return if code == 0 { Ok(()) } else { Err(ServerError(format!("ended with code {code}"))) };
+            return if code == 0 { Ok(()) } else { Err(ServerError(format!("exited with code {code}"))) };
         }
         if let Some(courtesy) = &mut walk {
             courtesy.step_aside();
@@ -240,7 +240,7 @@ async fn turn(
     }
 }
 
-/// In any case other tasks have their turn.
+/// Sleeps for `delay`. Yields even if it is zero, so that other tasks can run.
 async fn pause(nap: Duration) {
     match nap {
         Duration::ZERO => tokio::task::yield_now().await,
@@ -248,7 +248,7 @@ async fn pause(nap: Duration) {
     }
 }
 
-/// What was acknowledged is on the disk before the process ends; what comes now is not acknowledged.
+/// Makes all acknowledged writes durable before exit. Later writes are not acknowledged.
 fn finish_log(engine: &Engine) {
     if !engine.server.lock().is_log_on() {
         return;
@@ -257,7 +257,7 @@ fn finish_log(engine: &Engine) {
     if engine.log.get().is_some_and(|log| !log.finish()) {
         error!(
             engine.logger,
-            "the disk took the rest of the append-only file too slowly; its end may be missing"
+            "timed out flushing the append-only file; its end may be missing"
         );
     }
 }

@@ -1,8 +1,7 @@
-//! Certificates of a data server's port and of the links that it makes, and its passwords: read again
-//! when their files change, and anew when CONFIG SET names others.
+//! A data server's TLS certificates and passwords. They are reloaded when their files change or CONFIG SET
+//! names other files. An invalid file changes nothing.
 //!
-//! Promise: what is no good changes nothing. May be asked by whoever holds the engine's lock, so the
-//! engine is never asked for anything while this is locked.
+//! Lock order: callers may hold the engine lock, so never take the engine lock while holding this one.
 
 use super::acl_file;
 use super::engine::Engine;
@@ -27,11 +26,11 @@ struct Inner {
     tls: Tls,
 }
 
-/// As one configuration has it.
+/// The TLS state for one configuration.
 pub(super) struct Tls {
     serving: Option<Serving>,
     dialling: Option<Dialling>,
-    /// Who is dialled by it: a master, the target of MIGRATE.
+    /// Whether links to a master and to a MIGRATE target use TLS.
     to_master: bool,
     to_target: bool,
 }
@@ -60,7 +59,7 @@ impl Tls {
 }
 
 impl Material {
-    /// Passwords that stand in files are in the configuration afterwards.
+    /// Reads the files and stores their passwords in `config`.
     pub(super) fn read(config: &mut ServerConfig, logger: &Logger) -> Result<Self, String> {
         let secrets = SecretFiles::read_into(config, logger)?;
         let tls = Tls::read(config, logger)?;
@@ -71,7 +70,7 @@ impl Material {
         self.inner.lock().tls.acceptor()
     }
 
-    /// `None`: in plain text, as the next ones too.
+    /// The TLS connector for the master link. Here and in `to_target`, `None` means plaintext.
     pub(super) fn to_master(&self) -> Option<Arc<Connector>> {
         let inner = self.inner.lock();
         inner.tls.connector(inner.tls.to_master)
@@ -82,7 +81,7 @@ impl Material {
         inner.tls.connector(inner.tls.to_target)
     }
 
-    /// What TLS would be by a new configuration; `None`: as it is.
+    /// Loads the TLS state for `new`; `None` if the TLS settings are unchanged.
     pub(super) fn plan(&self, old: &ServerConfig, new: &ServerConfig) -> Result<Option<Tls>, String> {
         let same = old.tls_server() == new.tls_server()
             && old.tls_dialling() == new.tls_dialling()
@@ -91,7 +90,7 @@ impl Material {
         if same { Ok(None) } else { Tls::read(new, &self.logger).map(Some) }
     }
 
-    /// In force for connections from now on, on ports that are listened to already as well.
+    /// Uses `tls` for new connections, including those on existing listeners.
     pub(super) fn adopt(&self, mut tls: Tls) {
         let mut inner = self.inner.lock();
         if let (Some(old), Some(new)) = (&inner.tls.serving, &mut tls.serving) {
@@ -108,7 +107,7 @@ impl Material {
         paths.chain(tls.dialling.iter().flat_map(Dialling::paths)).chain(inner.secrets.paths()).collect()
     }
 
-    /// Looks at the files from now on. One that is no good leaves the old in force, and is told.
+    /// Starts watching the files. An invalid file is logged and the previous values stay in use.
     pub(super) fn watch(
         self: &Arc<Self>,
         engine: &Arc<Engine>,
@@ -120,11 +119,11 @@ impl Material {
         tokio::spawn(async move {
             while let Some(why) = due.recv().await {
                 let (engine, material) = (engine.clone(), material.clone());
-                // Only when it is asked for: rules that were set at run time may not be in the file.
+                // Reload the `aclfile` only on SIGHUP, because rules set at run time may not be in it.
                 let aclfile = aclfile.clone().filter(|_| why == reload::Why::Signal);
                 let read = move || {
                     if why == reload::Why::Signal {
-                        info!(material.logger, "asked to read certificates and secrets again");
+                        info!(material.logger, "reloading certificates and secrets");
                     }
                     material.read_again(&engine);
                     if let Some(path) = aclfile {
@@ -150,7 +149,7 @@ impl Material {
             let names = [("requirepass-file", &news.requirepass), ("masterauth-file", &news.masterauth)];
             let new: Vec<&str> =
                 names.iter().filter(|(_, secret)| secret.is_some()).map(|(name, _)| *name).collect();
-            info!(log, "new secrets are in force: {}", new.join(", "));
+            info!(log, "new secrets loaded: {}", new.join(", "));
             engine.tell(Input::Secrets(news));
         }
         let tls = &mut inner.tls;
@@ -164,7 +163,7 @@ fn load_users(engine: &Engine, path: &std::path::Path, log: &Logger) {
     let loaded = acl_file::read(path)
         .and_then(|text| engine.server.lock().load_users(&text, &path.display().to_string()));
     match loaded {
-        Ok(()) => info!(log, "the users of aclfile are in force"),
-        Err(why) => error!(log, "aclfile: {why}; the users read before stay in force"),
+        Ok(()) => info!(log, "loaded the users from aclfile"),
+        Err(why) => error!(log, "aclfile: {why}; keeping the previous users"),
     }
 }

@@ -1,25 +1,26 @@
-//! The wish to stop: SIGTERM or SIGINT, once politely; a second one ends the process at once. For a command that
-//! belongs to a terminal also SIGHUP. A data server may need long, or refuse: it hears [`Signals`] one by one.
+//! Shutdown signals. The first SIGTERM or SIGINT requests a graceful shutdown, and a second exits
+//! immediately. Terminal commands also stop on SIGHUP. A data server may take long to stop or refuse to, so
+//! it receives each signal through [`Signals`].
 //!
-//! Must be made inside a tokio runtime. Has never heard of what is being stopped.
+//! Both types must be created inside a tokio runtime.
 
 use std::io;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
-/// Cheap to clone; every clone hears the same wish.
+/// A shutdown request. Cheap to clone; every clone sees the same request.
 #[derive(Clone, Debug)]
 pub struct Shutdown {
     wish: watch::Receiver<Option<&'static str>>,
 }
 
 impl Shutdown {
-    /// Listens for SIGTERM and SIGINT from now on; SIGHUP ends nothing: `reload` listens for it.
+    /// Listens for SIGTERM and SIGINT. SIGHUP does not stop the process; `reload` handles it.
     pub fn on_signals() -> io::Result<Self> {
         Self::listen(false)
     }
 
-    /// The same, and it ends with its terminal, unless it was started with nohup.
+    /// Like `on_signals`, but also stops on SIGHUP unless the process was started with nohup.
     pub fn on_signals_and_hangup() -> io::Result<Self> {
         let status = std::fs::read_to_string("/proc/self/status")?;
         Self::listen(!ignores_hangup(&status))
@@ -33,7 +34,7 @@ impl Shutdown {
         tokio::spawn(async move {
             let name = first(&mut terminate, &mut interrupt, &mut hangup, ends_with_terminal).await;
             let _ = sender.send(Some(name));
-            // A terminal that is closed may say so twice; that is no impatience.
+            // A closing terminal may send SIGHUP twice, which must not force an exit.
             let again = first(&mut terminate, &mut interrupt, &mut hangup, false).await;
             // The conventional status of a process that a signal ended.
             std::process::exit(if again == "SIGTERM" { 143 } else { 130 });
@@ -41,7 +42,7 @@ impl Shutdown {
         Ok(Shutdown { wish })
     }
 
-    /// The wish comes when a name is sent by hand.
+    /// A `Shutdown` that the test triggers by sending a signal name.
     #[cfg(test)]
     fn by_hand() -> (watch::Sender<Option<&'static str>>, Self) {
         let (sender, wish) = watch::channel(None);
@@ -53,7 +54,7 @@ impl Shutdown {
         let told = self.wish.wait_for(Option::is_some).await.map(|name| name.unwrap_or("stop")).ok();
         match told {
             Some(name) => name,
-            // The sender is gone: nobody can ask any more.
+            // The sender is gone, so no request can arrive.
             None => std::future::pending().await,
         }
     }
@@ -64,8 +65,8 @@ impl Shutdown {
     }
 }
 
-/// Each SIGTERM and SIGINT, for who may take long to end: service managers repeat theirs every second, and a last
-/// snapshot must be left its time.
+/// Delivers each SIGTERM and SIGINT, for a process that may take long to stop. Service managers repeat their
+/// signal every second, which must not abort the final snapshot.
 pub struct Signals {
     terminate: Signal,
     interrupt: Signal,
@@ -79,8 +80,8 @@ impl Signals {
         })
     }
 
-    /// The next one's name. `is_ending`: the last one is being obeyed, and a person who presses Ctrl-C again wants no more
-    /// of it, as with Redis.
+    /// Waits for the next signal and returns its name. If `is_ending`, a SIGINT exits immediately, as in
+    /// Redis.
     pub async fn next(&mut self, is_ending: bool) -> &'static str {
         tokio::select! {
             _ = self.terminate.recv() => "SIGTERM",

@@ -1,8 +1,8 @@
-//! Program text and constants that only the start needed are given back. The kernel maps sixteen pages for each one that
-//! is touched, and a start touches most of a large program; a sentinel at rest needs a small part of it.
+//! Reduces RSS by unmapping the code and constant pages that only start-up needed. The kernel maps 16 pages
+//! for each page touched, and start-up touches most of the binary, while an idle sentinel needs little of it.
 //!
-//! Promise: nothing but the mapping of unchanged bytes of the program's own file is dropped; what is needed
-//! again comes from the page cache at a page fault's cost. Has never heard of what the program does.
+//! Only unmodified pages of the executable are dropped. They come back from the page cache at the cost of a
+//! page fault.
 
 use rustix::mm::{Advice, madvise};
 use std::ffi::c_void;
@@ -14,15 +14,15 @@ pub(super) fn let_go() {
     let Ok(maps) = std::fs::read_to_string("/proc/self/maps") else { return };
     let Some(program) = program.to_str() else { return };
     for range in maps.lines().filter_map(|line| text(line, program)) {
-        // SAFETY: the range is a mapping of this process, of a file that nobody can write while it runs
-        // (ETXTBSY), and never writable: what is dropped is read back from the file as it was.
+        // SAFETY: the range is a never-writable mapping of the executable, which cannot be modified while it
+        // runs (ETXTBSY), so dropped pages are read back unchanged.
         let _ = unsafe { madvise(range.start as *mut c_void, range.len(), Advice::LinuxDontNeed) };
     }
 }
 
-/// Where the mapping of a line of /proc/self/maps is, if it is text of `program`, or the constants that stand
-/// before the text (proc(5)). What else may only be read was written when the program was loaded: its
-/// relocated tables, which stand behind the text.
+/// Parses a line of `/proc/self/maps` (proc(5)). Returns the range if it maps the text of `program` or the
+/// constants before the text. The read-only mappings after the text hold relocated tables, which were written
+/// at load time and must be kept.
 fn text(line: &str, program: &str) -> Option<Range<usize>> {
     let mut words = line.split_ascii_whitespace();
     let (start, end) = words.next()?.split_once('-')?;

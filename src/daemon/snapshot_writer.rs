@@ -1,6 +1,5 @@
-//! A thread that packs and writes snapshots, so that neither the engine nor its loop ever waits for the disk
-//! or for a compressor.
-//! What it has to say goes to the loop as inputs of the engine.
+//! The thread that compresses and writes RDB snapshots, so that neither the engine nor its loop blocks on
+//! that work. Results return to the loop as engine inputs.
 
 use crate::disk::snapshot::SnapshotFile;
 use crate::net::courtesy::{Courtesy, lower_priority};
@@ -10,15 +9,16 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Sender, channel};
 use std::time::{Duration, Instant};
 
-/// It rests as long as it worked, while nobody waits for it. A machine or a container that may use so much of its processors
-/// and no more is stopped for tens of milliseconds when one thread more runs without a break, and every request with it.
+/// Upper limit of a throttling pause. Unless the snapshot is urgent, the thread sleeps as long as it worked:
+/// under a CPU quota, one more busy thread gets the whole process throttled for tens of milliseconds.
 const REST_MAX: Duration = Duration::from_millis(20);
 
-/// And it writes no faster than this, about the pace of Redis' fork. The host of a virtual machine charges what its disk does to
-/// the same allowance, and the append-only file has to get its syncs through the same disk.
+/// Write rate limit, close to that of a forked Redis child. A VM host charges disk I/O to the same quota, and
+/// AOF fsyncs need the same disk.
 const BYTES_PER_SECOND_MAX: u64 = 125_000_000;
 
-/// After a part of so many bytes. Parts grow when writes outrun the walk, and the rest does not grow with them.
+/// The pause after writing a part. Parts grow when client writes outpace the snapshot; the pause is capped so
+/// that it does not grow with them.
 fn rest(worked: Duration, bytes: usize) -> Duration {
     let paced = Duration::from_micros(bytes as u64 * 1_000_000 / BYTES_PER_SECOND_MAX);
     paced.saturating_sub(worked).max(worked).min(REST_MAX)
@@ -35,7 +35,8 @@ pub enum Order {
     End,
 }
 
-/// Starts the thread for snapshots under `path` and bases under `base`; it ends with the sender.
+/// Starts the thread, which writes snapshots to `path` and AOF bases to `base`. It exits when the sender is
+/// dropped.
 pub fn start(
     path: PathBuf,
     base: PathBuf,
@@ -78,7 +79,7 @@ pub fn start(
                     result
                 }
                 Order::End => match file.take() {
-                    // It failed before; that was told then.
+                    // An earlier failure was already reported.
                     None => Ok(()),
                     Some(file) => file.publish().map(|()| tell(Input::SnapshotEnded { result: Ok(()) })),
                 },
@@ -94,7 +95,7 @@ pub fn start(
     Ok(orders)
 }
 
-/// Its directory may not be there yet: the log was turned on while running.
+/// The directory may not exist yet if the AOF was enabled at run time.
 fn create_base(path: &Path) -> std::io::Result<SnapshotFile> {
     path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
     SnapshotFile::create(path)

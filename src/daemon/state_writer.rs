@@ -1,8 +1,8 @@
-//! A thread that keeps what the sentinels told this server. Each change of its replicas is kept too, and the loop
-//! also takes new clients in: it must not wait for a disk that stands still.
+//! The thread that persists the state assigned by the sentinels, and every change of this server's replicas.
+//! The server loop also accepts clients, so it must not block on a hung disk.
 //!
-//! Promises: in order, and what was kept is told to the engine only when it is on the disk; the file's lock is gone with
-//! the [`StateWriter`], unless the disk stands still.
+//! Records are written in order and confirmed to the engine only once durable. Dropping the [`StateWriter`]
+//! releases the file lock, unless the disk is hung.
 
 use crate::disk::state_file::StateFile;
 use crate::model::{Address, GroupId};
@@ -13,10 +13,10 @@ use std::sync::Arc;
 use std::sync::mpsc::{SendError, Sender, channel};
 use std::time::Duration;
 
-/// How long the end of the process waits for a write under way.
+/// How long shutdown waits for a write in progress.
 const LAST_WRITE_MAX: Duration = Duration::from_secs(1);
 
-/// What is to be kept, and under which number the engine waits for it.
+/// A record to persist, and the ticket under which the engine waits for it.
 pub struct Order {
     pub ticket: u64,
     pub record: Record,
@@ -41,7 +41,7 @@ impl Job {
                 file.set_configured_role(replicaof);
                 None
             }
-            // No order has ticket 0, so the engine only logs the failure.
+            // No write has ticket 0, so the engine only logs the failure.
             Job::ForgetReleasedRole => {
                 file.forget_released_role().err().map(|why| Input::Kept { ticket: 0, result: Err(why) })
             }
@@ -49,10 +49,10 @@ impl Job {
     }
 }
 
-/// The loop's end of the thread. Orders not begun when it is dropped are neither kept nor answered.
+/// Handle to the thread. Writes that have not started when it is dropped are discarded without a reply.
 pub struct StateWriter {
     orders: Sender<Job>,
-    /// Locked during a write. `None`: given up.
+    /// Locked during a write. `None` after the writer is dropped.
     file: Arc<Mutex<Option<StateFile>>>,
 }
 
@@ -72,7 +72,7 @@ impl StateWriter {
         Ok(StateWriter { orders, file })
     }
 
-    /// Never waits. An error: the thread is gone.
+    /// Queues a write without blocking. Fails if the thread has exited.
     pub fn send(&self, order: Order) -> Result<(), SendError<()>> {
         self.orders.send(Job::Keep(order, None)).map_err(|_| SendError(()))
     }
@@ -97,7 +97,7 @@ impl StateWriter {
 }
 
 impl Drop for StateWriter {
-    /// Not left to the thread, which may never run again before the process ends.
+    /// Closes the file here, because the thread may not be scheduled again before the process exits.
     fn drop(&mut self) {
         if let Some(mut file) = self.file.try_lock_for(LAST_WRITE_MAX) {
             *file = None;
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
     use crate::server::supervised::Told;
 
-    /// On a busy machine a server that ended in order left its lock file behind.
+    /// On a busy machine, a clean shutdown must not leave the lock file behind.
     #[test]
     fn the_lock_file_goes_although_the_thread_does_not_run_again() {
         let dir = tempfile::tempdir().unwrap();

@@ -1,9 +1,8 @@
-//! What a data server's engine does not hold of its configuration: ports, certificates, limits of the
-//! process, the level of its log, what is its own in the directory, and the file. Called with the engine locked, before a change is in
-//! force.
+//! Applies the parts of a configuration change that lie outside the engine: ports, certificates, process
+//! limits, the log level, file locks and the configuration file. Called under the engine lock, before the
+//! change takes effect.
 //!
-//! Promises: all of a change or nothing; the file holds the old text or the new one, with the rights that
-//! it had.
+//! A change is applied completely or not at all. The file is replaced atomically and keeps its permissions.
 
 use super::claims::Claims;
 use super::engine::Engine;
@@ -21,7 +20,7 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 
 pub(super) struct Outside {
     pub(super) engine: Weak<Engine>,
-    /// Gone when the process ends.
+    /// Weak so that the file locks are released at exit.
     pub(super) claims: Weak<Claims>,
     pub(super) ports: Ports,
     pub(super) material: Arc<Material>,
@@ -42,11 +41,11 @@ impl Surroundings for Outside {
         if is_scored {
             machine::set_oom_score(&new.stock.oom, is_replica).map_err(|why| ("oom-score-adj", why))?;
         }
-        // The one that ports have already is filled anew below.
+        // Reuse the listeners' acceptor. Its certificates are replaced below.
         let acceptor = self.material.acceptor().or_else(|| tls.as_ref()?.acceptor());
         if let Err(failed) = self.ports.change(old, new, acceptor.as_ref()) {
             if is_scored {
-                // It was in force a moment ago.
+                // Restoring the previous value is best effort.
                 let _ = machine::set_oom_score(&old.stock.oom, is_replica);
             }
             return Err(failed);
@@ -70,25 +69,26 @@ impl Surroundings for Outside {
     }
 
     fn edit_file(&self, edit: &Edit<'_>) -> Result<(), String> {
-        let path = self.file.as_ref().ok_or("there is none")?;
+        let path = self.file.as_ref().ok_or("there is no configuration file")?;
         let fail = |what: &str| format!("{}: {what}", path.display());
         let bytes = atomic_file::read(path, FILE_BYTES_MAX)
             .map_err(|error| fail(&error.to_string()))?
-            .ok_or_else(|| fail("it is gone"))?;
-        let text = String::from_utf8(bytes).map_err(|_| fail("it is not text"))?;
+            .ok_or_else(|| fail("the file no longer exists"))?;
+        let text = String::from_utf8(bytes).map_err(|_| fail("not valid UTF-8"))?;
         let new = edit(&text, &config_files::read)?;
         if new == text {
             return Ok(());
         }
         atomic_file::replace_as_it_is(path, new.as_bytes()).map_err(|error| {
             fail(&format!(
-                "{error}; this user needs write access to its directory, and a file that systemd hands over is a copy: change the original"
+                "{error}; this user needs write access to its directory. A file provided by systemd is a \
+                 copy: edit the original instead"
             ))
         })
     }
 }
 
-/// Which of them is at fault, as far as that can be told.
+/// The TLS directive most likely to have caused an error.
 fn tls_name(old: &ServerConfig, new: &ServerConfig) -> &'static str {
     let changed = [
         ("tls-port", old.tls_port != new.tls_port),

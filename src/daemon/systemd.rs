@@ -1,8 +1,8 @@
-//! What a daemon tells systemd: READY, STATUS, WATCHDOG, STOPPING.
+//! systemd notifications: READY, STATUS, WATCHDOG and STOPPING.
 //!
-//! Promises: the watchdog is fed every second from the loop that does the work, so a stuck loop is a dead
-//! service, unless [`Notifier::cover_long_commands`] finds the process computing; without systemd every call is
-//! nothing. Has never heard of what the loop does.
+//! The main loop notifies the watchdog every second, so a stuck loop gets the service restarted, unless
+//! [`Notifier::cover_long_commands`] finds the process busy computing. Without systemd, every call is a
+//! no-op.
 
 use crate::stdx::time::{Duration, Instant};
 use sd_notify::NotifyState;
@@ -33,7 +33,7 @@ impl StallMonitor {
     }
 }
 
-/// The handle a loop owns and calls [`Notifier::beat`] on each turn.
+/// Owned by a loop, which calls [`Notifier::beat`] in every iteration.
 #[derive(Debug)]
 pub struct Notifier {
     present: bool,
@@ -55,7 +55,7 @@ impl Notifier {
         }
     }
 
-    /// One that tells nobody.
+    /// A notifier that sends nothing.
     pub fn silent() -> Self {
         Notifier {
             present: false,
@@ -66,12 +66,12 @@ impl Notifier {
         }
     }
 
-    /// Whether anybody reads what is told.
+    /// Whether a service manager receives the notifications.
     pub fn is_heard(&self) -> bool {
         self.present
     }
 
-    /// The service answers its port from now on.
+    /// Reports that the service accepts connections.
     pub fn ready(&mut self, status: &str) {
         self.status = status.to_owned();
         self.tell(&[NotifyState::Ready, NotifyState::Status(status)]);
@@ -85,7 +85,8 @@ impl Notifier {
         }
     }
 
-    /// The loop turned. An idle loop must still turn every [`Notifier::beat_every`].
+    /// Notifies the watchdog if that is due. An idle loop must still call this every
+    /// [`Notifier::beat_every`].
     pub fn beat(&mut self, now: Instant) {
         let Some(every) = self.beat_every else { return };
         if self.last_beat.is_none_or(|last| now.since(last) >= every) {
@@ -95,8 +96,8 @@ impl Notifier {
         }
     }
 
-    /// Keeps the watchdog fed from a thread while the loop is blocked and the process is computing, as during a long
-    /// script or KEYS. A deadlock uses no processor time, and a stopped process stops that thread too.
+    /// Notifies the watchdog from a thread while the loop is blocked and the process is computing, as during
+    /// a long script or KEYS. A deadlock uses no CPU time, and a stopped process stops that thread too.
     pub(crate) fn cover_long_commands(&self, cpu_seconds: fn() -> f64) -> std::io::Result<()> {
         let Some(period) = self.beat_every.filter(|_| self.present) else { return Ok(()) };
         let beats = Arc::downgrade(&self.beats);
@@ -112,13 +113,13 @@ impl Notifier {
         std::thread::Builder::new().name("watchdog".into()).spawn(watch).map(drop)
     }
 
-    /// How long the loop may sleep at most: half of what is left to the next due beat would be missed
-    /// otherwise. `None`: as long as it likes.
+    /// The longest that the loop may sleep: half the notification interval, so that none is missed. `None`
+    /// means no limit.
     pub fn beat_every(&self) -> Option<Duration> {
         self.beat_every.map(|every| every / 2)
     }
 
-    /// A slow start or end (a large data set is loaded or saved) asks for this much more time.
+    /// Extends systemd's start or stop timeout, for example while a large data set is loaded or saved.
     pub fn takes_longer(&self, more: Duration) {
         let us = u32::try_from(more.as_micros()).unwrap_or(u32::MAX);
         self.tell(&[NotifyState::ExtendTimeoutUsec(us)]);
@@ -130,7 +131,7 @@ impl Notifier {
 
     fn tell(&self, states: &[NotifyState]) {
         if self.present {
-            // A notice that cannot be sent leaves the verdict to systemd's own timeouts.
+            // If the notification fails, systemd's own timeouts apply.
             let _ = sd_notify::notify(states);
         }
     }

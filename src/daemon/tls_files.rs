@@ -1,5 +1,5 @@
-//! Certificates, keys and CAs from their files to what `net::tls` serves and dials with, again when
-//! they change. Has never heard of ports.
+//! Loads certificates, keys and CAs from files into `net::tls` acceptors and connectors, and reloads them on
+//! request.
 
 use crate::config::tls::{AuthClients, ClientFiles, ServerFiles, VerifyName};
 use crate::net::tls::{Acceptor, ClientAuth, ClientPems, Connector, ServerPems, dates};
@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 /// A bundle of all public CAs fits several times.
 const FILE_BYTES_MAX: u64 = 4 << 20;
-/// An end that is nearer than this is told at every start and reload.
+/// A certificate that expires within this time causes a warning at every start and reload.
 const END_NEAR_MS: u64 = 30 * 24 * 3600 * 1000;
 
 /// The text of one PEM file.
@@ -27,7 +27,7 @@ pub fn read(key: &str, path: &Path) -> Result<Vec<u8>, String> {
     Ok(bytes)
 }
 
-/// One file, or all of a directory, as OpenSSL's tools leave it.
+/// Reads a CA file, or all PEM files of an OpenSSL-style CA directory.
 fn read_ca(path: &Path) -> Result<Vec<u8>, String> {
     if !path.is_dir() {
         return read("tls-ca-cert-file", path);
@@ -77,7 +77,7 @@ fn client_pems(files: &ClientFiles) -> Result<ClientPems, String> {
     Ok(ClientPems { ca: read_ca(&files.ca)?, identity, rules: files.rules.clone() })
 }
 
-/// A serving side bound to its files.
+/// A TLS acceptor and the files it was loaded from.
 pub struct Serving {
     pub acceptor: Arc<Acceptor>,
     files: ServerFiles,
@@ -100,7 +100,7 @@ impl Serving {
         Ok(Serving { acceptor: Arc::new(acceptor), files, clients, alpn, current })
     }
 
-    /// Whether the files hold something new, which then counts for connections from now on.
+    /// Rereads the files and returns whether they changed. A change applies to new connections.
     pub fn reload(&mut self, logger: &Logger) -> Result<bool, String> {
         let pems = server_pems(&self.files, self.clients, self.alpn)?;
         warn_of_end(&self.files.certificate, &pems.certificate, logger);
@@ -122,7 +122,7 @@ impl Serving {
     }
 }
 
-/// A dialling side bound to its files.
+/// A TLS connector and the files it was loaded from.
 pub struct Dialling {
     pub connector: Arc<Connector>,
     pub files: ClientFiles,
@@ -134,7 +134,7 @@ impl Dialling {
         Self::verifying(files, VerifyName::Yes, logger)
     }
 
-    /// The same, with the setting `tls-verify-name`.
+    /// Like `start`, with the `tls-verify-name` setting.
     pub(crate) fn verifying(files: ClientFiles, verify: VerifyName, logger: &Logger) -> Result<Self, String> {
         let current = client_pems(&files)?;
         let connector = Connector::verifying(&current, files.server_name.clone(), verify)
@@ -163,7 +163,8 @@ impl Dialling {
     }
 }
 
-/// What became of reading all files again, each thing once: several sides may share a file.
+/// Logs the results of a reload. Each error is logged once, because acceptors and connectors may share a
+/// file.
 pub fn tell_of_reload(results: Vec<Result<bool, String>>, logger: &Logger) {
     let mut bad: Vec<String> = Vec::new();
     let mut changed = false;
@@ -172,13 +173,13 @@ pub fn tell_of_reload(results: Vec<Result<bool, String>>, logger: &Logger) {
             Ok(news) => changed |= news,
             Err(why) if bad.contains(&why) => {}
             Err(why) => {
-                error!(logger, "{}; the certificates read before stay in force", why);
+                error!(logger, "{}; keeping the previous certificates", why);
                 bad.push(why);
             }
         }
     }
     if changed {
-        info!(logger, "new certificates are in force for connections from now on");
+        info!(logger, "new certificates loaded; they apply to new connections");
     }
 }
 
@@ -205,6 +206,6 @@ fn warn_of_end(path: &Path, pem: &[u8], logger: &Logger) {
         warn!(logger, "the certificate in {} has expired; renew it", path.display());
     } else if left_ms < END_NEAR_MS {
         let days = left_ms / (24 * 3600 * 1000);
-        warn!(logger, "the certificate in {} ends in {days} days; renew it", path.display());
+        warn!(logger, "the certificate in {} expires in {days} days; renew it", path.display());
     }
 }

@@ -1,31 +1,29 @@
-//! A small file replaced as a whole: whoever reads it finds the old text or the new one, also after
-//! the machine lost power in between.
+//! Atomic replacement of a small file. A reader sees the old or the new contents, even after a power failure.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::Path;
 
-/// Of a file that may hold secrets.
+/// Mode of a file that may hold secrets.
 const PRIVATE: u32 = 0o600;
 
-/// The inner error: the new text has taken the old one's place, and a power cut may still undo that.
+/// An inner error means that the file was replaced, but a power failure may still undo it.
 pub type Replaced = io::Result<io::Result<()>>;
 
-/// On the disk, under its name, when this returns. Only its owner may read it.
+/// Replaces the file durably. Only the owner can read the new file.
 pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     replace_with(path, bytes, PRIVATE, |_| Ok(()))?
 }
 
-/// The same with permissions from which the umask takes its part, for those to whom it matters which text is there
-/// after an error.
+/// Like `replace`, but with `mode` (less the umask). The result shows which contents are in place after an
+/// error.
 pub fn replace_with_mode(path: &Path, bytes: &[u8], mode: u32) -> Replaced {
     replace_with(path, bytes, mode, |_| Ok(()))
 }
 
-/// The same for a file that belongs to a person: it keeps its permissions and its group, and its owner
-/// where this user may give files away. Where the name leads elsewhere, the file there is replaced and not
-/// the name.
+/// Like `replace`, for a user-managed file. Preserves the permissions, the group and, if this user may change
+/// it, the owner. If `path` is a symlink, its target is replaced.
 pub fn replace_as_it_is(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let path = fs::canonicalize(path)?;
     let known = fs::metadata(&path)?;
@@ -36,7 +34,7 @@ pub fn replace_as_it_is(path: &Path, bytes: &[u8]) -> io::Result<()> {
         {
             fchown(file, None, Some(known.gid()))?;
         }
-        // After the owner: a new one takes some of them away.
+        // Set after the owner, because `chown` clears some mode bits.
         file.set_permissions(known.permissions())
     })?
 }
@@ -46,12 +44,12 @@ fn replace_with(path: &Path, bytes: &[u8], mode: u32, dress: impl Fn(&File) -> i
     temporary.push(".new");
     let temporary = Path::new(&temporary);
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    // Before anything is changed: a process may have no descriptor left.
+    // Opened before anything changes, because the process may be out of file descriptors.
     let directory = File::open(parent.unwrap_or(Path::new(".")))?;
     let mut file = File::options().write(true).create(true).truncate(true).mode(mode).open(temporary)?;
     let written = dress(&file).and_then(|()| file.write_all(bytes)).and_then(|()| file.sync_all());
     if let Err(error) = written.and_then(|()| fs::rename(temporary, path)) {
-        // A half of something that may be secret.
+        // The partial file may contain secrets.
         let _ = fs::remove_file(temporary);
         return Err(error);
     }
@@ -78,7 +76,7 @@ pub fn read(path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
     let mut bytes = Vec::new();
     io::Read::read_to_end(&mut io::Read::take(file, bytes_max + 1), &mut bytes)?;
     if bytes.len() as u64 > bytes_max {
-        let message = format!("the file is larger than it can be: the limit is {bytes_max} bytes");
+        let message = format!("the file is too large: the limit is {bytes_max} bytes");
         return Err(io::Error::new(io::ErrorKind::InvalidData, message));
     }
     Ok(Some(bytes))
@@ -111,7 +109,7 @@ mod tests {
         replace_with_mode(&path, b"data", 0o644).unwrap().unwrap();
         let plain = dir.path().join("plain");
         fs::write(&plain, "").unwrap();
-        // What the umask of this process leaves of it.
+        // The expected mode depends on this process's umask.
         assert_eq!(mode(), fs::metadata(&plain).unwrap().permissions().mode() & 0o644);
     }
 

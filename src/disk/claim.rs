@@ -1,7 +1,7 @@
-//! One process at a time for files that two would write over each other: a lock on a small file beside them.
+//! A lock file that stops two processes from overwriting each other's files.
 //!
-//! Promises: the system frees it with its holder, however that ends; a holder that ends in order leaves no
-//! file. Has never heard of what it stands for.
+//! The OS releases the lock when its holder exits for any reason. A clean exit also removes the file. Does
+//! not depend on what the lock protects.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
@@ -25,7 +25,8 @@ impl Claim {
                 Err(TryLockError::WouldBlock) => return Ok(None),
                 Err(TryLockError::Error(error)) => return Err(error),
             }
-            // The holder before may have removed it since it was opened; others then lock a new one.
+            // The previous holder may have removed the file after it was opened here. Other processes would
+            // then lock a new file.
             let own = file.metadata()?;
             match fs::metadata(path) {
                 Ok(named) if (named.dev(), named.ino()) == (own.dev(), own.ino()) => {
@@ -40,7 +41,7 @@ impl Claim {
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        // Still locked. What cannot be removed is taken by the next one as it is.
+        // Removed while still locked. If removal fails, the next holder reuses the file.
         let _ = fs::remove_file(&self.path);
     }
 }
@@ -53,7 +54,7 @@ mod tests {
     fn one_holder_at_a_time_and_no_file_afterwards() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a.lock");
-        // As a crash leaves it.
+        // A lock file left by a crash.
         fs::write(&path, "").unwrap();
         let claim = Claim::take(&path).unwrap().expect("nobody holds it");
         assert!(Claim::take(&path).unwrap().is_none());

@@ -1,5 +1,4 @@
-//! The files that a path in a configuration means: one, or with wildcards all that match, as glob(3) finds
-//! them for Redis.
+//! Reads the files that a configuration path refers to. Wildcards are expanded as glob(3) does for Redis.
 
 use super::text_file;
 use crate::config::limits::{SERVER_FILES_BYTES, SERVER_FILES_BYTES_MAX};
@@ -41,13 +40,13 @@ fn matching(pattern: &Path) -> Vec<PathBuf> {
             true => found.iter().flat_map(|folder| children(folder, part)).collect(),
         };
     }
-    // A name that leads nowhere stays: that it cannot be read is told.
+    // Keep dangling symlinks, so that the read error is reported.
     found.retain(|path| path.symlink_metadata().is_ok() && !path.is_dir());
     found.sort();
     found
 }
 
-/// What cannot be listed has no children that match.
+/// A directory that cannot be listed has no matches.
 fn children(folder: &Path, pattern: &OsStr) -> Vec<PathBuf> {
     let listed = if folder.as_os_str().is_empty() { Path::new(".") } else { folder };
     // Shells and glob(3) negate by `!`, Redis' own patterns by `^`.

@@ -1,19 +1,20 @@
-//! The file in which a former master keeps what only it has: written whole and synced, or not there.
+//! Files in which a former master saves its divergent writes. Each file is either complete and synced, or
+//! absent.
 //!
 //! The extension is the format marker. `.resp` must stay plain commands for `redis-cli --pipe`, so it cannot
-//! have a header; a new format takes a new extension, and thus never shares a name with a file written here.
+//! have a header. A new format takes a new extension, and thus never shares a name with a file written here.
 
 use super::atomic_file;
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
-/// Commands under `name` in `dir`.
+/// Writes encoded commands to `name` in `dir`.
 pub fn write(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     atomic_file::replace(&dir.join(name), bytes)
 }
 
-/// The snapshot as it is now under a second name: when it is replaced, this one keeps the old bytes.
+/// Hard-links the current snapshot as `name`, which keeps its contents when the snapshot is replaced.
 pub fn link(dir: &Path, snapshot: &str, name: &str) -> io::Result<()> {
     match fs::hard_link(dir.join(snapshot), dir.join(name)) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
@@ -22,7 +23,7 @@ pub fn link(dir: &Path, snapshot: &str, name: &str) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-/// The same of a folder: a directory named `name` with all its files as they are now.
+/// Like `link` for a directory: creates `name` with hard links to all files in `folder`.
 pub fn link_all(dir: &Path, folder: &str, name: &str) -> io::Result<()> {
     let kept = dir.join(name);
     fs::create_dir_all(&kept)?;

@@ -1,4 +1,4 @@
-//! Files and nothing but files.
+//! File storage. No networking and no server logic.
 
 pub mod aof;
 pub mod atomic_file;

@@ -1,11 +1,11 @@
-//! The durable raft log: one redb database, `raft.redb`, in the sentinel's directory.
+//! The durable Raft log: one redb database, `raft.redb`, in the sentinel's directory.
 //!
-//! Promises: one [`Persist`] is one atomic, synced commit, so entries, term, vote and snapshot can
-//! never be of different age. The database belongs to one node id, carries a uuid drawn when it was
-//! made, and belongs to one cluster as soon as its name is known. A damaged file is an error with a
-//! remedy and never an older state: commits are two-phase, so redb does not fall back to the one
-//! before, and every page is checked at open. A log of a newer version is reported as newer, not as
-//! damaged, because a damaged log is set aside when the node rejoins.
+//! Each [`Persist`] is one atomic, synced commit, so entries, term, vote and snapshot are always consistent.
+//! The database is bound to one node ID, has a UUID generated at creation, and is bound to one cluster once
+//! the cluster's name is known. A damaged file gives an error with a fix, never an older state: commits are
+//! two-phase, so redb does not fall back to the previous one, and every page is checked on open. A log from a
+//! newer version is reported as newer, not as damaged, because a damaged log is moved aside when the node
+//! rejoins.
 
 use crate::consensus::{HardState, Persist, Stored, codec};
 use crate::model::NodeId;
@@ -26,22 +26,22 @@ const UNFINISHED: &str = "raft.redb.new";
 const FORMAT: u64 = 1;
 /// Version of redb's own file layout that the linked redb reads and writes.
 const REDB_VERSION: u8 = 3;
-/// The log between two snapshots is small; redb's default would be a gigabyte.
+/// The log between two snapshots is small, and redb's default cache is 1 GiB.
 const CACHE_BYTES: usize = 1024 * 1024;
 
 const META: TableDefinition<&str, &[u8]> = TableDefinition::new("meta");
 const ENTRIES: TableDefinition<u64, &[u8]> = TableDefinition::new("entries");
 
-/// Whose log this is.
+/// Identifies the node that owns the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeIdentity {
     pub id: NodeId,
-    /// Thirty-two hex digits, drawn when the database was made: another directory under the same id
-    /// has another.
+    /// 32 hex digits, generated when the database was created. Distinguishes data directories with the same
+    /// node ID.
     pub uuid: String,
-    /// The cluster it belongs to, as soon as it knows.
+    /// The cluster that the log is bound to, once known.
     pub cluster: Option<String>,
-    /// Made just now: this node never voted.
+    /// The database was just created, so this node has never voted.
     pub fresh: bool,
 }
 
@@ -50,8 +50,8 @@ pub enum OpenError {
     #[error("cannot {what} {}: {source}", path.display())]
     Io { what: &'static str, path: PathBuf, source: io::Error },
     #[error(
-        "{} is in use by another process: a sentinel with this directory runs already; stop it, or give \
-         this one a directory of its own", path.display()
+        "{} is in use by another process: a sentinel is already running in this directory; stop it, or \
+         give this one a directory of its own", path.display()
     )]
     InUse { path: PathBuf },
     #[error(
@@ -68,13 +68,12 @@ pub enum OpenError {
     #[error("{} cannot be read by this version: {detail}", path.display())]
     OtherVersion { path: PathBuf, detail: String },
     #[error(
-        "{} is damaged: {detail}. What this node voted is no longer certain, so it must not vote again \
-         from this file", path.display()
+        "{} is damaged: {detail}. This node's past votes are unknown, so it must not vote again from this file", path.display()
     )]
     Damaged { path: PathBuf, detail: String },
 }
 
-/// A commit failed; the process must end, because what is on disk is not known any more.
+/// A commit failed. The process must exit, because the state on disk is unknown.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
     #[error("cannot write {}: {detail}. Check the disk's space and health, then start again", path.display())]
@@ -92,7 +91,7 @@ type Detail = Box<dyn std::error::Error + Send + Sync>;
 pub struct RaftLog {
     database: Database,
     path: PathBuf,
-    /// The directory, locked as long as this lives.
+    /// Holds the directory lock until the log is dropped.
     _lock: File,
 }
 
@@ -100,7 +99,7 @@ pub(crate) fn exists(dir: &Path) -> bool {
     dir.join(FILE).exists()
 }
 
-/// Opens the log in `dir`, or makes an empty one for node `id`.
+/// Opens the log in `dir`, or creates an empty one for node `id`.
 pub fn open(dir: &Path, id: NodeId) -> Result<(RaftLog, Stored, NodeIdentity), OpenError> {
     let path = dir.join(FILE);
     let io_error = |what| {
@@ -108,7 +107,7 @@ pub fn open(dir: &Path, id: NodeId) -> Result<(RaftLog, Stored, NodeIdentity), O
         move |source| OpenError::Io { what, path, source }
     };
     DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(|source| OpenError::Io {
-        what: "make the directory",
+        what: "create the directory",
         path: dir.to_owned(),
         source,
     })?;
@@ -120,21 +119,21 @@ pub fn open(dir: &Path, id: NodeId) -> Result<(RaftLog, Stored, NodeIdentity), O
     }
     let fresh = !path.try_exists().map_err(io_error("look for"))?;
     if fresh {
-        // Under its final name a database is complete: a crash in here leaves no half of one.
+        // Create it under a temporary name, so that a crash cannot leave a partial database.
         let unfinished = dir.join(UNFINISHED);
-        found(&unfinished, id).map_err(|error| io_error("make")(io::Error::other(error)))?;
+        found(&unfinished, id).map_err(|error| io_error("create")(io::Error::other(error)))?;
         std::fs::rename(&unfinished, &path).map_err(io_error("rename"))?;
         lock.sync_all().map_err(io_error("sync the directory of"))?;
     }
-    // redb checks what it reads, yet its own checks may panic on a damaged file; nothing of this
-    // database lives on when they do.
+    // redb may panic on a damaged file. Catching that is safe, because no state of this database outlives the
+    // panic.
     catch_unwind(AssertUnwindSafe(|| open_existing(lock, &path, id, fresh))).unwrap_or_else(|_| {
-        Err(OpenError::Damaged { path: path.clone(), detail: "its pages contradict each other".to_owned() })
+        Err(OpenError::Damaged { path: path.clone(), detail: "its pages are inconsistent".to_owned() })
     })
 }
 
-/// The same for a node that joins as a new member: a log of another id, or one that is damaged, is set
-/// aside under a name that says whose it was, and never read again.
+/// Like `open`, for a node that joins as a new member. A log that is damaged or belongs to another ID is
+/// renamed and never read again.
 pub fn open_to_join(dir: &Path, id: NodeId) -> Result<(RaftLog, Stored, NodeIdentity), OpenError> {
     let aside = match open(dir, id) {
         Err(OpenError::OtherNode { found, .. }) => format!("{FILE}.of-{found}"),
@@ -226,7 +225,7 @@ fn database(file: File) -> Result<Database, DatabaseError> {
     builder.create_with_backend(FileBackend::new(file)?)
 }
 
-/// Makes a new database that holds nothing but its identity.
+/// Creates a database that contains only its identity.
 fn found(path: &Path, id: NodeId) -> Result<(), Detail> {
     let mut options = OpenOptions::new();
     options.read(true).write(true).create(true).truncate(true).mode(0o600);
@@ -280,7 +279,7 @@ fn read(database: &Database, fresh: bool) -> Result<(Stored, NodeIdentity), Deta
         let (key, value) = row?;
         let entry = whole(value.value(), codec::read_entry)?;
         if entry.index != key.value() {
-            return Err(format!("entry {} stands in the place of {}", entry.index, key.value()).into());
+            return Err(format!("entry {} is stored at index {}", entry.index, key.value()).into());
         }
         stored.entries.push(entry);
     }
@@ -298,7 +297,7 @@ fn whole<'a, T>(
 }
 
 impl RaftLog {
-    /// One atomic change, on disk when this returns. After an error the process must end.
+    /// Applies one change atomically and durably. After an error the process must exit.
     pub fn append(&mut self, persist: &Persist) -> Result<(), AppendError> {
         self.append_all(std::slice::from_ref(persist))
     }
@@ -319,7 +318,7 @@ impl RaftLog {
         let dir = self.path.parent().unwrap_or(Path::new("."));
         let (backup, owner) = (free_name(dir, BACKUP), std::fs::metadata(&self.path)?);
         super::atomic_file::replace(&backup, &std::fs::read(&self.path)?)?;
-        // Only root may give a file away, and every other user owns both already.
+        // Only root can change the owner, and any other user already owns both files.
         let _ = chown(&backup, Some(owner.uid()), Some(owner.gid()));
         Ok(backup)
     }
@@ -357,7 +356,7 @@ impl RaftLog {
         Ok(())
     }
 
-    /// Binds this log to the cluster for good; again with the same name is fine.
+    /// Permanently binds this log to `cluster`. Idempotent.
     pub fn bind_cluster(&mut self, cluster: &str) -> Result<(), AppendError> {
         match self.try_bind(cluster) {
             Ok(None) => Ok(()),
@@ -369,7 +368,7 @@ impl RaftLog {
         }
     }
 
-    /// The other cluster's name, when it is bound to another.
+    /// Returns the other cluster's name if the log is already bound to a different one.
     fn try_bind(&self, cluster: &str) -> Result<Option<String>, Detail> {
         let mut write = self.database.begin_write()?;
         write.set_two_phase_commit(true);

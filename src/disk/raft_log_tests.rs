@@ -1,4 +1,4 @@
-//! Reopening, refusing, and every way a file can be damaged.
+//! Reopening the Raft log, rejected opens, and damaged files.
 
 use super::*;
 use crate::consensus::{LogEntry, SnapshotRecord};
@@ -104,8 +104,8 @@ fn two_nodes_never_share_a_uuid() {
     assert_ne!(open(one.path(), 1).unwrap().2.uuid, open(two.path(), 1).unwrap().2.uuid);
 }
 
-/// Opens a copy made of `bytes`: either an error, or exactly what was committed. An older state would
-/// be a forgotten vote.
+/// Opens a log file made of `bytes`. The result must be an error or exactly the committed state, because an
+/// older state would lose a vote.
 fn all_or_nothing(bytes: &[u8], what: &str) -> bool {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join(FILE), bytes).unwrap();
@@ -121,7 +121,7 @@ fn all_or_nothing(bytes: &[u8], what: &str) -> bool {
     }
 }
 
-/// The file as a clean stop leaves it, and as a killed process does.
+/// The file's contents after a clean stop and after a kill.
 fn images() -> [Vec<u8>; 2] {
     let dir = tempfile::tempdir().unwrap();
     filled(dir.path());
@@ -156,7 +156,7 @@ fn a_file_cut_anywhere_is_whole_or_refused() {
 #[test]
 fn a_byte_flipped_anywhere_changes_nothing_or_is_refused() {
     for bytes in images() {
-        // All of the header, then pages that hold anything.
+        // Every header byte, then a sample of the non-zero bytes.
         let used = bytes.iter().rposition(|byte| *byte != 0).unwrap();
         let places = (0..320).chain((320..used).step_by((used / 150).max(1)));
         let refused = places.filter(|&at| at < 320 || bytes[at] != 0).filter(|&at| {
@@ -168,7 +168,7 @@ fn a_byte_flipped_anywhere_changes_nothing_or_is_refused() {
     }
 }
 
-/// A soak of hours sees a handful of compactions; these are a day's, of its sizes.
+/// A soak test of a few hours sees only a few compactions. This runs a day's worth, with the same sizes.
 #[test]
 fn the_file_does_not_grow_from_one_compaction_to_the_next() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,15 +1,16 @@
-//! The snapshot file: written beside its name, synced, then renamed over it; whoever reads the name
-//! finds a whole file, the old one or the new one.
+//! Writes an RDB snapshot to a temporary file, syncs it, and renames it into place. A reader always sees a
+//! complete file, old or new.
 
 use rustix::fs::{Advice, fadvise};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-/// Synced this often on the way: the sync at the end then stalls nobody who shares the disk.
+/// Sync after this many bytes, so that the final sync does not stall other users of the disk.
 const SYNC_BYTES: usize = 32 << 20;
-/// Sent to the disk this often, and what has arrived there is dropped from the page cache. A second copy of the data set
-/// there would count against a container's memory, and a sync of many megabytes at once holds a core for milliseconds.
+/// Start writeback after this many bytes, and drop written pages from the page cache. A cached copy of the
+/// data set would count against a container's memory limit, and syncing many megabytes at once occupies a
+/// core for milliseconds.
 const WRITEBACK_BYTES: usize = 1 << 20;
 
 pub struct SnapshotFile {
@@ -20,12 +21,12 @@ pub struct SnapshotFile {
 }
 
 impl SnapshotFile {
-    /// Begins a new image for `path`. One of these at a time per directory.
+    /// Starts a new snapshot for `path`. Only one may be in progress per directory.
     pub fn create(path: &Path) -> io::Result<Self> {
         let mut temporary = path.as_os_str().to_owned();
         temporary.push(".part");
         let temporary = PathBuf::from(temporary);
-        // Who may read it is the umask's to say, as with Redis: backups may run as another user of the group.
+        // As in Redis, the umask controls read access: backups may run as another user in the group.
         let file = File::create(&temporary)?;
         Ok(SnapshotFile { file, unsynced: 0, temporary, path: path.to_owned() })
     }
@@ -35,7 +36,8 @@ impl SnapshotFile {
         let before = self.unsynced;
         self.unsynced += bytes.len();
         if before / WRITEBACK_BYTES != self.unsynced / WRITEBACK_BYTES {
-            // Advice, and Linux takes it for both. What the disk fails to write, the next sync says.
+            // On Linux this both starts writeback and drops clean pages. The next sync reports any write
+            // error.
             let _ = fadvise(&self.file, 0, None, Advice::DontNeed);
         }
         if self.unsynced >= SYNC_BYTES {
@@ -45,7 +47,7 @@ impl SnapshotFile {
         Ok(())
     }
 
-    /// Puts it under its name for good.
+    /// Syncs the file and durably renames it to its final name.
     pub fn publish(self) -> io::Result<()> {
         self.file.sync_all()?;
         fs::rename(&self.temporary, &self.path)?;
@@ -76,7 +78,7 @@ mod tests {
         let plain = dir.path().join("plain");
         fs::write(&plain, "").unwrap();
         let rights = |path: &Path| fs::metadata(path).unwrap().permissions();
-        assert_eq!(rights(&path), rights(&plain), "as the umask has it");
+        assert_eq!(rights(&path), rights(&plain), "permissions follow the umask");
         fs::remove_file(plain).unwrap();
         SnapshotFile::create(&path).unwrap().abandon();
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);

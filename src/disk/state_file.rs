@@ -1,8 +1,8 @@
-//! `vedette-PORT.state`: what a supervised server must not forget (promise P4). Servers may share a directory, so each
-//! has a file of its own, by the port that its fleet knows it by. One that was given another port takes its file along: it
-//! is found by the data set that it speaks of.
+//! `vedette-PORT.state`: the state that a supervised server must keep across restarts (guarantee P4). Servers
+//! may share a directory, so each file is named after the port that the fleet knows its server by. After a
+//! port change, the server finds its old file by the data files that it names.
 //!
-//! Promise: the file of another port is taken over only if its server does not run and it speaks of the same data set.
+//! The file of another port is taken over only if its server is not running and it names the same data files.
 
 use super::atomic_file;
 use super::claim::Claim;
@@ -11,11 +11,11 @@ use crate::model::{Address, GroupId};
 use crate::server::supervised::{Record, record};
 use std::path::{Path, PathBuf};
 
-/// What the file was called when a directory could belong to one server only.
+/// The file's name in versions that allowed only one server per directory.
 const FORMER_NAME: &str = "vedette.state";
-/// More than a record with all its addresses takes: what was written must be read again.
+/// Larger than a record with the maximum number of addresses, so that every written file can be read back.
 const BYTES_MAX: u64 = 64 * 1024;
-/// Begins the last line: the data set.
+/// Prefix of the last line, which names the data files.
 const DATA: &str = "data ";
 
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub struct StateFile {
     path: PathBuf,
     /// The names of the files that this server keeps its data in.
     data: String,
-    /// `None`: another running server has it, or there can be no locks here.
+    /// `None` if another running server holds the lock, or if locking is not supported here.
     claim: Option<Claim>,
     /// Written with every record once it is known.
     group_id: Option<GroupId>,
@@ -37,8 +37,8 @@ struct Stored {
 }
 
 impl StateFile {
-    /// The file of the server that is to listen on `port` and keeps `data`, and what was kept in it: `None` if nothing ever
-    /// was. A file that cannot be understood is an error: to start without it would be to forget an epoch.
+    /// Opens the state file of the server with this `port` and these `data` files. The record is `None` if
+    /// none was ever stored. An unparsable file is an error, because starting without it would lose an epoch.
     pub fn open(dir: &Path, port: u16, data: String) -> Result<(StateFile, Option<Record>), String> {
         let path = dir.join(format!("vedette-{port}.state"));
         let role = RoleFile::new(path.with_extension("role"));
@@ -64,7 +64,7 @@ impl StateFile {
         self.group_id = group_id;
     }
 
-    /// On the disk when this returns.
+    /// Stores the record durably.
     pub fn keep(&mut self, record: &Record) -> Result<(), String> {
         self.claim = self.claim.take().or_else(|| claim(&self.path));
         let text = format!("{}{DATA}{}\n", record.encode_with(self.group_id.as_ref()), self.data);
@@ -92,7 +92,7 @@ impl StateFile {
         self.role.remove()
     }
 
-    /// The only one here of this data set whose server does not run.
+    /// Finds a state file with the same data files whose server is not running, if there is exactly one.
     fn of_another_port(&self, dir: &Path) -> Option<PathBuf> {
         let is_ours = |path: &PathBuf| {
             let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
@@ -150,7 +150,9 @@ fn read(path: &Path) -> Result<Option<Stored>, String> {
     let (text, _) = split_data(&text);
     Record::decode_with_id(text).map(|(record, group_id)| Some(Stored { record, group_id })).ok_or_else(|| {
         format!(
-            "{} is damaged. It says which reign this server has seen. If its sentinels know another master, move the whole directory away and start again: the server then takes its data from the master",
+            "{} is damaged. It records the latest epoch that this server has seen. If its sentinels report \
+             another master, move the whole directory away and start again: the server then syncs from the \
+             master",
             path.display()
         )
     })
@@ -190,19 +192,19 @@ mod tests {
         assert!(StateFile::open(dir.path(), 6379, String::new()).unwrap_err().contains("damaged"));
     }
 
-    /// Found by a reviewer: a server that nobody supervised took its neighbour's record, followed its master and lost all
-    /// its keys.
+    /// An unsupervised server that loaded another server's record would follow that server's master and lose
+    /// all its keys.
     #[test]
     fn servers_that_share_a_directory_share_no_record() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join(FORMER_NAME), record("orders").encode()).unwrap();
         let (mut orders, kept) = open(dir.path(), 6379, "orders.rdb");
-        assert_eq!(kept, Some(record("orders")), "it had the directory for itself");
+        assert_eq!(kept, Some(record("orders")), "the legacy file is taken over");
         orders.keep(&record("orders")).unwrap();
         let (mut carts, none) = open(dir.path(), 6380, "carts.rdb");
         assert_eq!(none, None);
         carts.keep(&record("carts")).unwrap();
-        assert_eq!(open(dir.path(), 6381, "orders.rdb").1, None, "the one that has it runs");
+        assert_eq!(open(dir.path(), 6381, "orders.rdb").1, None, "its owner is still running");
         drop((orders, carts));
         assert_eq!(open(dir.path(), 6379, "orders.rdb").1, Some(record("orders")));
         assert_eq!(open(dir.path(), 6380, "carts.rdb").1, Some(record("carts")));

@@ -1,4 +1,4 @@
-//! Where an instance listens, as written by people and as told to clients.
+//! The `host:port` address of an instance, as configured and as announced to clients.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
@@ -33,7 +33,7 @@ impl Address {
         (1..=HOST_BYTES_MAX).contains(&host.len()) && unchecked.bytes().all(is_plain)
     }
 
-    /// Whether the host is an address and no name.
+    /// Whether the host is an IP address rather than a name.
     pub fn is_ip(&self) -> bool {
         self.host.parse::<std::net::IpAddr>().is_ok()
     }

@@ -1,10 +1,10 @@
-//! Failover drills as everybody sees them: what can be practised, what runs, and the scorecard that is
-//! left. Plain data: made by `drill::judge` and by the ledger, drawn by the page and the command line.
+//! Failover drill types: scenarios, running drills and scorecards. The drill evaluation and the ledger
+//! produce them; the status page and the CLI display them.
 
 use crate::model::{Address, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// What is done to the group.
+/// The fault that a drill injects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Scenario {
@@ -17,15 +17,15 @@ pub enum Scenario {
     Flap,
 }
 
-/// A line of the list of scenarios.
+/// An entry in the scenario table.
 #[derive(Clone, Copy, Debug)]
 pub struct ScenarioRow {
     pub scenario: Scenario,
     pub name: &'static str,
     pub summary: &'static str,
-    /// Can be done to a fleet that serves, without access to its hosts.
+    /// Can run on a live fleet, without access to its hosts.
     pub live: bool,
-    /// The right outcome is another master.
+    /// The expected outcome is a new master.
     pub switches: bool,
 }
 
@@ -41,30 +41,30 @@ const fn row(
 
 /// In the order of the enum.
 pub const SCENARIOS: &[ScenarioRow] = &[
-    row(Scenario::Kill, "kill", true, true, "the master's process ends at once (kill -9)"),
-    row(Scenario::Hang, "hang", true, true, "the master stands still, its connections open (SIGSTOP)"),
+    row(Scenario::Kill, "kill", true, true, "the master's process is killed (kill -9)"),
+    row(Scenario::Hang, "hang", true, true, "the master hangs with its connections open (SIGSTOP)"),
     row(Scenario::Isolate, "isolate", false, true, "the master is cut off from sentinels and replicas"),
-    row(Scenario::Planned, "planned", true, true, "a switchover that an operator asks for"),
+    row(Scenario::Planned, "planned", true, true, "a switchover requested by an operator"),
     row(
         Scenario::LeaderAndMaster,
         "leader-and-master",
         false,
         true,
-        "the master and the leading sentinel end together (kill -9)",
+        "the master and the sentinel leader are killed together (kill -9)",
     ),
     row(
         Scenario::RestartEmpty,
         "restart-empty",
         false,
         true,
-        "the master ends and is back at once without its data and its directory",
+        "the master is killed and restarts immediately without its data or its directory",
     ),
     row(
         Scenario::Flap,
         "flap",
         false,
         false,
-        "the master is silent again and again, each time shorter than down-after: nobody may be promoted",
+        "the master repeatedly stops responding for less than down-after: no replica may be promoted",
     ),
 ];
 
@@ -86,11 +86,11 @@ impl Scenario {
 #[serde(rename_all = "kebab-case")]
 pub enum Verdict {
     Passed,
-    /// All promises were kept, but the gap was longer than the objective.
+    /// All guarantees held, but the write gap exceeded the SLO.
     SloMissed,
-    /// A promise was broken, or the fleet did not come to rest.
+    /// A guarantee was violated, or the fleet did not stabilize.
     Failed,
-    /// The drill could not be run to its end; it says nothing about the fleet.
+    /// The drill did not run to completion, so it says nothing about the fleet.
     Aborted,
 }
 
@@ -105,17 +105,17 @@ impl Verdict {
     }
 }
 
-/// One thing that had to hold.
+/// The result of one check in a drill.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Check {
-    /// As `no-loss`.
+    /// For example `no-loss`.
     pub name: String,
     pub passed: bool,
     /// One sentence with the figures.
     pub detail: String,
 }
 
-/// A moment of the drill.
+/// A milestone in the drill's timeline.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
     /// `fault`, `suspected`, `agreed`, `begun`, `chosen`, `promoted`, `published`, `first-write`,
@@ -125,7 +125,7 @@ pub struct Step {
     pub at_us: i64,
 }
 
-/// What the canary met in one slice of the time shown.
+/// The canary's write results in one time slot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Slot {
     pub acknowledged: u32,
@@ -145,28 +145,28 @@ pub struct Lane {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WriteCounts {
     pub attempted: u64,
-    /// Answered with success.
+    /// Writes that got a success reply.
     pub acknowledged: u64,
-    /// Acknowledged, and WAIT named at least the sync quorum of replicas.
+    /// Acknowledged writes that WAIT also confirmed on at least the sync quorum of replicas.
     pub promised: u64,
-    /// Answered with an error, or not at all.
+    /// Writes that got an error or no reply.
     pub failed: u64,
-    /// Promised and gone.
+    /// Writes that WAIT confirmed and that were lost.
     pub lost: u64,
-    /// Acknowledged without the promise, and gone: asynchronous replication allows it.
+    /// Lost writes that WAIT had not confirmed. Asynchronous replication allows this.
     pub lost_unpromised: u64,
 }
 
-/// What a drill found: all that its reports show.
+/// The complete result of a drill.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scorecard {
     /// Number of the drill in its fleet.
     pub id: u64,
-    /// The schedule that started it; empty when a person did.
+    /// The schedule that started the drill. Empty for a manual drill.
     pub name: String,
     pub group: String,
     pub scenario: Scenario,
-    /// On a fleet that serves; otherwise on one made for the drill.
+    /// Whether it ran on a live fleet rather than a temporary one.
     pub live: bool,
     pub verdict: Verdict,
     /// One sentence: the verdict with its reason.
@@ -177,20 +177,20 @@ pub struct Scorecard {
     pub ended_ms: u64,
     /// The longest time between two acknowledged writes that ended after the fault.
     pub gap_us: Option<u64>,
-    /// When it began, in microseconds after the fault (seldom exactly 0, often before it).
+    /// Start of the gap, in microseconds after the fault. Often negative, and rarely exactly 0.
     pub gap_from_us: Option<i64>,
-    /// The same for writes that WAIT promised.
+    /// The longest gap between writes that WAIT confirmed.
     pub promised_gap_us: Option<u64>,
     pub slo_gap_ms: Option<u64>,
     pub old_master: Option<Address>,
     pub new_master: Option<Address>,
     pub steps: Vec<Step>,
     pub writes: WriteCounts,
-    /// Distinct errors that the canary was given, and how often.
+    /// Distinct errors that the canary received, with their counts.
     pub errors: Vec<(String, u64)>,
     pub checks: Vec<Check>,
     pub lane: Lane,
-    /// Agreed events after the fault: microseconds after it, name, payload.
+    /// Committed events after the fault, as (microseconds since the fault, name, payload).
     pub events: Vec<(i64, String, String)>,
     pub down_after_ms: u64,
     pub sync_quorum: usize,
@@ -200,7 +200,7 @@ pub struct Scorecard {
 }
 
 impl Scorecard {
-    /// Of a drill that was never run to its end: it says why, and nothing about the fleet.
+    /// The scorecard of a drill that did not run to completion. It records only the reason.
     pub fn aborted(group: &str, scenario: Scenario, id: u64, why: &str) -> Self {
         Scorecard {
             id,
@@ -234,7 +234,7 @@ impl Scorecard {
     }
 }
 
-/// All about drills in a status snapshot.
+/// The drill section of a status snapshot.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct DrillsStatus {
     pub running: Option<DrillRun>,
@@ -243,20 +243,20 @@ pub struct DrillsStatus {
     pub results: Vec<DrillResult>,
 }
 
-/// The one that runs now.
+/// The drill that is currently running.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct DrillRun {
     pub id: u64,
     pub name: String,
     pub group: String,
     pub scenario: Scenario,
-    /// The sentinel that conducts it.
+    /// The sentinel that runs the drill.
     pub by: NodeId,
     pub started_ms: u64,
     pub slo_gap_ms: Option<u64>,
 }
 
-/// One that is planned in sentinel.yaml.
+/// A drill scheduled in `sentinel.yaml`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct DrillSchedule {
     pub name: String,
@@ -270,7 +270,7 @@ pub struct DrillSchedule {
     pub skipped: String,
 }
 
-/// A scorecard in short.
+/// A summary of a scorecard.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct DrillResult {
     pub id: u64,

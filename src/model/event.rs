@@ -1,9 +1,8 @@
-//! The event catalogue: one row for everything worth telling. An event happened; it got its dense
-//! id from the Raft log before anyone heard of it, and every outside notice (pub/sub, webhook,
-//! metric, log line, page) derives from it.
+//! The event catalogue, with one row per event kind. An event gets its sequential ID from the Raft log before
+//! it is published, and every notification (pub/sub, webhook, metric, log line, status page) derives from it.
 //!
-//! Wire names, payload shapes and severities of the Redis events are those of Redis Sentinel
-//! (`sentinelEvent`); Vedette's own events keep the style.
+//! Events that Redis Sentinel also has use its names, payload formats and severities (`sentinelEvent`).
+//! Vedette's own events follow the same style.
 
 use crate::model::{Address, Epoch};
 use serde::{Deserialize, Serialize};
@@ -30,7 +29,7 @@ macro_rules! catalogue {
     };
 }
 
-/// A line of the catalogue.
+/// An entry in the catalogue.
 #[derive(Clone, Copy, Debug)]
 pub struct Row {
     pub kind: EventKind,
@@ -47,85 +46,85 @@ catalogue! {
     SDown              "+sdown"                         Warning "a sentinel cannot reach an instance";
     SDownEnd           "-sdown"                         Warning "the instance answers again";
     ODown              "+odown"                         Warning "a quorum agrees that the master is down";
-    ODownEnd           "-odown"                         Warning "the master is no longer held to be down";
-    Unreachable        "+unreachable"                   Warning "the master is out of reach, but its replicas still stream from it: no failover";
+    ODownEnd           "-odown"                         Warning "the master is no longer considered down";
+    Unreachable        "+unreachable"                   Warning "the master is unreachable, but its replicas still replicate from it: no failover";
     UnreachableEnd     "-unreachable"                   Warning "the master can be reached again";
-    NewEpoch           "+new-epoch"                     Warning "a failover got its epoch";
+    NewEpoch           "+new-epoch"                     Warning "a new epoch was assigned to a failover";
     TryFailover        "+try-failover"                  Warning "a failover begins";
-    VoteForLeader      "+vote-for-leader"               Warning "the Raft leader as the vote for this epoch";
-    ElectedLeader      "+elected-leader"                Warning "the Raft leader conducts the failover";
-    SelectReplica      "+failover-state-select-slave"   Warning "choosing the successor";
-    SelectedReplica    "+selected-slave"                Warning "the successor was chosen";
-    SendReplicaOfNoOne "+failover-state-send-slaveof-noone" Notice "the successor is told to be master";
-    WaitPromotion      "+failover-state-wait-promotion" Notice  "waiting until the successor says it is master";
-    PromotedReplica    "+promoted-slave"                Warning "the successor is master";
-    ReconfReplicas     "+failover-state-reconf-slaves"  Warning "the other replicas are being re-pointed";
+    VoteForLeader      "+vote-for-leader"               Warning "the Raft leader is reported as the vote for this epoch";
+    ElectedLeader      "+elected-leader"                Warning "the Raft leader runs the failover";
+    SelectReplica      "+failover-state-select-slave"   Warning "selecting the replica to promote";
+    SelectedReplica    "+selected-slave"                Warning "a replica was selected for promotion";
+    SendReplicaOfNoOne "+failover-state-send-slaveof-noone" Notice "REPLICAOF NO ONE is being sent to the selected replica";
+    WaitPromotion      "+failover-state-wait-promotion" Notice  "waiting for the selected replica to report the master role";
+    PromotedReplica    "+promoted-slave"                Warning "the selected replica was promoted";
+    ReconfReplicas     "+failover-state-reconf-slaves"  Warning "the other replicas are being reconfigured";
     SwitchMaster       "+switch-master"                 Warning "clients are to use the new master";
     FailoverEnd        "+failover-end"                  Warning "the failover is complete";
-    FailoverEndTimeout "+failover-end-for-timeout"      Warning "the failover ended with replicas still to be re-pointed";
+    FailoverEndTimeout "+failover-end-for-timeout"      Warning "the failover ended before all replicas were reconfigured";
     AbortNoGoodReplica "-failover-abort-no-good-slave"  Warning "no replica may be promoted; the text says why";
-    AbortReplicaTimeout "-failover-abort-slave-timeout" Warning "the successor did not become master in time";
-    AbortMasterBack    "-failover-abort-master-back"    Warning "the master came back before a successor was promoted";
-    MinReplicas        "+min-replicas"                  Notice  "a stock master takes writes only while so many replicas stream from it";
-    MinReplicasLow     "-min-replicas"                  Warning "replicas are gone: a stock master takes writes with fewer, or none, of them";
-    Scheduled          "+switchover-scheduled"          Notice  "a switchover is to begin at the time that is named";
+    AbortReplicaTimeout "-failover-abort-slave-timeout" Warning "the selected replica did not become master in time";
+    AbortMasterBack    "-failover-abort-master-back"    Warning "the master came back before a replica was promoted";
+    MinReplicas        "+min-replicas"                  Notice  "a stock master accepts writes only while this many replicas are connected";
+    MinReplicasLow     "-min-replicas"                  Warning "replicas were lost: a stock master now accepts writes with fewer replicas, or none";
+    Scheduled          "+switchover-scheduled"          Notice  "a switchover is scheduled for the given time";
     ScheduledEnd       "-switchover-scheduled"          Notice  "the scheduled switchover begins now, or was cancelled";
-    ScheduledRefused   "-switchover-refused"            Warning "a scheduled switchover was not begun; the text says why";
+    ScheduledRefused   "-switchover-refused"            Warning "a scheduled switchover was not started; the text says why";
     RolledBack         "-switchover-rolled-back"        Warning "a planned switchover was undone: the old master takes writes as before";
     AbortVetoed        "-failover-abort-vetoed"         Warning "the pre-failover hook refused; the text says why";
-    AbortCaughtUp      "-failover-abort-caught-up"      Notice  "a replica took over what only one had that may not be master; the failover begins anew";
-    ScriptError        "-script-error"                  Warning "a script failed for good";
-    ScriptTimeout      "-script-timeout"                Warning "a script ran too long and was ended";
+    AbortCaughtUp      "-failover-abort-caught-up"      Notice  "a replica caught up with one that cannot be promoted; the failover restarts";
+    ScriptError        "-script-error"                  Warning "a script failed permanently";
+    ScriptTimeout      "-script-timeout"                Warning "a script timed out and was killed";
     Replica            "+slave"                         Notice  "a replica was found";
     ReplicaGone        "-slave"                         Notice  "a replica was forgotten";
     Sentinel           "+sentinel"                      Notice  "a sentinel joined";
     SentinelJoining    "+sentinel-joining"              Notice  "a new sentinel was announced and is being brought up to date";
-    SentinelVotes      "+sentinel-voter"                Notice  "a new sentinel has its vote";
+    SentinelVotes      "+sentinel-voter"                Notice  "a new sentinel became a voter";
     SentinelGone       "-sentinel"                      Warning "a sentinel was removed from the fleet";
-    SentinelMoved      "+sentinel-address-switch"       Notice  "a sentinel is reached at another address";
-    SentinelDuplicate  "+sentinel-duplicate-id"         Warning "a second process claims the id of a living sentinel; it was turned away";
-    SentinelDisk       "+sentinel-disk-failed"          Warning "a sentinel could not write its log: it stopped voting and ended";
-    ScriptKill         "+script-kill"                   Warning "a script that ran beyond its time was told to end";
+    SentinelMoved      "+sentinel-address-switch"       Notice  "a sentinel changed its address";
+    SentinelDuplicate  "+sentinel-duplicate-id"         Warning "a second process claimed the id of a running sentinel and was rejected";
+    SentinelDisk       "+sentinel-disk-failed"          Warning "a sentinel could not write its log: it stopped voting and exited";
+    ScriptKill         "+script-kill"                   Warning "a kill was requested for a script that exceeded its time limit";
     Reboot             "+reboot"                        Notice  "an instance restarted";
-    RebootEmpty        "+master-rebooted-empty"         Warning "the master restarted without its data; it will not be followed";
-    ReconfSent         "+slave-reconf-sent"             Notice  "a replica was told its new master";
+    RebootEmpty        "+master-rebooted-empty"         Warning "the master restarted without its data; replicas will not sync from it";
+    ReconfSent         "+slave-reconf-sent"             Notice  "a replica was sent its new master's address";
     ReconfInProgress   "+slave-reconf-inprog"           Notice  "a replica is syncing with its new master";
     ReconfDone         "+slave-reconf-done"             Notice  "a replica follows its new master";
     ConvertToReplica   "+convert-to-slave"              Notice  "a returned or rogue master is made a replica";
-    FixReplicaConfig   "+fix-slave-config"              Notice  "a replica of the wrong master is re-pointed";
+    FixReplicaConfig   "+fix-slave-config"              Notice  "a replica of the wrong master is being reconfigured";
     RoleChange         "+role-change"                   Verbose "an instance reports the role it should have";
     RoleMismatch       "-role-change"                   Verbose "an instance reports a role it should not have";
-    ForeignData        "+foreign-data"                  Warning "a server with data of its own answers at an address of the group: it is left alone";
-    ForeignDataEnd     "-foreign-data"                  Notice  "no data of somebody else's is at that address any more";
-    OtherSentinels     "+other-sentinels"               Warning "sentinels that are not of this fleet watch the master too, and would promote beside it";
+    ForeignData        "+foreign-data"                  Warning "a server with unrelated data answers at an address of the group: it is left unchanged";
+    ForeignDataEnd     "-foreign-data"                  Notice  "the server with unrelated data is no longer at that address";
+    OtherSentinels     "+other-sentinels"               Warning "sentinels outside this fleet also monitor the master and could run a conflicting failover";
     OtherSentinelsEnd  "-other-sentinels"               Notice  "no other sentinels watch the master any more";
     CommandRefused     "+command-refused"               Warning "a data server refuses a command that the sentinels need; the text says which, and the remedy";
-    CommandObeyed      "-command-refused"               Notice  "the data server obeys that command now";
+    CommandObeyed      "-command-refused"               Notice  "the data server accepts that command now";
     SyncSet            "+sync-set"                      Notice  "the replicas that count for WAIT and promotion changed";
-    LeaseLost          "+lease-lost"                    Warning "the master's lease ran out";
+    LeaseLost          "+lease-lost"                    Warning "the master's lease expired";
     LeaseBack          "-lease-lost"                    Notice  "the master holds a lease again";
     Reconfirmed        "+master-reconfirmed"            Warning "a restarted master keeps its role: no replica has more data";
     DataLossRisk       "+data-loss-risk"                Warning "a promotion may have lost acknowledged writes";
     DrillStart         "+drill-start"                   Notice  "a failover drill begins on this group";
-    DrillEnd           "+drill-end"                     Notice  "the drill is over; the text says with what verdict";
-    DrillSloMissed     "+drill-slo-missed"              Warning "a drill kept every promise, but clients were without a master for longer than its objective";
-    DrillFailed        "+drill-failed"                  Warning "a drill found a broken promise, or a fleet that did not come to rest";
+    DrillEnd           "+drill-end"                     Notice  "the drill is over; the text says how it ended";
+    DrillSloMissed     "+drill-slo-missed"              Warning "a drill met every guarantee, but clients had no master for longer than the SLO";
+    DrillFailed        "+drill-failed"                  Warning "a drill found a violated guarantee, or the fleet did not stabilize";
     DrillSkipped       "-drill-skipped"                 Notice  "a scheduled drill was due but not safe to run; the text says why";
-    DivergentWrites    "+divergent-writes"              Warning "a returned master had writes that nobody else has";
-    DivergentSaved     "+divergent-saved"               Warning "a returned master saved the writes that nobody else has before it was resynced";
+    DivergentWrites    "+divergent-writes"              Warning "a returned master had writes that no other server has";
+    DivergentSaved     "+divergent-saved"               Warning "a returned master saved its divergent writes before it was resynced";
     WebhookDropped     "-webhook-dropped"               Warning "a webhook gave up on an event";
     Pause              "+pause"                         Warning "a group or an instance is in maintenance";
     PauseEnd           "-pause"                         Warning "the maintenance is over";
-    Acknowledged       "+acknowledge"                   Notice  "an operator knows of the failovers so far; they count no more";
-    FailoverHeld       "+failover-held"                 Warning "something is due in a group and is held back; the text says by what";
-    FailoverReleased   "-failover-held"                 Warning "nothing is held back in the group any more";
+    Acknowledged       "+acknowledge"                   Notice  "an operator acknowledged the recent failovers; they no longer count toward the limit";
+    FailoverHeld       "+failover-held"                 Warning "an automatic action in a group is on hold; the text says why";
+    FailoverReleased   "-failover-held"                 Warning "no action in the group is on hold any more";
     FailoversHeld      "+failovers-held"                Warning "too many groups lost their master together: all automatic failovers are held";
-    FailoversReleased  "-failovers-held"                Warning "automatic failovers are done again";
-    HandoverLater      "+handover-later"                Notice  "a preferred replica was behind at the failover; it becomes master once it caught up";
-    HandoverBegins     "+handover"                      Notice  "the preferred replica caught up: the master is handed over to it";
+    FailoversReleased  "-failovers-held"                Warning "automatic failovers have resumed";
+    HandoverLater      "+handover-later"                Notice  "a preferred replica was behind at the failover; it becomes master once it catches up";
+    HandoverBegins     "+handover"                      Notice  "the preferred replica caught up: a switchover to it begins";
     HandoverDropped    "-handover"                      Warning "the preferred replica does not become master after all; the text says why";
     WebhookTest        "+webhook-test"                  Notice  "an operator tests a webhook";
-    WebhookDisabled    "+webhook-disabled"              Warning "a receiver answered that it is gone: nothing is sent to it until it is enabled";
+    WebhookDisabled    "+webhook-disabled"              Warning "a receiver reported that it is gone: the webhook is disabled until an operator enables it";
     WebhookEnabled     "-webhook-disabled"              Warning "a webhook was enabled again";
     SyncQuorumRaised   "+sync-quorum-raised"            Warning "more replicas are in sync, so WAIT needs a higher count to survive a failover";
     ApplyError         "+replica-apply-error"           Warning "a replica cannot apply what its master sends: it acknowledges nothing until it has resynced";
@@ -142,7 +141,7 @@ impl EventKind {
         self.row().name
     }
 
-    /// An attempt at a failover is over with it, and the master stays who it was.
+    /// Whether this event ends a failover attempt without changing the master.
     pub fn ends_attempt(self) -> bool {
         self == EventKind::RolledBack || self.name().starts_with("-failover-abort-")
     }
@@ -166,10 +165,10 @@ impl<'de> Deserialize<'de> for EventKind {
     }
 }
 
-/// Something that happened, as agreed in the log.
+/// An event committed to the Raft log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
-    /// Dense: 1, 2, 3, ... for the whole fleet.
+    /// Sequential across the fleet, without gaps: 1, 2, 3, ...
     pub id: u64,
     /// Milliseconds since the Unix epoch on the clock of the leader that proposed it.
     pub at_ms: u64,
@@ -180,9 +179,9 @@ pub struct Event {
     pub epoch: Epoch,
     /// The instance it concerns.
     pub instance: Option<Address>,
-    /// The pub/sub payload, word for word as Redis Sentinel would publish it.
+    /// The pub/sub payload, exactly as Redis Sentinel would publish it.
     pub payload: String,
-    /// Facts for machines: webhook bodies carry them as an object.
+    /// Structured fields. Webhook bodies include them as an object.
     pub details: Vec<(String, String)>,
 }
 

@@ -7,37 +7,37 @@ use serde::{Deserialize, Serialize};
 #[serde(default)]
 pub struct Explanation {
     pub group: String,
-    /// Who answers.
+    /// The sentinel that answered.
     pub node: NodeId,
-    /// Whose view this is: the leader's, by which a failover would be decided, or a follower's own.
+    /// The source of this view: the leader, which would decide a failover, or a follower.
     pub view: String,
     pub leader: Option<NodeId>,
-    /// In touch with the majority.
+    /// Whether this sentinel has quorum contact.
     pub fresh: bool,
     pub epoch: Epoch,
     pub mode: String,
     pub situation: String,
     pub master: String,
-    /// Who would be promoted; `None`: nobody.
+    /// The replica that would be promoted, if any.
     pub successor: Option<Address>,
-    /// Preferred, but behind: the master would be handed to it once it caught up.
+    /// A preferred replica that is behind. A switchover to it would follow once it caught up.
     pub handover_to: Option<Address>,
-    /// Of the promotion rule.
+    /// A description of the promotion rule's result.
     pub rule: String,
-    /// Replicas in the sync set, how many must acknowledge for WAIT's promise, how many of them can
-    /// be reached, and how many are needed.
+    /// Size of the sync set. The next three fields give the acknowledgements needed for the WAIT guarantee,
+    /// the reachable members, and the members needed for a promotion.
     pub in_sync: usize,
     pub sync_quorum: usize,
     pub reachable_in_sync: usize,
     pub needed_in_sync: usize,
-    /// What the master had when it was last seen and the successor has not. `None`: unknown.
+    /// Data that the master had when last seen and the selected replica lacks. `None`: unknown.
     pub loss_bytes: Option<u64>,
     pub loss_seconds: Option<f64>,
-    /// From the loss of the master to the new one being published: after a crash that is refused,
-    /// and after silence.
+    /// Estimated time from losing the master to publishing the new one, after a crash (connections refused).
+    /// The next field gives the estimate for an unresponsive master.
     pub estimated_ms: Option<u64>,
     pub estimated_silent_ms: Option<u64>,
-    /// Whatever would keep an automatic failover from being done now.
+    /// Everything that would currently block an automatic failover.
     pub blockers: Vec<Blocker>,
     pub candidates: Vec<CandidateExplanation>,
 }
@@ -54,9 +54,9 @@ pub struct Blocker {
 pub struct CandidateExplanation {
     pub address: Address,
     pub chosen: bool,
-    /// Could be promoted, were it the best.
+    /// Whether it could be promoted if it ranked first.
     pub eligible: bool,
-    /// Of the agreed history.
+    /// Its offset under the group's committed replication ID.
     pub offset: Option<Offset>,
     pub behind_bytes: Option<u64>,
     pub priority: Option<i64>,

@@ -1,13 +1,13 @@
-//! Identities and positions. One word, one meaning: *epoch* counts failovers, *term* elections,
-//! *offset* stream bytes, *index* log entries.
+//! Identifiers and positions. An *epoch* counts failovers, a *term* elections, an *offset* replication stream
+//! bytes, and an *index* log entries.
 
 use serde::{Deserialize, Serialize};
 
 /// Counts failovers of one group; assigned by the Raft log and only grows. 0: never supervised.
 pub type Epoch = u64;
 
-/// The largest that a data server takes. Whole in a JSON number and in a RESP integer, and out of reach of any
-/// log that counts up to it.
+/// The largest epoch that a data server accepts. It is exact as a JSON number and a RESP integer, and too
+/// large for a log to reach by counting.
 pub const EPOCH_MAX: Epoch = 1 << 53;
 /// Bytes ever produced in a replication stream.
 pub type Offset = u64;
@@ -21,13 +21,13 @@ macro_rules! hex_id {
         pub struct $name(String);
 
         impl $name {
-            /// Forty hex digits drawn from the given chance.
+            /// Generates 40 random hex digits.
             pub fn random(rng: &mut fastrand::Rng) -> Self {
                 Self((0..40).map(|_| char::from_digit(rng.u32(0..16), 16).unwrap_or('0')).collect())
             }
 
-            /// Any non-empty text of at most 64 printable characters: servers of other kinds make
-            /// their own.
+            /// Accepts 1 to 64 printable characters, because other server implementations use their own
+            /// formats.
             pub fn parse(text: &str) -> Option<Self> {
                 let fits = !text.is_empty() && text.len() <= 64;
                 (fits && text.bytes().all(|b| b.is_ascii_graphic())).then(|| Self(text.to_owned()))
@@ -53,11 +53,11 @@ macro_rules! hex_id {
 }
 
 hex_id! {
-    /// Names one life of one process; a restarted server has another.
+    /// Identifies one run of a process. It changes on restart.
     RunId
 }
 hex_id! {
-    /// Names one history of writes; a promoted replica starts another and remembers the last.
+    /// A replication ID. A promoted replica generates a new one and remembers the previous one.
     ReplId
 }
 

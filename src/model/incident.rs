@@ -1,6 +1,6 @@
-//! What is remembered of one failover: an incident record. Made from agreed decisions alone, so every
-//! sentinel gives the same answer; told by command, page and JSON. Plain data with the few sums that
-//! all of them need; knows no clock and no wire.
+//! The incident record of one failover. It is built only from committed decisions, so every sentinel returns
+//! the same record through commands, the status page and JSON. Plain data with a few shared helpers; no clock
+//! or I/O.
 
 use crate::model::{Address, Epoch, NodeId, Offset};
 use serde::{Deserialize, Serialize};
@@ -14,47 +14,48 @@ pub struct Incident {
     pub epoch: Epoch,
     /// `silent`, `crashed`, `restarted`, `wrong-role`, `manual`, `forced` ...
     pub cause: String,
-    /// Somebody asked for it; otherwise it was judged.
+    /// Whether the failover was requested rather than automatic.
     pub planned: bool,
     pub old_master: Address,
-    /// Asked for by name.
+    /// The replica that the request named, if any.
     pub target: Option<Address>,
     pub successor: Option<Address>,
     pub outcome: Outcome,
-    /// Why it was given up, or the old master kept.
+    /// Why the failover was aborted or the old master was kept.
     pub reason: Option<String>,
     /// The leaders that decided its steps, in order: more than one when leadership changed meanwhile.
     pub leaders: Vec<NodeId>,
-    /// Attempts of the same kind that this one took the place of.
+    /// Number of earlier attempts of the same kind that this record replaced.
     #[serde(default)]
     pub earlier_attempts: u32,
     pub evidence: Option<Evidence>,
-    /// What each copy held when the successor was chosen.
+    /// The state of each server's data when the new master was selected.
     pub copies: Vec<Copy>,
     pub receipt: Receipt,
-    /// In the order of the log; what was seen before the log heard of it stands where it belongs.
+    /// In log order. Observations that predate the first log entry are inserted at their own time.
     pub steps: Vec<Step>,
-    /// Steps that found no place any more.
+    /// Number of steps dropped because the list was full.
     #[serde(default)]
     pub steps_dropped: u32,
-    /// From the last good answer of the old master (or the beginning) until clients were told, or until it had its role again.
+    /// Time from the old master's last valid reply (or the start) until the new master was published or the
+    /// old one regained its role.
     pub outage_ms: Option<u64>,
-    /// From the beginning until the last reachable replica followed.
+    /// Time from the start until the last reachable replica followed the new master.
     pub repair_ms: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Outcome {
-    /// Freezing, choosing, promoting.
+    /// Freezing the replicas, selecting one, or promoting it.
     Open,
-    /// Clients are told; replicas are being re-pointed.
+    /// The new master is published, and replicas are being reconfigured.
     Published,
     Ended,
-    /// Ended with replicas still to be re-pointed.
+    /// Ended before all replicas were reconfigured.
     EndedLate,
     Aborted,
-    /// The restarted master had at least as much as everyone and keeps its role.
+    /// The restarted master had at least as much data as every replica and keeps its role.
     Kept,
 }
 
@@ -124,7 +125,7 @@ impl StepKind {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
-    /// Milliseconds since the Unix epoch on the clock of the leader that told it.
+    /// Milliseconds since the Unix epoch on the clock of the leader that recorded the step.
     pub at_ms: u64,
     pub step: StepKind,
     pub instance: Option<Address>,
@@ -132,29 +133,29 @@ pub struct Step {
     pub text: String,
 }
 
-/// What the leader saw when it decided to begin.
+/// The leader's observations when it started the failover.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Evidence {
-    /// Whose eyes these are.
+    /// The sentinel that made these observations.
     pub observer: NodeId,
     /// The last valid answer of the old master in its role.
     pub last_answer_ms: Option<u64>,
-    /// It did not serve any more when this began.
+    /// The old master had already stopped serving when the failover started.
     #[serde(default)]
     pub was_lost: bool,
-    /// What it answered instead of serving.
+    /// The error that the old master returned, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub complaint: Option<String>,
     pub suspected_ms: Option<u64>,
-    /// The sentinels that held it to be down or refused then, the observer included.
+    /// The sentinels that considered it down or had their connections refused, including the observer.
     pub votes: Vec<NodeId>,
     pub needed: usize,
-    /// What each replica said of its link to the old master.
+    /// Each replica's report on its link to the old master.
     pub witnesses: Vec<Witness>,
     /// The newest offset that the old master was seen to have, and when it was asked.
     pub master_offset: Option<Offset>,
     pub master_offset_ms: Option<u64>,
-    /// The sentinel that took an operator's command.
+    /// The sentinel that received the operator's command.
     pub asked_at: Option<NodeId>,
 }
 
@@ -163,46 +164,46 @@ pub struct Witness {
     pub address: Address,
     pub reachable: bool,
     pub link_up: Option<bool>,
-    /// Since it was last certain to have heard from the old master.
+    /// Time since the replica last certainly heard from the old master.
     pub heard_ms_ago: Option<u64>,
 }
 
-/// One copy of the data as it stood still.
+/// One server's replication position while it was frozen.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Copy {
     pub address: Address,
     pub at_ms: u64,
     pub offset: Offset,
-    /// It holds the agreed history, completed.
+    /// Whether it holds a fully synced copy under the committed replication ID.
     pub counts: bool,
 }
 
-/// What the failover cost, as far as can be known.
+/// The data loss of a failover, as far as it is known.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receipt {
     pub master_offset: Option<Offset>,
     pub master_offset_ms: Option<u64>,
-    /// The old master stood still at `master_offset`: nothing came after it.
+    /// The old master was stopped at `master_offset` and accepted no later writes.
     #[serde(default)]
     pub master_stopped: bool,
     pub successor_offset: Option<Offset>,
-    /// Bytes of the old master's stream that the successor is known to lack; it may lack more that
-    /// nobody saw.
+    /// Bytes of the old master's stream that the new master is known to lack. Unobserved writes may add to
+    /// this.
     pub bytes_at_least: Option<u64>,
     /// The promotion rule was met: no write that a WAIT at the quorum acknowledged is missing.
     pub waits_kept: Option<bool>,
     pub risk: Option<String>,
     pub returned_ms: Option<u64>,
-    /// Exact, once the old master came back: bytes that only it had.
+    /// Exact number of bytes that only the old master had. Known once it has returned.
     pub divergent_bytes: Option<u64>,
     /// Where the returned server saved them.
     pub saved_as: Option<String>,
-    /// The whole in one sentence.
+    /// A one-sentence summary.
     pub verdict: String,
 }
 
 impl Receipt {
-    /// Says it again after something was learned.
+    /// Recomputes `bytes_at_least` and `verdict` from the other fields.
     pub fn settle(&mut self) {
         if let (Some(master), Some(successor)) = (self.master_offset, self.successor_offset) {
             self.bytes_at_least = Some(master.saturating_sub(successor));
@@ -249,12 +250,12 @@ impl Incident {
         self.steps.iter().find(|step| step.step == kind)
     }
 
-    /// The old master served nobody any more when it began, whoever asked for it.
+    /// Whether the old master had already stopped serving at the start, even if the failover was requested.
     pub fn was_lost(&self) -> bool {
         !self.planned || self.step(StepKind::LastAnswer).is_some()
     }
 
-    /// Where its time line begins.
+    /// The time of the earliest step.
     pub fn from_ms(&self) -> u64 {
         self.steps.iter().map(|step| step.at_ms).min().unwrap_or(0)
     }
@@ -264,14 +265,14 @@ impl Incident {
         self.steps.iter().filter(|step| step.step == StepKind::InSync)
     }
 
-    /// For a heading: what became of it.
+    /// A short description of the outcome, for headings.
     pub fn headline(&self) -> String {
         let from = &self.old_master;
         match (self.outcome, &self.successor) {
-            (Outcome::Aborted, _) => format!("given up, {from} stays master"),
+            (Outcome::Aborted, _) => format!("aborted, {from} stays master"),
             (Outcome::Kept, _) => format!("{from} keeps its role"),
             (_, Some(to)) => format!("{from} to {to}"),
-            (_, None) => format!("{from}, the successor is not chosen yet"),
+            (_, None) => format!("{from}, no replica selected yet"),
         }
     }
 }

@@ -1,4 +1,5 @@
-//! INFO text: the server writes it, the sentinel reads it; one file keeps both honest.
+//! Writer and parser for INFO text. The server writes it and the sentinel parses it, so both are kept
+//! together.
 
 use std::fmt::{Display, Write};
 
@@ -27,12 +28,12 @@ impl InfoWriter {
     }
 }
 
-/// Fields of an INFO reply. A field named twice keeps its last value. Total on any bytes: lines
-/// that are not `field:value` are skipped. The caller bounds the size before it parses.
+/// The fields of an INFO reply. A repeated field keeps its last value. Parsing never fails: lines that are
+/// not `field:value` are skipped. The caller limits the input size.
 #[derive(Debug, Default, Clone)]
 pub struct Info<'a> {
-    /// In their order. Twenty of two hundred are asked for: looking through the list costs less than
-    /// an index would.
+    /// In input order. Only about 20 of 200 fields are looked up, so a linear search is cheaper than building
+    /// an index.
     fields: Vec<(&'a str, &'a str)>,
 }
 
@@ -57,7 +58,7 @@ impl<'a> Info<'a> {
         self.fields.iter().rev().find(|(name, _)| *name == field).map(|(_, value)| *value)
     }
 
-    /// In the order of the text, with those that are named again.
+    /// All fields in input order, including duplicates.
     pub fn fields(&self) -> impl Iterator<Item = (&'a str, &'a str)> {
         self.fields.iter().copied()
     }

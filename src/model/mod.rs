@@ -1,4 +1,4 @@
-//! The nouns both products say. Knows no wire, no decision and no clock.
+//! Data types shared by the sentinel and the data server. No I/O, failover logic or clock access.
 
 pub mod address;
 pub mod drill;

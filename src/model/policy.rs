@@ -1,4 +1,4 @@
-//! What holds a group's failovers back, as people and tools see it: maintenance and guards.
+//! Status of the maintenance pauses and guards that hold a group's failovers.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PolicyStatus {
-    /// The whole group is in maintenance: no automatic failover, nothing is re-pointed.
+    /// The whole group is in maintenance: no automatic failover or replica reconfiguration.
     pub paused: Option<PauseStatus>,
-    /// Something that would be done now is held back, and by what.
+    /// The guard that is holding back a pending action, if any.
     pub held: Option<HeldStatus>,
     /// Automatic failovers that count against `failovers_max` now.
     pub failovers_counted: u64,
@@ -17,7 +17,7 @@ pub struct PolicyStatus {
     pub failovers_window_ms: u64,
     /// The limit was reached: one automatic failover per window, until acknowledged.
     pub flapping: bool,
-    /// The preferred replica to which the master will be handed over once it caught up.
+    /// The preferred replica that becomes master once it has caught up.
     pub handover_to: Option<crate::model::Address>,
 }
 
@@ -32,7 +32,7 @@ pub struct PauseStatus {
     pub until_ms: Option<u64>,
 }
 
-/// Something held back.
+/// An action held back by a guard.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HeldStatus {

@@ -1,14 +1,13 @@
-//! Which events are two ends of one problem: what begins with `+name` ends with `-name`. Receivers
-//! that keep a problem open (PagerDuty, Alertmanager) close with the one what the other opened. And which
-//! events are news to people.
+//! Pairs events into problems: `+name` opens a problem and `-name` resolves it. Receivers that keep alerts
+//! open (PagerDuty, Alertmanager) need this pairing. Also selects the events that are sent to chats.
 
 use crate::model::event::{CATALOGUE, Event, EventKind, Severity};
 
-/// Signs that are no problem: things that come and go.
+/// `+`/`-` pairs that are not problems.
 const NOT_PROBLEMS: &[EventKind] =
     &[EventKind::Monitor, EventKind::Replica, EventKind::Sentinel, EventKind::RoleChange, EventKind::Pause];
 
-/// Single moments that somebody should hear of even at night.
+/// One-off events that should page an operator.
 const ALARMS: &[EventKind] = &[
     EventKind::AbortNoGoodReplica,
     EventKind::AbortReplicaTimeout,
@@ -20,7 +19,7 @@ const ALARMS: &[EventKind] = &[
     EventKind::WebhookDropped,
 ];
 
-/// What people who share a chat want to know besides what alarms them.
+/// Events sent to chats in addition to alerts.
 const NEWS: &[EventKind] = &[
     EventKind::AbortVetoed,
     EventKind::DivergentSaved,
@@ -39,7 +38,7 @@ const NEWS: &[EventKind] = &[
     EventKind::SyncQuorumRaised,
 ];
 
-/// What a switch of the master also ends: the dead one is no longer the master.
+/// Problems that a master switch also resolves, because the failed server is no longer the master.
 const ENDED_BY_SWITCH: &[EventKind] =
     &[EventKind::ODown, EventKind::Unreachable, EventKind::LeaseLost, EventKind::AbortNoGoodReplica];
 
@@ -47,9 +46,9 @@ const ENDED_BY_SWITCH: &[EventKind] =
 pub enum Turn {
     /// This kind opens a problem of its own name.
     Begins,
-    /// It closes the problem that this kind opened.
+    /// Resolves the problem opened by the given kind.
     Ends(EventKind),
-    /// Nothing opens and nothing closes.
+    /// Neither opens nor resolves a problem.
     Moment,
 }
 
@@ -70,10 +69,10 @@ impl EventKind {
         }
     }
 
-    /// Problems of the group that are over with this event, whether or not it is their own end.
+    /// The group's problems that this event resolves even though it is not their `-name` counterpart.
     pub fn also_ends(self) -> &'static [EventKind] {
         match self {
-            // Who is not watched any more has no troubles that anybody could mend.
+            // A group that is no longer monitored has no problems left to fix.
             EventKind::SwitchMaster | EventKind::MonitorEnd => ENDED_BY_SWITCH,
             EventKind::ReplicaGone => &[EventKind::SDown],
             _ => &[],
@@ -91,7 +90,7 @@ impl EventKind {
         }
     }
 
-    /// For receivers that wake people: a problem, its end, or a moment that should be heard of.
+    /// Whether paging receivers get this event: it opens or resolves a problem, or is a one-off alert.
     pub fn alarms(self) -> bool {
         self.turn() != Turn::Moment || !self.also_ends().is_empty() || ALARMS.contains(&self)
     }
@@ -113,16 +112,17 @@ impl EventKind {
 }
 
 impl Event {
-    /// The sentinel whose own trouble this is, by its id: one problem, though it is told for every group.
+    /// The ID of the sentinel that this problem is about. It is one problem, although an event is emitted for
+    /// every group.
     pub fn sentinel_in_trouble(&self) -> Option<&str> {
         self.detail("sentinel").filter(|_| self.kind.per_instance())
     }
 
-    /// For people who share a chat: of a failover they want to read that the master is down and who is the
-    /// new one, not every step, and nothing twice.
+    /// Whether chats get this event. For a failover they get only the master going down and the new master,
+    /// without intermediate steps or duplicates.
     pub fn is_news(&self) -> bool {
         match self.kind {
-            // The word of the quorum follows, or that its replicas still reach it.
+            // For a master, `+odown` or `+unreachable` follows.
             EventKind::SDown => !self.payload.starts_with("master "),
             // Either the master answers again (-sdown) or there is another one (+switch-master).
             EventKind::ODownEnd => false,

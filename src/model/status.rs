@@ -1,5 +1,5 @@
-//! The status snapshot: all that the page, the metrics, the health answers and `vedette status`
-//! may know. Plain data; made by the sentinel, read by everyone else.
+//! The status snapshot: the only input of the status page, metrics, health checks and `vedette status`. Plain
+//! data, produced by the sentinel.
 
 use crate::model::drill::DrillsStatus;
 use crate::model::event::{Event, EventKind};
@@ -27,13 +27,13 @@ pub struct Status {
     pub feature_level: u16,
     #[serde(default)]
     pub commits: CommitStatus,
-    /// Every name that a group's situation can have, for those who count.
+    /// All possible situation names, for metrics.
     #[serde(skip)]
     pub situations: &'static [&'static str],
-    /// In touch with the majority within an election time; when false, answers are withheld in
+    /// Whether this sentinel had quorum contact within an election timeout. If false, answers are withheld in
     /// `safe` mode and marked in `available` mode.
     pub fresh: bool,
-    /// This sentinel is no member of the fleet any more; then it is never fresh.
+    /// This sentinel was removed from the fleet, so `fresh` is always false.
     #[serde(default)]
     pub removed: bool,
     pub peers: Vec<PeerStatus>,
@@ -44,15 +44,15 @@ pub struct Status {
     /// All automatic failovers are held: too many groups lost their master together.
     #[serde(default)]
     pub held: Option<HeldStatus>,
-    /// Failover drills: the one that runs, those planned, and what the last ones found.
+    /// Failover drills: running, scheduled and recent results.
     #[serde(default)]
     pub drills: DrillsStatus,
-    /// Newest first; all of them in memory, the newest [`INCIDENTS_WRITTEN`] as text.
+    /// Newest first. Only the newest [`INCIDENTS_WRITTEN`] are serialized.
     #[serde(default, serialize_with = "newest")]
     pub incidents: Vec<Arc<Incident>>,
 }
 
-/// Records in the JSON of a snapshot; the others are asked for by name.
+/// Number of incidents in a snapshot's JSON. Older ones are fetched by ID.
 pub const INCIDENTS_WRITTEN: usize = 8;
 
 fn newest<S: Serializer>(incidents: &[Arc<Incident>], serializer: S) -> Result<S::Ok, S::Error> {
@@ -66,7 +66,7 @@ pub struct PeerStatus {
     pub run_id: String,
     pub connected: bool,
     pub last_heard_ms: Option<u64>,
-    /// Held to be down, as agreed: its leader has not heard it for longer than a group allows.
+    /// Committed as down: the leader has not heard from it for longer than a group's down-after time.
     #[serde(default)]
     pub down: bool,
     /// Receives the log and has no vote yet.
@@ -75,7 +75,7 @@ pub struct PeerStatus {
 }
 
 impl Status {
-    /// Which sentinels are missing and what that means, in one sentence; `None`: none is.
+    /// One sentence on which sentinels are missing and the effect on failovers. `None` if none is missing.
     pub fn lost_sentinels(&self) -> Option<String> {
         let lost: Vec<&PeerStatus> = self.peers.iter().filter(|peer| self.misses(peer)).collect();
         let (last, others) = lost.split_last()?;
@@ -101,21 +101,21 @@ impl Status {
         ))
     }
 
-    /// Down, as agreed. Without a majority nothing is agreed about anybody, and what counts is whom this sentinel
-    /// reaches itself.
+    /// Whether `peer` is committed as down. Without a majority nothing can be committed, so this sentinel's
+    /// own connection state is used instead.
     fn misses(&self, peer: &PeerStatus) -> bool {
         if self.fresh { peer.down } else { peer.id != self.node && !peer.connected }
     }
 }
 
-/// The situation of a group whose master serves and could be succeeded while a replica is missing: not well,
-/// and no outage.
+/// The situation of a group that is missing a replica but still serves and can fail over: degraded, but not
+/// an outage.
 pub const REPLICA_AWAY: &str = "replica-away";
 
-/// In the error reply to a `SENTINEL FAILOVER` that began and was undone.
+/// Text in the error reply to a `SENTINEL FAILOVER` that started and was aborted.
 pub(crate) const FAILOVER_GIVEN_UP: &str = "the failover was given up";
 
-/// The phase of a failover in which clients use the new master already, as Redis names it.
+/// The Redis name of the failover phase in which clients already use the new master.
 pub const PUBLISHED: &str = "reconf_slaves";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -128,13 +128,13 @@ pub struct GroupStatus {
     pub down_after_ms: u64,
     pub master: InstanceStatus,
     pub replicas: Vec<InstanceStatus>,
-    /// The named illness, or `ok`.
+    /// The name of the group's current problem, or `ok`.
     pub situation: String,
-    /// One sentence for a person.
+    /// A one-sentence description.
     pub summary: String,
     /// Replicas that count for WAIT and promotion.
     pub sync_set: Vec<Address>,
-    /// Replicas that must acknowledge before WAIT's promise holds (n).
+    /// Number of replicas that must acknowledge a write for the WAIT guarantee to hold.
     pub sync_quorum: usize,
     pub failover: Option<FailoverStatus>,
     /// Failovers completed since this group was first watched.
@@ -147,26 +147,28 @@ pub struct GroupStatus {
     /// Maintenance and guards.
     #[serde(default)]
     pub policy: PolicyStatus,
-    /// Nobody vouches for a bundled master, as agreed: it refuses writes.
+    /// The log records that a bundled master has no write lease, so it refuses writes.
     #[serde(default)]
     pub lease_lost: bool,
-    /// Clients are given no master: the server at its address has lost the group's data or is not the group's.
+    /// No master is reported to clients: the server at its address has lost the group's data or is not part
+    /// of the group.
     #[serde(default)]
     pub master_withheld: bool,
 }
 
 impl GroupStatus {
-    /// Why clients are not served by the master that was agreed, as far as this sentinel knows; `None`: they are.
+    /// Why the committed master is not serving clients, as far as this sentinel knows. `None` if it is
+    /// serving.
     pub fn why_not_served(&self) -> Option<&'static str> {
-        // What this sentinel last heard of one that was just published may be from before.
+        // The last observed role of a newly published master may predate its promotion.
         let is_new = self.failover.as_ref().is_some_and(|failover| failover.phase == PUBLISHED);
         match &self.master {
-            master if master.odown => Some("a quorum holds it to be down"),
+            master if master.odown => Some("a quorum considers it down"),
             master if master.role == "slave" && !is_new => {
                 Some("it does not have that role now and refuses writes")
             }
             _ if self.master_withheld => Some("the server at its address does not have the group's data"),
-            _ if self.lease_lost => Some("nobody vouches for it and it refuses writes"),
+            _ if self.lease_lost => Some("it has no write lease and refuses writes"),
             _ => None,
         }
     }
@@ -180,7 +182,7 @@ pub struct InstanceStatus {
     pub role: String,
     /// A bundled server: leased and fenced. Otherwise stock Redis or Valkey.
     pub bundled: bool,
-    /// This sentinel reaches it.
+    /// Whether this sentinel can reach it.
     pub reachable: bool,
     pub sdown: bool,
     pub odown: bool,
@@ -188,27 +190,27 @@ pub struct InstanceStatus {
     pub offset: Option<Offset>,
     pub lag_bytes: Option<u64>,
     pub link_up: Option<bool>,
-    /// Whom a replica follows, as it reports.
+    /// The master that a replica reports.
     #[serde(default)]
     pub follows: Option<Address>,
     pub in_sync_set: bool,
     pub priority: Option<i64>,
-    /// What is left of the lease of a bundled master; only the leader knows.
+    /// Remaining lease time of a bundled master. Only the leader knows it.
     pub lease_ms: Option<u64>,
-    /// Its replicas vouch for it, so that it needs no lease.
+    /// Its replicas' acknowledgements authorize writes, so it needs no lease from the sentinels.
     #[serde(default)]
     pub by_replicas: bool,
-    /// In maintenance: never chosen, and its silence is nobody's worry.
+    /// In maintenance: it is never promoted, and its failure raises no alert.
     #[serde(default)]
     pub paused: Option<PauseStatus>,
-    /// As the operator placed it.
+    /// The zone assigned by the operator.
     #[serde(default)]
     pub zone: Option<String>,
     #[serde(default)]
     pub probe: ProbeStatus,
 }
 
-/// Who lets a bundled master acknowledge writes, as far as this sentinel knows.
+/// The source of a bundled master's permission to acknowledge writes, as far as this sentinel knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Vouched {
     ByReplicas,
@@ -216,7 +218,7 @@ pub enum Vouched {
         left_ms: u64,
     },
     ByNobody,
-    /// Only the leader asks.
+    /// Only the leader queries this.
     Unknown,
 }
 
@@ -231,7 +233,7 @@ impl InstanceStatus {
     }
 }
 
-/// What this sentinel asked an instance, counted since it watches it.
+/// This sentinel's probe counters for an instance, since monitoring began.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProbeStatus {
     pub linked: bool,
@@ -240,11 +242,11 @@ pub struct ProbeStatus {
     pub failures: u64,
     pub asked: u64,
     pub timeouts: u64,
-    /// Of the newest PING.
+    /// Round-trip time of the latest PING.
     pub round_trip_us: Option<u64>,
 }
 
-/// Proposals of this sentinel that were agreed.
+/// Counters for this sentinel's committed proposals.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommitStatus {
     pub count: u64,
@@ -270,16 +272,16 @@ pub struct WebhookStatus {
     /// Scheme and host only: the rest of the URL may be a password.
     pub endpoint: String,
     pub delivered_up_to: u64,
-    /// Since the node that delivers it took over.
+    /// Events delivered since the current delivering node took over.
     pub delivered: u64,
     pub pending: u64,
     pub failures: u64,
     pub last_error: Option<String>,
-    /// Why nothing is sent until an operator enables it.
+    /// Why the webhook is disabled. It stays disabled until an operator enables it.
     pub disabled: Option<String>,
-    /// Events that were given up, oldest first; they can be replayed.
+    /// Dead letters, oldest first. They can be replayed.
     pub dead: Vec<DeadLetterStatus>,
-    /// Events that were ever given up, kept or not, replayed or not.
+    /// Total number of events whose delivery was abandoned, including those since discarded or replayed.
     pub given_up: u64,
 }
 

@@ -1,31 +1,32 @@
-//! What is wrong between two ends that were to speak TLS: the typed evidence for logs and situations.
+//! Typed causes of TLS handshake failures, for logs and group situations.
 
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum TlsFault {
-    /// Their certificate is signed by nobody whom our CA file names.
+    /// The remote certificate is not signed by a CA in our CA file.
     UnknownCa,
     Expired,
     NotYetValid,
-    /// Their certificate is for another name or address.
+    /// The remote certificate is for another name or address.
     WrongName,
-    /// Their certificate is bad in another way.
+    /// The remote certificate is invalid for another reason.
     BadCertificate,
-    /// They want a certificate and we have none.
+    /// The remote side requires a certificate and we have none.
     WantsCertificate,
-    /// They do not accept ours.
+    /// The remote side rejected our certificate.
     OursRefused,
     /// No version or cipher in common.
     NothingInCommon,
-    /// What answers there does not speak TLS.
+    /// The remote side does not use TLS.
     NotTls,
-    /// They closed or garbled the handshake.
+    /// The remote side closed the connection or sent an invalid handshake.
     Broken,
-    /// Their certificate has no subjectAltName, and no setting says how to verify it then.
+    /// The remote certificate has no subjectAltName, and no setting allows that.
     NoAltName,
-    /// Their certificate is X.509 version 1, and its issuer is an intermediate CA or has name constraints.
+    /// The remote certificate is X.509 version 1, and its issuer is an intermediate CA or has name
+    /// constraints.
     Version1,
 }
 
@@ -81,11 +82,12 @@ impl TlsFault {
         }
     }
 
-    /// The same, said by the port that "it" came to: the remedy is mostly on its side.
+    /// Like `sentence`, but worded for the accepting side, where the fix is usually up to the client.
     pub fn sentence_about_caller(self) -> &'static str {
         match self {
             TlsFault::WantsCertificate => {
-                "it showed no client certificate; give it one (redis-cli --cert FILE --key FILE), or set tls-auth-clients no here"
+                "it presented no client certificate; give it one (redis-cli --cert FILE --key FILE), or \
+                 set tls-auth-clients no here"
             }
             TlsFault::UnknownCa => {
                 "its client certificate is not signed by a CA of ours; give it one of a CA in tls-ca-cert-file"
@@ -94,9 +96,10 @@ impl TlsFault {
                 "it does not accept our certificate; does it know the CA that signed it (redis-cli --cacert FILE)?"
             }
             TlsFault::NotTls => {
-                "it does not speak TLS; let it (redis-cli --tls), or send it to the port without"
+                "it does not speak TLS; enable TLS in the client (redis-cli --tls), or connect it to the \
+                 plaintext port"
             }
-            TlsFault::Broken => "it ended the TLS handshake without a word; does it speak TLS?",
+            TlsFault::Broken => "it closed the connection during the TLS handshake; check that it uses TLS",
             other => other.sentence(),
         }
     }

@@ -1,38 +1,38 @@
-//! What the node that delivers a webhook tells the fleet about it, so that the next owner goes on
-//! where it stopped.
+//! Webhook delivery state. The delivering node replicates its progress so that the next owner resumes where
+//! it stopped.
 
 use crate::model::event::Event;
 use serde::{Deserialize, Serialize};
 
 /// Dead letters kept per webhook; the oldest go first.
 pub const DEAD_MAX: usize = 100;
-/// Bytes of a reason that are kept.
+/// Maximum stored length of a failure reason.
 pub const WHY_BYTES_MAX: usize = 256;
 
-/// An event that a receiver did not take, and why. It waits to be replayed.
+/// An event that could not be delivered, with the reason. It can be replayed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeadLetter {
     pub event: Event,
     pub why: String,
 }
 
-/// How far a webhook is.
+/// A webhook's delivery progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     pub webhook: String,
-    /// Everything up to this event id is delivered, unwanted, or given up.
+    /// Every event up to this ID was delivered, filtered out or abandoned.
     pub up_to: u64,
-    /// Events that were given up since the last word.
+    /// Events abandoned since the last progress report.
     pub dead: Vec<DeadLetter>,
-    /// How many more were given up that nobody holds any more.
+    /// Number of further abandoned events that are no longer stored.
     pub lost: u64,
     /// Replayed events that need no further delivery.
     pub replayed: Vec<u64>,
-    /// The receiver wants nothing more.
+    /// Set, with the reason, if the receiver asked for no more deliveries.
     pub disabled: Option<String>,
 }
 
-/// A reason, short enough to be kept.
+/// Truncates a reason to the maximum stored length.
 pub fn shorten(why: &str) -> String {
     let mut end = why.len().min(WHY_BYTES_MAX);
     while !why.is_char_boundary(end) {
@@ -41,15 +41,15 @@ pub fn shorten(why: &str) -> String {
     why[..end].to_owned()
 }
 
-/// What the node that is to deliver a webhook is told, at first and whenever it changes.
+/// The state sent to the node that delivers a webhook, on assignment and after every change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Office {
     /// Events from this id on are still to be delivered.
     pub from: u64,
-    /// The receiver wanted nothing more; an operator has not said otherwise yet.
+    /// Set if the receiver asked for no more deliveries and no operator has re-enabled the webhook.
     pub disabled: Option<String>,
     /// Events to be delivered again, under their old ids.
     pub replay: Vec<Event>,
-    /// An operator just asked for something: whatever waits for another try gets it now.
+    /// An operator just made a request, so pending retries run immediately.
     pub wake: bool,
 }

@@ -1,7 +1,7 @@
-//! A client of a Redis-protocol port, for tasks: one connection, every call with a deadline.
+//! An async RESP client with one connection and a deadline on every call.
 //!
-//! Promises: a reply is never taken for the answer to another request: after an error or a missed
-//! deadline the connection is not used again. Has never heard of masters or sentinels.
+//! A reply is never matched to the wrong request, provided that the connection is not reused after an error
+//! or a timeout. Does not depend on masters or sentinels.
 
 use crate::model::Address;
 use crate::net::dial::DialError;
@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
-/// Enough for a set of a million numbers.
+/// Enough for a set of 1 million numbers.
 const REPLY_BYTES_MAX: usize = 64 << 20;
 
 pub struct Client {
@@ -21,7 +21,7 @@ pub struct Client {
     waiting: Vec<u8>,
 }
 
-/// Why there is no answer. Short texts: they are counted.
+/// Why a call failed. The texts are short because callers count errors by text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Trouble {
     #[error("no answer in time")]
@@ -64,7 +64,7 @@ impl Client {
         Self::over(stream, auth, deadline).await
     }
 
-    /// On a connection that stands, whatever dresses it.
+    /// Wraps an established connection, plaintext or TLS, and authenticates if `auth` is set.
     pub async fn over(stream: Stream, auth: Option<&Auth>, deadline: Duration) -> Result<Self, Trouble> {
         let mut client = Client { stream, waiting: Vec::new() };
         if let Some(auth) = auth {
@@ -88,11 +88,11 @@ impl Client {
         let mut bytes = Vec::new();
         encode::command(&mut bytes, words);
         self.stream.write_all(&bytes).await?;
-        // TLS may hold back what was written.
+        // TLS may buffer written data.
         Ok(self.stream.flush().await?)
     }
 
-    /// The next reply. Given up between two of its bytes it goes on at the next call.
+    /// Reads the next reply. After a timeout in the middle of a reply, the next call resumes it.
     pub async fn read(&mut self, deadline: Duration) -> Result<Reply, Trouble> {
         timeout(deadline, self.next()).await.map_err(|_| Trouble::Late)?
     }

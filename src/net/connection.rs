@@ -1,10 +1,12 @@
-//! One client connection: read what is there, cut all requests, run them in one call, write once.
+//! One client connection: reads the available input, parses all requests, runs them in one call, and writes
+//! once.
 //!
-//! Promises: replies leave in the order of requests; who asks on without taking his replies is heard until
-//! [`Service::untaken_bytes_max`] wait for him, for many clients send a whole pipeline before they read; one
-//! that has not authenticated costs little and not for long; a connection at rest holds no buffer.
-//! Whoever owns it calls [`Connection::run`] and then [`Connection::flush`] whenever its waker or its
-//! socket says that there is news. Knows no command.
+//! Replies are sent in request order. Many clients send a whole pipeline before they read, so requests are
+//! still processed until [`Service::untaken_bytes_max`] of replies are unsent. An unauthenticated connection
+//! is limited in memory and time. An idle connection holds no buffer.
+//!
+//! The owner calls [`Connection::run`] and then [`Connection::flush`] whenever the waker fires or the socket
+//! is ready. Does not depend on any command.
 
 mod replies;
 pub(super) mod together;
@@ -23,11 +25,11 @@ use std::task::Waker;
 use std::time::{Duration, Instant};
 
 const READ_BYTES: usize = 16 * 1024;
-/// A buffer that grew beyond this is not kept for the next.
+/// Larger buffers are freed instead of reused.
 const IDLE_BYTES_MAX: usize = 64 * 1024;
-/// Read ahead of a blocked request, to notice when the peer leaves.
+/// How far to read past a blocked request, in order to detect a disconnect.
 const AHEAD_BYTES_MAX: usize = 64 * 1024;
-/// Replies that wait for their peer get room in steps from here on.
+/// Above this size, a buffer of unsent replies grows in steps instead of doubling.
 const UNTAKEN_BYTES_EXACT: usize = 1 << 20;
 const OUTPUT_BYTES_MAX_BEFORE_AUTH: usize = 1024;
 const AUTH_DEADLINE: Duration = Duration::from_secs(10);
@@ -39,53 +41,53 @@ pub(super) struct Connection {
     outbox: Arc<Outbox>,
     waker: Waker,
     parser: Parser,
-    /// The beginning of a request, or requests that wait for something.
+    /// A partial request, or complete requests that cannot run yet.
     input: Vec<u8>,
-    /// Its capacity, as the others know it.
+    /// The capacity of `input` that was last reported to the outbox.
     told_input: usize,
     out: Vec<u8>,
-    /// Of `out`, already sent.
+    /// Number of bytes of `out` that were already sent.
     written: usize,
-    /// The rest of `out` waits for nothing but the peer.
+    /// The rest of `out` is waiting only for the socket to become writable.
     is_untaken: bool,
-    /// He closed his side while replies were waiting for him.
+    /// The client closed its sending side while replies were pending.
     has_said_all: bool,
-    /// What is in `out` acknowledges writes, and waits for this.
+    /// `out` acknowledges writes and must not be sent until the write gate opens for this hold.
     gated: Option<Hold>,
     authenticated: bool,
     blocked: bool,
     closing: bool,
-    /// All was sent, and the peer was told: what he still says is read and dropped.
+    /// All output was sent and the socket was shut down. Further input is read and discarded.
     is_closed: bool,
-    /// Requests stand in `input` that can be run when all is written.
+    /// `input` holds requests that can run once the output is written.
     goes_on: bool,
-    /// Until then it must have logged in, or closed after us.
+    /// Time by which the client must authenticate, or close after our shutdown.
     pub(super) deadline: Option<Instant>,
-    /// It is in the list of those that are served next.
+    /// The connection is queued for the next event loop turn.
     pub(super) has_turn: bool,
 }
 
-/// The connection is over.
+/// The connection must be closed.
 #[derive(Debug)]
 pub(super) struct Ended;
 
-/// What the connections of a thread share, so that one at rest holds no buffer.
+/// Buffers shared by the connections of one thread, so that an idle connection holds none.
 #[derive(Default)]
 pub(super) struct Desk {
     batch: Batch,
-    /// Requests are read into them, and stay only while they are incomplete or have to wait.
+    /// Pool of read buffers. A connection keeps one only while a request is incomplete or waiting.
     inputs: Vec<Vec<u8>>,
-    /// For replies: everybody in a turn has some.
+    /// Pool of reply buffers. Every connection in a turn takes one.
     outs: Vec<Vec<u8>>,
     pub(super) ring: Ring,
-    /// Somebody has asked something since this was cleared.
+    /// Set when any connection processed input. The thread clears it.
     pub(super) was_asked: bool,
 }
 
 impl Desk {
     fn take_back(&mut self, input: &mut Vec<u8>) {
         let input = emptied(input);
-        // They count as memory in use: one that has grown is kept only for want of another.
+        // Pooled buffers count as used memory, so a grown one is kept only if the pool is empty.
         let is_worth_keeping =
             input.capacity() == READ_BYTES || (self.inputs.is_empty() && input.capacity() > 0);
         if is_worth_keeping && self.inputs.len() < TOGETHER_MAX {
@@ -131,8 +133,8 @@ impl Connection {
         self.id
     }
 
-    /// Takes what others sent to the client and what he sent himself, and runs it. Nothing happens while
-    /// earlier replies wait for their passage.
+    /// Drains the outbox, then reads and runs the client's requests. Does nothing while earlier replies wait
+    /// for the write gate.
     pub(super) fn run(&mut self, service: &impl Service, desk: &mut Desk) -> Result<(), Ended> {
         if self.is_closed {
             return self.read_out();
@@ -144,7 +146,7 @@ impl Connection {
             if self.written > self.out.len() / 2 {
                 self.out.drain(..std::mem::take(&mut self.written));
             }
-            // What is not taken may wait for long, and would double its room with the next reply.
+            // Unsent replies may wait for a long time, so avoid doubling the buffer with the next reply.
             if self.out.len() > UNTAKEN_BYTES_EXACT
                 && self.out.capacity() - self.out.len() < UNTAKEN_BYTES_EXACT
             {
@@ -173,8 +175,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Whether requests are run although earlier replies have not left: it is the peer who does not take them. What
-    /// others send him would have to be put behind these replies, where no limit counts it; so that comes first.
+    /// Whether to run more requests while the client is not reading earlier replies. Not while the outbox has
+    /// data: it would be appended to these replies, where no output limit counts it.
     fn hears_on(&self, service: &impl Service) -> bool {
         self.is_untaken
             && self.authenticated
@@ -183,7 +185,7 @@ impl Connection {
             && self.out.len() - self.written < service.untaken_bytes_max()
     }
 
-    /// Whether anything came.
+    /// Reads from the socket. Returns whether there may be input to process.
     fn read(&mut self, desk: &mut Desk) -> Result<bool, Ended> {
         if !self.listens() {
             return Ok(false);
@@ -198,7 +200,7 @@ impl Connection {
 
     fn has_read(&mut self, read: io::Result<usize>) -> Result<bool, Ended> {
         match read {
-            // Not before he has his answers.
+            // Send the pending replies before closing.
             Ok(0) if !self.out.is_empty() => {
                 self.has_said_all = true;
                 Ok(false)
@@ -210,8 +212,8 @@ impl Connection {
         }
     }
 
-    /// What is allocated counts as memory in use, and others' keys are evicted for it: so a large value gets the room that
-    /// it announced and no more, and a request of many words grows by a quarter.
+    /// Allocated capacity counts as used memory and can cause evictions. A large value therefore gets only
+    /// its announced size, and a request with many arguments grows the buffer by 25%.
     fn make_room(&mut self) {
         let (length, room) = (self.input.len(), self.input.capacity() - self.input.len());
         let announced = if self.authenticated { self.parser.reach().saturating_sub(length) } else { 0 };
@@ -221,9 +223,10 @@ impl Connection {
         }
     }
 
-    /// Whether there is something to read that is wanted now.
+    /// Whether the socket is readable and more input is wanted now.
     fn listens(&self) -> bool {
-        // Of one who is gone the rest is read to its end: he must not be given what he waited for.
+        // If the client has disconnected, read to EOF, so that it is not handed the element that it was
+        // blocked on.
         let is_sated = self.blocked && self.input.len() >= AHEAD_BYTES_MAX && !self.socket.is_over();
         self.socket.is_readable() && !self.closing && !is_sated
     }
@@ -241,7 +244,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Runs all requests that stand complete in the buffer.
+    /// Runs all complete requests in the input buffer.
     fn requests(&mut self, service: &impl Service, batch: &mut Batch) -> Result<(), Ended> {
         while !self.blocked && !self.closing && !self.goes_on && !self.input.is_empty() {
             let (limits, max) = if self.authenticated {
@@ -260,13 +263,13 @@ impl Connection {
         Ok(())
     }
 
-    /// Whether none of the batch is left for later.
+    /// Returns whether the whole batch ran.
     fn run_batch(&mut self, service: &impl Service, batch: &Batch) -> Result<bool, Ended> {
         let turn = service.run(self.id, batch, &self.input, &mut self.out);
         self.gated = Hold::join(self.gated, turn.gated);
         self.input.drain(..batch.bytes_of(turn.executed));
         if turn.executed < batch.len() || turn.stop != Stop::No {
-            // The parser stands behind requests that were not run: it begins again.
+            // The parser has advanced past requests that did not run, so reset it.
             self.parser = Parser::default();
         }
         if turn.authenticated != self.authenticated {
@@ -279,7 +282,7 @@ impl Connection {
             Stop::Blocked => self.blocked = true,
             Stop::Close => self.closing = true,
         }
-        // He gets no more before he has taken this.
+        // An unauthenticated client must read these replies before more of its requests run.
         self.goes_on |= self.is_strangers_share();
         Ok(turn.executed == batch.len())
     }
@@ -288,16 +291,16 @@ impl Connection {
         self.closing = true;
         let said = error.to_string();
         if matches!(error, ProtocolError::Http | ProtocolError::Tls) {
-            // No answer: a forged request must not learn that it was understood.
+            // Do not reply: a forged cross-protocol request must not get a response.
             service.suspect(self.peer, &said);
         } else if !self.outbox.has_pending() {
-            // Else what has left may end in the middle of a message.
+            // With outbox data pending, the output so far may end in the middle of a message.
             Writer::new(&mut self.out, Protocol::Resp2).error(&format!("ERR {said}"));
         }
     }
 
-    /// Whoever closes with bytes unread makes the kernel reset the connection, and the peer loses the end of what
-    /// he was sent: a replica that acknowledges all the time would miss the end of the stream.
+    /// Closing with unread input makes the kernel reset the connection, and the peer loses the last bytes
+    /// sent to it. A replica sends acknowledgements continuously, so it would miss the end of the stream.
     fn read_out(&mut self) -> Result<(), Ended> {
         match self.socket.read(&mut Vec::with_capacity(READ_BYTES)) {
             Ok(1..) => Ok(()),
@@ -306,12 +309,12 @@ impl Connection {
         }
     }
 
-    /// Whether as much waits to be written as one may have who has not logged in.
+    /// Whether an unauthenticated client has exceeded its output limit.
     fn is_strangers_share(&self) -> bool {
         !self.authenticated && self.out.len() - self.written > OUTPUT_BYTES_MAX_BEFORE_AUTH
     }
 
-    /// Whether there is more to do without any news.
+    /// Whether the connection has more work without waiting for a new event.
     pub(super) fn wants_turn(&self, service: &impl Service) -> bool {
         if self.is_closed {
             return self.socket.is_readable();
@@ -321,7 +324,7 @@ impl Connection {
     }
 }
 
-/// Ready for whoever comes next.
+/// Takes the buffer and clears it for reuse. An oversized buffer is freed.
 fn emptied(buffer: &mut Vec<u8>) -> Vec<u8> {
     let mut buffer = std::mem::take(buffer);
     if buffer.capacity() > IDLE_BYTES_MAX {

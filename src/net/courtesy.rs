@@ -1,22 +1,22 @@
-//! How a thread with seconds of work shares a core with those that serve clients. The kernel lets a thread that is
-//! at work keep its core for milliseconds, even from one that is worth more, and a request waits as long.
+//! Cooperative yielding for long-running background threads. The kernel lets a running thread keep its core
+//! for milliseconds, even against a higher-priority thread, and client requests wait that long.
 //!
-//! Promise: on a machine without idle time the work takes at most twice as long for it. Not `SCHED_IDLE`: such a
-//! thread can be left standing with a lock of the kernel's in its hands, which a write or a new page elsewhere then
-//! waits for. Has never heard of what the work is.
+//! On a fully loaded machine, yielding at most doubles the duration of the work. `SCHED_IDLE` is not used,
+//! because such a thread can be descheduled while it holds a kernel lock that blocks writes or page faults in
+//! other threads.
 
 use std::time::{Duration, Instant};
 
-/// A quarter of a core is left to such a thread in any case.
+/// This nice value still leaves the thread about 25% of a contended core.
 const NICE: i32 = 5;
 
-/// Puts the calling thread below everything that a client waits for, for good.
+/// Permanently lowers the calling thread's priority below that of threads that serve clients.
 pub fn lower_priority() {
-    // Of this thread alone, on Linux. Where it may not be, all is as quick as it was.
+    // On Linux this affects only the calling thread. A failure is harmless: the priority stays unchanged.
     let _ = rustix::process::setpriority_process(None, NICE);
 }
 
-/// Of one piece of long work.
+/// Tracks how long one background job has spent yielding.
 pub struct Courtesy {
     began: Instant,
     waited: Duration,
@@ -27,7 +27,7 @@ impl Courtesy {
         Courtesy { began: Instant::now(), waited: Duration::ZERO }
     }
 
-    /// Gives the core to whoever waits for it. To be called about every tenth of a millisecond, with no lock held.
+    /// Yields the core to any waiting thread. Call about every 100 µs, with no lock held.
     pub fn step_aside(&mut self) {
         let asked = Instant::now();
         if self.waited * 2 <= asked - self.began {

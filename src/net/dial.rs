@@ -1,5 +1,5 @@
-//! From an address as it is known to a connection: mapped (NAT), resolved, dialled, and dressed in
-//! TLS where that is wanted. Never in plain text where it is.
+//! Opens outgoing connections: applies the NAT map, resolves the host, connects, and performs the TLS
+//! handshake if configured. Never falls back from TLS to plaintext.
 
 use super::names::Names;
 use super::stream::Stream;
@@ -11,17 +11,17 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use tokio::net::{TcpSocket, TcpStream};
 
-/// What all outgoing connections share.
+/// Settings shared by all outgoing connections.
 #[derive(Clone, Debug)]
 pub struct Ways {
     pub names: Arc<Names>,
-    /// Address as announced to the address to dial; a whole host maps to a host.
+    /// Maps announced addresses or hosts to the ones to connect to.
     pub nat: Arc<NatMap>,
-    /// Connections go out from there where that is possible; `None`: as the system chooses.
+    /// Preferred source address. `None` lets the OS choose.
     pub source: Option<IpAddr>,
 }
 
-/// Where to dial instead of what was announced.
+/// Maps announced addresses to the addresses to connect to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NatMap {
     pub addresses: BTreeMap<Address, Address>,
@@ -29,7 +29,7 @@ pub struct NatMap {
 }
 
 impl NatMap {
-    /// The one of the address wins over the one of its host.
+    /// An entry for the full address takes precedence over an entry for its host.
     pub fn map(&self, address: &Address) -> Address {
         if let Some(to) = self.addresses.get(address) {
             return to.clone();
@@ -43,18 +43,18 @@ impl NatMap {
 
 #[derive(Debug, thiserror::Error)]
 pub enum DialError {
-    #[error("the name {host} leads nowhere ({error})")]
+    #[error("cannot resolve {host} ({error})")]
     Name { host: String, error: io::Error },
     #[error(transparent)]
     Io(io::Error),
-    #[error("the caller does not want this address")]
+    #[error("this address is not allowed")]
     NotAllowed,
     #[error("{0}")]
     Tls(TlsFault),
 }
 
 impl Ways {
-    /// Straight to what was announced, with the system's resolver.
+    /// No NAT mapping, and the system resolver.
     pub fn plain() -> Self {
         Ways { names: Names::of_system(Box::new(|_, _, _| {})), nat: Arc::default(), source: None }
     }
@@ -64,7 +64,7 @@ impl Ways {
         self.dial_if(address, tls, |_| true).await
     }
 
-    /// The same, but only to addresses that `allow` takes.
+    /// Like `dial`, but fails unless `allow` accepts every resolved address.
     pub async fn dial_if(
         &self,
         address: &Address,
@@ -78,11 +78,11 @@ impl Ways {
             return Err(DialError::NotAllowed);
         }
         let stream = first_open(&found, target.port, self.source).await.map_err(DialError::Io)?;
-        // Only costs latency when refused; the connection works all the same.
+        // A failure only adds latency.
         let _ = stream.set_nodelay(true);
         match tls {
             None => Ok(stream.into()),
-            // The certificate is for what was announced, however it is reached.
+            // Verify the certificate against the announced host, not the NAT-mapped one.
             Some(connector) => connector.connect(stream, &address.host).await.map_err(|error| match error {
                 TlsError::Fault(fault) => DialError::Tls(fault),
                 TlsError::Io(error) => DialError::Io(error),
@@ -91,7 +91,7 @@ impl Ways {
     }
 }
 
-/// The first that takes the connection; the last error if none does.
+/// Connects to the first address that accepts. Returns the last error if none does.
 async fn first_open(found: &[IpAddr], port: u16, source: Option<IpAddr>) -> io::Result<TcpStream> {
     let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
     for ip in found {
@@ -109,7 +109,7 @@ async fn first_open(found: &[IpAddr], port: u16, source: Option<IpAddr>) -> io::
     Err(last)
 }
 
-/// As Redis' `bind-source-addr`: where it does not work, the connection is made all the same.
+/// Like Redis' `bind-source-addr`. If this fails, the caller connects without a source address.
 async fn open_from(source: IpAddr, to: SocketAddr) -> io::Result<TcpStream> {
     let socket = if to.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     socket.bind(SocketAddr::new(source, 0))?;

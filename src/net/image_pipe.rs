@@ -1,22 +1,22 @@
-//! An image on its way from a link to the thread that decodes it: piece by piece, and without a file between.
+//! Streams an RDB snapshot in chunks from the replication link to a decoder thread, without a temporary file.
 //!
-//! Promises: what waits is bounded, so a slow decoder slows the master down; an image that ends early is an
-//! error of the decoder; the thread ends when the link does.
+//! The queue is bounded, so a slow decoder applies backpressure to the master. A truncated snapshot is a
+//! decoder error. The thread exits when the link closes.
 
 use super::courtesy::{Courtesy, lower_priority};
 use crate::rdb::{self, Ground, Loaded, RdbError};
 use std::io::Read;
 use tokio::sync::{mpsc, oneshot};
 
-/// Pieces that wait; each is what was read from the master at once.
+/// Maximum number of queued chunks. Each chunk is one read from the master.
 const PIECES_MAX: usize = 64;
 
-/// What became of an image.
+/// The result of decoding a snapshot.
 type Outcome = Result<Loaded, RdbError>;
 
-/// The end that the link holds.
+/// The replication link's end of the pipe.
 pub(super) struct ImagePipe {
-    /// Nothing more is taken when it is gone.
+    /// `None` once no more chunks are accepted.
     pieces: Option<mpsc::Sender<Vec<u8>>>,
     outcome: oneshot::Receiver<Outcome>,
 }
@@ -28,13 +28,14 @@ impl ImagePipe {
         std::thread::Builder::new().name("load-image".into()).spawn(move || {
             lower_priority();
             let pieces = Pieces { inbox, piece: Vec::new(), used: 0, courtesy: Courtesy::begin() };
-            // A link that is gone needs no answer.
+            // The send fails only if the link is gone, and then the result is not needed.
             let _ = tell.send(rdb::load(pieces, ground, None));
         })?;
         Ok(ImagePipe { pieces: Some(pieces), outcome })
     }
 
-    /// Waits while the decoder is behind. One that has ended takes no more, which [`ImagePipe::outcome`] explains.
+    /// Waits while the queue is full. If the decoder has stopped, the chunk is dropped and
+    /// [`RdbPipe::outcome`] gives the reason.
     pub(super) async fn push(&mut self, piece: Vec<u8>) {
         if let Some(pieces) = &self.pieces
             && !piece.is_empty()
@@ -44,23 +45,23 @@ impl ImagePipe {
         }
     }
 
-    /// The decoder has ended before the image.
+    /// Whether the decoder stopped before the end of the snapshot.
     pub(super) fn is_over(&self) -> bool {
         self.pieces.is_none()
     }
 
-    /// Nothing more comes.
+    /// Signals the end of the input.
     pub(super) fn finish(&mut self) {
         self.pieces = None;
     }
 
-    /// `None`: the thread panicked. To be asked until it answers, once.
+    /// Returns `None` if the thread panicked. Must not be called again after it has completed.
     pub(super) async fn outcome(&mut self) -> Option<Outcome> {
         (&mut self.outcome).await.ok()
     }
 }
 
-/// The end that the decoder reads.
+/// The decoder's end of the pipe.
 struct Pieces {
     inbox: mpsc::Receiver<Vec<u8>>,
     piece: Vec<u8>,

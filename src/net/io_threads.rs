@@ -1,5 +1,5 @@
-//! The threads that serve clients; connections are dealt out among them. `thread` is what each of them does, `door` how
-//! others reach it, `lull` when it has time for other work.
+//! The pool of I/O threads that serve clients. Connections are assigned round-robin. `thread` is the event
+//! loop, `handle` sends messages to a thread, and `idle` schedules background work.
 
 mod door;
 mod lull;
@@ -31,15 +31,15 @@ impl IoThreads {
         Ok(IoThreads { doors, next: AtomicUsize::new(0) })
     }
 
-    /// Has each thread read and write several sockets in one system call from now on. The error says why the host
-    /// does not allow that; all works without.
+    /// Makes each thread batch its socket reads and writes with io_uring. The error says why the host does
+    /// not allow it. Everything still works without it.
     pub fn use_rings(&self) -> io::Result<()> {
         Ring::open()?;
         self.doors.iter().for_each(|door| door.hand_in(Errand::OpenRing));
         Ok(())
     }
 
-    /// What has work done by each of the threads, for as long as they run.
+    /// Returns a function that runs a job on every I/O thread, for as long as the threads run.
     pub fn everywhere(&self) -> impl Fn(fn()) + Send + use<> {
         let doors = self.doors.clone();
         move |work| doors.iter().for_each(|door| door.hand_in(Errand::Do(work)))

@@ -1,11 +1,12 @@
-//! Outbound links to data servers, all carried by the task that owns them.
+//! Outbound links to data servers, all driven by the task that owns them.
 //!
-//! A link dials only when it is told to, logs in, names itself, and then carries requests whose
-//! replies it matches in order. Dialling is a task of its own; a link that is up has none: what was
-//! sent leaves with [`Links::flush`], and all that has arrived is read in one go.
-//! Promises: nothing the caller does here waits; every attempt ends within its deadline; a reply
-//! larger than [`REPLY_BYTES_MAX`] ends the link; after `Down` no reply to an earlier request arrives;
-//! a link at rest holds no buffer. Has never heard of masters, failovers or schedules.
+//! A link connects only on request. It authenticates, sets its client name, and then matches replies to
+//! requests in order. Connecting runs in a separate task, but an established link needs none:
+//! [`Links::flush`] writes the queued requests, and all available input is read at once.
+//!
+//! No call blocks. Every connection attempt ends within its deadline. A reply larger than [`REPLY_BYTES_MAX`]
+//! closes the link. No reply to an earlier request arrives after `Down`. An idle link holds no buffer. Does
+//! not depend on masters, failovers or schedules.
 
 mod carrier;
 mod login;
@@ -31,14 +32,14 @@ use tokio::task::AbortHandle;
 use tokio::time::timeout;
 use trial::Trial;
 
-/// No healthy server answers more to what we ask.
+/// No reply from a healthy server to our requests is larger.
 pub const REPLY_BYTES_MAX: usize = 1 << 20;
-/// Requests that may wait for their replies; further ones are dropped, as on a link that is down.
+/// Maximum number of requests awaiting replies. Further requests are dropped, as on a link that is down.
 const PENDING_MAX: usize = 256;
-/// Read at a time, into one place for all links.
+/// Size of the read buffer that all links share.
 const SCRATCH_BYTES: usize = 16 * 1024;
 
-/// What a link tells its owner; `K` is the owner's name for it.
+/// An event on a link. `K` is the owner's key for the link.
 #[derive(Debug)]
 pub enum LinkEvent<K> {
     Up {
@@ -48,7 +49,7 @@ pub enum LinkEvent<K> {
         whom: K,
         why: LinkError,
     },
-    /// Whether the server takes the credentials that a link which is up was given last.
+    /// Whether the server accepts the new credentials of an established link.
     Tried {
         whom: K,
         accepted: bool,
@@ -58,7 +59,7 @@ pub enum LinkEvent<K> {
         request: RequestId,
         reply: Reply,
     },
-    /// What the server says unasked: the items of a push message.
+    /// An unsolicited push message from the server.
     Called {
         whom: K,
         message: Vec<Reply>,
@@ -86,7 +87,7 @@ pub struct Route {
 
 /// Every link of one process. Dropping it closes them.
 pub struct Links<K> {
-    /// Eight hex digits, or a word, that CLIENT LIST shows.
+    /// Eight hex digits or a short name, shown in CLIENT LIST.
     name: String,
     numbers: BTreeMap<K, u64>,
     links: BTreeMap<u64, Link<K>>,
@@ -94,17 +95,17 @@ pub struct Links<K> {
     ready: Arc<Ready<u64>>,
     dialled: mpsc::UnboundedReceiver<Dialled>,
     on_dialled: mpsc::UnboundedSender<Dialled>,
-    /// Of which link, and whether its new credentials are taken.
+    /// Results of credential checks: the link number, and whether they were accepted.
     tried: mpsc::UnboundedReceiver<(u64, bool)>,
     on_tried: mpsc::UnboundedSender<(u64, bool)>,
-    /// Have something to write.
+    /// Links with unwritten requests.
     unsent: Vec<u64>,
     woken: Vec<u64>,
     scratch: Box<[u8]>,
     events: VecDeque<LinkEvent<K>>,
 }
 
-/// How an attempt ended: of which link, which attempt.
+/// The result of one connection attempt.
 struct Dialled {
     number: u64,
     attempt: u64,
@@ -160,7 +161,7 @@ impl<K: Ord + Clone> Links<K> {
         self.numbers.contains_key(whom)
     }
 
-    /// A new link; it does not dial yet. One of that name that was there is closed.
+    /// Adds a link without connecting it. Closes any existing link with the same key.
     pub fn add(&mut self, whom: K, address: Address, auth: Option<Auth>, route: Route) {
         self.remove(&whom);
         self.next += 1;
@@ -169,7 +170,7 @@ impl<K: Ord + Clone> Links<K> {
         self.links.insert(self.next, link);
     }
 
-    /// Closes it without a word.
+    /// Closes the link without emitting an event.
     pub fn remove(&mut self, whom: &K) {
         if let Some(number) = self.numbers.remove(whom) {
             self.links.remove(&number);
@@ -177,7 +178,8 @@ impl<K: Ord + Clone> Links<K> {
         }
     }
 
-    /// At the next login: what proved itself stays connected, and whether the server takes the new ones is told.
+    /// Sets the credentials for the next login. An established link stays connected, and [`LinkEvent::Tried`]
+    /// reports whether the server accepts them.
     pub fn log_in_with(&mut self, whom: &K, auth: Option<Auth>) {
         let client_name = format!("sentinel-{}-auth", self.name);
         let on_tried = self.on_tried.clone();
@@ -217,7 +219,7 @@ impl<K: Ord + Clone> Links<K> {
         link.state = State::Dialing(task.abort_handle());
     }
 
-    /// Leaves with the next [`Links::flush`]; on a link that is not up it is dropped.
+    /// Queues a request for the next [`Links::flush`]. It is dropped if the link is not up.
     pub fn send(&mut self, whom: &K, request: RequestId, argv: &[Vec<u8>]) {
         let Some((number, link)) = self.find(whom) else { return };
         let State::Up(carrier) = &mut link.state else { return };
@@ -231,8 +233,8 @@ impl<K: Ord + Clone> Links<K> {
         }
     }
 
-    /// Closes the connection; it is reported down as reset by us. What was sent and has not arrived is not sent
-    /// again: it must not come after what the next connection says.
+    /// Closes the connection and reports it as reset. Undelivered data is discarded, so that it cannot arrive
+    /// after commands on the next connection.
     pub fn hangup(&mut self, whom: &K) {
         if let Some((number, Link { state: State::Up(carrier), .. })) = self.find(whom) {
             carrier.stream.forget_unsent();
@@ -240,7 +242,7 @@ impl<K: Ord + Clone> Links<K> {
         }
     }
 
-    /// Writes what was sent since: one system call for each link, whatever fell due together.
+    /// Writes all queued requests, with one system call per link.
     pub fn flush(&mut self) {
         let mut unsent = std::mem::take(&mut self.unsent);
         for number in unsent.drain(..) {
@@ -253,17 +255,17 @@ impl<K: Ord + Clone> Links<K> {
         self.unsent = unsent;
     }
 
-    /// What happened next. Nothing is lost when the future is dropped.
+    /// Waits for the next event. Cancel safe.
     pub async fn next(&mut self) -> LinkEvent<K> {
         poll_fn(|context| self.poll(context)).await
     }
 
-    /// What happened and was not told yet, without looking at any socket.
+    /// Returns an already queued event, without polling any socket.
     pub fn told(&mut self) -> Option<LinkEvent<K>> {
         self.events.pop_front()
     }
 
-    /// [`next`](Self::next), for who polls by hand.
+    /// The poll form of [`next`](Self::next).
     pub fn poll(&mut self, context: &mut Context<'_>) -> Poll<LinkEvent<K>> {
         loop {
             if let Some(event) = self.events.pop_front() {

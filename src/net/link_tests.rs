@@ -1,4 +1,4 @@
-//! Real sockets against a server of a few lines that answers what the test tells it to.
+//! Links over real sockets, against a minimal scripted server.
 
 use super::*;
 use crate::sentinel::Rejection;
@@ -19,7 +19,7 @@ fn dial(address: &Address, auth: Option<Auth>, limit: Duration) -> Links<u8> {
     links
 }
 
-/// What a server of a few lines does while the links are looked after.
+/// Runs the scripted server while polling the links for their next event.
 async fn meanwhile<T>(links: &mut Links<u8>, server: impl Future<Output = T>) -> (T, LinkEvent<u8>) {
     tokio::join!(server, next(links))
 }
@@ -34,7 +34,7 @@ async fn listener() -> (TcpListener, Address) {
     (listener, Address::new("127.0.0.1", port))
 }
 
-/// Accepts a connection that names itself.
+/// Accepts a connection and answers its CLIENT SETNAME.
 async fn accept(listener: &TcpListener) -> Wire {
     let (stream, _) = listener.accept().await.unwrap();
     let mut wire = Wire { stream: stream.into(), buffer: Vec::new() };
@@ -85,7 +85,7 @@ async fn each_way_to_fail_has_its_name() {
     let mut links = dial(&address, None, PATIENCE);
     assert!(matches!(next(&mut links).await, LinkEvent::Down { why: LinkError::Refused, .. }));
 
-    // Accepts and says nothing: the deadline covers login as well.
+    // The server accepts but never replies: the deadline also covers the login.
     let (silent, address) = listener().await;
     let mut links = dial(&address, None, Duration::from_millis(50));
     assert!(matches!(next(&mut links).await, LinkEvent::Down { why: LinkError::Timeout, .. }));
@@ -128,7 +128,7 @@ async fn a_broken_link_is_reported_once_and_dialled_only_on_demand() {
     links.flush();
     drop(command);
     assert!(matches!(next(&mut links).await, LinkEvent::Down { why: LinkError::Reset, .. }));
-    // Nobody said Dial: the next connection is the one that is asked for.
+    // The link must not reconnect until `dial` is called.
     links.send(&1, 2, &argv(&["PING"]));
     links.flush();
     assert!(timeout(Duration::from_millis(100), listener.accept()).await.is_err());
@@ -139,7 +139,7 @@ async fn a_broken_link_is_reported_once_and_dialled_only_on_demand() {
     assert!(matches!(next(&mut links).await, LinkEvent::Down { why: LinkError::Reset, .. }));
 }
 
-/// More than a socket takes at once, both ways; and what is left of a link that is taken away.
+/// Sends more than a socket buffer holds in both directions, then removes the link.
 #[tokio::test]
 async fn a_full_socket_is_waited_for_and_a_link_taken_away_is_silent() {
     const BYTES: usize = 900_000;
@@ -177,7 +177,7 @@ async fn a_full_socket_is_waited_for_and_a_link_taken_away_is_silent() {
     assert!(timeout(Duration::from_millis(50), links.next()).await.is_err());
 }
 
-/// Found by the simulator: an old order came after a newer one of the next connection.
+/// Otherwise an old command could arrive after a newer one from the next connection.
 #[tokio::test]
 async fn a_link_given_up_is_reset_so_that_nothing_old_is_delivered_later() {
     let (listener, address) = listener().await;
@@ -206,7 +206,7 @@ async fn a_password_is_sent_first_and_a_refusal_is_named() {
     ));
 }
 
-/// Found by a reviewer: a mistyped password was noticed when the connections ended, in the middle of a failover.
+/// Otherwise a mistyped password would only be noticed on reconnect, possibly during a failover.
 #[tokio::test]
 async fn new_credentials_are_tried_beside_the_connection_that_stays() {
     let (listener, address) = listener().await;

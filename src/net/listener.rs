@@ -1,4 +1,4 @@
-//! Listening sockets: who comes in, and by TLS where the port speaks it.
+//! Listening sockets: binding, accepting connections, and TLS handshakes.
 
 use super::io_threads::{Accepted, IoThreads};
 use super::service::Service;
@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
-/// After an accept failed for want of descriptors or memory.
+/// Delay after an accept fails for lack of file descriptors or memory.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 #[derive(Debug, thiserror::Error)]
@@ -21,13 +21,13 @@ pub struct BindError {
     pub host: String,
     pub port: u16,
     pub kind: io::ErrorKind,
-    /// With the remedy for a data server; a sentinel has its own words.
+    /// The reason, with advice for a data server. A sentinel builds its own message.
     pub why: String,
 }
 
-/// Listens on every address of `hosts`, all on one port; port 0 takes any free one. As with Redis, a host
-/// with a `-` before it may be missing on this machine, and so may IPv6 altogether: `missing` hears of both.
-/// Needs no runtime.
+/// Listens on every address in `hosts`, all on the same port. Port 0 picks a free one. As in Redis, a host
+/// prefixed with `-` may be absent on this machine, and so may IPv6 support. `missing` is called in both
+/// cases. Does not need an async runtime.
 pub fn bind(
     hosts: &[String],
     port: u16,
@@ -40,7 +40,7 @@ pub fn bind(
         let (host, optional) = host.strip_prefix('-').map_or((host.as_str(), false), |host| (host, true));
         let fail = |kind, why| BindError { host: host.to_owned(), port, kind, why };
         let address = resolve(host, port).map_err(|error| {
-            let why = format!("no address of this machine ({error}); write it as 127.0.0.1, ::1 or *");
+            let why = format!("not an address of this machine ({error}); write it as 127.0.0.1, ::1 or *");
             fail(error.kind(), why)
         })?;
         match listen(address, backlog) {
@@ -62,7 +62,7 @@ pub fn bind(
     Ok(listeners)
 }
 
-/// Of the addresses of a name the first IPv4 one, as Redis takes it.
+/// Prefers a name's first IPv4 address, as Redis does.
 fn resolve(host: &str, port: u16) -> io::Result<SocketAddr> {
     match host {
         "*" => return Ok((Ipv4Addr::UNSPECIFIED, port).into()),
@@ -75,7 +75,7 @@ fn resolve(host: &str, port: u16) -> io::Result<SocketAddr> {
     best.copied().ok_or_else(|| io::ErrorKind::NotFound.into())
 }
 
-/// The kernel knows no IPv6, or whatever the address is of.
+/// Whether the kernel lacks support for the address family, such as IPv6.
 fn is_without_protocol(error: &io::Error) -> bool {
     use rustix::io::Errno;
     let absent = [Errno::AFNOSUPPORT, Errno::PROTONOSUPPORT, Errno::PFNOSUPPORT, Errno::SOCKTNOSUPPORT];
@@ -111,13 +111,13 @@ fn listen(address: SocketAddr, backlog: u32) -> io::Result<std::net::TcpListener
     Ok(socket.into())
 }
 
-/// TLS handshakes that may be under way at once, for a port that takes so many clients; further
-/// connections are closed unheard. Like clients that have not logged in: see `session`.
+/// Maximum number of concurrent TLS handshakes for a port with `clients_max` clients. Further connections are
+/// closed immediately. Mirrors the limit on unauthenticated clients in `session`.
 pub fn handshakes_max(clients_max: usize) -> usize {
     (clients_max / 4).clamp(1, 1000)
 }
 
-/// What a port that speaks TLS needs to greet with.
+/// Performs the TLS handshakes of one port, up to a concurrency limit.
 pub struct Greeting {
     acceptor: Arc<Acceptor>,
     places: Arc<Semaphore>,
@@ -128,7 +128,7 @@ impl Greeting {
         Greeting { acceptor, places: Arc::new(Semaphore::new(handshakes_max)) }
     }
 
-    /// Hands the connection on when TLS is agreed on.
+    /// Runs the handshake and then passes the connection to an I/O thread.
     fn begin(
         &self,
         stream: TcpStream,
@@ -156,8 +156,7 @@ impl Greeting {
     }
 }
 
-/// A thread for ports that speak TLS: a handshake takes a processor for some time, and nobody who is served
-/// already is to wait for it.
+/// Starts a thread for TLS ports. Handshakes are CPU-intensive and must not delay established clients.
 pub fn start_tls_thread() -> io::Result<Handle> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let handle = runtime.handle().clone();
@@ -182,7 +181,7 @@ pub async fn accept(
         let (stream, peer) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => continue,
-            // Its owner listens there no more.
+            // The owner has shut the listener down.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => return error,
             Err(error) => {
                 service.cannot_accept(&error);
@@ -202,8 +201,7 @@ pub async fn accept(
     }
 }
 
-/// A caller that is silent for `idle` is asked whether it is still there: one that vanished without a word would hold
-/// its place for good.
+/// Enables TCP keepalive after `idle`. Otherwise a client that vanished would hold its slot forever.
 pub fn keep_alive(stream: &TcpStream, idle: Duration) {
     let interval = (idle / 3).max(Duration::from_secs(1));
     let keepalive = TcpKeepalive::new().with_time(idle).with_interval(interval).with_retries(3);
@@ -221,7 +219,7 @@ mod tests {
         Ok((listeners.iter().map(|listener| listener.local_addr().unwrap()).collect(), missing))
     }
 
-    /// 192.0.2.0/24 is for examples: no machine has it.
+    /// 192.0.2.0/24 is reserved for documentation, so no machine has it.
     #[test]
     fn every_address_is_listened_on_and_only_those_with_a_minus_may_be_missing() {
         let (at, missing) = bound(&["127.0.0.1", "-192.0.2.1", "127.0.0.2"]).unwrap();

@@ -1,4 +1,4 @@
-//! Sockets and nothing but sockets: bytes in, bytes out, typed errors. Decides nothing.
+//! Network I/O: moves bytes and returns typed errors. Contains no policy.
 
 pub mod client;
 pub mod connection;

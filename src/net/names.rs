@@ -1,9 +1,8 @@
-//! Host names to addresses, off the loop and never in its way.
+//! Asynchronous host name resolution with a cache.
 //!
-//! One question per name is under way at a time, however often it is asked and however long the
-//! resolver takes: a resolver that hangs costs one thread a name. Who asks waits a moment for it and
-//! is then given the last good address; only a name that never led anywhere is waited for. Has never
-//! heard of what is at the addresses.
+//! At most one lookup per name is in flight, so a hung resolver costs one thread per name. A caller waits
+//! briefly for the lookup and then gets the last good addresses. It waits for the whole lookup only if the
+//! name has never resolved.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -17,24 +16,24 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 const FRESH: Duration = Duration::from_secs(1);
-/// How long one who has an older answer waits for a newer one.
+/// How long a caller with a cached result waits for a new one.
 const GRACE: Duration = Duration::from_millis(100);
-/// Names remembered; far above any fleet, and a bound all the same.
+/// Cache size limit, far above the size of any fleet.
 const NAMES_MAX: usize = 16_384;
 
-/// What a lookup will have found.
+/// The future of one lookup.
 pub type Found = Pin<Box<dyn Future<Output = io::Result<Vec<IpAddr>>> + Send>>;
 
-/// Asks the system, or whoever stands in for it in a test.
+/// The system resolver, or a test's replacement.
 pub type Lookup = dyn Fn(String) -> Found + Send + Sync;
 
-/// Told when a name leads elsewhere than before: the name, the old address, the new one.
+/// Called when a name resolves to a different address, with the name, the old address and the new one.
 pub type Moved = dyn Fn(&str, IpAddr, IpAddr) + Send + Sync;
 
 pub struct Names {
     lookup: Box<Lookup>,
     moved: Box<Moved>,
-    /// An answer younger than this is not asked for again.
+    /// Results younger than this are served from the cache.
     fresh: Duration,
     known: Arc<Mutex<BTreeMap<String, Entry>>>,
 }
@@ -42,7 +41,7 @@ pub struct Names {
 #[derive(Default)]
 struct Entry {
     good: Option<(Vec<IpAddr>, Instant)>,
-    /// The question under way: ends with the answer's arrival in `good`, or with the error.
+    /// The lookup in flight. It completes once `good` is updated, or with the error.
     running: Option<watch::Receiver<Option<Result<(), io::ErrorKind>>>>,
 }
 
@@ -62,7 +61,7 @@ impl Names {
         Arc::new(Names { lookup, moved, fresh, known: Arc::default() })
     }
 
-    /// Where the name leads, the best first. An address leads to itself.
+    /// Resolves `host`, preferred address first. An IP literal resolves to itself.
     pub async fn find(self: &Arc<Self>, host: &str) -> io::Result<Vec<IpAddr>> {
         if let Ok(ip) = host.parse() {
             return Ok(vec![ip]);
@@ -99,7 +98,7 @@ impl Names {
         }
     }
 
-    /// Where it led last, without asking anybody.
+    /// The first address of the last successful lookup, without starting a new one.
     pub fn known(&self, host: &str) -> Option<IpAddr> {
         self.known.lock().get(host)?.good.as_ref()?.0.first().copied()
     }
@@ -133,7 +132,7 @@ impl Names {
                 match answer {
                     Ok(found) if !found.is_empty() => {
                         let before = entry.good.as_ref().and_then(|(good, _)| good.first().copied());
-                        // A name that still names the old address among others has not moved.
+                        // The name has not moved if the old address is still among the results.
                         moved = before.filter(|old| !found.contains(old)).zip(found.first().copied());
                         entry.good = Some((found, Instant::now()));
                         Ok(())
@@ -145,7 +144,7 @@ impl Names {
             if let Some((old, new)) = moved {
                 (this.moved)(&host, old, new);
             }
-            // Nobody may wait any more.
+            // All waiters may be gone.
             let _ = sender.send(Some(result));
         });
         running
@@ -168,7 +167,7 @@ mod tests {
         IpAddr::from([10, 0, 0, last])
     }
 
-    /// A resolver that answers what the test feeds it, when it feeds it.
+    /// A mock resolver whose answers and timing the test controls.
     struct Fed {
         names: Arc<Names>,
         answers: mpsc::UnboundedSender<io::Result<Vec<IpAddr>>>,
@@ -200,8 +199,8 @@ mod tests {
         for _ in 0..5 {
             assert_eq!(fed.names.find("data").await.unwrap(), [ip(1)]);
         }
-        assert_eq!(fed.asked.load(Ordering::Relaxed), 2, "one question at a time");
-        assert_eq!(fed.names.find("10.0.0.7").await.unwrap(), [ip(7)], "an address is not asked for");
+        assert_eq!(fed.asked.load(Ordering::Relaxed), 2, "one lookup at a time");
+        assert_eq!(fed.names.find("10.0.0.7").await.unwrap(), [ip(7)], "an IP literal needs no lookup");
         assert_eq!(fed.asked.load(Ordering::Relaxed), 2);
     }
 
@@ -214,7 +213,7 @@ mod tests {
             fed.answers.send(answer).unwrap();
             assert!(fed.names.find("data").await.unwrap().contains(&ip(1)));
         }
-        assert!(fed.moves.lock().is_empty(), "another first among the same is no move");
+        assert!(fed.moves.lock().is_empty(), "a new first address is not a move while the old one is still listed");
         fed.answers.send(Ok(vec![ip(9)])).unwrap();
         assert_eq!(fed.names.find("data").await.unwrap(), [ip(9)]);
         assert_eq!(*fed.moves.lock(), ["data 10.0.0.2 10.0.0.9"]);

@@ -1,14 +1,14 @@
-//! Many sockets polled by one task: each has a waker of its own that names it, so the task looks at
-//! those that something happened to and at no others. Has never heard of what the sockets carry.
+//! Lets one task poll many sockets. Each socket has its own waker that records its number, so the task polls
+//! only the sockets that were woken.
 //!
-//! Promise: a socket that was woken is named by [`Ready::poll`] once, at the earliest poll after it.
+//! A woken socket is returned once, by the next [`Ready::poll`].
 
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 
-/// Which sockets woke.
+/// The set of woken sockets.
 pub(crate) struct Ready<N> {
     inner: Mutex<Inner<N>>,
 }
@@ -30,7 +30,7 @@ impl<N> Default for Inner<N> {
     }
 }
 
-/// What one socket is polled with.
+/// The waker of one socket.
 pub(crate) struct Bell<N> {
     number: N,
     rung: AtomicBool,
@@ -38,7 +38,7 @@ pub(crate) struct Bell<N> {
 }
 
 impl<N: Copy + Send + Sync + 'static> Ready<N> {
-    /// A waker that names `number`, and does so at once: a new socket is looked at.
+    /// Creates the waker for `number`. It starts out woken, so that a new socket is polled.
     pub(crate) fn bell(self: &Arc<Self>, number: N) -> Waker {
         let bell = Arc::new(Bell { number, rung: AtomicBool::new(false), ready: self.clone() });
         bell.wake_by_ref();
@@ -49,7 +49,7 @@ impl<N: Copy + Send + Sync + 'static> Ready<N> {
     pub(crate) fn poll(&self, context: &mut Context<'_>, numbers: &mut Vec<N>) -> Poll<()> {
         let mut inner = self.inner.lock();
         for bell in inner.woken.drain(..) {
-            // Before the socket is looked at: what happens from here on rings again.
+            // Cleared before the socket is polled, so that a later event wakes it again.
             bell.rung.store(false, Ordering::Release);
             numbers.push(bell.number);
         }
@@ -72,7 +72,7 @@ impl<N: Send + Sync> Wake for Bell<N> {
         let mut inner = self.ready.inner.lock();
         let first = inner.woken.is_empty();
         inner.woken.push(self.clone());
-        // The others find the task on its way.
+        // Only the first entry needs to wake the task.
         if first && let Some(task) = &inner.task {
             task.wake_by_ref();
         }

@@ -1,10 +1,10 @@
-//! A replica's link to its master: one attempt after the other, for as long as its order stands. An attempt dials
-//! and introduces itself (`handshake`), has the image decoded as it comes and verified (`full_sync`), then carries
-//! the stream to the engine and acknowledgements back (`replication_stream`). One thread of its own, so that
-//! reading an image never holds a client.
+//! A replica's link to its master. It reconnects for as long as the replication order is current. Each
+//! attempt connects (`handshake`), decodes and verifies the RDB snapshot as it arrives (`full_sync`), then
+//! passes the replication stream to the engine and sends acknowledgements (`replication_stream`). It runs on
+//! its own thread, so that loading a snapshot never blocks a client.
 //!
-//! Decides nothing about roles: before each attempt and with each piece it asks its [`Follower`]
-//! whether its order still stands.
+//! It makes no role decisions: before each attempt and for each chunk, it asks its [`Follower`] whether the
+//! order is still current.
 
 mod full_sync;
 mod handshake;
@@ -27,17 +27,17 @@ const RETRY_FIRST: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(1);
 const ACK_PERIOD: Duration = Duration::from_secs(1);
 
-/// What the link's engine is to the link. Each call names the generation of the order it serves.
+/// The engine as the link sees it. `generation` identifies the replication order that a call belongs to.
 pub trait Follower: Send + Sync + 'static {
     fn terms(&self, generation: u64) -> Option<Terms>;
-    /// A master that says nothing for so long is gone (`repl-timeout`).
+    /// How long the master may be silent before the link is dropped (`repl-timeout`).
     fn silence_max(&self) -> Duration;
     /// The limit once the stream flows; shorter under supervision.
     fn stream_silence_max(&self) -> Duration {
         self.silence_max()
     }
     fn phase(&self, generation: u64, phase: LinkPhase) -> Result<(), LinkFault>;
-    /// The master said no in the handshake; [`Follower::down`] comes after it.
+    /// The master rejected the handshake. [`Follower::down`] is called next.
     fn refused(&self, generation: u64, fault: &Fault);
     fn down(&self, generation: u64, why: &str) -> Result<(), LinkFault>;
     fn resume(&self, generation: u64, replid: Option<ReplId>) -> Result<(), LinkFault>;
@@ -45,9 +45,9 @@ pub trait Follower: Send + Sync + 'static {
     -> Result<(), LinkFault>;
     fn stream(&self, generation: u64, bytes: &[u8]) -> Result<Applied, LinkFault>;
     fn offset(&self, generation: u64) -> Result<Offset, LinkFault>;
-    /// How much of it is on the disk; `None`: no log is kept.
+    /// The offset that is synced to disk. `None` if the AOF is off.
     fn synced(&self, generation: u64) -> Result<Option<Offset>, LinkFault>;
-    /// Seeds the hashing of a keyspace that is read from a stranger.
+    /// Load options, including the hash seed, for a keyspace received from another server.
     fn hash_seed(&self) -> rdb::Ground;
     /// The snapshot of a full sync cannot be decoded; [`Follower::down`] comes after it.
     fn snapshot_failed(&self, _generation: u64, _error: &rdb::RdbError) {}
@@ -67,14 +67,13 @@ pub trait Follower: Send + Sync + 'static {
     fn presence_failed(&self, _generation: u64, _peer: &Address, _why: &str) {}
 }
 
-/// The thread; ends when this is dropped.
+/// Handle of the link's thread. Dropping it stops the thread.
 pub struct ReplicaLink {
     orders: watch::Sender<Option<u64>>,
 }
 
 impl ReplicaLink {
-    /// `tls`: what a master is dialled by TLS with,
-    /// asked before each attempt.
+    /// `tls` is called before each attempt and returns the connector to use, if any.
     pub fn start(
         follower: Arc<impl Follower>,
         tls: impl Fn() -> Option<Arc<Connector>> + Send + Sync + 'static,
@@ -107,7 +106,7 @@ impl ReplicaLink {
         Ok(ReplicaLink { orders })
     }
 
-    /// Follows by this order from now on, or nobody; an earlier link ends.
+    /// Switches to this replication order, or to none. Any earlier link is closed.
     pub fn order(&self, generation: Option<u64>) {
         self.orders.send_replace(generation);
     }
@@ -124,7 +123,7 @@ struct Link<'a, F> {
 enum End {
     /// The order was replaced.
     Stale,
-    /// To be told and tried again; `synced`: the stream had been flowing.
+    /// Report and retry. `synced` is set if the replication stream had started.
     Fault { why: String, synced: bool },
 }
 
@@ -166,7 +165,7 @@ async fn follow<F: Follower>(link: Link<'_, F>) {
 }
 
 impl<F: Follower> Link<'_, F> {
-    /// One connection from dialling to its end.
+    /// Runs one connection until it ends.
     async fn attempt(&self, terms: Terms) -> End {
         match self.connect(terms).await {
             Err(end) => end,

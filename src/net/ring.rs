@@ -1,8 +1,8 @@
-//! Reads or writes of several sockets in one system call, by io_uring(7).
+//! Reads or writes several sockets in one system call, with io_uring(7).
 //!
-//! Promises: each does what a non-blocking `recv` or `send` would, and is over when the call returns: the kernel
-//! keeps no buffer and no socket, and nothing leaves later. What is not done here is left to plain system calls, which
-//! is everything where the host forbids rings. Has never heard of connections.
+//! Each operation behaves like a non-blocking `recv` or `send` and is complete when the call returns: the
+//! kernel keeps no buffer or socket, and sends nothing later. Operations that are not attempted are left to
+//! plain system calls, which handle everything if the host forbids io_uring.
 
 use super::service::TOGETHER_MAX;
 use io_uring::{IoUring, opcode, squeue, types::Fd};
@@ -11,15 +11,16 @@ use rustix::net::{RecvFlags, SendFlags};
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
 
-/// For each socket the bytes that were moved; `None`: it was not tried.
+/// Bytes transferred for each socket. `None` if the operation was not attempted.
 pub(super) type Moved = [Option<Result<usize, Errno>>; TOGETHER_MAX];
 
-/// The default is closed, and tries nothing.
+/// The default ring is closed and attempts nothing.
 #[derive(Default)]
 pub(super) struct Ring(Option<IoUring>);
 
 impl Ring {
-    /// For the calling thread alone. Fails before Linux 6.1, and where seccomp or `kernel.io_uring_disabled` forbid it.
+    /// Opens a ring that only the calling thread can use. Fails before Linux 6.1, and where seccomp or
+    /// `kernel.io_uring_disabled` forbid it.
     pub(super) fn open() -> io::Result<Ring> {
         let ring =
             IoUring::builder().setup_single_issuer().setup_defer_taskrun().build(TOGETHER_MAX as u32)?;
@@ -30,7 +31,7 @@ impl Ring {
         self.0.is_some()
     }
 
-    /// Appends to each buffer what its socket has, as far as its capacity goes.
+    /// Appends each socket's available data to its buffer, up to the buffer's capacity.
     pub(super) fn receive(&mut self, sockets: &[BorrowedFd<'_>], buffers: &mut [Vec<u8>]) -> Moved {
         let reads = sockets.iter().zip(&mut *buffers).map(|(socket, buffer)| {
             let room = buffer.spare_capacity_mut();
@@ -41,14 +42,14 @@ impl Ring {
         let moved = unsafe { self.complete(reads) };
         for (buffer, moved) in buffers.iter_mut().zip(moved) {
             if let Some(Ok(count)) = moved {
-                // SAFETY: the kernel has written so many bytes at the front of the spare capacity.
+                // SAFETY: the kernel has initialized `count` bytes at the start of the spare capacity.
                 unsafe { buffer.set_len(buffer.len() + count) };
             }
         }
         moved
     }
 
-    /// Gives each socket as many of its bytes as it takes.
+    /// Writes to each socket as many of its bytes as it accepts.
     pub(super) fn send(&mut self, writes: &[(BorrowedFd<'_>, &[u8])]) -> Moved {
         let writes = writes.iter().map(|(socket, bytes)| {
             let write = opcode::Send::new(Fd(socket.as_raw_fd()), bytes.as_ptr(), length(bytes));
@@ -58,16 +59,16 @@ impl Ring {
         unsafe { self.complete(writes) }
     }
 
-    /// Returns when every operation is over or will never begin.
+    /// Returns when every operation has completed or can no longer start.
     ///
     /// # Safety
-    /// What the operations point to must be valid until then.
+    /// The memory and descriptors that the operations refer to must stay valid until then.
     unsafe fn complete(&mut self, operations: impl Iterator<Item = squeue::Entry>) -> Moved {
         let mut moved = [None; TOGETHER_MAX];
         let Some(ring) = &mut self.0 else { return moved };
         let (mut queue, mut open) = (ring.submission(), 0);
         for (number, operation) in (0..TOGETHER_MAX as u64).zip(operations) {
-            // SAFETY: the caller's promise, and the loop below.
+            // SAFETY: the caller keeps the operands valid, and the loop below waits for completion.
             open += usize::from(unsafe { queue.push(&operation.user_data(number)) }.is_ok());
         }
         drop(queue);
@@ -81,7 +82,7 @@ impl Ring {
             }
             let is_refused = entered.is_err_and(|error| error.kind() != io::ErrorKind::Interrupted);
             if is_refused && open == ring.submission().len() {
-                // The kernel has not taken the rest, and must not find it with a later call.
+                // Close the ring, so that a later call cannot submit the remaining operations.
                 self.0 = None;
                 break;
             }
@@ -90,7 +91,7 @@ impl Ring {
     }
 }
 
-/// The kernel moves no more at once in any case.
+/// Caps the length at `i32::MAX`. The kernel never transfers more in one call.
 fn length<T>(bytes: &[T]) -> u32 {
     bytes.len().min(i32::MAX as usize) as u32
 }
@@ -127,7 +128,7 @@ mod tests {
 
     #[test]
     fn one_that_the_kernel_refuses_is_closed_and_has_tried_nothing() {
-        // It is another thread's.
+        // The kernel rejects a ring that another thread created.
         let Some(mut ring) = std::thread::spawn(ring).join().unwrap() else { return };
         let (socket, _peer) = UnixStream::pair().unwrap();
         assert_eq!(ring.send(&[(socket.as_fd(), b"x")])[0], None);

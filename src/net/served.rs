@@ -1,10 +1,9 @@
-//! Inbound connections of clients, all carried by the task that owns them: it reads a request and
-//! writes the answer itself, in one go, and no other task is woken for it.
+//! Inbound client connections, all driven by the task that owns them. That task reads a request and writes
+//! the reply itself, without waking another task.
 //!
-//! Promises: nothing the caller does here waits; a client whose answers are not taken is not read from,
-//! and is cut off when it takes none for [`WRITE_PATIENCE`]; what is pushed into a session's outbox
-//! leaves in order; every connection ends with one [`Arrived::End`], after which it is forgotten.
-//! Has never heard of what the bytes mean.
+//! No call blocks. A client that does not read its replies is not read from, and is disconnected after
+//! [`WRITE_TIMEOUT`]. Outbox data is sent in order. Every connection ends with exactly one [`Arrived::End`].
+//! Does not interpret the bytes.
 
 use super::ready::Ready;
 use super::stream::Stream;
@@ -19,14 +18,14 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 
-/// A client that takes nothing for this long is cut off.
+/// A client that reads nothing for this long is disconnected.
 pub const WRITE_PATIENCE: Duration = Duration::from_secs(10);
-/// Read at a time, into one place for all.
+/// Size of the read buffer that all connections share.
 const SCRATCH_BYTES: usize = 16 * 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Arrived {
-    /// So many bytes, to be found in [`Served::bytes`] until the next call.
+    /// `count` bytes were read. They are available from [`Served::bytes`] until the next call.
     Bytes {
         id: SessionId,
         count: usize,
@@ -48,13 +47,13 @@ struct Connection {
     stream: Stream,
     outbox: Arc<Outbox>,
     waker: Waker,
-    /// What is left of what was taken from the outbox.
+    /// The unsent part of the data taken from the outbox.
     out: Bytes,
-    /// TLS may hold written bytes back.
+    /// TLS may still buffer written bytes.
     unflushed: bool,
-    /// Since when the client should have taken more.
+    /// When writing started to block.
     stuck_since: Option<Instant>,
-    /// Nothing more comes after what is in `out`.
+    /// Close the connection after `out` is sent.
     last: bool,
 }
 
@@ -71,7 +70,7 @@ impl Default for Served {
 
 impl Served {
     pub fn add(&mut self, id: SessionId, stream: Stream, outbox: Arc<Outbox>) {
-        // Only costs latency when refused.
+        // A failure only adds latency.
         let _ = stream.set_nodelay(true);
         let waker = self.ready.bell(id);
         outbox.attend(waker.clone());
@@ -87,7 +86,7 @@ impl Served {
         self.connections.insert(id, connection);
     }
 
-    /// What came next, and from whom. Nothing is lost when the future is dropped.
+    /// Waits for the next input or disconnect. Cancel safe.
     pub async fn next(&mut self) -> Arrived {
         poll_fn(|context| self.poll(context)).await
     }
@@ -97,9 +96,9 @@ impl Served {
         &self.scratch[..count]
     }
 
-    /// Writes what was pushed for this session, now rather than when its turn comes.
+    /// Writes this session's outbox immediately instead of at the next poll.
     pub fn answer(&mut self, id: SessionId) {
-        // The end of a connection is found again by the next poll.
+        // If the connection has ended, the next poll reports it.
         if let Some(connection) = self.connections.get_mut(&id) {
             let waker = connection.waker.clone();
             if connection.write(&mut Context::from_waker(&waker)) == Poll::Ready(Err(Ended)) {
@@ -108,7 +107,7 @@ impl Served {
         }
     }
 
-    /// Ends connections that take nothing. To be called now and then.
+    /// Closes connections whose writes have been blocked for too long. Call periodically.
     pub fn cut_off_the_stuck(&mut self) {
         for connection in self.connections.values_mut() {
             if connection.stuck_since.is_some_and(|since| since.elapsed() > WRITE_PATIENCE) {
@@ -117,7 +116,7 @@ impl Served {
         }
     }
 
-    /// [`next`](Self::next), for who polls by hand.
+    /// The poll form of [`next`](Self::next).
     pub fn poll(&mut self, context: &mut Context<'_>) -> Poll<Arrived> {
         loop {
             if self.woken.is_empty() && self.ready.poll(context, &mut self.woken).is_pending() {
@@ -142,12 +141,12 @@ impl Served {
     }
 }
 
-/// There is nothing more to read from it or to write to it.
+/// The connection is closed.
 #[derive(Debug, PartialEq, Eq)]
 struct Ended;
 
 impl Connection {
-    /// Writes what is to be written, then reads.
+    /// Writes pending output, then reads.
     fn look(&mut self, scratch: &mut [u8]) -> Poll<Result<usize, Ended>> {
         let waker = self.waker.clone();
         let mut context = Context::from_waker(&waker);
@@ -164,15 +163,15 @@ impl Connection {
         }
     }
 
-    /// Ready when the client has all; pending while it does not take more.
+    /// Ready once all output is written. Pending while the socket is full.
     fn write(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Ended>> {
         loop {
             if self.out.is_empty() && !self.unflushed {
-                // Frees what it was a part of.
+                // Releases the shared buffer behind the empty slice.
                 self.out = Bytes::new();
                 self.stuck_since = None;
                 if self.last {
-                    // Says that all was sent, so the client reads it before it sees the end.
+                    // Shut down gracefully, so that the client reads all output before EOF.
                     return Pin::new(&mut self.stream).poll_shutdown(context).map(|_| Err(Ended));
                 }
                 if !self.outbox.has_pending() {
@@ -202,7 +201,7 @@ impl Connection {
         }
     }
 
-    /// A step towards everything being with the client.
+    /// Performs one write or flush.
     fn write_some(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Ended>> {
         let stream = Pin::new(&mut self.stream);
         if self.out.is_empty() {

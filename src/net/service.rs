@@ -1,5 +1,5 @@
-//! What stands behind the connections of the data server, as one of them sees it. (A sentinel has few clients and
-//! serves them in its own loop, see `served`.)
+//! The interface between the data server's connections and its engine. A sentinel has few clients and serves
+//! them in its own loop, see `served`.
 
 use crate::resp::{Batch, Limits};
 use crate::session::outbox::Hold;
@@ -9,11 +9,12 @@ use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
 
-/// Most connections that are read before the first of them is run.
+/// Maximum number of connections that are read as one batch before any of them runs.
 pub const TOGETHER_MAX: usize = 16;
 
 pub trait Service: Send + Sync + 'static {
-    /// A connection came: its session and whether it may speak already, or why it is not taken.
+    /// Opens a session for a new connection. Returns its ID and whether it is already authenticated, or the
+    /// refusal.
     fn open(
         &self,
         peer: SocketAddr,
@@ -21,25 +22,24 @@ pub trait Service: Send + Sync + 'static {
         outbox: Arc<Outbox>,
     ) -> Result<(SessionId, bool), Refusal>;
 
-    /// The same for one that came over the socket in the file system at `path`.
+    /// Like `open`, for a connection to the Unix socket at `path`.
     fn open_unix(&self, _path: &Arc<str>, _outbox: Arc<Outbox>) -> Result<(SessionId, bool), Refusal> {
         Err(Refusal::Protected)
     }
 
-    /// Runs the requests of `batch`, cut from `buffer`; what was in the session's outbox goes before
-    /// their replies. How late replies come: through the outbox.
+    /// Runs the requests in `batch`, which were parsed from `buffer`. Pending outbox data is written before
+    /// their replies. Deferred replies are delivered through the outbox.
     fn run(&self, id: SessionId, batch: &Batch, buffer: &[u8], out: &mut Vec<u8>) -> Turn;
 
-    /// What several sessions have sent, of which `first` is one, is about to be run. A hint: it may not be.
+    /// A prefetch hint: the `inputs` of several sessions, including `first`, will probably run next.
     fn look_ahead(&self, _first: SessionId, _inputs: &[&[u8]]) {}
 
-    /// Whether [`Service::use_lull`] is worth a call; asked after every turn.
+    /// Whether there is background work for [`Service::use_lull`]. Called after every turn.
     fn wants_lull(&self) -> bool {
         false
     }
 
-    /// Clients have just been answered and nobody waits: the moment for a tenth of a millisecond of other work.
-    /// Whether there was any.
+    /// Does about 100 µs of background work while no client is waiting. Returns whether there was any.
     fn use_lull(&self) -> bool {
         false
     }
@@ -47,35 +47,36 @@ pub trait Service: Send + Sync + 'static {
     /// The connection is gone.
     fn close(&self, id: SessionId);
 
-    /// What one request of an authenticated session may hold.
+    /// Request size limits for an authenticated session.
     fn limits(&self) -> Limits {
         Limits::AFTER_AUTH
     }
 
-    /// Replies that may wait for a client who asks on without taking them; then he is not read from until he does.
+    /// Maximum bytes of unsent replies for a client that keeps sending without reading. Beyond this, it is
+    /// not read from until it reads.
     fn untaken_bytes_max(&self) -> usize {
         1 << 30
     }
 
-    /// A client that is silent for so long is asked whether it is still there; `None`: never.
+    /// Idle time before TCP keepalive probes start. `None` disables them.
     fn keepalive(&self) -> Option<Duration> {
         None
     }
 
-    /// A connection that was waiting to be accepted could not be.
+    /// Reports a failed `accept`.
     fn cannot_accept(&self, _error: &std::io::Error) {}
 
-    /// Asked right before replies that acknowledge writes leave.
+    /// Checks the write gate, immediately before replies that acknowledge writes are sent.
     fn passage(&self, _: Hold) -> Passage {
         Passage::Open
     }
 
-    /// Hands to the kernel what [`Passage::Unwritten`] waits for, as far as that works now.
+    /// Writes the AOF data that [`Passage::Unwritten`] waits for, as far as currently possible.
     fn write_log(&self) {}
 
-    /// Wakes when an answer of [`Service::passage`] may have changed.
+    /// Registers a waker for when the result of [`Service::passage`] may have changed.
     fn on_passage(&self, _: &Waker) {}
 
-    /// For the log: what a peer did that no client does.
+    /// Logs suspicious behaviour that no normal client shows.
     fn suspect(&self, peer: SocketAddr, what: &str);
 }

@@ -1,7 +1,7 @@
-//! A client's socket as an I/O thread has it: TCP or in the file system, with TLS or without.
+//! A client socket owned by an I/O thread: TCP or Unix, with or without TLS.
 //!
-//! Promise: nothing here waits. What would is [`WouldBlock`], and until the kernel has told that it is worth
-//! another try ([`Socket::heard`]) no system call is made for it. Has never heard of what is spoken inside.
+//! No call blocks. After [`WouldBlock`], the system call is not retried until epoll reports readiness
+//! ([`Socket::update_readiness`]). Does not depend on the protocol.
 //!
 //! [`WouldBlock`]: io::ErrorKind::WouldBlock
 
@@ -13,10 +13,10 @@ use rustls::ServerConnection;
 use std::io::{self, BufRead, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
 
-/// What the kernel is to tell of a socket: every change, once.
+/// The epoll interest set: all readiness changes, edge-triggered.
 pub(super) const INTEREST: EventFlags =
     EventFlags::IN.union(EventFlags::OUT).union(EventFlags::RDHUP).union(EventFlags::ET);
-/// After one of these there is no further news, and every read says how it ended.
+/// No further events follow these flags, and reads then report how the connection ended.
 const OVER: EventFlags = EventFlags::RDHUP.union(EventFlags::HUP).union(EventFlags::ERR);
 
 pub(super) struct Socket {
@@ -26,7 +26,7 @@ pub(super) struct Socket {
     has_plaintext: bool,
 }
 
-/// What the kernel has, and what it told of it.
+/// The OS socket and its last known readiness.
 struct Wire {
     socket: socket2::Socket,
     readable: bool,
@@ -35,7 +35,7 @@ struct Wire {
 }
 
 impl Socket {
-    /// With TLS when its handshake is done.
+    /// If `tls` is set, its handshake must be complete.
     pub(super) fn new(socket: socket2::Socket, tls: Option<Box<ServerConnection>>) -> Self {
         let mut socket = Socket {
             wire: Wire { socket, readable: false, writable: true, over: false },
@@ -53,17 +53,17 @@ impl Socket {
         wire.writable |= wire.over || news.contains(EventFlags::OUT);
     }
 
-    /// The peer says nothing more, or is gone: what it sent is still to be read.
+    /// Whether the peer has closed its sending side or disconnected. Its earlier data may still be unread.
     pub(super) fn is_over(&self) -> bool {
         self.wire.over
     }
 
-    /// Whether a read may bring something.
+    /// Whether a read may return data.
     pub(super) fn is_readable(&self) -> bool {
         self.wire.readable || self.has_plaintext
     }
 
-    /// Appends to `buffer` what is there, as far as its capacity goes; 0 at the end of the connection.
+    /// Appends available data to `buffer`, up to its capacity. Returns 0 at EOF.
     pub(super) fn read(&mut self, buffer: &mut Vec<u8>) -> io::Result<usize> {
         let Some(tls) = &mut self.tls else {
             let room = buffer.capacity() - buffer.len();
@@ -82,31 +82,32 @@ impl Socket {
         read
     }
 
-    /// How many of the bytes were taken.
+    /// Returns the number of bytes accepted.
     pub(super) fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let Some(tls) = &mut self.tls else { return self.wire.write(bytes) };
         let wrote = rustls::Stream::new(&mut **tls, &mut self.wire).write(bytes);
-        // It reads as well where it cannot write.
+        // rustls may also read while it writes.
         self.look_inside();
         wrote
     }
 
-    /// Without TLS: others may write to its descriptor, and read from it if they tell what came of that.
+    /// Whether the socket has no TLS. Callers may then use its descriptor directly, and must report reads
+    /// with `was_read`.
     pub(super) fn is_plain(&self) -> bool {
         self.tls.is_none()
     }
 
-    /// Somebody has read into so much room; what [`Socket::read`] would have said.
+    /// Records a direct read into `room` bytes of space. Returns what [`Socket::read`] would have returned.
     pub(super) fn was_read(&mut self, received: Result<usize, Errno>, room: usize) -> io::Result<usize> {
         self.wire.received(received, room)
     }
 
-    /// Whether bytes that were taken for writing have not gone to the kernel yet.
+    /// Whether TLS still buffers accepted bytes.
     pub(super) fn holds_back(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.wants_write())
     }
 
-    /// Hands on what is held back.
+    /// Writes the bytes that TLS has buffered.
     pub(super) fn flush(&mut self) -> io::Result<()> {
         match &mut self.tls {
             None => Ok(()),
@@ -114,7 +115,7 @@ impl Socket {
         }
     }
 
-    /// Says that nothing more comes.
+    /// Closes the sending side.
     pub(super) fn shutdown(&mut self) {
         if let Some(tls) = &mut self.tls {
             tls.send_close_notify();
@@ -126,7 +127,7 @@ impl Socket {
     fn look_inside(&mut self) {
         self.has_plaintext = self.tls.as_mut().is_some_and(|tls| match tls.process_new_packets() {
             Ok(state) => state.plaintext_bytes_to_read() > 0 || state.peer_has_closed(),
-            // The next read tells.
+            // The next read reports the error.
             Err(_) => true,
         });
     }
@@ -148,7 +149,7 @@ impl Wire {
     }
 
     fn received(&mut self, received: Result<usize, Errno>, room: usize) -> io::Result<usize> {
-        // Less than there was room for was all.
+        // A short read means that the socket is drained.
         self.readable = self.over || received.is_ok_and(|count| count == room);
         Ok(received?)
     }

@@ -1,6 +1,6 @@
-//! A connection, with TLS or without: whoever reads and writes it need not care which.
+//! A connection that hides whether it uses TLS.
 //!
-//! Bytes that were read to find out who is there can be put back ([`Stream::unread`]).
+//! Bytes that were read to detect the protocol can be put back with [`Stream::unread`].
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ use tokio_rustls::TlsStream;
 #[derive(Debug)]
 pub struct Stream {
     wire: Wire,
-    /// Read before, and to be read again first.
+    /// Bytes that were put back. The next read returns them first.
     head: Vec<u8>,
 }
 
@@ -59,9 +59,10 @@ impl Stream {
         self.socket().set_nodelay(nodelay)
     }
 
-    /// Closing resets the connection from now on, instead of delivering the rest for minutes in the background.
+    /// Makes closing reset the connection. Otherwise the kernel could keep delivering unsent data for
+    /// minutes.
     pub fn forget_unsent(&self) {
-        // Where it is refused the connection is closed as usual.
+        // If this fails, the connection closes normally.
         let _ = socket2::SockRef::from(self.socket()).set_linger(Some(std::time::Duration::ZERO));
     }
 

@@ -1,7 +1,7 @@
-//! A listening socket in the file system, for clients on the same machine.
+//! A Unix socket listener for local clients.
 //!
-//! Promises: nobody gets in before the file has its permissions; a file that is no socket, or a socket
-//! that is listened to, is never replaced; the file is removed by its owner and by nobody else.
+//! No client can connect before the file has its permissions. A file that is not a socket, or a socket with a
+//! live listener, is never replaced. On drop, the file is removed only if this listener created it.
 
 use super::io_threads::{Accepted, IoThreads};
 use super::service::Service;
@@ -14,17 +14,17 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::UnixListener;
 
-/// After an accept failed for want of descriptors or memory.
+/// Delay after an accept fails for lack of file descriptors or memory.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// Listened to from [`bind`] on; the file is gone when this is dropped.
+/// A listener created by [`bind`]. Dropping it removes the socket file.
 #[derive(Debug)]
 pub struct Bound {
     pub listener: std::os::unix::net::UnixListener,
     pub file: SocketFile,
 }
 
-/// The file of a socket. Removed with this, if it is still the one that was made.
+/// A socket file that is removed on drop, unless it has been replaced.
 #[derive(Debug)]
 pub struct SocketFile {
     pub path: PathBuf,
@@ -41,7 +41,7 @@ impl SocketFile {
 impl Drop for SocketFile {
     fn drop(&mut self) {
         if self.made.is_some() && identity(&self.path) == self.made {
-            // Left behind it does no harm: the next start sees that nobody listens.
+            // A leftover file is harmless: the next start detects that it has no listener.
             let _ = fs::remove_file(&self.path);
         }
     }
@@ -51,7 +51,8 @@ fn identity(path: &Path) -> Option<(u64, u64)> {
     fs::symlink_metadata(path).ok().map(|meta| (meta.dev(), meta.ino()))
 }
 
-/// `mode`: of the file; `None`: as the umask has it. The error names path and remedy.
+/// Listens at `path`. `mode` sets the file's permissions, and `None` leaves them to the umask. The error
+/// includes the path and the fix.
 pub fn bind(path: &Path, mode: Option<u32>, backlog: u32) -> Result<Bound, String> {
     let fail = |what: &str| format!("unixsocket '{}': {what}", path.display());
     if path.as_os_str().is_empty() {
@@ -78,16 +79,16 @@ pub fn bind(path: &Path, mode: Option<u32>, backlog: u32) -> Result<Bound, Strin
     };
     made.map_err(|error| {
         fail(&format!(
-            "cannot listen there ({error}); its directory must exist and this user may write to it"
+            "cannot listen there ({error}); its directory must exist and be writable by this user"
         ))
     })
 }
 
-/// What a process that was killed left behind.
+/// Removes a socket file left by a killed process.
 fn remove_abandoned(path: &Path) -> Result<(), String> {
     let kind = fs::symlink_metadata(path).map(|meta| meta.file_type());
     if !kind.is_ok_and(|kind| kind.is_socket()) {
-        return Err("there is a file that is no socket; move it away, or choose another path".into());
+        return Err("the file exists and is not a socket; move it away, or choose another path".into());
     }
     match std::os::unix::net::UnixStream::connect(path) {
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
@@ -97,7 +98,7 @@ fn remove_abandoned(path: &Path) -> Result<(), String> {
     }
 }
 
-/// Accepts for ever.
+/// Accepts connections indefinitely.
 pub async fn accept(
     listener: std::os::unix::net::UnixListener,
     path: Arc<str>,
@@ -140,17 +141,17 @@ mod tests {
         drop(bound);
         assert!(!path.exists(), "removed by its owner");
 
-        // As a killed process leaves it.
+        // A socket file left by a killed process.
         drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
         assert!(path.exists());
         let bound = bind(&path, None, 16).unwrap();
         UnixStream::connect(&path).unwrap();
-        // Somebody else's by now.
+        // Replace the socket with an unrelated file.
         fs::remove_file(&path).unwrap();
         fs::write(&path, b"a text").unwrap();
         drop(bound);
         assert!(path.exists());
-        assert!(bind(&path, None, 16).unwrap_err().contains("no socket"));
+        assert!(bind(&path, None, 16).unwrap_err().contains("not a socket"));
         assert!(bind(&dir.path().join("none/data.sock"), None, 16).unwrap_err().contains("directory"));
         assert!(bind(&dir.path().join("x".repeat(200)), None, 16).unwrap_err().contains("shorter"));
     }

@@ -1,4 +1,5 @@
-//! One value as Redis 7.0 loads it: whole, for DUMP and for most of an image, or piece by piece.
+//! Encodes values in the RDB format of Redis 7.0, either whole (for DUMP and most snapshot entries) or piece
+//! by piece.
 
 use super::output::Output;
 use super::primitive::put_length;
@@ -10,7 +11,8 @@ use crate::store::table::Keyed;
 use crate::store::tree::Scored;
 use crc_fast::CrcAlgorithm;
 
-/// Small collections go as one listpack, as Redis keeps them: that is one string, which a packer sees whole.
+/// Returns the RDB type. As in Redis, small collections are written as one listpack, which is compressed as a
+/// single string.
 pub(super) fn kind_of(value: &Value) -> u8 {
     match value {
         Value::Str(_) => kind::STRING,
@@ -24,7 +26,7 @@ pub(super) fn kind_of(value: &Value) -> u8 {
     }
 }
 
-/// Of a list's node, as LIST_QUICKLIST_2 has it: many elements in one piece.
+/// The `LIST_QUICKLIST_2` container type for a node that holds a listpack.
 const NODE_PACKED: u64 = 2;
 
 fn put_pack(out: &mut Output, elements: &Elements) {
@@ -77,7 +79,7 @@ pub(super) fn put_value(out: &mut Output, value: &Value) {
         }
         Value::ZSet(zset) => {
             put_length(out, zset.len() as u64);
-            // From the highest down, as Redis writes: its loader then appends.
+            // Written in descending order as in Redis, whose loader then inserts without searching.
             zset.visit_back(0..zset.len(), &mut |scored| put_scored(out, scored));
         }
         Value::Stream(stream) => stream::put(out, stream),
@@ -89,7 +91,7 @@ fn put_scored(out: &mut Output, scored: &Scored) {
     out.extend_from_slice(&scored.score.to_le_bytes());
 }
 
-/// Some of what follows the number of a value's parts.
+/// Writes one piece of a large value. The value's length must already have been written.
 pub(super) fn put_piece(out: &mut Output, piece: &Piece) {
     match piece {
         Piece::List(node) => {

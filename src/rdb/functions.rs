@@ -1,5 +1,5 @@
-//! Libraries of functions as FUNCTION DUMP gives them: each as in an image, then the version and the
-//! checksum that DUMP of a key ends with, too.
+//! The FUNCTION DUMP payload: each library in its RDB encoding, followed by the same version and checksum
+//! footer as DUMP.
 
 use super::load::DUMP_FOOT_BYTES;
 use super::output::Output;
@@ -20,7 +20,7 @@ pub fn dump_functions<'a>(texts: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     out
 }
 
-/// The texts in such a payload, or what is wrong with it, in Redis' words.
+/// Returns the source code of each library in the payload, or Redis' error text.
 pub fn restore_functions(payload: &[u8]) -> Result<Vec<Vec<u8>>, &'static str> {
     const DAMAGED: &str = "DUMP payload version or checksum are wrong";
     let body = payload.len().checked_sub(DUMP_FOOT_BYTES).ok_or(DAMAGED)?;

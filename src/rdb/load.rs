@@ -1,4 +1,4 @@
-//! An image into a keyspace, whole or not at all.
+//! Loads an RDB snapshot into a new keyspace, either completely or not at all.
 
 use super::VERSION_READ_MAX;
 use super::error::RdbError;
@@ -11,40 +11,40 @@ use crate::store::{DATABASES, Hash, HashSeed, Keyspace, Limits, List, Set, Str, 
 use crc_fast::CrcAlgorithm;
 use std::io::Read;
 
-/// What an image held.
+/// The contents of an RDB snapshot.
 pub struct Loaded {
     pub keyspace: Keyspace,
-    /// Where it stood, if it says so. Its stream may be at a database that is not here.
+    /// The replication position, if the snapshot has one. Its selected database may not exist on this server.
     pub position: Option<Position>,
-    /// Keys whose time had passed and that were left out.
+    /// Number of expired keys that were skipped.
     pub expired: u64,
-    /// The texts of its libraries of functions.
+    /// Source code of the function libraries.
     pub functions: Vec<Vec<u8>>,
 }
 
-/// What the keyspace of an image grows on.
+/// Settings for the keyspace that a snapshot is loaded into.
 #[derive(Clone, Copy, Debug)]
 pub struct Ground {
-    /// Of its hash tables.
+    /// Hash table seed.
     pub seed: u64,
-    /// Up to where collections stay in one piece there.
+    /// Size limits for the compact encodings.
     pub limits: Limits,
-    /// What it notes of uses, as of now.
+    /// LRU or LFU tracking mode and the current time.
     pub ages: Ages,
-    /// As many as the server has.
+    /// Number of databases on the server.
     pub databases: usize,
 }
 
-/// With the limits of a server that was told none.
+/// Default settings with the given seed.
 impl From<u64> for Ground {
     fn from(seed: u64) -> Self {
         Ground { seed, limits: Limits::default(), ages: Ages::default(), databases: DATABASES }
     }
 }
 
-/// Reads an image to its end. `expire_before_ms` leaves out keys whose time passed, unless the image
-/// stands in a history: then replicas may go on from it, and must be told which keys go. A replica keeps
-/// them too, because only its master may say when they go.
+/// Loads a complete RDB snapshot. Keys that expired before `expire_before_ms` are skipped, unless the
+/// snapshot has a replication ID: replicas may then resume from it and must receive a DEL for each expired
+/// key. A replica also keeps expired keys, because only its master may delete them.
 pub fn load(
     from: impl Read,
     ground: impl Into<Ground>,
@@ -53,7 +53,7 @@ pub fn load(
     load_front(from, ground, expire_before_ms).map(|(loaded, _)| loaded)
 }
 
-/// The same of a file that goes on behind its image; and how many bytes the image took.
+/// Like `load`, for a file with more data after the snapshot. Also returns the snapshot's length in bytes.
 pub fn load_front(
     from: impl Read,
     ground: impl Into<Ground>,
@@ -101,7 +101,7 @@ pub fn load_front(
     Ok((Loaded { keyspace, position, expired, functions }, reader.offset()))
 }
 
-/// Version and checksum behind the value of a DUMP.
+/// Length of the DUMP footer, which holds the version and checksum.
 pub const DUMP_FOOT_BYTES: usize = 10;
 
 /// The value in a DUMP payload, for RESTORE.
@@ -118,7 +118,7 @@ pub fn restore(payload: &[u8], seed: &HashSeed) -> Result<Value, RdbError> {
     if found != computed {
         return Err(RdbError::Checksum { found, computed });
     }
-    // A foot alone is no value, but its version and checksum are looked at first, as Redis does.
+    // A payload with only a footer is invalid, but as in Redis the version and checksum are checked first.
     let (kind, rest) = value.split_first().ok_or_else(cut_off)?;
     let mut source = Source::new(rest);
     let decoded = value::read(&mut source, *kind, b"")?;
@@ -153,7 +153,8 @@ fn to_store(decoded: Decoded, seed: &HashSeed) -> Value {
             Value::Hash(hash)
         }
         Decoded::SortedSet(mut pairs) => {
-            // Redis writes them falling, we a large one in no order; rising they fill the tree quickly, and its leaves.
+            // Redis writes members in descending order, and we write large sets unordered. Ascending inserts
+            // are faster and fill the tree's leaves.
             pairs.sort_unstable_by(|one, other| one.1.total_cmp(&other.1).then_with(|| one.0.cmp(&other.0)));
             let mut zset = ZSet::default();
             for (member, score) in pairs {

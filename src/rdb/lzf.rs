@@ -1,13 +1,13 @@
-//! LZF, both ways: Redis compresses long strings with it. Made of runs of up to 32 bytes as they are,
-//! and references of 3 to 264 bytes to what stands at most 8 KB before.
+//! LZF compression and decompression, which Redis uses for long strings. The format consists of literal runs
+//! of up to 32 bytes and back references of 3 to 264 bytes within the last 8 KiB.
 
 use super::error::Bad;
 
-/// The `length` bytes that `packed` stands for. Memory follows what `packed` really yields.
+/// Decompresses `packed` to `length` bytes. Allocation follows the actual output, not the declared length.
 pub(super) fn unpack(packed: &[u8], length: usize) -> Result<Vec<u8>, Bad> {
-    // A reference of three bytes yields at most 264, so no honest blob announces more than this.
+    // A 3-byte reference yields at most 264 bytes, so valid input cannot exceed this bound.
     if length > packed.len().saturating_mul(264) {
-        return Err(Bad("compressed string announces more than it can hold"));
+        return Err(Bad("declared length of compressed string is too large"));
     }
     let mut out = Vec::with_capacity(length.min(packed.len() * 4));
     let mut rest = packed;
@@ -25,17 +25,17 @@ pub(super) fn unpack(packed: &[u8], length: usize) -> Result<Vec<u8>, Bad> {
             }
             let distance = ((control & 0x1f) << 8 | usize::from(take(&mut rest)?)) + 1;
             let from =
-                out.len().checked_sub(distance).ok_or(Bad("compressed string refers before its start"))?;
-            // Source and target may overlap: byte by byte is what the format means.
+                out.len().checked_sub(distance).ok_or(Bad("compressed string refers to data before its start"))?;
+            // The source and target ranges may overlap, so copy byte by byte.
             for index in from..from + count + 2 {
                 out.push(out[index]);
             }
         }
         if out.len() > length {
-            return Err(Bad("compressed string is longer than announced"));
+            return Err(Bad("compressed string is longer than declared"));
         }
     }
-    if out.len() == length { Ok(out) } else { Err(Bad("compressed string is shorter than announced")) }
+    if out.len() == length { Ok(out) } else { Err(Bad("compressed string is shorter than declared")) }
 }
 
 fn take(rest: &mut &[u8]) -> Result<u8, Bad> {
@@ -48,24 +48,25 @@ const TABLE_BITS: u32 = 13;
 const RUN_BYTES_MAX: usize = 32;
 const REFERENCE_BYTES_MAX: usize = 264;
 const DISTANCE_MAX: usize = 1 << 13;
-/// After so many bytes in which nothing repeats every second one is tried, after as many again every third:
-/// what does not compress is found out in a fifth of the time, and what does loses a thousandth.
+/// The search step grows by 1 after each run of this many bytes without a match. This detects incompressible
+/// data in a fifth of the time and costs compressible data about 0.1%.
 const PATIENCE_BYTES: usize = 64;
 
-/// After so many strings in a row that did not become shorter only every `SPARING`th is tried, until one does: pictures, encrypted
-/// values and what is compressed already come in crowds. Not so long ones, which cost little for their length.
+/// After this many consecutive incompressible strings, only one in `SAMPLE_INTERVAL` is tried until one
+/// compresses. Images, encrypted values and compressed data tend to come in bulk. Strings longer than
+/// `SKIPPED_BYTES_MAX` are always tried, because that is cheap relative to their length.
 const BARREN_MAX: u32 = 64;
 const SPARING: u32 = 16;
 const SPARED_BYTES_MAX: usize = 4096;
 
-/// Compresses one string after another; what it remembers of earlier ones is whether there was a point in it.
+/// Compresses strings independently, and tracks whether recent ones were compressible.
 pub(super) struct Packer {
-    /// Where three bytes with this hash stood last, counted from the first string on.
+    /// Last position of each 3-byte hash, counted from the start of the first string.
     table: Vec<u32>,
-    /// Where this string begins in that count.
+    /// Position of the current string on the same scale.
     base: u32,
     out: Vec<u8>,
-    /// Strings in a row that did not become shorter, or were not tried.
+    /// Number of consecutive strings that did not compress or were skipped.
     barren: u32,
 }
 
@@ -76,7 +77,7 @@ impl Default for Packer {
 }
 
 impl Packer {
-    /// As `pack`; `None` also where those before give no reason to try.
+    /// Like `pack`, but also returns `None` without trying if recent strings were incompressible.
     pub(super) fn pack_if_promising(&mut self, bytes: &[u8], bytes_max: usize) -> Option<&[u8]> {
         self.barren = self.barren.saturating_add(1);
         if self.barren > BARREN_MAX && !self.barren.is_multiple_of(SPARING) && bytes.len() <= SPARED_BYTES_MAX
@@ -90,7 +91,7 @@ impl Packer {
         fits.then_some(&self.out)
     }
 
-    /// `None`: it does not fit into `bytes_max`.
+    /// Returns `None` if the output would exceed `bytes_max`.
     fn pack(&mut self, bytes: &[u8], bytes_max: usize) -> Option<&[u8]> {
         let length = u32::try_from(bytes.len()).ok()?;
         if self.base.checked_add(length).is_none() {
@@ -124,7 +125,7 @@ impl Packer {
         if self.out.len() <= bytes_max {
             self.put_run(&bytes[run..]);
         }
-        // What a later string finds here lies before its base.
+        // Advancing the base invalidates this string's table entries for later strings.
         self.base += length;
         if self.out.capacity() > 1 << 20 && self.out.len() > bytes_max {
             self.out = Vec::new();
@@ -208,6 +209,6 @@ mod tests {
         assert!(packer.pack(&same, 1300).is_some());
         packer.base = u32::MAX - 10;
         let packed = packer.pack(&same, 1300).map(<[u8]>::to_vec);
-        assert_eq!(unpack(&packed.unwrap(), same.len()), Ok(same), "the count began anew");
+        assert_eq!(unpack(&packed.unwrap(), same.len()), Ok(same), "the position counter was reset");
     }
 }

@@ -1,9 +1,9 @@
-//! The keyspace to and from RDB bytes: the file on disk, the image of a full sync, DUMP.
+//! RDB serialization of the keyspace, used for the file on disk, full syncs and DUMP.
 //!
-//! Promises: what is written here a Redis 7.0 loads (version 10, plain encodings, long strings compressed; streams as the store keeps them). What is read may
-//! be anything: lengths are believed only as far as bytes arrived, every fault is a typed error that
-//! names the byte where it was found, and a type that is not kept here is refused by its name
-//! instead of dropped. Has never heard of a file, a socket or a role.
+//! Redis 7.0 can load the output: version 10, plain encodings, compressed long strings, and streams in the
+//! store's layout. Input is untrusted. Declared lengths are only trusted as far as bytes have arrived, every
+//! error is typed and gives its byte offset, and an unsupported type is rejected by name instead of dropped.
+//! This module does not depend on files, sockets or replication roles.
 
 mod encode;
 mod error;
@@ -31,9 +31,9 @@ pub use read::{Entry, Item, Reader};
 pub use value::Decoded;
 pub use write::{ImageWriter, Manner, PART_BYTES, Packing, Part, Position};
 
-/// What we write: the version of Redis 7.0.
+/// The RDB version that is written, that of Redis 7.0.
 pub const VERSION_WRITTEN: u16 = 10;
-/// The newest that is read: Redis 7.2.
+/// The newest RDB version that can be read, that of Redis 7.2.
 pub const VERSION_READ_MAX: u16 = 11;
 
 mod opcode {

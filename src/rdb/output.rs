@@ -1,16 +1,16 @@
-//! Bytes of an image or of a DUMP on their way out. Long strings are noted, and compressed later if that
-//! is asked for: whoever writes a value holds up others, whoever packs it need not.
+//! Output buffer for a snapshot or DUMP. Long strings are recorded and, if enabled, compressed later, because
+//! serializing a value blocks other clients while compressing does not have to.
 
 use super::lzf::Packer;
 use super::primitive::put_length;
 use std::ops::{Deref, DerefMut};
 
-/// Shorter ones are not worth it, as Redis has it.
+/// Minimum length of a string to compress, as in Redis.
 const PACKED_BYTES_MIN: usize = 21;
-/// A string that is packed this much at most is left as it is.
+/// A string stays uncompressed unless compression saves at least this many bytes.
 const SAVED_BYTES_MIN: usize = 4;
 const ROOM_BYTES_MAX: usize = 1 << 20;
-/// Packed in some tens of microseconds.
+/// Bytes to compress between yields. Takes some tens of microseconds.
 const STRETCH_BYTES: usize = 16 << 10;
 
 pub(super) struct Output {
@@ -19,7 +19,7 @@ pub(super) struct Output {
     long: Vec<LongString>,
 }
 
-/// Where its length begins, where it begins itself, and where it ends.
+/// Offsets of a string's length prefix, its first byte and its end.
 #[derive(Debug)]
 struct LongString {
     head: usize,
@@ -27,7 +27,7 @@ struct LongString {
     end: usize,
 }
 
-/// What was written, with its long strings as they are.
+/// Serialized output whose long strings are not compressed yet.
 #[derive(Debug, Default)]
 pub(super) struct Plain {
     bytes: Vec<u8>,
@@ -43,13 +43,13 @@ impl Plain {
         self.bytes.capacity() + self.long.capacity() * size_of::<LongString>()
     }
 
-    /// With its long strings packed where that makes them shorter. Calls `between` after some tens of microseconds
-    /// of work, again and again.
+    /// Compresses the long strings where that makes them shorter. Calls `between` after every few tens of
+    /// microseconds of work.
     pub(super) fn pack(self, packer: &mut Packer, between: &mut dyn FnMut()) -> Vec<u8> {
         if self.long.is_empty() {
             return self.bytes;
         }
-        // Empty until something becomes shorter: what does not is not moved.
+        // Stays empty until a string compresses, so incompressible output is not copied.
         let mut out = Vec::new();
         let mut taken = 0;
         let mut rested = 0;
@@ -87,7 +87,7 @@ impl Output {
         self.bytes.capacity() + self.long.capacity() * size_of::<LongString>()
     }
 
-    /// An empty one for what is to follow this one later.
+    /// Returns an empty buffer with the same settings, to be appended to this one later.
     pub(super) fn sequel(&self) -> Self {
         Output::new(Vec::new(), self.packs)
     }
@@ -103,14 +103,14 @@ impl Output {
         self.bytes.extend_from_slice(&sequel.bytes);
     }
 
-    /// All of it, packed here and now.
+    /// Compresses immediately and returns all bytes.
     pub(super) fn into_bytes(self) -> Vec<u8> {
         let plain = Plain { bytes: self.bytes, long: self.long };
         if plain.long.is_empty() { plain.bytes } else { plain.pack(&mut Packer::default(), &mut || ()) }
     }
 
-    /// What was written since the last time. What comes next finds as much room: it need not be moved to
-    /// larger and larger places while others wait for whoever writes it.
+    /// Takes the output written so far. The new buffer gets a similar capacity, to avoid repeated
+    /// reallocation while other clients wait for the writer.
     pub(super) fn take(&mut self) -> Plain {
         let room = (self.bytes.len() + self.bytes.len() / 4).min(ROOM_BYTES_MAX);
         let bytes = std::mem::replace(&mut self.bytes, Vec::with_capacity(room));

@@ -1,10 +1,10 @@
-//! The three compact blobs of Redis: listpack, its elder ziplist, and intset. Each gives its
-//! elements as strings; integers come out in decimal.
+//! Decoders for Redis' compact encodings: listpack, the older ziplist, and intset. Elements are returned as
+//! strings, with integers in decimal.
 
 use super::error::Bad;
 use crate::store::listpack::back_length_bytes;
 
-/// The front of a slice, never read past its end.
+/// A bounds-checked reader over a slice.
 struct Cursor<'a>(&'a [u8]);
 
 impl<'a> Cursor<'a> {
@@ -29,9 +29,9 @@ impl<'a> Cursor<'a> {
         Ok(i64::from(i32::from_le_bytes([0, a, b, c]) >> 8))
     }
 
-    /// Ends the blob: the mark 0xFF and nothing after it.
+    /// Checks that only the 0xFF terminator remains.
     fn finish(&mut self) -> Result<(), Bad> {
-        if self.0 == [0xff] { Ok(()) } else { Err(Bad("packed value does not end where it says")) }
+        if self.0 == [0xff] { Ok(()) } else { Err(Bad("packed value has an invalid terminator")) }
     }
 }
 
@@ -44,7 +44,7 @@ pub(super) fn listpack(blob: &[u8]) -> Result<Vec<Vec<u8>>, Bad> {
     let mut cursor = Cursor(blob);
     let announced = u32::from_le_bytes(cursor.array()?);
     if announced as usize != blob.len() {
-        return Err(Bad("listpack length is not its size"));
+        return Err(Bad("listpack length does not match its size"));
     }
     let count = u16::from_le_bytes(cursor.array()?);
     let mut items = Vec::new();
@@ -77,9 +77,9 @@ pub(super) fn listpack(blob: &[u8]) -> Result<Vec<Vec<u8>>, Bad> {
         items.push(item);
     }
     cursor.finish()?;
-    // 65535 means: too many to count there.
+    // A count of 65535 means that the real count does not fit in the header.
     if count != u16::MAX && usize::from(count) != items.len() {
-        return Err(Bad("listpack count is not its elements"));
+        return Err(Bad("listpack count does not match its elements"));
     }
     Ok(items)
 }
@@ -89,7 +89,7 @@ pub(super) fn ziplist(blob: &[u8]) -> Result<Vec<Vec<u8>>, Bad> {
     let mut cursor = Cursor(blob);
     let announced = u32::from_le_bytes(cursor.array()?);
     if announced as usize != blob.len() {
-        return Err(Bad("ziplist length is not its size"));
+        return Err(Bad("ziplist length does not match its size"));
     }
     let _tail: [u8; 4] = cursor.array()?;
     let count = u16::from_le_bytes(cursor.array()?);
@@ -120,7 +120,7 @@ pub(super) fn ziplist(blob: &[u8]) -> Result<Vec<Vec<u8>>, Bad> {
     }
     cursor.finish()?;
     if count != u16::MAX && usize::from(count) != items.len() {
-        return Err(Bad("ziplist count is not its elements"));
+        return Err(Bad("ziplist count does not match its elements"));
     }
     Ok(items)
 }
@@ -131,7 +131,7 @@ pub(super) fn intset(blob: &[u8]) -> Result<Vec<Vec<u8>>, Bad> {
     let width = u32::from_le_bytes(cursor.array()?) as usize;
     let count = u32::from_le_bytes(cursor.array()?) as usize;
     if !matches!(width, 2 | 4 | 8) || count.checked_mul(width) != Some(cursor.0.len()) {
-        return Err(Bad("intset length is not its size"));
+        return Err(Bad("intset length does not match its size"));
     }
     let mut items = Vec::new();
     while !cursor.0.is_empty() {

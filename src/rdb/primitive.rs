@@ -5,10 +5,10 @@ use super::lzf;
 use super::source::Source;
 use std::io::Read;
 
-/// What a length byte announces.
+/// A decoded length prefix.
 enum Length {
     Plain(u64),
-    /// A string in special clothes: 0..2 an integer, 3 compressed.
+    /// A specially encoded string: 0 to 2 are integers and 3 is LZF.
     Encoded(u8),
 }
 
@@ -28,7 +28,7 @@ impl<R: Read> Source<R> {
     pub(super) fn length(&mut self) -> Result<u64, RdbError> {
         match self.length_or_encoding()? {
             Length::Plain(length) => Ok(length),
-            Length::Encoded(_) => Err(self.malformed("a string encoding stands where a length belongs")),
+            Length::Encoded(_) => Err(self.malformed("expected a length but found a string encoding")),
         }
     }
 
@@ -41,7 +41,7 @@ impl<R: Read> Source<R> {
             Length::Encoded(3) => {
                 let packed = self.length()?;
                 let length = self.length()?;
-                let length = usize::try_from(length).map_err(|_| self.malformed("length beyond memory"))?;
+                let length = usize::try_from(length).map_err(|_| self.malformed("length exceeds addressable memory"))?;
                 let packed = self.bytes(packed)?;
                 return lzf::unpack(&packed, length).map_err(|bad| bad.at(self.offset()));
             }

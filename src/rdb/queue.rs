@@ -1,7 +1,7 @@
-//! An image between the walk and whoever takes it. The elements of a collection stand together in it, so while
-//! a large one is written piece by piece, whatever else comes has to wait behind it.
+//! Queue between the snapshot scan and the consumer of its output. A collection's elements must be contiguous
+//! in an RDB, so later output waits while a large collection is written piece by piece.
 //!
-//! Promises: everything leaves in the order in which it came; one step moves one piece, or a few parts.
+//! Output keeps its order. One step moves one piece or a few parts.
 
 use super::encode::put_piece;
 use super::output::Output;
@@ -9,16 +9,16 @@ use super::write::PART_BYTES;
 use crate::store::pieces::Piece;
 use std::collections::VecDeque;
 
-/// Bytes that are written already need only be moved, and have to leave faster than writes add to them.
+/// Parts moved per step. Serialized bytes are cheap to move and must drain faster than writes add to them.
 const STEP_PARTS_MAX: usize = 8;
 
 pub(super) struct Queue {
-    /// What can be taken.
+    /// Output that is ready to be taken.
     pub(super) front: Output,
     waiting: VecDeque<Waiting>,
-    /// Their memory, but for what the pieces are loans of.
+    /// Memory used by `waiting`, excluding data that pieces share with the keyspace.
     waiting_bytes: usize,
-    /// What is written to while anything waits.
+    /// Receives new output while `waiting` is not empty.
     back: Output,
 }
 
@@ -49,7 +49,7 @@ impl Queue {
         self.front.allocated_bytes() + self.waiting_bytes + self.back.allocated_bytes()
     }
 
-    /// Where the next bytes go.
+    /// Returns the buffer for new output.
     pub(super) fn end(&mut self) -> &mut Output {
         if !self.is_behind() {
             return &mut self.front;
@@ -78,7 +78,7 @@ impl Queue {
         self.waiting.push_back(waiting);
     }
 
-    /// Moves the next of what waits to the front.
+    /// Moves the next waiting output to the front.
     pub(super) fn step(&mut self) {
         if let Some(Waiting::Pieces(pieces)) = self.waiting.front_mut()
             && let Some(piece) = pieces.pop_front()

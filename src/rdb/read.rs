@@ -1,4 +1,4 @@
-//! An image item by item, from its magic to its checksum.
+//! Reads an RDB item by item, from the magic string to the checksum.
 
 use super::error::RdbError;
 use super::source::Source;
@@ -7,28 +7,28 @@ use super::{VERSION_READ_MAX, opcode};
 use crate::store::access::Used;
 use std::io::Read;
 
-/// A key with all that belongs to it.
+/// A key with its value and metadata.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Entry {
     pub db: u64,
     pub key: Vec<u8>,
     pub value: Decoded,
-    /// On the wall clock.
+    /// Unix time in milliseconds.
     pub expires_at_ms: Option<u64>,
     pub used: Option<Used>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Item {
-    /// A fact about the image: `redis-ver`, `repl-id`, ...
+    /// An auxiliary field, such as `redis-ver` or `repl-id`.
     Aux {
         name: Vec<u8>,
         value: Vec<u8>,
     },
     Entry(Entry),
-    /// The text of a library of functions.
+    /// Source code of a function library.
     Function(Vec<u8>),
-    /// The image is whole and its checksum holds. Nothing may be asked after it.
+    /// The RDB is complete and its checksum is valid. Do not read further.
     End,
 }
 
@@ -39,7 +39,7 @@ pub struct Reader<R> {
 }
 
 impl<R: Read> Reader<R> {
-    /// Reads the magic. A version that is too new is refused before anything is read by its rules.
+    /// Reads the magic string. Rejects a version that is too new before parsing any data.
     pub fn new(from: R) -> Result<Self, RdbError> {
         let mut source = Source::new(from);
         let magic: [u8; 9] = source.array()?;
@@ -58,7 +58,7 @@ impl<R: Read> Reader<R> {
         Ok(Reader { source, version, db: 0 })
     }
 
-    /// Bytes used so far; behind [`Item::End`], of the whole image.
+    /// Bytes consumed so far. After [`Item::End`], this is the length of the RDB.
     pub fn offset(&self) -> u64 {
         self.source.offset()
     }
@@ -88,7 +88,7 @@ impl<R: Read> Reader<R> {
                     return Ok(Item::Aux { name, value: source.string()? });
                 }
                 opcode::EXPIRE_MS => {
-                    // A time before 1970 has long passed; it stays so without a sign.
+                    // Clamp negative times to 0, so they remain expired as unsigned values.
                     expires_at_ms = Some(i64::from_le_bytes(source.array()?).max(0) as u64);
                 }
                 opcode::EXPIRE_S => {
@@ -99,7 +99,7 @@ impl<R: Read> Reader<R> {
                 opcode::FREQUENCY => used = Some(Used::Count(source.byte()?)),
                 opcode::FUNCTION => return Ok(Item::Function(source.string()?)),
                 opcode::FUNCTION_PRE_RELEASE => {
-                    return Err(source.malformed("functions of a Redis 7 release candidate"));
+                    return Err(source.malformed("unsupported function format of a Redis 7 release candidate"));
                 }
                 opcode::MODULE_AUX => skip_module_aux(source)?,
                 kind => {
@@ -115,13 +115,13 @@ impl<R: Read> Reader<R> {
     }
 
     fn check_sum(&mut self) -> Result<(), RdbError> {
-        // Before version 5 there was none.
+        // RDB versions before 5 have no checksum.
         if self.version < 5 {
             return Ok(());
         }
         let computed = self.source.sum();
         let found = u64::from_le_bytes(self.source.array()?);
-        // Zero: the writer was told not to sum.
+        // Zero means that the writer had checksums disabled.
         if found != 0 && found != computed {
             return Err(RdbError::Checksum { found, computed });
         }
@@ -129,7 +129,7 @@ impl<R: Read> Reader<R> {
     }
 }
 
-/// What a module left behind for itself: self-describing, so it can be passed over.
+/// Skips a module's auxiliary data, which is self-describing.
 fn skip_module_aux<R: Read>(source: &mut Source<R>) -> Result<(), RdbError> {
     for _ in 0..3 {
         source.length()?;

@@ -1,21 +1,21 @@
-//! Bytes of an image in order, counted and summed as they are used.
+//! Buffered RDB input that tracks the offset and checksum of consumed bytes.
 
 use super::error::RdbError;
 use crc_fast::{CrcAlgorithm, Digest};
 use std::io::Read;
 
 const BUFFER_BYTES: usize = 64 * 1024;
-/// A long string grows by at most this much at a time, so an announced length costs nothing.
+/// Maximum preallocation for a string, so that a bogus declared length cannot exhaust memory.
 const STEP_BYTES: usize = 1024 * 1024;
 
 pub(super) struct Source<R> {
     from: R,
     buffer: Vec<u8>,
     position: usize,
-    /// Where the bytes begin that the sum has not taken yet.
+    /// Start of the bytes not yet included in the checksum.
     unsummed: usize,
     end: usize,
-    /// Bytes used before those in the buffer.
+    /// Bytes consumed before the current buffer.
     before: u64,
     digest: Digest,
 }
@@ -37,7 +37,7 @@ impl<R: Read> Source<R> {
         self.before + self.position as u64
     }
 
-    /// The sum of all bytes used so far.
+    /// Checksum of all bytes consumed so far.
     pub(super) fn sum(&mut self) -> u64 {
         self.settle();
         self.digest.finalize()
@@ -89,7 +89,7 @@ impl<R: Read> Source<R> {
     }
 
     pub(super) fn bytes(&mut self, length: u64) -> Result<Vec<u8>, RdbError> {
-        let mut missing = usize::try_from(length).map_err(|_| self.malformed("length beyond memory"))?;
+        let mut missing = usize::try_from(length).map_err(|_| self.malformed("length exceeds addressable memory"))?;
         let mut bytes = Vec::with_capacity(missing.min(STEP_BYTES));
         while missing > 0 {
             if self.position == self.end {

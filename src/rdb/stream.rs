@@ -1,5 +1,5 @@
-//! Streams in an image: the nodes as the store keeps them, then the numbers, then the groups.
-//! Written as Redis 7.0 does; read in the three layouts there have been.
+//! RDB encoding of streams: the nodes in the store's layout, then the metadata, then the consumer groups.
+//! Writes the Redis 7.0 layout and reads all three layouts.
 
 use super::error::{Bad, RdbError};
 use super::kind;
@@ -13,7 +13,7 @@ use crate::store::{Stream, StreamId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 
-/// How Redis writes a counter that it cannot tell: -1.
+/// Redis writes -1 for an unknown counter.
 const UNKNOWN: u64 = u64::MAX;
 
 fn put_id(out: &mut Vec<u8>, id: StreamId) {
@@ -81,19 +81,19 @@ pub(super) fn read<R: Read>(source: &mut Source<R>, kind: u8) -> Result<Stream, 
     let mut stream = Stream::default();
     for _ in 0..source.length()? {
         let Ok(key) = <[u8; 16]>::try_from(source.string()?) else {
-            return Err(source.malformed("a stream node's name is not an id"));
+            return Err(source.malformed("stream node key is not a valid ID"));
         };
         let bytes = source.string()?;
         let loaded = stream.load_node(StreamId::from_bytes(key), &bytes);
         loaded.map_err(|what| Bad(what).at(source.offset()))?;
     }
     if source.length()? != stream.len() {
-        return Err(source.malformed("stream length is not its entries"));
+        return Err(source.malformed("stream length does not match its entries"));
     }
     let newest = stream.last_id();
     let last_id = id(source)?;
     if last_id < newest {
-        return Err(source.malformed("stream has entries behind its last id"));
+        return Err(source.malformed("stream has entries after its last ID"));
     }
     let mut marks = StreamMarks { last_id, entries_added: stream.len(), ..StreamMarks::default() };
     if kind != kind::STREAM {
@@ -107,7 +107,7 @@ pub(super) fn read<R: Read>(source: &mut Source<R>, kind: u8) -> Result<Stream, 
         let name = source.string()?;
         let group = read_group(source, kind, &stream)?;
         if !stream.add_group(&name, group) {
-            return Err(source.malformed("two consumer groups of one name"));
+            return Err(source.malformed("duplicate consumer group name"));
         }
     }
     Ok(stream)
@@ -126,7 +126,7 @@ fn read_group<R: Read>(source: &mut Source<R>, kind: u8, stream: &Stream) -> Res
         let id = raw_id(source)?;
         let delivered_at_ms = u64::from_le_bytes(source.array()?);
         if delivered.insert(id, (delivered_at_ms, source.length()?)).is_some() {
-            return Err(source.malformed("a pending entry stands twice"));
+            return Err(source.malformed("duplicate pending entry"));
         }
     }
     let mut owned = BTreeSet::new();
@@ -134,17 +134,17 @@ fn read_group<R: Read>(source: &mut Source<R>, kind: u8, stream: &Stream) -> Res
         let name = source.string()?;
         let seen_at_ms = u64::from_le_bytes(source.array()?);
         if kind == kind::STREAM_3 {
-            // When it last got something: Redis 7.2 keeps that, 7.0 does not.
+            // Skip the consumer's active time, which Redis 7.2 stores and 7.0 does not.
             let _: [u8; 8] = source.array()?;
         }
         let (consumer, is_new) = group.meet(&name, seen_at_ms);
         if !is_new {
-            return Err(source.malformed("two consumers of one name"));
+            return Err(source.malformed("duplicate consumer name"));
         }
         for _ in 0..source.length()? {
             let id = raw_id(source)?;
             let Some(&(delivered_at_ms, deliveries)) = delivered.get(&id) else {
-                return Err(source.malformed("a consumer's pending entry is not the group's"));
+                return Err(source.malformed("a consumer's pending entry is missing from its group"));
             };
             if !owned.insert(id) {
                 return Err(source.malformed("a pending entry has two consumers"));

@@ -1,4 +1,4 @@
-//! Round trips, and what happens to an image that was damaged on its way.
+//! Tests for RDB round trips and corrupt input.
 
 mod large;
 
@@ -84,7 +84,7 @@ fn whoever_packs_a_part_may_step_aside_in_the_middle_of_it() {
     assert!(times >= 5, "{times}");
 }
 
-/// Everything in it, in a form that can be compared. Sets and hashes in order of their bytes.
+/// The contents of a keyspace in comparable form. Sets and hashes are sorted.
 type Content = BTreeMap<(usize, Vec<u8>), (Vec<u8>, Option<u64>)>;
 
 fn content(keyspace: &Keyspace) -> Content {
@@ -126,7 +126,7 @@ fn what_was_written_comes_back_with_its_place_in_history() {
     assert_eq!(content(&loaded.keyspace), content(&keyspace));
     assert_eq!(loaded.position, Some(position));
     let later = load(&bytes[..], 2, Some(5_100)).unwrap();
-    assert_eq!(later.expired, 0, "replicas of this history must be told");
+    assert_eq!(later.expired, 0, "expired keys must be kept so that replicas receive a DEL");
     let bytes = image(&mut keyspace, None);
     let later = load(&bytes[..], 2, Some(5_100)).unwrap();
     assert_eq!(later.expired as usize + later.keyspace.total_len(), keyspace.total_len());
@@ -145,7 +145,7 @@ fn a_dumped_value_is_restored_and_a_damaged_one_is_not() {
     assert!(restore(b"", keyspace.seed()).is_err());
 }
 
-/// Takes the checksum off the game, so that damage reaches the decoders.
+/// Disables the checksum, so that corruption reaches the decoders.
 fn unsummed(mut bytes: Vec<u8>) -> Vec<u8> {
     let end = bytes.len();
     bytes[end - 8..].fill(0);

@@ -1,4 +1,4 @@
-//! One value of an image, read in any of the encodings Redis has used for it.
+//! Decodes one RDB value in any encoding that Redis has used.
 
 use super::error::{Bad, RdbError};
 use super::kind;
@@ -10,7 +10,7 @@ use std::io::Read;
 /// Fields with their values.
 pub type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 
-/// A value as the image gives it, before the store lays it out its own way.
+/// A decoded value, before conversion to the store's representation.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Decoded {
     String(Vec<u8>),
@@ -18,14 +18,15 @@ pub enum Decoded {
     Set(Vec<Vec<u8>>),
     Hash(Pairs),
     SortedSet(Vec<(Vec<u8>, f64)>),
-    /// The same, from one piece: there they stay in one however long their words are.
+    /// A hash read from a compact encoding. Like `PackedSortedSet`, it stays compact regardless of element
+    /// length.
     PackedHash(Pairs),
     PackedSortedSet(Vec<(Vec<u8>, f64)>),
     Stream(Box<crate::store::Stream>),
 }
 
 impl Decoded {
-    /// Redis keeps no empty aggregates, and neither does anyone who loads its files.
+    /// Whether this is an empty collection. Redis never stores those, so the loader skips them.
     pub fn is_empty_aggregate(&self) -> bool {
         match self {
             Decoded::String(_) | Decoded::Stream(_) => false,
@@ -36,7 +37,7 @@ impl Decoded {
     }
 }
 
-/// The value of type `kind` whose bytes come next; `key` only names it in errors.
+/// Reads a value of type `kind`. `key` is only used in errors.
 pub(super) fn read<R: Read>(source: &mut Source<R>, kind: u8, key: &[u8]) -> Result<Decoded, RdbError> {
     let unsupported = |what| RdbError::Unsupported { key: String::from_utf8_lossy(key).into_owned(), what };
     match kind {
@@ -95,9 +96,9 @@ pub(super) fn read<R: Read>(source: &mut Source<R>, kind: u8, key: &[u8]) -> Res
         kind::STREAM | kind::STREAM_2 | kind::STREAM_3 => {
             super::stream::read(source, kind).map(|stream| Decoded::Stream(Box::new(stream)))
         }
-        kind::MODULE | kind::MODULE_2 => Err(unsupported("module's own type")),
+        kind::MODULE | kind::MODULE_2 => Err(unsupported("module type")),
         kind::HASH_ZIPMAP => blob(source, |bytes| pairs(zipmap::read(bytes)?)).map(Decoded::Hash),
-        _ => Err(unsupported("type of an unknown number")),
+        _ => Err(unsupported("value of unknown type")),
     }
 }
 

@@ -1,4 +1,5 @@
-//! The keyspace as an image that Redis 7.0 loads: the sink of a snapshot walk, drained in chunks.
+//! Writes the keyspace as an RDB that Redis 7.0 can load. The writer is the sink of a snapshot scan and is
+//! drained in chunks.
 
 use super::encode::{kind_of, put_value};
 use super::lzf::Packer;
@@ -12,21 +13,21 @@ use crate::store::loan::Retained;
 use crate::store::{SnapshotSink, Value};
 use crc_fast::{CrcAlgorithm, Digest};
 
-/// Where in which history an image stands.
+/// The replication ID and offset at which a snapshot was taken.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Position {
     pub replid: String,
     pub offset: Offset,
-    /// The database the stream had selected there.
+    /// The database selected in the replication stream at that offset.
     pub stream_db: usize,
 }
 
-/// How an image is written.
+/// Options for writing an RDB.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Manner {
     /// Long strings are compressed where that makes them shorter.
     pub compress: bool,
-    /// It ends with a sum of its bytes; otherwise with none, which readers take as said.
+    /// Whether to end with a checksum. Otherwise the checksum is 0, which readers treat as disabled.
     pub sum: bool,
 }
 
@@ -36,8 +37,8 @@ impl Default for Manner {
     }
 }
 
-/// Some of an image as it was written, before its long strings are packed and it is summed: that needs
-/// nothing of the keyspace, and is done where nobody waits for it.
+/// A chunk of an RDB before compression and checksumming. Those steps do not need the keyspace, so they run
+/// where they do not block clients.
 #[derive(Debug)]
 pub struct Part {
     plain: Plain,
@@ -45,7 +46,7 @@ pub struct Part {
     is_last: bool,
 }
 
-/// Makes the bytes of an image out of its parts, in their order.
+/// Compresses and checksums parts, in order, to produce the final RDB bytes.
 pub struct Packing {
     packer: Packer,
     digest: Digest,
@@ -58,8 +59,8 @@ impl Default for Packing {
 }
 
 impl Packing {
-    /// The bytes of the next part; those of the last one end with the sum of all. `between` is called every few
-    /// tens of microseconds.
+    /// Encodes the next part. The last part ends with the checksum of the whole RDB. Calls `between` every
+    /// few tens of microseconds.
     pub fn pack(&mut self, part: Part, between: &mut dyn FnMut()) -> Vec<u8> {
         let mut bytes = part.plain.pack(&mut self.packer, between);
         if part.manner.sum {
@@ -81,28 +82,28 @@ pub struct ImageWriter {
     db: Option<usize>,
 }
 
-/// What a part holds, about: packed in less than a millisecond.
+/// Approximate size of a part. Compressing one takes less than 1 ms.
 pub const PART_BYTES: usize = 128 * 1024;
 
 impl Part {
-    /// Bytes that are written as they are.
+    /// A part whose bytes are written unchanged.
     pub fn of(bytes: Vec<u8>) -> Self {
         Part { plain: Plain::of(bytes), manner: Manner { compress: false, sum: false }, is_last: false }
     }
 
-    /// Memory that it takes.
+    /// Allocated size in bytes.
     pub fn bytes(&self) -> usize {
         self.plain.allocated_bytes()
     }
 }
 
 impl ImageWriter {
-    /// Begins with the magic and what readers may want to know first.
+    /// Starts an RDB with the magic string and auxiliary fields.
     pub fn new(manner: Manner, position: Option<&Position>, created_s: u64) -> Self {
         ImageWriter::begin(manner, position, created_s, false)
     }
 
-    /// The same as the base of an append-only file, as it says of itself.
+    /// Like `new`, but marks the RDB as the base of an append-only file.
     pub fn base(manner: Manner, position: Option<&Position>, created_s: u64) -> Self {
         ImageWriter::begin(manner, position, created_s, true)
     }
@@ -133,7 +134,7 @@ impl ImageWriter {
         }
     }
 
-    /// Libraries of functions; they stand in front of the keys.
+    /// Adds the function libraries, which precede the keys.
     #[must_use]
     pub fn with_functions<'a>(mut self, texts: impl Iterator<Item = &'a [u8]>) -> Self {
         for text in texts {
@@ -143,29 +144,29 @@ impl ImageWriter {
         self
     }
 
-    /// What was written since the last one, for a [`Packing`] elsewhere.
+    /// Takes the output since the previous part, to be encoded elsewhere by a `PartEncoder`.
     pub fn take_part(&mut self) -> Part {
         Part { plain: self.queue.front.take(), manner: self.manner, is_last: false }
     }
 
-    /// The rest and the end.
+    /// Takes the remaining output and the EOF marker.
     pub fn take_last_part(mut self) -> Part {
         self.end()
     }
 
     fn end(&mut self) -> Part {
-        assert!(!self.is_behind(), "an image ends when its walk has");
+        assert!(!self.is_behind(), "cannot end an RDB while output is still queued");
         self.queue.front.push(opcode::EOF);
         Part { is_last: true, ..self.take_part() }
     }
 
-    /// What was written since the last drain, packed here and now.
+    /// Takes and immediately encodes the output since the previous drain.
     pub fn drain(&mut self) -> Vec<u8> {
         let part = self.take_part();
         self.packing.pack(part, &mut || ())
     }
 
-    /// The end and the checksum, after what still waited.
+    /// Returns the remaining output, the EOF marker and the checksum.
     pub fn finish(mut self) -> Vec<u8> {
         let part = self.end();
         self.packing.pack(part, &mut || ())

@@ -1,23 +1,23 @@
-//! The hash of Redis before 2.6: fields and values in one blob, each behind its length, values with
-//! room to grow. Read only.
+//! Decoder for zipmap, the hash encoding before Redis 2.6: length-prefixed fields and values in one blob,
+//! with padding after values.
 
 use super::error::Bad;
 
-/// What follows in four bytes.
+/// Marks a length that follows in 4 bytes.
 const LONG: u8 = 254;
 const END: u8 = 255;
 
 const EARLY: Bad = Bad("zipmap ends early");
 
-/// Fields and values in turn.
+/// Returns alternating fields and values.
 pub(super) fn read(blob: &[u8]) -> Result<Vec<Vec<u8>>, Bad> {
-    // The count is not believed: from 254 on it is unknown anyway.
+    // Ignore the count, which is not stored for 254 or more entries anyway.
     let mut rest = blob.get(1..).ok_or(EARLY)?;
     let mut items = Vec::new();
     loop {
         match length(&mut rest)? {
             None if rest.is_empty() => return Ok(items),
-            None => return Err(Bad("zipmap does not end where it says")),
+            None => return Err(Bad("zipmap has data after its terminator")),
             Some(bytes) => items.push(take(&mut rest, bytes)?.to_vec()),
         }
         let bytes = length(&mut rest)?.ok_or(Bad("a field without its value"))?;
@@ -33,7 +33,7 @@ fn take<'a>(rest: &mut &'a [u8], count: usize) -> Result<&'a [u8], Bad> {
     Ok(head)
 }
 
-/// `None`: the end.
+/// Returns `None` at the terminator.
 fn length(rest: &mut &[u8]) -> Result<Option<usize>, Bad> {
     match take(rest, 1)?[0] {
         END => Ok(None),

@@ -1,27 +1,27 @@
-//! All requests that stand complete in a connection's buffer, cut in one go, so that whoever runs
-//! them is asked once per batch and not once per request.
+//! Parses all complete requests in a connection's buffer at once, so the engine is called once per batch
+//! instead of once per request.
 //!
-//! Holds positions, not bytes: the allocation is reused however long the connection lives.
+//! A batch stores offsets, not bytes, and reuses its allocations for the life of the connection.
 
 use super::{Limits, Parser, ProtocolError, glance};
 use smallvec::SmallVec;
 use std::ops::Range;
 
-/// One request: its words, the name first.
+/// The arguments of one request, starting with the command name.
 pub type Argv<'b> = SmallVec<[&'b [u8]; 8]>;
 
-/// Most requests of one batch; keeps one pipelining session from holding the engine for long.
+/// Maximum requests per batch, so that one pipelining client cannot hold the engine for long.
 pub const BATCH_REQUESTS_MAX: usize = 1024;
 
-/// As much as an ordinary pipeline takes stays for the next one; what larger ones took goes back.
+/// Capacity kept between batches. Enough for a typical pipeline; any excess is released.
 const WORDS_KEPT: usize = 16 * BATCH_REQUESTS_MAX;
 const UNQUOTED_BYTES_KEPT: usize = 64 * 1024;
 
 #[derive(Debug, Default)]
 pub struct Batch {
-    /// Words of all requests, in the buffer or (inline commands) in `unquoted`.
+    /// Argument ranges of all requests, in the input buffer or, for inline commands, in `unquoted`.
     words: Vec<Range<usize>>,
-    /// Words of inline commands, whose quotes are gone.
+    /// Unquoted arguments of inline commands.
     unquoted: Vec<u8>,
     requests: Vec<Request>,
 }
@@ -43,8 +43,8 @@ impl Batch {
         self.requests.is_empty()
     }
 
-    /// Replaces the content by the complete requests at the front of `buffer`, at most `max` of
-    /// them. On an error the requests before it stand and may be run.
+    /// Replaces the contents with up to `max` complete requests from the front of `buffer`. On error, the
+    /// preceding requests remain valid and may be executed.
     pub fn fill(
         &mut self,
         parser: &mut Parser,
@@ -85,12 +85,12 @@ impl Batch {
         Ok(())
     }
 
-    /// The words of request `index`; empty for a request without words, which is to be skipped.
+    /// Returns the arguments of request `index`. An empty request should be skipped.
     pub fn argv<'b>(&'b self, index: usize, buffer: &'b [u8]) -> Argv<'b> {
         self.words(index, buffer).collect()
     }
 
-    /// The same, one by one.
+    /// Iterates over the arguments of request `index`.
     #[inline]
     pub fn words<'b>(&'b self, index: usize, buffer: &'b [u8]) -> impl Iterator<Item = &'b [u8]> {
         let request = &self.requests[index];
@@ -98,7 +98,7 @@ impl Batch {
         self.words[request.words.clone()].iter().map(|word| &from[word.clone()])
     }
 
-    /// One word of one request, if both are there.
+    /// Returns one argument of one request, if both exist.
     pub fn word<'b>(&'b self, index: usize, word: usize, buffer: &'b [u8]) -> Option<&'b [u8]> {
         let request = self.requests.get(index)?;
         let from = if request.inline { &self.unquoted[..] } else { buffer };
@@ -115,7 +115,7 @@ impl Batch {
 mod tests {
     use super::*;
 
-    /// The usual request goes past the parser, which must make no difference.
+    /// Typical requests bypass the parser, which must not change the result.
     #[test]
     fn gives_what_the_parser_alone_would_whatever_byte_is_changed_or_missing() {
         let good = b"*2\r\n$3\r\nGET\r\n$10\r\n0123456789\r\n*0\r\n*01\r\n$0\r\n\r\n*1\r\n$4\r\nPING\r\n";

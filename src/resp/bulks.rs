@@ -1,16 +1,16 @@
-//! Many short strings of one reply. Appended one by one, each waits three times for the length of the buffer to
-//! be stored and loaded again; here they are gathered on the stack, with the length in a register.
+//! Fast path for replies with many short strings. Appending one string stores and reloads the buffer length
+//! three times, so the strings are gathered on the stack instead, with the length in a register.
 //!
-//! Promise: the same bytes as [`Writer::bulk`] of each.
+//! The output is identical to calling [`Writer::bulk`] for each string.
 
 use super::Writer;
 
 const GATHERED_BYTES_MAX: usize = 2048;
-/// Their lengths have one or two digits.
+/// Maximum length of a short string, so that the length has at most 2 digits.
 const SHORT_BYTES_MAX: usize = 99;
 const ENCODED_BYTES_MAX: usize = SHORT_BYTES_MAX + b"$99\r\n\r\n".len();
 
-/// What stands before a string of each length, filled up to be one store.
+/// The bulk header for each length, padded to 8 bytes so it can be written with one store.
 const HEADERS: [[u8; 8]; SHORT_BYTES_MAX + 1] = {
     let (mut headers, mut length) = ([[0; 8]; SHORT_BYTES_MAX + 1], 0);
     while length <= SHORT_BYTES_MAX {
@@ -67,7 +67,7 @@ impl Bulks<'_, '_> {
     }
 }
 
-/// Front and back in a fixed size each, which may overlap: a call of `memcpy` would take longer than the copy.
+/// Copies with two fixed-size moves that may overlap, because calling `memcpy` would cost more than the copy.
 #[inline(always)]
 fn copy_short(to: &mut [u8], from: &[u8]) {
     #[inline(always)]

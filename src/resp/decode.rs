@@ -1,20 +1,20 @@
-//! Requests cut from bytes: arrays of bulk strings, and inline commands as people type them.
+//! Request parser for arrays of bulk strings and for inline commands.
 //!
-//! Promises: an answer depends only on the bytes, never on how they were split; memory follows the
-//! bytes that arrived, never a length that was announced; line ends are CRLF (inline commands may
-//! end with LF alone, as telnet sends them). After an error the connection is of no more use.
+//! The result does not depend on how the input was split. Memory use follows the bytes received, never a
+//! declared length. Lines end with CRLF, but inline commands may end with LF alone, as telnet sends them.
+//! After an error the connection must be closed.
 
 use super::glance::short_bulk;
 pub use crate::stdx::words::split_words;
 use std::ops::Range;
 
-/// What one request may hold. Stricter before AUTH.
+/// Size limits for one request. They are stricter before AUTH.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     pub args_max: usize,
     pub bulk_bytes_max: usize,
     pub inline_bytes_max: usize,
-    /// Of one whole request: the most that waits in the input buffer.
+    /// Maximum size of a whole request, which bounds the input buffer.
     pub request_bytes_max: usize,
 }
 
@@ -31,8 +31,8 @@ impl Limits {
         inline_bytes_max: 64 * 1024,
         request_bytes_max: 1024 * 1024 * 1024,
     };
-    /// What a master or our own log says: it was let in once by somebody's limits, and one that a replica
-    /// refuses would never be caught up with.
+    /// Limits for the replication stream and the AOF. These commands were already accepted once, and a
+    /// replica that rejected one could never catch up.
     pub const TRUSTED: Limits = Limits {
         args_max: i32::MAX as usize,
         bulk_bytes_max: u32::MAX as usize,
@@ -64,42 +64,42 @@ pub enum ProtocolError {
     #[error("Protocol error: unbalanced quotes in request")]
     UnbalancedQuotes,
     /// A browser or a forged cross-protocol request: the connection is closed without an answer.
-    #[error("HTTP is not spoken here")]
+    #[error("HTTP is not supported on this port")]
     Http,
-    #[error("TLS is not spoken on this port")]
+    #[error("TLS is not enabled on this port")]
     Tls,
 }
 
 /// The longest `*count` or `$length` line.
 const HEADER_BYTES_MAX: usize = 32;
 
-/// Every connection has room for so many words while it asks nothing.
+/// Argument capacity that an idle connection keeps.
 const WORDS_KEPT: usize = 256;
 
-/// Cuts one request at a time from the front of a buffer and remembers how far it got, so bytes
-/// are looked at once however they were split.
+/// Incremental parser that reads one request at a time from the front of a buffer. It keeps its position, so
+/// each byte is scanned once however the input is split.
 #[derive(Debug, Default)]
 pub struct Parser {
-    /// Where each word stands in the buffer.
+    /// Range of each argument in the buffer.
     words: Vec<Range<usize>>,
-    /// Words of an inline command, unquoted; used instead of `words` when not empty.
+    /// Unquoted arguments of an inline command. Used instead of the ranges when not empty.
     inline: Vec<Vec<u8>>,
-    /// Words still to come; `None` between requests.
+    /// Number of arguments still expected. `None` between requests.
     missing: Option<usize>,
-    /// Bytes already cut.
+    /// Bytes already parsed.
     position: usize,
-    /// How far the buffer must reach before the word under way is whole; 0: that is not known.
+    /// Buffer length needed to complete the current argument, or 0 if unknown.
     reach: usize,
 }
 
 impl Parser {
-    /// Tries to cut one request from the front of `buffer`: how many bytes it took, or `None` when
-    /// more must arrive. After `Some(n)` the words are read with [`Parser::words`] from the same
-    /// buffer, then the caller drops `n` bytes. A request without words (`*0`) yields none.
+    /// Parses one request from the front of `buffer`. Returns its length in bytes, or `None` if it is
+    /// incomplete. After `Some(n)`, read the arguments from the same buffer with [`Parser::words`], then drop
+    /// `n` bytes. An empty request (`*0`) has no arguments.
     pub fn cut(&mut self, buffer: &[u8], limits: &Limits) -> Result<Option<usize>, ProtocolError> {
         self.reach = 0;
         if self.missing.is_none() {
-            // A request of many words leaves no more behind than one of few.
+            // Release the excess capacity left by a request with many arguments.
             self.words.clear();
             self.words.shrink_to(WORDS_KEPT);
             self.inline.clear();
@@ -138,17 +138,17 @@ impl Parser {
         Ok(Some(self.position))
     }
 
-    /// Whether it remembers nothing of a request that is not whole yet.
+    /// Whether no request is partially parsed.
     pub(super) fn is_between_requests(&self) -> bool {
         self.missing.is_none()
     }
 
-    /// How long the buffer must be for the word that is not whole yet, as far as that was announced; 0 otherwise.
+    /// Buffer length needed to complete the current argument, or 0 if unknown.
     pub fn reach(&self) -> usize {
         self.reach
     }
 
-    /// The words of the request just cut, borrowed from the buffer it was cut from.
+    /// Collects the arguments of the last parsed request, borrowed from its buffer.
     pub fn words<'b>(&'b self, buffer: &'b [u8], into: &mut smallvec::SmallVec<[&'b [u8]; 8]>) {
         into.clear();
         if self.inline.is_empty() {
@@ -158,17 +158,17 @@ impl Parser {
         }
     }
 
-    /// Where the words of the request just cut stand; empty for an inline command.
+    /// Argument ranges of the last parsed request. Empty for an inline command.
     pub(super) fn word_ranges(&self) -> &[Range<usize>] {
         &self.words
     }
 
-    /// The words of the inline command just cut; empty for an array.
+    /// Arguments of the last parsed inline command. Empty for an array.
     pub(super) fn inline_words(&self) -> &[Vec<u8>] {
         &self.inline
     }
 
-    /// As many as follow each other, which is all of most requests.
+    /// Fast path for consecutive short bulk strings, which covers most requests completely.
     #[inline]
     fn cut_short_bulks(&mut self, buffer: &[u8], limits: &Limits) {
         let (mut missing, mut position) = (self.missing.unwrap_or(0), self.position);
@@ -235,7 +235,7 @@ impl Parser {
     }
 }
 
-/// Words by which HTTP shows itself; Redis closes on `POST` and `Host:` for the same reason.
+/// Detects an HTTP request by its first token. Redis also closes the connection on `POST` and `Host:`.
 fn is_http(word: &[u8]) -> bool {
     const VERBS: [&[u8]; 8] =
         [b"post", b"host:", b"put", b"head", b"options", b"connect", b"patch", b"delete"];
@@ -246,7 +246,7 @@ fn printable(byte: u8) -> char {
     if byte.is_ascii_graphic() { byte as char } else { '?' }
 }
 
-/// The number of a `*` or `$` line that begins at `at`, and where the next line begins.
+/// Parses the `*` or `$` line at `at`. Returns its number and the start of the next line.
 fn header(buffer: &[u8], at: usize, bad: ProtocolError) -> Result<Option<(i64, usize)>, ProtocolError> {
     let line = &buffer[at + 1..];
     // Most headers are one or two digits: a hand-made loop beats a search.

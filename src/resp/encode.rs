@@ -1,7 +1,7 @@
-//! Replies to bytes, straight into the session's output buffer. The writer knows the session's
-//! protocol, so a handler says *map* or *null* once and each client gets its own shape.
+//! Encodes replies directly into the session's output buffer. The writer knows the session's protocol, so a
+//! handler writes a map or null once and each client gets the right encoding.
 //!
-//! Promise: no reply can break the stream. Simple strings and errors lose CR, LF and NUL.
+//! No reply can corrupt the stream: CR, LF and NUL in simple strings and errors are replaced by spaces.
 
 use crate::stdx::number::format_f64;
 
@@ -12,14 +12,14 @@ pub enum Protocol {
     Resp3,
 }
 
-/// From here on room is made for all of a string at once.
+/// Strings of at least this size reserve their full length up front.
 const LARGE_BYTES: usize = 16 << 10;
 
 /// Writes replies of one session.
 pub struct Writer<'a> {
     out: &'a mut Vec<u8>,
     protocol: Protocol,
-    /// Beyond this length no further string is taken.
+    /// Once the buffer exceeds this length, further strings are dropped.
     bytes_max: usize,
     is_full: bool,
 }
@@ -29,14 +29,15 @@ impl<'a> Writer<'a> {
         Writer { out, protocol, bytes_max: usize::MAX, is_full: false }
     }
 
-    /// For a reply of `room_bytes` and one string more at most, or 2 KiB of short ones;
-    /// what comes then is dropped, and the reply worthless.
+    /// Limits the reply to `room_bytes` plus one more string, or plus 2 KiB of short strings. Further strings
+    /// are dropped, which makes the reply invalid.
     pub fn with_room(out: &'a mut Vec<u8>, protocol: Protocol, room_bytes: usize) -> Self {
         let bytes_max = out.len().saturating_add(room_bytes);
         Writer { out, protocol, bytes_max, is_full: false }
     }
 
-    /// Something was dropped. Who writes as much as is asked for, and not as much as there is, looks here.
+    /// Whether output was dropped. Handlers whose reply size is set by the client rather than by the data
+    /// must check this.
     pub fn is_full(&self) -> bool {
         self.is_full
     }
@@ -45,7 +46,7 @@ impl<'a> Writer<'a> {
         self.protocol
     }
 
-    /// From here on: HELLO answers in the protocol it has just agreed.
+    /// Switches the protocol, so that HELLO replies in the newly negotiated one.
     pub fn set_protocol(&mut self, protocol: Protocol) {
         self.protocol = protocol;
     }
@@ -64,7 +65,7 @@ impl<'a> Writer<'a> {
         self.out.get(mark..).unwrap_or_default()
     }
 
-    /// Takes back what was written since `mark`: an error replaces a half-written reply.
+    /// Discards the output since `mark`, so that an error can replace a partial reply.
     pub fn truncate(&mut self, mark: usize) {
         self.out.truncate(mark);
     }
@@ -97,7 +98,7 @@ impl<'a> Writer<'a> {
             return;
         }
         if bytes.len() >= LARGE_BYTES {
-            // Else the last two bytes may double a buffer that was made for all but them.
+            // Otherwise the final CRLF could double a buffer that was sized for the payload only.
             self.out.reserve(bytes.len() + 32);
         }
         self.number(b'$', bytes.len() as i64);
@@ -105,7 +106,7 @@ impl<'a> Writer<'a> {
         self.raw(b"\r\n");
     }
 
-    /// Asked before strings are written; if not, they count as dropped.
+    /// Checks the size limit before a string is written, and marks the reply as full if it is exceeded.
     #[inline]
     pub(super) fn takes_more(&mut self) -> bool {
         if self.out.len() > self.bytes_max {
@@ -189,7 +190,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Most are short lengths, one for each element of a reply: those take one write of a known size.
+    /// Most numbers are short element lengths, which are written with one fixed-size copy.
     #[inline]
     fn number(&mut self, kind: u8, value: i64) {
         match u8::try_from(value) {

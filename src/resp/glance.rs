@@ -1,10 +1,10 @@
-//! The usual shape of a request, read quickly and without state. Finds no fault: whatever is unusual, incomplete
-//! or wrong is left to [`super::decode`].
+//! Stateless fast path for typical requests. It reports no errors: unusual, incomplete or invalid input is
+//! left to [`super::decode`].
 
 use super::Limits;
 use std::ops::Range;
 
-/// The number of a line like `$64`, of up to four digits, and the length of the line.
+/// Parses a header such as `$64` with up to 4 digits. Returns the number and the line length.
 #[inline(always)]
 fn short_header(bytes: &[u8], kind: u8) -> Option<(usize, usize)> {
     let digit = |byte: u8| byte.is_ascii_digit().then(|| usize::from(byte - b'0'));
@@ -20,7 +20,8 @@ fn short_header(bytes: &[u8], kind: u8) -> Option<(usize, usize)> {
     }
 }
 
-/// Where the bytes of the whole, short bulk string at `at` stand; the next begins two bytes behind them.
+/// Returns the payload range of the complete short bulk string at `at`. The next element starts 2 bytes after
+/// it.
 #[inline(always)]
 pub(super) fn short_bulk(buffer: &[u8], at: usize) -> Option<Range<usize>> {
     let (length, header_bytes) = short_header(buffer.get(at..)?, b'$')?;
@@ -28,7 +29,8 @@ pub(super) fn short_bulk(buffer: &[u8], at: usize) -> Option<Range<usize>> {
     (buffer.get(word.end..word.end + 2)? == b"\r\n").then_some(word)
 }
 
-/// Appends where the words of the request at `at` stand, if all are whole, short and allowed; where it ends.
+/// If the request at `at` is complete, short and within limits, appends its argument ranges and returns its
+/// end.
 #[inline]
 pub(super) fn whole_request(
     buffer: &[u8],
@@ -50,7 +52,8 @@ pub(super) fn whole_request(
     Some(end)
 }
 
-/// The words of the request at the front of `buffer`, up to the first that is not whole and short.
+/// Iterates over the arguments of the first request in `buffer`, stopping at the first incomplete or long
+/// one.
 #[inline]
 pub fn first_words(buffer: &[u8]) -> impl Iterator<Item = &[u8]> {
     let (count, mut at) = short_header(buffer, b'*').unwrap_or_default();

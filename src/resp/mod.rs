@@ -1,4 +1,4 @@
-//! The wire language: RESP2, RESP3 and inline commands. Knows no command and no socket.
+//! The wire protocol: RESP2, RESP3 and inline commands. Does not depend on commands or sockets.
 
 pub mod batch;
 pub mod bulks;

@@ -1,9 +1,9 @@
-//! Replies as values: what links read from servers they probe, and what tests compare.
+//! Parses replies into values, for links to monitored servers and for tests.
 //!
-//! Promise: total on hostile bytes. Nesting, counts and sizes are bounded by the caller's limit, and
-//! nothing is allocated for bytes that have not arrived.
+//! Safe on untrusted input: nesting, counts and sizes are bounded, and nothing is allocated for bytes that
+//! have not arrived.
 
-/// The answer as a value.
+/// A parsed reply.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reply {
     Simple(String),
@@ -68,8 +68,8 @@ pub struct BadReply(pub &'static str);
 
 const DEPTH_MAX: usize = 16;
 
-/// Cuts one reply from the front of `buffer`: it and the bytes it took, or `None` when more must
-/// arrive. A reply of more than `bytes_max` bytes is refused.
+/// Parses one reply from the front of `buffer`. Returns it with its length in bytes, or `None` if it is
+/// incomplete. Rejects replies longer than `bytes_max`.
 pub fn parse(buffer: &[u8], bytes_max: usize) -> Result<Option<(Reply, usize)>, BadReply> {
     let mut cursor = Cursor { buffer, position: 0, bytes_max };
     match cursor.reply(0) {

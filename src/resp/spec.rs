@@ -1,5 +1,5 @@
-//! What is known of a command besides its handler: one row each at the foot of its family's file.
-//! `COMMAND`, ACL, arity, dispatch and cluster keys read nothing else.
+//! Command metadata, declared in each family's command table. It is the only source for `COMMAND`, ACLs,
+//! arity checks, dispatch and cluster key extraction.
 
 /// Counts the command's own name, as Redis does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +25,7 @@ impl Arity {
     }
 }
 
-/// Where the keys stand in argv. `last` counts from the end when negative. `NO_KEYS` has none.
+/// Positions of the keys in argv. A negative `last` counts from the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Keys {
     pub first: usize,
@@ -40,7 +40,7 @@ pub const KEYS_ALL: Keys = Keys { first: 1, last: -1, step: 1 };
 pub const KEYS_PAIRS: Keys = Keys { first: 1, last: -1, step: 2 };
 
 impl Keys {
-    /// Indexes of the keys in an argv of `argc` words; empty when it has none.
+    /// Indexes of the keys in an argv of length `argc`.
     pub fn positions(self, argc: usize) -> impl Iterator<Item = usize> {
         let last = if self.last < 0 { argc as isize + self.last } else { self.last };
         let end = if self.first == 0 { 0 } else { (last + 1).clamp(0, argc as isize) as usize };
@@ -67,12 +67,12 @@ pub const NO_AUTH: Flags = 1 << 10;
 /// Meant for sentinels and operators; MONITOR does not show it.
 pub const SUPERVISOR: Flags = 1 << 11;
 
-/// A read that may leave a change behind (PFCOUNT keeps its count), so a pause of writes holds it too.
+/// A read that may modify data (PFCOUNT caches its result), so a write pause also blocks it.
 pub const MAY_REPLICATE: Flags = 1 << 12;
 
 /// Cannot be called from a script.
 pub const NO_SCRIPT: Flags = 1 << 13;
-/// Is answered while a script stands in the way of everything else.
+/// May run while a busy script blocks other commands.
 pub const ALLOW_BUSY: Flags = 1 << 14;
 
 pub const FLAG_NAMES: &[(Flags, &str)] = &[

@@ -1,23 +1,22 @@
-//! What looks at many groups came to is proposed together: an entry of the log for each, since an entry makes an
-//! epoch, and one sync of every disk for all. When sixty masters die at once their failovers take their steps side
-//! by side, not one after the other.
-//!
-//! Has never heard of what is decided.
+//! Proposes the decisions of many groups as one batch. Each group gets its own log entry, because an entry
+//! defines an epoch, but the batch costs one disk sync per node. When 60 masters fail at once, their
+//! failovers therefore advance in parallel.
 
 use super::Action;
 use super::decision::Decision;
 use super::node::Sentinel;
 use crate::stdx::time::Now;
 
-/// One group and what is to be agreed about it.
+/// A group name and the decisions to propose for it.
 pub(super) type Item = (String, Vec<Decision>);
 
 impl Sentinel {
-    /// Whether anything was proposed; a fleet of one has applied it by then, and there may be more to do.
+    /// Returns whether anything was proposed. A single-node fleet has already applied it on return, so more
+    /// work may be due.
     pub(super) fn propose_agenda(&mut self, now: Now, actions: &mut Vec<Action>) -> bool {
         let (mut names, mut entries) = (Vec::new(), Vec::new());
         for (name, decisions) in std::mem::take(&mut self.agenda) {
-            // Whatever is not taken is found again at the group's next look.
+            // A dropped decision is derived again at the group's next check.
             if let Ok(entry) = self.entry(now, decisions) {
                 names.push(name);
                 entries.push(entry);

@@ -1,5 +1,5 @@
-//! What consensus asks for is passed on, and what is agreed takes effect here: told, watched or no longer
-//! watched, and answered to whoever asked for it.
+//! Executes the actions of the Raft core and applies committed entries: emits events, starts or stops
+//! monitoring instances, and replies to the requesting client.
 
 use super::decision::{Decision, Entry};
 use super::ledger::{Ledger, MemberDecision};
@@ -20,7 +20,7 @@ impl Sentinel {
         self.carry_out(now, out, false, actions);
     }
 
-    /// Passes on what consensus asks for, and applies what is agreed.
+    /// Forwards Raft's persist and send actions, and applies committed entries.
     pub(super) fn carry_out(
         &mut self,
         now: Now,
@@ -138,7 +138,8 @@ impl Sentinel {
     }
 
     fn restore(&mut self, now: Now, state: &[u8], replayed: bool, actions: &mut Vec<Action>) {
-        // The first snapshot holds the fleet's history. A client must not take an old `+switch-master` in it for news.
+        // The first snapshot contains the fleet's past events. A client must not mistake an old
+        // `+switch-master` for a new one.
         let replayed = replayed || self.ledger.applied == 0;
         match Ledger::decode(state) {
             Err(error) => return self.end(error.to_string(), false, actions),
@@ -157,7 +158,8 @@ impl Sentinel {
         self.check_binding(actions);
     }
 
-    /// This id was taken by another data directory: two voters with one id would vote twice.
+    /// Stops this sentinel if its id is bound to another data directory: two voters with one id could vote
+    /// twice.
     fn check_binding(&mut self, actions: &mut Vec<Action>) {
         let id = self.config.id;
         let Some(bound) = self.ledger.voters.get(&id).map(|voter| voter.uuid.clone()) else { return };
@@ -174,7 +176,7 @@ impl Sentinel {
         }
     }
 
-    /// Watches what the ledger names, and nothing else.
+    /// Makes the set of monitored instances match the ledger.
     fn sync_group(&mut self, now: Now, name: &str, actions: &mut Vec<Action>) {
         let group = self.ledger.group(name);
         let gone: Vec<Address> = self

@@ -1,28 +1,28 @@
-//! Touch with the majority: who confirmed the leader, and when at the latest. A lease, an act and an
-//! answer all rest on it.
+//! Tracks when a majority last confirmed the leader. Leases, commands to servers and replies to clients all
+//! depend on this.
 //!
-//! Promise: a moment is called confirmed only if a majority acknowledged a beat that was *sent* at
-//! it, in this term; so no other leader can have been elected before it.
+//! Invariant: a time counts as confirmed only if a majority acknowledged a heartbeat *sent* at that time in
+//! the current term, so no other leader can have been elected before it.
 
 use super::latency::Latency;
 use crate::model::NodeId;
 use crate::stdx::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Beats that may still be acknowledged; older ones tell nothing new.
+/// Limit on heartbeats awaiting acknowledgement. Older ones add no information.
 const OPEN_MAX: usize = 64;
-/// Beats of the leader that are remembered: more than are sent within any freshness limit.
+/// Limit on remembered leader heartbeats: more than are sent within any freshness limit.
 const HEARD_MAX: usize = 64;
 
 #[derive(Debug, Default)]
 pub struct Beat {
     sequence: u64,
     open: VecDeque<Open>,
-    /// As leader: when a majority last confirmed.
+    /// As leader: send time of the newest heartbeat that a majority acknowledged.
     confirmed_at: Option<Instant>,
-    /// As leader: each follower's newest stamp, to be echoed.
+    /// As leader: each follower's latest timestamp, to be echoed back.
     stamps: BTreeMap<NodeId, u64>,
-    /// As follower: beats of the leader, oldest first; all but the first say more than was applied.
+    /// As follower: the leader's heartbeats with their commit indexes, oldest first.
     heard: VecDeque<Heard>,
     /// As leader: from sending a heartbeat to its confirmation by a majority.
     round_trip: Latency,
@@ -40,14 +40,14 @@ struct Open {
 
 #[derive(Clone, Copy, Debug)]
 struct Heard {
-    /// On this node's clock: the majority confirmed the leader at this moment or later.
+    /// On this node's clock. A majority confirmed the leader at or after this time.
     confirmed_at: Instant,
-    /// What the leader had agreed on.
+    /// The leader's commit index.
     commit: u64,
 }
 
 impl Beat {
-    /// The term or the role changed: nothing of before counts.
+    /// Discards all state. Called when the term or role changes.
     pub fn reset(&mut self) {
         self.open.clear();
         self.confirmed_at = None;
@@ -56,7 +56,8 @@ impl Beat {
         (self.round_trip, self.lag) = Default::default();
     }
 
-    /// A beat goes out now; its number. `alone`: this node by itself is a majority.
+    /// Records a heartbeat sent now and returns its sequence number. `alone`: this node by itself is a
+    /// majority.
     pub fn send(&mut self, now: Instant, alone: bool) -> u64 {
         self.sequence += 1;
         if alone {
@@ -74,9 +75,9 @@ impl Beat {
         self.sequence
     }
 
-    /// A member acknowledged this beat in the current term, at `stamp_us` on its own clock: when the beat
-    /// was sent, or `None` when that is too long ago to mean anything. `is_majority` says whether these
-    /// together with this node are one, of the members as they are now.
+    /// Records a member's acknowledgement in the current term, made at `stamp_us` on the member's clock.
+    /// Returns the heartbeat's send time, or `None` if the heartbeat is too old to be tracked. `is_majority`
+    /// reports whether the given nodes plus this one form a majority of the current members.
     pub fn acknowledged(
         &mut self,
         from: NodeId,
@@ -95,12 +96,13 @@ impl Beat {
         Some(open.sent_at)
     }
 
-    /// What to echo to this follower.
+    /// The timestamp to echo to this follower.
     pub fn stamp_of(&self, follower: NodeId) -> u64 {
         self.stamps.get(&follower).copied().unwrap_or(0)
     }
 
-    /// The leader of the current term beat, after it had seen this node's stamp `echo_us` (0: none).
+    /// Records a heartbeat from the current leader, sent after the leader saw this node's timestamp `echo_us`
+    /// (0: none).
     pub fn heard(&mut self, echo_us: u64, confirmed_ms_ago: u64, commit: u64) {
         if echo_us == 0 || confirmed_ms_ago == u64::MAX {
             return;
@@ -110,14 +112,14 @@ impl Beat {
         self.note_commit(confirmed_at, commit);
     }
 
-    /// As follower, after [`Beat::heard`].
+    /// As follower, after [`Self::heard`].
     pub fn measure_lag(&mut self, now: Instant) {
         if let Some(heard) = self.heard.back() {
             self.lag.record(now, now.since(heard.confirmed_at));
         }
     }
 
-    /// As leader, when [`Beat::confirmed_at`] has just advanced.
+    /// As leader, when [`Self::confirmed_at`] has just advanced.
     pub fn measure_round_trip(&mut self, now: Instant) {
         if let Some(sent_at) = self.confirmed_at {
             self.round_trip.record(now, now.since(sent_at));
@@ -157,8 +159,8 @@ impl Beat {
         self.confirmed_at.is_some_and(|at| now.since(at) < limit)
     }
 
-    /// All that the leader had committed at a moment within `limit`, when a majority
-    /// confirmed it, is applied here. `applied` is this node's own last index.
+    /// Whether this node has applied everything that the leader had committed at a majority-confirmed time
+    /// within `limit`. `applied` is this node's applied index.
     pub fn follows(&self, now: Instant, limit: Duration, applied: u64) -> bool {
         let caught_up = self.heard.iter().rev().find(|heard| heard.commit <= applied);
         caught_up.is_some_and(|heard| now.since(heard.confirmed_at) < limit)
@@ -171,7 +173,7 @@ mod tests {
 
     const LIMIT: Duration = Duration::from_millis(300);
 
-    /// The leader is one of `voters` and not among those who acknowledge.
+    /// The leader counts among `voters` but sends no acknowledgement.
     fn of(voters: usize) -> impl Fn(&BTreeSet<NodeId>) -> bool {
         move |from| from.len() + 1 >= crate::stdx::tally::majority(voters)
     }
@@ -196,7 +198,7 @@ mod tests {
         assert_eq!(beat.acknowledged(2, second, 7, of(3)), Some(at(150)));
         assert_eq!(beat.stamp_of(2), 7);
         assert_eq!(beat.confirmed_at(), Some(at(150)));
-        // A late answer to an older beat takes nothing back.
+        // A late acknowledgement of an older heartbeat does not move the time back.
         beat.acknowledged(3, first, 7, of(3));
         assert_eq!(beat.confirmed_at(), Some(at(150)));
         assert!(beat.leads(at(449), LIMIT) && !beat.leads(at(450), LIMIT));
@@ -228,8 +230,7 @@ mod tests {
         assert!(!beat.follows(at(1060), LIMIT, 5), "the leader's own confirmation is too old");
     }
 
-    /// Found by the simulator: a sentinel that came back heard the leader at once, and answered from
-    /// the log of before.
+    /// A returning sentinel hears the leader at once, but must not answer from its outdated log.
     #[test]
     fn a_follower_that_is_behind_is_not_fresh() {
         let mut beat = Beat::default();
@@ -237,13 +238,13 @@ mod tests {
         beat.heard(1_000_000, 10, 9);
         assert!(!beat.follows(at(1001), LIMIT, 8));
         assert!(beat.follows(at(1001), LIMIT, 9));
-        // What is agreed right now does not silence a follower that had all a moment ago.
+        // A new commit does not make a follower stale that was caught up a moment ago.
         beat.heard(1_050_000, 10, 10);
         assert!(beat.follows(at(1051), LIMIT, 9));
         assert!(!beat.follows(at(1300), LIMIT, 9));
     }
 
-    /// A beat that lay in the socket of a stopped process is as old as the stamp that it echoes.
+    /// A heartbeat queued in the socket of a stopped process is as old as the timestamp it echoes.
     #[test]
     fn a_late_beat_is_an_old_beat() {
         let mut beat = Beat::default();

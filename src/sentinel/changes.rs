@@ -1,5 +1,5 @@
-//! What became of an instance without anybody's doing: another process, another role than it should have.
-//! Told once for the fleet by the leader, who saw it; nothing is decided by it.
+//! Reports instance changes that no sentinel caused: a restart or an unexpected role. The leader emits each
+//! event once for the fleet. No decision depends on them.
 
 use super::lead::Work;
 use super::node::Sentinel;
@@ -8,7 +8,7 @@ use crate::model::Address;
 use crate::model::event::{Event, EventKind};
 
 impl Sentinel {
-    /// What was told need not be told again.
+    /// Clears pending reports that this committed event covers.
     pub(super) fn told_of(&mut self, event: &Event) {
         self.heard_last_words(event);
         let Some(instance) = event.instance.as_ref().filter(|_| event.kind == EventKind::Reboot) else {
@@ -25,7 +25,7 @@ impl Work<'_> {
         for address in self.group.instances().cloned().collect::<Vec<_>>() {
             let is_master = address == self.group.master;
             let Some(instance) = self.registry.get(&address) else { continue };
-            // A restarted master is a case of its own and is told with what follows from it.
+            // A master restart is reported together with the resulting failover.
             if instance.rebooted && !is_master && instance.current().is_some() {
                 self.flag(&address, EventKind::Reboot, "");
             }

@@ -1,5 +1,5 @@
-//! What an operator may ask of the fleet: commands that only the leader can carry out. Any sentinel
-//! takes them and passes them on; the answer comes when they are agreed.
+//! Operator commands that only the leader can execute. Any sentinel accepts them and forwards them to the
+//! leader. The reply is sent after the commit.
 
 mod decisions;
 mod words;
@@ -37,7 +37,7 @@ pub enum Command {
     Configure {
         options: Vec<(String, String)>,
     },
-    /// Settings of one sentinel, and where it is to be found with them.
+    /// Changes the settings of one sentinel, and the address that it announces as a result.
     Own {
         node: NodeId,
         options: Vec<(String, String)>,
@@ -45,12 +45,12 @@ pub enum Command {
     },
     /// Maintenance and holds.
     Policy(PolicyCommand),
-    /// To whoever delivers it.
+    /// A request for the sentinel that delivers the webhook.
     Webhook {
         name: String,
         wish: WebhookWish,
     },
     Drill(DrillCommand),
-    /// Sentinels added, replaced, removed.
+    /// Adds, replaces or removes a sentinel.
     Peer(PeerCommand),
 }

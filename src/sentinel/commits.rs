@@ -1,10 +1,10 @@
-//! How long agreement takes: from a proposal of this leader until it is applied here.
+//! Measures commit latency: from a proposal by this leader until it is applied locally.
 
 use crate::model::status::CommitStatus;
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
-/// Proposals under way that are timed; beyond it some are not.
+/// Limit on timed proposals in flight. Further ones are not measured.
 const WAITING_MAX: usize = 1024;
 
 #[derive(Debug, Default)]
@@ -35,7 +35,7 @@ impl Commits {
         self.latest
     }
 
-    /// What was proposed in another term may never be agreed.
+    /// Drops pending measurements, because proposals of an earlier term may never commit.
     pub fn forget(&mut self) {
         self.waiting.clear();
         self.latest = Duration::ZERO;

@@ -1,5 +1,5 @@
-//! With what this sentinel logs in at the data servers of each group: the password files that its shell
-//! read, and over them what operators set at run time, agreed on sealed ([`Vault`]).
+//! Credentials for the data servers of each group. They come from password files, and are overridden by
+//! passwords set at run time, which are stored encrypted in the log ([`Vault`]).
 
 use super::command::Command;
 use super::node::Sentinel;
@@ -10,7 +10,8 @@ use crate::config::Secret;
 use crate::model::Address;
 use std::collections::BTreeMap;
 
-pub(super) const NO_KEY: &str = "ERR a password is only kept under the cluster secret, and there is none: set cluster-secret-file on every sentinel, or name the password in a file (auth-pass-file of the group, sentinel-pass-file)";
+pub(super) const NO_KEY: &str = "ERR storing a password requires a cluster secret: set cluster-secret-file on every sentinel, or put \
+     the password in a file (auth-pass-file of the group, sentinel-pass-file)";
 const TOO_LONG: &str = "ERR auth-pass is too long";
 
 /// Credentials by group, from files and from the log.
@@ -18,7 +19,7 @@ const TOO_LONG: &str = "ERR auth-pass is too long";
 pub struct Credentials {
     by_file: BTreeMap<String, Auth>,
     vault: Option<Vault>,
-    /// What the links were told last.
+    /// The credentials last sent to each group's links.
     told: BTreeMap<String, Option<Auth>>,
 }
 
@@ -29,7 +30,7 @@ impl Credentials {
 }
 
 impl Sentinel {
-    /// Secrets as the files hold them now. They count for logins from now on; links that are up stay.
+    /// Loads the current secrets from the files. They apply to new logins; established links stay open.
     pub fn take_credentials(
         &mut self,
         by_group: BTreeMap<String, Auth>,
@@ -44,7 +45,7 @@ impl Sentinel {
         }
     }
 
-    /// Groups whose agreed password does not open: it was sealed under another cluster secret.
+    /// Groups whose stored password cannot be decrypted because it was encrypted with another cluster secret.
     pub fn unreadable_passwords(&self) -> Vec<&str> {
         let closed = |(name, group): &(&String, &super::ledger::Group)| {
             group.settings.sealed_pass.as_ref().is_some_and(|sealed| self.open(name, sealed).is_none())
@@ -59,7 +60,8 @@ impl Sentinel {
             match sealed.and_then(vault::newer_version) {
                 Some(error) => format!("the password that was set for '{name}' {error}"),
                 None => format!(
-                    "the password that was set for '{name}' does not open with this cluster secret: set it again with SENTINEL SET {name} auth-pass"
+                    "the password that was set for '{name}' cannot be decrypted with this cluster secret: \
+                     set it again with SENTINEL SET {name} auth-pass"
                 ),
             }
         };
@@ -76,7 +78,7 @@ impl Sentinel {
         self.credentials.vault.as_ref()?.open(group, sealed)
     }
 
-    /// What this sentinel logs in with at the servers of a group.
+    /// The credentials that this sentinel uses for the servers of a group.
     pub fn auth_of(&self, group: &str) -> Option<Auth> {
         let by_file = self.credentials.by_file.get(group);
         let settings = self.ledger.group(group).map(|group| &group.settings);
@@ -89,12 +91,12 @@ impl Sentinel {
         Some(Auth { user, password, command: command.map(str::to_owned) })
     }
 
-    /// The group is gone, and what it logged in with too.
+    /// Drops the cached credentials of a removed group.
     pub(super) fn forget_credentials(&mut self, group: &str) {
         self.credentials.told.remove(group);
     }
 
-    /// Tells the links of a group when its credentials are others than before.
+    /// Sends a group's credentials to its links if they have changed.
     pub(super) fn tell_credentials(&mut self, group: &str, actions: &mut Vec<Action>) {
         let auth = self.auth_of(group);
         let before = self.credentials.told.insert(group.to_owned(), auth.clone());
@@ -107,7 +109,7 @@ impl Sentinel {
         }
     }
 
-    /// The command as it may leave this process: passwords sealed.
+    /// Returns the command with its passwords encrypted, so that it may leave this process.
     pub(super) fn sealed(&self, command: &Command) -> Result<Command, &'static str> {
         if let Command::Own { options, .. } = command {
             return self.own_command(options);

@@ -1,8 +1,7 @@
-//! What the fleet agrees on: the closed list of what can stand in a log entry.
+//! The decisions that a Raft log entry can contain.
 //!
-//! A decision says what is to be, never how it came about; applying one cannot fail and needs no
-//! clock. Where its precondition no longer holds (another leader was quicker) it changes nothing, on
-//! every node alike. Has never heard of probes.
+//! A decision describes a state change, not its cause. Applying one cannot fail and needs no clock. If its
+//! precondition no longer holds (another leader acted first), it is a no-op on every node.
 
 mod entry;
 mod failover;
@@ -33,27 +32,28 @@ pub const LOG_VERSION: u16 = IDENTITY_LEVEL;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Decision {
-    /// A leader takes up its office: names the cluster if it has no name, and binds its id.
+    /// A new leader takes over. Sets the cluster ID if there is none, and binds the leader's node ID to its
+    /// UUID.
     Lead {
         node: NodeId,
         uuid: String,
         run_id: String,
         cluster_id: String,
     },
-    /// A voter is known by this uuid and runs this life.
+    /// Records a voter's UUID, current run ID and address.
     Sentinel {
         node: NodeId,
         uuid: String,
         run_id: String,
         address: Address,
     },
-    /// The leader has not heard this sentinel for so long; 0: it hears it again. Each group goes by its own
-    /// down-after.
+    /// The leader has had no message from this sentinel for `silent_ms`; 0 means that contact is restored.
+    /// Each group compares it with its own down-after.
     Silence {
         node: NodeId,
         silent_ms: u64,
     },
-    /// About the fleet itself.
+    /// A membership change.
     Member(MemberDecision),
     Monitor {
         group: String,
@@ -68,7 +68,7 @@ pub enum Decision {
     Remove {
         group: String,
     },
-    /// Forgets these replicas; those that live are found again.
+    /// Forgets these replicas. Live ones are discovered again.
     Reset {
         group: String,
         forget: Vec<Address>,
@@ -77,59 +77,59 @@ pub enum Decision {
         group: String,
         address: Address,
     },
-    /// Whether a replica that is down is on no master's list either: its time begins, or ends.
+    /// Starts or stops the removal timer of a replica that is down and not listed by any master.
     Gone {
         group: String,
         replica: Address,
         gone: bool,
     },
-    /// Forgets a replica that is gone since then, if it still is.
+    /// Forgets a replica, if it has been gone continuously since `since_ms`.
     Forget {
         group: String,
         replica: Address,
         since_ms: u64,
     },
-    /// Forgets these replicas at once, unless they count for WAIT: one has moved, or nobody needs it.
+    /// Forgets moved or unneeded replicas immediately, unless they count for WAIT.
     Dismiss {
         group: String,
         replicas: Vec<Address>,
         reason: String,
     },
-    /// The master as it is now: which process, which history, which kind.
+    /// Records the master's current run ID, replication ID and server type.
     Identity {
         group: String,
         epoch: Epoch,
         run_id: RunId,
         history: ReplId,
         bundled: bool,
-        /// Of a group that is new: the history that its master's went on from.
+        /// For a new group: the master's previous replication ID.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         before: Option<Ancestor>,
     },
-    /// Nobody was ever seen as this group's master, and this other server of it is it.
+    /// Sets the master address to another server of the group, when no master has been seen yet.
     Relocate {
         group: String,
         to: Address,
     },
-    /// A sentinel's epochs must pass what a server of an older fleet shows.
+    /// Raises the group's epoch above one that a server reports from an earlier fleet.
     EpochFloor {
         group: String,
         above: Epoch,
-        /// The master that was agreed reigns no more: what is known of this group is older than what was decided.
+        /// The committed master has been superseded: the group's state is older than the last failover.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         displaced: bool,
     },
-    /// Health of an instance as agreed: changes nothing but what people see.
+    /// Records the health of an instance. Informational only.
     Flag {
         group: String,
         instance: Address,
         kind: EventKind,
         text: String,
-        /// What the instance itself says.
+        /// The reason that the instance itself reports.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         reason: Option<String>,
     },
-    /// The replicas that count for WAIT and promotion from now on, each with its process.
+    /// Sets the replicas that count for WAIT and promotion, each with its run ID.
     SyncSet {
         group: String,
         epoch: Epoch,
@@ -137,7 +137,7 @@ pub enum Decision {
         quorum: usize,
         members: BTreeMap<Address, RunId>,
     },
-    /// Whatever was acknowledged under older versions is held by enough members of this one.
+    /// Enough members of this sync set version hold every write acknowledged under older versions.
     SyncSetSettled {
         group: String,
         version: u64,
@@ -147,43 +147,44 @@ pub enum Decision {
         after: Epoch,
         cause: Cause,
         target: Option<Address>,
-        /// How long a planned one may hold writes back; 0: the default.
+        /// How long a planned switchover may pause writes; 0 selects the default.
         #[serde(default)]
         timeout_ms: u64,
     },
-    /// A stock server's `min-replicas-to-write` is ours to set, to this; `full`: as many as vouch.
+    /// The sentinels manage this stock server's `min-replicas-to-write`. `full` means that it is set to the
+    /// whole number of replicas that the write lease requires.
     Manage {
         group: String,
         instance: Address,
         managed: Managed,
         full: bool,
     },
-    /// It has its operator's own value again, or is gone.
+    /// The server's original setting was restored, or the server is gone.
     Unmanage {
         group: String,
         instance: Address,
     },
-    /// A switchover is to begin at this time (milliseconds since 1970); takes the place of an earlier one.
+    /// Schedules a switchover (Unix time in milliseconds), replacing any earlier one.
     Schedule {
         group: String,
         at_ms: u64,
         target: Option<Address>,
         timeout_ms: u64,
     },
-    /// The switchover of that time is off the list: cancelled or begun, or refused with the reason.
+    /// Removes the switchover scheduled for `at_ms`: it was cancelled, started, or `refused` with a reason.
     Unschedule {
         group: String,
         at_ms: u64,
         refused: Option<String>,
     },
-    /// The only one that may be told to be master in this epoch of a planned switchover.
+    /// Names the only server that may be promoted in this epoch of a planned switchover.
     StandBy {
         group: String,
         epoch: Epoch,
         successor: Address,
         run_id: RunId,
     },
-    /// No promotion is possible now; tells, and changes nothing.
+    /// No promotion is possible now. Reports the reason without starting a failover.
     Refused {
         group: String,
         reason: String,
@@ -193,7 +194,7 @@ pub enum Decision {
         epoch: Epoch,
         kind: AbortKind,
         reason: String,
-        /// No server heard of this epoch: the master's reign goes on.
+        /// No server has seen this epoch, so the master keeps its current one.
         #[serde(default)]
         untouched: bool,
     },
@@ -201,19 +202,19 @@ pub enum Decision {
         group: String,
         epoch: Epoch,
         successor: Address,
-        /// The process that was frozen: another one at this address may have forgotten what it held.
+        /// The process that was frozen. A restarted process at this address may have lost data.
         run_id: RunId,
         offset: Offset,
-        /// Frozen replicas that hold exactly as much.
+        /// Frozen replicas with exactly the same offset.
         equals: BTreeMap<Address, RunId>,
-        /// What each frozen replica had, for people.
+        /// The offset of each frozen replica. Informational only.
         offsets: Vec<(Address, Offset)>,
-        /// Set when the promotion rule was not met: why.
+        /// The reason, if the promotion rule was not met.
         risk: Option<String>,
-        /// The successor's own history, where that is another one than the agreed: an attempt that was given up began it.
+        /// The successor's replication ID, if an aborted attempt left it different from the committed one.
         #[serde(default)]
         branch: Option<ReplId>,
-        /// It holds nothing of the agreed history, and is all that there is.
+        /// The successor shares no data with the committed replication ID, but is the only choice.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         apart: bool,
     },
@@ -240,49 +241,50 @@ pub enum Decision {
         epoch: Epoch,
         run_id: RunId,
         reason: String,
-        /// Bytes of writes, at least, that it had before it restarted; `None`: there is nothing to compare.
+        /// A lower bound on the bytes of writes lost in the restart, or `None` if there is nothing to compare
+        /// with.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         lost: Option<u64>,
-        /// What is lost with them, or who was missing when an operator took the loss.
+        /// Describes the loss, or the servers that were missing when an operator accepted it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         risk: Option<String>,
     },
-    /// What the leader saw when it began; for the incident record, nothing is decided by it.
+    /// The leader's observations at the start of a failover. Used only for the incident record.
     Evidence {
         group: String,
         evidence: Box<Evidence>,
     },
-    /// What stood still, and since when, as far as this failover got; for the incident record.
+    /// The servers frozen so far in this failover, and since when. Used only for the incident record.
     Copies {
         group: String,
         epoch: Epoch,
-        /// The old master's, when it was asked to stop and did.
+        /// The old master, if it stopped writes on request.
         master: Option<Copy>,
         replicas: Vec<Copy>,
     },
-    /// The old master of that failover answers again, with this much that nobody else has.
+    /// The old master of that failover is reachable again, possibly with writes that no other server has.
     Returned {
         group: String,
         epoch: Epoch,
         instance: Address,
         offset: Offset,
-        /// `None`: its history cannot be compared any more.
+        /// `None` if its replication stream can no longer be compared.
         divergent_bytes: Option<u64>,
-        /// What it says that it saved.
+        /// The file in which the server reports that it saved them.
         saved_as: Option<String>,
     },
     /// Settings of the fleet as a whole.
     Configure {
         options: Vec<(String, String)>,
     },
-    /// Settings of one sentinel, and where it is found from now on.
+    /// Changes the settings of one sentinel, and its announced address.
     Own {
         node: NodeId,
         options: Vec<(String, String)>,
         address: Option<Address>,
     },
-    /// Every script and hook up to this event has been run but for those that are left; what is to be told of
-    /// those that failed.
+    /// All scripts and hooks up to event `up_to` have run, except those in `left`. `told` holds the events to
+    /// emit for those that failed.
     Errands {
         up_to: u64,
         #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
@@ -294,7 +296,7 @@ pub enum Decision {
     Webhooks {
         cursors: BTreeMap<String, u64>,
         dropped: BTreeMap<String, u64>,
-        /// Events given up, for an operator.
+        /// Events whose delivery was abandoned, kept for operators.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         dead: BTreeMap<String, Vec<DeadLetter>>,
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -302,12 +304,12 @@ pub enum Decision {
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         disabled: BTreeMap<String, String>,
     },
-    /// What an operator wants of a webhook.
+    /// An operator's request for a webhook.
     Webhook {
         name: String,
         wish: WebhookWish,
     },
-    /// Failover drills: their lease and what they found.
+    /// Drill leases and results.
     Drill(DrillDecision),
     /// Every sentinel supports this feature level.
     FeatureLevel {
@@ -340,10 +342,10 @@ pub enum Decision {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum WebhookWish {
-    /// Tell it something, to see that it hears.
+    /// Sends a test event.
     Test,
-    /// Send what was given up again, and from this event on also what was delivered.
+    /// Resends dead letters and, if `from` is set, delivered events from that ID on.
     Replay { from: Option<u64> },
-    /// Forget that the receiver wanted no more.
+    /// Re-enables a webhook that its receiver had disabled.
     Enable,
 }

@@ -1,5 +1,5 @@
-//! Naming the illness of a group from what is seen and what is agreed: the first that fits, the worst
-//! first. For people; nothing is decided by it.
+//! Derives a group's `Situation` from observations and the ledger. The first match wins, most severe first.
+//! For display only: no decision depends on it.
 
 use super::facts::{Facts, Role};
 use super::lead::Work;
@@ -102,7 +102,7 @@ impl Work<'_> {
         }
     }
 
-    /// Replicas that do not stand behind the master, except those in maintenance and those that were replaced.
+    /// Replicas that cannot currently back up the master, except those in maintenance or replaced.
     fn away(&self) -> Vec<(Address, Lack)> {
         let members = &self.group.sync_set().members;
         let lack = |address: &Address| {

@@ -1,5 +1,5 @@
-//! Servers that nobody named: the agreed master lists its replicas, and any server of the group those that wait for a
-//! role and have shown themselves to it.
+//! Replica discovery. The committed master lists its replicas, and any server of the group lists the servers
+//! awaiting a role that have contacted it.
 
 use super::decision::Decision;
 use super::facts::{Facts, Listed};
@@ -11,7 +11,7 @@ use crate::model::Address;
 use crate::stdx::time::Duration;
 use std::collections::BTreeSet;
 
-/// Later the master has named it itself.
+/// After this time the master lists the replica itself.
 const TAKEN_BACK_WITHIN: Duration = Duration::from_secs(2);
 
 impl Work<'_> {
@@ -26,8 +26,8 @@ impl Work<'_> {
         self.try_configured_addresses();
     }
 
-    /// When no bundled server answers where it was, the file may name a place where one is now. The group id tells whether
-    /// it is ours.
+    /// If no bundled server answers at its known address, tries the addresses in the configuration file. The
+    /// group id shows whether a server found there belongs to the group.
     fn try_configured_addresses(&mut self) {
         let gone =
             |address| self.registry.get(address).is_some_and(|i| subjective::down(i, self.group, self.now));
@@ -44,7 +44,7 @@ impl Work<'_> {
     }
 
     fn add_replicas(&mut self, new: Vec<Address>) {
-        // An IP address that turns out to be one of our host names replaces nobody.
+        // An IP address that turns out to be an alias of a known host name does not replace a replica.
         let unlisted_name = |address: &&Address| {
             let facts = self.registry.get(address).and_then(Instance::current).filter(|_| !address.is_ip());
             let master = self.master().and_then(Instance::current);
@@ -69,13 +69,14 @@ impl Work<'_> {
             .extend(new.into_iter().map(|address| Decision::AddReplica { group: group.clone(), address }));
     }
 
-    /// Whether somebody is known again who was forgotten while he came back. Nothing else is decided before: with him
-    /// unknown, a master that returns empty would seem to be the only copy.
+    /// Adds back replicas that returned while their removal was being committed. Returns whether there were
+    /// any. This precedes all other decisions: without those replicas, a master that restarts empty would
+    /// appear to be the only copy.
     pub(super) fn take_back(&mut self) -> bool {
         if self.group.failing_over() {
             return false;
         }
-        // Said again until it is agreed: what is proposed meanwhile may have come first.
+        // Repeated until committed, because another proposal may have gone first.
         let (now, group) = (self.now, self.group);
         self.own
             .back_again
@@ -88,7 +89,7 @@ impl Work<'_> {
         any
     }
 
-    /// Whether there was anybody new.
+    /// Adds servers that await a role. Returns whether any were new.
     pub(super) fn discover_waiting(&mut self) -> bool {
         let all = self.group.instances().filter_map(|address| self.registry.get(address)?.current());
         let listed = all.flat_map(|facts: &Facts| &facts.replicas).filter(|listed| listed.awaiting);

@@ -1,20 +1,20 @@
-//! The queue of what is to be run: Redis Sentinel's rules as a pure machine. Every sentinel hears every
-//! event; only the one that leads runs anything, from where the fleet's record says the last one stopped.
+//! The queue of script and hook jobs: a pure state machine that follows the rules of Redis Sentinel. Every
+//! sentinel receives every event, but only the leader runs jobs, resuming from the committed progress.
 //!
-//! At most once a moment, at least once in all: what was running or to be tried again when its sentinel
-//! died, and what ended within the last second before, is run again by the next leader. Nothing else is:
-//! one script that fails for hours holds up no record of the others.
+//! Each job runs at least once, and a sentinel never runs the same job twice concurrently. A new leader
+//! reruns only the jobs that were running, awaiting a retry, or had ended in the last second when the old
+//! leader died. A script that keeps failing does not block the progress record of other jobs.
 
 use super::scripts::{Errand, Purpose};
 use crate::model::event::{Event, EventKind};
 use crate::stdx::time::{Duration, Instant};
 use std::collections::{BTreeSet, VecDeque};
 
-/// Scripts that wait or run; beyond it the oldest that waits is dropped.
+/// Maximum number of queued and running jobs. Beyond it, the oldest queued job is dropped.
 const QUEUE_MAX: usize = 256;
 const PARALLEL_MAX: usize = 16;
 const RETRIES_MAX: u32 = 10;
-/// Events with errands kept for the case that this sentinel will lead.
+/// Number of events with jobs that are retained in case this sentinel becomes leader.
 const KEPT_MAX: usize = super::ledger::EVENTS_MAX;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,18 +34,18 @@ pub enum State {
     Waiting {
         until: Instant,
     },
-    /// `pid` is zero until it is known, and for a request.
+    /// `pid` is 0 until it is known, and for HTTP hooks.
     Running {
         since: Instant,
         pid: u32,
     },
 }
 
-/// How far the fleet is: the errands of every event up to `up_to` have been run, but for those `left`.
+/// Fleet-wide progress: the jobs of all events up to `up_to` have run, except those in `left`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Done {
     pub up_to: u64,
-    /// An event and what of it: at most as many as the queue holds.
+    /// Event ID and purpose of each unfinished job. Bounded by the queue size.
     pub left: BTreeSet<(u64, Purpose)>,
 }
 
@@ -55,23 +55,23 @@ impl Done {
     }
 }
 
-/// How it ended.
+/// How a job ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
     Exit(i32),
     Signal(i32),
-    /// It ran longer than it may, and was killed.
+    /// Killed after exceeding its time limit.
     TimedOut,
 }
 
 #[derive(Debug)]
 pub enum Input {
-    /// An agreed event and what is to be run because of it, in the order of ids.
+    /// A committed event and the jobs that it triggers. Events arrive in ID order.
     Event {
         event: Event,
         errands: Vec<Errand>,
     },
-    /// Running is our business, but for what is done.
+    /// This sentinel now runs the jobs, skipping those in `done`.
     Own {
         done: Done,
     },
@@ -95,16 +95,16 @@ pub enum Action {
         errand: Box<Errand>,
         limit: Duration,
     },
-    /// What need not be run by the next one.
+    /// Progress to commit, so that the next leader skips these jobs.
     Progress(Done),
-    /// Something worth an event of its own.
+    /// Emit an event about a job.
     Told {
         kind: EventKind,
         payload: String,
     },
 }
 
-/// Times that an operator may change (SENTINEL DEBUG).
+/// Timers that SENTINEL DEBUG can change.
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
     pub script_max_runtime: Duration,
@@ -126,8 +126,8 @@ impl Errands {
         self.queue.iter()
     }
 
-    /// What another sentinel has to run, going by what the fleet knows to be `done`: the event and the
-    /// program, as this one would run it. Nothing while running is our own business.
+    /// The jobs that another sentinel still has to run according to `done`, as this sentinel would run them.
+    /// Empty while this sentinel runs the jobs.
     pub fn of_others<'a>(&'a self, done: &'a Done) -> impl Iterator<Item = (&'a Event, &'a Errand)> {
         self.due(done).filter(move |_| !self.ours).take(QUEUE_MAX)
     }
@@ -152,7 +152,7 @@ impl Errands {
             Input::Own { done } => {
                 self.ours = true;
                 self.reported = None;
-                // What still runs from an earlier office need not run twice.
+                // Skip jobs that are still running from an earlier term as leader.
                 let known = |event: &Event, errand: &Errand| {
                     let same =
                         |job: &Job| job.event.id == event.id && job.errand.purpose() == errand.purpose();
@@ -169,7 +169,7 @@ impl Errands {
             }
             Input::Disown => {
                 self.ours = false;
-                // What runs is let run; it is the next one's business whether it runs again.
+                // Running jobs may finish. The next leader decides whether to rerun them.
                 self.queue.retain(Job::running);
             }
             Input::Started { job, pid } => {
@@ -237,11 +237,11 @@ impl Errands {
         }
     }
 
-    /// Exit 1 and signals are tried again, later each time; another status is the script's last word.
+    /// Exit status 1 and signals are retried with exponential backoff. Any other status is final.
     fn ended(&mut self, now: Instant, pace: Pace, id: JobId, ending: Ending, actions: &mut Vec<Action>) {
         let Some(at) = self.queue.iter().position(|job| job.id == id) else { return };
         if !self.ours {
-            // Whoever leads now runs it again, and tells what becomes of it.
+            // The current leader reruns the job and reports its result.
             self.queue.remove(at);
             return;
         }

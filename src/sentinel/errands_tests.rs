@@ -1,4 +1,4 @@
-//! Who runs what, how often, and what is told of it.
+//! Tests of job ownership, retries and emitted events.
 
 use super::*;
 use crate::model::event::EventKind;
@@ -83,18 +83,18 @@ fn only_the_owner_runs_and_from_where_the_last_one_stopped() {
     story.end(0, Ending::Exit(0));
     assert_eq!(story.done, done(4, &[]));
     story.event(5, 0);
-    assert_eq!(story.done, done(5, &[]), "an event without errands is done with");
+    assert_eq!(story.done, done(5, &[]), "an event without jobs is complete");
     story.event(6, 1);
     story.say(Input::Disown);
     story.event(7, 1);
-    // It is the next one's to tell: there it runs again.
+    // The next leader reruns this job and reports its result.
     story.end(2, Ending::Exit(1));
     assert_eq!((story.events_run().len(), story.done.up_to), (3, 6));
     assert!(story.told.is_empty());
 }
 
-/// A notification that failed for hours held up the record of all that came after it: whoever led next told
-/// clients once more of masters that were long gone.
+/// If a failing notification blocked the progress record, the next leader would rerun later scripts and point
+/// clients at old masters.
 #[test]
 fn a_script_that_is_tried_again_and_again_lets_nothing_else_run_twice() {
     let mut first = Story::new();
@@ -174,6 +174,6 @@ fn who_does_not_run_them_knows_what_the_fleet_has_not_run_yet() {
     assert_eq!(pending(&story, 1), [2, 2], "the fleet agreed that the first is done");
     assert!(pending(&story, 2).is_empty());
     story.own(1);
-    assert!(pending(&story, 1).is_empty(), "its own business now: it shows jobs instead");
+    assert!(pending(&story, 1).is_empty(), "the owner lists its own jobs instead");
     assert_eq!(story.errands.jobs().count(), 2);
 }

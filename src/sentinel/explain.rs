@@ -1,6 +1,6 @@
-//! EXPLAIN: what would happen if a group's master were lost now. Asks the very functions by which a
-//! failover is decided (`prospect`, `successor`, `guard`, the promotion rule) and puts their answers
-//! into words; has no rule of its own.
+//! SENTINEL EXPLAIN: predicts what would happen if a group's master failed now. It calls the same functions
+//! as a real failover (preview, successor choice, guards, promotion rule) and has no rules of its own, so the
+//! two cannot disagree.
 
 use super::guard::holding;
 use super::lease::{RENEWALS_PER_LEASE, with_margin};
@@ -18,7 +18,7 @@ use crate::model::{Address, NodeId, vouching};
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeSet;
 
-/// Agreeing, promoting and publishing, on a network without trouble.
+/// Time to commit, promote and publish on a healthy network.
 const STEPS: Duration = Duration::from_millis(30);
 
 impl Sentinel {
@@ -87,21 +87,21 @@ impl Sentinel {
         let usable = in_touch.len();
         if !self.is_fresh(now.mono) || !members.is_majority(&in_touch) {
             let reason =
-                format!("{usable} of {voters} sentinels are in touch, and a majority must agree; {REMEDY}");
+                format!("{usable} of {voters} sentinels are reachable, and a majority must agree; {REMEDY}");
             block("majority", reason);
         }
         let quorum = group.settings.quorum.max(1);
         if usable < quorum {
             block(
                 "quorum",
-                format!("{quorum} sentinels must find the master down and {usable} are in touch"),
+                format!("{quorum} sentinels must find the master down and {usable} are reachable"),
             );
         }
         let fleet = self.guard.view(now.mono, &self.ledger, self.blast_radius_percent());
         if let Some(hold) = holding(group, &fleet, now.wall.as_millis()) {
             let remedy = match hold.guard {
                 Guard::Pause => format!("; SENTINEL RESUME {} ends it", group.name),
-                Guard::BlastRadius => "; SENTINEL ACKNOWLEDGE * lets it go on".to_owned(),
+                Guard::BlastRadius => "; SENTINEL ACKNOWLEDGE * releases the hold".to_owned(),
                 Guard::AntiFlap | Guard::RogueMaster | Guard::RivalFleet => String::new(),
             };
             block(hold.guard.name(), hold.reason + &remedy);
@@ -145,11 +145,11 @@ impl Sentinel {
                 reasons.push("not in the sync set".to_owned());
             }
             if is_chosen && behind.is_some_and(|bytes| bytes > 0) {
-                reasons.insert(0, "takes over first what only one has that may not be master".to_owned());
+                reasons.insert(0, "first copies the writes that only an ineligible replica has".to_owned());
             } else if is_chosen {
-                reasons.insert(0, "holds the most of the agreed history".to_owned());
+                reasons.insert(0, "has the highest replication offset".to_owned());
             } else if let Some(chosen) = chosen.filter(|_| reasons.is_empty()) {
-                reasons.push(format!("holds as much, and {chosen} is preferred"));
+                reasons.push(format!("has the same offset, and {chosen} is preferred"));
             }
             CandidateExplanation {
                 address: address.clone(),
@@ -172,15 +172,17 @@ impl Sentinel {
                 format!("unreachable: no answer for {} ms", instance.silence(now).as_millis())
             }
             Some(instance) if !instance.up() => "unreachable: not connected".to_owned(),
-            _ => "nothing is known of it yet".to_owned(),
+            _ => "no information about it yet".to_owned(),
         }
     }
 
-    /// After a crash that is refused, and after silence, in milliseconds.
+    /// Estimated failover time in milliseconds: after a crash (connections refused), and after the master
+    /// stops responding.
     fn estimate(&self, group: &Group) -> (u64, u64) {
         let settings = &group.settings;
         let lease = Duration::from_millis(self.config.lease_milliseconds);
-        // A grant counts from the stamp before it; the replicas' word from when the master died.
+        // A lease from the sentinels runs from the preceding timestamp; one from the replicas runs from the
+        // master's failure.
         let word = (lease - lease / RENEWALS_PER_LEASE).max(vouching::of_replicas(lease));
         let vouched = if group.bundled { with_margin(word) } else { Duration::ZERO };
         let silent = settings.down_after().max(vouched) + STEPS;

@@ -1,6 +1,5 @@
-//! What INFO said of one data server, as facts with a time, and what follows from them. The moment of asking
-//! counts as the moment of the facts: a byte that an answer speaks of had arrived by when it was answered, never
-//! later.
+//! The parsed INFO of one data server, and properties derived from it. The data is dated by the time of the
+//! request, not of the reply, so it is never taken for newer than it is.
 
 mod bundled;
 mod info;
@@ -22,55 +21,56 @@ pub enum Role {
 pub struct Listed {
     pub address: Address,
     pub online: bool,
-    /// It follows nobody and waits for a role; it only shows itself there.
+    /// The server awaits a role. It has contacted this server but does not replicate from it.
     pub awaiting: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Facts {
     pub asked_at: Instant,
-    /// The connection that answered: one process for as long as it lives.
+    /// Identifies the connection that answered. One connection always leads to one process.
     pub generation: u64,
     pub run_id: Option<RunId>,
     pub role: Role,
     pub history: Option<ReplId>,
     pub offset: Offset,
     pub history2: Option<ReplId>,
-    /// How far `history2` reaches.
+    /// The last offset that belongs to `history2`, the previous replication ID.
     pub offset2: Offset,
     pub master: Option<Address>,
     pub link_up: bool,
     pub syncing: bool,
-    /// Since the last byte of its master: never less than the truth.
+    /// Time since the last byte from its master. Never an underestimate.
     pub silence: Option<Duration>,
     pub loading: bool,
-    /// Its last snapshot failed, or its log or the record of its role cannot be written.
+    /// The last RDB save failed, or the AOF or the state file cannot be written.
     pub cannot_persist: bool,
-    /// 0: never to be master.
+    /// `replica-priority`. 0 means never promote.
     pub priority: i64,
-    /// Whether clients are to be told of it.
+    /// Whether the replica is listed to clients (`replica-announced`).
     pub is_announced: bool,
     pub replicas: Vec<Listed>,
-    /// Of all its databases.
+    /// Key count over all databases.
     pub keys: u64,
-    /// A restart with its data gives it a new replication id and drops the old one: it writes an
-    /// append-only file, or is older than Redis 7.
+    /// The server loses its replication ID when it restarts with its data: it uses an AOF or is older than
+    /// Redis 7.
     pub forgets_history: bool,
-    /// Nobody wrote to it since it started: what its stream grew by is messages, ours above all.
+    /// No writes since startup. Any offset growth comes from published messages, mostly the sentinels'
+    /// hellos.
     pub untouched: bool,
-    /// How long ago it started with nothing, where that is certain: no data came from its disk and none from a
-    /// master, so all it holds was written to it since. In whole seconds, cut down.
+    /// Uptime, rounded down to seconds, if the server certainly started empty: it loaded nothing from disk or
+    /// from a master, so all its keys were written since.
     pub began_empty: Option<Duration>,
     /// Only the full INFO reports it.
     pub connected_clients: Option<u64>,
     pub bundled: Option<Bundled>,
     /// Seconds since the last acknowledgement of each replica that is listed as online.
     replica_lags: Vec<u64>,
-    /// Older ones take one section at most.
+    /// Accepts several sections in one INFO command. Servers before Redis 7 accept at most one.
     takes_sections: bool,
 }
 
-/// Lines of replicas that are read from one INFO.
+/// Limit on replica lines read from one INFO.
 const LISTED_MAX: usize = 128;
 
 impl Facts {
@@ -82,7 +82,7 @@ impl Facts {
         self.bundled.as_ref().is_some_and(|bundled| bundled.role == BundledRole::Awaiting)
     }
 
-    /// A bundled server that has taken an order from some fleet.
+    /// The `# Vedette` section, if this is a bundled server that has accepted a command from any fleet.
     pub fn supervised(&self) -> Option<&Bundled> {
         self.bundled.as_ref().filter(|bundled| bundled.epoch > 0)
     }
@@ -108,8 +108,8 @@ impl Facts {
         self.master.as_ref() == Some(master)
     }
 
-    /// Where the history of the group, as its master has it, went on without this server, when it has more than that. Of
-    /// a history that nobody here has heard of all is its own.
+    /// The replication ID and offset at which this server diverged from the master, if it holds data beyond
+    /// that point. Under an unknown replication ID all its data counts as divergent.
     pub fn fork(&self, group: &Group, master: &Facts) -> Option<(ReplId, Offset)> {
         let history = self.history.as_ref()?;
         let of_master = |id: &ReplId| [&master.history, &master.history2].contains(&&Some(id.clone()));
@@ -125,9 +125,9 @@ impl Facts {
         (self.offset > up_to).then(|| (history.clone(), up_to))
     }
 
-    /// Whether what it holds was once the whole of its history. A stock replica that has no stream to
-    /// go on from, because it never had one or because a full sync failed, says offset 1 (Redis,
-    /// `genRedisInfoString`); one that follows a master nobody has written to yet truly is at 0.
+    /// Whether the server has completed a sync. A stock replica that never synced, or whose full sync failed,
+    /// reports offset 1 (`genRedisInfoString` in Redis). A synced replica of a master without writes
+    /// reports 0.
     pub fn completed_sync(&self) -> bool {
         match &self.bundled {
             Some(bundled) => bundled.synced,

@@ -1,8 +1,9 @@
-//! Conducting an open failover: the promotion rule, step by step. The log holds the phase, so a new
-//! leader goes on where the last one stopped; what is kept here can be found out again.
+//! Runs an open failover step by step under the promotion rule. The phase is in the Raft log, so a new leader
+//! resumes where the previous one stopped. All state kept here can be rebuilt.
 //!
-//! Freeze before reading: an offset read from a replica that still streams may be behind a write
-//! that WAIT has promised. The old master's own offset never competes.
+//! Replicas are frozen before their offsets are read: an offset read from a replica that is still streaming
+//! may be behind a write that WAIT has acknowledged. The old master's offset never takes part in the
+//! selection.
 
 pub(super) mod external;
 mod freeze;
@@ -26,7 +27,7 @@ use std::collections::BTreeMap;
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
-/// What this leader did and learned in one failover.
+/// This leader's in-memory state for one failover attempt.
 #[derive(Debug)]
 pub(super) struct Conduct {
     pub epoch: Epoch,
@@ -38,19 +39,20 @@ pub(super) struct Conduct {
     round_trip: Duration,
     pub planned: Planned,
     pub veto: Veto,
-    /// What the old master had when it stopped.
+    /// The old master's replication state when it stopped taking writes.
     pub handed_over: Option<Frozen>,
-    /// Asked to stop, for a stock master: when.
+    /// When a stock master was asked to pause writes.
     paused_at: Option<Instant>,
     met_at: Option<Instant>,
-    /// The new master, a stock server, was told to write its role to its file.
+    /// The new master, a stock server, was sent CONFIG REWRITE.
     pub role_written: bool,
 }
 
-/// When a server was sent its order in the current phase.
+/// When a server was sent its command in the current phase.
 #[derive(Clone, Copy, Debug)]
 struct Asked {
-    /// Every INFO requested since then shows the order's effect, even if the order was repeated before the reply came.
+    /// Every INFO requested since then shows the command's effect, even if the command was repeated before
+    /// the reply came.
     first: Instant,
     last: Instant,
 }
@@ -78,13 +80,13 @@ impl Conduct {
         floor.max(self.round_trip * round_trips)
     }
 
-    /// The old master as it stood still, if it was asked to, and the replicas that do.
+    /// The stopped old master, if any, and the frozen replicas.
     pub fn copies(&self) -> (Option<&Frozen>, &BTreeMap<Address, Frozen>) {
         (self.handed_over.as_ref(), &self.frozen)
     }
 
-    /// The answer of a bundled server to FENCE with this epoch. One that was late since an earlier failover says
-    /// nothing: the server may have followed again and promised more since.
+    /// Records a bundled server's reply to FENCE. A late reply from an earlier failover is ignored, because
+    /// the server may have resumed replication and acknowledged more writes since.
     pub fn fenced(
         &mut self,
         now: Instant,
@@ -154,7 +156,7 @@ impl Work<'_> {
         if self.bugs.epoch_reused { self.group.epoch } else { epoch }
     }
 
-    /// May be asked now (again)?
+    /// Whether a command may be sent, or sent again, to this server now. If so, records the send time.
     pub(super) fn due(&mut self, conduct: &mut Conduct, address: &Address) -> bool {
         let interval = ASK_AGAIN.max(self.round_trip(address) * 2);
         let due = conduct.asked.get(address).is_none_or(|asked| self.now.since(asked.last) >= interval);
@@ -178,7 +180,7 @@ impl Work<'_> {
         if !failover.cause.planned() && self.adopt_new_master(failover) {
             return;
         }
-        // Writes are not held back while the hook thinks.
+        // Writes are not paused until the hook has answered.
         if self.hook_holds(failover, conduct, failover.cause.planned()) {
             return;
         }
@@ -195,7 +197,7 @@ impl Work<'_> {
         self.choose(failover, conduct);
     }
 
-    /// Commits a role change that somebody else made. Nobody is frozen: the new master is serving clients.
+    /// Commits an external role change. No server is frozen, because the new master is serving clients.
     fn adopt_new_master(&mut self, failover: &Failover) -> bool {
         let Some(Change::Done(new)) = external::change(self.group, self.registry) else { return false };
         let (group, epoch) = (self.group.name.clone(), failover.epoch);
@@ -216,7 +218,7 @@ impl Work<'_> {
         true
     }
 
-    /// Alive, the same process, and still master: no reason for a failover is left.
+    /// Whether the same process answers again as master, which removes the reason for the failover.
     fn master_is_back(&self, master: &Instance, failover: &Failover, conduct: &Conduct) -> bool {
         let alike = master.since(conduct.since).is_some_and(|facts| {
             facts.is_master() && !facts.awaiting() && facts.run_id == self.group.run_id && !facts.loading
@@ -225,10 +227,10 @@ impl Work<'_> {
         cause && alike && master.valid_at > conduct.since && master.complaint.is_none()
     }
 
-    /// The log named the successor: it is told, and believed when INFO says so.
+    /// Promotes the committed successor, and commits the switch once INFO confirms it.
     fn promote(&mut self, failover: &Failover, conduct: &mut Conduct) {
         let Some(address) = failover.successor.clone() else { return };
-        // A zombie master that shows itself meanwhile is silenced at once.
+        // An old master that reappears meanwhile is fenced at once.
         let old = self.group.master.clone();
         let zombie = self.registry.get(&old).and_then(Instance::current).is_some_and(|facts| {
             facts.bundled.as_ref().is_some_and(|b| b.role == BundledRole::Master && b.epoch < failover.epoch)
@@ -312,7 +314,7 @@ mod tests {
         let offset = |offset| Reply::Integer(offset);
         let reply = Reply::Array(vec![node, none.clone(), offset(7), none, offset(0), offset(0), offset(1)]);
         conduct.fenced(Instant::ZERO, 10, &replica, &master, &facts, &reply);
-        assert!(conduct.frozen.is_empty(), "it may have promised more since");
+        assert!(conduct.frozen.is_empty(), "the replica may have acknowledged more writes since");
         conduct.fenced(Instant::ZERO, 15, &replica, &master, &facts, &reply);
         assert_eq!(conduct.frozen[&replica].offset, 7);
     }

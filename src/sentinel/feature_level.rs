@@ -13,7 +13,7 @@ pub(super) fn raise(
     others: impl Iterator<Item = NodeId>,
     peers: &BTreeMap<NodeId, Peer>,
 ) -> Option<Decision> {
-    // One that is down may come back with an older binary, so only a live connection counts.
+    // A member that is down may return with an older binary, so only a live connection counts.
     let supported = |id| peers.get(&id).filter(|peer| peer.connected).map_or(0, |peer| peer.log_version);
     let level = others.map(supported).fold(LOG_VERSION, u16::min);
     (level > ledger.feature_level()).then_some(Decision::FeatureLevel { level })

@@ -1,10 +1,11 @@
-//! Who is the master of a group that is new to this fleet. The file that names one may be older than the last
-//! failover; and it may name further servers, as Redis Sentinel kept them, an old master that is down among them.
+//! Finds the master of a group that is new to this fleet. The configuration file may predate the last
+//! failover. It may also list further servers, as Redis Sentinel records them, including an old master that
+//! is down.
 //!
-//! Promises: nobody is promoted before somebody was seen as this group's master, for what a replica should
-//! hold is not known before. The group moves only to a server that belongs to it: the file names it, or a fleet of this
-//! group once told the first master to follow it. A group is new again when its servers show that later decisions were
-//! forgotten. No server is told anything here. Has never heard of why a master is lost.
+//! Invariants: no replica is promoted before some server was seen as the group's master, because the expected
+//! data is unknown until then. The group moves only to a server that belongs to it: one that the file lists,
+//! or one that a fleet of this group made the configured master follow. A group counts as new again when its
+//! servers show that later decisions were lost. This module sends no commands to servers.
 
 use super::decision::Decision;
 use super::facts::{BundledRole, Facts, Role};
@@ -14,15 +15,15 @@ use super::registry::Instance;
 use super::subjective;
 use crate::model::{Address, Epoch, ReplId};
 
-/// The first master of a new group says that it is a replica.
+/// Whether the configured master of a new group reports the replica role.
 pub(super) fn is_displaced(group: &Group, master: &Instance) -> bool {
     let follows = |facts: &Facts| facts.role == Role::Replica && !facts.awaiting();
     group.run_id.is_none() && master.current().is_some_and(follows)
 }
 
 impl Work<'_> {
-    /// The group is taken over at the server that reigns in the latest epoch, and that the most of its others follow.
-    /// Whether something was proposed.
+    /// Moves the group to the master with the latest epoch and the most replicas. Returns whether anything
+    /// was proposed.
     pub(super) fn find_master(&mut self) -> bool {
         if self.group.run_id.is_some() {
             self.own.takes_loss = false;
@@ -37,7 +38,7 @@ impl Work<'_> {
         let (group, named) = (self.group.name.clone(), &self.group.master);
         let kin = self.group.replicas.iter().filter(|address| self.is_kin(address));
         let most = kin.max_by_key(|address| self.reign(address));
-        // Alone, it may be anybody's; but not where the group had a master before.
+        // A master without replicas may belong to another installation, unless the group had a master before.
         let least = usize::from(self.group.history.is_none());
         let reigns = self.reign(named);
         let better =
@@ -53,7 +54,7 @@ impl Work<'_> {
         true
     }
 
-    /// The epoch in which this server is master, if it answers as one, and how many servers of the group follow it.
+    /// If this server answers as master: its epoch, and how many servers of the group replicate from it.
     fn reign(&self, address: &Address) -> Option<(Epoch, usize)> {
         let answers = |i: &&Instance| !subjective::suspect(i, self.group, self.now);
         let master = self.registry.get(address).filter(answers).and_then(Instance::current)?;
@@ -65,7 +66,8 @@ impl Work<'_> {
         Some((master.bundled.as_ref().map_or(0, |bundled| bundled.epoch), followers))
     }
 
-    /// Its data and that of the named master were one: a file may also name servers that changed their group since.
+    /// Whether this server shares data with the configured master. A file may list servers that have since
+    /// moved to another group.
     fn is_kin(&self, address: &Address) -> bool {
         let facts = |a: &Address| self.registry.get(a).and_then(Instance::current);
         let told =
@@ -80,8 +82,8 @@ impl Work<'_> {
         named.follows(address) || told || [&named.history, &named.history2].iter().any(shared)
     }
 
-    /// Whom a bundled first master follows since a fleet of this group told it to, or did before it restarted, when
-    /// nobody knows that one yet.
+    /// The unmonitored server that a fleet of this group made the configured bundled master follow, now or
+    /// before its restart.
     fn told_to_follow(&self) -> Option<Address> {
         let facts = self.master().and_then(Instance::current)?;
         let bundled = facts.bundled.as_ref()?;
@@ -94,7 +96,7 @@ impl Work<'_> {
         other.cloned().filter(|master| wanted && self.registry.get(master).is_none())
     }
 
-    /// A named server has not answered yet, and may in a moment.
+    /// Whether a configured replica has not answered yet but still may.
     pub(super) fn looks_around(&self) -> bool {
         let limit = subjective::suspicion(self.group);
         self.group.replicas.iter().filter_map(|address| self.registry.get(address)).any(|named| {
@@ -103,7 +105,7 @@ impl Work<'_> {
         })
     }
 
-    /// What is the matter with a first master that says that it is a replica, and what to do.
+    /// Describes the problem and the fix when the configured master reports the replica role.
     pub(super) fn displaced(&self) -> Option<String> {
         if self.nobody_reigns() {
             return self.last_reign_is_unknown();
@@ -123,7 +125,7 @@ impl Work<'_> {
         })
     }
 
-    /// Why nobody can take over from a master that was never seen as one.
+    /// Explains why no replica can replace a master that was never seen in that role.
     pub(super) fn unknown_master(&self) -> Option<String> {
         let (name, master) = (&self.group.name, &self.group.master);
         let unknown = self.group.run_id.is_none() && !self.group.replicas.is_empty();

@@ -1,6 +1,5 @@
-//! Settings of the fleet as a whole that an operator may change while it runs: SENTINEL CONFIG SET and
-//! SENTINEL DEBUG. Part of the replicated state, so every sentinel keeps the same pace. What belongs to one
-//! node (its address, its secrets) stays in that node's file.
+//! Fleet-wide settings that SENTINEL CONFIG SET and SENTINEL DEBUG change at run time. They are replicated,
+//! so all sentinels use the same timers. Per-node settings (address, secrets) stay in each node's file.
 
 use crate::config::sentinel::defaults;
 use crate::stdx::time::Duration;
@@ -9,7 +8,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct FleetSettings {
-    /// Whether MONITOR takes host names. `None` until a leader has brought the value of its file.
+    /// Whether MONITOR accepts hostnames. `None` until a leader commits the value from its file.
     pub resolve_hostnames: Option<bool>,
     pub info_period_ms: u64,
     pub ping_period_ms: u64,
@@ -18,9 +17,10 @@ pub struct FleetSettings {
     pub default_failover_timeout_ms: u64,
     pub script_max_runtime_ms: u64,
     pub script_retry_delay_ms: u64,
-    /// `None` until a leader has brought the value of its file.
+    /// `None` until a leader commits the value from its file.
     pub blast_radius_percent: Option<u64>,
-    /// No lease that may still run is longer. Leaders say it, never people: see `lease`.
+    /// Upper bound on the length of any lease that may still be valid. Set by leaders, never by operators:
+    /// see `lease`.
     pub lease_ms: Option<u64>,
 }
 
@@ -30,7 +30,7 @@ impl Default for FleetSettings {
             resolve_hostnames: None,
             info_period_ms: 2000,
             ping_period_ms: 1000,
-            // For other people's tools only, so seldom: every message of every sentinel wakes a server.
+            // Only third-party tools use these messages, and each one wakes a server, so the period is long.
             publish_period_ms: 10_000,
             default_down_after_ms: defaults::down_after_ms(),
             default_failover_timeout_ms: defaults::failover_timeout_ms(),
@@ -83,7 +83,7 @@ pub fn timer(name: &str) -> Option<&'static Timer> {
 }
 
 impl FleetSettings {
-    /// Changes one of them by its name; `None` when the name or the value is none.
+    /// Sets a value by name. Returns `None` if the name or the value is invalid.
     pub fn set(&mut self, name: &str, value: &str) -> Option<()> {
         if name.eq_ignore_ascii_case(RESOLVE_HOSTNAMES) {
             self.resolve_hostnames = Some(yes_no(value)?);
@@ -116,19 +116,19 @@ impl FleetSettings {
     }
 }
 
-/// How SENTINEL CONFIG SET and the file name them.
+/// The name used by SENTINEL CONFIG SET and the configuration file.
 pub const BLAST_RADIUS: &str = "blast-radius-percent";
 pub const RESOLVE_HOSTNAMES: &str = "resolve-hostnames";
 
-/// No client says it so.
+/// Internal name. The leading space keeps it distinct from names that clients can set.
 pub(super) const LONGEST_LEASE: &str = " lease-milliseconds";
 
-/// A part of all.
+/// Parses a percentage from 0 to 100.
 pub fn percent(word: &str) -> Option<u64> {
     word.parse().ok().filter(|percent| *percent <= 100)
 }
 
-/// As Redis' directives say it.
+/// Parses a Redis-style `yes` or `no`.
 pub fn yes_no(word: &str) -> Option<bool> {
     match word.to_ascii_lowercase().as_str() {
         "yes" => Some(true),
@@ -155,7 +155,7 @@ mod tests {
         assert_eq!(fleet.set("nothing", "1"), None);
         assert_eq!(fleet.set(BLAST_RADIUS, "101"), None);
         assert_eq!(fleet.set(BLAST_RADIUS, "100"), Some(()));
-        // A log of before has none of them.
+        // Older logs have none of these fields.
         assert_eq!(serde_json::from_str::<FleetSettings>("{}").unwrap(), FleetSettings::default());
     }
 }

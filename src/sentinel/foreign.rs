@@ -1,15 +1,16 @@
-//! Whether the data behind an address is this group's. An address is given to another server, and that
-//! one has data of its own: it is not made to follow, for following would wipe it, and it is nobody's
-//! successor. Told as `+foreign-data`, and left alone until a person has decided.
+//! Decides whether the data at an address belongs to this group. If the address was reassigned to a server
+//! with its own data, that server is never made a replica, which would wipe it, and never promoted. It is
+//! reported as `+foreign-data` and left alone until an operator decides.
 //!
-//! A restarted stock server of the group has another process and perhaps another replication id, and
-//! is to be taken back at once. Redis 7 carries the old id over a restart in its snapshot (as
-//! `master_replid2`), so there a strange id with keys is strange data. An append-only file carries
-//! no id, and neither did Redis 6: there the number of keys decides, which was the same a moment ago.
-//! One that lost its disk begins with nothing, and clients write to it before anybody has looked: what an
-//! address took in the first seconds of a process is no data set of anybody's.
-//! Bundled servers, and stock servers with links outside the group, are judged before this (`servers`). Promises: nothing is proposed here but the
-//! telling; a server that cannot be judged counts as foreign when it has keys.
+//! A restarted stock server of the group has a new run id and possibly a new replication ID, and must be
+//! readmitted at once. Redis 7 keeps the old ID in its RDB (as `master_replid2`), so there an unknown ID with
+//! keys means foreign data. An AOF stores no ID, nor does Redis 6: there the key count is compared with the
+//! last one seen. A server that lost its disk starts empty, and clients may write to it before the next
+//! probe, so writes in the first seconds of a process do not count as a foreign data set.
+//!
+//! Bundled servers, and stock servers with links outside the group, are classified earlier (`servers`).
+//! Invariants: this module proposes only events, and a server that cannot be classified counts as foreign if
+//! it has keys.
 
 use super::facts::Facts;
 use super::lead::Work;
@@ -19,27 +20,27 @@ use crate::model::event::EventKind;
 use crate::model::{Address, ReplId, RunId};
 use crate::stdx::time::{Duration, Instant};
 
-/// What was at an address when it last held this group's data, or began there with none.
+/// The state of an address when it last held this group's data, or started empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Own {
     run_id: Option<RunId>,
     history: Option<ReplId>,
     keys: u64,
-    /// When it was last seen so.
+    /// When this state was last observed.
     at: Instant,
 }
 
-/// Keys that may come and go between the last look and the restart, however few there are.
+/// Tolerated change in the key count between the last probe and the restart, however small the data set.
 const KEYS_SLACK: u64 = 10;
 
-/// A restart, the failover that follows it and the order to follow take less. What was written for longer to a
-/// server that began with nothing is not thrown away unasked.
+/// Longer than a restart, the resulting failover and the REPLICAOF take. If a server that started empty has
+/// taken writes for longer, they are not discarded without an operator.
 const NEW_FOR: Duration = Duration::from_secs(10);
 
-/// After a longer absence the number that was seen last says nothing of what a server may have grown to.
+/// After a longer absence, the last key count says nothing about how far the data set may have grown.
 const RECENT: Duration = Duration::from_secs(600);
 
-/// It holds keys, and nothing says that they are the group's.
+/// Whether the server holds keys with no evidence that they are the group's.
 pub(super) fn holds_foreign_data(group: &Group, instance: &Instance) -> bool {
     let Some(facts) = instance.current().filter(|facts| facts.bundled.is_none()) else { return false };
     if facts.keys == 0 || facts.loading || group.history.is_none() || of_the_group(group, facts) {
@@ -55,19 +56,19 @@ fn as_many(keys: u64, before: u64) -> bool {
     keys <= before * 2 + KEYS_SLACK && before <= keys * 2 + KEYS_SLACK
 }
 
-/// It began with nothing, a moment ago: whoever wrote to it since meant the one that was here before.
+/// Whether the server just started empty. Writes since then were meant for its predecessor at the address.
 fn is_new(facts: &Facts) -> bool {
     facts.began_empty.is_some_and(|age| age < NEW_FOR)
 }
 
-/// Its own replication id, or the one before, is one that the group has or had.
+/// Whether its current or previous replication ID is one that the group has or had.
 fn of_the_group(group: &Group, facts: &Facts) -> bool {
     [&facts.history, &facts.history2].into_iter().flatten().any(|id| group.has_had(id))
 }
 
 impl Work<'_> {
-    /// Remembers, at every look, what an address holds while it holds the group's data. A new process at a
-    /// replica's address is to get it, and is the group's from then on.
+    /// Records, at every check, the state of each address that holds the group's data. A new, empty process
+    /// at a replica's address is about to sync, so it counts as the group's.
     pub(super) fn note_own_data(&mut self) {
         for address in self.group.instances() {
             let Some(instance) = self.registry.get_mut(address) else { continue };
@@ -88,32 +89,35 @@ impl Work<'_> {
         is_replica && self.registry.get(address).is_some_and(foreign)
     }
 
-    /// The agreed master, as it is now.
+    /// The INFO of the committed master, if that process still answers.
     fn agreed_master(&self) -> Option<&Facts> {
         let facts = self.master().and_then(Instance::current);
         facts.filter(|facts| facts.run_id.is_some() && facts.run_id == self.group.run_id && !facts.loading)
     }
 
-    /// After a power cut nobody remembers what an address held, and an append-only file carries no history. What shares one
-    /// with the agreed master is its data, and what was this group's is measured by what the master has now.
+    /// Whether the server's data matches the master's. After a power cut no sentinel remembers what an
+    /// address held, and an AOF stores no replication ID. A server matches if it shares a replication ID with
+    /// the committed master, or if it belonged to the group and its key count fits the master's current one.
     fn is_of_the_masters(&self, address: &Address, instance: &Instance) -> bool {
         let (Some(facts), Some(master)) = (instance.current(), self.agreed_master()) else { return false };
         let theirs = [&master.history, &master.history2];
         let shared = [&facts.history, &facts.history2].iter().any(|id| id.is_some() && theirs.contains(id));
-        // One that this fleet has never had under it is a person's to judge, as `docs/drop-in.md` says. What it held when it was
-        // last looked at may be long out of date.
+        // A server that this fleet never supervised is left to the operator. For the others, the last
+        // recorded key count may be long out of date.
         let was_ours = match &instance.own {
             Some(_) => true,
             None => self.group.failovers > 0 && !self.group.foreign.contains(address),
         };
-        // A data set that grows fast is larger by now than at the restart, and was smaller at the last look before.
+        // A fast-growing data set is larger now than at the restart, and was smaller at the last probe before
+        // it.
         let grew = instance.own.as_ref().is_some_and(|own| {
             self.now.since(own.at) < RECENT && own.keys <= facts.keys && facts.keys <= master.keys
         });
         shared || (was_ours && facts.forgets_history && (grew || as_many(facts.keys, master.keys)))
     }
 
-    /// Told once, and again when it is over: it follows the master, is empty, or is another server.
+    /// Reports foreign data once, and again when it ends: the server follows the master, is empty, or was
+    /// replaced.
     pub(super) fn tell_foreign(&mut self) {
         for address in self.group.instances().cloned().collect::<Vec<_>>() {
             let told = self.group.foreign.contains(&address);
@@ -125,10 +129,10 @@ impl Work<'_> {
                 continue;
             }
             let facts = self.registry.get(&address).and_then(Instance::current);
-            // Somebody made it follow, and until it is in sync it shows what it had before.
+            // It was made a replica externally, and shows its old data until it has synced.
             let follows = facts.is_some_and(|facts| facts.follows(&self.group.master));
             let foreign = self.is_foreign(&address) && !follows;
-            // Without the master nothing is known of one that was never seen.
+            // Without the master, a server that was never seen before cannot be classified.
             let judged = self.agreed_master().is_some()
                 || self.registry.get(&address).is_some_and(|instance| instance.own.is_some());
             if foreign && !told && judged {

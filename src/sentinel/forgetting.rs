@@ -1,10 +1,9 @@
-//! Replicas that are gone for good: one that was down, and on no master's list, for as long as the
-//! group's `forget-replicas-after` says is forgotten by itself, as SENTINEL RESET would.
+//! Removes replicas that are permanently gone, as SENTINEL RESET would: those that were down and listed by no
+//! master for the group's `forget-replicas-after`.
 //!
-//! Promise: never in a failover, never one that counts for WAIT, never one that a master still lists or
-//! that is in maintenance, and never by what a process that has just begun to watch has not seen yet.
-//! How long it was gone is agreed (`ledger::Group::gone_since`), so it outlives whoever leads. Has never
-//! heard of who is to be promoted.
+//! A replica is never removed during a failover, while it counts for WAIT, while a master lists it, while it
+//! is in maintenance, or before this process has observed its absence itself. The start of the absence is
+//! committed (`ledger::Group::gone_since`), so it survives a leader change.
 
 use super::decision::Decision;
 use super::facts::Facts;
@@ -16,19 +15,20 @@ use crate::model::event::EventKind;
 use crate::stdx::time::Duration;
 use std::collections::BTreeMap;
 
-/// Redis lists a replica that fell silent for another minute, and a bundled master for less: what is
-/// still listed so soon after it went down is not worth an entry of the log.
+/// Redis lists a silent replica for another minute, a bundled master for less. A replica that is still listed
+/// this soon after going down is not worth a log entry.
 const LISTED_STILL_MS: u64 = 30_000;
-/// A master's list that is older proves nothing.
+/// An older replica list proves nothing.
 const LIST_AGE_MAX: Duration = Duration::from_secs(30);
-/// The leader itself has seen it silent for so long: the agreed time is by wall clocks, and a leader
-/// whose clock is ahead must not act on it at first sight.
+/// How long the leader itself must have seen the replica silent. The committed time is wall-clock time, and a
+/// leader whose clock is ahead must not act on it at once.
 const SILENCE_MIN: Duration = Duration::from_secs(30);
 /// A replaced address is watched for this long, in case its server was only slow to return.
 const REPLACED_KEPT_FOR: Duration = Duration::from_secs(600);
 
 impl Work<'_> {
-    /// Another address of the group answers with its node: it was started there with its directory.
+    /// Whether this replica's node id now answers at another address of the group, so its directory has
+    /// moved.
     pub(super) fn has_moved(&self, replica: &Address) -> bool {
         let Some(left) = self.registry.get(replica).filter(|left| left.current().is_none()) else {
             return false;
@@ -38,7 +38,8 @@ impl Work<'_> {
         let Some(node) = committed.or(seen).filter(|_| !left.up() || !left.ownership.is_ours()) else {
             return false;
         };
-        // One that was here before that one fell silent is a copy of it, and not the same.
+        // A server that was up before this replica went silent runs on a copy of the directory, so it is not
+        // the same node.
         let here = |other: &Address| {
             let other = self.registry.get(other).filter(|other| other.link_since >= left.valid_at);
             other.and_then(Instance::current).and_then(Facts::node) == Some(node)
@@ -51,7 +52,7 @@ impl Work<'_> {
         !replica.is_ip() && self.own.configured.contains(replica)
     }
 
-    /// Why this address has nothing more to do with the group.
+    /// Why this address no longer belongs to the group, if so.
     fn obsolete(&self, replica: &Address) -> Option<&'static str> {
         let instance = self.registry.get(replica)?;
         if self.group.in_open_set(replica) || self.is_kept_for_good(replica) {
@@ -93,7 +94,8 @@ impl Work<'_> {
 
     fn dismiss_the_obsolete(&mut self) {
         let mut by_reason: BTreeMap<&str, Vec<Address>> = BTreeMap::new();
-        // One that may still be served by an old master stays until it was told of the new one.
+        // An address at which an old master may still serve is kept until that server has been told of the
+        // new master.
         for replica in self.group.replicas.iter().filter(|replica| !self.group.unheard.contains(*replica)) {
             if let Some(reason) = self.obsolete(replica) {
                 by_reason.entry(reason).or_default().push(replica.clone());
@@ -146,7 +148,7 @@ impl Work<'_> {
         self.decisions.extend(decisions);
     }
 
-    /// The agreed master is well and said not long ago who its replicas are.
+    /// Whether the committed master is healthy and listed its replicas recently.
     fn list_is_fresh(&self) -> bool {
         let well = self.master().is_some_and(|master| {
             let asked_at = master.current().map(|facts| facts.asked_at);
@@ -156,7 +158,7 @@ impl Work<'_> {
         well && self.master_is_sound()
     }
 
-    /// By any master of the fleet. Goes through all that is watched, so it is asked last.
+    /// Whether any monitored master lists the replica. Scans all instances, so callers test it last.
     fn is_listed(&self, replica: &Address) -> bool {
         let lists = |facts| lists(facts, replica);
         self.registry.iter().any(|(_, instance)| instance.current().is_some_and(lists))

@@ -1,6 +1,6 @@
-//! What an attempt that found nobody had to go by. Its inputs are all there is to its outcome, so while none
-//! of them has changed, another attempt would stop the replicas again only to find nobody again. Has never
-//! heard of time: pauses between attempts that may end otherwise are `lead`'s.
+//! Inputs of the last failover attempt that found no eligible replica. They fully determine the outcome, so
+//! there is no retry until one changes: it would only freeze the replicas again. The backoff between other
+//! failed attempts is handled elsewhere.
 
 use super::decision::Cause;
 use super::ledger::Group;
@@ -11,7 +11,7 @@ use super::successor::Frozen;
 use crate::model::{Address, Offset, ReplId, RunId};
 use std::collections::BTreeMap;
 
-/// One server, as far as it decides who is promoted.
+/// The properties of a server that affect the selection.
 #[derive(Debug, PartialEq, Eq)]
 struct Shown {
     run_id: RunId,
@@ -41,16 +41,16 @@ impl From<&Frozen> for Shown {
 pub(super) struct Inputs {
     cause: Cause,
     settings: Settings,
-    /// Replicas, and whether each is in maintenance and what it shows.
+    /// For each replica: whether it is in maintenance, and its state if reachable.
     replicas: BTreeMap<Address, (bool, Option<Shown>)>,
-    /// A restarted one may turn out to be the best there is.
+    /// A restarted master may turn out to hold the best copy.
     master: Option<Shown>,
 }
 
 impl Inputs {
-    /// Whether everybody who could be reached when the attempt began is among those that stood still. One that
-    /// could, and did not in time, may do so the next time, though nothing that it shows has changed. So may a
-    /// restarted master, whose answer the choice waits for.
+    /// Whether every replica that was reachable at the start was frozen. One that was too slow may succeed
+    /// next time with unchanged inputs. The same holds for a restarted master, whose reply the selection
+    /// waits for.
     pub(super) fn all_in(&self, frozen: &BTreeMap<Address, Frozen>, master_answered: bool) -> bool {
         if self.cause == Cause::Restarted && self.master.is_some() && !master_answered {
             return false;
@@ -80,7 +80,7 @@ mod tests {
     use super::*;
     use crate::stdx::time::Instant;
 
-    /// Found by a test on a slow disk: both replicas stood still too late, and nobody asked them again.
+    /// On a slow disk all replicas can freeze too late. The attempt must then be retried.
     #[test]
     fn an_attempt_in_which_somebody_was_late_proves_nothing() {
         let frozen = Frozen {
@@ -114,8 +114,8 @@ mod tests {
         assert!(!inputs.all_in(&BTreeMap::new(), false));
         inputs.master = Some(Shown::from(&frozen));
         let stood_still = BTreeMap::from([(address(1), frozen)]);
-        assert!(inputs.all_in(&stood_still, false), "nobody else could be asked");
-        // Found by the simulator: it was cut off right when it was asked what it still has.
+        assert!(inputs.all_in(&stood_still, false), "no other replica was eligible and reachable");
+        // The restarted master was cut off just as its state was requested.
         inputs.cause = Cause::Restarted;
         assert!(!inputs.all_in(&stood_still, false));
         assert!(inputs.all_in(&stood_still, true));

@@ -1,11 +1,11 @@
-//! What holds an automatic failover back: maintenance, too many failovers of one group, too many
-//! groups gone at once. Judged anew at each look; agreed (`policy`), so that every sentinel says the
-//! same and a new leader goes on holding.
+//! Guards that hold back an automatic failover: maintenance, too many failovers of one group, or too many
+//! groups failing at once. They are evaluated at every check. Holds are committed (`policy`), so all
+//! sentinels report the same state and a new leader keeps them.
 //!
-//! A failover that has begun is never held: half of one is worse than either end. Neither is one that
-//! an operator asked for. However many failovers there were, a master that restarted with all that its
-//! replicas have is given its role back, for that is none; and a stock one is dealt with before its replicas take
-//! over what it has.
+//! A failover that has begun is never held, because a half-finished one is worse than either outcome. Neither
+//! is one that an operator requested. The failover limit does not apply to a restarted master that holds
+//! everything its replicas have, since it just keeps its role. Nor does it apply to a restarted stock master,
+//! which must be handled before its replicas sync from it.
 
 use super::Action;
 use super::decision::Decision;
@@ -21,12 +21,12 @@ use crate::model::Address;
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Masters lost within this time were lost together: longer than the slowest default needs from the
-/// first suspicion (2 s) to the last verdict, shorter than two faults that have nothing in common.
+/// Masters lost within this window count as one incident. It is longer than the slowest default takes from
+/// first suspicion (2 s) to the final verdict, and shorter than the gap between unrelated faults.
 pub(super) const TOGETHER: Duration = Duration::from_secs(30);
-/// With fewer groups a part of all of them says nothing.
+/// With fewer groups, a percentage is meaningless.
 pub(super) const GROUPS_MIN: usize = 3;
-/// A proposal about the fleet without an effect for this long is made again.
+/// A fleet-wide proposal that has had no effect for this long is repeated.
 const PROPOSAL_LIMIT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,17 +36,17 @@ pub(super) struct Hold {
     pub until_ms: Option<u64>,
 }
 
-/// What the look at one group must know of all the others.
+/// The fleet-wide guard state that the check of one group needs.
 #[derive(Clone, Debug, Default)]
 pub(super) struct FleetView {
-    /// Held as agreed: why.
+    /// The reason for the committed fleet-wide hold.
     pub held: Option<String>,
-    /// Not agreed yet, and to be: who is gone, and why that is too much.
+    /// A hold that is due but not yet committed: the lost groups and the reason.
     pub blast: Option<(BTreeSet<String>, String)>,
 }
 
-/// What holds an automatic failover of this group back now, if anything does. `wall_ms`: now, as
-/// entries are stamped.
+/// The hold that applies to an automatic failover of this group now, if any. `wall_ms` is the current
+/// wall-clock time.
 pub(super) fn holding(group: &Group, fleet: &FleetView, wall_ms: u64) -> Option<Hold> {
     let policy = &group.policy;
     if let Some(pause) = &policy.pause {
@@ -68,7 +68,7 @@ pub(super) fn holding(group: &Group, fleet: &FleetView, wall_ms: u64) -> Option<
     Some(Hold { guard: Guard::AntiFlap, reason, until_ms: Some(until_ms) })
 }
 
-/// Until when the group may have no other master by itself, because it had so many; `None`: it may.
+/// When the group's automatic failover limit ends. `None` if the limit is not reached.
 fn limited_until(group: &Group, wall_ms: u64) -> Option<u64> {
     group.policy.next_failover_ms(&group.settings.policy).filter(|until| wall_ms < *until)
 }
@@ -77,13 +77,13 @@ fn limited_until(group: &Group, wall_ms: u64) -> Option<u64> {
 struct Loss {
     since: Instant,
     master: Address,
-    /// Not well at the last look.
+    /// Unhealthy at the last check.
     gone: bool,
-    /// It was well before, in this process's own sight.
+    /// This process saw the master healthy before.
     seen: bool,
 }
 
-/// The masters that this sentinel saw go, over all groups.
+/// The master losses that this sentinel observed across all groups.
 #[derive(Debug, Default)]
 pub(super) struct FleetGuard {
     lost: BTreeMap<String, Loss>,
@@ -91,8 +91,8 @@ pub(super) struct FleetGuard {
 }
 
 impl FleetGuard {
-    /// A suspicion counts: when the first of many masters is held to be down, the others that went
-    /// with it are suspects, so nothing has to wait until all are judged.
+    /// Suspect masters count too. When the first of many masters is declared down, the others that failed
+    /// with it are already suspect, so the guard need not wait for all verdicts.
     pub fn note(&mut self, now: Instant, group: &Group, verdict: Verdict, seen: bool) {
         let well = verdict == Verdict::Well || group.policy.pause.is_some();
         let known = self.lost.get_mut(&group.name);
@@ -101,7 +101,7 @@ impl FleetGuard {
             (Some(loss), true) if loss.master == group.master || now.since(loss.since) > TOGETHER => {
                 self.lost.remove(&group.name);
             }
-            // Failed over: the loss was one all the same.
+            // The group failed over, but the loss still counts.
             (Some(loss), true) => loss.gone = false,
             (Some(loss), false) if loss.master == group.master => loss.gone = true,
             (_, false) => {
@@ -138,7 +138,7 @@ impl FleetGuard {
         FleetView { held, blast }
     }
 
-    /// Those that made the hold, and whoever went since, are few enough again.
+    /// Whether the groups that triggered the hold, plus those lost since, are below the threshold again.
     pub fn cleared(&self, now: Instant, ledger: &Ledger, percent: u64) -> bool {
         let Some(held) = &ledger.held else { return false };
         let recent: BTreeSet<&String> = self.recent(now).collect();
@@ -158,12 +158,12 @@ fn exceeds(lost: usize, total: usize, percent: u64) -> bool {
 }
 
 impl Sentinel {
-    /// As the fleet agreed on it; as the file says, where nobody has yet.
+    /// The committed value, or the configured one until a value is committed.
     pub(super) fn blast_radius_percent(&self) -> u64 {
         self.ledger.fleet.blast_radius_percent.unwrap_or(self.config.blast_radius_percent)
     }
 
-    /// What a leader agrees on for the fleet as a whole.
+    /// As leader, proposes setting or releasing the fleet-wide hold.
     pub(super) fn keep_fleet_guard(
         &mut self,
         now: Now,
@@ -185,16 +185,16 @@ impl Sentinel {
         };
         self.guard.proposed_at = Some(now.mono);
         if matches!(decision, PolicyDecision::ReleaseAll { .. }) {
-            // Those that failed over meanwhile are dealt with: the next loss is another one.
+            // Groups that failed over meanwhile are resolved. Their next loss is a new one.
             self.guard.lost.retain(|_, loss| loss.gone);
         }
-        // Should it not be taken, the next look proposes it again.
+        // If the proposal is lost, the next check repeats it.
         let _ = self.propose(now, vec![Decision::Policy(decision)], actions);
     }
 }
 
 impl Work<'_> {
-    /// Whether something automatic must not be done now; `would` says what, for people.
+    /// Whether a guard holds back an automatic action now. `would` describes the action for operators.
     pub(super) fn held_back(&mut self, would: &str) -> bool {
         let Some(hold) = holding(self.group, &self.fleet, self.wall_ms) else {
             self.unheld = true;
@@ -204,14 +204,15 @@ impl Work<'_> {
         true
     }
 
-    /// The limit of automatic failovers is reached, and a restarted master may keep its role at the most. A stock one
-    /// serves what it has at once, and its replicas take that over while somebody is waited for.
+    /// Whether the automatic failover limit is reached, so that a restarted bundled master can at most keep
+    /// its role. Stock masters are exempt: they serve their data at once, and their replicas would sync from
+    /// them during the wait.
     pub(super) fn may_only_stay(&self) -> bool {
         self.group.bundled && limited_until(self.group, self.wall_ms).is_some()
     }
 
-    /// Only that limit speaks against a failover for a restarted master, and protects nobody: it would keep its role,
-    /// so no client is sent elsewhere, or waiting would cost data.
+    /// Whether only the failover limit blocks handling a restarted master, and the limit protects nothing:
+    /// either the master would keep its role, so no client is redirected, or waiting would lose data.
     pub(super) fn limit_is_moot(&self) -> bool {
         let hold = holding(self.group, &self.fleet, self.wall_ms);
         if hold.is_none_or(|hold| hold.guard != Guard::AntiFlap) {
@@ -223,12 +224,12 @@ impl Work<'_> {
         !self.group.bundled || master.is_some_and(stays)
     }
 
-    /// Agrees on what is held back, once, and on its end.
+    /// Proposes a new or changed hold once, and its release when it ends.
     pub(super) fn settle_hold(&mut self, verdict: Verdict) {
         let group = self.group.name.clone();
         let agreed = self.group.policy.held.as_ref();
         match self.hold.take() {
-            // The fleet's own hold comes first: it says the same of every group.
+            // The fleet-wide hold is committed first, because it gives all groups the same reason.
             Some(hold) if hold.guard == Guard::BlastRadius && self.fleet.held.is_none() => {
                 self.hold_fleet = true;
             }
@@ -239,7 +240,7 @@ impl Work<'_> {
                 }
             }
             None => {
-                // One that answers again may be another process: what it is, INFO says a moment later.
+                // A master that answers again may be a new process. Its INFO shows that a moment later.
                 let well = verdict == Verdict::Well && self.master().and_then(Instance::current).is_some();
                 let over = self.unheld || self.group.failing_over() || well;
                 if agreed.is_some() && over {

@@ -34,10 +34,10 @@ fn more_than_the_part_is_a_blast_and_exactly_the_part_is_none() {
     let (groups, reason) = guard.view(later, &ledger, 50).blast.unwrap();
     assert_eq!(groups.len(), 3);
     assert_eq!(reason, "3 of 4 groups lost their master within 30 s, more than 50 %");
-    // Off, and with too few groups, nothing is a blast.
+    // The guard does not trigger when disabled or with too few groups.
     assert!(guard.view(later, &ledger, 0).blast.is_none());
     assert!(guard.view(later, &fleet(2), 10).blast.is_none());
-    // Apart in time they were not lost together.
+    // Losses that are far apart in time are not one incident.
     assert!(guard.view(now + Duration::from_secs(40), &ledger, 50).blast.is_none());
 }
 
@@ -82,7 +82,7 @@ fn a_hold_stands_until_they_are_back() {
     assert!(holding(&ledger.groups["g3"], &guard.view(later, &ledger, 50), 0).is_some());
     let go_on = Decision::Policy(PolicyDecision::ReleaseAll { acknowledged: true });
     ledger.apply(3, &Entry { at_ms: 6, by: 1, decisions: vec![go_on] });
-    assert_eq!(holding(&ledger.groups["g3"], &guard.view(now, &ledger, 50), 0), None, "known to a person");
+    assert_eq!(holding(&ledger.groups["g3"], &guard.view(now, &ledger, 50), 0), None, "acknowledged by an operator");
     guard.note(later, &ledger.groups["g1"], Verdict::Well, true);
     assert!(guard.cleared(later, &ledger, 50));
 }

@@ -1,5 +1,5 @@
-//! Who is well and who is not, as far as the log does not say so yet: down, held to be down, unreachable, not
-//! vouched for. Decides nothing about what is done then.
+//! Reports health changes that the log does not have yet: subjectively down, objectively down, unreachable,
+//! and write lease lost. Takes no action on them.
 
 use super::decision::Decision;
 use super::lead::Work;
@@ -9,7 +9,7 @@ use crate::model::Address;
 use crate::model::event::EventKind;
 use crate::stdx::time::Duration;
 
-/// Not vouched for as long as this is worth an event.
+/// How long a master must be without a write lease before an event is emitted.
 const LEASE_LOST_AFTER: Duration = Duration::from_secs(1);
 
 impl Work<'_> {
@@ -20,11 +20,11 @@ impl Work<'_> {
             let down = crashed || subjective::down(instance, self.group, self.now);
             let agreed = self.group.down.contains(&address);
             if down != agreed {
-                // A crash that is not proven any more is no answer yet.
+                // A crash that is no longer proven does not mean that the instance has answered.
                 if agreed && subjective::suspect(instance, self.group, self.now) {
                     continue;
                 }
-                // Nor is it one that this process has only begun to look, or has slept.
+                // Nor has it answered if this process has only just started or was paused.
                 if agreed && !(instance.up() && instance.ever_valid) {
                     continue;
                 }
@@ -51,7 +51,8 @@ impl Work<'_> {
             _ if well && self.group.odown => self.flag(&master, EventKind::ODownEnd, ""),
             _ => {}
         }
-        // A master that just died is out of reach for the moment its replicas' last byte is young.
+        // A master that just died looks unreachable for as long as its replicas' last received byte is
+        // recent.
         if verdict == Verdict::Unreachable {
             let since = *self.own.unreachable_since.get_or_insert(self.now);
             let settled = self.now.since(since) > self.group.settings.down_after() / 2;

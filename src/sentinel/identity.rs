@@ -1,5 +1,5 @@
-//! Who the servers are, as the log is to know them: the master's process and history,
-//! and epochs that an older fleet handed out, or another one does. Has never heard of down or up.
+//! Commits server identity to the log: the master's run id and replication ID, and epochs issued by an
+//! earlier or rival fleet.
 
 use super::decision::Decision;
 use super::facts::BundledRole;
@@ -12,27 +12,27 @@ use super::servers::{group_id, records};
 use crate::model::{Address, EPOCH_MAX, Epoch};
 use crate::stdx::time::{Duration, Instant};
 
-/// Epochs that were passed and are above ours again so soon: somebody else passes ours.
+/// If the servers' epoch overtakes ours again within this time, another fleet is raising it.
 const RIVAL_WITHIN: Duration = Duration::from_secs(20);
-/// So long the group is left to the other fleet.
+/// How long the group is left to the rival fleet.
 const ASIDE: Duration = Duration::from_secs(60);
 
-/// The last time that this leader's epochs passed those of a server.
+/// The last time this leader raised its epoch above a server's.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Passed {
     above: Epoch,
     at: Instant,
-    /// Until when another fleet has its way.
+    /// Until when the group is left to a rival fleet.
     aside_until: Option<Instant>,
 }
 
 impl Work<'_> {
-    /// Servers that an older fleet supervised show epochs above ours: ours must pass them. One that shows more than
-    /// any fleet can have reached would leave none for the groups of all others, and is not followed there.
+    /// Raises the group's epoch above any that its servers report, such as those from an earlier fleet. An
+    /// implausibly high epoch is ignored, because adopting it would leave no epochs for the other groups.
     ///
-    /// Of a group whose master was agreed, they say more: a newer state of this fleet decided about it, one that a
-    /// restored disk has forgotten, or another fleet does. Two that pass each other's epochs would never end, so one
-    /// that is passed again soon stands aside.
+    /// If the group already has a committed master, a higher epoch comes either from decisions of this fleet
+    /// that a restored disk has lost, or from a rival fleet. Two fleets would outbid each other forever, so a
+    /// fleet that is overtaken again soon yields.
     pub(super) fn raise_epochs(&mut self) -> bool {
         let shown = self.group.instances().filter_map(|a| self.registry.get(a)?.current()?.bundled.as_ref());
         let reachable = shown.map(|bundled| bundled.epoch).filter(|epoch| *epoch <= EPOCH_MAX / 2);
@@ -75,7 +75,7 @@ impl Work<'_> {
         aside
     }
 
-    /// The agreed master says that it is master, and nobody says so in a later epoch.
+    /// Whether the committed master reports the master role and no other server does so in a later epoch.
     fn reigns(&self) -> bool {
         let reign = |address: &Address| {
             let bundled = self.registry.get(address)?.current()?.bundled.as_ref()?;
@@ -110,8 +110,8 @@ impl Work<'_> {
         self.decisions.extend(records.into_iter().map(decision));
     }
 
-    /// Which process is the master, with which history: agreed once, and again when it was told a new
-    /// epoch or made a new history without a restart.
+    /// Commits the master's run id and replication ID: initially, after it confirms a new epoch, and when its
+    /// replication ID changes without a restart.
     pub(super) fn identify(&mut self) {
         let Some(facts) = self.master().and_then(Instance::current) else { return };
         let (Some(run_id), Some(history)) = (&facts.run_id, &facts.history) else { return };
@@ -128,9 +128,10 @@ impl Work<'_> {
             return;
         }
         if first || confirmed || (same_process && changed && !self.group.confirm) {
-            // A master of before this fleet is known by it when it returns. Later, whoever still holds the history that was
-            // agreed is known to hold what was promised in it; that this master was confirmed, and began histories of
-            // its own since, perhaps several, says that nobody had more of it.
+            // The previous replication ID identifies a returning master from before this fleet. After the
+            // first commit, the committed ID is recorded instead, because a server that still has it holds
+            // the writes acknowledged under it. This master was confirmed and may have started several IDs
+            // since, so no server had more under the committed one.
             let agreed = self.group.history.clone();
             let before = facts.history2.clone();
             let before = before.map(|before| agreed.filter(|_| !first).unwrap_or(before));

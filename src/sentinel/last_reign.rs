@@ -1,10 +1,11 @@
-//! A group of which the log does not know the master, while no server of it reigns: the sentinels lost their disks, or
-//! have older copies of them, and the master is gone or restarted. Every server keeps the epoch it was in and who counted
-//! then, so those of the latest epoch say who must be heard. One of them is taken for a master that restarted, and what
-//! everybody holds is weighed as after any restart of a master.
+//! Recovers a group whose master the log does not know and in which no server is master. This happens when
+//! the sentinels lost their disks or were restored from old copies, and the master is gone or has restarted.
+//! Every server stores its last epoch and peers, so the servers of the latest epoch name those that must
+//! answer. One of them is treated as a restarted master, and all copies are compared as after any master
+//! restart.
 //!
-//! Promises: nothing happens before all of them have answered, unless an operator takes the loss. Has never heard of a
-//! group that was never supervised: its servers keep their roles.
+//! Invariant: nothing happens until all of them have answered, unless an operator accepts the loss. A group
+//! that was never supervised is not affected: its servers keep their roles.
 
 use super::command::Command;
 use super::decision::Decision;
@@ -18,17 +19,18 @@ use super::wish::Wish;
 use crate::model::{Address, Epoch, ReplId};
 use crate::stdx::time::Duration;
 
-/// A server that waits for a role shows itself to another one within a second of that one's start, if it can.
+/// A server awaiting a role contacts a reachable peer within 1 s of that peer's start.
 const SHOWN_WITHIN: Duration = Duration::from_millis(2500);
 
-/// What the servers of a group say of its epochs.
+/// The epochs that a group's servers report.
 struct Reigns<'a> {
     group: &'a Group,
     registry: &'a Registry,
 }
 
 impl<'a> Reigns<'a> {
-    /// The log knows no master; servers were in an epoch of this group, and none of them is master in the latest one.
+    /// Whether the log knows no master, the servers have epochs of this group, and none is master in the
+    /// latest epoch.
     fn are_over(&self) -> bool {
         let unknown = self.group.run_id.is_none() && self.group.failover.is_none();
         unknown && self.latest() > 0 && !self.group.instances().any(|address| self.goes_on(address))
@@ -56,7 +58,7 @@ impl<'a> Reigns<'a> {
 }
 
 impl Work<'_> {
-    /// Whether the group has to wait a moment, or something was done about it.
+    /// Returns whether the group must wait or an action was taken.
     pub(super) fn find_last_reign(&mut self) -> bool {
         if !self.nobody_reigns() {
             return false;
@@ -84,7 +86,7 @@ impl Work<'_> {
             self.decisions.push(Decision::Relocate { group, to: last });
             return true;
         }
-        // Whoever else is away is not needed, and is found again when it returns.
+        // Other unreachable replicas are not needed, and are rediscovered when they return.
         let away: Vec<Address> = self.group.replicas.iter().filter(silent).cloned().collect();
         if !away.is_empty() {
             let reason = "not needed to find the last master".to_owned();
@@ -94,7 +96,7 @@ impl Work<'_> {
         let Some(master) = self.current(&last) else { return false };
         if !master.awaiting() {
             let epoch = self.group.epoch;
-            // In the epoch that it is in it has its role already.
+            // The server already has a role in its current epoch, so fencing needs a higher one.
             if self.latest_epoch() >= epoch {
                 let above = self.latest_epoch();
                 self.decisions.push(Decision::EpochFloor { group, above, displaced: false });
@@ -103,7 +105,8 @@ impl Work<'_> {
             self.act(&last, Request::Fence { group, epoch });
             return true;
         }
-        // One that was the first master until now and no master is asked again before anything is held against it.
+        // The previously configured master still has a `NotMaster` error. Wait for the next probe so that the
+        // error does not count against it.
         let doubted =
             |at: &Address| self.registry.get(at).is_some_and(|i| i.complaint == Some(Complaint::NotMaster));
         if self.group.replicas.iter().any(doubted) {
@@ -120,7 +123,7 @@ impl Work<'_> {
         true
     }
 
-    /// Why nobody can be promoted, and what helps.
+    /// Explains why no server can be promoted, and how to proceed.
     pub(super) fn last_reign_is_unknown(&self) -> Option<String> {
         if !self.nobody_reigns() {
             return None;
@@ -145,7 +148,7 @@ impl Work<'_> {
         self.epochs().are_over()
     }
 
-    /// It answers as master, and no other server has seen a later epoch.
+    /// Whether the server answers as master and no other server has seen a later epoch.
     pub(super) fn is_in_office(&self, address: &Address) -> bool {
         self.epochs().goes_on(address)
     }
@@ -158,7 +161,7 @@ impl Work<'_> {
         self.epochs().epoch_of(address)
     }
 
-    /// Those of the latest epoch, and whom they name: the last master, and who counted for its WAIT.
+    /// The servers of the latest epoch and the peers they name: the last master and its sync set members.
     fn witnesses(&self) -> Vec<Address> {
         let latest = self.latest_epoch();
         let newest = |address: &&Address| self.epoch_of(address) == Some(latest);
@@ -177,12 +180,12 @@ impl Work<'_> {
         all
     }
 
-    /// One that hangs does not stand still when it is asked to, and is found out then.
+    /// A hung server passes this test, but is detected when it fails to freeze.
     fn answers(&self, address: &Address) -> bool {
         self.current(address).is_some_and(|facts| !facts.loading)
     }
 
-    /// Who was master in the latest epoch; else the one that follows best, or waits already.
+    /// The master of the latest epoch or, failing that, the best replica or server awaiting a role.
     fn reigned_last(&self) -> Option<Address> {
         let fitness = |address: &&Address| {
             let facts = self.current(address)?;
@@ -201,7 +204,8 @@ impl Work<'_> {
 }
 
 impl Sentinel {
-    /// FAILOVER with FORCE in such a group: those that do not answer are not waited for any longer.
+    /// Handles FAILOVER with FORCE in a group without a known master: unreachable servers are no longer
+    /// awaited. Returns whether it applied.
     pub(super) fn takes_loss(&mut self, command: &Command) -> bool {
         let Command::Failover { name, wish: Wish::Now(how) } = command else { return false };
         let group = self.ledger.group(name).filter(|_| how.force);
@@ -211,15 +215,15 @@ impl Sentinel {
     }
 }
 
-/// Whether what it has loaded was left behind before its last reign ended. That may be several masters ago, so that nobody
-/// else names it any more.
+/// Whether the server loaded data older than its last epoch as master. That data may be several masters old,
+/// so no other server names its replication ID any more.
 fn holds_older(facts: &Facts) -> bool {
     let last = facts.bundled.as_ref().and_then(|bundled| bundled.last_history.as_ref());
     last.is_some() && [&facts.history, &facts.history2].iter().all(|held| held.as_ref() != last)
 }
 
-/// The history that counts: what the last master holds, if nobody went on from that; else the latest that nobody went on
-/// from. With what it went on from itself.
+/// The replication ID to commit, with its ancestor: the last master's if no server continued from it,
+/// otherwise the latest one that no server continued from.
 fn newest_history(master: &Facts, all: &[&Facts]) -> Option<(ReplId, Option<Ancestor>)> {
     let holders = || all.iter().copied().filter(|facts| facts.holds_data());
     let left = |facts: &Facts| {
@@ -257,18 +261,19 @@ mod tests {
     #[test]
     fn the_history_that_nobody_went_on_from_counts() {
         let (old, new, none) = (holds("a", "0", 2, 9), holds("b", "a", 3, 9), holds("c", "0", 3, 0));
-        assert_eq!(newest(&[&old, &new, &none]), "b", "somebody went on from the master's");
+        assert_eq!(newest(&[&old, &new, &none]), "b", "another server continued from the master's");
         assert_eq!(newest(&[&none, &old]), "a", "the master holds nothing");
-        assert_eq!(newest(&[&none]), "c", "nobody does");
+        assert_eq!(newest(&[&none]), "c", "no server holds data");
         let ancestor = newest_history(&new, &[&new]).unwrap().1.unwrap();
         assert_eq!((ancestor.history.as_str(), ancestor.up_to), ("a", 7));
-        // Found by a reviewer: the last master loaded a snapshot of two masters before, and everybody took that over.
+        // The last master loaded a snapshot from two masters earlier. The other servers must not sync from
+        // it.
         let mut older = holds("x", "0", 3, 9);
-        assert_eq!(newest(&[&older, &new]), "x", "as far as anybody knows");
+        assert_eq!(newest(&[&older, &new]), "x", "nothing shows that it is stale");
         older.bundled.as_mut().unwrap().last_history = ReplId::parse("b");
         assert_eq!(newest(&[&older, &new]), "b");
         assert_eq!(newest(&[&older]), "x", "there is nothing else");
-        // A restart from a log forgets what a history went on from: then the epochs say which one is later.
+        // A restart from an AOF loses the previous replication ID, so the epochs decide which is later.
         let forgot = holds("b", "0", 3, 9);
         assert_eq!(newest(&[&forgot, &old]), "b");
         assert_eq!(newest(&[&none, &old, &forgot]), "b");

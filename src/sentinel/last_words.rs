@@ -1,7 +1,7 @@
-//! A sentinel that cannot write its log must not vote again, so it ends; before that it says so to the
-//! others, and whoever leads them tells the fleet. It has no other way: what it would tell itself would
-//! have to be written first. Best effort: a disk that hangs says nothing, and then `PEERS` shows a peer
-//! that is gone. Has never heard of files.
+//! Disk failure notices. A sentinel that cannot write its log must not vote again, so it exits. Before that
+//! it notifies its peers, and the leader emits the event; the failing sentinel cannot, because an event must
+//! be written to the log first. This is best effort: a hung disk produces no notice, and `PEERS` then just
+//! shows a missing peer.
 
 use super::decision::Decision;
 use super::ledger::MemberDecision;
@@ -12,14 +12,14 @@ use crate::model::NodeId;
 use crate::model::event::{Event, EventKind};
 use crate::stdx::time::{Duration, Now};
 
-/// Longer than the election that follows when it was the leader.
+/// Longer than the election that follows if the failing sentinel was the leader.
 const HEARD_FOR: Duration = Duration::from_secs(10);
 
 impl Sentinel {
-    /// To be sent when the log could not be written; nothing may be sent after it.
+    /// The disk failure notices to send when the log could not be written. Nothing may be sent after them.
     pub fn last_words(&self) -> Vec<(NodeId, PeerMessage)> {
         let argv = super::Command::Peer(PeerCommand::Failing { id: self.config.id }).words();
-        // Nobody waits for the answer: no request has the number 0.
+        // No reply is expected: request id 0 is never used otherwise.
         let message = |id: &NodeId| (*id, PeerMessage::Forward { id: 0, argv: argv.clone() });
         self.peers.keys().map(message).collect()
     }
@@ -29,7 +29,8 @@ impl Sentinel {
         self.tell_last_words(now, actions);
     }
 
-    /// The leader tells them; everybody else keeps them for a while, for there may be no leader yet.
+    /// The leader proposes the events. Followers keep the notices for a while, because there may be no leader
+    /// yet.
     pub(super) fn tell_last_words(&mut self, now: Now, actions: &mut Vec<Action>) {
         if self.care.failing.is_empty() {
             return;
@@ -46,7 +47,7 @@ impl Sentinel {
         }
     }
 
-    /// What the fleet knows is not told again by the next leader.
+    /// Drops a notice whose event is committed, so that the next leader does not repeat it.
     pub(super) fn heard_last_words(&mut self, event: &Event) {
         if event.kind == EventKind::SentinelDisk {
             let of = event.payload.split(' ').next().and_then(|id| id.parse::<NodeId>().ok());

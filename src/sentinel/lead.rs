@@ -1,6 +1,6 @@
-//! Looking after one group: what every sentinel judges for itself, and, in order, what a leader in
-//! touch with the majority does about it. Everything here is derived from the ledger and the
-//! registry anew each time, so nothing is lost when a look is skipped.
+//! The check of one group: the health evaluation that every sentinel runs, then the steps that only a leader
+//! with quorum contact takes. Everything is derived afresh from the ledger and the registry, so a skipped
+//! check loses nothing.
 
 use super::Action;
 use super::bugs::Bugs;
@@ -22,44 +22,44 @@ use crate::resp::Reply;
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeMap;
 
-/// How often a group is looked at when nothing happens; whatever happens wakes it, and so does the
-/// moment from which on a silence means something.
+/// Check interval for a healthy group. Events and silence deadlines trigger earlier checks.
 const CALM: Duration = Duration::from_secs(1);
 const UNEASY: Duration = Duration::from_millis(100);
 const WATCHFUL: Duration = Duration::from_millis(20);
-/// A master that has been away for so much longer than down-after, with no failover under way, waits for somebody's
-/// return or for a person, and both wake the group: hundreds of such must not take the time of those that can be helped.
+/// A master that is down this much longer than down-after, with no failover running, is waiting for a server
+/// to return or for an operator. Both wake the group, so it is checked less often: hundreds of such groups
+/// must not delay those that can be repaired.
 const WATCHFUL_FOR: Duration = Duration::from_secs(10);
-/// Sentinels that are connected have read of a new master by then.
+/// Time for connected sentinels to learn of a new master.
 const TOLD_WITHIN: Duration = Duration::from_millis(20);
-/// A proposal without an answer for this long is made again; applying one twice changes nothing.
+/// A proposal that is not applied within this time is repeated. Applying one twice is harmless.
 const PROPOSAL_LIMIT: Duration = Duration::from_secs(2);
 
-/// What a leader in touch with the majority may rest on.
+/// What a leader with quorum contact may rely on.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Office {
     pub confirmed_at: Instant,
-    /// What is granted.
+    /// The lease length that this leader grants.
     pub lease: Duration,
-    /// What somebody else may have granted before.
+    /// The longest lease that an earlier leader may have granted.
     pub longest: Duration,
 }
 
-/// One look at one group.
+/// The context of one check of one group.
 pub(super) struct Work<'a> {
     pub now: Instant,
-    /// As entries are stamped; for what people set by the clock.
+    /// Wall-clock time, as in log entries. Used for times that operators set.
     pub wall_ms: u64,
-    /// The ledger's feature level. Decisions that need a higher one are dropped after the look.
+    /// The ledger's feature level. Decisions that need a higher one are dropped after the check.
     pub level: u16,
     pub fleet: FleetView,
-    /// That vote.
+    /// Number of voting sentinels.
     pub sentinels: usize,
-    /// Something was due and is held back.
+    /// Set when a guard holds back a due action.
     pub hold: Option<Hold>,
-    /// Nothing holds what was due.
+    /// An action was due and no guard held it back.
     pub unheld: bool,
-    /// The whole fleet is to be held.
+    /// A fleet-wide hold must be proposed.
     pub hold_fleet: bool,
     pub group: &'a Group,
     pub registry: &'a mut Registry,
@@ -69,12 +69,12 @@ pub(super) struct Work<'a> {
     /// Between the leader and a majority of the sentinels.
     pub fleet_round_trip: Duration,
     pub bugs: Bugs,
-    /// How often a calm instance is asked, at the least.
+    /// Upper bound on the PING interval of a healthy instance.
     pub ping_period: Duration,
-    /// The one to be asked before a promotion.
+    /// The pre-failover hook.
     pub hook: Option<HookConfig>,
     pub decisions: Vec<Decision>,
-    /// When to look again at the latest.
+    /// Latest time of the next check.
     pub next: Instant,
     next_request: &'a mut u64,
     pub actions: &'a mut Vec<Action>,
@@ -82,7 +82,8 @@ pub(super) struct Work<'a> {
 }
 
 impl Sentinel {
-    /// The answer to a command that moves an instance; whether it is worth a look at once.
+    /// Handles the reply to a command that reconfigures an instance. Returns whether the group must be
+    /// checked at once.
     pub(super) fn command_answered(
         &mut self,
         now: Instant,
@@ -118,7 +119,7 @@ impl Sentinel {
             Request::ReadMinReplicas | Request::SetMinReplicas { .. } | Request::SetMinReplicasLag { .. } => {
                 own.min_replicas.answered(now, address, generation, reply);
             }
-            // Believed when INFO shows it.
+            // The effect is verified through INFO.
             _ => {}
         }
         true
@@ -232,7 +233,7 @@ impl Work<'_> {
         self.actions.push(action);
     }
 
-    /// INFO at once, behind whatever was sent.
+    /// Sends INFO now, after any commands already sent.
     pub(super) fn ask(&mut self, address: &Address) {
         self.send(address, Request::Info);
     }
@@ -267,7 +268,7 @@ impl Work<'_> {
         self.fleet_round_trip + self.round_trip(&self.group.master)
     }
 
-    /// Judges, for this sentinel and for the report to the leader.
+    /// Evaluates the group's health, for this sentinel and for its report to the leader.
     fn watch(&mut self) -> Verdict {
         let verdict = match objective::judge(self.group, self.registry, self.peers, self.now) {
             Verdict::Unreachable if self.bugs.witnesses_ignored => {
@@ -332,7 +333,7 @@ impl Work<'_> {
         }
     }
 
-    /// Another process than the agreed one answers at the master's address, or one without a role.
+    /// Whether the process at the master's address is not the committed one, or has no role.
     pub(super) fn restarted(&self) -> bool {
         if self.master_is_foreign() {
             return true;
@@ -348,7 +349,7 @@ impl Work<'_> {
             .is_some_and(|master| master.answering().is_some() && master.ownership.foreign().is_some())
     }
 
-    /// The order matters: facts first, then the open failover or the need for one, then upkeep.
+    /// The order matters: record observations, then run or start a failover, then maintain the replicas.
     fn lead(&mut self, verdict: Verdict) {
         if self.catch_up_after_recovery() || self.take_back() || self.raise_epochs() || self.find_master() {
             if self.hold.is_some() {
@@ -369,7 +370,8 @@ impl Work<'_> {
             Some(failover) => self.conduct(&failover),
             None => self.own.conduct = None,
         }
-        // A published master is looked after like any other while the rest is still being re-pointed.
+        // Once the switch is committed, the new master is handled normally while the replicas are still being
+        // reconfigured.
         if !self.group.failing_over() {
             self.confirm_master();
             self.thaw_master();

@@ -1,14 +1,14 @@
-//! The leases this leader gave one master, and when the last of them must have run out.
+//! Tracks the write leases that this leader granted to a master, and when the last one expires.
 //!
-//! A lease counts from the master's own stamp, which this side holds since it *received* it; and it
-//! is never longer than what is left of a lease's length since a majority last confirmed this
-//! leader. So whoever leads next only has to wait one length from its own election.
+//! A lease starts at the master's own timestamp, which the leader dates by the time it *received* it. A lease
+//! is shortened by the time since a majority last confirmed this leader, so the next leader only has to wait
+//! one lease length after its election.
 //!
-//! How long a lease is stands in each sentinel's file, and files may differ while one is changed. So the log says what
-//! the longest is that may still run, and every new leader waits that out.
+//! Each sentinel configures its own lease length, and the files may differ during a change. The log therefore
+//! records the longest lease that may still be running, and every new leader waits that long.
 //!
-//! A master whose replicas vouch for it needs none. It is asked at the pace of PING how it is, and calls
-//! when that changes (`server::supervised::call`).
+//! A master whose replicas renew its lease needs no grants. It is polled at the PING interval, and pushes a
+//! lease request when that changes.
 
 use super::decision::Decision;
 use super::fleet_settings::LONGEST_LEASE;
@@ -24,35 +24,36 @@ use crate::model::{Address, Epoch, NodeId, vouching};
 use crate::resp::Reply;
 use crate::stdx::time::{Duration, Instant};
 
-/// A grant counts from the stamp of the answer before it, so a quarter of the lease may be missed twice.
+/// A grant starts at the timestamp of the previous reply, so renewing every quarter lease tolerates two
+/// missed renewals.
 pub(super) const RENEWALS_PER_LEASE: u32 = 4;
-/// The first word of what a master says when it needs a lease.
+/// First element of the push message with which a master requests a lease.
 const CALL: &str = "vedette-lease-wanted";
-/// What a master says before a clean shutdown.
+/// Pushed by a master before a clean shutdown.
 const STOPPING: &str = "vedette-stopping";
-/// What a master repeats while its shutdown waits for a switchover.
+/// Pushed repeatedly by a master whose shutdown waits for a switchover.
 const SWITCHOVER_WANTED: &str = "vedette-switchover-wanted";
-/// One that answers at all does so within this part of a lease, or another way is tried.
+/// How long to wait for the reply to a LEASE before trying another path.
 pub(super) fn patience(lease: Duration) -> Duration {
     lease * 3 / 10
 }
 
 #[derive(Debug)]
 pub(super) struct LeaseBook {
-    /// The master's newest stamp and when it came.
+    /// The master's latest timestamp and when it was received.
     stamp: Option<(u64, Instant)>,
-    /// Whose it is, and by which way it came: a stamp means nothing to any other clock.
+    /// The server and path that the timestamp came from. A timestamp is meaningless on any other clock.
     pub holder: Option<(Address, Path)>,
-    /// Since when this way is tried, and when an answer last came by it.
+    /// When this path was selected.
     pub path_since: Instant,
-    /// Of those that were not answered the first LEASE left then.
+    /// Send time of the oldest unanswered LEASE.
     owed_since: Option<Instant>,
     next_at: Instant,
-    /// When everything granted so far, here or by a predecessor, has run out.
+    /// When all leases granted so far, by this leader or an earlier one, have expired.
     pub end: Instant,
-    /// The set version the master counts by, and since when it is known.
+    /// The sync set version that the master uses, and when that was learned.
     pub taken: Option<(u64, Instant)>,
-    /// What the master's last answer said: somebody vouches for it, and its replicas do.
+    /// From the master's last reply: whether it holds a write lease, and whether its replicas renew it.
     vouched: bool,
     carried: bool,
     /// The `quorum` of the last LEASE that was sent.
@@ -73,7 +74,8 @@ impl LeaseBook {
         confirms && !std::mem::replace(&mut self.quorum_withdrawn, true)
     }
 
-    /// Whether this server has said what it was told, and so how long its replicas' word counts for it.
+    /// Whether this server has answered a LEASE from this leader, so that the lease length it applies to
+    /// replica acknowledgements is known.
     pub fn was_told(&self, master: &Address) -> bool {
         self.taken.is_some() && self.holder.as_ref().is_some_and(|(address, _)| address == master)
     }
@@ -94,22 +96,23 @@ impl LeaseBook {
         }
     }
 
-    /// It said so the last time, and was not silent since for `patience`.
+    /// Whether the master last reported a valid lease and has not left a LEASE unanswered for `timeout`.
     pub fn is_vouched(&self, now: Instant, patience: Duration) -> bool {
         self.vouched && self.answers(now, patience)
     }
 
-    /// Its replicas vouch for it, so that it needs no lease.
+    /// Whether the replicas renew the master's lease, so that it needs no grant.
     pub fn is_carried(&self, now: Instant) -> bool {
         self.carried && self.answers(now, Duration::from_millis(500))
     }
 
-    /// No LEASE waits for its answer for longer.
+    /// Whether no LEASE has been unanswered for `timeout` or longer.
     pub fn answers(&self, now: Instant, patience: Duration) -> bool {
         self.owed_since.is_none_or(|at| now.since(at) < patience)
     }
 
-    /// The master says unasked what it would answer, for it needs a lease: the next one leaves at once.
+    /// Handles a master's lease request, which carries the same fields as a LEASE reply. The next grant
+    /// becomes due at once.
     fn called(&mut self, now: Instant, from: &Address, generation: u64, stamped: Stamped) -> bool {
         let path = Path::Direct { generation };
         let known = self.holder.as_ref().is_some_and(|(address, by)| address == from && *by == path);
@@ -125,13 +128,14 @@ impl LeaseBook {
         *self = LeaseBook { end: self.end.max(now + with_margin(lease)), ..LeaseBook::new(now) };
     }
 
-    /// As the log says how long those leases were that a predecessor may have granted until `since`.
+    /// Extends `end` to cover leases of length `longest` that an earlier leader may have granted until
+    /// `since`.
     pub fn await_others(&mut self, since: Instant, longest: Duration) {
         self.end = self.end.max(since + with_margin(longest));
     }
 
-    /// The answer to LEASE. One that comes late, from a master of before, is none. Whether it says anything
-    /// that the one before did not.
+    /// Records the reply to a LEASE. A late reply from a previous master is ignored. Returns whether anything
+    /// changed.
     pub fn answered(&mut self, now: Instant, from: &Address, generation: u64, reply: &Reply) -> bool {
         let path = Path::Direct { generation };
         if self.holder.as_ref().is_none_or(|(address, by)| address != from || *by != path) {
@@ -141,7 +145,7 @@ impl LeaseBook {
         self.take(now, stamped)
     }
 
-    /// The bug of old: whoever answers, by whatever way, is taken at its word.
+    /// Injected bug: accepts a reply from any server on any path.
     pub fn believe(&mut self, now: Instant, from: &Address, generation: u64, reply: &Reply) {
         if let Some((holder, _)) = &self.holder {
             let stamped = Stamped::read(reply).filter(|_| holder != from || generation > 0);
@@ -149,7 +153,7 @@ impl LeaseBook {
         }
     }
 
-    /// The same by way of `peer`, whose connection to the master is number `generation`.
+    /// Records a reply relayed by `peer`, whose connection to the master has this `generation`.
     pub fn relayed(&mut self, now: Instant, from: &Address, peer: NodeId, generation: u64, stamped: Stamped) {
         let Some((address, Path::Via { peer: by, generation: known })) = &mut self.holder else { return };
         if address != from || *by != peer || known.is_some_and(|known| known != generation) {
@@ -175,7 +179,7 @@ impl LeaseBook {
         first || newly_taken || vouched != was_vouched
     }
 
-    /// Another way: what came by the one before is not carried over.
+    /// Switches to another server or path, discarding what was learned on the previous one.
     fn go_by(&mut self, now: Instant, holder: Address, path: Path) {
         if self.holder.as_ref().is_some_and(|(address, by)| *address == holder && *by == path) {
             return;
@@ -192,18 +196,18 @@ impl LeaseBook {
     }
 }
 
-/// What a master says to a LEASE: its clock, whether it is vouched for, which set it counts by.
+/// A master's reply to LEASE: its clock, whether it holds a write lease, and its sync set version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Stamped {
     pub stamp: u64,
     pub vouched: bool,
-    /// By its replicas too. A relay does not say: who needs one is not well.
+    /// Never set in a relayed reply: a master that needs a relay is not treated as healthy.
     pub carried: bool,
     pub version: u64,
 }
 
 impl Stamped {
-    /// Stamp, epoch, vouched, version.
+    /// Parses the array: timestamp, epoch, lease state, sync set version.
     pub fn read(reply: &Reply) -> Option<Self> {
         Stamped::of(reply.as_array()?)
     }
@@ -220,15 +224,15 @@ impl Stamped {
     }
 }
 
-/// Kept between this and the end of a lease before a successor may serve: two clocks may differ by
-/// one part in a hundred.
+/// Adds the safety margin to wait beyond a lease before a successor may serve. Two clocks may differ in rate
+/// by 1%.
 pub(super) fn with_margin(length: Duration) -> Duration {
     length + length / 100 + Duration::from_millis(5)
 }
 
 impl Work<'_> {
-    /// Asks a standby that is being promoted for its stamp, so that its first lease need not wait for
-    /// one. It vouches for nothing: no length, no echo, no members.
+    /// Requests a timestamp from a replica that is being promoted, so that its first lease need not wait for
+    /// one. The request grants nothing: it has no length, echo or members.
     pub(super) fn ask_for_stamp(&mut self, standby: &Address, epoch: Epoch) {
         let Some(generation) = self.registry.get(standby).map(|instance| instance.generation) else { return };
         self.own.lease.go_by(self.now, standby.clone(), Path::Direct { generation });
@@ -278,12 +282,12 @@ impl Work<'_> {
             && self.master_lists_non_member()
     }
 
-    /// Renews the lease of a bundled master that the ledger names and that is as the ledger knows it.
+    /// Renews the lease of the committed bundled master, provided that its state matches the ledger.
     pub(super) fn grant_lease(&mut self) {
         if !self.group.bundled || self.group.confirm {
             return;
         }
-        // While a planned switchover only holds writes back, the master must be able to go on.
+        // While a planned switchover has only paused writes, the master must be able to resume.
         let reign_goes_on = self.own.conduct.as_ref().is_some_and(|c| c.planned.reign_goes_on());
         let planned =
             self.group.failover.as_ref().is_some_and(|f| f.cause.planned() && f.phase == Phase::Begun);
@@ -305,18 +309,18 @@ impl Work<'_> {
         let usual = office.lease / RENEWALS_PER_LEASE;
         let pace = if calm { probe::calm_pace(self.group, self.ping_period) } else { usual };
         if !calm {
-            // It was well when this was laid down.
+            // The current deadline may have been set while the master was idle.
             book.next_at = book.next_at.min(self.now + usual);
         }
         if book.next_at > self.now {
             self.next = self.next.min(book.next_at);
             return;
         }
-        // At one moment for many groups, and with their PINGs: what leaves together costs one wakeup, and the
-        // answers few.
+        // Aligned across groups and with their PINGs: requests sent together cost one wakeup, and their
+        // replies few.
         book.next_at = schedule::shared(self.now, pace, &self.group.master, self.registry.len());
         self.next = self.next.min(book.next_at);
-        // What is left of a lease since the majority confirmed us.
+        // The lease is shortened by the time since a majority confirmed this leader.
         let unconfirmed = if self.bugs.lease_never_shortened {
             Duration::ZERO
         } else {
@@ -358,15 +362,15 @@ impl Work<'_> {
 }
 
 impl Sentinel {
-    /// How long a lease this leader grants, and the longest that may still run.
+    /// The lease length that this leader grants, and the longest lease that may still be running.
     pub(super) fn leases(&self) -> (Duration, Duration) {
         let own = self.config.lease_milliseconds;
         let longest = self.ledger.fleet.lease_ms.unwrap_or(own);
         (Duration::from_millis(own.min(longest)), Duration::from_millis(longest))
     }
 
-    /// The file says less than the log: that is agreed when all that was granted before has run out, and every master
-    /// counts by what this leader told it.
+    /// Lowers the committed lease length to the configured one, once all earlier leases have expired and
+    /// every master has acknowledged a lease from this leader.
     pub(super) fn shorter_leases(&self, now: Instant) -> Option<Decision> {
         let (own, longest) = self.leases();
         let own = own
@@ -380,7 +384,8 @@ impl Sentinel {
         shorter.then(|| Decision::Configure { options: options() })
     }
 
-    /// An instance spoke unasked. What a master says to one that does not lease it is for nobody.
+    /// Handles a push message from an instance. A sentinel that does not grant the master's lease ignores
+    /// lease requests.
     pub(super) fn called(&mut self, now: Instant, from: &Address, message: &[Reply]) {
         let Some((word, rest)) = message.split_first().and_then(|(word, rest)| Some((word.as_str()?, rest)))
         else {
@@ -411,15 +416,15 @@ impl Sentinel {
 mod tests {
     use super::*;
 
-    /// Found by the simulator: a master of before answered late, and its stamp was echoed to the next
-    /// one, on whose clock it lay far in the future.
+    /// If a previous master's late timestamp were echoed to the new master, it could lie far in the future on
+    /// that clock.
     #[test]
     fn a_stamp_counts_only_from_the_master_and_connection_that_were_asked() {
         let (now, old, new) = (Instant::from_millis(10), Address::new("h", 1), Address::new("h", 2));
         let answer = Reply::Array([900_000, 3, 1, 4].map(Reply::Integer).to_vec());
         let mut book = LeaseBook::new(now);
         book.answered(now, &old, 1, &answer);
-        assert_eq!(book.stamp, None, "nobody was asked yet");
+        assert_eq!(book.stamp, None, "no LEASE was sent yet");
         book.holder = Some((new.clone(), Path::Direct { generation: 7 }));
         book.answered(now, &old, 7, &answer);
         book.answered(now, &new, 6, &answer);
@@ -453,7 +458,7 @@ mod tests {
         let mut book = LeaseBook::new(at(0));
         book.go_by(at(0), master, Path::Direct { generation: 1 });
         book.take(at(10), Stamped { stamp: 1, vouched: true, carried: true, version: 1 });
-        assert!(book.is_vouched(at(5000), patience), "nobody asked since");
+        assert!(book.is_vouched(at(5000), patience), "no LEASE is outstanding");
         book.owed_since = Some(at(5000));
         assert!(book.is_vouched(at(5099), patience));
         assert!(!book.is_vouched(at(5100), patience));
@@ -481,6 +486,6 @@ mod tests {
         book.relayed(now, &master, 2, 6, Stamped { stamp: 5, ..stamped });
         assert_eq!(book.stamp, Some((900_000, now)), "the relay's connection is another one");
         book.go_by(now, master, Path::Direct { generation: 5 });
-        assert_eq!(book.stamp, None, "what came by one way is not echoed on another");
+        assert_eq!(book.stamp, None, "a timestamp from one path is not echoed on another");
     }
 }

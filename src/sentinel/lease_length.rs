@@ -44,7 +44,7 @@ impl LeaseExtension {
         self.wanted
     }
 
-    /// How much longer than the present lease an earlier one was that the master may still go by.
+    /// How much longer than the current lease an earlier one was that the master may still apply.
     pub(super) fn earlier_excess(&self) -> Duration {
         self.peak.saturating_sub(self.granted)
     }
@@ -85,7 +85,8 @@ impl LeaseExtension {
 }
 
 impl Sentinel {
-    /// Adds the group's extension to the lease of `office`, and proposes a longer limit when the ledger's is too short.
+    /// Adds the group's extension to the lease of `authority`, and proposes a longer limit when the ledger's
+    /// is too short.
     pub(super) fn extend_lease(
         &mut self,
         now: Now,
@@ -107,7 +108,7 @@ impl Sentinel {
         let LeaseExtension { wanted, granted, .. } = own.lease_extension;
         if is_settled && wanted > allowed {
             let options = vec![(LONGEST_LEASE.to_owned(), (office.lease + wanted).as_millis().to_string())];
-            // If it is lost, the next look proposes it again.
+            // If the proposal is lost, the next check repeats it.
             let _ = self.propose(now, vec![Decision::Configure { options }], actions);
         }
         Office { lease: office.lease + granted, ..office }

@@ -1,6 +1,6 @@
-//! What a promotion would lose, estimated: the master's offsets as they were seen go by, held
-//! against the offset of the one to be promoted. What the master wrote after it was last asked is
-//! not in it; nobody who is left can know that.
+//! Estimates the data that a promotion would lose by comparing the master's sampled offsets with the
+//! successor's offset. Writes after the last sample are not included, because no surviving node knows of
+//! them.
 
 use super::ledger::Group;
 use crate::model::{Offset, ReplId};
@@ -9,19 +9,19 @@ use crate::stdx::time::{Duration, Instant};
 const SAMPLES_MAX: usize = 128;
 const STEP_MIN: Duration = Duration::from_millis(250);
 
-/// Where the master was, and when: dense for the last moments, thinner the longer it goes back.
+/// Timestamped samples of the master's offset. The sampling interval doubles whenever the buffer fills.
 #[derive(Debug, Default)]
 pub(super) struct Trail {
     history: Option<ReplId>,
     samples: Vec<(Instant, Offset)>,
     newest: Option<(Instant, Offset)>,
-    /// Where the newest write ended that was seen, if the server says so.
+    /// The offset at the end of the latest observed write, if the server reports it.
     wrote: Option<Offset>,
     step: Duration,
 }
 
-/// An estimate. `ms`: how far back in time the successor is; `at_least` when the trail does not
-/// reach that far.
+/// Estimated loss. `ms` is how far the successor lags in time. `at_least` is set when the samples do not
+/// reach back that far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Loss {
     pub bytes: u64,
@@ -53,14 +53,15 @@ impl Trail {
         self.samples.push((at, offset));
     }
 
-    /// Bytes of writes, at least, that the master had and that one who holds `offset` of the agreed history has not.
+    /// A lower bound on the bytes of writes that the master had beyond `offset` under the committed
+    /// replication ID.
     pub fn writes_beyond(&self, group: &Group, offset: Offset) -> Option<u64> {
         let wrote = self.wrote.filter(|_| self.history == group.history)?;
         Some(wrote.saturating_sub(offset))
     }
 
-    /// What would be lost with a successor that held `offset` of the agreed history at that moment.
-    /// `None`: the master was not seen with that history before it.
+    /// The loss from promoting a replica that had `offset` at `moment`. `None` if the master was not sampled
+    /// under the committed replication ID before then.
     pub fn loss(&self, group: &Group, offset: Offset, moment: Instant) -> Option<Loss> {
         let before = |(at, _): &(Instant, Offset)| *at <= moment;
         let dense = self.newest.filter(before);
@@ -78,7 +79,7 @@ impl Trail {
     }
 }
 
-/// Why a promotion with this loss is not made, if a limit of the group forbids it.
+/// The reason to refuse a promotion with this loss, if it exceeds a limit of the group.
 pub(super) fn too_much(group: &Group, loss: Option<Loss>) -> Option<String> {
     let limits = &group.settings.policy;
     let (max_bytes, max_seconds) = (limits.max_loss_bytes, limits.max_loss_seconds);
@@ -95,7 +96,7 @@ pub(super) fn too_much(group: &Group, loss: Option<Loss>) -> Option<String> {
     if let Some(max) = max_bytes.filter(|max| loss.bytes > *max) {
         return Some(format!("{about} {} bytes would be lost and max-loss-bytes is {max}", loss.bytes));
     }
-    // A trail that is too short for the limit cannot show that it is kept.
+    // Samples that do not reach back far enough cannot prove that the limit is met.
     let max = max_seconds.filter(|max| loss.ms > max.saturating_mul(1000) || loss.at_least)?;
     Some(format!(
         "{about} {}.{:03} s of writes would be lost and max-loss-seconds is {max}",
@@ -138,10 +139,10 @@ mod tests {
         assert_eq!(trail.loss(&group, 1000, end), Some(Loss { bytes: 0, ms: 0, at_least: false }));
         assert_eq!(trail.loss(&group, 750, end), Some(Loss { bytes: 250, ms: 3000, at_least: false }));
         assert_eq!(trail.loss(&group, 20, end), Some(Loss { bytes: 980, ms: 9000, at_least: true }));
-        // A replica that was asked earlier is held against what the master had then.
+        // An earlier replica offset is compared with the master's offset at that time.
         let then = Instant::from_millis(5_500);
         assert_eq!(trail.loss(&group, 500, then), Some(Loss { bytes: 0, ms: 0, at_least: false }));
-        assert_eq!(too_much(&group, None), None, "no limit, no question");
+        assert_eq!(too_much(&group, None), None, "no limit is set");
         group.settings.policy.max_loss_bytes = Some(250);
         assert_eq!(too_much(&group, trail.loss(&group, 750, end)), None);
         assert!(too_much(&group, trail.loss(&group, 749, end)).unwrap().contains("251 bytes"));
@@ -150,7 +151,7 @@ mod tests {
         group.settings.policy.max_loss_seconds = Some(2);
         assert!(too_much(&group, trail.loss(&group, 750, end)).unwrap().contains("3.000 s"));
         assert_eq!(too_much(&group, trail.loss(&group, 800, end)), None);
-        // Another master, another trail.
+        // The samples do not apply to another replication ID.
         group.history = ReplId::parse("next");
         assert_eq!(trail.loss(&group, 800, end), None);
     }

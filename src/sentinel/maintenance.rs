@@ -1,6 +1,6 @@
-//! Maintenance that has an end: each sentinel counts it down on its own steady clock, the leader
-//! agrees on the end. A wall clock that jumps neither cuts maintenance short nor prolongs it; only a
-//! sentinel that was started since reads the end from the wall clock.
+//! Expiry of timed maintenance. Each sentinel counts down on its monotonic clock, and the leader proposes the
+//! end. A wall-clock jump therefore neither shortens nor extends maintenance. Only a sentinel that started
+//! later derives the end from the wall clock.
 
 use super::decision::Decision;
 use super::lead::Work;
@@ -10,7 +10,7 @@ use crate::model::Address;
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
-/// The ends of a group's maintenance as this process counts them. `None`: the group itself.
+/// A group's maintenance deadlines on this process's clock, by instance. The key `None` is the group itself.
 #[derive(Debug, Default)]
 pub(super) struct Countdown {
     ends: BTreeMap<Option<Address>, (Pause, Instant)>,
@@ -51,7 +51,8 @@ impl Work<'_> {
         }
     }
 
-    /// In maintenance by itself: its silence is nobody's worry, and it is nobody's successor.
+    /// Whether this instance is in maintenance. Its silence is then ignored and it is not promoted
+    /// automatically.
     pub(super) fn in_maintenance(&self, instance: &Address) -> bool {
         self.group.policy.instances.contains_key(instance)
     }

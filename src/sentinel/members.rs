@@ -1,13 +1,13 @@
-//! Changing the fleet itself: what an operator may ask, when it is refused, and how the leader carries
-//! it out, step by step, whoever leads meanwhile.
+//! Membership changes: operator requests, their validation, and the leader's steps, which continue across
+//! leader changes.
 //!
-//! A request becomes a job in the log. The leader then changes the votes, one change at a time: a new
-//! sentinel first receives the log without a vote, and votes when it holds all that is agreed; one that
-//! replaces another takes its place in a single change of two sets, so a fleet with a dead sentinel
-//! never needs more of the living than before. A leader that is to go gives its place away first.
-//! Nothing of it happens while a failover is open.
+//! A request becomes a job in the log. The leader then changes the Raft configuration one step at a time. A
+//! new sentinel starts as a learner and becomes a voter once it has caught up. A replacement uses joint
+//! consensus, so a fleet with a dead sentinel never needs more live voters than before. A leader that is
+//! being removed first transfers leadership. Jobs wait while a failover is open.
 //!
-//! Sentinels also join without an operator: `applicant` sends the requests of `join`, and `admission` grants them.
+//! Sentinels also join without an operator: `applicant` sends the requests of `join`, and `admission` grants
+//! them.
 
 mod admission;
 mod applicant;
@@ -31,20 +31,20 @@ use crate::model::{Address, NodeId};
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeMap;
 
-/// One word about a claimed id within this.
+/// Minimum interval between reports of the same duplicate ID.
 const DUPLICATE_PACE: Duration = Duration::from_secs(60);
 
-/// What a leader remembers of its job, and everybody of claimed ids.
+/// Local state for membership: the leader's job progress, join requests and duplicate ID reports.
 #[derive(Debug, Default)]
 pub(super) struct Care {
     steady_since: Option<Instant>,
     not_before: Option<Instant>,
     told: BTreeMap<NodeId, Instant>,
-    /// Sentinels that said that they end, and that nobody has told of yet.
+    /// Sentinels that announced an exit which has not been reported yet.
     pub failing: BTreeMap<NodeId, Instant>,
-    /// Counts what [`Sentinel::reach`] would answer anew.
+    /// Incremented whenever the result of [`Sentinel::reach`] may change.
     pub version: u64,
-    /// Whose votes counted when it was last looked.
+    /// The Raft configuration at the last check.
     known: Members,
     applicant: applicant::Applicant,
     requests: admission::RecentRequests,
@@ -52,8 +52,8 @@ pub(super) struct Care {
 }
 
 impl Sentinel {
-    /// Peers as the fleet agreed on them; those of the configuration until it has. One that the log
-    /// does not name yet is kept while it is connected: this log may be behind.
+    /// Updates the peers from the committed membership, or keeps the configured ones until there is one. A
+    /// connected peer that the log does not list is kept, because this log may be behind.
     pub(super) fn sync_peers(&mut self) {
         self.settle_own_address();
         self.recheck_peers();
@@ -63,7 +63,7 @@ impl Sentinel {
         if membership.members.is_empty() || self.removed {
             return;
         }
-        // The vote of one that is being replaced counts until the last step of it.
+        // A sentinel that is being replaced keeps its vote until the last step.
         self.peers.retain(|id, peer| {
             peer.learner |= !membership.members.contains_key(id) && !votes.contains(*id);
             let unknown = peer.connected && !membership.is_removed(*id);
@@ -81,7 +81,8 @@ impl Sentinel {
         }
     }
 
-    /// Whether the votes changed, and this sentinel is still one of the fleet.
+    /// Reacts to a change of the Raft configuration: updates the peers, or leaves if this sentinel was
+    /// removed.
     pub(super) fn follow_members(&mut self, actions: &mut Vec<Action>) {
         let members = self.consensus.members();
         if *members == self.care.known {
@@ -96,22 +97,22 @@ impl Sentinel {
         }
     }
 
-    /// Grows whenever [`Self::reach`] may answer something else.
+    /// Increases whenever the result of [`Self::reach`] may have changed.
     pub fn members_version(&self) -> u64 {
         self.care.version
     }
 
-    /// Where this sentinel was configured to be reached; `None`: where the fleet was told.
+    /// The configured announce address, or `None` if the committed one applies.
     pub fn announced(&self) -> Option<Address> {
         self.config.announced()
     }
 
-    /// It was a member, and its vote counts no more.
+    /// Whether the ID was removed and is no longer in the Raft configuration.
     pub fn has_removed(&self, id: NodeId) -> bool {
         self.ledger.membership.is_removed(id) && !self.consensus.members().contains(id)
     }
 
-    /// It was removed: no vote from here on, no watching, no answer.
+    /// Handles this sentinel's removal: it stops voting, monitoring and serving requests.
     pub(super) fn leave(&mut self, actions: &mut Vec<Action>) {
         if self.removed {
             return;
@@ -140,7 +141,7 @@ impl Sentinel {
         self.leader_since = None;
     }
 
-    /// Another process claims the id of a living peer: the fleet is told, once in a while.
+    /// Reports that another process claims the ID of a live peer. Rate-limited.
     pub(super) fn duplicate(&mut self, now: Now, id: NodeId, actions: &mut Vec<Action>) {
         let known = self.peers.contains_key(&id) || id == self.config.id;
         let told = self.care.told.get(&id).is_some_and(|at| now.mono.since(*at) < DUPLICATE_PACE);
@@ -155,21 +156,21 @@ impl Sentinel {
             }
         } else if let Some(to) = self.consensus.leader().filter(|to| *to != self.config.id) {
             self.care.told.insert(id, now.mono);
-            // Nobody waits for the answer: no request has the number 0.
+            // Request ID 0 is never assigned, so the reply is ignored.
             let argv = super::Command::Peer(command).words();
             actions.push(Action::SendPeer { to, message: PeerMessage::Forward { id: 0, argv } });
         }
     }
 
-    /// A sentinel told us that an id is claimed twice; several tell it.
+    /// Handles a peer's report of a duplicate ID. Several peers may send the same report.
     pub(super) fn take_duplicate(&mut self, now: Now, id: NodeId, actions: &mut Vec<Action>) {
         if self.consensus.role() == Role::Leader {
             self.duplicate(now, id, actions);
         }
     }
 
-    /// Where each member but this one is reached: what links are kept to. As was agreed, and then as the file says: a fleet
-    /// whose sentinels all moved can agree on nothing before they found each other.
+    /// The addresses to dial for each peer: the committed one, then the configured ones. The fallback is
+    /// needed because a fleet whose sentinels have all moved cannot commit anything until they reconnect.
     pub fn reach(&self) -> BTreeMap<NodeId, Vec<Address>> {
         if self.removed {
             return BTreeMap::new();
@@ -228,17 +229,17 @@ impl Sentinel {
         all
     }
 
-    /// The fleet told this sentinel that it is no member any more.
+    /// Whether this sentinel has learned that it was removed.
     pub fn is_removed(&self) -> bool {
         self.removed
     }
 
-    /// It is a member without a vote.
+    /// Whether this sentinel is a member without a vote.
     pub(super) fn is_learner(&self) -> bool {
         self.ledger.membership.members.get(&self.config.id).is_some_and(|member| member.learner)
     }
 
-    /// Waits for a fleet to add it.
+    /// Whether this sentinel is waiting to be added to a fleet.
     pub fn is_joining(&self) -> bool {
         self.consensus.members().voters.is_empty()
     }

@@ -1,10 +1,10 @@
-//! How many replicas a stock master must have to take writes: the bound on what it may still
-//! acknowledge once it is cut off (promise P3, as far as stock servers go).
+//! Manages `min-replicas-to-write` on a stock master. This bounds the writes that an isolated master can
+//! still acknowledge (guarantee P3 for stock servers). Bundled masters use leases instead.
 //!
-//! Promises: what an operator asked for is kept where it is more, and given back when the server is
-//! master no longer; a master whose replicas are gone takes writes again as soon as a leader sees
-//! both, and everybody is told; every value is agreed before it is set, so a later leader knows its
-//! own from an operator's. Has never heard of leases, which bundled masters have instead.
+//! Invariants: an operator's higher value is kept, and the operator's value is restored when the server is
+//! demoted. A master whose replicas are gone accepts writes again as soon as a leader sees that, and an event
+//! reports it. Every value is committed before it is set, so a later leader can tell the fleet's values from
+//! an operator's.
 
 use super::decision::Decision;
 use super::facts::Role;
@@ -20,12 +20,12 @@ use crate::stdx::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// How often it is read whether the server still has what it was given.
+/// How often to verify that the server still has the managed values.
 const READ_EVERY: Duration = Duration::from_secs(5);
 const GIVE_BACK_AGAIN: Duration = Duration::from_secs(2);
 const READ_AGAIN: Duration = Duration::from_millis(500);
-/// Beyond down-after: whole seconds of the server's clock, its one-second rounds, and a leader's time
-/// to see that a replica is gone. So no healthy master is stopped before its set was made smaller.
+/// Added to down-after to cover the server's whole-second clock, its 1 s cron, and the time a leader needs to
+/// notice a lost replica. A healthy master is thus never blocked before its sync set has shrunk.
 const LAG_SPARE_S: u64 = 3;
 
 /// `min-replicas-to-write` and `min-replicas-max-lag`.
@@ -38,22 +38,23 @@ pub struct MinReplicas {
 /// What this leader knows of the master's two settings.
 #[derive(Debug, Default)]
 pub(super) struct MinReplicasBook {
-    /// Whose: a server, and the connection.
+    /// The server and connection generation that this state describes.
     of: Option<(Address, u64)>,
     shown: Option<MinReplicas>,
     read_at: Option<Instant>,
-    /// Seen to be what was agreed: what differs later was set by somebody else.
+    /// The committed value, once seen on the server. A later difference is an external change.
     verified: Option<MinReplicas>,
     /// Nothing is read or set for a while after a refusal.
     refused_at: Option<Instant>,
     /// The master pings its replicas less often than every second.
     pings_seldom: bool,
-    /// When a server was last given back its own: not again before that is agreed.
+    /// When each server's original values were last restored. Avoids repeating it while the commit is
+    /// pending.
     given_back: BTreeMap<Address, Instant>,
 }
 
 impl MinReplicasBook {
-    /// The answer to CONFIG GET, or the refusal of either.
+    /// Records the reply to CONFIG GET, or an error from CONFIG GET or CONFIG SET.
     pub fn answered(&mut self, now: Instant, from: &Address, generation: u64, reply: &Reply) {
         if self.of.as_ref() != Some(&(from.clone(), generation)) {
             return;
@@ -78,7 +79,7 @@ fn read(reply: &Reply) -> Option<MinReplicas> {
     Some(MinReplicas { count, lag_s: value(reply, "min-replicas-max-lag")? })
 }
 
-/// What is to be set, given what is wanted and what the operator had.
+/// The value to set, given the wanted count and the operator's original value.
 fn combine(wanted: usize, lag_s: u64, own: MinReplicas) -> MinReplicas {
     if own.count >= wanted.max(1) {
         return own;
@@ -87,8 +88,8 @@ fn combine(wanted: usize, lag_s: u64, own: MinReplicas) -> MinReplicas {
 }
 
 impl Sentinel {
-    /// A group that is to be forgotten gets back what its operators had: nobody lowers it afterwards. Should the group
-    /// stay after all, it is managed again.
+    /// Restores the operator's values before a group is removed, because no sentinel would lower them
+    /// afterwards. If the removal fails, management resumes.
     pub(super) fn give_back_before(
         &mut self,
         now: Instant,
@@ -108,7 +109,7 @@ impl Sentinel {
     }
 }
 
-/// The lag first: a count never stands with the lag of another.
+/// Sets the lag first, so that a new count never applies with the old lag.
 fn setting(value: MinReplicas) -> [Request; 2] {
     [Request::SetMinReplicasLag { lag_s: value.lag_s }, Request::SetMinReplicas { count: value.count }]
 }
@@ -138,8 +139,8 @@ impl Work<'_> {
         if book.refused_at.is_some_and(|at| self.now.since(at) < READ_EVERY) {
             return;
         }
-        // Without writes, pings are all that shows a replica that its master lives (P5), and the default period of 10 s
-        // is longer than down-after.
+        // Without writes, only pings show a replica that its master is alive (guarantee P5: no failover of a
+        // live master), and the default period of 10 s is longer than down-after.
         if std::mem::take(&mut book.pings_seldom) {
             self.send(&master, Request::SetPingPeriod);
         }
@@ -150,11 +151,11 @@ impl Work<'_> {
             self.send(&master, Request::ReadMinReplicas);
         }
         let Some(shown) = self.own.min_replicas.shown else { return };
-        // Somebody's CONFIG REWRITE may have put into its file what was only lent: it has it still after a restart.
+        // An external CONFIG REWRITE may have saved the managed value, which then survives a restart.
         let known = known.filter(|known| known.run_id == run_id || known.value == shown);
         let (wanted, lag_s) = self.wanted_min_replicas();
         let own = match &known {
-            // Nothing to ask for yet, and nothing to tell.
+            // Nothing to set or report yet.
             None if wanted == 0 => return,
             None => shown,
             Some(known) if self.is_an_operators(shown, known) => shown,
@@ -174,7 +175,7 @@ impl Work<'_> {
         } else if shown == value {
             self.own.min_replicas.verified = Some(value);
         } else if self.set_min_replicas(&master, value) {
-            // Read back at once: an answer that says OK is believed when the server shows it.
+            // Read back at once: OK is trusted only when the server shows the value.
             let book = &mut self.own.min_replicas;
             book.shown = None;
             book.read_at = Some(self.now);
@@ -182,7 +183,8 @@ impl Work<'_> {
         }
     }
 
-    /// Shown, and neither what was agreed nor anything this fleet would have set before.
+    /// Whether the observed value is neither the committed one nor one that this fleet could have set
+    /// earlier.
     fn is_an_operators(&self, shown: MinReplicas, known: &Managed) -> bool {
         if shown == known.value {
             return false;
@@ -192,8 +194,8 @@ impl Work<'_> {
         verified || shown.count > ours_at_most
     }
 
-    /// As many as vouch together, as long as so many stream. The leader sees the master and a majority
-    /// sees the leader, so while this is lowered nobody else can be promoted.
+    /// The sync quorum, capped by the number of streaming members, and the maximum lag. Lowering it is safe:
+    /// the leader reaches the master and has quorum contact, so no other server can be promoted meanwhile.
     fn wanted_min_replicas(&self) -> (usize, u64) {
         let set = self.group.sync_set();
         let streams = |address: &Address| {
@@ -212,7 +214,7 @@ impl Work<'_> {
         (streaming.min(set.quorum), lag_s)
     }
 
-    /// A server that is master no longer gets back what its operator gave it.
+    /// Restores the operator's values on servers that are no longer master.
     fn give_back(&mut self) {
         for (address, managed) in self.group.managed.clone() {
             if address == self.group.master {
@@ -248,7 +250,7 @@ impl Work<'_> {
     }
 }
 
-/// For events.
+/// Formats the value for event payloads.
 pub(super) fn describe(value: MinReplicas) -> String {
     format!("#to-write {} max-lag {}", value.count, value.lag_s)
 }

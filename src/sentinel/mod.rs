@@ -169,27 +169,27 @@ pub use wish::{Switchover, Wish};
 /// An inbound client connection, numbered by the shell.
 pub use crate::session::SessionId;
 
-/// What can happen to it.
+/// An input to the state machine.
 #[derive(Debug)]
 pub enum Input {
-    /// The moment named by `next_wakeup` has come.
+    /// The time returned by `next_wakeup` has come.
     Tick,
-    /// A peer link that passed its handshake is up. `uuid` names the peer's data directory, `run_id`
-    /// its life.
+    /// A peer link has passed its handshake. `uuid` identifies the peer's data directory, `run_id` its
+    /// process.
     PeerUp {
         id: NodeId,
         uuid: String,
         run_id: String,
-        /// Where it says that it is reached; `None`: where it was said to be.
+        /// The address that the peer announces. `None`: use the known address.
         address: Option<Address>,
         /// See [`decision::LOG_VERSION`].
         log_version: u16,
     },
-    /// Another living process was turned away that claims this id.
+    /// A second live process that claims this id was rejected.
     PeerDuplicate {
         id: NodeId,
     },
-    /// A proven member says that this sentinel was removed from the fleet.
+    /// An authenticated member reports that this sentinel was removed from the fleet.
     Removed,
     PeerDown {
         id: NodeId,
@@ -202,12 +202,12 @@ pub enum Input {
     LinkUp {
         instance: Address,
     },
-    /// New credentials were tried beside a link that is up.
+    /// New credentials were tested on a separate connection while the link stayed up.
     LoginTried {
         instance: Address,
         accepted: bool,
     },
-    /// It failed to connect, or broke. Requests without a reply are lost with it.
+    /// The link failed to connect, or broke. Unanswered requests are lost.
     LinkDown {
         instance: Address,
         why: LinkError,
@@ -218,7 +218,7 @@ pub enum Input {
         request: RequestId,
         reply: Reply,
     },
-    /// What an instance said unasked.
+    /// A push message from an instance.
     Called {
         instance: Address,
         message: Vec<Reply>,
@@ -230,24 +230,24 @@ pub enum Input {
     },
     /// Which scripts and hooks have been run.
     ErrandsProgress(errands::Done),
-    /// What is to be told of one that failed.
+    /// An event to emit for a failed script or hook.
     ErrandTold {
         kind: EventKind,
         payload: String,
     },
-    /// What the pre-failover hook says of the failover of this epoch.
+    /// The pre-failover hook's verdict on the failover of this epoch.
     HookAnswered {
         group: String,
         epoch: Epoch,
         verdict: Verdict,
     },
-    /// How far the deliveries of this node are.
+    /// This node's webhook delivery progress.
     Webhook(crate::model::webhook::Progress),
-    /// The drill that this node conducts is over, in whatever way.
+    /// The drill that this node runs has ended, with any outcome.
     DrillEnded {
         card: Box<Scorecard>,
     },
-    /// What stands in the way of this group's canary, if anything does.
+    /// The result of the preflight check for this group's drill canary. `trouble` is the error, if any.
     Rehearsed {
         group: String,
         trouble: Option<String>,
@@ -258,7 +258,7 @@ pub enum Input {
     },
 }
 
-/// Why a link is down: the typed evidence that judgement rests on.
+/// Why a link is down. Failure detection depends on the kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkError {
     /// The host answered that nothing listens there.
@@ -267,19 +267,19 @@ pub enum LinkError {
     Reset,
     /// No answer to the connection attempt within its deadline.
     Timeout,
-    /// No route, name not known, or another error of this side.
+    /// No route, unknown host name, or another local error.
     Unreachable,
-    /// The server wants a password that we do not have, or refused ours.
+    /// The server requires a password that is not configured, or rejected ours.
     AuthRefused,
-    /// It is there, and there is no TLS session with it.
+    /// The server is reachable, but the TLS handshake failed.
     Tls(TlsFault),
-    /// Bytes that are no RESP.
+    /// The server sent invalid RESP.
     Malformed,
     /// The server answered with an error and closed the connection.
     Rejected(Rejection),
 }
 
-/// What it asks for. Carried out in the order pushed.
+/// An output of the state machine. Actions are executed in order.
 #[derive(Debug)]
 pub enum Action {
     /// One atomic, synced commit; if it fails the daemon must end. Later actions wait for it, unless
@@ -296,30 +296,30 @@ pub enum Action {
     Dial { instance: Address, timeout_ms: u64 },
     /// Close the command link, so that it comes back as `LinkDown` and can be dialled again.
     Hangup { instance: Address },
-    /// Write these words to the instance's command link; lost if the link is down.
+    /// Write this command to the instance's link. It is lost if the link is down.
     Send { instance: Address, request: RequestId, argv: Vec<Vec<u8>> },
-    /// An agreed event: publish it on its channel, log it, hand it to metrics and webhooks. Comes once
-    /// per start and event; `replayed` marks those that were agreed before this process started.
+    /// A committed event: publish it, log it, and pass it to metrics and webhooks. Emitted once per event and
+    /// process start. `replayed` marks events committed before this process started.
     Emit { event: Event, replayed: bool },
-    /// The late answer to a client's command, already encoded for its protocol.
+    /// The deferred reply to a client's command, already encoded for its protocol.
     Respond { session: SessionId, bytes: Vec<u8> },
-    /// This webhook's deliveries are the business of this node (`None`: of another node). Comes again
-    /// when an operator changed something.
+    /// Assigns this webhook's deliveries to this node (`None`: to another node). Repeated when an operator
+    /// changes the webhook.
     Webhook { name: String, office: Option<crate::model::webhook::Office> },
-    /// Scripts and hooks are the business of this node, but for those that are done (`None`: of another node).
+    /// Assigns scripts and hooks to this node, except those in `done` (`None`: to another node).
     Errands { done: Option<errands::Done> },
     /// Ask this hook, within its deadline, whether the failover of this epoch may go on; the body is JSON.
     AskHook { group: String, epoch: Epoch, hook: HookConfig, body: Vec<u8> },
-    /// The process is to end at this moment with this status, as was asked of it (SIMULATE-FAILURE).
+    /// Exit now with this status, as requested by SIMULATE-FAILURE.
     Exit { status: i32, why: &'static str },
-    /// Find out whether the canary of a drill of this group would be let in, and answer with [`Input::Rehearsed`].
+    /// Check whether this group would accept a drill's canary client, and answer with [`Input::Rehearsed`].
     Rehearse { group: String },
-    /// This node conducts the drill: run it, and answer with [`Input::DrillEnded`].
+    /// Run this drill on this node, and answer with [`Input::DrillEnded`].
     Drill(Box<drill::Drill>),
-    /// An operator wants that drill to stop where it is.
+    /// An operator aborted this drill.
     DrillAbort { id: u64, reason: String },
-    /// The process cannot go on; the text says why and what to do. `rejoin`: its id is lost for voting,
-    /// and what is left is to come back as a new member.
+    /// The process cannot continue. `message` gives the cause and the fix. `rejoin`: this id must not vote
+    /// again, so the sentinel has to rejoin as a new member.
     Fatal { message: String, rejoin: bool },
 }
 

@@ -1,5 +1,4 @@
-//! Whether a group needs a failover now, and whether an attempt is worth disturbing its replicas. What happens
-//! in one is `failover`'s.
+//! Decides whether a group needs a failover now, and whether an attempt justifies freezing its replicas.
 
 use super::decision::{Cause, Decision};
 use super::facts::Role;
@@ -53,7 +52,7 @@ impl Work<'_> {
         if (!moot && self.held_back("the master is lost and a failover is due")) || waits {
             return;
         }
-        // Whoever could be frozen now: is an attempt worth disturbing the replicas?
+        // Preview the outcome first, to avoid freezing the replicas for nothing.
         let prospect = prospect(self.group, self.registry, &self.own.trail, self.now);
         let inputs = fruitless::inputs(cause, self.group, self.registry, &prospect);
         if self.own.fruitless && self.own.tried.as_ref() == Some(&inputs) {
@@ -65,7 +64,7 @@ impl Work<'_> {
         let hopeful = hopeful && too_much.is_none();
         let master = self.master().and_then(Instance::current).and_then(Frozen::from_facts);
         let all_here = Unread::of(self.group, master.as_ref(), &prospect.candidates).awaited.is_empty();
-        // A restarted master may turn out to be the best there is; that too is decided in a failover.
+        // A restarted master may hold the best copy. That is also decided in a failover.
         let may_stay = self.master_may_stay(cause) && (all_here || !self.group.settings.safe());
         let moved = all_here && copies::master_moved(self.group, &prospect.candidates);
         if unknown.is_some() || !(hopeful || may_stay || moved) {
@@ -108,7 +107,7 @@ impl Work<'_> {
         }
     }
 
-    /// The master handed its role over without us. That has happened already, so no guard holds it back. Returns whether
+    /// Adopts an external role change. It has already happened, so no guard holds it back. Returns whether
     /// something was proposed.
     fn follow_role_change(&mut self) -> bool {
         match external::change(self.group, self.registry) {
@@ -129,7 +128,8 @@ impl Work<'_> {
         })
     }
 
-    /// Why the rule refuses a promotion when these stand still, or would, and what an operator can do about it.
+    /// Explains why the promotion rule refuses a promotion with these frozen replicas, and what an operator
+    /// can do.
     pub(super) fn refusal(&self, rule: &Rule, frozen: &BTreeMap<Address, Frozen>, cause: Cause) -> String {
         let disobeys = |address: &Address| self.own.refusals.of_moving(address);
         let loads = |address: &Address| self.registry.get(address).is_some_and(Instance::loads);
@@ -149,7 +149,7 @@ impl Work<'_> {
             loading.map(|address| format!("; {address} is loading its data set, which takes its time"));
         let reasons = frozen.iter().filter_map(useless).chain(disobedient).chain(loading);
         let reason = reasons.fold(rule.explain(), |text, why| text + &why);
-        // One that answers as it should needs no start.
+        // A healthy master does not need to be started.
         let serves = self.master_is_sound();
         let away = Some(&self.group.master).filter(|m| !serves && !self.master_may_stay(cause) && !loads(m));
         let answers = |address: &Address| {
@@ -157,7 +157,7 @@ impl Work<'_> {
             replica.is_some_and(|i| i.up() && !subjective::suspect(i, self.group, self.now))
         };
         if frozen.is_empty() && !self.group.replicas.iter().any(answers) {
-            // No loss that an operator takes helps there, but where the master itself waits for its role.
+            // Forcing does not help here, unless the master itself is awaiting a role.
             let gone = |address: &&Address| {
                 let answers = |instance: &Instance| instance.up() && instance.ownership.counts_as_alive();
                 !self.registry.get(address).is_some_and(answers)
@@ -174,7 +174,7 @@ impl Work<'_> {
             };
             return format!("{reason}; no replica answers{start}{force}");
         }
-        // Whom nobody's order would make master, no loss that is taken makes one.
+        // Forcing does not promote a replica that is barred from promotion.
         let fit = |(address, frozen): (&Address, &Frozen)| {
             frozen.holds(self.group).is_some() && successor::barred(self.group, address, frozen).is_none()
         };
@@ -186,7 +186,7 @@ impl Work<'_> {
         remedy.or_else(wait).map_or_else(|| reason.clone(), |remedy| format!("{reason}; {remedy}"))
     }
 
-    /// What was refused, with the servers that are missing now.
+    /// The committed refusal, updated with the servers that are missing now.
     pub(super) fn refusal_now(&self, agreed: &str) -> String {
         let prospect = prospect(self.group, self.registry, &self.own.trail, self.now);
         let cause = if self.restarted() { Cause::Restarted } else { Cause::Silent };

@@ -1,6 +1,4 @@
-//! [`Sentinel`]: all that one remembers, and the way of what happens to the file whose business it is. How it
-//! starts stands in `start`, what other sentinels tell it in `peers`, and what time does to what it knows in
-//! `freshness` and `pause`.
+//! [`Sentinel`]: the state of one sentinel, and the dispatch of its inputs.
 
 mod freshness;
 mod pause;
@@ -30,7 +28,7 @@ pub use peers::Peer;
 pub use start::StartError;
 use std::collections::{BTreeMap, VecDeque};
 
-/// Who this sentinel is: its data directory and its life.
+/// Identifies this sentinel's data directory and process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     pub uuid: String,
@@ -44,14 +42,14 @@ pub(super) enum Timer {
     Instance(Address),
 }
 
-/// Whom the answer to a command goes to.
+/// The recipient of a command's reply.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Asker {
     Session(SessionId),
     Peer { id: NodeId, request: u64 },
 }
 
-/// Groups and instances looked at in one call: a guard against a loop of our own making.
+/// Limit on timers handled in one call, as a guard against an endless loop.
 const TURNS_MAX: usize = 100_000;
 pub(super) const FORWARD_LIMIT: Duration = Duration::from_secs(5);
 
@@ -65,22 +63,22 @@ pub struct Sentinel {
     pub(super) started_at: Instant,
     pub(super) consensus: Consensus,
     pub(super) ledger: Ledger,
-    /// The newest event told since the start.
+    /// Id of the latest event emitted since startup.
     pub(super) told: u64,
     pub(super) beat: Beat,
     pub(super) next_beat: Instant,
-    /// When it next tells the others, as leader, what it made of the log.
+    /// As leader: when to send the next state digest.
     pub(super) next_state: Instant,
     /// When this node became leader, while it is.
     pub(super) leader_since: Option<Instant>,
-    /// The term in which this node took up office.
+    /// The last term in which this node proposed its `Lead` entry.
     pub(super) office_term: u64,
-    /// When it last offered it to a sentinel of an older version.
+    /// When this node last offered leadership to a sentinel of an older version.
     pub(super) offered_at: Option<Instant>,
     pub(super) peers: BTreeMap<NodeId, Peer>,
     pub(super) registry: Registry,
     pub(super) groups: BTreeMap<String, Box<Supervision>>,
-    /// What the looks of this turn want agreed.
+    /// Decisions from this turn's group checks, to be proposed as one batch.
     pub(super) agenda: Vec<super::agenda::Item>,
     pub(super) schedule: Schedule<Timer>,
     pub(super) next_request: u64,
@@ -92,31 +90,31 @@ pub struct Sentinel {
     pub(super) held: VecDeque<Held>,
     pub(super) unreadable: Option<String>,
     pub(super) webhooks: super::webhooks::Reports,
-    /// What the shell said of scripts and hooks and is not agreed yet.
+    /// Script and hook progress that is not committed yet.
     pub(super) errands_done: Done,
     pub(super) errands_told: Vec<(EventKind, String)>,
     pub(super) next_errands: Option<Instant>,
-    /// What this process is to crash after, as asked by SIMULATE-FAILURE.
+    /// The crash points set by SIMULATE-FAILURE.
     pub(super) simulated_failures: u8,
     pub(super) guard: FleetGuard,
     pub(super) commits: super::commits::Commits,
     pub(super) care: Care,
-    /// No member any more: it votes, watches and answers no more.
+    /// Removed from the fleet: it no longer votes, monitors or answers.
     pub(super) removed: bool,
     pub(super) ended: bool,
     pub(super) outgrown: Option<consensus::StateTooLarge>,
-    /// When the leader next looks whom it does not hear.
+    /// Time of the next peer liveness check.
     pub(super) next_roll_call: Instant,
-    /// When drills are looked after next.
+    /// Time of the next drill check.
     pub(super) next_drill_look: Instant,
-    /// What this node found, until the log has taken it.
+    /// The scorecard of this node's drill, until it is committed.
     pub(super) drill_card: Option<Box<Scorecard>>,
     pub(super) rehearsal: Rehearsal,
     pub(super) releases: super::release::Releases,
 }
 
 impl Sentinel {
-    /// Where an operator hears of what is rare and grave in the agreement itself.
+    /// Sets the logger for rare, serious Raft conditions.
     pub fn log_to(&mut self, logger: slog::Logger) {
         self.consensus.log_to(logger);
     }
@@ -166,8 +164,8 @@ impl Sentinel {
             Input::LinkDown { instance, why } => self.link_down(now.mono, &instance, why),
             Input::Replied { instance, request, reply } => {
                 self.release_answered(&instance, request, actions);
-                // Most answers say that all is well, and there are very many. What one calls for is due at once, and is
-                // done together with what the others call for that have arrived.
+                // Replies are very frequent and mostly routine. Any work that one triggers is scheduled for
+                // now, and runs together with that of the other replies already received.
                 return self.replied(now.mono, &instance, request, &reply, actions);
             }
             Input::Called { instance, message } => self.called(now.mono, &instance, &message),
@@ -201,7 +199,7 @@ impl Sentinel {
         }
     }
 
-    /// When `handle` wants to be called with [`Input::Tick`] at the latest.
+    /// The latest time at which `handle` must be called with [`Input::Tick`].
     pub fn next_wakeup(&self) -> Option<Instant> {
         if self.ended || self.removed {
             return None;
@@ -218,7 +216,8 @@ impl Sentinel {
             .min()
     }
 
-    /// The agreed state no longer fits into a snapshot: nothing is lost by it, and the log grows for ever.
+    /// Set when the committed state no longer fits into a snapshot. Nothing is lost, but the log grows
+    /// without bound.
     pub fn outgrown(&self) -> Option<consensus::StateTooLarge> {
         self.outgrown
     }
@@ -264,7 +263,7 @@ impl Sentinel {
         self.consensus.term()
     }
 
-    /// Gives leadership away before a planned end.
+    /// Transfers leadership before a planned shutdown.
     pub fn hand_over(&mut self, now: Now, actions: &mut Vec<Action>) {
         let mut out = Vec::new();
         self.consensus.hand_over(|_| true, &mut out);

@@ -1,6 +1,6 @@
-//! What the fleet holds of a group's master: reports tallied against the quorum, by kind of
-//! evidence. Silence needs down-after; a refusal needs only the crash grace, but the replicas must
-//! have lost the master too; and while a replica still hears from it, it is out of reach, not down.
+//! Objective failure detection: counts the sentinels' reports on a master against the quorum. Silence must
+//! last for down-after. A refused connection needs only the crash grace period, but the replicas must have
+//! lost the master too. While a replica still receives data from it, the master is unreachable, not down.
 
 use super::ledger::Group;
 use super::node::Peer;
@@ -11,21 +11,21 @@ use crate::model::{Address, NodeId};
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
-/// Reports older than this are none.
+/// Older reports are ignored.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Well,
-    /// Not as it should be, and not enough to say more.
+    /// Unhealthy, without enough evidence for another verdict.
     Suspect,
-    /// Out of reach of the sentinels, while replicas still stream from it.
+    /// The sentinels cannot reach it, but replicas still stream from it.
     Unreachable,
-    /// Silent for a quorum.
+    /// A quorum has had no valid reply for down-after.
     Down {
         votes: usize,
     },
-    /// Refused at a quorum, lost by the replicas.
+    /// It refuses a quorum's connections, and its replicas have lost it.
     Crashed {
         votes: usize,
     },
@@ -41,7 +41,7 @@ fn reports<'a>(
     heard(peers, group, instance, now).map(|(_, view)| view)
 }
 
-/// The same with who sent them. A learner has no vote.
+/// Fresh reports with their senders. Learners are excluded because they have no vote.
 fn heard<'a>(
     peers: &'a BTreeMap<NodeId, Peer>,
     group: &'a Group,
@@ -74,7 +74,8 @@ pub fn judge(group: &Group, registry: &Registry, peers: &BTreeMap<NodeId, Peer>,
     if !subjective::suspect(master, group, now) && !subjective::down(master, group, now) {
         return Verdict::Well;
     }
-    // More than there are is never reached, as in Redis; CKQUORUM and the status say so.
+    // As in Redis, a quorum above the number of sentinels is never reached. CKQUORUM and the status report
+    // that.
     let needed = group.settings.quorum.max(1);
     let replicas = || group.replicas.iter().filter_map(|a| registry.get(a).map(|instance| (a, instance)));
     if let Some(since) = master.refused_since {
@@ -103,7 +104,7 @@ pub fn judge(group: &Group, registry: &Registry, peers: &BTreeMap<NodeId, Peer>,
         reports(peers, group, replica, now)
             .any(|v| v.link_up == Some(true) && v.streamed_ms.is_some_and(|ms| ms < down_after_ms))
     });
-    // Out of reach is who cannot be asked. One that answers, and says that it serves nobody, is not.
+    // A master that answers with an error such as LOADING or BUSY is down, not unreachable.
     let witnessed = || replicas().any(|(_, replica)| subjective::witness(replica, group, now));
     if !subjective::declines(master) && (seen_by_others || witnessed()) {
         return Verdict::Unreachable;
@@ -111,7 +112,7 @@ pub fn judge(group: &Group, registry: &Registry, peers: &BTreeMap<NodeId, Peer>,
     Verdict::Down { votes }
 }
 
-/// A replica out of reach, or one that says since the refusal that it lost its master too.
+/// Whether the replica is unreachable, or has reported since the refusal that it lost its master too.
 fn lost_master(replica: &Instance, group: &Group, since: Instant, now: Instant) -> bool {
     if !replica.up() || subjective::suspect(replica, group, now) {
         return true;

@@ -1,4 +1,4 @@
-//! Table tests of the fleet's judgement of a master.
+//! Table tests of the objective verdict on a master.
 
 use super::*;
 use crate::sentinel::decision::{Decision, Entry};
@@ -105,7 +105,7 @@ fn a_refusal_waits_for_the_replicas_word() {
     let mut scene = scene();
     scene.master().refused_since = Some(ago(400));
     scene.peer_says(false, Some(350));
-    // What the replica said before the refusal is no word on it.
+    // A replica report from before the refusal does not count.
     scene.replica_says(500, "down", 600);
     assert_eq!(scene.verdict(), Verdict::Suspect);
     scene.replica_says(100, "up", 100);

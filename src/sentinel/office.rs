@@ -1,5 +1,5 @@
-//! The leader's office: how it is taken up, what is done in it for the fleet as a whole, and what ends with
-//! it. Sentinels that come are written down here.
+//! Leadership: taking it over, the leader's fleet-wide duties, and the cleanup when it ends. Also records
+//! sentinels as they connect.
 
 use super::decision::{Decision, ENTRY_BYTES_MAX, LOG_VERSION};
 use super::feature_level;
@@ -14,10 +14,11 @@ use crate::model::{Address, NodeId, RunId};
 use crate::stdx::time::{Duration, Now};
 use std::collections::BTreeSet;
 
-/// A leader of a newer version waits so long for one of an older version to take its place, and asks again so often.
+/// How long a newer leader tries to transfer leadership to a sentinel of an older version, and the retry
+/// interval.
 const OFFER_LIMIT: Duration = Duration::from_secs(3);
 const OFFER_AGAIN: Duration = Duration::from_millis(500);
-/// Groups taken over from a file in one entry, about.
+/// Approximate limit on decisions per entry when importing groups from the configuration file.
 const CONFIGURED_AT_ONCE: usize = 100;
 
 impl Sentinel {
@@ -50,12 +51,12 @@ impl Sentinel {
         }
     }
 
-    /// A leader whose state speaks for the fleet, having said so in the log.
+    /// Whether this node is the leader, has applied all earlier terms, and has proposed its `Lead` entry.
     pub(super) fn in_office(&self) -> bool {
         self.consensus.leads_and_is_current() && self.office_term == self.consensus.term()
     }
 
-    /// What a leader does for the fleet as a whole; what a follower does about its waiting clients.
+    /// Runs the leader's fleet-wide duties, and expires or forwards waiting client commands.
     pub(super) fn keep_office(&mut self, now: Now, actions: &mut Vec<Action>) {
         if self.consensus.leads_and_is_current()
             && self.office_term != self.consensus.term()
@@ -64,7 +65,8 @@ impl Sentinel {
             self.take_office(now, actions);
         }
         if self.consensus.role() == Role::Leader && self.next_beat <= now.mono {
-            // With the heartbeat, so that both are one write here and one wakeup there.
+            // Aligned with the Raft heartbeat, so that both cost one write here and one wakeup on the
+            // follower.
             let half = Duration::from_millis(self.config.raft.heartbeat_milliseconds) / 2;
             self.next_beat = self.consensus.next_heartbeat().max(now.mono + half);
             let alone = self.consensus.members().is_majority(&BTreeSet::from([self.config.id]));
@@ -110,7 +112,7 @@ impl Sentinel {
         feature_level::raise(&self.ledger, others.filter(|id| *id != self.config.id), &self.peers)
     }
 
-    /// Groups of the file that did not fit below the new level are taken over with it.
+    /// Configured groups that exceeded the old level's group limit are imported with the raise.
     fn raise_feature_level(&mut self, now: Now, actions: &mut Vec<Action>) {
         let Some(raise) = self.higher_feature_level() else { return };
         // With nothing in flight, an earlier proposal of this is either applied or lost.
@@ -120,8 +122,9 @@ impl Sentinel {
         }
     }
 
-    /// Log versions below the base level have no feature level to protect them, so as long as such a sentinel is there it
-    /// is to lead. Not for long if it does not: a fleet without a leader watches nobody.
+    /// Log versions below the base level have no feature level to protect them, so such a sentinel should
+    /// lead while it is present. The offer is time-limited, because a fleet without a leader monitors
+    /// nothing.
     fn yields_to_older(&mut self, now: Now, actions: &mut Vec<Action>) -> bool {
         let older = |peer: &Peer| peer.connected && !peer.learner && peer.log_version < BASE_LEVEL;
         let older: BTreeSet<NodeId> =
@@ -139,7 +142,7 @@ impl Sentinel {
         true
     }
 
-    /// Groups whose settings are not those of this sentinel's file, each with the differences.
+    /// Groups whose committed settings differ from this sentinel's file, each with the differences.
     pub fn unlike_file(&self) -> Vec<(String, String)> {
         let masters = self.config.masters.iter();
         let unlike = masters.filter_map(|master| {
@@ -193,7 +196,7 @@ impl Sentinel {
             let word = if self.config.resolve_hostnames { "yes" } else { "no" };
             first.push((RESOLVE_HOSTNAMES.to_owned(), word.to_owned()));
         }
-        // A longer lease than was agreed is granted when the log has it.
+        // A lease longer than the committed length is granted only after the new length is committed.
         if self.ledger.fleet.lease_ms.is_none_or(|agreed| agreed < self.config.lease_milliseconds) {
             first.push((LONGEST_LEASE.to_owned(), self.config.lease_milliseconds.to_string()));
         }
@@ -206,13 +209,14 @@ impl Sentinel {
         }
     }
 
-    /// Takes over the groups of the file that fit into the ledger at this level. Runtime truth is never overridden by a
-    /// file: a name is taken over from it once.
+    /// Imports the configured groups that fit into the ledger at this level. Each name is imported only once,
+    /// so a file never overrides runtime changes.
     fn configured_groups(&self, level: u16) -> Vec<Decision> {
         let fresh = self.config.masters.iter().filter(|master| {
             !self.ledger.configured.contains(&master.name) && self.ledger.group(&master.name).is_none()
         });
-        // One whose address another group has is not marked as taken over, so that a corrected file still adds it.
+        // A group whose address another group uses is not marked as imported, so that a corrected file still
+        // adds it.
         let fresh = fresh.filter(|master| self.ledger.group_of(&master.address).is_none());
         let room = groups_max(level).saturating_sub(self.ledger.groups.len());
         let decisions = fresh.take(room).flat_map(|master| {
@@ -236,7 +240,7 @@ impl Sentinel {
         let mut entries: Vec<Vec<Decision>> = Vec::new();
         let mut bytes = 0;
         for decision in decisions {
-            // A name is taken over once, so with all the servers that its file names, or not at all.
+            // A group is imported only once, so all its configured servers must be in the same entry.
             let belongs = matches!(decision, Decision::AddReplica { .. });
             let size = serde_json::to_vec(&decision).map_or(0, |json| json.len());
             let has_room = |entry: &Vec<Decision>| {
@@ -288,7 +292,7 @@ impl Sentinel {
         let address = self.moved_to(id).or(address);
         let bound = self.ledger.voters.get(&id).map(|voter| voter.uuid.as_str());
         let rejected = bound.is_some_and(|bound| bound != uuid) || RunId::parse(&run_id).is_none();
-        // One that this log does not name yet: the door let it in, so the fleet knows it.
+        // A peer that this log does not list yet passed the handshake, so the fleet knows it.
         let members = &self.ledger.membership.members;
         let peer = self.peers.entry(id).or_default();
         peer.learner |= !members.is_empty() && !members.contains_key(&id);
@@ -308,7 +312,7 @@ impl Sentinel {
             let address = peer.address.clone();
             let decision = address.and_then(|at| self.voter_decision(id, &peer.uuid, &peer.run_id, &at));
             if let Some(decision) = decision {
-                // Should it not be taken, the next leader or the next link tells it.
+                // If the proposal is lost, the next leader or the next connection repeats it.
                 let _ = self.propose(now, vec![decision], actions);
             }
         }

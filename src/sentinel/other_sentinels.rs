@@ -1,26 +1,26 @@
-//! Whether sentinels of somebody else watch a group too: a Redis Sentinel that was forgotten when this fleet took over, or
-//! another fleet that is being founded. At the next failure both would promote, each another one.
+//! Detects other sentinels that monitor the same group: a Redis Sentinel left over from a migration, or
+//! another fleet that is bootstrapping. At the next failure each would promote a different replica.
 //!
-//! Nobody of a fleet that stands listens to `__sentinel__:hello`; Redis Sentinel always does. How many heard what is
-//! published there is the answer to PUBLISH, so nothing more is asked while all is well. That counts who listens to
-//! everything too (`PSUBSCRIBE *`), so with the next greeting it is asked who subscribed to this channel. A sentinel of our
-//! own that is about to join has stopped listening by then.
+//! Members of an established fleet never subscribe to `__sentinel__:hello`, while Redis Sentinel always does.
+//! The reply to PUBLISH gives the receiver count, so the normal case needs no extra command. That count
+//! includes pattern subscribers (`PSUBSCRIBE *`), so PUBSUB NUMSUB is sent with the next hello. By then a
+//! sentinel that is joining this fleet has unsubscribed.
 
 use super::lead::Work;
 use super::registry::Instance;
 use crate::model::event::EventKind;
 use crate::resp::Reply;
 
-/// Who listens at an instance.
+/// Subscribers to the hello channel on an instance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Audience {
-    /// Somebody heard the last greeting.
+    /// The last hello had at least one receiver.
     pub heard: bool,
     /// Subscribers of the channel; `None`: not known yet.
     subscribers: Option<u64>,
 }
 
-/// The answer to our greeting. Whether it says anything new.
+/// Records the reply to a hello PUBLISH. Returns whether anything changed.
 pub(super) fn greeted(instance: &mut Instance, reply: &Reply) -> bool {
     let Reply::Integer(listeners) = reply else { return false };
     let before = instance.audience;
@@ -40,7 +40,7 @@ pub(super) fn counted(instance: &mut Instance, reply: &Reply) -> bool {
 }
 
 impl Work<'_> {
-    /// Told once, and again when it is over.
+    /// Reports other sentinels once, and again when they are gone.
     pub(super) fn tell_other_sentinels(&mut self) {
         let Some(subscribers) = self.master().and_then(|instance| instance.audience.subscribers) else {
             return;

@@ -1,7 +1,6 @@
-//! What concerns one sentinel alone and is changed while it runs: SENTINEL CONFIG SET of its announced
-//! address, of names against addresses, and of the login that it uses as a client of sentinels. Agreed
-//! like everything else: it lies in every log, so it outlives the process, and the others learn where
-//! they are to find it. A password is among it only sealed (`vault`).
+//! Per-sentinel settings that SENTINEL CONFIG SET changes at run time: the announced address,
+//! `announce-hostnames`, and the credentials for other sentinels. They are committed to the log, so they
+//! survive restarts and peers learn the new address. Passwords are stored only in encrypted form (`vault`).
 
 use super::Auth;
 use super::command::Command;
@@ -12,26 +11,26 @@ use super::vault;
 use crate::model::Address;
 use serde::{Deserialize, Serialize};
 
-/// Unset: as this sentinel's file says.
+/// An unset field falls back to this sentinel's configuration file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct OwnSettings {
     pub announce_ip: Option<String>,
     pub announce_port: Option<u16>,
-    /// Where the fleet found it before it announced another address, and finds it again when that is taken
-    /// away: one that was added to a fleet is in no file.
+    /// The address from before an announce override, restored when the override is cleared. It must be stored
+    /// because a sentinel added at run time is in no configuration file.
     pub found_at: Option<Address>,
     pub announce_hostnames: Option<bool>,
     pub sentinel_user: Option<String>,
-    /// Sealed by the vault: never in clear.
+    /// Encrypted by the vault, never plaintext.
     pub sealed_pass: Option<String>,
 }
 
-/// Its name for the vault: no group is called so.
+/// The vault context for this password. The leading space keeps it distinct from group names.
 const SEALED_FOR: &str = " sentinel-pass";
 
 impl OwnSettings {
-    /// Changes one of them by its name; `None` when the name or the value is none.
+    /// Sets a value by name. Returns `None` if the name or the value is invalid.
     pub fn set(&mut self, name: &str, value: &str) -> Option<()> {
         match name {
             "announce-ip" => {
@@ -56,19 +55,19 @@ impl OwnSettings {
         Some(())
     }
 
-    /// It says where the sentinel is: what its process says of itself is older.
+    /// Whether an address override is set. It takes precedence over the address that the process reports.
     pub fn announces(&self) -> bool {
         self.announce_ip.is_some() || self.announce_port.is_some()
     }
 
-    /// `base` with what was set in its place.
+    /// Applies the address overrides to `base`.
     fn over(&self, base: Address) -> Address {
         let host = self.announce_ip.clone().unwrap_or(base.host);
         Address::new(host, self.announce_port.unwrap_or(base.port))
     }
 }
 
-/// Whether a value is one, before it is sealed.
+/// Validates a value as the client sent it, before encryption.
 pub fn fits(name: &str, value: &str) -> bool {
     match name {
         "sentinel-pass" => value.len() <= vault::BYTES_MAX,
@@ -90,13 +89,13 @@ impl Sentinel {
         self.ledger.own.get(&self.config.id)
     }
 
-    /// Clients are told addresses, not the names that lead to them.
+    /// Whether clients receive IP addresses instead of hostnames.
     pub fn hides_hostnames(&self) -> bool {
         let shows = self.own().and_then(|own| own.announce_hostnames);
         !shows.unwrap_or(self.config.announce_hostnames)
     }
 
-    /// The user, and whether there is a password, of the login at other sentinels.
+    /// The user name for authenticating to other sentinels, and whether a password is set.
     pub(super) fn sentinel_login(&self) -> (String, bool) {
         let own = self.own();
         let user =
@@ -107,7 +106,8 @@ impl Sentinel {
         (user.unwrap_or_default(), password)
     }
 
-    /// With what this sentinel logs in as a client of sentinels; `by_file`: the password of its files.
+    /// The credentials for connecting to other sentinels as a client. `by_file` is the password from the
+    /// configuration.
     pub fn sentinel_auth(&self, by_file: Option<&str>) -> Option<Auth> {
         let sealed = self.own().and_then(|own| own.sealed_pass.as_deref());
         let password = sealed.and_then(|sealed| self.open(SEALED_FOR, sealed));
@@ -116,7 +116,7 @@ impl Sentinel {
         Some(Auth { user: text(&user), password, command: None })
     }
 
-    /// Options as they may leave this process, and where it is to be found with them.
+    /// Builds the command to forward, with the password encrypted and the resulting address filled in.
     pub(super) fn own_command(&self, options: &[(String, String)]) -> Result<Command, &'static str> {
         let mut options = options.to_vec();
         let mut trial = self.own().cloned().unwrap_or_default();
@@ -131,19 +131,19 @@ impl Sentinel {
         Ok(Command::Own { node: self.config.id, options, address })
     }
 
-    /// Where it is when nothing was set: as its file says, else as the fleet was told when it was added.
+    /// The address without overrides: the configured one, or else the one with which this sentinel was added.
     fn unannounced(&self) -> Address {
         let told = || self.own().and_then(|own| own.found_at.clone());
         self.config.announced().or_else(told).unwrap_or_else(|| self.address.clone())
     }
 
-    /// Where the log says that a sentinel is, if somebody told it to be elsewhere than its file says.
+    /// The committed address of a sentinel, if it has an address override.
     pub(super) fn moved_to(&self, id: crate::model::NodeId) -> Option<Address> {
         self.ledger.own.get(&id).filter(|own| own.announces())?;
         self.ledger.voters.get(&id)?.address.clone()
     }
 
-    /// After every change of the members, and of this.
+    /// Recomputes this sentinel's address. Call after every change of the membership or of its settings.
     pub(super) fn settle_own_address(&mut self) {
         if let Some(own) = self.own() {
             self.address = own.over(self.unannounced());
@@ -176,7 +176,7 @@ mod tests {
         ] {
             assert_eq!(own.set(name, value), None, "{name} {value}");
         }
-        // A log of before has none of it.
+        // Older logs have none of these fields.
         assert_eq!(serde_json::from_str::<OwnSettings>("{}").unwrap(), OwnSettings::default());
     }
 }

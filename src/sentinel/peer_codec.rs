@@ -1,6 +1,6 @@
-//! [`PeerMessage`]s to and from the bytes of one frame.
+//! Encodes and decodes [`PeerMessage`] frames.
 //!
-//! Total on any bytes; every list and text is bounded, and a frame is at most [`MAX_FRAME`] bytes.
+//! Decoding never panics. Every list and string is bounded, and a frame is at most [`MAX_FRAME`] bytes.
 
 use super::members::JoinRequest;
 use super::peer::{PeerMessage, View};
@@ -17,15 +17,15 @@ const MAX_HOST: usize = 253;
 const MAX_WORDS: usize = 256;
 const MAX_WORD: usize = 64 * 1024;
 const MAX_ERROR: usize = 4096;
-/// Two lengths, port, age, flags: what a view takes at least.
+/// The minimum encoded size of a view: 2 lengths, port, age and flags.
 const VIEW_HEAD: usize = 4 + 4 + 2 + 8 + 5;
 
-/// Whether a command can be passed on: what a peer cannot read ends the link to it.
+/// Whether a command can be forwarded. A peer closes the link on a frame that it cannot decode.
 pub(super) fn fits(argv: &[Vec<u8>]) -> bool {
     argv.len() <= MAX_WORDS && argv.iter().all(|word| word.len() <= MAX_WORD)
 }
 
-/// As much of an error as can be passed on.
+/// Truncates an error to the length that can be forwarded.
 pub(super) fn fitting(error: &str) -> &str {
     &error[..error.floor_char_boundary(MAX_ERROR)]
 }
@@ -279,7 +279,7 @@ mod tests {
         let forward = PeerMessage::Forward { id: 1, argv: words };
         assert_eq!(decode(&encode(&forward)), Ok(forward));
 
-        // In the middle of a character.
+        // Truncation must not split a character.
         let long = format!("ERR {}", "ü".repeat(MAX_ERROR));
         let answer = PeerMessage::Forwarded { id: 1, error: Some(fitting(&long).to_owned()) };
         assert_eq!(decode(&encode(&answer)), Ok(answer));

@@ -1,5 +1,5 @@
-//! What is agreed about holding back: maintenance by operators, holds by guards, and the words of
-//! the commands that change them. Applied by `ledger::policy`; has never heard of links or probes.
+//! Decisions and commands for maintenance pauses (by operators) and holds (by guards). `ledger::policy`
+//! applies the decisions.
 
 use super::decision::Decision;
 use super::ledger::Ledger;
@@ -8,14 +8,14 @@ use crate::model::{Address, Epoch, Offset};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// What holds an automatic action back.
+/// The guard that blocks an automatic action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Guard {
     Pause,
     AntiFlap,
     BlastRadius,
-    /// A server that nobody elected has more than the elected master.
+    /// An unelected master has more data than the elected one.
     RogueMaster,
     /// Another fleet supervises the group too.
     RivalFleet,
@@ -41,28 +41,29 @@ pub enum PolicyDecision {
     Resume {
         group: String,
         instance: Option<Address>,
-        /// It ran out; nobody asked.
+        /// The pause expired rather than being ended by an operator.
         expired: bool,
     },
-    /// The failovers so far are known to a person: they count no more.
+    /// An operator acknowledged the past failovers, which resets the count.
     Acknowledge { group: String },
-    /// Something is due in this group and is not done.
+    /// A guard blocks an action that is due in this group.
     Hold { group: String, guard: Guard, reason: String, until_ms: Option<u64> },
-    /// Nothing is held back any more.
+    /// Ends the group's hold.
     Release { group: String },
-    /// A master that nobody elected has more than the elected one and is not made to follow; or no longer.
+    /// Sets or clears the exemption from demotion of an unelected master that has more data than the elected
+    /// one.
     Spare { group: String, instance: Address, spared: bool },
     /// Too many groups lost their master together.
     HoldAll { groups: BTreeSet<String>, reason: String },
     ReleaseAll {
-        /// By an operator, while the groups are still gone.
+        /// An operator released the hold while the masters were still down.
         acknowledged: bool,
     },
-    /// This replica is preferred and was behind at the promotion in this epoch.
+    /// The preferred replica was lagging at the promotion in this epoch, so a handover to it is pending.
     HandoverLater { group: String, epoch: Epoch, target: Address, had: Offset, best: Offset },
-    /// It caught up: the switchover begins in the same entry.
+    /// The preferred replica caught up. The switchover begins in the same entry.
     HandoverBegins { group: String, target: Address },
-    /// It is not to be.
+    /// The pending handover is cancelled.
     HandoverEnded { group: String, target: Address, reason: String },
 }
 
@@ -83,7 +84,7 @@ impl PolicyDecision {
     }
 }
 
-/// What an operator may say about maintenance and holds.
+/// Operator commands for maintenance and holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PolicyCommand {
     Pause {
@@ -105,11 +106,11 @@ pub enum PolicyCommand {
 
 pub const OWNER_BYTES_MAX: usize = 64;
 pub const REASON_BYTES_MAX: usize = 256;
-/// A year: longer maintenance is forgotten maintenance.
+/// 1 year. A longer pause has most likely been forgotten.
 pub const PAUSE_S_MAX: u64 = 366 * 24 * 3600;
 
 impl PolicyCommand {
-    /// The words that carry it to the leader.
+    /// Encodes the command as arguments for forwarding to the leader.
     pub fn words(&self) -> Vec<String> {
         let place = |instance: &Option<Address>| instance.as_ref().map_or("-".to_owned(), Address::to_string);
         match self {
@@ -128,7 +129,7 @@ impl PolicyCommand {
         }
     }
 
-    /// Reads what `words` wrote.
+    /// Parses the output of `words`.
     pub fn parse(words: &[&str]) -> Option<Self> {
         let place = |word: &str| if word == "-" { Some(None) } else { word.parse().ok().map(Some) };
         Some(match words {
@@ -147,7 +148,7 @@ impl PolicyCommand {
         })
     }
 
-    /// Reads what a client said after `SENTINEL`; the error says what is wrong.
+    /// Parses a client's arguments after `SENTINEL`. The error is the reply to send.
     pub fn from_client(words: &[&str]) -> Result<Self, String> {
         let (Some(subcommand), Some(name)) = (words.first(), words.get(1)) else {
             return Err("ERR wrong number of arguments".to_owned());
@@ -162,7 +163,7 @@ impl PolicyCommand {
                 "INSTANCE" => {
                     let place = value
                         .parse()
-                        .map_err(|_| format!("ERR '{}' is no instance; write HOST:PORT", printable(value)))?;
+                        .map_err(|_| format!("ERR '{}' is not a valid instance; write HOST:PORT", printable(value)))?;
                     instance = Some(place);
                 }
                 "FOR" if pause => {
@@ -173,7 +174,7 @@ impl PolicyCommand {
                 }
                 "OWNER" if pause => owner = (*value).to_owned(),
                 "REASON" if pause => {
-                    // The last option: a sentence needs no quotes.
+                    // REASON takes all remaining arguments, so a sentence needs no quotes.
                     reason = after.join(" ");
                     rest = &[];
                 }
@@ -191,7 +192,7 @@ impl PolicyCommand {
         }
     }
 
-    /// What is to be agreed for it, or why not. Nothing to agree on is success.
+    /// Returns the decisions to commit, or the error reply. An empty list means success.
     pub fn decisions(&self, ledger: &Ledger) -> Result<Vec<Decision>, String> {
         let named =
             |name: &str| ledger.group(name).ok_or_else(|| "ERR No such master with that name".to_owned());

@@ -1,7 +1,7 @@
-//! The preferred replica that was behind when the master was lost. The best one is promoted at once,
-//! for every moment of waiting would be an outage; when the preferred one has caught up with it, the
-//! master is handed over to it by an ordinary planned switchover, which loses nothing and stops
-//! writes for milliseconds. Tried once, and within failover-timeout.
+//! Hands over to a preferred replica that was behind when the master failed. The most up-to-date replica is
+//! promoted at once, because any wait extends the outage. Once the preferred replica has caught up, a planned
+//! switchover moves the role to it, which loses nothing and pauses writes for milliseconds. This is tried
+//! once, within failover-timeout.
 
 use super::decision::{Cause, Decision};
 use super::failover::Conduct;
@@ -14,11 +14,11 @@ use super::successor;
 use crate::model::{Address, Offset};
 use crate::stdx::time::Duration;
 
-/// What was seen of a replica within this counts as seen now.
+/// Maximum age of replica INFO that counts as current.
 const SEEN_WITHIN: Duration = Duration::from_secs(3);
 
 impl Work<'_> {
-    /// Beside a promotion: who would have been promoted, had it not been behind.
+    /// Records, with a promotion, the replica that would have been chosen had it not been behind.
     pub(super) fn remember_preferred(
         &mut self,
         failover: &Failover,

@@ -1,6 +1,5 @@
-//! Probing: each instance in its own schedule, so that a black hole never delays the others. Here stands when
-//! what is due; how it is asked in `requests`, and what comes of it in `replies` and `links`. Fills the registry;
-//! judges nothing.
+//! Schedules probes. Each instance has its own schedule, so an unresponsive one never delays the others.
+//! Probing fills the registry and makes no health decisions.
 
 mod links;
 mod replies;
@@ -18,12 +17,12 @@ use crate::stdx::time::{Duration, Instant};
 pub(super) use replies::reigns;
 pub(super) use requests::send;
 
-/// While something is wrong: with a master, its replicas, or a failover under way.
+/// INFO interval while a master or its replicas have a problem, or a failover is running.
 const INFO_PACE_URGENT: Duration = Duration::from_millis(100);
 const INFO_PACE_UNEASY: Duration = Duration::from_secs(1);
-/// One that had to wait is tried again after this.
+/// Retry delay for a postponed hello.
 const HELLO_LATER: Duration = Duration::from_millis(100);
-/// One that would have been out of date, after this.
+/// Retry delay for a hello that was skipped because this sentinel's state may be stale.
 const HELLO_WHEN_FRESH: Duration = Duration::from_secs(1);
 const DIAL_PACE_MIN: Duration = Duration::from_millis(50);
 pub(super) const DIAL_PACE_MAX: Duration = Duration::from_millis(500);
@@ -35,25 +34,25 @@ const DIAL_ROUND_TRIPS: u32 = 6;
 /// Of consecutive failed attempts, every so many get the long limit: the path may have become slower.
 const LONG_DIAL_EVERY: u32 = 8;
 
-/// What a silence may have begun before the first question that was not answered.
+/// How long before the first unanswered request a silence is assumed to have begun.
 fn leeway(down_after: Duration) -> Duration {
     down_after / 5
 }
 
-/// PING at min(ping-period, down-after / 5), and a little less often where all is well: an instance is held
-/// to be down by when it was asked (`Instance::silence`), so a hang is noticed at 0.8 to 1.05 times down-after.
+/// The PING interval: min(ping-period, down-after / 5), or slightly longer for a healthy group. Silence is
+/// measured from the request (`Instance::silence`), so a hang is detected at 0.8 to 1.05 times down-after.
 fn ping_pace(down_after: Duration, period: Duration, calm: bool) -> Duration {
     let pace = if calm { down_after / 4 } else { leeway(down_after) };
     pace.min(period).max(Duration::from_millis(10))
 }
 
-/// How often a master that is well is asked.
+/// The PING interval of a healthy master.
 pub(super) fn calm_pace(group: &Group, period: Duration) -> Duration {
     ping_pace(group.settings.down_after(), period, true)
 }
 
-/// A connection on which nothing was answered for this long is given up and made anew: the peer may
-/// be gone without a word.
+/// A connection without a reply for this long is closed and redialled, because the peer may have vanished
+/// without closing it.
 fn patience(down_after: Duration, instance: &Instance) -> Duration {
     (down_after / 2).clamp(Duration::from_millis(100), Duration::from_secs(5)).max(instance.round_trip() * 3)
 }
@@ -73,7 +72,7 @@ impl Sentinel {
         self.schedule.sooner(&Timer::Group(group.to_owned()), at);
     }
 
-    /// Does what is due for one instance, and names the next moment.
+    /// Sends the probes that are due for one instance, and schedules the next.
     pub(super) fn tend(&mut self, now: Instant, address: &Address, actions: &mut Vec<Action>) {
         let Some(instance) = self.registry.get(address) else { return };
         let Some(group) = self.ledger.group(&instance.group) else { return };
@@ -84,15 +83,15 @@ impl Sentinel {
         let uneasy = own.is_none_or(|own| own.uneasy);
         // A failover may pause writes on the master or on a replica, and PUBLISH would hold up the link until then.
         let silent = group.failing_over();
-        // What is due soon goes with what is due now: one write here, one wakeup there.
+        // Probes due soon are sent with those due now: one write here, one wakeup on the server.
         let ping_pace = ping_pace(down_after, fleet.ping_period(), !urgent && !uneasy);
         let instances = self.registry.len();
         let soon = |pace| schedule::shared(now, pace, address, instances);
         let slack = if instance.next_ping <= now { ping_pace / 2 } else { Duration::ZERO };
         // Nothing is published on a server before INFO has shown whose it is.
         let hello_due = instance.answering().is_some() && instance.next_hello <= now + slack && !silent;
-        // Sentinels of Redis believe the highest epoch that they hear there: one that may be behind would
-        // lead them to a master of before.
+        // Redis Sentinel trusts the highest epoch it hears, so a hello from a stale sentinel could point it
+        // at an old master.
         let hello = (hello_due && self.is_fresh(now)).then(|| {
             let me = &self.address;
             format!(
@@ -118,7 +117,7 @@ impl Sentinel {
                 now + limit * 2
             }
             Link::Down => instance.next_dial,
-            // The shell bounds the attempt; should its word be lost, we try again ourselves.
+            // The shell enforces the dial timeout. Retry anyway in case its report is lost.
             Link::Dialing { until } if until + DIAL_LIMIT <= now => {
                 instance.link = Link::Down;
                 instance.next_dial = now + DIAL_PACE_MIN;
@@ -150,8 +149,8 @@ impl Sentinel {
                     instance.next_ping = soon(ping_pace);
                     if !instance.awaits(|request| *request == Request::Ping) {
                         if instance.served {
-                            // It answered all that it was asked: until now nobody asked, so nothing
-                            // was amiss. What is amiss from here on counts from a little before.
+                            // The instance answered every request, so the idle time does not count as
+                            // silence. A new silence counts from shortly before the oldest open request.
                             let open = instance.asked.front().map_or(now, |asked| asked.at);
                             instance.presumed_at = open.earlier_by(leeway(down_after));
                         }
@@ -167,7 +166,7 @@ impl Sentinel {
                         actions.push(Action::Hangup { instance: address.clone() });
                         now + limit
                     }
-                    // Hung up, and the shell has not told the end yet.
+                    // Already hung up, but the shell has not reported the link down yet.
                     Some(at) if at <= now => now + limit,
                     oldest => {
                         [instance.next_info, instance.next_ping, instance.next_hello.max(now + HELLO_LATER)]

@@ -1,5 +1,5 @@
-//! Asking the fleet to agree: what this sentinel wants itself, and what clients want, here or by way of the
-//! leader. Promises each client one answer. Commands that find no leader are the business of [`held`].
+//! Proposes decisions: this sentinel's own, and client commands, either locally or through the leader. Each
+//! client gets exactly one reply. Commands that find no leader are queued in [`held`].
 
 pub(super) mod held;
 
@@ -15,12 +15,13 @@ use crate::stdx::time::Now;
 
 const NO_LEADER: &str = "ERR no sentinel leads: a majority of the fleet cannot be reached; nothing was changed, try again; \
     if that majority is lost for good, use `vedette recover`";
-/// What a sentinel that is no member any more answers.
+/// The reply of a sentinel that was removed from the fleet.
 pub const REMOVED: &str = "ERR this sentinel was removed from the fleet; ask another one, and stop this one";
 pub(super) const UNKNOWN_FATE: &str =
-    "ERR leadership changed before this was agreed; it may or may not happen: look, then try again";
+    "ERR leadership changed before the command was committed; it may or may not take effect: check the \
+     state, then try again";
 
-/// A finished answer: OK, or an error that names its code.
+/// An encoded reply: OK, or an error that includes its code.
 pub(super) fn respond(session: SessionId, error: Option<&str>) -> Action {
     let mut bytes = Vec::new();
     // Simple strings and errors look alike in both protocols.
@@ -33,7 +34,7 @@ pub(super) fn respond(session: SessionId, error: Option<&str>) -> Action {
 }
 
 impl Sentinel {
-    /// The bytes of one entry, with what this sentinel saw that bears on it.
+    /// Encodes one log entry, adding this sentinel's evidence for the incident records.
     pub(super) fn entry(&mut self, now: Now, mut decisions: Vec<Decision>) -> Result<Vec<u8>, String> {
         let level = self.ledger.feature_level();
         if let Some(needed) = decisions.iter().map(Decision::feature_level).find(|needed| *needed > level) {
@@ -51,12 +52,12 @@ impl Sentinel {
         })
     }
 
-    /// What was last not proposed, since no sentinel could have read it from the log.
+    /// The error of the last entry that was not proposed because no sentinel could have decoded it.
     pub fn unreadable(&self) -> Option<&str> {
         self.unreadable.as_deref()
     }
 
-    /// Asks the fleet to agree; the index it will have if it is agreed in this term.
+    /// Proposes one entry. Returns the index it will have if it commits in this term.
     pub(super) fn propose(
         &mut self,
         now: Now,
@@ -65,7 +66,7 @@ impl Sentinel {
     ) -> Result<u64, String> {
         let data = self.entry(now, decisions)?;
         let mut out = Vec::new();
-        // A fleet of one agrees before it returns.
+        // A single-node fleet commits before `propose` returns.
         self.commits.proposed(self.consensus.last_index() + 1, now.mono);
         let result = self.consensus.propose(now, data, &mut out);
         self.carry_out(now, out, false, actions);
@@ -75,8 +76,8 @@ impl Sentinel {
         })
     }
 
-    /// A client's command, here or passed to the leader. The answer comes as [`Action::Respond`],
-    /// once, when it is agreed or refused.
+    /// Executes a client's command here or forwards it to the leader. The reply comes once, as
+    /// [`Action::Respond`], when the command is committed or refused.
     pub fn propose_command(
         &mut self,
         now: Now,
@@ -154,7 +155,7 @@ impl Sentinel {
             }
             Err(error) => return self.answer(asker, Some(&error), actions),
         };
-        // A fleet of one agrees at once: who asked must be known before.
+        // A single-node fleet commits at once, so the recipient must be registered first.
         let index = self.consensus.last_index() + 1;
         self.pending.insert(index, (self.consensus.term(), asker));
         if let Err(error) = self.propose(now, decisions, actions)

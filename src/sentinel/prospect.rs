@@ -1,6 +1,5 @@
-//! What a failover would find if it began now: who could be frozen, how far that meets the promotion
-//! rule, and whom `successor` would choose. The leader asks before it disturbs the replicas, and
-//! EXPLAIN asks for people: the same question, the same answer.
+//! Previews a failover: which replicas could be frozen, whether they meet the promotion rule, and which would
+//! be chosen. The leader uses it before freezing replicas, and EXPLAIN shows the same result to operators.
 
 use super::ledger::{Group, Rule};
 use super::loss::{self, Loss, Trail};
@@ -13,16 +12,16 @@ use std::collections::BTreeMap;
 
 #[derive(Debug)]
 pub(super) struct Prospect {
-    /// Replicas that could be frozen now, with their processes.
+    /// Replicas that could be frozen now, with their run ids.
     pub reachable: BTreeMap<Address, RunId>,
-    /// As if all of them were frozen.
+    /// The promotion rule's result if all of them were frozen.
     pub rule: Rule,
-    /// What each would be frozen with, as far as it is known: a moment old.
+    /// Each replica's state from its latest INFO.
     pub candidates: BTreeMap<Address, Frozen>,
     pub choice: Choice,
-    /// Of the choice; `None` when it is unknown or nobody is chosen.
+    /// The chosen replica's estimated loss. `None` if it is unknown or no replica is chosen.
     pub loss: Option<Loss>,
-    /// Why that loss is too much.
+    /// Why that loss exceeds a limit, if it does.
     pub too_much: Option<String>,
 }
 
@@ -43,7 +42,7 @@ pub(super) fn prospect(group: &Group, registry: &Registry, trail: &Trail, now: I
     }
     let rule = group.promotion_rule(&reachable);
     let choice = match successor::choose(group, &candidates, None, !group.settings.safe()) {
-        // It would first take over what only one has that may not be master.
+        // The failover would first copy the writes that only an ineligible replica holds.
         Choice::Nobody(reason) => successor::tail_apart(group, &candidates, None)
             .and_then(|(source, heir)| Some((heir, candidates.get(&source)?.holds(group)?)))
             .map_or(Choice::Nobody(reason), |(heir, offset)| Choice::Promote(heir, offset)),

@@ -1,13 +1,12 @@
-//! A master that rebooted and loads its data set, under `master-reboot-down-after-period`: an operator
-//! who would rather wait for a large data set than move on says for how long. 0, the default: loading is
-//! silence like any other, and down-after counts.
+//! Implements `master-reboot-down-after-period`: how long to wait for a restarted master to load its data set
+//! before failing over. With 0, the default, loading counts as silence and down-after applies.
 
 use super::ledger::Group;
 use super::registry::{Complaint, Instance};
 use crate::stdx::time::{Duration, Instant};
 
 impl Instance {
-    /// Keeps the moment since which it loads; `complaint` is what its last answer to PING says.
+    /// Tracks when loading began, from the error in the last PING reply.
     pub(super) fn note_loading(&mut self, complaint: Option<Complaint>, now: Instant) {
         match complaint {
             Some(Complaint::Loading) => {
@@ -18,13 +17,14 @@ impl Instance {
     }
 }
 
-/// Its loading counts as an answer still. It stops to so early that it is down when the period ends.
+/// Whether LOADING still counts as a valid reply. It stops counting down-after before the period ends, so
+/// that the master is down exactly at the end.
 pub fn counts_as_answer(instance: &Instance, group: &Group, now: Instant) -> bool {
     let period = Duration::from_millis(group.settings.reboot_down_after_ms);
     loads_for(instance, now).is_some_and(|long| long + group.settings.down_after() < period)
 }
 
-/// It rebooted, loads, and the time that it was given is not over.
+/// Whether the master is loading after a restart and its grace period is still running.
 pub fn waited_for(instance: &Instance, group: &Group, now: Instant) -> bool {
     let period = Duration::from_millis(group.settings.reboot_down_after_ms);
     let loads = instance.up() && instance.complaint == Some(Complaint::Loading);

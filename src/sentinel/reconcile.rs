@@ -1,6 +1,8 @@
-//! Bringing instances to where the ledger says they belong: a confirmed master told its epoch, a
-//! returned old master demoted, strays re-pointed, a few at a time after a failover. Nobody is
-//! pointed at a master that is not as the ledger knows it: that is how data gets wiped.
+//! Reconfigures instances to match the ledger: sends a reconfirmed master its epoch, demotes a returning old
+//! master, and repoints replicas, `parallel-syncs` at a time after a failover.
+//!
+//! Invariant: no replica is pointed at a master whose state differs from the ledger, because that could wipe
+//! its data.
 
 use super::decision::{Decision, Stage};
 use super::facts::{BundledRole, Facts};
@@ -16,7 +18,7 @@ use crate::stdx::time::Duration;
 
 pub(super) const REPEAT_AFTER: Duration = Duration::from_millis(300);
 
-/// The stages that a replica has passed since the agreed one, each of which is told.
+/// The stages that a replica has reached since the committed one. Each produces an event.
 fn passed(agreed: Option<Stage>, placed: bool, done: bool) -> impl Iterator<Item = Stage> {
     let reached = [true, placed, done];
     let all = [Stage::Sent, Stage::InProgress, Stage::Done].into_iter().zip(reached);
@@ -24,7 +26,7 @@ fn passed(agreed: Option<Stage>, placed: bool, done: bool) -> impl Iterator<Item
 }
 
 impl Work<'_> {
-    /// The process, history and epoch that were agreed, and not silent.
+    /// Whether the master is responsive and has the committed run id, replication ID and epoch.
     pub(super) fn master_is_sound(&self) -> bool {
         let Some(master) = self.registry.get(&self.group.master) else { return false };
         let Some(facts) = master.current() else { return false };
@@ -41,7 +43,7 @@ impl Work<'_> {
             && !subjective::suspect(master, self.group, self.now)
     }
 
-    /// A master that keeps its role at a new epoch is told so until it shows it.
+    /// Sends a reconfirmed master its new epoch until INFO shows it.
     pub(super) fn confirm_master(&mut self) {
         if !self.group.confirm {
             return;
@@ -57,7 +59,7 @@ impl Work<'_> {
                 let request = Request::Promote { group: self.group.name.clone(), epoch: self.group.epoch };
                 self.act(&master, request);
             }
-            // A file that is older than the last failover made it a replica of whoever was master before.
+            // A configuration file from before the last failover made it a replica of the previous master.
             None if !facts.is_master() && self.may_lead_again(facts) => self.promote_stock(&master),
             None => {}
         }
@@ -69,8 +71,9 @@ impl Work<'_> {
         }
     }
 
-    /// An order to stand still may come after the one that made a stock server master: a connection that was given up
-    /// can go on delivering what lay in it. Only a fleet's own order names that address, so it is taken back.
+    /// Restores a stock master that was frozen after its promotion, which can happen when an abandoned
+    /// connection still delivers its buffered commands. Only a fleet uses the freeze address, so undoing it
+    /// is safe.
     pub(super) fn thaw_master(&mut self) {
         let Some(facts) = self.registry.get(&self.group.master).and_then(Instance::current) else { return };
         let stands_still = facts.bundled.is_none() && facts.follows(&Request::frozen_master());
@@ -102,7 +105,7 @@ impl Work<'_> {
                 all_done &= !reachable;
                 continue;
             };
-            // The master itself, by another name that a file gave it: it cannot follow itself.
+            // This is the master itself under another configured name. It cannot follow itself.
             if facts.run_id == self.group.run_id {
                 continue;
             }
@@ -120,7 +123,7 @@ impl Work<'_> {
                 all_done &= done || stuck || !reachable || foreign;
             }
             if placed {
-                // Repeating its order gives it the group id and the current down-after.
+                // Repeating the command gives the replica the group id and the current down-after.
                 let lacks_id =
                     facts.bundled.as_ref().is_some_and(|b| b.takes_group_id && b.group_id.is_none());
                 let down_after_ms = facts.bundled.as_ref().and_then(|b| b.down_after_ms);
@@ -135,9 +138,9 @@ impl Work<'_> {
             if self.bugs.strays_left_alone && (facts.is_master() || facts.awaiting()) {
                 continue;
             }
-            // Who repairs a server by hand is not fought; one without a role is given one.
+            // A server in maintenance is left to the operator, unless it has no role.
             let repaired = switched.is_none() && self.in_maintenance(&address) && !facts.awaiting();
-            // What it holds is not known before it is loaded; a stock server would be wiped.
+            // Its data is unknown until it has loaded, and a stock server would be wiped.
             let unread = facts.loading && facts.bundled.is_none();
             if repaired || unread || foreign || spared.contains(&address) {
                 continue;
@@ -146,13 +149,14 @@ impl Work<'_> {
                 would.push(format!("{address} would be made to follow {}", self.group.master));
                 continue;
             }
-            // Its clients wait there, and are to hear of the new master from whichever sentinel they ask next.
+            // Clients are waiting on the old master. Demote it only once every sentinel can give them the new
+            // address.
             let hands_over = switched.is_some_and(|f| f.cause.planned() && f.old_master == address);
             if hands_over && facts.bundled.is_some() && self.own.is_being_told() {
                 self.next = self.next.min(self.now + ASK_WHO_KNOWS);
                 continue;
             }
-            // One that takes itself for a master is demoted at once, whatever the limit.
+            // A server that acts as master is demoted at once, regardless of `parallel-syncs`.
             let rogue = facts.is_master() && !facts.awaiting();
             let limited = switched.is_some() && stage.is_none() && !rogue;
             if limited && syncing >= self.group.settings.parallel_syncs {
@@ -175,7 +179,7 @@ impl Work<'_> {
             }
             let wrong = was_wrong.is_some_and(|master| master != self.group.master && master.port != 1);
             let handed_over = switched.is_some_and(|f| f.cause.planned() && f.old_master == address);
-            // Told again and again until it follows; said once.
+            // The command is repeated until the server follows, but the event is emitted once.
             if !self.own.corrected.insert(address.clone()) {
                 continue;
             }
@@ -193,7 +197,7 @@ impl Work<'_> {
         }
     }
 
-    /// The order that makes this server a replica of the agreed master.
+    /// The command that makes this server a replica of the committed master.
     fn to_follow(&self, facts: &Facts) -> Request {
         let master = self.group.master.clone();
         if facts.bundled.is_none() {
@@ -215,7 +219,7 @@ impl Work<'_> {
             self.decisions.push(Decision::Repoint { group: group.clone(), epoch, stages });
         }
         let timeout = self.own.conduct_age(self.now) > self.group.settings.failover_timeout();
-        // With the end of it nobody would release the clients of the old master.
+        // After the failover ends, nothing would unpause the old master's clients.
         if all_done && self.own.is_being_told() {
             self.next = self.next.min(self.now + ASK_WHO_KNOWS);
         } else if all_done || timeout {
@@ -223,7 +227,7 @@ impl Work<'_> {
         }
     }
 
-    /// INFO, unless an answer is awaited.
+    /// Sends INFO unless one is outstanding.
     pub(super) fn ask_anew(&mut self, address: &Address) {
         let awaits = self.registry.get(address).is_some_and(|i| i.awaits(|r| *r == Request::Info));
         if !awaits {
@@ -231,8 +235,7 @@ impl Work<'_> {
         }
     }
 
-    /// Replicas told their new master in this failover, agreed or still on its way to being agreed,
-    /// that do not follow it yet.
+    /// Counts replicas that were repointed in this failover, committed or not, and have not finished syncing.
     fn syncing(&self) -> usize {
         let began = self.own.conduct.as_ref().map(|conduct| conduct.since);
         let told = |address: &Address| self.own.acts.get(address).copied() >= began && began.is_some();
@@ -254,7 +257,7 @@ impl Work<'_> {
         self.group.replicas.iter().filter(open).count()
     }
 
-    /// A corrective command, at most every so often, and INFO right behind it. Whether it was sent.
+    /// Sends a rate-limited corrective command followed by INFO. Returns whether it was sent.
     pub(super) fn act(&mut self, address: &Address, request: Request) -> bool {
         let interval = REPEAT_AFTER.max(self.round_trip(address) * 2);
         if let Some(at) = self.own.acts.get(address).map(|at| *at + interval).filter(|at| *at > self.now) {

@@ -16,7 +16,7 @@ use reasons::{LOGIN, Outcome, subject};
 use std::collections::BTreeMap;
 
 const LOGIN_GRACE_MAX: Duration = Duration::from_secs(30);
-/// `ACL SETUSER` takes effect on open connections, so nothing tells us of it.
+/// `ACL SETUSER` takes effect on open connections without notice, so it must be polled for.
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
@@ -66,7 +66,7 @@ impl Refusals {
         }
     }
 
-    /// Why this server cannot be told whom to follow.
+    /// Why this server refuses SLAVEOF, if it does.
     pub fn of_moving(&self, address: &Address) -> Option<&str> {
         self.outcomes.get(address)?.get("slaveof")?.as_deref()
     }

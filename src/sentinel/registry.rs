@@ -1,5 +1,5 @@
-//! What this sentinel sees of each instance with its own eyes. Not replicated, gone with the process;
-//! judged by `subjective`, filled by `probe`.
+//! This sentinel's own observations of each instance. Not replicated or persisted. Filled by `probe` and
+//! evaluated by `subjective`.
 
 use crate::model::status::ProbeStatus;
 use crate::model::{Address, TlsFault};
@@ -17,24 +17,24 @@ use std::sync::Arc;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Link {
     Down,
-    /// Until this moment at the latest; then the attempt counts as failed.
+    /// The attempt counts as failed after `until`.
     Dialing {
         until: Instant,
     },
     Up,
 }
 
-/// An answer to PING that is neither PONG nor silence.
+/// An error in reply to PING or to a connection attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Complaint {
     Loading,
     Busy,
     CannotPersist,
-    /// The first master of a new group says that it is a replica.
+    /// The configured master of a new group reports the replica role.
     NotMaster,
-    /// It wants other credentials than ours.
+    /// The server rejects the configured credentials.
     AuthRefused,
-    /// It is there, and there is no TLS session with it.
+    /// The server is reachable, but the TLS handshake failed.
     Tls(TlsFault),
     Other,
     /// It closes new connections with this error.
@@ -52,66 +52,65 @@ pub struct Asked {
 pub struct Instance {
     pub group: String,
     pub link: Link,
-    /// Counts connections: what was learned on one is about one process.
+    /// Incremented per connection. Everything learned on one connection is about one process.
     pub generation: u64,
     pub link_since: Instant,
-    /// The last answer that says: alive and serving. Begins with the watch.
+    /// Time of the last valid reply. Initially the time when monitoring began.
     pub valid_at: Instant,
     pub ever_valid: bool,
-    /// The last valid answer of the process that was agreed to be master, in that role. For people; nothing is judged
-    /// by it.
+    /// Time of the last valid reply from the committed master process in the master role. Informational only.
     pub reigned_at: Option<Instant>,
-    /// The last PING on this connection was answered so.
+    /// The last PING on this connection got a valid reply.
     pub served: bool,
-    /// While every question is answered, it is presumed to have served until shortly before the next.
+    /// While all requests are answered, the instance is presumed alive until shortly before the next PING.
     pub presumed_at: Instant,
-    /// Any answer at all.
+    /// Time of the last reply of any kind.
     pub answered_at: Option<Instant>,
     pub complaint: Option<Complaint>,
-    /// The link is up, and the next one will not be: the server does not take our credentials any more.
+    /// The link is up, but a reconnect would fail because the server no longer accepts the credentials.
     pub login_refused: bool,
-    /// Since when it says that it loads its data set, while it does.
+    /// When the server began to report LOADING, while it does.
     pub loading_since: Option<Instant>,
     /// First refusal or reset since it last was connected.
     pub refused_since: Option<Instant>,
-    /// We closed the link ourselves: its end proves nothing.
+    /// This sentinel closed the link itself, so the disconnect proves nothing.
     pub hanging_up: bool,
     pub facts: Option<Facts>,
     /// Whether the server that answers here belongs to the group.
     pub(crate) ownership: Ownership,
-    /// The last question for all of INFO, and when it was asked.
+    /// Request id and time of the last full INFO.
     pub whole_info: Option<(u64, Instant)>,
-    /// What was here when it last held its group's data.
+    /// The state of this address when it last held the group's data.
     pub own: Option<Own>,
-    /// The words of the last INFO, for those who ask to see them.
+    /// The text of the last full INFO, for SENTINEL INFO-CACHE.
     pub info: Option<Arc<str>>,
-    /// Since when it reports the role it reports.
+    /// When the reported role last changed.
     pub role_since: Instant,
-    /// Another process answered than before, and that was not told yet.
+    /// The run id changed, and the event is not committed yet.
     pub rebooted: bool,
-    /// Certain to have received bytes from its master at this moment or later.
+    /// The replica certainly received data from its master at or after this time.
     pub streamed_at: Option<Instant>,
     pub asked: VecDeque<Asked>,
     pub next_ping: Instant,
     pub next_info: Instant,
     pub next_hello: Instant,
-    /// Who hears our greetings here.
+    /// Subscribers to the hello channel.
     pub audience: Audience,
     pub next_dial: Instant,
     pub dial_failures: u32,
     /// From a request to its reply.
     pub(crate) latency: Latency,
-    /// For people; nothing is judged by it.
+    /// Probe statistics. Informational only.
     pub probe: ProbeStatus,
 }
 
 impl Instance {
-    /// It is there, and reads its data set from its disk.
+    /// Whether the server is loading its data set.
     pub fn loads(&self) -> bool {
         self.complaint == Some(Complaint::Loading) || self.current().is_some_and(|facts| facts.loading)
     }
 
-    /// It does not take our credentials, now or at the next login.
+    /// Whether the server rejects the credentials, now or at the next login.
     pub fn refuses_login(&self) -> bool {
         self.login_refused || self.complaint == Some(Complaint::AuthRefused)
     }
@@ -161,29 +160,29 @@ impl Instance {
         self.link == Link::Up
     }
 
-    /// Connected, and not known to be an alias or somebody else's server.
+    /// Connected, and not known to be an alias or a foreign server.
     pub(crate) fn may_answer(&self) -> bool {
         self.up() && !self.ownership.is_alias() && self.ownership.foreign().is_none()
     }
 
-    /// Since the last valid answer; of one that answered every question so far, no longer than the
-    /// open question is old and a little more: it cannot answer what it was not asked.
+    /// Time since the last valid reply. For an instance that has answered every request so far, it is at most
+    /// the age of the open request plus a small margin, because time without a request is not silence.
     pub fn silence(&self, now: Instant) -> Duration {
         now.since(self.valid_at.max(self.presumed_at))
     }
 
-    /// Facts of the process at the other end of the connection that is up now, if it belongs to the group. To every rule
-    /// that reads this, an address that another server has taken looks like one that does not answer.
+    /// The INFO received on the current connection, if the server belongs to the group. To every caller, an
+    /// address taken over by a foreign server looks unresponsive.
     pub fn current(&self) -> Option<&Facts> {
         self.answering().filter(|_| self.ownership.is_ours())
     }
 
-    /// Facts of the process at the other end of the connection that is up now, whoever it belongs to.
+    /// The INFO received on the current connection, regardless of ownership.
     pub(crate) fn answering(&self) -> Option<&Facts> {
         self.facts.as_ref().filter(|facts| self.up() && facts.generation == self.generation)
     }
 
-    /// Current facts that were asked for after `moment`.
+    /// The current INFO, if it was requested at or after `moment`.
     pub fn since(&self, moment: Instant) -> Option<&Facts> {
         self.current().filter(|facts| facts.asked_at >= moment)
     }
@@ -193,7 +192,7 @@ impl Instance {
         self.asked.iter().any(|asked| of(&asked.request))
     }
 
-    /// After a pause of our own: what was observed before proves nothing now.
+    /// Discards observations after a pause of this process, because they are outdated.
     pub fn forget(&mut self, now: Instant) {
         self.valid_at = now;
         self.refused_since = None;

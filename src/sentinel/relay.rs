@@ -1,10 +1,9 @@
-//! A lease by way of another sentinel: where the leader's own link to a bundled master fails and a
-//! peer's does not, the peer passes the leader's words on and brings back the answer.
+//! Relays leases. When the leader cannot reach a bundled master but a peer can, the peer forwards the
+//! leader's LEASE and returns the reply.
 //!
-//! Promise: a relayed lease is as safe as a direct one. It counts from the master's own stamp, which
-//! the leader holds since it *received* it, however long a relay kept either; and it is never longer
-//! than what the majority's word left when the leader granted it. The relay adds nothing of its own,
-//! and passes on only to the process that was agreed. Has never heard of sockets.
+//! Invariant: a relayed lease is as safe as a direct one. It starts at the master's own timestamp, which the
+//! leader dates by the time it *received* it, however long the relay took. It is also shortened by the age of
+//! the majority's confirmation. The relay changes nothing and forwards only to the committed master process.
 
 use super::Action;
 use super::lead::Work;
@@ -18,7 +17,7 @@ use crate::model::{Address, NodeId};
 use crate::resp::Reply;
 use crate::stdx::time::{Duration, Instant};
 
-/// The way a lease goes. A stamp that came by one way is never echoed on another.
+/// The route of a lease. A timestamp received on one path is never echoed on another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Path {
     Direct {
@@ -33,8 +32,8 @@ pub(super) enum Path {
 }
 
 impl Work<'_> {
-    /// The way to the agreed master that works, or is worth a try. `None`: none is, or it is seen and
-    /// is not as agreed.
+    /// A path to the committed master that works or is worth trying. `None` if there is none, or if the
+    /// master's state differs from the ledger.
     pub(super) fn lease_path(&self, lease: Duration) -> Option<Path> {
         let address = &self.group.master;
         let facts =
@@ -67,7 +66,7 @@ impl Work<'_> {
         }
     }
 
-    /// The next peer in turn that does not say the master is out of its reach too.
+    /// The next peer, round robin, that does not report the master as down or refusing.
     fn next_relay(&self, after: Option<NodeId>) -> Option<Path> {
         let fit = |id: &NodeId| {
             self.peers.get(id).is_some_and(|peer| {
@@ -104,17 +103,17 @@ impl Work<'_> {
     }
 }
 
-/// What the leader wants passed on, and to whom.
+/// A leader's request to relay a LEASE.
 pub(super) struct ToRelay<'a> {
     pub group: &'a str,
     pub run_id: &'a str,
-    /// 0: the first one.
+    /// The relay's connection to the master. 0: not known yet.
     pub generation: u64,
     pub argv: Vec<Vec<u8>>,
 }
 
 impl Sentinel {
-    /// As relay: the leader's lease goes to the master that both agree on, or nowhere.
+    /// As relay: forwards the leader's LEASE only if both sentinels have the same committed master.
     pub(super) fn relay_lease(
         &mut self,
         now: Instant,
@@ -143,7 +142,7 @@ impl Sentinel {
         }
     }
 
-    /// As relay: the master's answer goes back.
+    /// As relay: returns the master's reply to the leader.
     pub(super) fn relay_answer(
         &self,
         to: NodeId,

@@ -64,7 +64,7 @@ impl Sentinel {
             let Some(group) = self.ledger.groups.get(group).filter(|group| !group.failing_over()) else {
                 continue;
             };
-            // Only their supervision keeps replicas from copying an emptied or foreign master (P4).
+            // Only their supervision keeps replicas from copying an emptied or foreign master (guarantee P4).
             let master = self.registry.get(&group.master).and_then(|master| master.answering());
             if master.is_some_and(|facts| facts.run_id != group.run_id && !facts.awaiting()) {
                 continue;

@@ -1,12 +1,11 @@
-//! What a sentinel says to a data server: typed, and turned to words in one place.
+//! Typed requests from a sentinel to a data server, and their encoding as commands.
 //!
-//! Bundled servers understand the `VEDETTE` family (docs/protocol.md); stock Redis and Valkey are
-//! moved with SLAVEOF, the name that the ACL of Redis' documentation for its Sentinel allows, and believed by
-//! what INFO says afterwards.
+//! Bundled servers understand the `VEDETTE` commands. Stock Redis and Valkey are reconfigured with SLAVEOF,
+//! the name that the documented Redis Sentinel ACL allows, and the result is verified through INFO.
 
 use crate::model::{Address, Epoch, NodeId, Offset, ReplId};
 
-/// Numbers a request within one life of one sentinel.
+/// A request number, unique within one sentinel process.
 pub type RequestId = u64;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,7 +16,7 @@ pub enum Request {
     Hello {
         payload: String,
     },
-    /// How many subscribed to that channel.
+    /// Counts the subscribers of the hello channel.
     CountListeners,
     Lease {
         group: String,
@@ -27,10 +26,10 @@ pub enum Request {
         quorum: usize,
         version: u64,
         members: Vec<Address>,
-        /// The master may call on this link when it needs one.
+        /// The master may push a lease request on this link.
         on_call: bool,
     },
-    /// The leader's LEASE, passed on word for word.
+    /// The leader's LEASE, forwarded unchanged.
     RelayedLease {
         to: NodeId,
         argv: Vec<Vec<u8>>,
@@ -48,18 +47,18 @@ pub enum Request {
         epoch: Epoch,
         master: Address,
         stock_master: bool,
-        /// Where the server's own history was continued by another: what it has behind that is to be
-        /// kept before it is resynced.
+        /// The replication ID and offset at which the server diverged. It saves its writes beyond that point
+        /// before it resyncs.
         fork: Option<(ReplId, Offset)>,
     },
-    /// Stock: stop following, keep replication id and offset (a port on which nothing listens).
+    /// Stock: stop replicating but keep the replication ID and offset, by following a closed port.
     Freeze,
     /// Stock: hold writes back for a while, for a planned handover.
     PauseWrites {
         ms: u64,
     },
     ResumeWrites,
-    /// Ends a script that runs beyond its time and has written nothing.
+    /// Kills a script that has exceeded its time limit without writing.
     KillScript,
     /// Stock: become master.
     ReplicaOfNoOne,
@@ -108,8 +107,8 @@ pub enum Request {
 }
 
 impl Request {
-    /// Whom a frozen stock replica follows. Port 1 (tcpmux) is closed on any host that runs a data
-    /// server; the replica's own loopback answers at once with a reset.
+    /// The address that a frozen stock replica follows. Port 1 (tcpmux) is closed on any host that runs a
+    /// data server, so the replica's own loopback answers at once with a reset.
     pub fn frozen_master() -> Address {
         Address::new("127.0.0.1", 1)
     }
@@ -155,7 +154,7 @@ impl Request {
         )
     }
 
-    /// The commands to send, in order; each gets one reply.
+    /// The command name and arguments.
     pub fn words(&self) -> Vec<Vec<u8>> {
         let words: Vec<String> = match self {
             Request::RelayedLease { argv, .. } => return argv.clone(),

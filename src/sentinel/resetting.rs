@@ -1,5 +1,6 @@
-//! Whom RESET spares: with a master that is not as the log knows it, the last copy of what WAIT promised
-//! may be a replica that is out of sight; and one that answers as the group's is no leftover. Has never heard of who asks.
+//! Protects replicas from SENTINEL RESET. If the master's state differs from the ledger, an unreachable
+//! replica may hold the last copy of writes that WAIT acknowledged. A replica that answers as a member of the
+//! group is not stale either.
 
 use super::decision::Decision;
 use super::facts::Bundled;
@@ -11,8 +12,8 @@ use crate::model::event::EventKind;
 use crate::stdx::time::Instant;
 
 impl Sentinel {
-    /// Nobody is forgotten beside a master that restarted, is silent, or was not seen yet; nor is it said that
-    /// it is well.
+    /// Removes protected replicas from RESET decisions. If the master has restarted, is silent or was never
+    /// seen, no replica is forgotten and its down state is not cleared.
     pub(super) fn spare_copies(&self, now: Instant, decisions: &mut Vec<Decision>) {
         let is_reset = |decision: &Decision| matches!(decision, Decision::Reset { .. });
         if !decisions.iter().any(is_reset) {
@@ -32,7 +33,8 @@ impl Sentinel {
         });
     }
 
-    /// Whoever came back while it was agreed that he be forgotten is known again at once.
+    /// Notes replicas that returned while their removal was being committed, so that they are added back at
+    /// once.
     pub(super) fn note_returned(&mut self, now: Instant, decisions: &[Decision]) {
         for decision in decisions {
             let Decision::Reset { group, forget } = decision else { continue };
@@ -47,12 +49,12 @@ impl Sentinel {
         }
     }
 
-    /// It answers as one of this group, or as a new server that no group has yet. It would be found again, and until
-    /// then the master could come back empty and seem to be the only copy.
+    /// Whether the server answers as a member of this group, or as a new server without a group. It would be
+    /// rediscovered, but until then a master that restarts empty would appear to be the only copy.
     fn belongs_here(&self, group: &str, replica: &Address) -> bool {
         let Some(master) = self.ledger.group(group).map(|group| &group.master) else { return false };
         self.registry.get(replica).and_then(Instance::current).is_some_and(|facts| {
-            // An old master that is back is still one in its own eyes.
+            // A returning old master still reports the master role.
             let of_fleet = |bundled: &Bundled| bundled.group.is_empty() || bundled.group == group;
             facts.follows(master) || facts.bundled.as_ref().is_some_and(of_fleet)
         })
@@ -63,7 +65,7 @@ impl Sentinel {
         let Some(master) = self.registry.get(&group.master) else { return false };
         let serves = |master: &Instance| {
             master.current().is_some_and(|facts| {
-                // A stock server that came back with its data serves again, whoever was told so.
+                // A stock server that restarted with its data serves again without being confirmed.
                 let known = facts.run_id == group.run_id || (facts.bundled.is_none() && facts.holds_data());
                 facts.is_master() && !facts.awaiting() && !facts.loading && known
             })

@@ -1,8 +1,8 @@
-//! Masters that nobody elected and that have more than the elected one: to make them follow would wipe what only they
-//! have. Each is left alone until a person has decided.
+//! Protects unelected masters that hold more data than the elected one, because demoting them would wipe
+//! their unique writes. Each is left alone until an operator decides.
 //!
-//! Promise: who was once found to have more stays spared while it is out of sight, in maintenance, or overtaken by the
-//! elected master, until it is seen to be no master any more or to hold nothing. Has never heard of who is told what.
+//! Invariant: a protected server stays protected while it is unreachable, in maintenance, or overtaken by the
+//! elected master, until it is seen to be empty or no longer master.
 
 use super::decision::Decision;
 use super::facts::Facts;
@@ -14,10 +14,10 @@ use crate::model::{Address, ReplId};
 use crate::stdx::time::Duration;
 use std::collections::BTreeSet;
 
-/// An unchanged INFO wakes nobody, so the group is checked again after this time.
+/// An unchanged INFO does not wake the group, so it is checked again after this time.
 const ANSWER_EXPECTED: Duration = Duration::from_millis(5);
 
-/// Whether a server that nobody elected has more than the elected master.
+/// Whether an unelected master is ahead of the elected one.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum More {
     Yes,
@@ -26,7 +26,8 @@ enum More {
 }
 
 impl Work<'_> {
-    /// Whom not to touch now. Agrees on who is spared, and says what a person can do.
+    /// Returns the servers that must not be reconfigured now. Commits changes to the protected set, and sets
+    /// a hold that tells the operator what to do.
     pub(super) fn spare_the_richer(&mut self) -> BTreeSet<Address> {
         let mut untouched = BTreeSet::new();
         let mut told = None;
@@ -65,9 +66,9 @@ impl Work<'_> {
         untouched
     }
 
-    /// A server of no epoch that was made master by somebody, not by us, after it followed the agreed
-    /// master. An old master that returns is none of these: its epoch is over, and it is known by its history. Neither
-    /// is a replica that was restarted from its snapshot: its own history is new, and holds no write.
+    /// Checks a stock server that was promoted externally after it followed the committed master. A returning
+    /// old master does not qualify: its epoch is over and its replication ID is known. Neither does a replica
+    /// restarted from its snapshot: its replication ID is new but has no writes.
     fn has_more(&self, address: &Address, rogue: &Facts) -> More {
         let Some(master) = self.master().and_then(Instance::current) else { return More::No };
         // The master may have handed its role over with FAILOVER since it was last asked.
@@ -78,7 +79,8 @@ impl Work<'_> {
         if self.holds_missed_writes(rogue) {
             return More::Yes;
         }
-        // Of two that went on from the same history before this fleet was there, either may be the older one.
+        // If two servers continued the same replication ID before this fleet existed, either may be the older
+        // one.
         let before = |id: &ReplId| self.group.ancestors.iter().any(|ancestor| ancestor.history == *id);
         let before_us = self.group.failovers == 0 && rogue.history2.as_ref().is_some_and(before);
         let made_by_hand = rogue.bundled.is_none()
@@ -88,7 +90,7 @@ impl Work<'_> {
             && !rogue.untouched;
         match made_by_hand && rogue.offset > master.offset {
             false => More::No,
-            // The master was asked before: it may have as much by now.
+            // The master's INFO is older, so it may have caught up since.
             true if master.asked_at < rogue.asked_at => More::Unknown,
             true => More::Yes,
         }

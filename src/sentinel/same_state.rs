@@ -1,9 +1,10 @@
-//! Whether sentinels that agreed on the same log came to the same state.
+//! Verifies that sentinels with the same log have the same state.
 //!
-//! They do, unless a disk lost what it had confirmed, its term too (a virtual machine set back to an older copy): then two
-//! entries may bear one index and one term, and Raft takes them for one. Nobody would notice, and two sentinels would name
-//! two masters for ever. So the leader tells what it made of the log, and who made something else of it takes the leader's
-//! state. The leader's may be the odd one: what matters is that it is the one that is acted on.
+//! They can differ only if a disk lost acknowledged writes, including its term (a virtual machine restored
+//! from an older copy). Two different entries may then have the same index and term, which Raft cannot
+//! detect, and two sentinels could name different masters forever. The leader therefore sends a digest of its
+//! state, and a follower that differs adopts the leader's state. The leader's may be the wrong one, but it is
+//! the one that is acted on.
 
 use super::node::Sentinel;
 use super::{Action, PeerMessage};
@@ -14,7 +15,8 @@ use crate::stdx::time::{Duration, Instant, Now};
 const EVERY: Duration = Duration::from_secs(10);
 
 impl Sentinel {
-    /// As leader, with a beat: as long as nobody comes or goes, because whoever takes a state stands still meanwhile.
+    /// As leader, sends the digest with a heartbeat. Skipped during membership changes, because a follower
+    /// that adopts a state is unavailable meanwhile.
     pub(super) fn tell_state(&mut self, now: Instant, actions: &mut Vec<Action>) {
         let only_non_voters = self.consensus.members().learners.is_subset(&self.ledger.admissions.non_voters);
         let settled = self.ledger.membership.job.is_none() && only_non_voters;
@@ -22,7 +24,7 @@ impl Sentinel {
             return;
         }
         self.next_state = now + EVERY;
-        // By the log's count, and not the state's: entries that say nothing count there too.
+        // Uses Raft's applied index, not the ledger's, because it also counts empty entries.
         let state = PeerMessage::State { applied: self.consensus.applied(), digest: self.ledger.digest() };
         let same = self.peers.iter().filter(|(_, peer)| peer.connected && peer.log_version == LOG_VERSION);
         for (to, _) in same {
@@ -30,7 +32,8 @@ impl Sentinel {
         }
     }
 
-    /// As follower. One that has applied more or less than the leader had is asked again in a moment.
+    /// As follower, compares digests. If the applied indexes differ, the comparison waits for the next
+    /// digest.
     pub(super) fn compare_state(
         &mut self,
         now: Now,
@@ -44,7 +47,7 @@ impl Sentinel {
             return;
         }
         let mut out = Vec::new();
-        self.consensus.adopt_state("it made something else of the same log", &mut out);
+        self.consensus.adopt_state("its state differs from the leader's at the same log index", &mut out);
         self.carry_out(now, out, false, actions);
     }
 }

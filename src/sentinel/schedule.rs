@@ -1,18 +1,17 @@
-//! Every deadline in one list, so that the next wakeup is exact and cheap however many groups there
-//! are. Has never heard of what the keys mean.
+//! A queue of deadlines by key, so that the next wakeup is exact and cheap for any number of groups.
 
 use crate::model::Address;
 use crate::stdx::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What need not be exact is due on multiples of this, together.
+/// Inexact deadlines are aligned to multiples of this, so that they fire together.
 pub(super) const GRID: Duration = Duration::from_millis(25);
-/// So many instances are asked in one go: enough that their answers are read together too, and few
-/// enough that a client's question waits for them less than two milliseconds.
+/// Instances probed per batch: enough that their replies are read together, and few enough to delay a client
+/// request by less than 2 ms.
 const TOGETHER: usize = 64;
 
-/// `pace` from now at the latest, at the moment that instances of this pace share. Of many instances
-/// each has one of several such moments, by `key`.
+/// A deadline at most `pace` from now, aligned with other instances of the same interval. Many instances are
+/// spread over several slots by `key`.
 pub(super) fn shared(now: Instant, pace: Duration, key: &Address, instances: usize) -> Instant {
     if pace <= GRID * 2 {
         return now + pace;
@@ -22,7 +21,7 @@ pub(super) fn shared(now: Instant, pace: Duration, key: &Address, instances: usi
     let hash = bytes.fold(0u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(u32::from(byte)));
     let phase = GRID * (u128::from(hash) % moments) as u32;
     let at = now + pace;
-    // On this clock's first page there is no such moment yet.
+    // Just after the clock's origin, no such slot exists yet.
     if at < Instant::ZERO + phase { at } else { at.earlier_by(phase).down_to(pace) + phase }
 }
 
@@ -39,7 +38,7 @@ impl<K> Default for Schedule<K> {
 }
 
 impl<K: Ord + Clone> Schedule<K> {
-    /// The one deadline of this key.
+    /// Sets or replaces the key's deadline.
     pub fn set(&mut self, key: &K, at: Instant) {
         match self.at.get_mut(key) {
             Some(old) if *old == at => return,
@@ -54,7 +53,7 @@ impl<K: Ord + Clone> Schedule<K> {
         self.queue.insert((at, key.clone()));
     }
 
-    /// No later than `at`.
+    /// Moves the key's deadline to `at` unless it is already earlier.
     pub fn sooner(&mut self, key: &K, at: Instant) {
         if self.at.get(key).is_none_or(|old| *old > at) {
             self.set(key, at);
@@ -71,7 +70,7 @@ impl<K: Ord + Clone> Schedule<K> {
         self.queue.first().map(|(at, _)| *at)
     }
 
-    /// Takes out the earliest key whose time has come.
+    /// Removes and returns the earliest key that is due.
     pub fn pop_due(&mut self, now: Instant) -> Option<K> {
         if self.next()? > now {
             return None;

@@ -1,8 +1,8 @@
-//! Switchovers that are to happen at a time: agreed beforehand, begun once by whoever leads then,
-//! refused aloud when the group is not fit for it at that moment.
+//! Scheduled switchovers. Each is committed in advance and started once by the leader at that time, or
+//! refused with an event if the group is not ready.
 //!
-//! Promise: beginning one and striking it off the list is one entry of the log, so it happens once
-//! however often the leader changes. Reads the wall clock, because people named a time on it.
+//! Invariant: starting a switchover and removing it from the schedule are one log entry, so it runs once
+//! across leader changes. Uses the wall clock, because operators give wall-clock times.
 
 use super::command::Command;
 use super::decision::{Cause, Decision};
@@ -14,13 +14,13 @@ use crate::model::Address;
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::{Duration, Now, Wall};
 
-/// One that could not begin within this of its time is not begun later: nobody expects it then.
+/// A switchover that is later than this is skipped, because operators no longer expect it.
 const LATE_MAX_MS: u64 = 60_000;
-/// What was seen of a replica within this counts as seen now.
+/// Maximum age of replica INFO that counts as current.
 const SEEN_WITHIN: Duration = Duration::from_secs(3);
 
 impl Sentinel {
-    /// A time that is over is refused in the answer: after an OK nobody looks for an event.
+    /// Rejects a past time in the reply, because a caller that gets OK does not watch for a refusal event.
     pub(super) fn refuses_time(&self, now: Now, command: &Command) -> Option<String> {
         let Command::Failover { name, wish: Wish::At { at_ms, .. } } = command else { return None };
         self.ledger.group(name)?;
@@ -37,7 +37,7 @@ impl Work<'_> {
         let Some(scheduled) = &self.group.scheduled else { return };
         let now_ms = self.wall_ms;
         if now_ms < scheduled.at_ms {
-            // The wall clock may jump, so no further than the next look.
+            // The wall clock may jump, so the wait is recomputed at every check.
             let wait = Duration::from_millis(scheduled.at_ms - now_ms);
             self.next = self.next.min(self.now + wait);
             return;
@@ -65,7 +65,7 @@ impl Work<'_> {
         }
     }
 
-    /// Why no switchover can be begun now.
+    /// Why a switchover cannot start now, if so.
     pub(super) fn not_fit_for_switchover(
         &self,
         verdict: Verdict,

@@ -1,8 +1,7 @@
-//! A script that runs beyond its time blocks its server. One that has written nothing can be ended, and
-//! is, once, when half of down-after is over: what may be long is not what must be long. On a replica too, or it could
-//! neither succeed its master nor follow another. One that has
-//! written cannot, and after down-after the master has failed like any other that serves nobody
-//! (`subjective::declines`).
+//! Kills long-running scripts, which block their server. SCRIPT KILL is sent once, after half of down-after.
+//! Replicas are included, because a blocked replica can be neither promoted nor repointed. A script that has
+//! written cannot be killed, so after down-after the master counts as failed
+//! (`subjective::is_refusing_service`).
 
 use super::lead::Work;
 use super::registry::Complaint;
@@ -20,7 +19,7 @@ impl Work<'_> {
             if !busy || self.now.since(valid_at) < patience {
                 continue;
             }
-            // Once for each time that it went silent.
+            // Only once per busy period.
             if self.own.scripts_killed_at.get(address).is_some_and(|at| *at >= valid_at) {
                 continue;
             }
@@ -29,7 +28,7 @@ impl Work<'_> {
                 self.own.scripts_killed_at.insert(address.clone(), self.now);
                 self.flag(address, EventKind::ScriptKill, "");
                 if let Some(instance) = self.registry.get_mut(address) {
-                    // What came of it is worth knowing before the next probe is due.
+                    // Check the result without waiting for the next probe.
                     instance.next_ping = self.now;
                 }
             }

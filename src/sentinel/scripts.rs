@@ -1,5 +1,5 @@
-//! Which programs belong to a group, and what they are to be told of an event. Running them is the shell's
-//! work; whether they run is decided by who leads.
+//! Selects the scripts and hooks that an event triggers, and builds their arguments. The leader's daemon runs
+//! them.
 
 use super::ledger::Group;
 use super::node::Sentinel;
@@ -9,14 +9,15 @@ use crate::model::event::{Event, EventKind, Severity};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
-/// The two kinds of Redis Sentinel.
+/// The 2 script types of Redis Sentinel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Script {
     Notification,
     ClientReconfig,
 }
 
-/// What a program is run for. An event has at most one errand of each, whoever's configuration names it.
+/// The purpose of a job. An event has at most one job per purpose, so this identifies the job even if
+/// configurations differ between sentinels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Purpose {
@@ -25,7 +26,7 @@ pub enum Purpose {
     Hook,
 }
 
-/// Something to run once because of an event.
+/// A script or hook to run once for an event.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Errand {
     /// The path, then the arguments of Redis Sentinel.
@@ -48,7 +49,8 @@ impl Errand {
         }
     }
 
-    /// For events and people; a URL may hold a password, so a hook goes by its kind.
+    /// The name for events and logs. An HTTP hook is named by its kind, because its URL may contain a
+    /// password.
     pub fn name(&self) -> &str {
         match self {
             Errand::Script { argv, .. } => argv.first().map_or("", String::as_str),
@@ -64,8 +66,8 @@ impl Sentinel {
         self.config.masters.iter().find(|master| master.name == group)
     }
 
-    /// The script of a group: set at run time where this sentinel's own file allows that, else the file's.
-    /// So nobody can make a sentinel run a program that its own file does not name or allow.
+    /// A group's script path: the run-time setting if this sentinel's file allows it, or else the path in the
+    /// file. A sentinel therefore never runs a program that its own file does not name or allow.
     pub fn script_of(&self, group: &Group, script: Script) -> Option<String> {
         let (set, file): (_, fn(&MasterConfig) -> Option<&PathBuf>) = match script {
             Script::Notification => {
@@ -87,7 +89,7 @@ impl Sentinel {
         own.or_else(|| self.config.hooks.get(kind))
     }
 
-    /// What is to be run because of this event.
+    /// The scripts and hooks that this event triggers.
     pub fn errands(&self, event: &Event) -> Vec<Errand> {
         let mut errands = Vec::new();
         if event.group.is_empty() {
@@ -122,8 +124,8 @@ impl Sentinel {
     }
 }
 
-/// `<master-name> <role> <state> <from-ip> <from-port> <to-ip> <to-port>`: always the leader, always the
-/// start, for it is run once for the fleet.
+/// `<master-name> <role> <state> <from-ip> <from-port> <to-ip> <to-port>`. The role is always `leader` and
+/// the state always `start`, because the script runs once for the whole fleet.
 fn reconfigured(path: String, event: &Event) -> Vec<String> {
     // The payload is `name from-ip from-port to-ip to-port`.
     let mut words = event.payload.split(' ').map(str::to_owned);

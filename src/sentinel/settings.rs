@@ -1,6 +1,5 @@
-//! The settings of one group that an operator may change while it runs: one row each. Part of the
-//! replicated state, so every sentinel works with the same numbers. A secret is among them only
-//! sealed (`vault`).
+//! Per-group settings that operators can change at run time, with one table row each. They are replicated, so
+//! all sentinels use the same values. Passwords are stored only in encrypted form (`vault`).
 
 use crate::config::policy::{self, Policy};
 use crate::config::renames::Renames;
@@ -16,24 +15,25 @@ pub struct Settings {
     pub failover_timeout_ms: u64,
     pub parallel_syncs: usize,
     pub mode: Mode,
-    /// Set at run time: a path, or empty for none. Unset: what the file of the one who runs it says.
+    /// Set at run time: a path, or empty for no script. If unset, the file of the sentinel that runs it
+    /// applies.
     #[serde(default)]
     pub notification_script: Option<String>,
     #[serde(default)]
     pub client_reconfig_script: Option<String>,
-    /// Set at run time; unset: as the file of each sentinel says.
+    /// Set at run time. If unset, each sentinel's file applies.
     #[serde(default)]
     pub auth_user: Option<String>,
-    /// Sealed by the vault: never in clear.
+    /// Encrypted by the vault, never plaintext.
     #[serde(default)]
     pub sealed_pass: Option<String>,
-    /// What limits and steers failovers.
+    /// Failover limits and preferences.
     #[serde(default)]
     pub policy: Policy,
     /// `min-replicas-to-write` of a stock master follows the sync set.
     #[serde(default = "crate::config::sentinel::defaults::yes")]
     pub manage_min_replicas: bool,
-    /// What the servers of this group call commands that were renamed there.
+    /// Commands that are renamed on this group's servers.
     #[serde(default)]
     pub renames: Renames,
     /// How long a master that rebooted may load its data; 0: no longer than down-after.
@@ -42,7 +42,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// What SENTINEL MONITOR gives a group that no file describes.
+    /// The settings that SENTINEL MONITOR gives a new group.
     pub fn with_quorum(quorum: usize) -> Self {
         use crate::config::sentinel::defaults;
         Settings {
@@ -86,8 +86,8 @@ impl Settings {
         Duration::from_millis(self.down_after_ms)
     }
 
-    /// Zero: only silence counts. Who gives a master more than a minute to answer wants it to be restarted in peace, or no
-    /// failovers at all, as with Redis Sentinel.
+    /// Zero disables fast crash detection. A down-after above 60 s disables it too: as with Redis Sentinel,
+    /// such a value is meant to allow restarts without a failover, or to prevent failovers entirely.
     pub fn crash_grace(&self) -> Duration {
         let patient = self.down_after_ms > PATIENT_MS;
         if patient { Duration::ZERO } else { Duration::from_millis(self.crash_grace_ms) }
@@ -101,7 +101,7 @@ impl Settings {
         self.mode == Mode::Safe
     }
 
-    /// Where a file means something else than what holds. What it leaves out is not compared.
+    /// Describes each setting that differs from the file. Settings that the file omits are not compared.
     pub fn unlike(&self, file: &Settings) -> Vec<String> {
         let differs = |row: &&Row| !row.secret && (row.get)(self) != (row.get)(file);
         let said = |row: &Row| (row.name, (row.get)(self), (row.get)(file));
@@ -139,11 +139,11 @@ pub struct Row {
     pub expected: &'static str,
     set: fn(&mut Settings, &str) -> Option<()>,
     pub get: fn(&Settings) -> String,
-    /// Its value is never repeated to anybody.
+    /// The value is redacted in all output.
     pub secret: bool,
 }
 
-/// Name and value as events tell them.
+/// Formats a name and value for an event payload, with secrets redacted.
 pub fn told(name: &str, value: &str) -> String {
     let secret = ROWS.iter().any(|row| row.secret && row.name.eq_ignore_ascii_case(name));
     format!("{name} {}", if secret { "******" } else { value })
@@ -302,7 +302,7 @@ pub const ROWS: &[Row] = &[
     },
     Row {
         name: "auth-pass",
-        expected: "a password (which is sealed before it comes here), or nothing for the one of auth-pass-file",
+        expected: "a password (encrypted before it is stored), or an empty string to use auth-pass-file",
         set: |s, v| {
             if !v.is_empty() && !super::vault::is_sealed(v) {
                 return None;
@@ -332,7 +332,7 @@ pub const ROWS: &[Row] = &[
         expected: "a command's name and what it is called on these servers",
         set: |s, v| s.renames.take_text(v),
         get: |s| s.renames.text(),
-        // Who renames a command hides it: the new name is nobody else's business.
+        // Commands are renamed to hide them, so the new name is a secret.
         secret: true,
     },
     Row {
@@ -377,7 +377,7 @@ fn within(value: &str, min: u64, max: u64) -> Option<u64> {
     value.parse().ok().filter(|value| (min..=max).contains(value))
 }
 
-/// The beginning of what somebody said, to be quoted back.
+/// The first 64 printable characters of client input, for quoting in errors.
 pub(super) fn printable(value: &str) -> String {
     value.chars().filter(|c| !c.is_control()).take(64).collect()
 }

@@ -11,7 +11,7 @@ use crate::stdx::time::{Duration, Instant};
 
 /// The master repeats the request every 100 ms. Without it, the shutdown was aborted or is over.
 const REQUEST_VALID_FOR: Duration = Duration::from_secs(1);
-/// Time for fresh INFO from the replicas before the request is declined for want of a successor.
+/// Time to get fresh INFO from the replicas before the request is declined for lack of a successor.
 const SUCCESSOR_WAIT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]

@@ -1,8 +1,8 @@
-//! Sentinels that fell silent. The leader hears every other one with each heartbeat, so watching them asks
-//! nothing of anybody and agrees on nothing while all are well.
+//! Detects silent sentinels. The leader hears from every peer with each heartbeat, so this needs no extra
+//! messages, and no log entries while all are healthy.
 //!
-//! Promise: what the leader could not hear, because it did not lead yet, did not run, or was out of touch
-//! itself, is nobody's silence.
+//! Invariant: time during which the leader was not yet leader, was paused, or had no quorum contact does not
+//! count as a peer's silence.
 
 use super::Action;
 use super::decision::Decision;
@@ -12,7 +12,7 @@ use crate::model::NodeId;
 use crate::stdx::time::{Duration, Instant, Now};
 
 const PACE: Duration = Duration::from_millis(200);
-/// One that was never heard since this process began may still be starting, as this one did.
+/// Grace period for a peer not heard from since this process started, because it may still be starting too.
 const STARTING: Duration = Duration::from_secs(10);
 
 impl Sentinel {
@@ -26,12 +26,12 @@ impl Sentinel {
         let mut news: Vec<Decision> = known.filter_map(|(id, _)| self.news_of(*id, now.mono)).collect();
         news.extend(self.shorter_leases(now.mono));
         if !news.is_empty() {
-            // Should it not be taken, the next look finds the same.
+            // If the proposal is lost, the next check repeats it.
             let _ = self.propose(now, news, actions);
         }
     }
 
-    /// What the groups have still to be told of this sentinel.
+    /// The decision that updates this sentinel's liveness in the groups, if it has changed.
     fn news_of(&self, id: NodeId, now: Instant) -> Option<Decision> {
         let told = |group: &Group| group.silent.contains(&id);
         let mut groups = self.ledger.groups.values();
@@ -44,10 +44,11 @@ impl Sentinel {
         news.then_some(Decision::Silence { node: id, silent_ms })
     }
 
-    /// For how long this leader has not heard a sentinel that it could have heard; `None`: too early to say.
+    /// How long this peer has been silent while this leader could have heard it. `None` if it is too early to
+    /// tell.
     fn silence_of(&self, id: NodeId, now: Instant) -> Option<Duration> {
         let (peer, led) = (self.peers.get(&id)?, self.leader_since?);
-        // Nothing is believed of one whose id is bound to another data directory.
+        // Messages from a peer whose id is bound to another data directory do not count.
         let heard = peer.heard_at.filter(|_| !peer.rejected);
         if let Some(at) = heard.filter(|at| *at > led) {
             return Some(now.since(at));

@@ -1,5 +1,6 @@
-//! SIMULATE-FAILURE: the leader's process ends at the moment that an operator wants to see survived. The
-//! decision is agreed by then, so the others know of it; this node's next words are never said.
+//! SIMULATE-FAILURE: exits the leader's process at a chosen failover step, so that an operator can test
+//! recovery. The step is committed by then, so the other sentinels know of it, but this node sends nothing
+//! further.
 
 use super::Action;
 use super::api::debug::{CRASH_AFTER_ELECTION, CRASH_AFTER_PROMOTION};
@@ -11,7 +12,7 @@ use crate::model::event::EventKind;
 const STATUS: i32 = 99;
 
 impl Sentinel {
-    /// What this process is to crash after; zero: nothing. Forgotten when it ends.
+    /// Sets the crash points. 0 clears them. They are not persisted.
     pub fn simulate_failure(&mut self, flags: u8) {
         self.simulated_failures = flags;
     }

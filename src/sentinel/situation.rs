@@ -1,5 +1,5 @@
-//! The named illnesses of a group: a closed list, one sentence for a person each. Derived from
-//! evidence and the ledger; nothing is decided by it.
+//! The named states of a group, each with a sentence for operators. Derived from observations and the ledger.
+//! No decision depends on them.
 
 use super::Rejection;
 use super::decision::Cause;
@@ -7,7 +7,7 @@ use super::registry::Complaint;
 use crate::model::status::REPLICA_AWAY;
 use crate::model::{Address, TlsFault};
 
-/// What keeps a replica from standing behind its master.
+/// Why a replica cannot currently back up its master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lack {
     Answer,
@@ -37,7 +37,7 @@ impl Lack {
         }
     }
 
-    /// What a server says of itself, where that says more than its silence.
+    /// The problem that a PING error indicates, if it is more specific than not answering.
     pub(super) fn said_by(complaint: Complaint) -> Option<Self> {
         match complaint {
             Complaint::Loading => Some(Lack::Loads),
@@ -51,28 +51,28 @@ impl Lack {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Situation {
-    /// Nothing was seen of the master yet.
+    /// The master has not been seen yet.
     #[default]
     Unknown,
     Ok,
     NoReplicas,
-    /// The master is well, and none of its replicas is in sync.
+    /// The master is healthy, but no replica is in sync.
     NoneInSync,
-    /// The operator wants more acknowledgements than there are replicas to give them.
+    /// `sync-quorum` exceeds the number of replicas in sync.
     SyncQuorumShort {
         wanted: usize,
         in_sync: usize,
     },
-    /// The master is well and could be succeeded, and these do not stand behind it.
+    /// The master is healthy and a failover is possible, but these replicas are unavailable.
     ReplicaAway(Vec<(Address, Lack)>),
     /// These addresses answer with data that is not the group's.
     ForeignData(Vec<Address>),
-    /// More sentinels have to agree than there are.
+    /// The quorum exceeds the number of sentinels.
     QuorumTooLarge {
         quorum: usize,
         sentinels: usize,
     },
-    /// Somebody else's sentinels watch this master too.
+    /// Sentinels outside this fleet also monitor this master.
     OtherSentinels(Address),
     MasterSuspect,
     MasterUnreachable,
@@ -80,27 +80,27 @@ pub enum Situation {
     MasterCrashed,
     MasterRestarted,
     MasterRestartedEmpty,
-    /// It serves all the same, as a stock one does; why it is not confirmed.
+    /// A restarted stock master serves without being confirmed, for this reason.
     MasterUnconfirmed(String),
-    /// Whose replica it says that it is.
+    /// The master reports the replica role. Holds the description.
     MasterWrongRole(String),
     MasterLoading,
     MasterBusy,
     MasterCannotPersist,
     MasterRefusesUs,
     MasterRejects(Rejection),
-    /// It takes orders from the sentinels of this other group only.
+    /// The master is supervised as part of this other group.
     MasterOfOtherGroup(String),
     /// A server of another installation answers at the master's address, for this reason.
     MasterForeign(String),
     /// There is no TLS session with the master.
     MasterTls(TlsFault),
-    /// A promotion is needed and may not be done.
+    /// A promotion is needed but was refused, for this reason.
     Refused(String),
     FailingOver(Cause),
-    /// Something is due and is held back, by maintenance or by a guard.
+    /// A due action is held back by maintenance or by a guard.
     Held(String),
-    /// The master has still to take its epoch.
+    /// The master has not adopted its new epoch yet.
     Confirming,
     LeaseLost,
     /// A server refuses a command without which it cannot be supervised or promoted; whole sentences.
@@ -108,7 +108,7 @@ pub enum Situation {
 }
 
 impl Situation {
-    /// All of them, for metrics that show a zero where one does not hold.
+    /// All names, so that metrics can report 0 for the inactive ones.
     pub const NAMES: &'static [&'static str] = &[
         "unknown",
         "ok",

@@ -1,12 +1,12 @@
-//! Replicas of a lost stock master, while the limit of automatic failovers keeps them from having another one.
+//! Freezes the replicas of a lost stock master while the automatic failover limit holds back a failover.
 //!
-//! A stock server that restarts serves whatever its disk had, and a replica that looks for it at its address takes
-//! that over within milliseconds: sooner than anybody can see what it has. Whoever returns there is confirmed or
-//! replaced at once, whatever the limit says (`guard`), so its replicas stand still until then, as they would in a
-//! failover. Where a return decides nothing they are left alone, for one that stands still falls behind those that do
-//! not: after a refusal, beside many lost groups, in maintenance.
+//! A restarted stock server serves whatever its disk had, and its replicas resync from it within
+//! milliseconds, before a sentinel can inspect its data. A returning master is confirmed or replaced at once
+//! regardless of the limit, so its replicas stay frozen until then, as in a failover. They are not frozen
+//! where a return decides nothing, because a frozen replica falls behind the others: after a refusal, under
+//! the blast-radius guard, and in maintenance.
 //!
-//! `reconcile` lets them follow again once the master is back as it was.
+//! `reconcile` repoints them once the master is back unchanged.
 
 use super::facts::Facts;
 use super::guard::Hold;
@@ -35,7 +35,7 @@ impl Work<'_> {
             let Some(facts) = replica.filter(|facts| facts.bundled.is_none()) else { continue };
             let stands = facts.follows(&Request::frozen_master());
             if paused || self.in_maintenance(&address) {
-                // Who works on them finds them as he knows them.
+                // Undo the freeze, so that the operator finds the replica as configured.
                 if stands && self.own.standing.contains(&address) {
                     self.act(&address, Request::ReplicaOf { master: self.group.master.clone() });
                 }
@@ -65,7 +65,8 @@ impl Work<'_> {
         }
     }
 
-    /// Not one that an operator made follow somebody else, nor one whose refusal would only fill its log.
+    /// Excludes a replica that an operator pointed elsewhere, and one that refuses SLAVEOF, where retries
+    /// would only fill its log.
     fn may_be_stopped(&self, address: &Address, facts: &Facts) -> bool {
         let obeys = self.own.refusals.of_moving(address).is_none();
         obeys && facts.follows(&self.group.master) && !self.is_foreign(address)

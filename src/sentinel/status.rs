@@ -1,5 +1,5 @@
-//! Snapshots for those who only look: the status page and metrics, and the SENTINEL family.
-//! What is agreed comes from the ledger, what is seen from the registry; nothing is judged here.
+//! Read-only snapshots for the status page, metrics and SENTINEL commands. Committed state comes from the
+//! ledger and observations from the registry. This module makes no decisions.
 
 use super::api;
 use super::decision::Stage;
@@ -56,7 +56,8 @@ fn policy_status(group: &Group) -> PolicyStatus {
     }
 }
 
-/// The situation, then what an operator must know besides: why a replica cannot apply, a quorum above 1, maintenance.
+/// A group's summary: the situation, plus apply errors, refused commands, a sync quorum above 1 and
+/// maintenance.
 fn sentence(group: &Group, registry: &Registry, situation: &Situation) -> String {
     let mut text = situation.sentence();
     if let Some(why) =
@@ -102,7 +103,7 @@ impl Sentinel {
         (current && naming::withheld(group, &self.registry).is_none()).then_some(&group.master)
     }
 
-    /// The replicas without second addresses of the same server.
+    /// The replicas, excluding aliases of the same server.
     fn distinct_replicas<'a>(&'a self, group: &'a Group) -> impl Iterator<Item = &'a Address> {
         let is_alias = |address: &Address| self.registry.get(address).is_some_and(|i| i.ownership.is_alias());
         group.replicas.iter().filter(move |address| !is_alias(address))
@@ -244,7 +245,7 @@ impl Sentinel {
             lag_bytes: lead.zip(facts).map(|(lead, facts)| lead.saturating_sub(facts.offset)),
             link_up: facts.filter(|facts| !facts.is_master()).map(|facts| facts.link_up),
             follows: facts.and_then(|facts| facts.master.clone()),
-            // One that restarted counts again when it has caught up.
+            // A restarted replica counts again once it has caught up.
             in_sync_set: group.sync_set().members.get(address).is_some_and(|member| {
                 facts.and_then(|facts| facts.run_id.as_ref()).is_none_or(|run_id| run_id == member)
             }),
@@ -259,7 +260,7 @@ impl Sentinel {
         }
     }
 
-    /// What the SENTINEL family may say; the shell adds what it knows of the process.
+    /// The snapshot for SENTINEL commands. The caller supplies the process statistics.
     pub fn facts(&self, now: Instant, process: api::ProcessFacts) -> api::Facts {
         self.facts_about(now, process, self.ledger.groups.values())
     }
@@ -306,13 +307,13 @@ impl Sentinel {
             deny_scripts_reconfig: self.config.deny_scripts_reconfig,
             removed: self.removed(),
             simulated_failures: self.simulated_failures(),
-            // Known to the shell that runs them.
+            // Filled in by the daemon, which runs the scripts.
             scripts: Vec::new(),
             webhooks: self.config.webhooks.iter().map(|webhook| webhook.name.clone()).collect(),
         }
     }
 
-    /// Names told as removed in the events that are kept, and not watched since.
+    /// Groups that the retained events show as removed and that were not added again.
     fn removed(&self) -> Vec<String> {
         let ends = self.ledger.events.iter().filter(|event| event.kind == EventKind::MonitorEnd);
         let mut names: Vec<String> = ends.map(|event| event.group.clone()).collect();
@@ -342,8 +343,8 @@ impl Sentinel {
                 reconf: group.failover.as_ref().and_then(|failover| match failover.stages.get(address)? {
                     Stage::Sent => Some("reconf_sent"),
                     Stage::InProgress => Some("reconf_inprog"),
-                    // Redis keeps a mark until the failover ends; it would make a healthy replica look
-                    // like none to clients that compare the whole field.
+                    // Redis keeps a flag until the failover ends, but clients that compare the whole field
+                    // would then skip a healthy replica.
                     Stage::Done => None,
                 }),
             }
@@ -405,7 +406,7 @@ impl Sentinel {
             o_down_ms: (is_master && group.odown).then(|| s_down_ms.unwrap_or(0)),
             info_age_ms: info_age,
             info: instance.info.clone(),
-            // What cannot be asked is taken for what it should be, as Redis does.
+            // Like Redis, assume the expected role for an instance that cannot be queried.
             reports_master: instance.current().map_or(is_master, super::facts::Facts::is_master),
             role_reported_ms: ms(now.since(instance.role_since)),
             bundled: facts.is_some_and(|facts| facts.bundled.is_some()),
@@ -414,8 +415,8 @@ impl Sentinel {
     }
 }
 
-/// Every timer of Redis Sentinel in its order, then our own. Those that Redis has and this fleet does without
-/// show what comes nearest.
+/// The timers of Redis Sentinel in its order, followed by Vedette's own. A Redis timer that does not exist
+/// here shows its closest equivalent.
 fn timers(fleet: &FleetSettings, config: &SentinelConfig) -> Vec<(&'static str, u64)> {
     let raft = &config.raft;
     let own = |name: &'static str| (name, fleet_settings::timer(name).map_or(0, |timer| (timer.get)(fleet)));

@@ -1,10 +1,10 @@
-//! What a changed role takes beside the order itself, on a stock server: its own file learns of it, and so do the
-//! clients of a master that is one no longer. Redis Sentinel sends the same commands with every SLAVEOF.
+//! Completes a role change on a stock server: rewrites its configuration file, and disconnects the clients of
+//! a demoted master. Redis Sentinel sends the same commands with every SLAVEOF.
 //!
-//! A server starts as what its file says. With the role of before in it, a power cut after a failover would have
-//! everybody sync from the old master, and what was written since would be gone. Promises: no file keeps the
-//! standstill of a failover, nor the `min-replicas-to-write` that is only ours. Refusals change nothing: a server
-//! without a file has nothing to remember.
+//! A server starts in the role that its file gives. With a stale role there, a power cut after a failover
+//! would make every server sync from the old master and lose the writes since. Invariant: no file records a
+//! failover's freeze address or the managed `min-replicas-to-write`. A refusal is not fatal, since a server
+//! without a file has nothing to persist.
 
 use super::facts::Facts;
 use super::lead::Work;
@@ -14,7 +14,8 @@ use super::successor::Frozen;
 use crate::model::Address;
 
 impl Work<'_> {
-    /// To be sent right behind an order, on the same connection, or to a server that shows its role.
+    /// Sends CONFIG REWRITE. Call it right after a role command on the same connection, or when the server
+    /// already shows its role.
     pub(super) fn write_role(&mut self, address: &Address) -> bool {
         let lent = self.group.managed.get(address).filter(|managed| managed.own != managed.value).cloned();
         if let Some(managed) = &lent {
@@ -27,9 +28,9 @@ impl Work<'_> {
         sent
     }
 
-    /// Clients of a master that was demoted get READONLY for as long as they stay, so their connections are closed; not
-    /// before the server shows that it is a replica and has answered whoever waited for the end of a pause. Its file can
-    /// wait for that too: whoever starts as a master that nobody agreed on is demoted again.
+    /// Disconnects the clients of a demoted master, which would otherwise keep getting READONLY. Waits until
+    /// the server reports the replica role, so that it has answered the clients blocked by the pause. The
+    /// file rewrite can wait too, because a server that restarts as an unelected master is demoted again.
     pub(super) fn settle_demoted(&mut self, address: &Address) {
         let Some(told_at) = self.own.demoted.get(address).copied() else { return };
         let shown = self.registry.get(address).and_then(|i| i.since(told_at)).is_some_and(|f| !f.is_master());
@@ -39,9 +40,9 @@ impl Work<'_> {
         }
     }
 
-    /// Whether the agreed master, a stock server that says that it is a replica, has all that the group was promised: nobody
-    /// is in sync (its confirmation has found that nobody has more), or it still holds the agreed history and no
-    /// replica that answers holds more of it.
+    /// Whether the committed master, a stock server that reports the replica role, holds all acknowledged
+    /// writes. That is so if the sync set is empty (its confirmation found no server with more), or if it
+    /// still has the committed replication ID and no reachable replica is ahead of it.
     pub(super) fn may_lead_again(&self, facts: &Facts) -> bool {
         if facts.syncing || facts.loading {
             return false;

@@ -1,26 +1,26 @@
-//! One sentinel's own judgement of one instance: is it down, is something the matter.
+//! Subjective failure detection: one sentinel's own assessment of one instance.
 
 use super::ledger::Group;
 use super::registry::{Complaint, Instance};
 use crate::stdx::time::{Duration, Instant};
 
-/// Held to be down by this sentinel alone: no valid answer for longer than down-after.
+/// Subjectively down: no valid reply for longer than down-after.
 pub fn down(instance: &Instance, group: &Group, now: Instant) -> bool {
     instance.silence(now) > group.settings.down_after()
 }
 
-/// Silent for longer than two answers should take: worth a closer look by everyone.
+/// Refusing connections, or silent for longer than two replies should take. Triggers closer monitoring.
 pub fn suspect(instance: &Instance, group: &Group, now: Instant) -> bool {
     instance.refused_since.is_some() || instance.silence(now) > suspicion(group)
 }
 
-/// It answers, and what it says is that it serves nobody: it is loading, busy, cannot write to disk, or is no
+/// Whether the instance answers but serves no clients: it is loading, busy, cannot write to disk, or is not a
 /// master.
 pub fn declines(instance: &Instance) -> bool {
     excuse(instance).is_some()
 }
 
-/// What it says then, in words.
+/// Why the instance serves no clients, if so.
 pub fn excuse(instance: &Instance) -> Option<&'static str> {
     match instance.complaint.filter(|_| instance.up())? {
         Complaint::Loading => Some("it is loading its data set"),
@@ -31,13 +31,13 @@ pub fn excuse(instance: &Instance) -> Option<&'static str> {
     }
 }
 
-/// The silence from which on an instance is suspect.
+/// The silence after which an instance is suspect.
 pub fn suspicion(group: &Group) -> Duration {
     (group.settings.down_after() / 2).min(Duration::from_secs(2))
 }
 
-/// Certain to have heard from its master within down-after: while such a replica is in sight, the
-/// master is out of reach, not down.
+/// Whether this replica certainly received data from the master within down-after. While such a replica is
+/// reachable, the master is unreachable rather than down.
 pub fn witness(instance: &Instance, group: &Group, now: Instant) -> bool {
     let follows = instance.current().is_some_and(|facts| facts.link_up && facts.follows(&group.master));
     follows && instance.streamed_at.is_some_and(|at| now.since(at) < group.settings.down_after())

@@ -1,5 +1,5 @@
-//! Choosing the successor: among frozen replicas that hold the agreed history, the one with the
-//! largest offset. Pure; has never heard of links or time.
+//! Chooses the successor: the frozen replica with the largest offset in the committed replication history.
+//! These are pure functions, with no I/O or clock.
 
 use super::facts::Facts;
 use super::ledger::Group;
@@ -10,7 +10,7 @@ use crate::resp::Reply;
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
-/// What a replica said after it stopped following.
+/// A replica's replication state after it was frozen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frozen {
     pub run_id: RunId,
@@ -18,15 +18,15 @@ pub struct Frozen {
     pub offset: Offset,
     pub history2: Option<ReplId>,
     pub offset2: Offset,
-    /// Completed a sync of what it holds.
+    /// It completed a sync of the data it holds.
     pub synced: bool,
     pub priority: i64,
     pub keys: u64,
-    /// Its last snapshot or log could not be written: as master it would refuse writes.
+    /// Its last RDB or AOF write failed, so as master it would refuse writes.
     pub cannot_persist: bool,
-    /// When it stood still, as far as we saw.
+    /// When it was observed to be frozen.
     pub at: Instant,
-    /// When it had last heard from its master, at the latest.
+    /// The latest time at which it may have heard from its master.
     pub heard_at: Option<Instant>,
     /// The node uuid of a bundled server.
     pub node: Option<String>,
@@ -34,7 +34,7 @@ pub struct Frozen {
     pub may_branch: bool,
     /// It stopped at a command that it could not apply, perhaps in the middle of it.
     pub apply_failed: bool,
-    /// It loaded nothing at its start and has synced from nobody: its keys were written to it since.
+    /// It loaded nothing at startup and never synced, so its keys were all written since.
     pub began_empty: bool,
 }
 
@@ -45,7 +45,7 @@ impl Frozen {
         let number = |reply: &Reply| reply.as_integer().and_then(|n| u64::try_from(n).ok());
         let silence = number(silence).map(Duration::from_millis);
         let (history, shown) = (replid(history), replid(history2));
-        // The facts may know better where its history began (`servers::aliases::complete_lineage`).
+        // INFO may have a more accurate fork point (`complete_lineage`).
         let (history2, offset2) = match history == facts.history && facts.history2.is_some() {
             true => (facts.history2.clone(), facts.offset2),
             false => (shown, number(second).unwrap_or(0).saturating_sub(1)),
@@ -69,8 +69,7 @@ impl Frozen {
         })
     }
 
-    /// From INFO: of a stock replica that was sent to a closed port, or of any replica, as what it
-    /// would be frozen with.
+    /// From the INFO of a frozen stock replica, or of any replica as a preview of its frozen state.
     pub fn from_facts(facts: &Facts) -> Option<Self> {
         Some(Frozen {
             run_id: facts.run_id.clone()?,
@@ -91,8 +90,8 @@ impl Frozen {
         })
     }
 
-    /// How much of the group's agreed history it holds; `None`: it is of another history, or never
-    /// completed a sync.
+    /// The offset up to which it holds the group's committed replication history. `None` if it has an
+    /// unrelated replication ID or never completed a sync.
     pub fn holds(&self, group: &Group) -> Option<Offset> {
         if !self.synced {
             return None;
@@ -101,8 +100,8 @@ impl Frozen {
         own.or_else(|| group.share(self.history2.as_ref()?, self.offset.min(self.offset2)))
     }
 
-    /// How many bytes it holds of a history that continues the agreed one and that somebody else began, with FAILOVER or
-    /// REPLICAOF NO ONE. A supervised bundled server takes neither command.
+    /// Bytes that it holds under a replication ID that continues the committed one and was started
+    /// externally, with FAILOVER or REPLICAOF NO ONE. A supervised bundled server accepts neither command.
     pub fn beyond(&self, group: &Group) -> Offset {
         let unknown = self.history.as_ref().is_some_and(|history| !group.has_had(history));
         let continues = unknown && self.history2.is_some() && self.history2 == group.history;
@@ -131,12 +130,12 @@ fn replid(reply: &Reply) -> Option<ReplId> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Choice {
     Promote(Address, Offset),
-    /// This one must not be promoted before it holds everything.
+    /// No replica may be promoted, for this reason.
     Nobody(String),
 }
 
-/// `frozen` are the candidates; `wanted` is the operator's wish. In safe mode nobody is chosen who
-/// holds less than the best.
+/// Chooses among the `frozen` candidates. `wanted` is the operator's target. Unless `take_risk` is set, a
+/// replica that holds less than the best one is never chosen.
 pub fn choose(
     group: &Group,
     frozen: &BTreeMap<Address, Frozen>,
@@ -187,8 +186,8 @@ pub fn choose(
     }
 }
 
-/// Who alone holds everything and may not be master, and who of those that may is to take it over from
-/// there: the one that lacks least. `None`: somebody may be master who holds as much, or nobody may.
+/// If only an ineligible replica holds the newest writes, returns it and the eligible replica that lacks
+/// least, which is to sync from it. `None` if an eligible replica holds as much, or none is eligible.
 pub fn tail_apart(
     group: &Group,
     frozen: &BTreeMap<Address, Frozen>,
@@ -211,8 +210,8 @@ pub fn tail_apart(
     (less < most).then(|| (source.clone(), heir.clone()))
 }
 
-/// Whether a restarted master may keep its role: it has at least as much as everyone who counts. An empty one never
-/// may while somebody has data, or is missing.
+/// Whether a restarted master may keep its role: it holds at least as much as every relevant replica. An
+/// empty master never may while a replica has data or is missing.
 pub fn may_stay(group: &Group, master: &Frozen, frozen: &BTreeMap<Address, Frozen>) -> bool {
     let had = if master.synced { master.holds(group) } else { None };
     let may_miss_some = !group.settings.safe() && had.is_some_and(|offset| offset > 0);
@@ -222,8 +221,8 @@ pub fn may_stay(group: &Group, master: &Frozen, frozen: &BTreeMap<Address, Froze
     !frozen.values().any(|replica| match (replica.holds(group), had) {
         (Some(theirs), Some(ours)) => theirs > ours,
         (Some(theirs), None) => theirs > 0,
-        // Of no history that is known here, not the master's own, and not empty: whatever it is, it
-        // is not wiped. A stock master that restarts makes such histories by itself, each time.
+        // A non-empty replica with an unknown replication ID, other than the master's, is never wiped. A
+        // stock master creates such an ID at every restart.
         (None, None) => {
             let strange = replica.history != master.history;
             let only_copy =
@@ -234,7 +233,7 @@ pub fn may_stay(group: &Group, master: &Frozen, frozen: &BTreeMap<Address, Froze
     })
 }
 
-/// Why this one may never be chosen by itself, whatever it holds.
+/// Why this replica is never chosen automatically, whatever it holds.
 pub fn barred(group: &Group, address: &Address, frozen: &Frozen) -> Option<String> {
     if frozen.priority == 0 {
         return Some("replica-priority 0".to_owned());
@@ -243,7 +242,7 @@ pub fn barred(group: &Group, address: &Address, frozen: &Frozen) -> Option<Strin
     Some(format!("in maintenance{}", pause.describe()))
 }
 
-/// What is lost with a successor that holds `offset`, though somebody who stands still holds more and may not be master.
+/// Describes the loss from a successor at `offset` when an ineligible frozen replica holds more.
 pub fn passed_over(group: &Group, frozen: &BTreeMap<Address, Frozen>, offset: Offset) -> Option<String> {
     let held = frozen.iter().filter_map(|(address, frozen)| Some((frozen.holds(group)?, address, frozen)));
     let (most, address, holder) = held.max_by_key(|(held, address, _)| (*held, *address))?;
@@ -252,7 +251,8 @@ pub fn passed_over(group: &Group, frozen: &BTreeMap<Address, Frozen>, offset: Of
     Some(format!("{address} holds {bytes} more and may not be master ({why})"))
 }
 
-/// What is lost with this successor although it was read: writes on a branch of the history that the successor is not on.
+/// Describes known writes that are lost because they are on another branch of the replication history than
+/// the successor.
 pub fn other_branch<'a>(
     group: &Group,
     mut copies: impl Iterator<Item = (&'a Address, &'a Frozen)>,
@@ -266,7 +266,7 @@ pub fn other_branch<'a>(
     ))
 }
 
-/// Why it holds nothing of the group's history, if it does not.
+/// Why the replica holds none of the group's replication history, if so.
 pub fn holds_nothing(group: &Group, frozen: &Frozen) -> Option<String> {
     if !frozen.synced {
         return Some("never completed a sync".to_owned());
@@ -274,15 +274,14 @@ pub fn holds_nothing(group: &Group, frozen: &Frozen) -> Option<String> {
     frozen.holds(group).is_none().then(|| "holds another history than the group's".to_owned())
 }
 
-/// Less is better: the priority that the server itself was given, then the zone that the operator
-/// wants the master in.
+/// Sort key, lower is better: the server's `replica-priority`, then the operator's preferred zone.
 pub fn preference(group: &Group, address: &Address, priority: i64) -> (i64, bool) {
     let policy = &group.settings.policy;
     let elsewhere = policy.prefer_zone.as_deref().is_some_and(|zone| policy.zone(address) != Some(zone));
     (priority, elsewhere)
 }
 
-/// The one that would have been chosen before `chosen`, had it not been behind.
+/// The replica that would have been preferred to `chosen` had it not been behind.
 pub fn preferred_over(
     group: &Group,
     frozen: &BTreeMap<Address, Frozen>,
@@ -301,9 +300,10 @@ pub fn preferred_over(
         .map(|(a, _)| a.clone())
 }
 
-/// When nobody holds anything of the agreed history: the one that holds most of any. It may have followed a master that
-/// died before its history was agreed. A bundled server of another group would have refused the order by its name; a
-/// stock one that lost its master in the middle of a sync still has its keys, though it says that it has no offset.
+/// The replica with the most data, for when none holds the committed replication history. It may have
+/// followed a master that died before its replication ID was committed. A bundled server of another group
+/// would have refused the command because of the group name. A stock server that lost its master during a
+/// sync still has its keys, although it reports no offset.
 pub fn last_resort(group: &Group, frozen: &BTreeMap<Address, Frozen>) -> Option<(Address, Offset)> {
     let whole = |f: &Frozen| f.synced && f.offset > 0;
     let fit = |f: &Frozen| whole(f) || f.has_our_keys(group) || (!group.bundled && f.keys > 0);

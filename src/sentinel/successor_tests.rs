@@ -59,7 +59,7 @@ fn the_largest_offset_of_the_agreed_history_wins() {
     let all = BTreeMap::from([foreign.clone(), empty.clone(), behind.clone(), ahead.clone()]);
     assert_eq!(choose(&group, &all, None, false), Choice::Promote(address(5), 20));
     assert!(matches!(choose(&group, &[foreign, empty].into(), None, true), Choice::Nobody(_)));
-    // A wish is granted among equals only.
+    // A requested target is chosen only if it holds as much as the best replica.
     assert!(matches!(choose(&group, &all, Some(&address(4)), false), Choice::Nobody(_)));
 }
 
@@ -73,7 +73,7 @@ fn priority_breaks_ties_and_zero_is_never_master() {
     let all = BTreeMap::from([never.clone(), plain.clone(), low]);
     assert_eq!(choose(&group, &all, None, false), Choice::Promote(address(5), 20));
     assert_eq!(choose(&group, &all, Some(&address(4)), false), Choice::Promote(address(4), 20));
-    // It alone holds the tail: nobody else may be promoted over it unless the loss is taken.
+    // Only the ineligible replica has the newest writes, so another is promoted only if the loss is accepted.
     never.1.offset = 30;
     assert!(matches!(choose(&group, &[never.clone(), plain.clone()].into(), None, false), Choice::Nobody(_)));
     assert_eq!(choose(&group, &[never, plain].into(), None, true), Choice::Promote(address(4), 20));
@@ -119,8 +119,7 @@ fn every_set_that_may_have_promised_must_be_met() {
     assert!(forgetful.explain().ends_with("; restarted, so not counted: h:2"), "{}", forgetful.explain());
 }
 
-/// Found by the simulator: a server that slept through two failovers had the last copy, and was taken
-/// for a stranger.
+/// A server that missed two failovers may hold the last copy, and must not be mistaken for a foreign server.
 #[test]
 fn an_older_history_counts_up_to_its_earliest_branch() {
     let mut group = group();
@@ -132,8 +131,8 @@ fn an_older_history_counts_up_to_its_earliest_branch() {
     assert_eq!(frozen(2, "stranger", 900).1.holds(&group), None);
 }
 
-/// A stock server that loads an append-only file begins a history that names none before it: an offset of an older one
-/// says nothing of what was written since.
+/// A stock server that loads an AOF starts a replication ID without a predecessor, so an offset under an
+/// older ID says nothing about the writes since.
 #[test]
 fn what_a_history_shared_ends_where_the_group_began_an_unrelated_one() {
     let mut ledger = Ledger::default();
@@ -183,7 +182,7 @@ fn a_zone_breaks_what_priority_leaves_equal() {
     group.settings.set("prefer-zone", "west").unwrap();
     let all = BTreeMap::from([frozen(4, "now", 20), frozen(5, "now", 20), frozen(6, "now", 20)]);
     assert_eq!(choose(&group, &all, None, false), Choice::Promote(address(5), 20));
-    // The word about the server itself is stronger than the word about its place.
+    // Priority outranks the zone.
     let mut first = frozen(4, "now", 20);
     first.1.priority = 10;
     let all = BTreeMap::from([first, frozen(5, "now", 20)]);
@@ -217,7 +216,7 @@ fn one_in_maintenance_is_not_chosen_but_its_offset_counts() {
     let ahead = BTreeMap::from([frozen(5, "now", 20), frozen(6, "now", 19)]);
     let Choice::Nobody(why) = choose(&group, &ahead, None, false) else { panic!("it lacks a byte") };
     assert!(why.contains("h:5 has 20 (in maintenance by ops)") && why.contains("h:6 has 19"), "{why}");
-    // In available mode the loss is taken, and named.
+    // In available mode the loss is accepted and reported.
     assert_eq!(choose(&group, &ahead, None, true), Choice::Promote(address(6), 19));
     let lost = passed_over(&group, &ahead, 19).unwrap();
     assert_eq!(lost, "h:5 holds 1 byte more and may not be master (in maintenance by ops)");

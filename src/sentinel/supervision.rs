@@ -1,5 +1,5 @@
-//! What a sentinel keeps in memory about one group. All of it may be lost at any moment: what must not be is
-//! in the ledger. Has never heard of how a group is judged.
+//! A sentinel's in-memory state for one group. It may be lost at any time: everything durable is in the
+//! ledger.
 
 use super::failover::Conduct;
 use super::fruitless::Inputs;
@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(10);
 
-/// Where a master was at a moment.
+/// The master's offset at one point in time.
 #[derive(Debug)]
 pub(super) struct MasterSample {
     pub history: ReplId,
@@ -29,61 +29,62 @@ pub(super) struct MasterSample {
     pub offset: Offset,
 }
 
-/// What this sentinel keeps in memory about one group.
+/// This sentinel's in-memory state for one group.
 #[derive(Debug)]
 pub(super) struct Supervision {
-    /// Something is wrong or under way: look often.
+    /// The group has a problem or an operation in progress, so it is checked often.
     pub urgent: bool,
-    /// Worth telling the leader about.
+    /// An instance is suspect or the master restarted, so the group is reported to the leader.
     pub uneasy: bool,
     pub situation: Situation,
     pub in_flight: Option<(u64, Instant)>,
-    /// The entry that named the master, and when it was applied here, while others may not have read it.
+    /// Index and local apply time of the last master switch, while other sentinels may not have it yet.
     pub published: Option<(u64, Instant)>,
     pub lease: LeaseBook,
     pub lease_extension: LeaseExtension,
     pub conduct: Option<Conduct>,
-    /// The last corrective command to each instance.
+    /// When each instance was last sent a corrective command.
     pub acts: BTreeMap<Address, Instant>,
     pub settling: Settling,
     pub min_replicas: MinReplicasBook,
     pub refusals: Refusals,
-    /// Stock servers that were masters, since when they were told otherwise: their clients are still there.
+    /// Demoted stock masters whose clients are still connected, with the time of demotion.
     pub demoted: BTreeMap<Address, Instant>,
-    /// Members of the sync set that are not as they should be, since when.
+    /// When each unhealthy sync set member became unhealthy.
     pub bad_since: BTreeMap<Address, Instant>,
-    /// An older moment of the master's offset.
+    /// An earlier sample of the master's offset.
     pub master_sample: Option<MasterSample>,
-    /// Since when the master is suspect without a break.
+    /// Since when the master has been continuously suspect.
     pub suspected_since: Option<Instant>,
-    /// Old masters that were seen back, until the log knows it.
+    /// Old masters that were seen to return, until that is committed.
     pub returned: BTreeMap<Address, Homecoming>,
-    /// Replicas that were forgotten at an operator's word while they came back, and since when.
+    /// Replicas that returned while SENTINEL RESET was removing them, with the time of return.
     pub back_again: BTreeMap<Address, Instant>,
-    /// Instances that were told to follow the master and do not yet.
+    /// Instances that were repointed at the master but do not follow it yet.
     pub corrected: BTreeSet<Address>,
-    /// Stock replicas that stand still though no failover is open, because the limit of failovers is reached.
+    /// Stock replicas that are frozen outside a failover because the failover limit is reached.
     pub standing: BTreeSet<Address>,
-    /// When a long script was last told to end, by server.
+    /// When each server was last sent SCRIPT KILL.
     pub scripts_killed_at: BTreeMap<Address, Instant>,
     pub wrong_role_since: Option<Instant>,
     pub unvouched_since: Option<Instant>,
     pub unreachable_since: Option<Instant>,
     pub retry_at: Instant,
     pub attempts: u32,
-    /// What the last attempt began with.
+    /// The inputs of the last failover attempt.
     pub tried: Option<Inputs>,
-    /// It found nobody, and everyone had answered.
+    /// The last attempt found no eligible replica although all reachable servers answered.
     pub fruitless: bool,
-    /// The failover that stood open when this office began: what a predecessor did in it is not known.
+    /// The epoch of a failover that was open when this node became leader. The previous leader's actions in
+    /// it are unknown.
     pub inherited: Option<Epoch>,
     pub countdown: Countdown,
-    /// Since when the preferred replica is waited for.
+    /// Since when the preferred replica has been awaited.
     pub handover_since: Option<Instant>,
-    /// The master's offsets as they went by.
+    /// Samples of the master's offset, for loss estimates.
     pub trail: Trail,
     pub passed: Option<Passed>,
-    /// Nobody knows who was master last, and an operator takes the loss of what is away.
+    /// The last master is unknown, and an operator has accepted losing the data on unreachable servers.
     pub takes_loss: bool,
     /// The addresses that this sentinel's file gives for the group.
     pub configured: Vec<Address>,
@@ -136,12 +137,13 @@ impl Supervision {
         }
     }
 
-    /// Nothing else is proposed about the group until this is applied, or given up.
+    /// Records a proposal. No other is made for the group until it is applied or times out.
     pub fn proposed(&mut self, index: u64, now: Instant) {
         self.in_flight = Some((index, now));
     }
 
-    /// Whether somebody may still name the master of before the last switch: until all know, or long enough.
+    /// Whether a sentinel may still name the previous master. Ends when all know of the switch, or after a
+    /// time limit.
     pub fn is_being_told(&self) -> bool {
         self.published.is_some()
     }
@@ -152,7 +154,7 @@ impl Supervision {
         }
     }
 
-    /// What a leader knew does not outlive its office.
+    /// Discards the state that is valid only within one term of leadership.
     pub fn new_term(&mut self, now: Instant, lease: Duration) {
         self.in_flight = None;
         self.takes_loss = false;
@@ -176,8 +178,8 @@ impl Supervision {
         self.switchover_request = None;
     }
 
-    /// The next attempt waits, longer each time. Until the end of this one is agreed on it is said again at each
-    /// look, and is one failure all the same.
+    /// Delays the next attempt with exponential backoff. An abort is proposed again at every check until it
+    /// commits, but counts as one failure.
     pub fn put_off(&mut self, now: Instant) {
         if now < self.retry_at {
             return;
@@ -196,7 +198,7 @@ impl Supervision {
 mod tests {
     use super::*;
 
-    /// Found when sixty masters died at once: agreement took its time, and the next attempt came 8 s later.
+    /// When many masters fail at once, commits are slow. Repeated aborts must not inflate the backoff.
     #[test]
     fn an_attempt_that_failed_counts_once_however_often_it_is_said() {
         let at = Instant::from_millis;

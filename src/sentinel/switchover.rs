@@ -1,10 +1,11 @@
-//! A planned switchover: the master's writes wait, one replica that was named before gets all it
-//! has, takes over, and is published; what waited is sent to it. Undone when it takes too long.
+//! Planned switchover: pauses writes on the master, lets a preselected replica (the standby) catch up,
+//! promotes it, commits the switch, and redirects the waiting clients. It is rolled back if it takes too
+//! long.
 //!
-//! Promises: the standby is agreed before a single write waits, so nothing but the switch itself has
-//! to be agreed while clients wait; it is told to be master only when it holds all that the stopped
-//! master had; before it is told, undoing costs no epoch and loses nothing. A forced one takes the same way as
-//! long as it goes, and that of `failover` from where it does not. Has never heard of links, clocks or disks.
+//! Invariants: the standby is committed before any write is paused, so only the switch itself must commit
+//! while clients wait. The standby is promoted only when it holds everything that the stopped master had.
+//! Until then a rollback costs no epoch and loses nothing. A forced switchover takes the same path as far as
+//! possible, then continues as an unplanned failover.
 
 mod handover;
 mod paused_master;
@@ -29,27 +30,27 @@ use crate::resp::Reply;
 use crate::stdx::time::{Duration, Instant};
 use paused_master::StreamWatch;
 
-/// How long writes may wait before everything is undone, when the operator names no other time.
+/// How long writes may be paused before a rollback, unless the operator gives a timeout.
 const PAUSE_LIMIT: Duration = Duration::from_secs(2);
-/// How long a standby that was told may take to be master.
+/// How long the standby may take to become master after the command.
 const PROMOTION_LIMIT: Duration = Duration::from_secs(2);
 
-/// What this leader did in a planned switchover.
+/// This leader's progress in a planned switchover.
 #[derive(Debug, Default)]
 pub(super) struct Planned {
-    /// The standby was named under this leader: nobody acted in this epoch before.
+    /// This leader chose the standby, so no earlier leader acted in this epoch.
     began_here: bool,
-    /// The master, or a forced switchover's time, was gone, and what a failover for cause does was begun.
+    /// The master was lost, or a forced switchover timed out, so this continues as an unplanned failover.
     unplanned: bool,
-    /// Since when writes may wait.
+    /// Since when writes may be paused.
     stopped_since: Option<Instant>,
     pause_sent_at: Option<Instant>,
-    /// When the master answered the request to hold writes back.
+    /// When the master answered CLIENT PAUSE.
     paused_at: Option<Instant>,
-    /// It refused to, with this error. It then takes writes until it is fenced or frozen.
+    /// The error if it refused the pause. It then takes writes until it is fenced or frozen.
     refusal: Option<String>,
     stream: StreamWatch,
-    /// All that the stopped master has, and since when that is known.
+    /// The stopped master's final offset, and when it was read.
     goal: Option<(Offset, Instant)>,
     fenced: bool,
     told_at: Option<Instant>,
@@ -57,7 +58,7 @@ pub(super) struct Planned {
 }
 
 impl Planned {
-    /// The answer to the request to hold writes back.
+    /// Records the reply to CLIENT PAUSE.
     pub fn paused(&mut self, now: Instant, reply: &Reply) {
         if self.paused_at.is_none() {
             self.paused_at = Some(now);
@@ -65,24 +66,24 @@ impl Planned {
         }
     }
 
-    /// Nobody was told anything that outlives a pause.
+    /// Whether no server was sent a command whose effect outlasts the pause.
     pub fn untouched(&self) -> bool {
         self.began_here && !self.unplanned && !self.fenced && self.told_at.is_none()
     }
 
-    /// Writes may wait because of this switchover.
+    /// Whether this switchover may have paused writes.
     pub fn may_be_paused(&self) -> bool {
         self.refusal.is_none() && (!self.began_here || self.pause_sent_at.is_some())
     }
 
-    /// The master was not told to give up its role.
+    /// Whether the master has not been told to give up its role.
     pub fn reign_goes_on(&self) -> bool {
         !self.unplanned && !self.fenced && self.told_at.is_none()
     }
 }
 
 impl Failover {
-    /// Who is to take over, if that was said or agreed.
+    /// The committed standby or the operator's target, if any.
     pub(super) fn wanted(&self) -> Option<&Address> {
         self.standby.as_ref().map(|standby| &standby.address).or(self.target.as_ref())
     }
@@ -101,12 +102,12 @@ fn promotion_limit(conduct: &Conduct) -> Duration {
     conduct.timeout(PROMOTION_LIMIT, 6)
 }
 
-/// How soon it is looked again whether all sentinels know the new master.
+/// Poll interval while waiting for all sentinels to learn of the new master.
 pub(super) const ASK_WHO_KNOWS: Duration = Duration::from_millis(1);
 
 impl Work<'_> {
-    /// Conducts a switchover by its plan; false when there is no master that could take part in it, or
-    /// when a forced one goes on without.
+    /// Runs the next step of a planned switchover. Returns false if no master can take part, or if a forced
+    /// switchover continues without it.
     pub(super) fn switch_over(&mut self, failover: &Failover, conduct: &mut Conduct) -> bool {
         let master = self.group.master.clone();
         let gone = !self.can_hand_over();
@@ -120,7 +121,8 @@ impl Work<'_> {
             if conduct.planned.unplanned {
                 return false;
             }
-            // A predecessor may have fenced somebody for a master that was gone, and leaves no trace of that.
+            // A previous leader may have fenced servers after losing the master, and that leaves no trace in
+            // the log.
             conduct.planned.began_here = self.own.inherited != Some(failover.epoch);
             if gone {
                 if self.now.since(conduct.since) > failover.pause_limit(conduct) {
@@ -183,15 +185,15 @@ impl Work<'_> {
         true
     }
 
-    /// A master that is there and has its role. A bundled one that restarted has none: it takes no writes that could
-    /// wait, and no replica streams from it.
+    /// Whether the master is reachable and has its role. A restarted bundled master has no role: it takes no
+    /// writes and no replica streams from it.
     pub(super) fn can_hand_over(&self) -> bool {
         let there = self.master().and_then(Instance::current);
         there.is_some_and(|facts| !self.group.bundled || facts.run_id == self.group.run_id)
     }
 
-    /// It restarted, or a quorum finds it down. One that is out of touch for a moment serves on, and has what its replicas
-    /// have not: whoever asked for a switchover did not ask to lose that.
+    /// Whether the master restarted or is objectively down. A briefly unreachable master keeps serving and
+    /// has writes that its replicas lack, and a switchover request does not permit losing them.
     fn has_lost_master(&self) -> bool {
         self.group.odown || self.master().and_then(Instance::current).is_some()
     }
@@ -219,8 +221,8 @@ impl Work<'_> {
         }
     }
 
-    /// The new master is published: whoever waits at the old one is told now that it is none, and not
-    /// before every sentinel names the other one. A new stock master writes down what it is.
+    /// After the switch is committed, unpauses the old master's clients, but only once every sentinel names
+    /// the new master. A new stock master persists its role.
     pub(super) fn release(&mut self, failover: &Failover, conduct: &mut Conduct) {
         let old = &failover.old_master;
         if self.own.is_being_told() {
@@ -241,8 +243,8 @@ impl Work<'_> {
 }
 
 impl Sentinel {
-    /// What this leader sees that speaks against a switchover before it begins, as Redis says it. An
-    /// agreed failover is told first.
+    /// The error, in Redis Sentinel's format, if this leader's observations rule out a switchover. An open
+    /// failover is reported elsewhere and takes precedence.
     pub(super) fn refuses_switchover(&self, now: Instant, command: &Command) -> Option<String> {
         let Command::Failover { name, wish: Wish::Now(how) } = command else { return None };
         let group = self.ledger.group(name).filter(|group| group.failover.is_none())?;
@@ -260,14 +262,14 @@ impl Sentinel {
         let well = master.is_some_and(|f| f.is_master() && !f.awaiting() && f.run_id == group.run_id);
         if how.coordinated && !well {
             return Some(format!(
-                "NOGOODPRIMARY {} does not answer as the master that was agreed; without COORDINATED it is \
-                 replaced like a failed one",
+                "NOGOODPRIMARY {} does not answer as the committed master; omit COORDINATED to replace it \
+                 like a failed master",
                 group.master
             ));
         }
         let refuse = |why: &str| Some(format!("NOGOODSLAVE No suitable replica to promote: {why}"));
         let there: Vec<&Address> = group.replicas.iter().filter(|address| live(address).is_some()).collect();
-        // A master that restarted may have its role back, whoever is away.
+        // A restarted master may get its role back even if all replicas are unreachable.
         let current = self.registry.get(&group.master).and_then(Instance::current);
         let restarted =
             |facts: &Facts| facts.awaiting() || (facts.is_master() && facts.run_id != group.run_id);
@@ -293,7 +295,7 @@ impl Sentinel {
         if !there.iter().any(|address| may(&address)) {
             return refuse("replica-priority is 0 on each that answers");
         }
-        // What was refused already is refused while nothing has changed.
+        // An earlier refusal still applies if nothing has changed.
         let trail = &self.groups.get(name)?.trail;
         let short = || prospect(group, &self.registry, trail, now).rule != Rule::Met;
         let refused = group.refused.as_deref().filter(|_| group.settings.safe() && !how.force && !well);

@@ -1,8 +1,10 @@
-//! Which replicas count for WAIT and for promotion. A replica is admitted once it has caught up. It leaves when it has
-//! been away for down-after, or sooner when it is certain not to count again. An older version of the set stops counting
-//! only after whatever it promised is held by enough members of the new one (see `ledger::Group::promotion_rule`).
+//! Maintains the sync set: the replicas that count for WAIT and for promotion. A replica is admitted once it
+//! has caught up. It leaves after being unavailable for down-after, or sooner if it certainly will not count
+//! again. An older version of the set stops counting only when enough members of the new one hold all writes
+//! acknowledged under it (see `Group::promotion_rule`).
 //!
-//! The sync quorum follows the replicas that are alive: an address that was left behind would void `WAIT 1`.
+//! The sync quorum follows the number of live replicas, because a stale address would otherwise make `WAIT 1`
+//! meaningless.
 
 use super::decision::Decision;
 use super::lead::Work;
@@ -13,18 +15,19 @@ use crate::model::{Address, Offset, RunId};
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
-/// Versions that may wait to be settled at once.
+/// Limit on unsettled sync set versions.
 const OPEN_MAX: usize = 4;
-/// After a member's connection was refused, the master is asked at this pace, for this long, whether it lost it too.
+/// After a member refuses a connection, the master is polled at this interval, for this long, to see whether
+/// it lost the member too.
 const CONFIRM_PACE: Duration = Duration::from_millis(50);
 const CONFIRM_FOR: Duration = Duration::from_secs(1);
 
-/// What this leader knows about the newest version's way to being settled.
+/// This leader's progress in settling the newest sync set version.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Settling {
     version: u64,
     since: Option<Instant>,
-    /// Since when the master counts by it.
+    /// When the master adopted it.
     taken_at: Option<Instant>,
     /// The master's offset after that.
     offset: Option<Offset>,
@@ -69,9 +72,9 @@ impl Work<'_> {
         self.group.settings.policy.sync_quorum.unwrap_or(quorum_for(members).max(kept))
     }
 
-    /// A member that does not answer is needed for every promotion and helps with none. It leaves before down-after if its
-    /// process has ended, if another replica is admitted, or if it holds the quorum up. The last members stay: an empty set
-    /// allows no promotion either.
+    /// Removes unresponsive members early, since every promotion would have to wait for them. A member leaves
+    /// before down-after if its process has ended, if another replica is admitted, or if it keeps the quorum
+    /// high. The last members stay, because an empty set allows no promotion either.
     fn drop_the_absent(&mut self, members: &mut BTreeMap<Address, RunId>) {
         let suspect = |at: &&Address| {
             self.registry.get(at).is_some_and(|i| subjective::suspect(i, self.group, self.now))
@@ -108,8 +111,8 @@ impl Work<'_> {
         false
     }
 
-    /// Members of the newest version went before it was settled, so it never is: those that are there now have to settle
-    /// everything.
+    /// Whether the newest version has been unsettled for down-after. Its members then left before it could
+    /// settle, so a new version with the current replicas is needed.
     fn is_stuck(&mut self) -> bool {
         let Some(since) = self.own.settling.since else { return false };
         let until = since + self.group.settings.down_after();
@@ -178,10 +181,11 @@ impl Work<'_> {
         wanted
     }
 
-    /// It holds what the master had when the master was asked, and that was before.
+    /// Whether a replica at `offset`, read at `asked_at`, has reached a recent earlier sample of the master's
+    /// offset.
     pub(super) fn caught_up(&self, asked_at: Instant, offset: Offset) -> bool {
         let master = self.registry.get(&self.group.master).and_then(|master| master.current());
-        // What the master before it had says nothing of this one.
+        // A sample of the previous master does not apply.
         let sample =
             self.own.master_sample.as_ref().filter(|s| Some(&s.history) == self.group.history.as_ref());
         let earlier = [
@@ -205,7 +209,7 @@ impl Work<'_> {
         let taken_at = if self.group.bundled {
             self.own.lease.taken.filter(|(version, _)| *version >= set.version).map(|(_, at)| at)
         } else {
-            // Stock masters count whoever is connected; from now on that is our set.
+            // A stock master counts every connected replica, so the new set applies at once.
             Some(self.own.settling.taken_at.unwrap_or(self.now))
         };
         let settling = &mut self.own.settling;

@@ -1,9 +1,10 @@
-//! Only a replica that may not be master (priority 0, in maintenance) has the newest writes. An eligible replica is
-//! pointed at it and takes them, by a full sync if the backlog is too short. When both hold as much this attempt ends, and
-//! the next one finds two complete copies. It takes two attempts because an epoch gives a bundled server one role.
+//! Handles a failover in which only an ineligible replica (priority 0, or in maintenance) has the newest
+//! writes. An eligible replica is pointed at it and copies them, by a full sync if the backlog is too short.
+//! Once both are level this attempt ends, and the next one finds two complete copies. It takes two attempts
+//! because a bundled server has one role per epoch.
 //!
-//! A bundled source stays fenced while it serves the sync. A stock server serves none while it is frozen, so it is a
-//! master for that time, with its writes paused; clients are never told of it.
+//! A bundled source stays fenced while it serves the sync. A frozen stock server cannot serve one, so it is a
+//! master for that time, with writes paused. Clients are never sent to it.
 
 use super::decision::{AbortKind, Decision};
 use super::facts::Facts;
@@ -19,7 +20,7 @@ use crate::model::Address;
 const SOURCE_PAUSE_MS: u64 = 2000;
 
 impl Work<'_> {
-    /// Whether the attempt is to go on (or was ended for the next one) instead of being refused.
+    /// Returns true if the attempt continues, or was ended for a retry. False means that it must be refused.
     pub(super) fn fetch_tail(&mut self, failover: &Failover, conduct: &mut Conduct) -> bool {
         let Some((source, heir)) = successor::tail_apart(self.group, &conduct.frozen, failover.wanted())
         else {
@@ -35,7 +36,7 @@ impl Work<'_> {
         if !syncing && self.now.since(conduct.since) > self.group.settings.failover_timeout() {
             return false;
         }
-        // One that restarted is frozen again first.
+        // A server that restarted is frozen again first.
         let from = from.filter(|facts| facts.run_id.as_ref() == Some(&goal.run_id));
         let to = to.filter(|facts| facts.run_id.as_ref() == Some(&known.run_id));
         let (Some(from), Some(to)) = (from, to) else { return true };
@@ -48,7 +49,7 @@ impl Work<'_> {
             return true;
         }
         if Frozen::from_facts(to).and_then(|copy| copy.holds(self.group)) >= goal.holds(self.group) {
-            // Nobody repeats an operator's request while the master is there to go on.
+            // An operator's request is not retried automatically while the master is still reachable.
             let there = self.master().is_some_and(|master| master.current().is_some());
             let next =
                 if failover.cause.planned() && there { "ask again" } else { "the failover begins anew" };

@@ -1,6 +1,5 @@
-//! What a leader saw, put beside what it decides: the evidence for a beginning, the copies that stood
-//! still at its end, and the old master's return. For the incident records; nothing is decided by it.
-//! Has never heard of how a record is kept.
+//! Adds the leader's observations to its decisions for the incident records: the evidence at the start of a
+//! failover, the frozen replicas at its end, and the old master's return. No decision depends on them.
 
 use super::decision::Decision;
 use super::ledger::Group;
@@ -14,26 +13,27 @@ use crate::model::incident::{Copy, Evidence, Outcome, Witness};
 use crate::model::{Address, Epoch, NodeId, Offset};
 use crate::stdx::time::{Duration, Instant, Now};
 
-/// Facts of a returned master older than this may be of its last life.
+/// Older INFO of a returned master may be from its previous process.
 const FRESH: Duration = Duration::from_secs(2);
 
-/// An old master that was seen back, before it is resynced.
+/// The state of a returned old master before it is resynced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Homecoming {
     epoch: Epoch,
     offset: Offset,
-    /// Of its stream behind the fork, words between servers included; `None`: another history.
+    /// Stream bytes beyond the fork, including pings and other non-write traffic. `None`: an unrelated
+    /// replication ID.
     behind: Option<u64>,
 }
 
-/// A moment of the steady clock as people read it.
+/// Converts a monotonic time to wall-clock milliseconds.
 fn wall_ms(now: Now, moment: Instant) -> u64 {
     let ago = u64::try_from(now.mono.since(moment).as_millis()).unwrap_or(u64::MAX);
     now.wall.as_millis().saturating_sub(ago)
 }
 
 impl Sentinel {
-    /// What belongs to the beginning or the end of a failover's choice is agreed together with it.
+    /// Adds evidence to decisions that start or end a failover's selection, so that both commit together.
     pub(super) fn testify(&self, now: Now, decisions: &mut Vec<Decision>) {
         let mut said = Vec::new();
         for decision in decisions.iter() {
@@ -55,7 +55,7 @@ impl Sentinel {
         decisions.extend(said);
     }
 
-    /// An operator asked for it, through this sentinel.
+    /// Adds evidence to a failover that an operator requested via the sentinel `through`.
     pub(super) fn testify_asked(&self, now: Now, through: NodeId, decisions: &mut Vec<Decision>) {
         let begun = decisions.iter().find_map(|decision| match decision {
             Decision::Begin { group, .. } => Some(group.clone()),
@@ -75,12 +75,13 @@ impl Sentinel {
             votes.sort_unstable();
         }
         let facts = master.facts.as_ref();
-        // It answered as master when that was agreed; one that died right after may never have been asked again.
+        // It answered as master when the switch was committed. If it died right after, it may never have been
+        // probed again.
         let enthroned_ms = group.last_switch_ms.unwrap_or(0);
         let watched_since = enthroned_ms > wall_ms(now, self.started_at);
         let evidence = Evidence {
             observer: self.config.id,
-            // The answer may be of an earlier reign.
+            // The reply may be from an earlier period as master.
             last_answer_ms: match master.reigned_at {
                 Some(at) => Some(wall_ms(now, at).max(enthroned_ms)),
                 None => watched_since.then_some(enthroned_ms),
@@ -129,8 +130,8 @@ impl Sentinel {
         })
     }
 
-    /// Old masters that answer again: what each has beyond the history that was taken over from it is
-    /// seen before it is resynced, or never.
+    /// Records the divergent writes of an old master that answers again. They can be measured only before it
+    /// is resynced.
     pub(super) fn welcome_back(&mut self, now: Now, name: &str, decisions: &mut Vec<Decision>) {
         if !self.in_office() {
             return;
@@ -143,7 +144,7 @@ impl Sentinel {
                 && incident.receipt.returned_ms.is_none()
                 && group.replicas.contains(&incident.old_master)
         });
-        // Only its newest reign: what it had before is told by that record.
+        // Only the latest incident: earlier divergence is in the earlier records.
         let Some(incident) = awaited.next() else {
             own.returned.clear();
             return;
@@ -157,7 +158,7 @@ impl Sentinel {
         let behind = shared.map(|up_to| facts.offset.saturating_sub(up_to));
         let seen = Homecoming { epoch: incident.epoch, offset: facts.offset, behind };
         let known = own.returned.entry(address.clone()).or_insert(seen);
-        // A master that went on writing while it was cut off may show more at its last look.
+        // A master that kept taking writes while isolated may show more at a later check.
         if known.epoch != seen.epoch || seen.behind > known.behind {
             *known = seen;
         }
@@ -166,7 +167,8 @@ impl Sentinel {
         });
         let (divergent_bytes, saved_as) = match (report, known.behind) {
             (Some(report), _) => (Some(report.bytes), Some(report.file.clone())),
-            // It counts what of it were writes, and keeps them, when it is told to follow.
+            // A bundled server counts and saves its divergent writes when it is repointed, so wait for its
+            // report.
             (None, Some(1..))
                 if facts.bundled.is_some() && !(facts.link_up && facts.follows(&group.master)) =>
             {

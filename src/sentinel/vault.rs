@@ -1,10 +1,9 @@
-//! Passwords that operators set at run time, sealed before they are agreed on.
+//! Encrypts (seals) passwords that operators set at run time, before they are committed.
 //!
-//! What the fleet agrees on lies in every log and snapshot, so a password enters it only under a key
-//! that is made of the cluster secret, which every sentinel has and no log holds. Sealed without
-//! chance: the mark of a password is made of what it says and for whom, so the same one set again is
-//! the same text, and agreeing on it twice changes nothing. Anything else than what was sealed here
-//! does not open. Has never heard of files.
+//! Committed state is stored in every log and snapshot, so passwords are encrypted with keys derived from the
+//! cluster secret, which every sentinel has and no log contains. Encryption is deterministic: the tag is
+//! derived from the password and the group, so setting the same password again gives the same ciphertext and
+//! changes nothing. The tag also authenticates the ciphertext, so modified input fails to decrypt.
 
 use crate::config::Secret;
 use hmac::{Hmac, KeyInit, Mac};
@@ -32,7 +31,7 @@ impl Vault {
         }
     }
 
-    /// `group` is bound in: a sealed text moved to another group does not open.
+    /// The tag covers `group`, so a ciphertext copied to another group fails to decrypt.
     pub fn seal(&self, group: &str, text: &str) -> String {
         let tag = self.tag(group, text.as_bytes());
         let mut bytes = tag.to_vec();
@@ -57,7 +56,7 @@ impl Vault {
         tag
     }
 
-    /// There and back: the text with a stream of bytes that only key and tag decide.
+    /// Encrypts or decrypts by XOR with a keystream derived from the key and the tag.
     fn hide(&self, tag: &[u8], text: &[u8]) -> Vec<u8> {
         let mut out = Vec::with_capacity(text.len());
         for (count, piece) in text.chunks(32).enumerate() {
@@ -68,7 +67,7 @@ impl Vault {
     }
 }
 
-/// Whether a text has the form of a sealed one; what it holds cannot be told without the key.
+/// Whether a string has the format of a sealed password. Its validity cannot be checked without the key.
 pub fn is_sealed(text: &str) -> bool {
     let bytes = text.strip_prefix(MARK).and_then(unhex);
     bytes.is_some_and(|bytes| (TAG..=TAG + BYTES_MAX).contains(&bytes.len()))
@@ -85,7 +84,7 @@ pub(super) fn newer_version(sealed: &str) -> Option<NewerVersion> {
 }
 
 fn prf(key: &[u8], parts: &[&[u8]]) -> [u8; 32] {
-    // HMAC takes keys of any length; the error type has no case.
+    // HMAC accepts keys of any length, so this never fails.
     let Ok(mut mac) = Hmac::<Sha256>::new_from_slice(key) else { return [0; 32] };
     for part in parts {
         mac.update(part);
@@ -101,7 +100,7 @@ fn unhex(text: &str) -> Option<Vec<u8>> {
     (0..bytes.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).ok()).collect()
 }
 
-// Keys are inside.
+// Redacted because the struct holds keys.
 impl std::fmt::Debug for Vault {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Vault(redacted)")
@@ -137,7 +136,7 @@ mod tests {
             assert!(is_sealed(&sealed));
             assert!(password.is_empty() || !sealed.contains(password));
             assert_eq!(ours.open("mymaster", &sealed).as_deref(), Some(password));
-            assert_eq!(sealed, ours.seal("mymaster", password), "agreeing on it twice changes nothing");
+            assert_eq!(sealed, ours.seal("mymaster", password), "encryption is deterministic");
             assert_eq!(ours.open("other", &sealed), None);
             assert_eq!(vault("another secret of ours").open("mymaster", &sealed), None);
             let mut damaged = sealed.clone().into_bytes();

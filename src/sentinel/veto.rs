@@ -1,5 +1,5 @@
-//! The pre-failover hook: asked as soon as a failover has begun, beside freezing, so that a quick answer costs no
-//! time; heeded before anybody is named. A new leader asks again.
+//! The pre-failover hook. It is called as soon as a failover begins, in parallel with the freeze, so a quick
+//! answer costs no time. Its verdict is applied before a successor is chosen. A new leader calls it again.
 
 use super::Action;
 use super::decision::{AbortKind, Cause, Decision};
@@ -16,28 +16,28 @@ use crate::model::{Address, Epoch};
 use crate::stdx::time::{Duration, Instant, Now};
 use serde_json::json;
 
-/// What a hook said of a failover.
+/// A hook's verdict on a failover.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Allow,
     /// With its reason.
     Deny(String),
-    /// It could not be asked, failed, or was late: why.
+    /// The hook could not be run, failed, or timed out, for this reason.
     Failed(String),
 }
 
-/// How far asking has come.
+/// The state of the hook call in one failover attempt.
 #[derive(Debug, Default)]
 pub(super) struct Veto {
     asked_at: Option<Instant>,
     verdict: Option<Verdict>,
 }
 
-/// The shell keeps the deadline; should its word be lost, it is not waited for much longer.
+/// Grace period beyond the hook's deadline, which the shell enforces, in case the shell's report is lost.
 const SPARE: Duration = Duration::from_secs(1);
 const PROGRESS_PACE: Duration = Duration::from_secs(1);
 const REASON_CHARS_MAX: usize = 300;
-/// What waits to be told of failed scripts; more than that says nothing new.
+/// Limit on pending events about failed scripts. More would add no information.
 const TOLD_MAX: usize = 64;
 
 impl Sentinel {
@@ -50,7 +50,7 @@ impl Sentinel {
     }
 
     pub(super) fn assign_errands(&mut self, ours: bool, actions: &mut Vec<Action>) {
-        // What was reported in an earlier office is out of date.
+        // Progress reported in an earlier term is out of date.
         self.errands_done = self.ledger.errands_done();
         actions.push(Action::Errands { done: ours.then(|| self.errands_done.clone()) });
     }
@@ -67,7 +67,8 @@ impl Sentinel {
         self.next_errands.get_or_insert(now.mono + PROGRESS_PACE);
     }
 
-    /// What was run is agreed now and then, so that the next leader does not run it again.
+    /// Periodically commits which scripts and hooks have run, so that the next leader does not run them
+    /// again.
     pub(super) fn keep_errands(&mut self, now: Now, actions: &mut Vec<Action>) {
         if !self.in_office() || self.next_errands.is_none_or(|at| at > now.mono) {
             return;
@@ -88,7 +89,8 @@ impl Sentinel {
 }
 
 impl Work<'_> {
-    /// Whether the failover has to wait or to end for its hook; `waits`: nothing may go on before it answered.
+    /// Whether the failover must wait for its hook or was aborted by it. `waits`: nothing may proceed before
+    /// the hook has answered.
     pub(super) fn hook_holds(&mut self, failover: &Failover, conduct: &mut Conduct, waits: bool) -> bool {
         let Some(hook) = self.hook.clone() else { return false };
         if failover.cause == Cause::Forced && hook.forced == Forced::Skip {

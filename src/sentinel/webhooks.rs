@@ -1,5 +1,5 @@
-//! How far the deliveries of this node are, gathered and told to the log a few times a second; and
-//! whose business deliveries are. Knows no receiver.
+//! Assigns webhook delivery to the leader, and batches its delivery progress into the log a few times per
+//! second. The deliveries themselves happen elsewhere.
 
 use super::Action;
 use super::decision::Decision;
@@ -10,10 +10,10 @@ use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeMap;
 
 const PACE: Duration = Duration::from_millis(200);
-/// Dead letters in one entry of the log; the others come with the next.
+/// Maximum number of dead letters per log entry. The rest go into later entries.
 const DEAD_AT_ONCE: usize = 32;
 
-/// What the log is still to be told.
+/// Delivery progress that has not been proposed yet.
 #[derive(Debug, Default)]
 pub(super) struct Reports {
     cursors: BTreeMap<String, u64>,
@@ -45,12 +45,12 @@ impl Reports {
         self.due.get_or_insert(now + PACE);
     }
 
-    /// What was to be told of its end is older than this wish.
+    /// Drops a pending "disabled" report, because the operator's ENABLE is newer.
     pub fn enabled(&mut self, name: &str) {
         self.disabled.remove(name);
     }
 
-    /// One entry's worth. What is counted as dropped travels with the letters of its webhook.
+    /// Takes the content of one log entry. Each dropped count is committed together with its dead letters.
     fn next(&mut self) -> Decision {
         let mut dead = BTreeMap::new();
         let mut dropped = BTreeMap::new();
@@ -88,7 +88,7 @@ impl Reports {
         }
     }
 
-    /// The log did not take it.
+    /// Restores the content of a failed proposal.
     fn put_back(&mut self, decision: Decision) {
         let Decision::Webhooks { cursors, dropped, dead, replayed, disabled } = decision else { return };
         for (name, cursor) in cursors {
@@ -118,7 +118,7 @@ impl Sentinel {
         }
     }
 
-    /// What an entry of the log changed for deliveries that are ours.
+    /// Updates the local webhook senders after a log entry changed their state.
     pub(super) fn update_webhooks(&self, decisions: &[Decision], actions: &mut Vec<Action>) {
         if !decisions.iter().any(Decision::changes_webhooks) {
             return;
@@ -143,7 +143,7 @@ impl Sentinel {
         self.webhooks.due = left.then(|| now.mono + PACE);
     }
 
-    /// What the log knows of deliveries; what only their owner knows is laid over by the shell.
+    /// The committed delivery status. The daemon adds what only the sender knows.
     pub(super) fn webhook_statuses(&self) -> Vec<WebhookStatus> {
         let status = |webhook: &crate::config::webhook::WebhookConfig| {
             let delivered_up_to = self.ledger.webhooks.get(&webhook.name).copied().unwrap_or(0);

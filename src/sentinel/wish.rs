@@ -1,20 +1,19 @@
-//! What an operator may say after `SENTINEL FAILOVER name`: when, to whom, and how. Read here once,
-//! for clients and for what one sentinel passes on to the leader. Has never heard of the state it
-//! would change.
+//! Parses the options of `SENTINEL FAILOVER name`: time, target and mode. The same parser serves clients and
+//! commands forwarded to the leader. It does not depend on group state.
 
 use crate::model::Address;
 use chrono::DateTime;
 
-/// The shortest and the longest time that writes may be held back.
+/// The allowed range for how long writes may be paused.
 const TIMEOUT_MS: std::ops::RangeInclusive<u64> = 10..=60_000;
 
-/// How a failover that an operator asks for is to be done.
+/// The options of an operator-requested failover.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Switchover {
     pub to: Option<Address>,
     /// Promote although a write that was acknowledged may be lost.
     pub force: bool,
-    /// Only with a master that can take part in it.
+    /// Requires a master that can take part in the handover.
     pub coordinated: bool,
     /// How long writes may wait; 0: the default.
     pub timeout_ms: u64,
@@ -27,14 +26,14 @@ pub enum Wish {
         at_ms: u64,
         how: Switchover,
     },
-    /// The scheduled one is not to be.
+    /// Cancel the scheduled switchover.
     Cancel,
-    /// Which one is scheduled?
+    /// Query the scheduled switchover.
     Scheduled,
 }
 
 impl Wish {
-    /// Reads the words after the name; an error is a whole reply.
+    /// Parses the arguments after the group name. The error is the reply to send.
     pub fn parse(words: &[&[u8]]) -> Result<Self, String> {
         match words {
             [word] if word.eq_ignore_ascii_case(b"CANCEL") => return Ok(Wish::Cancel),
@@ -81,7 +80,7 @@ impl Wish {
         }
         if how.force && (how.coordinated || at.is_some()) {
             return Err(
-                "ERR FORCE takes a loss for granted: it goes with neither COORDINATED nor AT".to_owned()
+                "ERR FORCE accepts data loss and cannot be combined with COORDINATED or AT".to_owned()
             );
         }
         Ok(match at {
@@ -90,7 +89,7 @@ impl Wish {
         })
     }
 
-    /// What [`Wish::parse`] reads.
+    /// Encodes the request as arguments for [`Self::parse`].
     pub fn words(&self) -> Vec<String> {
         let mut words = Vec::new();
         let (how, at) = match self {
@@ -129,7 +128,7 @@ fn moment(text: &str) -> Result<u64, String> {
         let ms: u64 = format!("{fraction:0<3}").parse().ok()?;
         whole.parse::<u64>().ok()?.checked_mul(1000)?.checked_add(ms)
     };
-    // Later than the year 9999 is a mistake: most likely milliseconds.
+    // A time after the year 9999 is an error, most likely milliseconds given as seconds.
     let read = seconds(text)
         .filter(|ms| *ms < 253_402_300_800_000)
         .or_else(|| u64::try_from(DateTime::parse_from_rfc3339(text).ok()?.timestamp_millis()).ok());

@@ -1,4 +1,5 @@
-//! What stands between a request and its execution: one list, in order, first refusal wins.
+//! Admission checks that run before a request is executed. They run in a fixed order, and the first refusal
+//! wins.
 
 use super::Server;
 use super::admin::interface;
@@ -9,17 +10,17 @@ use crate::session::client::unknown_subcommand;
 use crate::session::{Session, subscribe};
 use crate::stdx::time::Now;
 
-/// Bytes of the arguments that an unknown command's error repeats.
+/// Maximum argument bytes quoted in an unknown-command error.
 const ECHO_BYTES_MAX: usize = 128;
 
-/// One request at the door.
+/// A request being checked for admission.
 struct Visitor<'a> {
     server: &'a Server,
     session: &'a Session,
     now: Now,
     name: &'static str,
     argv: &'a [&'a [u8]],
-    /// Of the command; for EXEC together with those of all that is queued.
+    /// The command's flags. For EXEC, combined with the flags of all queued commands.
     flags: Flags,
 }
 
@@ -29,7 +30,7 @@ const CHECKS: &[Check] =
     &[authenticated, loaded, disk_works, may_write, fresh_enough, memory_left, not_listening];
 
 impl Server {
-    /// The command's id, or why it is not run. Queueing in MULTI comes after this.
+    /// Returns the command's ID, or the error that rejects it. Queueing in MULTI happens afterwards.
     pub(in crate::server) fn admit(
         &mut self,
         now: Now,
@@ -38,7 +39,7 @@ impl Server {
     ) -> Result<CommandId, CommandError> {
         let id = self.table.find(argv[0]).ok_or_else(|| unknown(argv))?;
         self.table.takes(id, argv).map_err(|misfit| self.misfit(misfit, id, argv))?;
-        // Whether it runs or not: ACL LOG names it too.
+        // Set even if the command is rejected, because ACL LOG reports it.
         session.last_command = self.table.name_of(self.table.slot(id, argv));
         let spec = &self.table.entry(id).spec;
         let mut flags = spec.flags;
@@ -79,7 +80,7 @@ impl Server {
         }
     }
 
-    /// Why no write is taken while the disk does not work: MISCONF.
+    /// The MISCONF error for writes while persistence is failing.
     pub(in crate::server) fn refuses_by_disk(&self) -> Option<CommandError> {
         if !self.replication.is_replica()
             && let Some(refusal) = self.aof.refuse_write()
@@ -115,7 +116,7 @@ fn authenticated(visitor: &Visitor<'_>) -> Option<CommandError> {
         .then(|| "NOAUTH Authentication required.".into())
 }
 
-/// Nothing stands in the way of everybody: neither the loading of data nor a long script.
+/// Rejects requests while the data set is loading or a long script is running.
 fn loaded(visitor: &Visitor<'_>) -> Option<CommandError> {
     if visitor.server.scripting.is_busy() {
         if visitor.server.is_supervision(visitor.session, visitor.name, visitor.argv) {
@@ -127,7 +128,7 @@ fn loaded(visitor: &Visitor<'_>) -> Option<CommandError> {
         .then(|| "LOADING Redis is loading the dataset in memory".into())
 }
 
-/// After the role: a client that hears READONLY looks for the master.
+/// Runs after the role check, because READONLY makes a client look for the master.
 fn fresh_enough(visitor: &Visitor<'_>) -> Option<CommandError> {
     if visitor.flags & STALE != 0 {
         return None;
@@ -140,7 +141,7 @@ fn fresh_enough(visitor: &Visitor<'_>) -> Option<CommandError> {
     (!needs_none(format!("{}|{word}", visitor.name))).then_some(refusal)
 }
 
-/// PING too, as in Redis: sentinels learn by it that this master serves no write, and replace it.
+/// Also rejects PING, as in Redis, so that sentinels notice that this master cannot write and replace it.
 fn disk_works(visitor: &Visitor<'_>) -> Option<CommandError> {
     if visitor.flags & WRITE == 0 && visitor.name != "ping" {
         return None;
@@ -148,12 +149,12 @@ fn disk_works(visitor: &Visitor<'_>) -> Option<CommandError> {
     visitor.server.refuses_by_disk()
 }
 
-/// Role, vouching and enough replicas, in this order.
+/// Checks the role, the write lease and the replica count, in that order.
 fn may_write(visitor: &Visitor<'_>) -> Option<CommandError> {
     if visitor.flags & WRITE == 0 { None } else { visitor.server.replication.refuse_write(visitor.now) }
 }
 
-/// What is queued in MULTI needs memory too, whatever it is.
+/// Any command queued in MULTI uses memory, whatever its flags.
 fn memory_left(visitor: &Visitor<'_>) -> Option<CommandError> {
     let queued = || visitor.session.multi.is_some() && !super::transaction::runs_inside(visitor.name);
     if visitor.server.config.memory.max_bytes == 0 || (visitor.flags & DENYOOM == 0 && !queued()) {

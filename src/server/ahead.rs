@@ -1,4 +1,5 @@
-//! Reading ahead for requests that came together from several clients, in a pipeline or from a master. Changes nothing, and decides nothing.
+//! Prefetches keyspace memory for requests that arrive together: from several clients, in a pipeline, or from
+//! a master. It has no effect on state or results.
 
 use super::Server;
 use crate::resp::Batch;
@@ -6,19 +7,19 @@ use crate::resp::glance::first_words;
 use crate::session::SessionId;
 use crate::store::AHEAD_MAX;
 
-/// A name, a key, and a member that may stand behind its score.
+/// Arguments inspected: the command name, the key, and a member that may follow its score.
 const WORDS: usize = 4;
 
-/// A pipeline of fewer requests is run as it comes.
+/// Shorter pipelines run without prefetching.
 const PIPELINE_MIN: usize = 3;
 
-/// These ask for all their keys at once, which takes no longer for the first one's being near.
+/// These commands prefetch all their keys at once, so prefetching the first key gains nothing.
 fn reads_ahead_itself(name: &[u8]) -> bool {
     name.eq_ignore_ascii_case(b"mset") || name.eq_ignore_ascii_case(b"mget")
 }
 
 impl Server {
-    /// To be called before each request of a batch: now and then it asks for what the next ones need.
+    /// Call before each request of a batch. Every `AHEAD_MAX` requests, it prefetches for the next ones.
     #[inline]
     pub(in crate::server) fn look_ahead_in(&self, db: usize, batch: &Batch, next: usize, buffer: &[u8]) {
         let left = batch.len() - next;
@@ -28,8 +29,8 @@ impl Server {
         }
     }
 
-    /// Asks for the memory that the first request in each of `inputs` is likely to need. They may be any bytes, and
-    /// are all taken to mean the database of the session `first`.
+    /// Prefetches the memory that the first request in each of `inputs` is likely to need. The inputs may be
+    /// arbitrary bytes. All are assumed to use the database of session `first`.
     pub fn look_ahead(&self, first: SessionId, inputs: &[&[u8]]) {
         let Some(session) = self.hub.session(first) else { return };
         let mut requests = [[None; WORDS]; AHEAD_MAX];

@@ -1,7 +1,8 @@
-//! Commands that wait for a key: BLPOP and its kin, and in [`reads`] those of streams. Each is its plain sister (LPOP, LMOVE, LMPOP,
-//! ZPOPMIN, ZMPOP) tried now, and tried again in the order of arrival whenever one of its keys was
-//! touched: for that key alone, so that it is served from the one that was written first, whatever
-//! became of the others. Inside EXEC they never wait.
+//! Commands that block on keys: BLPOP and related commands, and the stream reads in [`reads`].
+//!
+//! Each first tries its non-blocking counterpart (LPOP, LMOVE, LMPOP, ZPOPMIN, ZMPOP). When a key is
+//! modified, its blocked clients are retried in arrival order against that key alone, so a client is served
+//! from the key that was written first. Inside EXEC these commands never block.
 
 mod commands;
 mod reads;
@@ -23,7 +24,7 @@ use waits::{Wait, Waiter};
 
 type Done = Result<(), CommandError>;
 
-/// What Redis says to those who wait at a master that is one no longer.
+/// The error that Redis sends to blocked clients when a master becomes a replica.
 const DEMOTED: &str =
     "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)";
 
@@ -33,16 +34,16 @@ enum Kind {
     Pop(&'static str),
     /// BZPOPMIN, BZPOPMAX: `[key, member, score]`.
     ZPop(&'static str),
-    /// BLMPOP, BZMPOP: the sister's reply as it is.
+    /// BLMPOP, BZMPOP: the reply of the non-blocking command.
     Many(&'static str),
-    /// BLMOVE, BRPOPLPUSH: likewise; its null is a bulk.
+    /// BLMOVE, BRPOPLPUSH: the reply of LMOVE. The null reply is a null bulk string.
     Move,
-    /// XREAD, XREADGROUP: what they read they leave, so whoever waits behind is tried too.
+    /// XREAD, XREADGROUP: reading removes no entries, so later waiters are tried too.
     Read { group: bool },
 }
 
 impl Kind {
-    /// Whether it can be served from such a value; a key of another type is waited out.
+    /// Whether the command can be served from `value`. A client stays blocked on a key of another type.
     fn takes(self, value: &Value) -> bool {
         match self {
             Kind::Pop(_) | Kind::Move | Kind::Many("LMPOP") => matches!(value, Value::List(_)),
@@ -52,7 +53,7 @@ impl Kind {
     }
 }
 
-/// A blocking command as it came.
+/// A blocking command as received.
 struct Asked<'a> {
     kind: Kind,
     argv: &'a [&'a [u8]],
@@ -60,7 +61,7 @@ struct Asked<'a> {
     keys: &'a [&'a [u8]],
 }
 
-/// One that found nothing and is to wait.
+/// A command that found no data and must block.
 struct Waiting<'a> {
     kind: Kind,
     argv: Vec<Box<[u8]>>,
@@ -69,7 +70,7 @@ struct Waiting<'a> {
 }
 
 impl Server {
-    /// Serves whoever waits for keys touched since the last call, first come first served.
+    /// Serves clients blocked on keys modified since the last call, in arrival order.
     pub(in crate::server) fn serve_ready(&mut self, now: Now) {
         if !self.blocking.is_empty() {
             self.end_forbidden_waits();
@@ -83,7 +84,7 @@ impl Server {
             let waiting: Vec<_> = queue.into_iter().flatten().copied().collect();
             let mut is_empty = false;
             for Waiter { id, reads } in waiting {
-                // A consumer must hear even of a stream that is gone.
+                // Stream readers are always tried, because they must learn that a stream was deleted.
                 if reads || !is_empty {
                     is_empty |= !self.serve_one(now, id, &key);
                 }
@@ -91,13 +92,15 @@ impl Server {
         }
     }
 
-    /// Tries one that waits for `key`. False when it turned out to hold nothing, so that nobody else need try.
+    /// Retries one client blocked on `key`. Returns false if the key is empty, so that other waiters can be
+    /// skipped.
     fn serve_one(&mut self, now: Now, id: SessionId, key: &[u8]) -> bool {
         let Some(wait) = self.blocking.waits.get(&id) else { return true };
         let (db, kind, protocol) = (wait.db, wait.kind, wait.protocol);
-        // Before anything is made ready: who waits for very many keys must not make each write to one of them dear.
+        // Check before building the command, so that a client blocked on many keys does not make every write
+        // to them expensive.
         match self.keyspace.entry(db, key).map(|entry| kind.takes(entry.value())) {
-            // A consumer hears of a stream that is gone.
+            // A consumer must be notified if its stream was deleted.
             _ if matches!(kind, Kind::Read { .. }) => {}
             None => return false,
             Some(false) => return true,
@@ -110,8 +113,8 @@ impl Server {
         match self.attempt(now, db, kind, &argv, &mut out) {
             Ok(true) => {}
             Ok(false) => return matches!(kind, Kind::Read { .. }),
-            // The destination is of another type, the group or its stream is gone: that is told. A key
-            // of another type is waited out.
+            // A destination of the wrong type, or a deleted group or stream, is reported to the client. A
+            // source key of the wrong type leaves it blocked.
             Err(error) if kind == Kind::Move => {
                 reply.clear();
                 Writer::new(&mut reply, protocol).error(&error.to_string());
@@ -137,14 +140,15 @@ impl Server {
         }
     }
 
-    /// Ends a wait with its null, or with an error; whether there was one.
+    /// Unblocks a client with a null reply or with `error`. Returns whether it was blocked on keys.
     pub(in crate::server) fn end_wait(&mut self, id: SessionId, error: Option<&str>) -> bool {
         let Some(wait) = self.blocking.waits.get(&id) else { return false };
         let mut reply = Vec::new();
         let mut out = Writer::new(&mut reply, wait.protocol);
         match (error, wait.kind) {
             (Some(error), _) => out.error(error),
-            // Redis gives the null of an array here, whatever the command gives at once.
+            // Redis replies with a null array on timeout, even where the non-blocking reply is a null bulk
+            // string.
             (None, _) => out.null_array(),
         }
         self.blocking.forget(id);
@@ -152,9 +156,9 @@ impl Server {
         true
     }
 
-    /// This server is no master any more: nobody waits for a write here, or for replicas or disks to have one. Their
-    /// connections end with that, so that they look for the master again. `cut_off`: without a word, for some job queues give
-    /// up at the first error.
+    /// Unblocks all clients, including those in WAIT and WAITAOF, after this server stops being a master.
+    /// Their connections are closed so that they rediscover the master. With `cut_off` no error is sent
+    /// first, because some job queues give up on the first error.
     pub(in crate::server) fn unblock_all(&mut self, cut_off: bool) {
         let mut ids: Vec<_> = self.blocking.waits.keys().copied().collect();
         for id in &ids {
@@ -197,7 +201,7 @@ impl Server {
         Ok(())
     }
 
-    /// Tries the sister once: whether it found something, its reply written.
+    /// Runs the non-blocking command once. Returns whether it found data and wrote a reply.
     fn attempt(
         &mut self,
         now: Now,
@@ -246,7 +250,7 @@ impl Server {
         }
     }
 
-    /// Whether it changed anything; takes back its reply if not.
+    /// Returns whether the command changed data. If not, its reply is discarded.
     fn run_sister(
         &mut self,
         now: Now,
@@ -302,7 +306,7 @@ impl Server {
     }
 }
 
-/// The command as if it had been given for one of its keys.
+/// Rewrites the command to name only `key`.
 fn only_of<'a>(kind: Kind, argv: &'a [Box<[u8]>], key: &'a [u8]) -> Argv<'a> {
     let from = |at: usize| argv[at..].iter().map(|word| &**word);
     match kind {
@@ -326,7 +330,7 @@ fn write_null(kind: Kind, out: &mut Writer<'_>) {
     if kind == Kind::Move { out.null() } else { out.null_array() }
 }
 
-/// Seconds with fractions; 0 is for ever.
+/// Parses a timeout in fractional seconds. 0 means no timeout.
 fn parse_timeout(word: &[u8]) -> Result<Option<Duration>, CommandError> {
     let seconds =
         read_f64(word).filter(|s| s.is_finite()).ok_or("ERR timeout is not a float or out of range")?;
@@ -336,7 +340,7 @@ fn parse_timeout(word: &[u8]) -> Result<Option<Duration>, CommandError> {
     if seconds > i64::MAX as f64 / 1000.0 {
         return Err("ERR timeout is out of range".into());
     }
-    // So little that a double takes it for zero is not for ever.
+    // A value that underflows to zero is still a timeout.
     let is_for_ever = parse_f64(word) == Some(0.0);
     Ok((!is_for_ever).then(|| Duration::from_secs_f64(seconds.max(0.001))))
 }

@@ -1,4 +1,4 @@
-//! Sessions come, wait, are answered late, and go.
+//! Session lifecycle: open, block, unblock with a deferred reply, and close.
 
 use super::{Level, Server};
 use crate::session::outbox::Hold;
@@ -9,7 +9,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 impl Server {
-    /// A connection came: its session and whether it may speak already, or why it is not taken.
+    /// Opens a session for a new connection. Returns its ID and whether it is already authenticated, or the
+    /// reason for refusal.
     pub fn open(
         &mut self,
         now: Now,
@@ -26,7 +27,7 @@ impl Server {
         }
     }
 
-    /// The same for one that came over the socket at `path`.
+    /// Like `open`, for a connection on the Unix socket at `path`.
     pub fn open_unix(
         &mut self,
         now: Now,
@@ -39,7 +40,7 @@ impl Server {
         })
     }
 
-    /// At most one line a second: whoever knocks without end must not fill the disk with it.
+    /// Logs at most one line per second, so that a reconnect loop cannot fill the disk.
     fn note_refusal(&mut self, now: Now, peer: SocketAddr, refusal: Refusal) {
         let resting = |last: Instant| now.mono.since(last) < Duration::from_secs(1);
         if self.refusal_told.is_some_and(resting) {
@@ -47,16 +48,16 @@ impl Server {
         }
         self.refusal_told = Some(now.mono);
         let why = match refusal {
-            Refusal::TooMany => "maxclients are connected; raise it, or look who they are with CLIENT LIST",
+            Refusal::TooMany => "maxclients reached; raise it, or inspect the connections with CLIENT LIST",
             Refusal::Protected => {
-                "protected mode takes clients of other machines only with a password; set requirepass"
+                "protected mode requires a password for clients on other machines; set requirepass"
             }
         };
         let count = self.hub.connections_rejected;
         self.log(Level::Warning, format!("refused {peer} ({count} so far): {why}"));
     }
 
-    /// A connection is gone.
+    /// Releases all state of a closed connection.
     pub fn close(&mut self, id: SessionId) {
         self.forget_transaction(id);
         self.monitors.forget(id);
@@ -66,13 +67,13 @@ impl Server {
         self.hub.close(id);
     }
 
-    /// Stops a session until [`Server::unblock`]: it runs no further request, and the reply of this one
-    /// comes later. The handler that calls it writes nothing.
+    /// Blocks a session until [`Server::unblock`]: it runs no further requests, and the current reply is
+    /// deferred. The calling handler must not write a reply.
     pub(in crate::server) fn block(&mut self, session: &mut Session) {
         session.blocked = true;
     }
 
-    /// The late reply of a blocked session; `gated` if it acknowledges a write.
+    /// Sends the deferred reply of a blocked session. `gated` is set if the reply acknowledges a write.
     pub(in crate::server) fn unblock(&mut self, id: SessionId, reply: Bytes, gated: Option<Hold>) {
         if let Some(session) = self.hub.session_mut(id) {
             session.blocked = false;
@@ -83,7 +84,7 @@ impl Server {
         }
     }
 
-    /// A session by its id, to answer it from the shell's side (`Action::Respond`).
+    /// Sends a deferred reply on behalf of the I/O layer (`Action::Respond`).
     pub fn respond(&mut self, id: SessionId, reply: Bytes) {
         self.unblock(id, reply, None);
     }

@@ -1,9 +1,9 @@
-//! maxmemory: while more memory is used than allowed, keys go by the policy, before a command is
-//! admitted and at the server's own wakeups. Replicas and the log get a deletion for each.
+//! Eviction: while memory exceeds `maxmemory`, keys are evicted according to the policy, before a command is
+//! admitted and on timer wakeups. Each eviction is propagated to replicas and the AOF as a deletion.
 //!
-//! Promises: one command waits for no more evictions than `maxmemory-eviction-tenacity` allows; a
-//! command is refused for want of memory only when nothing can go; a replica, and a master nobody
-//! vouches for, change no data of their own. Reads no clock: what a slice may take is counted in keys.
+//! Invariants: a command waits for no more evictions than `maxmemory-eviction-tenacity` allows. A command
+//! gets OOM only when nothing can be evicted. A master without a write lease does not evict, nor does a
+//! replica that ignores `maxmemory`. Slices are measured in keys, so no clock is read.
 
 use super::{Action, Level, Server};
 use crate::commands::CommandError;
@@ -14,20 +14,20 @@ use crate::store::eviction::{Policy, Pool};
 use crate::store::stream_node::NodeLimits;
 use crate::store::{Lazy, Limits};
 
-/// Evictions of one slice per step of the tenacity: at 10, Redis' default, about half a millisecond.
+/// Evictions per slice for each step of tenacity. At Redis's default of 10, a slice takes about 0.5 ms.
 const KEYS_PER_STEP: usize = 20;
 
 const FREEING_PERIOD: Duration = Duration::from_millis(1);
 
-/// Tells how many bytes the process has allocated.
+/// Reads the number of bytes the process has allocated.
 #[derive(Clone, Copy, Debug)]
 pub struct Meter {
     pub used: fn() -> u64,
-    /// The most since this was last asked.
+    /// Peak usage since the previous call.
     pub peak: fn() -> u64,
 }
 
-/// Less than this is not worth asking all threads for.
+/// A purge involves all threads, so it is not worth running for less than this.
 const GIVEN_BACK_BYTES_MIN: u64 = 4 << 20;
 
 #[derive(Debug, Default)]
@@ -36,19 +36,19 @@ pub struct Eviction {
     meter: Option<Meter>,
     pub startup_bytes: u64,
     pub peak_bytes: u64,
-    /// The most that was used since memory was last given back.
+    /// Peak usage since the last purge.
     high_bytes: u64,
-    /// What the machine has.
+    /// Total memory of the machine.
     pub machine_bytes: u64,
-    /// Too much is used, and nothing may go.
+    /// Usage exceeds the limit and no key can be evicted.
     is_out_of_memory: bool,
-    /// More is to go when this slice is done.
+    /// Eviction continues after this slice.
     is_running: bool,
     pub evicted_keys: u64,
     told: bool,
-    /// More is used than allowed, since then.
+    /// When usage last rose above the limit; `None` while it is within the limit.
     exceeded_since: Option<Instant>,
-    /// For how long that was so before.
+    /// Total time above the limit in earlier periods.
     exceeded_before: Duration,
 }
 
@@ -59,7 +59,7 @@ impl Eviction {
         self.exceeded_before = Duration::ZERO;
     }
 
-    /// After a slice: whether it was enough.
+    /// Updates the time spent above the limit. Called after each slice.
     fn note_excess(&mut self, now: Instant) {
         if self.is_running || self.is_out_of_memory {
             self.exceeded_since.get_or_insert(now);
@@ -68,7 +68,7 @@ impl Eviction {
         }
     }
 
-    /// For how long more has been used than allowed: this time, and in all.
+    /// Time spent above the limit: in the current period, and in total.
     pub fn exceeded(&self, now: Instant) -> [Duration; 2] {
         let current = self.exceeded_since.map_or(Duration::ZERO, |since| now.since(since));
         [current, self.exceeded_before + current]
@@ -88,7 +88,7 @@ pub(super) fn policy_of(config: &MemoryConfig) -> Policy {
     }
 }
 
-/// Keys that one slice may take.
+/// Maximum number of keys evicted per slice.
 fn slice_keys(tenacity: u32) -> usize {
     match tenacity {
         0..=10 => KEYS_PER_STEP * tenacity as usize,
@@ -98,26 +98,26 @@ fn slice_keys(tenacity: u32) -> usize {
 }
 
 impl Server {
-    /// Where used memory is read, and what the machine has; told once at the start.
+    /// Sets the allocation meter and the machine's total memory. Called once at startup.
     pub fn set_meter(&mut self, meter: Meter, machine_bytes: u64) {
         self.eviction.meter = Some(meter);
         self.eviction.startup_bytes = (meter.used)();
         self.eviction.machine_bytes = machine_bytes;
     }
 
-    /// Bytes allocated; without a meter what the machine says the process takes.
+    /// Allocated bytes, or the resident size if there is no meter.
     pub(in crate::server) fn used_bytes(&self) -> u64 {
         self.eviction.meter.map_or(self.stats.resident_bytes, |meter| (meter.used)())
     }
 
     pub(in crate::server) fn note_memory_peak(&mut self) {
         let used = self.used_bytes();
-        // Between two looks all may have come and gone.
+        // Usage may have risen and fallen between two samples.
         let peak = self.eviction.meter.map_or(used, |meter| (meter.peak)().max(used));
         self.eviction.peak_bytes = self.eviction.peak_bytes.max(peak);
         let high = self.eviction.high_bytes.max(peak);
-        // Small things are freed by the threads that had them, and the allocator keeps their pages until it is
-        // asked. A look costs as much as there is left, so it must be earned.
+        // Small values are freed by the threads that held them, and the allocator keeps their pages until a
+        // purge. The cost of a purge grows with the memory still in use, so require a proportional gain.
         let is_earned = high - used >= GIVEN_BACK_BYTES_MIN.max(used / 8);
         self.eviction.high_bytes = if is_earned { used } else { high };
         if is_earned {
@@ -125,19 +125,20 @@ impl Server {
         }
     }
 
-    /// What waits for replicas and the disk: evicting for it would make more of it.
+    /// Bytes buffered for replicas and the disk. They are excluded from the limit, because evicting would
+    /// only grow them.
     pub(in crate::server) fn not_counted_bytes(&self) -> u64 {
         let replication = &self.replication;
         let waiting = replication.replicas.attached().map(|replica| replica.waiting_bytes()).max();
         let stream = waiting.unwrap_or(0).max(replication.stream.transit_bytes());
-        // Of snapshots: what the walk has written, what a file's thread packs, and what replicas have not taken.
+        // Snapshot buffers: serialized data, the part being compressed, and data not yet sent to replicas.
         let snapshots = self.keyspace.snapshot_bytes()
             + self.admin.snapshot.ahead_bytes()
             + replication.image_transit.bytes();
         self.aof.waiting_bytes() + (stream + snapshots) as u64
     }
 
-    /// Whether more is used than allowed.
+    /// Whether usage exceeds `maxmemory`.
     fn is_over(&self) -> bool {
         let max = self.config.memory.max_bytes;
         if max == 0 {
@@ -147,7 +148,8 @@ impl Server {
         used > max && used.saturating_sub(self.not_counted_bytes()) > max
     }
 
-    /// Lets keys go until memory is enough or the slice is used up. Cheap when it is enough.
+    /// Evicts keys until usage is within the limit or the slice is used up. Cheap when already within the
+    /// limit.
     pub(in crate::server) fn evict(&mut self, now: Now) {
         self.evict_slice(now);
         self.eviction.note_excess(now.mono);
@@ -186,7 +188,7 @@ impl Server {
                 self.notify(crate::config::server::notify::EVICTED, "evicted", db, &key);
             }
             if self.is_freeing() {
-                // How much it frees is known when it is freed.
+                // The amount reclaimed is known only after the lazy free completes.
                 break;
             }
             if !self.is_over() {
@@ -203,7 +205,8 @@ impl Server {
     }
 
     fn may_evict(&self, now: Now) -> bool {
-        // While a script stands its writes have gone nowhere yet: what is evicted now would overtake them.
+        // A suspended script's writes are not yet propagated, so an eviction would be propagated ahead of
+        // them.
         if self.loading || self.hub.pause.is_some() || self.scripting.is_busy() {
             return false;
         }
@@ -216,32 +219,34 @@ impl Server {
     fn tell_out_of_memory(&mut self) {
         if self.eviction.is_out_of_memory && !std::mem::replace(&mut self.eviction.told, true) {
             let text = format!(
-                "more than maxmemory ({} bytes) is used and no key may go by maxmemory-policy {}: commands that need memory are refused; raise maxmemory, choose a policy that evicts, or delete keys",
+                "used memory exceeds maxmemory ({} bytes) and maxmemory-policy {} can evict no key: \
+                 commands that need memory are refused; raise maxmemory, choose a policy that evicts, or \
+                 delete keys",
                 self.config.memory.max_bytes, self.config.memory.policy
             );
             self.log(Level::Warning, text);
         }
     }
 
-    /// Why a command that needs memory is not run.
+    /// The OOM error for commands that need memory, if it applies.
     pub(in crate::server) fn refuse_for_memory(&self) -> Option<CommandError> {
         self.eviction
             .is_out_of_memory
             .then(|| "OOM command not allowed when used memory > 'maxmemory'.".into())
     }
 
-    /// Evictions go on at once.
+    /// Whether another eviction slice is due.
     pub(in crate::server) fn is_evicting(&self) -> bool {
         self.eviction.is_running
     }
 
     pub(in crate::server) fn eviction_wakeup(&self, now: Instant) -> Option<Instant> {
-        // While something is being freed there is nothing to do but to look again.
+        // While a lazy free is in progress, only poll for its completion.
         let pause = if self.is_freeing() { FREEING_PERIOD } else { Duration::ZERO };
         self.is_evicting().then(|| now + pause)
     }
 
-    /// What others copied from the configuration of memory.
+    /// Updates the components that keep copies of the memory settings.
     pub(in crate::server) fn memory_config_changed(&mut self) {
         let config = &self.config.memory;
         let lfu = Lfu { log_factor: config.lfu_log_factor, decay_minutes: config.lfu_decay_minutes };

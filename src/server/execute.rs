@@ -11,16 +11,16 @@ use crate::session::{Class, Close, ReplyMode, Session, SessionId, Stop, Turn};
 use crate::stdx::time::{Instant, Now};
 use smallvec::SmallVec;
 
-/// Replies beyond this are written before more requests run, so that a pipeline of large reads
-/// costs its own connection time and not the process memory.
+/// Replies beyond this size are flushed before more requests run, so that a pipeline of large reads slows its
+/// own connection instead of growing process memory.
 const REPLY_BYTES_MAX: usize = 1 << 20;
 
-/// A request of so many words needs no allocation.
+/// Requests with up to this many arguments need no allocation.
 const WORDS_NEAR: usize = 32;
 
 impl Server {
-    /// Runs the requests of `batch`, cut from `buffer`, and appends their replies to `out`. `now` is
-    /// read once for all; `stopwatch` serves SLOWLOG and commandstats and decides nothing.
+    /// Runs the requests of `batch`, parsed from `buffer`, and appends their replies to `out`. All requests
+    /// share one `now`. `stopwatch` is used only for SLOWLOG and command statistics.
     pub fn execute_batch(
         &mut self,
         now: Now,
@@ -37,11 +37,11 @@ impl Server {
         session.last_interaction = now.mono;
         let mut lap = now.mono;
         let out_before = out.len();
-        // What others sent to this session before stands before its replies.
+        // Messages already queued for this session precede its replies.
         let drained = drain_before_reply(&session, out);
         session.close |= drained.close.is_some();
         let mut gated = drained.gated;
-        // One that was cut off may have been given half a message: nothing follows that.
+        // A forcibly closed session may have received a partial message, so nothing may follow it.
         let mut stop = if drained.close == Some(Close::Now) { Stop::Close } else { Stop::No };
         let (mut executed, mut argv) = (0, SmallVec::<[_; WORDS_NEAR]>::new());
         while executed < batch.len() && stop == Stop::No {
@@ -84,7 +84,7 @@ impl Server {
             session.close |= session.leaves;
             silence(&mut session, out, mark);
             if is_replica {
-                // It would stand in the middle of an image, or count as bytes of the stream.
+                // A reply to a replica would corrupt the RDB transfer or count as replication stream bytes.
                 out.truncate(mark);
             }
             if is_cut || out.len() - mark > room_bytes {
@@ -96,8 +96,8 @@ impl Server {
                     format!("closed {peer}: one reply is larger than client-output-buffer-limit allows"),
                 );
             }
-            // What this request sent to its own session stands right behind its reply, but for a message that it
-            // published: Redis delivers first and then counts.
+            // Messages that this request sent to its own session follow its reply. PUBLISH is the exception:
+            // Redis delivers the message first and then replies with the count.
             if session.outbox.has_pending() {
                 let publishes = matches!(session.last_command, "publish" | "spublish");
                 let reply = if publishes { out.split_off(mark) } else { Vec::new() };
@@ -124,7 +124,8 @@ impl Server {
         Turn { executed, stop, gated, authenticated }
     }
 
-    /// Where nothing is configured, half of the machine's memory: a few bytes can ask for any number of random members.
+    /// Caps a reply at half of the machine's memory even without a configured limit, because a tiny request
+    /// can ask for any number of random members.
     fn reply_bytes_max(&self, class: Class) -> usize {
         let half = match self.eviction.machine_bytes {
             0 => usize::MAX,
@@ -164,7 +165,7 @@ impl Server {
         }
         let (mark, wrote_before) = (out.len(), self.propagation.writes);
         self.call(now, session, id, argv, out);
-        // Scripts are let in and find out by themselves.
+        // Scripts pass admission and hit READONLY only when they write.
         session.leaves |= out.since(mark).starts_with(b"-READONLY") && self.is_stray(session);
         if session.tracks && session.multi.is_none() && spec.name != "client" {
             self.hub.tracking.command_ended(session.id);
@@ -201,7 +202,7 @@ impl Server {
         }
         let result = match self.table.entry(id).run {
             Run::Data(handler) => self.call_data(now, session.db, handler, argv, out),
-            // The one word of CLIENT that needs more than the session's knowledge.
+            // The only CLIENT subcommand that needs server state.
             Run::Session(_) if is_unblock(argv) => self.client_unblock(argv, out),
             Run::Session(handler) => {
                 let result = handler(&mut self.hub, session, now, argv, out);
@@ -220,7 +221,7 @@ impl Server {
             self.stats.error(&text);
             self.stats.calls[self.table.slot(id, argv)].failed += 1;
         }
-        // What a script answers is its own affair, and an error all the same.
+        // A script writes its own error reply, which still counts as a failed call.
         let script = || super::monitor::runs_script(self.table.entry(id).spec.name);
         if out.since(mark).first() == Some(&b'-') && !failed && script() {
             self.stats.calls[self.table.slot(id, argv)].failed += 1;
@@ -248,7 +249,7 @@ impl Server {
             self.lacks_lease(now.mono) && !self.propagation.in_exec && self.propagation.capture.is_none();
         let keep_expired = self.replication.is_replica() || is_still || reads_without_lease;
         let string_bytes_max = match keep_expired {
-            // What the master (or the log) allowed itself holds here too.
+            // Accept any size that the master or the AOF accepted.
             true => usize::MAX,
             false => usize::try_from(self.config.proto_max_bulk_bytes).unwrap_or(usize::MAX),
         };
@@ -309,7 +310,7 @@ impl Server {
             && pause.eq_ignore_ascii_case(b"pause")
             && self.replication.supervision.supervisors.contains(&session.id)
         {
-            // A sentinel holds writes back only for a planned switchover.
+            // A sentinel pauses writes only for a planned switchover.
             let ms = crate::stdx::number::parse_i64(ms).and_then(|ms| u64::try_from(ms).ok());
             self.hub.announce_failover(ms.unwrap_or(0).div_ceil(1000));
         } else if argv[0].eq_ignore_ascii_case(b"client") {
@@ -322,10 +323,10 @@ impl Server {
         }
     }
 
-    /// CLIENT TRACKING: the keys of a read are cached by the client from now on.
+    /// CLIENT TRACKING: records the keys of a read, which the client may now cache.
     fn remember_what_was_read(&mut self, session: &Session, id: CommandId, argv: &[&[u8]]) {
         let spec = self.table.entry(id).spec;
-        // A script that read anything has read what it declares, as Redis 7.0 has it.
+        // As in Redis 7.0, a script that read anything counts as having read all its declared keys.
         let reads = match super::monitor::runs_script(spec.name) {
             true => self.scripting.has_read,
             false => spec.has(READONLY),
@@ -337,8 +338,8 @@ impl Server {
     }
 }
 
-/// A reply must not stand in the middle of a message, nor before an invalidation that is older. A replica is given
-/// none, and its acknowledgements must not cost a copy of all that it is behind.
+/// Drains the outbox, so that a reply neither splits a message nor precedes an older invalidation. A replica
+/// gets no replies, so it is only partly drained: each ACK would otherwise copy its whole backlog.
 fn drain_before_reply(session: &Session, out: &mut Vec<u8>) -> Drained {
     match session.class {
         Class::Replica => session.outbox.drain(out),
@@ -352,14 +353,14 @@ enum Ran {
         wrote: bool,
     },
     Refused,
-    /// EXEC will run it.
+    /// Queued in MULTI; EXEC will run it.
     NotNow,
     Paused,
     /// It waits for the write lease.
     Held,
 }
 
-/// The command whose purpose it is, in whatever mode a client is.
+/// TOUCH updates access times even under CLIENT NO-TOUCH.
 fn is_touch(argv: &[&[u8]]) -> bool {
     argv.first().is_some_and(|name| name.eq_ignore_ascii_case(b"touch"))
 }
@@ -368,8 +369,8 @@ fn is_unblock(argv: &[&[u8]]) -> bool {
     argv.len() > 1 && argv[0].eq_ignore_ascii_case(b"client") && argv[1].eq_ignore_ascii_case(b"unblock")
 }
 
-/// CLIENT REPLY OFF and SKIP. What SUBSCRIBE and its kin confirm is a message and no reply: clients wait
-/// for it.
+/// Applies CLIENT REPLY OFF and SKIP. Subscription confirmations are messages, not replies, and are still
+/// sent because clients wait for them.
 fn silence(session: &mut Session, out: &mut Vec<u8>, mark: usize) {
     if session.reply_mode == ReplyMode::On {
         return;

@@ -1,25 +1,26 @@
-//! Keys past their time are deleted though nobody asks for them: some ten times a second, and again after a short
-//! rest until there are none, so that a million that end together are gone in seconds, few among many do not pile up, and
-//! nobody waits for more than one round. A round is so many entries; the clock only tells how long it took.
+//! Active expiry. A cycle runs about 10 times per second and repeats after a short pause while expired keys
+//! remain. A million keys that expire together are therefore gone in seconds, sparse expired keys do not
+//! accumulate, and no request waits longer than one cycle. A cycle is bounded by an entry count; the clock
+//! only measures its duration.
 
 use super::Server;
 use crate::config::server::notify;
 use crate::stdx::time::{Duration, Instant, Now};
 
-/// Entries that one round may look at: about a millisecond.
+/// Maximum entries examined per cycle: about 1 ms of work.
 const ROUND_ENTRIES: usize = 2000;
 
-/// Between two rounds while there are more, by `active-expire-effort`: a fifth of the engine's time at 1,
-/// two thirds at 10.
+/// Pause between cycles while expired keys remain, by `active-expire-effort`. Expiry takes about 20% of the
+/// engine's time at effort 1 and 67% at effort 10.
 fn rest(effort: usize) -> Duration {
     Duration::from_micros(4500_u64.saturating_sub(400 * effort as u64))
 }
 
 impl Server {
-    /// What is past its time goes, as far as one round gets.
+    /// Runs one active expiry cycle.
     pub(in crate::server) fn expire_actively(&mut self, now: Now) {
         self.next_expiry = None;
-        // While clients are paused nothing is to change, so that replicas can catch up.
+        // The data set must not change while clients are paused, so that replicas can catch up.
         let still =
             self.admin.active_expire_off || self.stream_is_held() || self.hub.is_paused(now.mono, true);
         if self.replication.is_replica() || still || self.lacks_lease(now.mono) {
@@ -45,7 +46,7 @@ impl Server {
         }
     }
 
-    /// The next round, if the last one left some.
+    /// Runs the next cycle if the previous one left expired keys and the pause has elapsed.
     pub(in crate::server) fn go_on_expiring(&mut self, now: Now) {
         if self.next_expiry.is_some_and(|at| now.mono >= at) {
             self.expire_actively(now);
@@ -89,7 +90,7 @@ mod tests {
         }
     }
 
-    /// Found by a reader: the sessions of a large cache piled up, for a round looked at twenty thousand keys a second.
+    /// In a large cache, expired keys accumulate if the cycles examine only 20,000 keys per second.
     #[test]
     fn few_among_many_that_have_no_time_do_not_wait_for_long() {
         let start = Now::at_millis(1_000_000);

@@ -1,10 +1,10 @@
-//! The reply gate (promise P3): replies that acknowledge writes leave only while the server is
-//! vouched for, and with an append-only file only when their bytes are with the kernel, or with
-//! `appendfsync always` on the disk. One word for *until when*, one that counts who it serves, two for
-//! how far the file is; read by every connection at the moment it flushes, without the engine's lock.
+//! The reply gate. A reply that acknowledges a write is sent only while the server holds its write lease
+//! (guarantee P3). With an AOF, the write must also have reached the kernel, or the disk under `appendfsync
+//! always`.
 //!
-//! Knows no lease, no replica and no file: replication moves the deadline, the log's writer tells
-//! how far it is, connections obey.
+//! The state is a few atomics: the lease deadline, a generation counter and two AOF positions. Each
+//! connection reads them when it flushes, without the engine lock. Replication sets the deadline and the AOF
+//! writer sets the positions; the gate depends on neither.
 
 use crate::session::Passage;
 use crate::session::outbox::{Generation, Hold};
@@ -13,33 +13,33 @@ use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::task::Waker;
 
-/// Nobody supervises: the gate is open for good and no clock is read at a flush.
+/// Deadline of an unsupervised server: no lease is needed and flushes read no clock.
 const UNSUPERVISED: u64 = u64::MAX;
-/// More connections than can wait in one moment; older wakers of the same task are harmless.
+/// Larger than the number of connections that can wait at once. Stale wakers of the same task are harmless.
 const WAKERS_MAX: usize = 65_536;
 
-/// What must have happened to the log before a write is acknowledged.
+/// How durable a write must be in the AOF before it is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Proof {
     Nothing,
-    /// The kernel has the bytes: the end of the process alone loses none of them.
+    /// Written to the kernel, so it survives a process crash.
     Written,
-    /// The disk has them.
+    /// Synced to disk.
     Synced,
 }
 
 #[derive(Debug)]
 pub struct Gate {
-    /// Vouched until then, in microseconds of the boot clock.
+    /// Expiry of the write lease, in microseconds of the boot clock.
     deadline_us: AtomicU64,
-    /// Changes whenever replies produced before must never leave: demotion, fencing.
+    /// Incremented when earlier replies must never be sent: on demotion or fencing.
     generation: AtomicU64,
-    /// A [`Proof`].
+    /// The required [`Durability`].
     needs: AtomicU8,
-    /// How much of the log the kernel has.
+    /// AOF position written to the kernel.
     written: AtomicU64,
-    /// How much of the log is on the disk for certain.
+    /// AOF position synced to disk.
     durable: AtomicU64,
     wakers: Mutex<Vec<Waker>>,
 }
@@ -62,13 +62,13 @@ impl Gate {
         self.generation.load(Ordering::Acquire)
     }
 
-    /// Vouched until `deadline` (which may lie in the past).
+    /// Sets the expiry of the write lease. `deadline` may be in the past.
     pub fn vouch_until(&self, deadline: Instant) {
         self.deadline_us.store(deadline.as_micros().min(UNSUPERVISED - 1), Ordering::Release);
         self.wake();
     }
 
-    /// What was acknowledged but not yet flushed never leaves. Closed from now on.
+    /// Closes the gate and permanently discards acknowledgements that are not yet flushed.
     pub fn silence(&self) {
         self.deadline_us.store(0, Ordering::Release);
         self.generation.fetch_add(1, Ordering::AcqRel);
@@ -90,14 +90,14 @@ impl Gate {
         deadline == UNSUPERVISED || now.as_micros() < deadline
     }
 
-    /// What acknowledgements wait for from now on.
+    /// Sets the durability that acknowledgements wait for.
     pub fn require(&self, proof: Proof) {
         if self.needs.swap(proof as u8, Ordering::AcqRel) != proof as u8 {
             self.wake();
         }
     }
 
-    /// The kernel has the log up to here.
+    /// Records that the AOF is written to the kernel up to `position`.
     pub fn kernel_reached(&self, position: u64) {
         self.written.fetch_max(position, Ordering::AcqRel);
         if self.needs.load(Ordering::Acquire) == Proof::Written as u8 {
@@ -105,7 +105,7 @@ impl Gate {
         }
     }
 
-    /// The log is on the disk up to here.
+    /// Records that the AOF is synced to disk up to `position`.
     pub fn disk_reached(&self, position: u64) {
         self.durable.fetch_max(position, Ordering::AcqRel);
         self.written.fetch_max(position, Ordering::AcqRel);
@@ -114,7 +114,7 @@ impl Gate {
         }
     }
 
-    /// What the log has yet to do before this may leave.
+    /// The decision for a reply whose write is not yet durable enough, or `None` if it is.
     fn lacks(&self, hold: Hold) -> Option<Passage> {
         match self.needs.load(Ordering::Acquire) {
             needs if needs == Proof::Synced as u8 => (self.durable() < hold.logged).then_some(Passage::Wait),
@@ -133,7 +133,8 @@ impl Gate {
         self.durable.load(Ordering::Acquire)
     }
 
-    /// Asked right before the bytes leave. `now` is read only when there is a supervisor.
+    /// Decides whether a reply may be sent. Call it immediately before sending. `now` is called only on a
+    /// supervised server.
     pub fn passage(&self, hold: Hold, now: impl FnOnce() -> Instant) -> Passage {
         // The deadline is read before the generation: `silence` changes them in that order, so
         // no reply of an old generation can see an open deadline of the new one.
@@ -149,7 +150,7 @@ impl Gate {
         }
     }
 
-    /// Called once when the gate next changes.
+    /// Registers a waker that is woken once, at the next change of the gate.
     pub fn register(&self, waker: &Waker) {
         let mut wakers = self.wakers.lock();
         if wakers.len() < WAKERS_MAX {
@@ -189,14 +190,14 @@ mod tests {
         gate.kernel_reached(8);
         assert_eq!((passage(8), passage(9)), (Passage::Open, Passage::Unwritten));
         gate.require(Proof::Synced);
-        assert_eq!(passage(8), Passage::Wait, "the kernel is not the disk");
+        assert_eq!(passage(8), Passage::Wait, "written is not synced");
         gate.disk_reached(8);
         assert_eq!((passage(8), passage(9)), (Passage::Open, Passage::Wait));
         gate.disk_reached(9);
         gate.disk_reached(3);
-        assert_eq!(passage(9), Passage::Open, "what is there stays there");
+        assert_eq!(passage(9), Passage::Open, "the synced position never decreases");
         gate.require(Proof::Written);
-        assert_eq!(passage(9), Passage::Open, "what the disk has the kernel had");
+        assert_eq!(passage(9), Passage::Open, "synced implies written");
         gate.require(Proof::Nothing);
         assert_eq!(passage(10), Passage::Open);
     }
@@ -210,11 +211,11 @@ mod tests {
         assert_eq!(gate.passage(produced(0), at(9)), Passage::Open);
         assert_eq!(gate.passage(produced(0), at(10)), Passage::Wait);
         gate.vouch_until(Instant::from_millis(20));
-        assert_eq!(gate.passage(produced(0), at(10)), Passage::Open, "vouched again");
+        assert_eq!(gate.passage(produced(0), at(10)), Passage::Open, "lease renewed");
         gate.silence();
         assert_eq!(gate.passage(produced(0), at(10)), Passage::Never);
         gate.vouch_until(Instant::from_millis(99));
-        assert_eq!(gate.passage(produced(0), at(10)), Passage::Never, "a new reign does not revive it");
+        assert_eq!(gate.passage(produced(0), at(10)), Passage::Never, "a new lease does not release old replies");
         assert_eq!(gate.passage(produced(1), at(10)), Passage::Open);
     }
 }

@@ -1,5 +1,5 @@
-//! How long things take: a histogram for every command, and a history of what took longer than
-//! `latency-monitor-threshold`. Decides nothing.
+//! Latency statistics: a histogram per command, and a history of events that reached
+//! `latency-monitor-threshold`. They are used only for reporting.
 
 use super::Server;
 use super::table::CommandId;
@@ -7,15 +7,15 @@ use crate::model::info::InfoWriter;
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::{BTreeMap, VecDeque};
 
-/// As many as Redis keeps of each kind.
+/// Samples kept per event, as in Redis.
 const SAMPLES_MAX: usize = 160;
-/// Each power of two is cut into so many steps: 1.6 %.
+/// Each power of two is split into 64 buckets, for a resolution of 1.6%.
 const STEPS_LOG2: u32 = 6;
 const STEPS: usize = 1 << STEPS_LOG2;
-/// Nanoseconds up to 2^30, a second.
+/// Covers durations up to 2^30 ns, about 1 s.
 const POWERS: usize = 30 - STEPS_LOG2 as usize + 2;
 
-/// Counts by duration, in steps that grow with it.
+/// Counts of durations in buckets whose width grows with the duration.
 #[derive(Clone, Debug)]
 pub struct Histogram {
     counts: Box<[u32]>,
@@ -41,7 +41,7 @@ impl Histogram {
         self.total += 1;
     }
 
-    /// The largest duration that counts in this place, in nanoseconds.
+    /// Upper bound of a bucket, in nanoseconds.
     fn highest_ns(at: usize) -> u64 {
         let (power, step) = (at / STEPS, (at % STEPS) as u64);
         if power == 0 { step } else { ((STEPS as u64 + step + 1) << (power - 1)) - 1 }
@@ -59,8 +59,8 @@ impl Histogram {
         0.0
     }
 
-    /// `(microseconds, how many took at most that)`, the bound doubling from 1 on, without those
-    /// that add nothing.
+    /// Cumulative counts as `(bound in microseconds, count)`. The bound starts at 1 and doubles. Bounds that
+    /// add no samples are omitted.
     pub fn doubling(&self) -> Vec<(u64, u64)> {
         let (mut bound_ns, mut seen, mut at, mut all) = (1024, 0, 0, Vec::new());
         while seen < self.total && at < self.counts.len() {
@@ -78,10 +78,10 @@ impl Histogram {
     }
 }
 
-/// What took long, of one kind.
+/// Latency spikes of one event type.
 #[derive(Debug, Default)]
 pub struct Series {
-    /// Seconds and milliseconds, the oldest first; at most one for a second.
+    /// Unix time in seconds and latency in milliseconds, oldest first. At most one sample per second.
     pub samples: VecDeque<(u64, u64)>,
     pub max_ms: u64,
 }
@@ -131,14 +131,15 @@ impl Latency {
 }
 
 impl Server {
-    /// Work between commands that took long; `since`: when it began, as [`Server::watch`] told.
+    /// Records background work if it was slow. `since` is the start time from
+    /// [`Server::start_latency_timer`].
     pub(in crate::server) fn note_cycle(&mut self, now: Now, event: &'static str, since: Option<Instant>) {
         if let (Some(since), Some(clock)) = (since, self.scripting.clock()) {
             self.note_if_slow(now, event, clock().since(since));
         }
     }
 
-    /// What time it is, if anybody wants to know how long things take.
+    /// The current time, if the latency monitor is enabled.
     pub(in crate::server) fn watch(&self) -> Option<Instant> {
         if self.config.latency.threshold_ms == 0 { None } else { self.scripting.clock().map(|clock| clock()) }
     }
@@ -172,7 +173,7 @@ pub(super) fn info(server: &Server, _: Now, out: &mut InfoWriter) {
 mod tests {
     use super::*;
 
-    /// Each look at it takes ten milliseconds.
+    /// A clock that advances 10 ms on each read.
     fn slow_clock() -> Instant {
         thread_local!(static LOOKS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) });
         LOOKS.with(|looks| looks.set(looks.get() + 1));

@@ -1,6 +1,5 @@
-//! The time between the start and the moment the data set stands: connections are heard, nearly all
-//! requests are refused with LOADING, nothing happens by itself. The shell reads files elsewhere and
-//! tells how far it is.
+//! The loading phase at startup. Connections are accepted, almost all requests get LOADING, and no background
+//! work runs. The I/O layer reads the files and reports its progress.
 
 use super::Server;
 use super::replication::Role;
@@ -9,10 +8,10 @@ use crate::stdx::time::{Duration, Instant, Now};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Nothing of its own is due meanwhile; the loop looks around this often.
+/// Tick interval while loading, when no other timers are due.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// How far reading is: written by whoever reads, shown by INFO.
+/// Loading progress, updated by the loader and reported by INFO.
 #[derive(Debug, Default)]
 pub struct Progress {
     total: AtomicU64,
@@ -20,7 +19,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// So many bytes are to be read, as far as that is known.
+    /// Sets the expected total size in bytes, as far as it is known.
     pub fn expect(&self, bytes: u64) {
         self.total.store(bytes, Ordering::Relaxed);
     }
@@ -37,12 +36,12 @@ pub struct Loading {
 }
 
 impl Server {
-    /// Before anybody is heard.
+    /// Enters the loading phase. Call it before accepting connections.
     pub fn loading_begins(&mut self, now: Now) -> Arc<Progress> {
         let progress = Arc::<Progress>::default();
         self.loading = true;
         self.loads = Some(Loading { progress: progress.clone(), began: now });
-        // Whoever asks meanwhile must not take it for a master.
+        // A configured replica must not report itself as a master while it loads.
         if self.config.replicaof.is_some() && matches!(self.replication.role, Role::Master) {
             self.replication.role = Role::Awaiting;
             self.hub.role = "replica";
@@ -50,13 +49,13 @@ impl Server {
         progress
     }
 
-    /// The data set and the role stand: requests are served from now on.
+    /// Leaves the loading phase once the data set and the role are in place.
     pub fn loading_ends(&mut self, now: Now) {
         self.loading = false;
         self.loads = None;
         self.next_cron = now.mono;
         self.blocking.stirred = true;
-        // What CONFIG SET said meanwhile.
+        // Apply any AOF change that CONFIG SET made during loading.
         self.log_switched(now);
         self.end_of_turn(now);
     }

@@ -1,9 +1,10 @@
-//! MIGRATE: keys go to another server with DUMP and RESTORE, and from here when they are there. The
-//! conversation is a shell's; writes wait meanwhile, so that what goes is what was sent, reads do not.
+//! MIGRATE: copies keys to another server with DUMP and RESTORE, then deletes them locally. The I/O layer
+//! performs the transfer. Writes are paused meanwhile, so that the deleted value is the one that was sent;
+//! reads continue.
 //!
-//! Promise: a key is deleted here only after the other server said that it has it; whatever else
-//! happens it stays, and the reply says so. Inside MULTI and scripts nothing may come between: there all
-//! wait for the other server, as they do in Redis, at most for the timeouts that the command names.
+//! Invariant: a key is deleted only after the target has confirmed it. Otherwise the key stays and the reply
+//! reports the error. MULTI and scripts must be atomic, so there the whole server waits for the target, as in
+//! Redis, bounded by the command's timeout.
 
 use super::table::Run;
 use super::{Action, Server, ServerCommand};
@@ -21,17 +22,16 @@ use std::sync::Arc;
 type Done = Result<(), CommandError>;
 
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
-/// So that no sum of times overflows.
+/// Keeps deadline arithmetic from overflowing.
 const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Dial, write and read may each take the timeout.
 const PHASES: u32 = 3;
 
-/// What goes to the other server; each request is answered by one line.
+/// Commands to send to the target server. Each gets a one-line reply.
 pub struct Errand {
     pub target: Address,
     pub timeout: Duration,
-    /// Sent first, for keys must not land in another database than the one that was asked for; may hold
-    /// a password.
+    /// AUTH and SELECT, sent first so that keys cannot land in the wrong database. May contain a password.
     pub preamble: Bytes,
     pub preamble_answers: usize,
     pub request: Bytes,
@@ -40,27 +40,27 @@ pub struct Errand {
 
 impl std::fmt::Debug for Errand {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Errand({} keys to {})", self.keys, self.target)
+        write!(f, "MigrateRequest({} keys to {})", self.keys, self.target)
     }
 }
 
-/// How it went.
+/// Result of a transfer.
 #[derive(Debug, Default)]
 pub struct Outcome {
-    /// Of the first keys, in order: what the other server said against it.
+    /// One entry per key that got a reply, in order: the target's error, or `None` on success.
     pub answers: Vec<Option<String>>,
-    /// Why not all were answered.
+    /// The reason why some keys got no reply.
     pub failed: Option<String>,
 }
 
-/// Has the conversation, for as long as it takes.
+/// Performs a transfer synchronously.
 pub type Carrier = Arc<dyn Fn(&Errand) -> Outcome + Send + Sync>;
 
 #[derive(Default)]
 pub struct Migrations {
-    /// Those under way.
+    /// Migrations in progress.
     by_session: BTreeMap<SessionId, Migration>,
-    /// For those that nothing may come between.
+    /// Used inside MULTI and scripts, where the transfer must be synchronous.
     carrier: Option<Carrier>,
 }
 
@@ -69,14 +69,14 @@ struct Migration {
     db: usize,
     keys: Vec<Sent>,
     copy: bool,
-    /// The pause of writes is its own to end.
+    /// This migration started the write pause and must end it.
     paused: bool,
 }
 
 #[derive(Debug)]
 struct Sent {
     key: Vec<u8>,
-    /// The end of the payload: its checksum.
+    /// Checksum of the DUMP payload.
     sum: Vec<u8>,
 }
 
@@ -89,9 +89,9 @@ fn sum_of(payload: &[u8]) -> &[u8] {
 struct Options {
     copy: bool,
     replace: bool,
-    /// Where the words stand that AUTH is sent with.
+    /// Indexes of the arguments for AUTH.
     login: std::ops::Range<usize>,
-    /// Where the keys stand.
+    /// Indexes of the keys.
     keys: Vec<usize>,
 }
 
@@ -164,7 +164,7 @@ fn migrate(
         let left = server.ask_data(now, session.db, &[b"PTTL", key]);
         let left =
             std::str::from_utf8(&left).ok().and_then(|text| text.strip_prefix(':')?.trim_end().parse().ok());
-        // 0 means for ever there.
+        // For RESTORE, a TTL of 0 means no expiry.
         let ttl_ms = left.map_or(0, |left: i64| if left < 0 { 0 } else { left.max(1) }).to_string();
         let mut words = vec![&b"RESTORE"[..], key, ttl_ms.as_bytes(), payload];
         if options.replace {
@@ -209,29 +209,29 @@ fn bulk(reply: &[u8]) -> Option<&[u8]> {
 }
 
 impl Server {
-    /// What a data command answers, carried out here and now.
+    /// Runs a data command synchronously and returns its reply.
     fn ask_data(&mut self, now: Now, db: usize, argv: &[&[u8]]) -> Vec<u8> {
         let mut reply = Vec::new();
         let run = self.table.find(argv[0]).map(|id| self.table.entry(id).run);
         if let Some(Run::Data(handler)) = run {
-            // An error leaves nothing, and nothing is taken for no key.
+            // An error leaves the reply empty, which callers treat as a missing key.
             let _ = self.call_data(now, db, handler, argv, &mut Writer::new(&mut reply, Protocol::Resp2));
         }
         reply
     }
 
-    /// What is gone by now counts as well.
+    /// Whether the key still has the value that was sent. A key that no longer exists counts as unchanged.
     fn is_as_sent(&mut self, now: Now, db: usize, key: &[u8], sum: &[u8]) -> bool {
         let reply = self.ask_data(now, db, &[b"DUMP", key]);
         bulk(&reply).is_none_or(|payload| sum_of(payload) == sum)
     }
 
-    /// How keys are carried where nothing may come between.
+    /// Sets the synchronous transport used inside MULTI and scripts.
     pub fn set_carrier(&mut self, carrier: Carrier) {
         self.migrations.carrier = Some(carrier);
     }
 
-    /// What is there goes from here; what went wrong.
+    /// Deletes the keys that the target confirmed. Returns the first error, if any.
     fn settle_migration(&mut self, now: Now, migration: &Migration, outcome: Outcome) -> Option<String> {
         let Migration { db, keys, copy, .. } = migration;
         let mut error = None;
@@ -242,12 +242,12 @@ impl Server {
                 // The pause may have been ended early (CLIENT UNPAUSE, a slow peer): what was written since
                 // exists only here.
                 None if is_master && !self.is_as_sent(now, *db, key, sum) => {
-                    error.get_or_insert("ERR a key was written while it was moved: it is on both".to_owned());
+                    error.get_or_insert("ERR a key was modified during migration and now exists on both servers".to_owned());
                 }
                 None if is_master => drop(self.ask_data(now, *db, &[b"DEL", key])),
                 None => {
                     error.get_or_insert(
-                        "ERR this server is no master any more: the keys are on both".to_owned(),
+                        "ERR this server is no longer a master: the keys now exist on both servers".to_owned(),
                     );
                 }
                 Some(why) => {
@@ -258,7 +258,7 @@ impl Server {
         error.or(outcome.failed)
     }
 
-    /// The conversation is over.
+    /// Handles the result of a transfer and replies to the session.
     pub(in crate::server) fn migrated(&mut self, now: Now, session: SessionId, outcome: Outcome) {
         let Some(migration) = self.migrations.by_session.remove(&session) else { return };
         let error = self.settle_migration(now, &migration, outcome);

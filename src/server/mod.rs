@@ -1,10 +1,10 @@
 //! The data server as a state machine. Read this file first.
 //!
-//! A request goes dispatch (`table`) -> `admit` -> `execute` -> `propagate`; its session's batch runs
-//! in one call, [`Server::execute_batch`], that writes replies straight into the connection's buffer:
-//! the one place where the `(state, now, input) -> actions` shape yields to speed. All else comes as
-//! an [`Input`] and leaves as an [`Action`], carried out in the order pushed, so "persist before
-//! answer" is a matter of line order. Has never heard of a socket, a file, a clock or a thread.
+//! A request passes through dispatch (`table`), `admit`, `execute` and `propagate`. A session's batch runs in
+//! one call, [`Server::execute_batch`], which writes replies directly into the connection's buffer. For
+//! speed, this is the only exception to the `(state, now, input) -> actions` pattern. Everything else enters
+//! as an [`Input`] and leaves as an [`Action`]. Actions run in the order pushed, so pushing a write before a
+//! reply persists it first. This module does not depend on sockets, files, system clocks or threads.
 
 pub mod admin;
 pub mod admit;
@@ -55,29 +55,29 @@ pub use gate::Gate;
 use replication::divergent::{Content, Diverged};
 use std::sync::Arc;
 
-/// The version whose manners clients may expect.
+/// The Redis version whose behavior clients can expect.
 pub const REDIS_VERSION: &str = "7.0.15";
 
-/// What can happen to it besides requests of sessions.
+/// Events other than client requests.
 #[derive(Debug)]
 pub enum Input {
-    /// The moment named by `next_wakeup` has come.
+    /// The time returned by `next_wakeup` has been reached.
     Tick,
-    /// What the process takes of the machine's memory, told about every 100 ms.
+    /// Resident size of the process, reported about every 100 ms.
     Memory { resident_bytes: u64 },
-    /// User and system seconds so far of the process, and of its first thread alone; told with the memory.
+    /// User and system CPU seconds of the process and of its main thread, reported together with `Memory`.
     Cpu { seconds: [f64; 2], first_thread: [f64; 2] },
-    /// The disk took one [`Action::SnapshotPart`].
+    /// One [`Action::SnapshotPart`] has been written.
     SnapshotPartWritten,
-    /// After [`Action::SnapshotEnd`], or earlier when the disk gave up.
+    /// Follows [`Action::SnapshotEnd`], or arrives earlier if writing failed.
     SnapshotEnded { result: Result<(), String> },
-    /// The process was asked to end by SIGTERM, or by SIGINT.
+    /// The process received SIGTERM or SIGINT.
     Terminate { by_interrupt: bool },
-    /// Password files hold something else than before.
+    /// The contents of the password files changed.
     Secrets(NewSecrets),
-    /// `Action::Migrate` is over.
+    /// `Action::Migrate` has finished.
     Migrated { session: SessionId, outcome: migrate::Outcome },
-    /// What the writer of the append-only file has to say.
+    /// An event from the AOF writer.
     Log(aof::Told),
     /// `Action::Keep` is done, or failed.
     Kept { ticket: u64, result: Result<(), String> },
@@ -85,7 +85,7 @@ pub enum Input {
     DivergentKept { report: Diverged, result: Result<(), String> },
 }
 
-/// Passwords that files hold now; `None`: as before. They count for logins from now on.
+/// Passwords reloaded from files; `None` means unchanged. They apply to subsequent logins.
 #[derive(Debug, Default)]
 pub struct NewSecrets {
     pub requirepass: Option<Secret>,
@@ -98,47 +98,47 @@ impl NewSecrets {
     }
 }
 
-/// What it asks for. Carried out in the order pushed.
+/// Side effects requested by the server. They run in the order pushed.
 #[derive(Debug)]
 pub enum Action {
     Log {
         level: Level,
         message: String,
     },
-    /// The late answer of a session that was blocked until the actions before it were done.
+    /// Send the deferred reply of a blocked session, after the preceding actions have completed.
     Respond {
         session: SessionId,
         reply: Bytes,
     },
-    /// Open a new file beside the snapshot's name.
+    /// Open a temporary file next to the snapshot file.
     SnapshotBegin,
-    /// The same for the base of the append-only file.
+    /// Open a temporary file for the AOF base.
     BaseBegin,
-    /// Pack and append; answered by `Input::SnapshotPartWritten`.
+    /// Compress and append a part. Completes with `Input::SnapshotPartWritten`.
     SnapshotPart {
         part: crate::rdb::Part,
-        /// Somebody waits for the end: SAVE, a flush, or the end of the process.
+        /// The snapshot is urgent: SAVE, a flush, a replica or a shutdown is waiting for it.
         in_haste: bool,
     },
-    /// Sync, rename, sync the directory; answered by `Input::SnapshotEnded`.
+    /// Sync the file, rename it and sync the directory. Completes with `Input::SnapshotEnded`.
     SnapshotEnd,
-    /// Carry keys to another server; answered by `Input::Migrated`.
+    /// Transfer keys to another server. Completes with `Input::Migrated`.
     Migrate {
         session: SessionId,
         errand: migrate::Errand,
     },
-    /// DEBUG SLEEP: the engine stands still, as a stuck one would.
+    /// DEBUG SLEEP: block the engine to simulate a hung server.
     Stall {
         duration: Duration,
     },
-    /// A drill: this process ends as if by SIGKILL, nothing said and nothing flushed.
+    /// For drills: exit as if by SIGKILL, without logging or flushing.
     Crash,
-    /// Read or write the file of `aclfile`, and tell with `Server::acl_file_done`.
+    /// Read or write the `aclfile`, then call `Server::acl_file_done`.
     AclFile {
         session: SessionId,
         order: Order,
     },
-    /// Put this into the state file, on the disk before it is told with `Input::Kept`.
+    /// Write the record to the state file. Completes with `Input::Kept` once it is on disk.
     Keep {
         ticket: u64,
         record: supervised::Record,
@@ -149,15 +149,15 @@ pub enum Action {
         record: supervised::Record,
         group_id: GroupId,
     },
-    /// Put this under the report's file name into the data directory; told with
-    /// `Input::DivergentKept`. What is asked for behind it waits until it is on the disk.
+    /// Write the content to the report's file in the data directory. Completes with `Input::DivergentKept`.
+    /// Later actions wait until it is on disk.
     KeepDivergent {
         report: Diverged,
         content: Content,
     },
-    /// Drop this where nobody waits for it.
+    /// Free these values in the background.
     Free(Vec<Garbage>),
-    /// MEMORY PURGE: the allocator gives back what it can.
+    /// MEMORY PURGE: make the allocator return unused pages to the operating system.
     PurgeMemory,
     /// Follow the master that `Server::link_terms` names; ends any earlier link.
     Follow {
@@ -169,7 +169,8 @@ pub enum Action {
     Exit {
         code: u8,
     },
-    /// Remove the state file, and store whom this server follows from now on; told with `Input::Kept`.
+    /// Remove the state file and store which master this server follows from now on. Completes with
+    /// `Input::Kept`.
     Release {
         ticket: u64,
         master: Option<Address>,
@@ -188,11 +189,11 @@ pub enum Level {
     Error,
 }
 
-/// Runs one command of the server's own families: reads argv, writes one reply. An error takes back
-/// what was written.
+/// Handler of a server-level command: reads `argv` and writes one reply. On error, any partial reply is
+/// discarded.
 pub type Handler = fn(&mut Server, &mut Session, Now, &[&[u8]], &mut Writer<'_>) -> Result<(), CommandError>;
 
-/// A row of a family's table.
+/// An entry in a table of server-level commands.
 #[derive(Clone, Copy)]
 pub struct ServerCommand {
     pub spec: CommandSpec,
@@ -217,21 +218,21 @@ pub struct Server {
     pub(in crate::server) eviction: evict::Eviction,
     pub(in crate::server) run_id: RunId,
     pub(in crate::server) rng: Rng,
-    /// Of the unit that runs; kept for its allocations.
+    /// Effects of the running command. Kept here to reuse the allocations.
     pub(in crate::server) effects: Effects,
-    /// What commands asked for since the shell last took it.
+    /// Actions that the I/O layer has not yet collected.
     pub(in crate::server) actions: Vec<Action>,
     pub(in crate::server) propagation: propagate::Propagation,
     pub(in crate::server) scripting: script::Scripting,
     pub(in crate::server) functions: function::Functions,
     pub(in crate::server) started: Now,
-    /// For what is shown in microseconds; what is decided goes by milliseconds.
+    /// Microsecond clock, for display only. Decisions use the millisecond time in `Now`.
     wall_clock: Option<fn() -> u64>,
     pub(in crate::server) migrations: migrate::Migrations,
     surroundings: Option<Arc<dyn admin::config::Surroundings>>,
     pub(in crate::server) loading: bool,
     pub(in crate::server) loads: Option<loading::Loading>,
-    /// Asked to end while a script stood in the way, and whether by SIGINT.
+    /// A termination signal deferred by a running script; true for SIGINT.
     terminating: Option<bool>,
     next_cron: Instant,
     next_expiry: Option<Instant>,
@@ -239,12 +240,12 @@ pub struct Server {
 }
 
 impl Server {
-    /// Shared with connections: they ask it before they flush.
+    /// The reply gate, which connections check before they flush.
     pub fn gate(&self) -> Arc<Gate> {
         self.gate.clone()
     }
 
-    /// Where TIME and MONITOR take microseconds from.
+    /// Sets the microsecond clock for TIME and MONITOR.
     pub fn set_wall_clock(&mut self, clock: fn() -> u64) {
         self.wall_clock = Some(clock);
     }
@@ -281,25 +282,25 @@ impl Server {
         actions.append(&mut self.actions);
     }
 
-    /// What commands of sessions asked for, for tests; the shell gets it with each turn.
+    /// Takes the pending actions. For tests; the I/O layer receives them from `handle`.
     pub fn take_actions(&mut self) -> Vec<Action> {
         std::mem::take(&mut self.actions)
     }
 
-    /// Whether the shell's loop has something to do: actions were pushed, or an earlier wakeup is due.
-    /// Asked once after every batch.
+    /// Whether the event loop needs a wakeup: actions are pending, or a timer has moved earlier. Called once
+    /// after every batch.
     pub fn is_stirred(&mut self) -> bool {
         let earlier = std::mem::take(&mut self.blocking.stirred) || self.scripting.is_busy();
         earlier || !self.actions.is_empty() || self.is_evicting() || self.may_end_write_hold()
     }
 
-    /// How gladly the kernel is to end it: as configured, and whether as a replica.
+    /// Inputs for the OOM score adjustment: its configuration, and whether this server is a replica.
     pub fn oom_standing(&self) -> (OomConfig, bool) {
         (self.config.stock.oom, self.replication.is_replica())
     }
 
-    /// Ends one turn of the engine: what was produced goes to the log's writer, and to the replicas'
-    /// outboxes, together.
+    /// Ends one engine turn: flushes the propagated commands to the AOF writer and the replicas' outboxes
+    /// together.
     pub(in crate::server) fn end_of_turn(&mut self, now: Now) {
         if self.hub.takes_leave() {
             self.disconnect_clients(now);
@@ -319,7 +320,7 @@ impl Server {
     }
 
     fn terminate(&mut self, now: Now, by_interrupt: bool) {
-        self.log(Level::Info, "asked to end");
+        self.log(Level::Info, "received a shutdown signal");
         let config = &self.config.ending;
         let words = if by_interrupt { config.on_interrupt } else { config.on_terminate };
         self.admin.ending.force |= words.force;

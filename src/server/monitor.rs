@@ -1,5 +1,6 @@
-//! MONITOR: every command as a line to whoever asked for it. Passwords and what administrators do are
-//! not shown; who does not read is closed like any listener. One branch while nobody looks.
+//! MONITOR: sends each command as a line to the monitoring clients. Passwords and administrative commands are
+//! not shown. A monitor that does not read is disconnected like a slow subscriber. Without monitors the cost
+//! is one branch.
 
 use super::Server;
 use super::table::CommandId;
@@ -46,13 +47,13 @@ pub(super) fn monitor(
     Ok(())
 }
 
-/// Whom a line of MONITOR names.
+/// The client address shown in a MONITOR line.
 fn by(session: &Session) -> String {
     session.unix.as_ref().map_or_else(|| session.peer.to_string(), |path| format!("unix:{path}"))
 }
 
 impl Server {
-    /// Before what it runs; all other commands are shown when they have run.
+    /// Shows a script call before the commands it runs. All other commands are shown after they have run.
     pub(super) fn show_script(&self, now: Now, session: &Session, id: CommandId, argv: &[&[u8]]) {
         if runs_script(self.table.entry(id).spec.name) {
             self.show(now, session.db, &by(session), argv);
@@ -64,13 +65,13 @@ impl Server {
         let administers = catalogue::of_request(argv)
             .is_none_or(|index| catalogue::entries()[index].categories & admin_bit() != 0);
         if !administers && !spec.has(SUPERVISOR) && !runs_script(spec.name) {
-            // A script speaks with its caller's address.
+            // A script's session has its caller's address, but MONITOR shows `lua`.
             let by = if session.in_script { "lua".to_owned() } else { by(session) };
             self.show(now, session.db, &by, argv);
         }
     }
 
-    /// One line to all; `by`: an address, or `lua`.
+    /// Sends one line to all monitors. `source` is a client address or `lua`.
     pub(in crate::server) fn show(&self, now: Now, db: usize, by: &str, argv: &[&[u8]]) {
         let us = self.wall_micros(now);
         let mut line = format!("+{}.{:06} [{db} {by}]", us / 1_000_000, us % 1_000_000);
@@ -89,7 +90,7 @@ impl Server {
     }
 }
 
-/// These read what their keys name.
+/// Whether the command runs a script or function.
 pub(super) fn runs_script(name: &str) -> bool {
     matches!(name, "eval" | "evalsha" | "eval_ro" | "evalsha_ro" | "fcall" | "fcall_ro")
 }
@@ -98,18 +99,18 @@ fn admin_bit() -> u32 {
     catalogue::category("admin").unwrap_or(0)
 }
 
-/// What AUTH names, and HELLO behind its AUTH.
+/// Whether the argument may be a credential of AUTH, HELLO or MIGRATE.
 fn is_secret(argv: &[&[u8]], at: usize) -> bool {
     let is = |at: usize, name: &[u8]| argv.get(at).is_some_and(|word| word.eq_ignore_ascii_case(name));
     if is(0, b"auth") {
         return at > 0;
     }
-    // Words behind SETNAME may read AUTH too: one too many is hidden rather than one too few.
+    // A SETNAME value may also be `AUTH`. Redacting too much is safer than too little.
     (is(0, b"hello") && (is(at.wrapping_sub(1), b"auth") || is(at.wrapping_sub(2), b"auth")) && at > 2)
         || is(0, b"migrate") && at > 5
 }
 
-/// In quotes, as redis-cli would read it again.
+/// Quotes and escapes an argument so that redis-cli can parse it.
 fn quote(word: &[u8], line: &mut String) {
     line.push('"');
     for &byte in word {

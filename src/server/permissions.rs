@@ -1,4 +1,5 @@
-//! ACL at the server's door: whose keys a request touches, and the file that users may be kept in.
+//! ACL enforcement for the data server: checks a request's command, keys and channels, and connects the ACL
+//! file to the I/O layer.
 
 use super::Server;
 use super::admin::keys;
@@ -10,7 +11,7 @@ use crate::stdx::time::Now;
 use bytes::Bytes;
 use std::sync::OnceLock;
 
-/// All commands by name, for questions that come without a server.
+/// A shared command table for callbacks that have no `Server`.
 fn table() -> &'static Table {
     static TABLE: OnceLock<Table> = OnceLock::new();
     TABLE.get_or_init(Table::new)
@@ -33,7 +34,7 @@ pub(super) fn sorts(name: &str) -> bool {
 }
 
 impl Server {
-    /// Why the session's user may not do this.
+    /// Returns the ACL error if the session's user may not run this request.
     pub(super) fn forbids(
         &mut self,
         session: &mut Session,
@@ -50,7 +51,7 @@ impl Server {
         refusal.map(CommandError::Text)
     }
 
-    /// The same of a command that was queued while it was allowed.
+    /// Rechecks a queued command at EXEC, because the rules may have changed since it was queued.
     pub(super) fn forbids_queued(
         &mut self,
         session: &mut Session,
@@ -78,7 +79,8 @@ impl Server {
         )))
     }
 
-    /// Whoever waits for keys that he may not take any more hears so, before anything is given to him.
+    /// After an ACL change, fails the blocked clients that may no longer access their keys, before they are
+    /// served.
     pub(super) fn end_forbidden_waits(&mut self) {
         let version = self.hub.auth.acl.version();
         if std::mem::replace(&mut self.blocking.allowed_at, version) == version {
@@ -97,12 +99,12 @@ impl Server {
         }
     }
 
-    /// Where ACL GENPASS takes its bytes from.
+    /// Sets the entropy source for ACL GENPASS.
     pub fn set_entropy(&mut self, fill: fn(&mut [u8]) -> bool) {
         self.hub.settings.port.entropy = Some(fill);
     }
 
-    /// Users at the start: those of directives, or those of a file.
+    /// Defines the initial users from `user` directives.
     pub fn define_users<'a>(&mut self, lines: impl IntoIterator<Item = &'a str>) -> Result<(), String> {
         self.hub.auth.acl.define(lines)
     }
@@ -112,7 +114,7 @@ impl Server {
         self.hub.auth.acl.load(text, file)
     }
 
-    /// The shell has done what an ACL LOAD or SAVE asked for.
+    /// Completes an ACL LOAD or ACL SAVE after the I/O layer has accessed the file.
     pub fn acl_file_done(&mut self, session: SessionId, order: &Order, result: Result<String, String>) {
         let reply = match self.hub.acl_file_done(order, result) {
             Ok(()) => Bytes::from_static(b"+OK\r\n"),

@@ -1,5 +1,5 @@
-//! What a unit of execution leaves behind: counters, the replication stream, watchers touched,
-//! blocked sessions that may now be served. Called once per unit, after its handler.
+//! Applies the effects of a command: updates counters, feeds the replication stream and the AOF, and signals
+//! watchers and blocked sessions. Runs once per command, after its handler.
 
 use super::Server;
 use super::script::{Capture, Captured};
@@ -9,23 +9,24 @@ use crate::resp::Argv;
 
 #[derive(Debug, Default)]
 pub struct Propagation {
-    /// Units that changed data, ever.
+    /// Number of commands that have changed data.
     pub writes: u64,
-    /// What runs was said by the master, or stands in the log.
+    /// The running command comes from the master or the AOF.
     pub obeys: bool,
-    /// Whoever says it reads keys without using them.
+    /// The client has CLIENT NO-TOUCH set, so reads do not update access statistics.
     pub no_touch: bool,
-    /// Inside EXEC: what is fed stands between MULTI and EXEC.
+    /// Inside EXEC: propagated commands are wrapped in MULTI and EXEC.
     pub in_exec: bool,
     opened: bool,
-    /// A command that a script called has failed. Reset by whoever needs to know, before it runs the script.
+    /// A command called by a script has failed. A caller that reads this flag resets it before running the
+    /// script.
     pub(in crate::server) script_call_failed: bool,
-    /// A script calls a command: what would be fed waits for its end.
+    /// Set while a script calls a command: propagation is buffered until the script ends.
     pub capture: Option<Capture>,
 }
 
 impl Server {
-    /// Settles the effects of the unit that just ran as `argv` in `db`.
+    /// Applies the effects of the command `argv` that just ran in `db`.
     pub(in crate::server) fn settle(&mut self, db: usize, argv: &[&[u8]]) {
         self.stats.keyspace_hits += self.effects.keyspace_hits;
         self.stats.keyspace_misses += self.effects.keyspace_misses;
@@ -60,7 +61,7 @@ impl Server {
             Propagate::Nothing => {}
             Propagate::AsGiven => self.feed(db, argv),
             Propagate::Rewritten(commands) => {
-                // Several commands for one unit arrive as one unit.
+                // A command rewritten to several commands must still apply atomically.
                 let alone = commands.len() > 1 && !self.propagation.in_exec;
                 if alone {
                     self.begin_exec();
@@ -76,7 +77,7 @@ impl Server {
         }
     }
 
-    /// A key changed: its watchers' transactions fail, whoever waits for it is tried again.
+    /// Signals a key change: invalidates WATCH, retries blocked clients and notifies tracking clients.
     pub(in crate::server) fn touch(&mut self, db: usize, key: &[u8]) {
         self.transactions.touch(db, key);
         self.blocking.signal(db, key);
@@ -95,7 +96,7 @@ impl Server {
         }
     }
 
-    /// One command for replicas and the log.
+    /// Propagates one command to replicas and the AOF.
     pub(in crate::server) fn feed(&mut self, db: usize, argv: &[&[u8]]) {
         if let Some(capture) = &mut self.propagation.capture {
             return capture.effects.push(Captured::new(db, argv, capture.targets));
@@ -108,7 +109,7 @@ impl Server {
         self.aof.feed(db, argv, self.propagation.in_exec);
     }
 
-    /// One command for replicas alone: it changes no data.
+    /// Propagates one command to replicas only, such as a command that changes no data.
     pub(in crate::server) fn feed_replicas(&mut self, db: usize, argv: &[&[u8]]) {
         if let Some(capture) = &mut self.propagation.capture {
             let targets = capture.targets & super::script::TO_REPLICAS;
@@ -125,7 +126,8 @@ impl Server {
         self.propagation.in_exec = true;
     }
 
-    /// The role changes inside of EXEC: what was done so far stands in the stream as a whole.
+    /// Closes the open MULTI in the replication stream when the role changes inside EXEC, so that the
+    /// commands run so far form a complete transaction.
     pub(in crate::server) fn end_exec_for_replicas(&mut self) {
         if std::mem::take(&mut self.propagation.opened) {
             self.replication.stream.control(&[b"EXEC"]);

@@ -1,11 +1,11 @@
-//! `rename-command`: what clients and scripts say in the place of a command's own name. At the door a
-//! request gets that name back, so nothing behind it knows of another: no rule, no replica and no log.
+//! `rename-command`: aliases that clients and scripts use instead of a command's original name. The original
+//! name is restored before admission, so ACL rules, replicas and the AOF never see an alias.
 
 use super::Server;
 use super::table::Table;
 use std::collections::BTreeMap;
 
-/// By what is said, in lower case: the command's own name, or none for a name that was taken away.
+/// Maps a lowercase name to the original command name, or to `None` if the name is disabled.
 #[derive(Debug, Default)]
 pub struct Renames(BTreeMap<Vec<u8>, Option<&'static str>>);
 
@@ -17,9 +17,9 @@ impl Renames {
         }
     }
 
-    /// An empty new name takes the command away.
+    /// An empty new name disables the command.
     fn add(&mut self, table: &Table, old: &str, new: &str) -> Result<(), String> {
-        let own = self.meant(table, old.as_bytes()).ok_or_else(|| format!("there is no command '{old}'"))?;
+        let own = self.meant(table, old.as_bytes()).ok_or_else(|| format!("unknown command '{old}'"))?;
         if !new.is_empty() {
             if self.meant(table, new.as_bytes()).is_some() {
                 return Err(format!("'{new}' is the name of another command"));
@@ -30,7 +30,7 @@ impl Renames {
         Ok(())
     }
 
-    /// Gives a request its command's own name; `false`: what was said is the name of none any more.
+    /// Restores the original command name in `argv`. Returns false if the given name is disabled.
     #[inline]
     pub fn translate(&self, argv: &mut [&[u8]]) -> bool {
         if self.0.is_empty() {
@@ -46,14 +46,14 @@ impl Renames {
 }
 
 impl Server {
-    /// The own name of a command, or of one of its forms (`config|get`), by what clients say.
+    /// Resolves a client-facing name to the original name of a command or subcommand (`config|get`).
     pub(in crate::server) fn name_meant(&self, said: &str) -> Option<String> {
         let (container, form) = said.split_once('|').map_or((said, None), |(name, form)| (name, Some(form)));
         let own = self.renames.meant(&self.table, container.as_bytes())?;
         Some(form.map_or_else(|| own.to_owned(), |form| format!("{own}|{form}")))
     }
 
-    /// The lines of the configuration, in their order; to be called once, before anybody is served.
+    /// Applies the `rename-command` directives in order. Call it once, before serving clients.
     pub fn rename_commands(&mut self) -> Result<(), String> {
         for (old, new) in &self.config.stock.renames {
             self.renames.add(&self.table, old, new).map_err(|why| format!("rename-command: {why}"))?;
@@ -83,7 +83,7 @@ mod tests {
         assert_eq!(meant(&renames, "GET").as_deref(), Some("set"));
         assert_eq!(meant(&renames, "set").as_deref(), Some("get"));
         assert_eq!(meant(&renames, "PING").as_deref(), Some("PING"));
-        assert!(renames.add(&table, "flushall", "y").is_err(), "it is gone");
-        assert!(renames.add(&table, "ping", "del").is_err(), "there is one");
+        assert!(renames.add(&table, "flushall", "y").is_err(), "the command is disabled");
+        assert!(renames.add(&table, "ping", "del").is_err(), "the name is taken");
     }
 }

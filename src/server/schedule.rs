@@ -1,10 +1,10 @@
-//! What the engine does by itself, and when: deadlines, and the work of ten times a second.
+//! Timers: computes the next wakeup, and runs deadlines and periodic work.
 
 use super::{Level, Server};
 use crate::stdx::time::{Duration, Instant, Now};
 
 impl Server {
-    /// When it acts by itself next.
+    /// Time of the next scheduled work.
     pub fn next_wakeup(&self, now: Now) -> Option<Instant> {
         if self.loading {
             return self.next_wakeup_loading();
@@ -29,7 +29,7 @@ impl Server {
         .min()
     }
 
-    /// Whether its ticks are slices of a snapshot, for a file or for replicas.
+    /// Whether ticks are currently serializing a snapshot, for a file or for replicas.
     pub fn is_walking(&self) -> bool {
         self.keyspace.is_snapshot_running() && !self.scripting.is_busy()
     }
@@ -59,11 +59,11 @@ impl Server {
             self.next_cron = now.mono + Duration::from_millis(u64::from(1000 / self.config.hz.max(1)));
             self.cron(now);
         }
-        // Consumers wait for streams that have expired.
+        // Serve consumers that are blocked on streams that have just expired.
         self.serve_ready(now);
     }
 
-    /// Work of ten times a second.
+    /// Periodic work, run `hz` times per second.
     fn cron(&mut self, now: Now) {
         self.keyspace.set_clock((now.wall.as_millis() / 1000) as u32);
         self.count_replica_bytes();
@@ -77,7 +77,7 @@ impl Server {
             self.stats.evicted_clients += 1;
             self.log(
                 Level::Warning,
-                format!("closed {peer}: clients take more than maxmemory-clients allows"),
+                format!("closed {peer}: total client memory exceeds maxmemory-clients"),
             );
         }
         self.go_on_ending(now);
@@ -87,7 +87,8 @@ impl Server {
         for peer in self.hub.close_over_limit(now.mono) {
             self.log(
                 Level::Warning,
-                format!("closed {peer}: it did not read for as long as client-output-buffer-limit allows"),
+                format!("closed {peer}: its output buffer stayed above the soft client-output-buffer-limit for \
+                     too long"),
             );
         }
         self.expire_actively(now);

@@ -1,4 +1,4 @@
-//! The start: an engine that holds nothing yet, what the files held, and the role that follows from it.
+//! Startup: creates an empty server, installs the loaded data, and determines the initial role.
 
 use super::replication::{self, Role};
 use super::supervised::Record;
@@ -17,7 +17,7 @@ use crate::store::Keyspace;
 use std::sync::Arc;
 
 impl Server {
-    /// `seed` feeds all chance; `now` is the start of the process.
+    /// `seed` seeds all randomness. `now` is the process start time.
     pub fn new(config: ServerConfig, seed: u64, now: Now) -> Self {
         let mut rng = Rng::with_seed(seed);
         let settings = HubSettings {
@@ -77,7 +77,7 @@ impl Server {
         server
     }
 
-    /// What loading found: the data set of the start.
+    /// Installs the data set that was loaded at startup.
     pub fn load(&mut self, now: Now, loaded: crate::rdb::Loaded) {
         let old = std::mem::replace(&mut self.keyspace, loaded.keyspace);
         self.keyspace.inherit(&old, (now.wall.as_millis() / 1000) as u32);
@@ -87,7 +87,7 @@ impl Server {
         self.admin.loaded_expired = loaded.expired;
     }
 
-    /// What a keyspace that is loaded outside grows on.
+    /// Options for building a keyspace outside the server: hash seed, limits and database count.
     pub fn hash_seed(&mut self) -> crate::rdb::Ground {
         crate::rdb::Ground {
             seed: self.rng.u64(..),
@@ -97,26 +97,26 @@ impl Server {
         }
     }
 
-    /// The port and process that INFO tells.
+    /// Sets the ports and the process ID that INFO reports.
     pub fn introduce(&mut self, port: u16, tls_port: u16, process_id: u32) {
         self.config.port = port;
         self.config.tls_port = tls_port;
         self.admin.process_id = process_id;
     }
 
-    /// Where it runs.
+    /// Sets the process details that INFO reports.
     pub fn settle_in(&mut self, place: admin::Place) {
         self.admin.place = place;
     }
 
-    /// Before anything is loaded or served: what the state file said, if there is one.
+    /// Restores the state file's record, if there is one. Call it before loading data or serving clients.
     pub fn restore(&mut self, now: Now, record: Option<Record>) {
         let Some(record) = record else { return };
         let (group, epoch) = (record.group.clone(), record.epoch);
         self.restore_supervision(now, record);
         self.log(
             Level::Warning,
-            format!("supervised (group '{group}', epoch {epoch}): waiting to be told a role"),
+            format!("supervised (group '{group}', epoch {epoch}): waiting for the sentinels to assign a role"),
         );
     }
 
@@ -124,22 +124,21 @@ impl Server {
         self.keyspace.total_len()
     }
 
-    /// Whether keys whose time has passed are left out when the data file is read: only a master
-    /// says that keys are gone.
+    /// Whether expired keys are skipped when the data file is loaded. Only a master expires keys.
     pub fn drops_expired_at_load(&self) -> bool {
         matches!(self.replication.role, Role::Master) && self.config.replicaof.is_none()
     }
 
-    /// The data file was read (`position`: where it stands in which history), or there was none.
-    /// Takes up the role that was configured, unless a supervisor gives the roles.
+    /// Assumes the configured role after loading, unless the sentinels assign roles. `position` is the
+    /// replication ID and offset from the data file, if any.
     pub fn take_up_role(&mut self, now: Now, position: Option<Position>) {
         let following = self.config.replicaof.clone().filter(|_| !self.is_supervised());
         let master = matches!(self.replication.role, Role::Master) && following.is_none();
-        // A stream that is at a database which is no longer here cannot go on.
+        // A stream whose selected database no longer exists cannot be resumed.
         let position = position.filter(|position| position.stream_db < self.keyspace.databases());
-        // Without one of its libraries the data is not what the history holds at that offset.
+        // With a library missing, the data does not match the replication offset.
         let position = position.filter(|_| !self.functions.is_incomplete);
-        // Without a place in a history an awaiting server has nothing that it could vouch for.
+        // Without a replication ID and offset, a server that awaits its role cannot claim to be in sync.
         self.replication.synced = master || position.is_some();
         let position = position.and_then(|position| {
             let replid = ReplId::parse(&position.replid)?;
@@ -149,7 +148,8 @@ impl Server {
             self.replication.stream.adopt(replid, position.offset);
             self.replication.restored_db = position.stream_db;
             if master {
-                // What comes now is not what its old replicas may have seen after the last save.
+                // Use a new replication ID: old replicas may have received different writes after the last
+                // save.
                 let fresh = ReplId::random(&mut self.rng);
                 self.replication.stream.fork(fresh);
             }

@@ -1,10 +1,10 @@
-//! Counters of INFO, commandstats and the rates that people watch.
+//! Counters and rates for INFO, including commandstats.
 
 use super::table::CommandId;
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
-/// Kinds of errors that are counted apart.
+/// Maximum number of distinct error codes that are counted.
 const ERROR_CODES_MAX: usize = 128;
 /// Samples of the rate; INFO shows their mean.
 const RATE_SAMPLES: usize = 16;
@@ -24,29 +24,29 @@ pub struct Stats {
     pub keyspace_hits: u64,
     pub keyspace_misses: u64,
     pub expired_keys: u64,
-    /// Rounds of expiry that left some for the next one.
+    /// Expiry cycles that stopped at their limit.
     pub expiry_cut_short: u64,
     pub expiry_took: Duration,
     /// Connections closed for `maxmemory-clients`.
     pub evicted_clients: u64,
     pub error_replies: u64,
-    /// Replicas that got the whole data set.
+    /// Number of full resynchronizations.
     pub sync_full: u64,
-    /// Replicas that went on where they had stopped, and those that asked for it in vain.
+    /// Accepted partial resynchronizations. `sync_partial_err` counts the rejected ones.
     pub sync_partial_ok: u64,
     pub sync_partial_err: u64,
     pub input_bytes: u64,
     pub output_bytes: u64,
-    /// From a master and to replicas; not among those above.
+    /// Replication traffic, which is not included in `input_bytes` and `output_bytes`.
     pub replication_input_bytes: u64,
     pub replication_output_bytes: u64,
     /// Changes since the last snapshot.
     pub dirty: u64,
     pub resident_bytes: u64,
     pub resident_bytes_peak: u64,
-    /// By the first word of the reply.
+    /// Error counts by error code.
     pub errors: BTreeMap<String, u64>,
-    /// Commands, bytes in and bytes out, and those of replication alone, each second.
+    /// Per-second samples of commands, total bytes in and out, and replication bytes in and out.
     rates: [[u64; 5]; RATE_SAMPLES],
     rate_next: usize,
     sampled: Option<(Instant, [u64; 5])>,
@@ -65,7 +65,7 @@ impl Stats {
         }
     }
 
-    /// An error was replied.
+    /// Counts an error reply.
     pub fn error(&mut self, text: &str) {
         self.error_replies += 1;
         let code = text.split(' ').next().unwrap_or_default();
@@ -86,7 +86,7 @@ impl Stats {
         self.resident_bytes_peak = self.resident_bytes_peak.max(bytes);
     }
 
-    /// Notes the rates since the last sample.
+    /// Records the rates since the last sample.
     pub fn sample(&mut self, now: Instant) {
         let replication = [self.replication_input_bytes, self.replication_output_bytes];
         let [input, output] = self.total_bytes();
@@ -102,7 +102,7 @@ impl Stats {
         self.sampled = Some((now, totals));
     }
 
-    /// In and out, with replication as Redis has it.
+    /// Bytes in and out, including replication as in Redis.
     pub fn total_bytes(&self) -> [u64; 2] {
         [self.input_bytes + self.replication_input_bytes, self.output_bytes + self.replication_output_bytes]
     }
@@ -124,7 +124,7 @@ impl Stats {
         self.rate(2) as f64 / 1024.0
     }
 
-    /// In and out.
+    /// Replication input and output rates.
     pub fn replication_kib_per_second(&self) -> [f64; 2] {
         [3, 4].map(|of| self.rate(of) as f64 / 1024.0)
     }

@@ -1,4 +1,4 @@
-//! Every command by name: rows of the data, session and server families in one table.
+//! The command table: data, session and server commands, indexed by name.
 
 use super::admin::interface;
 use super::{Handler, ServerCommand, admin, blocking, function, replication, script, transaction};
@@ -9,7 +9,7 @@ use crate::session::acl::catalogue;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
-/// Names are looked up in a buffer of this size; nothing longer is a command.
+/// Size of the lookup buffer. No command name is longer.
 const NAME_BYTES_MAX: usize = 32;
 
 #[derive(Clone, Copy)]
@@ -22,21 +22,21 @@ pub enum Run {
 pub struct Entry {
     pub spec: CommandSpec,
     pub run: Run,
-    /// Counted apart, from this place on.
+    /// Each subcommand has its own statistics slot, starting at `first_subcommand`.
     subcommands: Box<[Subcommand]>,
     first_subcommand: CommandId,
 }
 
 struct Subcommand {
-    /// Written `config|get`.
+    /// Full name, such as `config|get`.
     name: &'static str,
     arity: Arity,
 }
 
-/// Why the words of a request are none of its command's.
+/// Why a request's arguments do not match its command.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Misfit {
-    /// Too few or too many, for what is counted there and written so.
+    /// Wrong number of arguments, with the statistics slot and name of the command or subcommand.
     Arity(CommandId, &'static str),
     UnknownSubcommand,
 }
@@ -52,7 +52,7 @@ impl Entry {
     }
 }
 
-/// Stands for one command; stable for the life of the table.
+/// Identifies a command. Stable for the lifetime of the table.
 pub type CommandId = usize;
 
 pub struct Table {
@@ -82,7 +82,7 @@ impl Table {
                 table.entries[id].run = Run::Server(handler);
             }
         }
-        // Behind all commands, for a command keeps its number there.
+        // Subcommand slots come after all commands, so that a command's slot equals its ID.
         let mut next = table.entries.len();
         for entry in &mut table.entries {
             entry.first_subcommand = next;
@@ -101,13 +101,13 @@ impl Table {
         let names = container.into_iter().flat_map(catalogue::subcommands);
         let subcommands = names.map(|at| {
             let name = catalogue::entries()[at].name;
-            // What is newer than Redis 7.0 counts its words itself.
+            // Subcommands newer than Redis 7.0 check their own arity.
             Subcommand { name, arity: interface::find(name).map_or(Arity::AtLeast(2), |line| line.arity()) }
         });
         self.entries.push(Entry { spec, run, first_subcommand: 0, subcommands: subcommands.collect() });
     }
 
-    /// Case does not matter.
+    /// Case-insensitive lookup.
     pub fn find(&self, name: &[u8]) -> Option<CommandId> {
         let mut lower = [0; NAME_BYTES_MAX];
         let lower = lower.get_mut(..name.len())?;
@@ -121,7 +121,7 @@ impl Table {
         &self.entries[id]
     }
 
-    /// Whether a command takes these words; a container's subcommand says how many it takes.
+    /// Checks the arity of the command and, for a container, of its subcommand.
     #[inline]
     pub fn takes(&self, id: CommandId, argv: &[&[u8]]) -> Result<(), Misfit> {
         let entry = &self.entries[id];
@@ -136,25 +136,25 @@ impl Table {
         if arity.accepts(argv.len()) { Ok(()) } else { Err(Misfit::Arity(slot, name)) }
     }
 
-    /// Where a request is counted: at its subcommand, if it has one that is known.
+    /// The statistics slot of a request: that of its subcommand if known, otherwise that of its command.
     #[inline]
     pub fn slot(&self, id: CommandId, argv: &[&[u8]]) -> CommandId {
         let entry = &self.entries[id];
         if entry.subcommands.is_empty() { id } else { entry.slot_of(argv).unwrap_or(id) }
     }
 
-    /// Places where requests are counted.
+    /// Number of statistics slots.
     pub fn slots(&self) -> usize {
         self.entries.iter().map(|entry| 1 + entry.subcommands.len()).sum()
     }
 
-    /// As statistics name it.
+    /// The name of a slot in statistics.
     pub fn name_of(&self, slot: CommandId) -> &'static str {
         match self.entries.get(slot) {
             Some(entry) => entry.spec.name,
             None => {
                 let last = self.entries.partition_point(|entry| entry.first_subcommand <= slot);
-                // Those without subcommands begin where the next one does.
+                // An entry without subcommands has the same `first_subcommand` as the next entry.
                 let entry = last.checked_sub(1).map(|at| &self.entries[at]);
                 entry
                     .and_then(|entry| entry.subcommands.get(slot - entry.first_subcommand))
@@ -163,8 +163,8 @@ impl Table {
         }
     }
 
-    /// The places of a command, or of a subcommand written `config|get`: a container's are those of all its
-    /// subcommands.
+    /// The slots of a command, or of a subcommand such as `config|get`. A container includes the slots of all
+    /// its subcommands.
     pub fn slots_named(&self, name: &str) -> Vec<CommandId> {
         let name = name.to_ascii_lowercase();
         let container = name.split('|').next().unwrap_or_default();

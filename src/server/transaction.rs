@@ -25,9 +25,9 @@ pub struct Transactions {
 #[derive(Debug, Default)]
 struct Transaction {
     queue: Vec<Queued>,
-    /// What the queue takes of memory.
+    /// Memory used by the queue.
     bytes: usize,
-    /// Of all that is queued.
+    /// Combined flags of all queued commands.
     flags: Flags,
     /// A command was refused while queueing: EXEC aborts.
     failed: bool,
@@ -39,7 +39,8 @@ struct Transaction {
 #[derive(Debug)]
 struct Watched {
     key: Key,
-    /// When WATCH came: a key that was missing and still is has not changed, though its database was emptied.
+    /// Whether the key existed at WATCH. Flushing a database does not change a key that was and still is
+    /// missing.
     was_there: bool,
 }
 
@@ -61,7 +62,7 @@ impl Transactions {
         self.watchers.is_empty()
     }
 
-    /// Of all that a session has queued.
+    /// Combined flags of the commands that a session has queued.
     pub fn flags(&self, id: SessionId) -> Flags {
         self.by_session.get(&id).map_or(0, |transaction| transaction.flags)
     }
@@ -81,7 +82,7 @@ impl Transactions {
         }
     }
 
-    /// All keys of these databases were replaced; `exists` tells what is there now.
+    /// Marks watchers dirty after these databases were replaced. `exists` reports whether a key exists now.
     pub fn touch_databases(&mut self, databases: &[usize], exists: impl Fn(usize, &[u8]) -> bool) {
         let changed = |Watched { key: (db, key), was_there }: &Watched| {
             databases.contains(db) && (*was_there || exists(*db, key))
@@ -136,7 +137,7 @@ impl Server {
         let flags = self.flags_of_request(&spec, argv);
         let transaction = self.transactions.by_session.entry(session.id).or_default();
         if transaction.failed {
-            // EXEC will abort: nothing of it is needed any more.
+            // EXEC will abort, so the queue is no longer needed.
             transaction.drop_queue();
             out.simple("QUEUED");
             return;
@@ -158,7 +159,7 @@ impl Server {
         out.simple("QUEUED");
     }
 
-    /// The session's queue and watches are gone.
+    /// Discards the session's queue and watches.
     pub(in crate::server) fn forget_transaction(&mut self, id: SessionId) {
         self.transactions.unwatch(id);
         self.transactions.by_session.remove(&id);
@@ -171,7 +172,7 @@ impl Server {
         session.watching = 0;
     }
 
-    /// Whether a watched key is gone because its time has passed, though nothing touched it.
+    /// Whether a watched key has expired without being touched.
     fn watched_key_expired(&mut self, now: Now, id: SessionId) -> bool {
         let Some(transaction) = self.transactions.by_session.get(&id) else { return false };
         let watched = &transaction.watched;
@@ -227,11 +228,12 @@ fn exec(server: &mut Server, session: &mut Session, now: Now, _: &[&[u8]], out: 
     Ok(())
 }
 
-/// Of a transaction whose script was left standing: what is answered already, and what is still to run.
+/// The remainder of a transaction whose script was suspended: the replies so far and the commands still to
+/// run.
 #[derive(Debug)]
 pub struct Rest {
     queue: VecDeque<Queued>,
-    /// Where EXEC began.
+    /// The database selected when EXEC began.
     db: usize,
     pub replies: Vec<u8>,
 }
@@ -243,8 +245,8 @@ impl Rest {
 }
 
 impl Server {
-    /// Runs what is queued. A script that takes too long leaves the rest, with the replies since `mark`,
-    /// to the end of the script.
+    /// Runs the queued commands. If a script is suspended, the remaining commands and the replies since
+    /// `mark` are stored until it ends.
     pub(in crate::server) fn exec_queue(
         &mut self,
         session: &mut Session,
@@ -258,7 +260,8 @@ impl Server {
         while let Some(Queued { command, argv }) = rest.queue.pop_front() {
             let argv: Argv<'_> = argv.iter().map(|word| &**word).collect();
             let mut writer_protocol = session.protocol;
-            // Rules may have changed since it was queued, and the role by a command before it.
+            // ACL rules may have changed since the command was queued, and an earlier command may have
+            // changed the role.
             let writes = self.table.entry(command).spec.has(WRITE);
             let refusal = match writes && self.replication.is_replica() {
                 true => Some(READ_ONLY.into()),
@@ -291,7 +294,7 @@ fn watch(server: &mut Server, session: &mut Session, now: Now, argv: &[&[u8]], o
         return Err("ERR WATCH inside MULTI is not allowed".into());
     }
     for &key in &argv[1..] {
-        // A key that is past its time already counts as absent: only a later change is one.
+        // An already expired key counts as missing, so that only a later change aborts the transaction.
         server.drop_if_expired(now, session.db, key);
         let entry = server.keyspace.entry(session.db, key);
         let was_there = entry.is_some_and(|entry| !entry.is_expired(now.wall.as_millis()));
@@ -328,6 +331,6 @@ pub const COMMANDS: &[ServerCommand] = &[
     row("multi", Exactly(1), 0, NO_KEYS, multi, "Starts a transaction."),
     row("exec", Exactly(1), 0, NO_KEYS, exec, "Executes all commands of a transaction."),
     row("discard", Exactly(1), 0, NO_KEYS, discard, "Discards a transaction."),
-    row("watch", AtLeast(2), NO_MULTI, KEYS_ALL, watch, "Lets EXEC fail if these keys change before it."),
+    row("watch", AtLeast(2), NO_MULTI, KEYS_ALL, watch, "Makes EXEC fail if these keys change first."),
     row("unwatch", Exactly(1), 0, NO_KEYS, unwatch, "Forgets watched keys."),
 ];

@@ -1,11 +1,11 @@
-//! Memory of what is on its way to replicas. It is data no more, so `maxmemory` does not count it, and keys that went
-//! for it would only add to it. A piece counts as long as anybody holds a part of it, with all that was allocated.
+//! Accounts for buffers in transit to replicas. `maxmemory` excludes them, because evicting keys would only
+//! add to them. A buffer's full capacity is counted until its last slice is dropped.
 
 use bytes::Bytes;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// An account of such pieces; clones share it.
+/// A byte counter for such buffers. Clones share the counter.
 #[derive(Clone, Debug, Default)]
 pub struct Transit(Arc<AtomicUsize>);
 
@@ -15,12 +15,12 @@ struct Carried {
 }
 
 impl Transit {
-    /// Allocated for pieces that are not all gone yet.
+    /// Capacity of the buffers that are still referenced.
     pub fn bytes(&self) -> usize {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// The same bytes, counted until the last part of them is let go.
+    /// Wraps a buffer so that it is counted until its last slice is dropped.
     pub fn carry(&self, bytes: Vec<u8>) -> Bytes {
         self.0.fetch_add(bytes.capacity(), Ordering::Relaxed);
         Bytes::from_owner(Carried { bytes, account: self.clone() })

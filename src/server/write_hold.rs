@@ -20,7 +20,7 @@ const SCRIPT_DELAY: Duration = Duration::from_millis(5);
 
 #[derive(Debug, Default)]
 pub(crate) struct WriteHold {
-    /// Each with whether its request is a script.
+    /// Held sessions, and whether each one's request is a script.
     sessions: BTreeMap<SessionId, bool>,
     scripts_resume_at: Option<Instant>,
     /// Time without a lease, not counting stalls.

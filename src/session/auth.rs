@@ -1,5 +1,5 @@
-//! Who may speak: users and their passwords, compared in constant time, guessed slowly
-//! ([`Guesses`]). `requirepass` is the password of the default user.
+//! Authentication. Passwords are compared in constant time, and failed attempts are rate-limited by
+//! [`AuthThrottle`]. `requirepass` is the password of the default user.
 
 use super::acl::Acl;
 use super::guesses::Guesses;
@@ -16,7 +16,7 @@ pub struct Auth {
 pub enum Answer {
     Right,
     Wrong,
-    /// Too many wrong guesses from there; not compared.
+    /// Too many failed attempts from this address. The password was not checked.
     Later,
 }
 
@@ -33,19 +33,19 @@ impl Auth {
         self.acl.set_default_password(password);
     }
 
-    /// Whether one who has said nothing yet may do nothing yet.
+    /// Whether new connections must authenticate.
     pub fn is_required(&self) -> bool {
         self.acl.default_needs_password()
     }
 
-    /// Looks at a guess from `source` (`None`: from this machine, which is never slowed down, so a
-    /// neighbour with a wrong password cannot lock a sentinel out).
+    /// Checks credentials from `source`. `None` means loopback, which is never throttled, so that a local
+    /// process with a wrong password cannot lock out a sentinel.
     pub fn check(&mut self, now: Instant, source: Option<IpAddr>, user: &[u8], password: &[u8]) -> Answer {
         if !self.guesses.may_try(now, source) {
             return Answer::Later;
         }
         let known = std::str::from_utf8(user).ok().and_then(|name| self.acl.user(name));
-        // A name that nobody has takes as long as a wrong password.
+        // An unknown user must take as long as a wrong password.
         let right = match known {
             Some(user) => user.accepts(password),
             None => {
@@ -80,11 +80,11 @@ mod tests {
         for _ in 0..BURST {
             assert_eq!(auth.check(at(0), thief, b"default", b"guess"), Answer::Wrong);
         }
-        assert_eq!(auth.check(at(0), thief, b"default", b"secret"), Answer::Later, "not even looked at");
+        assert_eq!(auth.check(at(0), thief, b"default", b"secret"), Answer::Later, "the password is not checked");
         assert_eq!(auth.check(at(0), other, b"default", b"secret"), Answer::Right);
         assert_eq!(auth.check(at(1000), thief, b"default", b"guess"), Answer::Wrong, "one a second");
         assert_eq!(auth.check(at(1000), thief, b"default", b"secret"), Answer::Later);
         assert_eq!(auth.check(at(2000), thief, b"default", b"secret"), Answer::Right);
-        assert_eq!(auth.check(at(2000), other, b"root", b"secret"), Answer::Wrong, "nobody is called so");
+        assert_eq!(auth.check(at(2000), other, b"root", b"secret"), Answer::Wrong, "unknown user");
     }
 }

@@ -1,5 +1,4 @@
-//! CLIENT: what a connection may know and change of itself and of others. What is not supported is
-//! refused by name and never costs the connection.
+//! The CLIENT command. An unsupported subcommand gets an error that names it, and the connection stays open.
 
 use super::SessionError;
 use super::handshake::client_name;
@@ -114,13 +113,13 @@ fn client(hub: &mut Hub, session: &mut Session, now: Now, argv: &[&[u8]], out: &
     Ok(())
 }
 
-/// As Redis names a subcommand that it does not know.
+/// The Redis error for an unknown subcommand.
 pub fn unknown_subcommand(command: &str, argv: &[&[u8]]) -> SessionError {
     let name = String::from_utf8_lossy(&argv[1][..argv[1].len().min(128)]);
     SessionError::Text(format!("ERR unknown subcommand '{name}'. Try {} HELP.", command.to_uppercase()))
 }
 
-/// The same for one that is known, with more words than it can use.
+/// The Redis error for a known subcommand with the wrong number of arguments.
 pub fn wrong_subcommand(command: &str, argv: &[&[u8]]) -> SessionError {
     let name = String::from_utf8_lossy(&argv[1][..argv[1].len().min(128)]);
     SessionError::Text(format!(
@@ -129,7 +128,7 @@ pub fn wrong_subcommand(command: &str, argv: &[&[u8]]) -> SessionError {
     ))
 }
 
-/// The answer of a HELP subcommand.
+/// Writes the reply of a HELP subcommand.
 pub fn help(out: &mut Writer<'_>, lines: &[&str]) {
     out.array(lines.len());
     lines.iter().for_each(|line| out.simple(line));
@@ -163,7 +162,7 @@ fn class_named(word: &[u8]) -> Result<Option<Class>, SessionError> {
         b"normal" => Ok(Some(Class::Normal)),
         b"pubsub" => Ok(Some(Class::PubSub)),
         b"replica" | b"slave" => Ok(Some(Class::Replica)),
-        // Our link to a master is no session.
+        // The link to a master is not a session, so this type matches nothing.
         b"master" => Ok(None),
         _ => {
             let word = String::from_utf8_lossy(word);
@@ -178,7 +177,7 @@ fn line_of(hub: &Hub, session: &Session, now: Instant) -> String {
     shown(session, now, flags, redirect)
 }
 
-/// The same where nothing is known of what it caches.
+/// A CLIENT LIST line without tracking information.
 pub(super) fn line(session: &Session, now: Instant) -> String {
     shown(session, now, "", -1)
 }
@@ -256,7 +255,7 @@ fn list(hub: &Hub, me: &Session, now: Instant, words: &[&[u8]], out: &mut Writer
     let mut all: Vec<&Session> = hub.others().filter(|session| !session.has_left()).chain([me]).collect();
     all.sort_by_key(|session| session.id);
     if let Some(ids) = ids {
-        // In the order in which they were asked for, each time.
+        // Keep the requested order, including duplicates.
         let named = |id: SessionId| all.binary_search_by_key(&id, |session| session.id).ok();
         all = ids.into_iter().filter_map(named).map(|at| all[at]).collect();
     }
@@ -335,7 +334,7 @@ fn kill(hub: &Hub, me: &mut Session, now: Instant, words: &[&[u8]], out: &mut Wr
     }
     let mut killed = hub.close_where(|session| filter.picks(session, now));
     if !skip_me && filter.picks(me, now) {
-        // The killer still gets its answer.
+        // A client that kills itself still gets the reply.
         me.close = true;
         me.outbox.close(Close::AfterFlush);
         killed += 1;
@@ -355,7 +354,7 @@ pub const COMMANDS: &[SessionCommand] = &[SessionCommand {
         flags: ADMIN | LOADING | STALE,
         keys: NO_KEYS,
         category: "@connection",
-        summary: "Looks at and changes connections.",
+        summary: "Inspects and manages client connections.",
     },
     handler: client,
 }];

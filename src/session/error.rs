@@ -1,4 +1,4 @@
-//! Refusals of the session's own commands, word for word as Redis 7 gives them.
+//! Errors of session commands. The texts match Redis 7 exactly.
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SessionError {

@@ -1,8 +1,8 @@
-//! Passwords are guessed slowly: a source off this machine gets at most [`BURST`] wrong guesses at
-//! once and then one a second; while it waits its guesses are not even looked at.
+//! Rate limit for failed authentications. A remote address gets a burst of [`BURST`] failures, then one per
+//! second. While it is throttled, its passwords are not checked.
 //!
-//! This machine itself is never slowed down, so a neighbour with a wrong password cannot lock a
-//! sentinel out. Memory is bounded. Has never heard of users or passwords.
+//! Loopback is never throttled, so that a local process with a wrong password cannot lock out a sentinel.
+//! Memory use is bounded.
 
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use std::net::IpAddr;
 
 pub const BURST: u32 = 10;
 const REFILL: Duration = Duration::from_secs(1);
-/// Sources remembered; beyond that the table starts anew.
+/// Maximum number of tracked addresses. The table is cleared when it is full.
 const SOURCES_MAX: usize = 16_384;
 
 #[derive(Debug, Default)]
@@ -25,7 +25,7 @@ struct Bucket {
 }
 
 impl Guesses {
-    /// Whether a guess of this source is to be looked at (`None`: this machine).
+    /// Whether `source` may attempt to authenticate now. `None` means loopback.
     pub fn may_try(&mut self, now: Instant, source: Option<IpAddr>) -> bool {
         match source.and_then(|ip| self.wrong.get_mut(&ip)) {
             None => true,
@@ -70,7 +70,7 @@ mod tests {
             guesses.was_wrong(at(0), thief);
             guesses.was_wrong(at(0), None);
         }
-        assert!(!guesses.may_try(at(0), thief), "not even looked at");
+        assert!(!guesses.may_try(at(0), thief), "throttled after the burst");
         assert!(guesses.may_try(at(0), other) && guesses.may_try(at(0), None));
         assert!(guesses.may_try(at(1000), thief), "one a second");
         guesses.was_wrong(at(1000), thief);

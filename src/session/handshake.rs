@@ -1,4 +1,4 @@
-//! How a session begins and ends: HELLO, AUTH, RESET, QUIT, and the small talk (PING, ECHO, SELECT).
+//! Connection commands: HELLO, AUTH, RESET, QUIT, PING, ECHO and SELECT.
 
 use super::SessionError;
 use super::auth::Answer;
@@ -58,7 +58,7 @@ fn hello(hub: &mut Hub, session: &mut Session, now: Now, argv: &[&[u8]], out: &m
     hub.pubsub.set_protocol(session);
     hub.tracking.set_protocol(session);
     out.set_protocol(protocol);
-    // A sentinel has a mode and no role, as clients know it from Redis.
+    // As in Redis, a sentinel reports a mode but no role.
     let has_role = hub.settings.mode != "sentinel";
     out.map(if has_role { 7 } else { 6 });
     out.bulk(b"server");
@@ -115,7 +115,7 @@ fn authenticate(
     }
 }
 
-/// A name that cannot disturb the lines of CLIENT LIST.
+/// Validates a client name, so that it cannot break the format of CLIENT LIST.
 pub(super) fn client_name(name: &[u8]) -> Result<String, SessionError> {
     match std::str::from_utf8(name) {
         Ok(name) if name.bytes().all(|byte| byte.is_ascii_graphic()) => Ok(name.to_owned()),
@@ -157,7 +157,7 @@ fn select(hub: &mut Hub, session: &mut Session, _: Now, argv: &[&[u8]], out: &mu
 
 fn quit(hub: &mut Hub, session: &mut Session, _: Now, _: &[&[u8]], out: &mut Writer<'_>) -> Done {
     session.close = true;
-    // Its socket may stay for a moment, and nobody hears there: a message to it would count as received.
+    // The socket may linger briefly. Unsubscribe now, or PUBLISH would count it as a receiver.
     stop_listening(hub, session);
     out.ok();
     Ok(())
@@ -172,7 +172,8 @@ fn stop_listening(hub: &mut Hub, session: &mut Session) {
     session.tracks = false;
 }
 
-/// As a new connection, but the id stays. Whoever keeps more of a session resets that too.
+/// Resets the session to its initial state, keeping the ID. The caller resets any state that it holds for the
+/// session.
 fn reset(hub: &mut Hub, session: &mut Session, _: Now, _: &[&[u8]], out: &mut Writer<'_>) -> Done {
     stop_listening(hub, session);
     session.monitors = false;
@@ -213,13 +214,14 @@ pub const COMMANDS: &[SessionCommand] = &[
         AtLeast(1),
         LOADING | STALE | NO_AUTH,
         hello,
-        "Agrees on the protocol; may authenticate and name the connection.",
+        "Negotiates the protocol version; optionally authenticates and names the connection.",
     ),
     row("auth", AtLeast(2), LOADING | STALE | NO_AUTH, auth, "Authenticates the connection."),
-    // Not from a replica that may serve no stale data: sentinels and pools of clients learn it by PING.
-    row("ping", AtLeast(1), 0, ping, "Answers."),
+    // PING fails on a replica that must not serve stale data, which is how sentinels and client pools detect
+    // that state.
+    row("ping", AtLeast(1), 0, ping, "Returns PONG, or the given message."),
     row("echo", Exactly(2), LOADING | STALE, echo, "Returns its argument."),
     row("select", Exactly(2), LOADING | STALE, select, "Changes the selected database."),
     row("quit", AtLeast(1), LOADING | STALE | NO_AUTH, quit, "Closes the connection."),
-    row("reset", Exactly(1), LOADING | STALE | NO_AUTH, reset, "Makes the connection as good as new."),
+    row("reset", Exactly(1), LOADING | STALE | NO_AUTH, reset, "Resets the connection to its initial state."),
 ];

@@ -1,4 +1,4 @@
-//! What the HELP of containers answers, in Redis' words where Redis has them. Decides nothing.
+//! HELP texts of container commands. They match Redis where Redis has the subcommand.
 
 /// CLIENT HELP.
 pub const CLIENT: &[&str] = &[

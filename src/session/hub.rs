@@ -1,4 +1,4 @@
-//! All that sessions of one port share: who may come in, who is there, and whom it sends away.
+//! State shared by all sessions of one port: admission, the session table, and output limits.
 
 use super::{Auth, Class, Close, Outbox, Pause, PubSub, Session, SessionId, is_loopback, tracking};
 use crate::resp::Protocol;
@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-/// Connections that have not logged in, where they must; never more than a quarter of all.
+/// Limit on unauthenticated connections when authentication is required. Also capped at 25% of `maxclients`.
 const STRANGERS_MAX: usize = 1000;
 
-/// What the process says of itself in HELLO, and what it asks of everyone who comes.
+/// The server details reported by HELLO, and the limits that apply to clients.
 #[derive(Clone, Debug)]
 pub struct HubSettings {
     /// `standalone` or `sentinel`.
@@ -19,26 +19,26 @@ pub struct HubSettings {
     pub version: String,
     pub protected_mode: bool,
     pub clients_max: usize,
-    /// Bytes that may wait for a session: normal, replica, pubsub. 0: any number.
+    /// Hard output buffer limits for the normal, replica and pubsub classes. 0 means no limit.
     pub output_bytes_max: [usize; 3],
-    /// Bytes that may wait for it for this long, of the same classes. 0: any number.
+    /// Soft output buffer limits and their durations, for the same classes. 0 means no limit.
     pub output_soft: [(usize, Duration); 3],
-    /// Databases that SELECT knows.
+    /// Number of databases available to SELECT.
     pub databases: usize,
     pub port: PortFacts,
 }
 
-/// Which words of a request are keys; an error in Redis' words.
+/// Returns the key positions of a request, or a Redis error text.
 pub type KeysOf = fn(&[&[u8]]) -> Result<Vec<usize>, String>;
 
-/// What ACL must know of the port that it guards.
+/// Callbacks that the ACL code needs from the server behind the port.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PortFacts {
-    /// Whether there is a command of this name; absent: every one is taken to be.
+    /// Whether a command exists. If unset, all commands are assumed to exist.
     pub knows: Option<fn(&str) -> bool>,
     /// The positions of a request's keys, or the error that the request would get.
     pub keys: Option<KeysOf>,
-    /// Fills with bytes that nobody can guess; whether it did.
+    /// Fills the buffer with cryptographically random bytes. Returns whether it succeeded.
     pub entropy: Option<fn(&mut [u8]) -> bool>,
 }
 
@@ -49,33 +49,33 @@ impl HubSettings {
     }
 }
 
-/// All that sessions of one port share.
+/// State shared by all sessions of one port.
 #[derive(Debug)]
 pub struct Hub {
     pub settings: HubSettings,
-    /// `master`, `replica` or `sentinel`; HELLO tells it.
+    /// `master`, `replica` or `sentinel`, as reported by HELLO.
     pub role: &'static str,
     pub auth: Auth,
     pub pubsub: PubSub,
     pub tracking: tracking::Tracking,
     pub pause: Option<Pause>,
-    /// See [`Hub::takes_leave`].
+    /// A pause has ended and its clients must now be disconnected. See [`Hub::takes_leave`].
     pub(super) farewell: bool,
-    /// `None` for the one whose requests run at this moment: it is in its caller's hands.
+    /// The entry is `None` while the caller has taken the session to run its requests.
     pub(super) sessions: BTreeMap<SessionId, Option<Box<Session>>>,
-    /// The one that was taken out, and how it is to be spoken to.
+    /// The ID, protocol and subscription state of the session that is taken.
     pub(super) running: Option<(SessionId, Protocol, bool)>,
-    /// Messages about planned switchovers so far, and whether one is under way.
+    /// Number of maintenance notifications sent so far. `announcing` is set during a planned switchover.
     pub(super) announced: u64,
     pub(super) announcing: bool,
     next_id: SessionId,
-    /// Those that have not logged in where they must, and some that have meanwhile.
+    /// Unauthenticated sessions. Pruned lazily, so it may include some that have since authenticated.
     strangers: BTreeSet<SessionId>,
     pub connections_received: u64,
     pub connections_rejected: u64,
 }
 
-/// Why a connection is not taken. The text is written and the connection closed.
+/// The reason for rejecting a connection. The text is sent before the connection is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     #[error("-ERR max number of clients reached\r\n")]
@@ -107,7 +107,7 @@ impl Hub {
         }
     }
 
-    /// Takes a connection in, or says why not.
+    /// Accepts a connection, or returns the reason for rejecting it.
     pub fn open(
         &mut self,
         now: Now,
@@ -119,14 +119,14 @@ impl Hub {
         let strangers_max = STRANGERS_MAX.min(self.settings.clients_max / 4).max(1);
         if self.strangers.len() >= strangers_max {
             let sessions = &self.sessions;
-            // The one whose requests run is in its caller's hands and counts on.
+            // The running session cannot be inspected, so it still counts.
             self.strangers.retain(|id| match sessions.get(id) {
                 Some(Some(session)) => !session.authenticated,
                 Some(None) => true,
                 None => false,
             });
         }
-        // A crowd that says nothing must not keep those out who know the password.
+        // Idle unauthenticated connections must not lock out clients that have the password.
         if self.auth.is_required() && self.strangers.len() >= strangers_max {
             self.close_oldest_stranger();
         }
@@ -161,7 +161,7 @@ impl Hub {
         }
     }
 
-    /// The same for one that came over the socket at `path`, which protected mode has nothing against.
+    /// Accepts a connection on the Unix socket at `path`. Protected mode does not apply to it.
     pub fn open_unix(
         &mut self,
         now: Now,
@@ -176,7 +176,7 @@ impl Hub {
         Ok(id)
     }
 
-    /// Forgets a session and its subscriptions.
+    /// Removes a session and its subscriptions.
     pub fn close(&mut self, id: SessionId) -> Option<Box<Session>> {
         self.strangers.remove(&id);
         let session = self.sessions.remove(&id)??;
@@ -185,7 +185,7 @@ impl Hub {
         Some(session)
     }
 
-    /// Takes a session out while its requests run; [`Hub::put_back`] ends that.
+    /// Takes a session out of the table while its requests run. [`Hub::put_back`] returns it.
     pub fn take(&mut self, id: SessionId) -> Option<Box<Session>> {
         let session = self.sessions.get_mut(&id)?.take()?;
         self.running = Some((id, session.protocol, session.is_subscribed()));
@@ -207,7 +207,7 @@ impl Hub {
         self.sessions.get_mut(&id)?.as_deref_mut()
     }
 
-    /// In order of their ids, without the one whose requests run.
+    /// All sessions except the running one, in ID order.
     pub fn others(&self) -> impl Iterator<Item = &Session> {
         self.sessions.values().filter_map(|session| session.as_deref())
     }
@@ -220,8 +220,9 @@ impl Hub {
         self.sessions.is_empty()
     }
 
-    /// Closes those for which more waits than may, or more than the soft limit for too long; who they were. To be
-    /// called several times a second. Replicas are watched by replication, which also knows what it holds back.
+    /// Closes sessions above the hard output limit, or above the soft limit for too long, and returns their
+    /// addresses. Call it several times per second. Replicas are checked by the replication code, which also
+    /// counts the stream that it buffers.
     pub fn close_over_limit(&mut self, now: Instant) -> Vec<String> {
         let mut closed = Vec::new();
         for session in self.sessions.values_mut().filter_map(|session| session.as_deref_mut()) {
@@ -238,8 +239,8 @@ impl Hub {
         closed
     }
 
-    /// Closes those for whom most waits until all together take no more than this; who they were. Replicas
-    /// and those that asked for NO-EVICT stay. 0: any number of bytes.
+    /// Closes the sessions that use the most memory until the total is within `bytes_max` (0 means no limit),
+    /// and returns their addresses. Replicas and NO-EVICT clients are exempt.
     pub fn close_over_total(&mut self, bytes_max: u64) -> Vec<String> {
         if bytes_max == 0 {
             return Vec::new();
@@ -261,7 +262,7 @@ impl Hub {
         closed
     }
 
-    /// Closes those that `which` picks; how many.
+    /// Closes the sessions that match `which` and returns their number.
     pub fn close_where(&self, mut which: impl FnMut(&Session) -> bool) -> usize {
         let mut count = 0;
         for session in self.others().filter(|session| which(session)) {
@@ -293,7 +294,7 @@ mod tests {
         let now = Now::at_millis(0);
         let knock = |hub: &mut Hub| hub.open(now, address, address, Arc::default()).unwrap();
         let first: Vec<_> = (0..10).map(|_| knock(&mut hub)).collect();
-        // One of them logs in, one leaves: two places.
+        // One authenticates and one disconnects, which frees two slots.
         hub.session_mut(first[0]).unwrap().authenticated = true;
         hub.close(first[1]);
         let is_closed =
@@ -301,7 +302,7 @@ mod tests {
         knock(&mut hub);
         knock(&mut hub);
         assert!(!first.iter().any(|&id| is_closed(&hub, id)));
-        // Found by a reviewer: a thousand silent connections kept everybody out.
+        // At the limit the oldest is evicted, so that idle connections cannot lock out other clients.
         knock(&mut hub);
         let closed: Vec<_> = first.iter().filter(|&&id| is_closed(&hub, id)).collect();
         assert_eq!((closed, hub.strangers.len()), (vec![&first[2]], 10));

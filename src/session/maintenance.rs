@@ -1,16 +1,16 @@
-//! CLIENT MAINT_NOTIFICATIONS: clients that ask for it are told by push when a planned switchover begins
-//! (`FAILING_OVER`, with the seconds it may take) and when it was given up (`FAILED_OVER`), so that they
-//! are patient meanwhile. After a switchover that happened their connections end, which says it best.
+//! CLIENT MAINT_NOTIFICATIONS. Clients that opt in get a push when a planned switchover starts
+//! (`FAILING_OVER`, with its maximum duration in seconds) and when it is aborted (`FAILED_OVER`), so that
+//! they can relax their timeouts. After a completed switchover their connections are closed instead.
 
 use super::{Class, Hub, Session, SessionError};
 use crate::resp::{Protocol, Writer};
 use bytes::Bytes;
 
 const ENDPOINT_TYPES: [&str; 5] = ["internal-ip", "internal-fqdn", "external-ip", "external-fqdn", "none"];
-/// There is one shard here.
+/// A server is always a single shard.
 const SHARD: &[u8] = b"1";
 
-/// `words`: ON or OFF, and options.
+/// `args` is ON or OFF, followed by options.
 pub(super) fn command(
     session: &mut Session,
     words: &[&[u8]],
@@ -25,7 +25,7 @@ pub(super) fn command(
         _ => return Err(SessionError::Syntax),
     };
     if asks && session.protocol != Protocol::Resp3 {
-        return Err("ERR maintenance notifications need RESP3; say HELLO 3 first".into());
+        return Err("ERR maintenance notifications need RESP3; send HELLO 3 first".into());
     }
     session.maintenance = asks;
     out.ok();
@@ -33,7 +33,7 @@ pub(super) fn command(
 }
 
 impl Hub {
-    /// A planned switchover holds writes back for at most so long.
+    /// Announces a planned switchover that pauses writes for at most `ttl_s` seconds.
     pub fn announce_failover(&mut self, ttl_s: u64) {
         self.announced += 1;
         let number = self.announced;
@@ -48,7 +48,7 @@ impl Hub {
         });
     }
 
-    /// The pause is over and this is still the same server.
+    /// Announces that the pause has ended while clients are still connected here.
     pub(super) fn announce_end(&mut self) {
         if !std::mem::take(&mut self.announcing) {
             return;

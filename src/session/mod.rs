@@ -1,8 +1,8 @@
-//! One inbound connection's protocol life, shared by the data server and the sentinel: HELLO, AUTH,
-//! CLIENT, subscriptions. Whoever stands behind a port owns a [`Hub`], gives it the requests of
-//! the families in [`COMMANDS`], and keeps what else it knows of a session in its own tables.
+//! Protocol state of client connections, shared by the data server and the sentinel: HELLO, AUTH, CLIENT and
+//! subscriptions. The owner of a port holds a [`Hub`], dispatches the commands in [`COMMANDS`] to it, and
+//! keeps any other per-session state in its own tables.
 //!
-//! Knows no key, no role and no socket: a session is its id and the [`Outbox`] that reaches it.
+//! Does not depend on the keyspace, roles or sockets: a session is reached through its ID and its [`Outbox`].
 
 pub mod acl;
 pub mod auth;
@@ -34,10 +34,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 pub use turn::{Passage, Stop, Turn};
 
-/// Counts connections of one life of the process; never reused.
+/// Identifies a connection. Never reused within one process.
 pub type SessionId = u64;
 
-/// Decides how much may wait for it, and what CLIENT LIST calls it.
+/// The client class, which selects the output buffer limits and the type in CLIENT LIST.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Class {
     #[default]
@@ -47,7 +47,7 @@ pub enum Class {
 }
 
 impl Class {
-    /// Its place in lists of limits.
+    /// Index into the per-class limit arrays.
     fn index(self) -> usize {
         match self {
             Class::Normal => 0,
@@ -75,14 +75,14 @@ pub struct Session {
     pub id: SessionId,
     pub peer: SocketAddr,
     pub local: SocketAddr,
-    /// The socket in the file system that it came over; both addresses say loopback then.
+    /// Path of the Unix socket, if it connected through one. Both addresses are then loopback.
     pub unix: Option<Arc<str>>,
     pub outbox: Arc<Outbox>,
     pub protocol: Protocol,
     pub authenticated: bool,
-    /// Whose rules hold for it.
+    /// The ACL user.
     pub user: String,
-    /// The state of the rules in which that user was seen to be allowed everything; 0: none.
+    /// The ACL version at which the user was last found unrestricted, or 0.
     pub unlimited_at: u64,
     pub db: usize,
     pub name: String,
@@ -93,28 +93,28 @@ pub struct Session {
     pub last_interaction: Instant,
     pub last_command: &'static str,
     pub reply_mode: ReplyMode,
-    /// It waits for something, and wants no reply to that.
+    /// The reply to its blocked command must be dropped (CLIENT REPLY).
     pub answers_nobody: bool,
     pub channels: BTreeSet<Box<[u8]>>,
     pub patterns: BTreeSet<Box<[u8]>>,
     pub shard_channels: BTreeSet<Box<[u8]>>,
     /// CLIENT TRACKING is on.
     pub tracks: bool,
-    /// It is told of planned switchovers.
+    /// CLIENT MAINT_NOTIFICATIONS is on.
     pub maintenance: bool,
-    /// It is shown every command.
+    /// MONITOR is on.
     pub monitors: bool,
     /// Requests queued since MULTI; `None` outside.
     pub multi: Option<usize>,
-    /// What they take of memory.
+    /// Memory used by the queued requests.
     pub multi_bytes: usize,
     /// Keys being WATCHed.
     pub watching: usize,
     pub blocked: bool,
     pub no_evict: bool,
-    /// Told to leave the age of keys alone; kept and shown.
+    /// CLIENT NO-TOUCH is on.
     pub no_touch: bool,
-    /// More waits for it than the soft limit allows, since then.
+    /// Since when its output has exceeded the soft limit.
     pub over_soft_since: Option<Instant>,
     /// The connection ends after the replies of this batch.
     pub close: bool,
@@ -122,14 +122,14 @@ pub struct Session {
     pub leaves: bool,
     /// It read data while this server was a replica, and has written nothing since.
     pub reads_replica: bool,
-    /// No connection: speaks for a script.
+    /// A pseudo-session that runs a script's commands.
     pub in_script: bool,
-    /// What it queued is looked at once more.
+    /// EXEC is rechecking the queued commands.
     pub in_exec: bool,
 }
 
 impl Session {
-    /// What it takes, with all that waits for its peer or came from it.
+    /// Memory used by the session, including its input and output buffers.
     pub fn memory_bytes(&self) -> usize {
         size_of::<Session>() + self.outbox.len() + self.outbox.input() + self.multi_bytes
     }
@@ -186,17 +186,17 @@ impl Session {
         is_loopback(self.peer.ip())
     }
 
-    /// Where it comes from, as Redis shows it.
+    /// The peer address, formatted as in Redis.
     pub fn peer_text(&self) -> String {
         self.unix.as_ref().map_or_else(|| self.peer.to_string(), |path| format!("{path}:0"))
     }
 
-    /// The end of the connection that is ours.
+    /// The local address, formatted as in Redis.
     pub fn local_text(&self) -> String {
         self.unix.as_ref().map_or_else(|| self.local.to_string(), |path| format!("{path}:0"))
     }
 
-    /// Its connection is about to end and nothing is left to be written: for others it is not there.
+    /// Whether the connection is closing with nothing left to write. Other clients no longer see it.
     pub fn has_left(&self) -> bool {
         self.outbox.is_closed_now() || self.close && self.outbox.is_empty()
     }
@@ -205,13 +205,14 @@ impl Session {
         !self.channels.is_empty() || !self.patterns.is_empty() || !self.shard_channels.is_empty()
     }
 
-    /// RESP2 has no other place for messages: a subscribed session may do little else.
+    /// Whether only subscription commands are allowed, because RESP2 cannot distinguish messages from
+    /// replies.
     pub fn is_in_subscribe_mode(&self) -> bool {
         self.protocol == Protocol::Resp2 && self.is_subscribed()
     }
 }
 
-/// Whether an address is this machine's own, also when IPv4 comes dressed as IPv6.
+/// Whether `ip` is a loopback address, including an IPv4-mapped one.
 pub fn is_loopback(ip: IpAddr) -> bool {
     match ip {
         IpAddr::V4(ip) => ip.is_loopback(),
@@ -222,21 +223,21 @@ pub fn is_loopback(ip: IpAddr) -> bool {
 /// Reads argv, changes the session or the hub, writes one reply.
 pub type Handler = fn(&mut Hub, &mut Session, Now, &[&[u8]], &mut Writer<'_>) -> Result<(), SessionError>;
 
-/// A row of a family's table.
+/// An entry of a session command table.
 #[derive(Clone, Copy)]
 pub struct SessionCommand {
     pub spec: CommandSpec,
     pub handler: Handler,
 }
 
-/// Every family's table.
+/// The command tables shared by the data server and the sentinel.
 pub const COMMANDS: [&[SessionCommand]; 4] =
     [handshake::COMMANDS, client::COMMANDS, subscribe::COMMANDS, acl::command::COMMANDS];
 
-/// What the port of a data server has besides.
+/// Additional session commands of a data server.
 pub const DATA_COMMANDS: &[SessionCommand] = subscribe::SHARDED;
 
-/// The row of a command, or `None` when the name is not a session's.
+/// Looks up a session command by name.
 pub fn find(name: &[u8]) -> Option<&'static SessionCommand> {
     COMMANDS.iter().copied().flatten().find(|command| name.eq_ignore_ascii_case(command.spec.name.as_bytes()))
 }

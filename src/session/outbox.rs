@@ -1,8 +1,8 @@
-//! Bytes for a session that come from elsewhere: messages of other sessions, the reply of a
-//! request that was blocked, the replication stream. Any thread pushes, the connection drains.
+//! Asynchronous output for a session: pub/sub messages, replies to blocked commands, and the replication
+//! stream. Any thread may push; the connection drains.
 //!
-//! Promises: bounded (who falls behind is cut off, never waited for); what is pushed comes out in
-//! order; nothing is lost between a push and a wait.
+//! The queue is bounded: a client that falls behind is disconnected, never waited for. Bytes come out in push
+//! order, and no wakeup is lost between a push and a wait.
 
 use crate::stdx::queue::Queue;
 use bytes::Bytes;
@@ -11,24 +11,25 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::Waker;
 
-/// Taken at a time: what is copied and written meanwhile holds up other connections.
+/// Bytes drained per call. Copying and writing more would delay other connections.
 const DRAIN_BYTES: usize = 64 * 1024;
-/// Room for pieces that a queue keeps when it is empty.
+/// Capacity, in chunks, that an empty queue retains.
 const QUEUE_KEPT: usize = 16;
 
-/// Which replies wait at the gate: those produced under this generation (see `server::gate`).
+/// The generation of the reply gate under which a reply was produced.
 pub type Generation = u64;
 
-/// What a reply that acknowledges a write waits for.
+/// The conditions that a reply to a write must wait for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Hold {
     pub generation: Generation,
-    /// How far the log must be on the disk, where that is asked for.
+    /// The AOF position that must be written or fsynced, if the fsync policy requires it.
     pub logged: u64,
 }
 
 impl Hold {
-    /// Both: they leave together, under the older generation and with the later byte.
+    /// Combines the holds of replies that are sent together: the older generation and the higher AOF
+    /// position.
     pub fn join(one: Option<Hold>, other: Option<Hold>) -> Option<Hold> {
         match (one, other) {
             (Some(one), Some(other)) => {
@@ -41,13 +42,13 @@ impl Hold {
 
 #[derive(Default)]
 pub struct Outbox {
-    /// Something is inside: lets the hot path look without taking the lock.
+    /// Set while there is anything to drain, so that the hot path can check without locking.
     pending: AtomicBool,
-    /// Woken whenever something comes in.
+    /// Woken on every change.
     attendant: OnceLock<Waker>,
-    /// Replies to the session's own requests that its peer has not taken.
+    /// Reply bytes buffered in the connection that the peer has not read.
     untaken: AtomicUsize,
-    /// Room that its connection keeps for requests that are not whole yet, or have to wait.
+    /// Size of the connection's input buffer, which holds incomplete or deferred requests.
     input: AtomicUsize,
     inner: Mutex<Inner>,
 }
@@ -69,15 +70,15 @@ struct Inner {
 pub enum Close {
     /// Write what is in the queue first.
     AfterFlush,
-    /// At once: the peer does not read, or must not see what is waiting.
+    /// Close immediately, because the peer does not read or must not see the queued bytes.
     Now,
 }
 
-/// What a drain found besides bytes.
+/// The state reported by a drain, besides the bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Drained {
     pub gated: Option<Hold>,
-    /// The session's blocked request is over (or its pause): it goes on with its next request.
+    /// The session's blocked command or pause has ended, so it may run its next request.
     pub resumed: bool,
     pub close: Option<Close>,
 }
@@ -94,7 +95,7 @@ impl Outbox {
         });
     }
 
-    /// As [`Outbox::push`] of everything in `held`, in no more time for its being much.
+    /// Appends everything in `held`, like [`Outbox::push`], in time independent of its size.
     pub fn push_all(&self, held: Outbox, bytes_max: usize) {
         let Inner { queue, bytes, .. } = held.inner.into_inner();
         self.change(|inner| {
@@ -106,7 +107,8 @@ impl Outbox {
         });
     }
 
-    /// The late reply of a blocked request, gated if it acknowledges a write; the session goes on.
+    /// Queues the reply of a blocked command and resumes the session. `gated` is set if the reply
+    /// acknowledges a write.
     pub fn resume(&self, reply: Bytes, gated: Option<Hold>) {
         self.change(|inner| {
             inner.append(reply);
@@ -122,9 +124,9 @@ impl Outbox {
         });
     }
 
-    /// Who empties it: woken whenever something comes in, from now on. Said once.
+    /// Registers the waker of the connection that drains this outbox. Call it once.
     pub fn attend(&self, waker: Waker) {
-        // There is one connection to a session.
+        // A session has only one connection.
         let _ = self.attendant.set(waker);
     }
 
@@ -132,12 +134,12 @@ impl Outbox {
         self.pending.load(Ordering::Acquire)
     }
 
-    /// How many bytes of replies stand in the connection because the peer does not take them; for limits and lists.
+    /// Records the reply bytes that the peer has not read, for output limits and CLIENT LIST.
     pub fn note_untaken(&self, bytes: usize) {
         self.untaken.store(bytes, Ordering::Relaxed);
     }
 
-    /// How many bytes the connection keeps for what its peer sends; for limits and lists.
+    /// Records the size of the connection's input buffer, for memory limits and CLIENT LIST.
     pub fn note_input(&self, bytes: usize) {
         self.input.store(bytes, Ordering::Relaxed);
     }
@@ -146,13 +148,14 @@ impl Outbox {
         self.input.load(Ordering::Relaxed)
     }
 
-    /// Bytes that wait, here and in the connection.
+    /// Unsent bytes, here and in the connection.
     pub fn len(&self) -> usize {
         let untaken = self.untaken.load(Ordering::Relaxed);
         if self.has_pending() { self.inner.lock().bytes + untaken } else { untaken }
     }
 
-    /// So many have to be drained to keep up with whoever pushes: what waits, less the arrears of [`Outbox::push_all`].
+    /// Bytes to drain in order to keep up with producers: the queued bytes, excluding those added by
+    /// [`Outbox::push_all`].
     pub fn due_bytes(&self) -> usize {
         if self.has_pending() { self.inner.lock().due_bytes } else { 0 }
     }
@@ -161,13 +164,13 @@ impl Outbox {
         self.len() == 0
     }
 
-    /// Moves what waits to the end of `out`, up to about [`DRAIN_BYTES`]: who pushes meanwhile waits for the
-    /// copy, with the engine in its hand. The rest is still pending, and may begin in the middle of a message.
+    /// Appends about [`DRAIN_BYTES`] at most to `out`, because a producer may wait for the copy while holding
+    /// the engine lock. The rest stays pending and may start in the middle of a message.
     pub fn drain(&self, out: &mut Vec<u8>) -> Drained {
         self.drain_up_to(DRAIN_BYTES, out)
     }
 
-    /// Moves all that waits, so that a reply may follow.
+    /// Drains everything, so that a reply can be appended.
     pub fn drain_all(&self, out: &mut Vec<u8>) -> Drained {
         self.drain_up_to(usize::MAX, out)
     }
@@ -186,7 +189,8 @@ impl Outbox {
         inner.bytes -= out.len() - begin;
         inner.due_bytes = inner.due_bytes.saturating_sub(out.len() - begin).min(inner.bytes);
         if !inner.queue.is_empty() {
-            // What is said of the queue is said of its end, but for the hold, which must not come late.
+            // Resume and close-after-flush apply at the end of the queue. The hold must be reported with the
+            // first bytes.
             let close = inner.closed.filter(|how| *how == Close::Now);
             return Drained { gated: inner.gated, resumed: false, close };
         }
@@ -199,7 +203,7 @@ impl Outbox {
         }
     }
 
-    /// Takes what waits, as [`Outbox::drain`] does; one piece is handed on as it is, without a copy.
+    /// Like [`Outbox::drain`], but returns a single queued chunk without copying it.
     pub fn take(&self) -> (Bytes, Drained) {
         let whole = {
             let mut inner = self.inner.lock();
@@ -212,7 +216,7 @@ impl Outbox {
         match whole {
             None => (rest.into(), drained),
             Some(whole) if rest.is_empty() => (whole, drained),
-            // Somebody pushed in between.
+            // Another thread pushed in between.
             Some(whole) => ([&whole[..], &rest].concat().into(), drained),
         }
     }
@@ -234,7 +238,7 @@ impl Outbox {
 }
 
 impl Inner {
-    /// Long bytes in pieces, or all of them would be copied at once.
+    /// Splits large buffers into chunks, so that one drain does not copy everything.
     fn append(&mut self, mut bytes: Bytes) {
         if self.closed == Some(Close::Now) {
             return;
@@ -249,7 +253,7 @@ impl Inner {
         }
     }
 
-    /// Ends it and frees what waits.
+    /// Closes immediately and frees the queue.
     fn overrun(&mut self) {
         self.closed = Some(Close::Now);
         self.queue = Queue::default();
@@ -298,8 +302,7 @@ mod tests {
         assert_eq!(outbox.drain(&mut out), Drained::default());
     }
 
-    /// Found with a gigabyte under load: what a replica's sync had held back was copied in one go, some 60 MB,
-    /// and the engine waited 300 ms to add to it.
+    /// Copying a syncing replica's whole buffer (60 MB) in one drain blocked the engine for 300 ms.
     #[test]
     fn much_is_taken_in_turns_and_ends_with_what_is_said_of_it() {
         let outbox = Outbox::default();

@@ -9,32 +9,33 @@ use std::collections::BTreeSet;
 #[derive(Debug)]
 pub struct Pause {
     pub until: Instant,
-    /// Reads go on.
+    /// Reads are not paused.
     pub writes_only: bool,
-    /// Sessions with a request that waits.
+    /// Sessions with a paused request.
     waiting: BTreeSet<SessionId>,
-    /// Clients are to go elsewhere when it ends: whoever waits after the answer, the others at once.
+    /// Disconnect clients when the pause ends: those with a paused request after their reply, the others
+    /// immediately.
     sends_away: bool,
 }
 
 impl Hub {
-    /// Begins a pause; one that runs already keeps the later end and the stricter kind.
+    /// Starts a pause. If one is active, the later end and the stricter mode apply.
     pub fn pause(&mut self, until: Instant, writes_only: bool) {
         let (waiting, sends_away) = (BTreeSet::new(), false);
         let pause = self.pause.get_or_insert(Pause { until, writes_only, waiting, sends_away });
-        // Clients that are to leave wait no longer for that.
+        // A pending disconnect must not be postponed.
         if !pause.sends_away {
             pause.until = pause.until.max(until);
         }
         pause.writes_only &= writes_only;
     }
 
-    /// Whether a request that writes (or not) has to wait.
+    /// Whether a request must wait. `writes` says whether it is a write.
     pub fn is_paused(&self, now: Instant, writes: bool) -> bool {
         self.pause.as_ref().is_some_and(|pause| now < pause.until && (writes || !pause.writes_only))
     }
 
-    /// This session's next request is to be tried again when the pause ends.
+    /// Registers the session to retry its next request when the pause ends.
     pub fn wait_for_end_of_pause(&mut self, id: SessionId) {
         if let Some(pause) = &mut self.pause {
             pause.waiting.insert(id);
@@ -46,9 +47,9 @@ impl Hub {
         self.pause.as_ref().is_some_and(|pause| pause.waiting.contains(&id))
     }
 
-    /// Closes those that `which` picks. While a pause lasts (until `until` at the latest from now on) nobody is closed yet and
-    /// everybody waits, for there is no other server to go to; see [`Hub::takes_leave`]. Whoever has a request that waits
-    /// gets an answer before it goes, because it is known that nothing was written here.
+    /// Closes the sessions that match `which`. During a pause there is no other server to go to yet, so this
+    /// is deferred until the pause ends, at `until` at the latest; see [`Hub::takes_leave`]. A client with a
+    /// paused request gets a reply first, because its write is known not to have run.
     pub fn send_away(&mut self, until: Instant, which: impl Fn(&Session) -> bool) {
         if let Some(pause) = &mut self.pause {
             pause.sends_away = true;
@@ -58,12 +59,12 @@ impl Hub {
         self.close_where(|session| which(session) && !session.leaves);
     }
 
-    /// Clients wait here, with all that they ask of the data, until they are sent to another server.
+    /// Whether clients will be disconnected when the pause ends. Until then, all their data commands wait.
     pub fn is_leaving(&self) -> bool {
         self.pause.as_ref().is_some_and(|pause| pause.sends_away)
     }
 
-    /// Once: a pause ended after which clients are to be sent away.
+    /// Returns true once after the end of a pause that requires clients to be disconnected.
     pub fn takes_leave(&mut self) -> bool {
         std::mem::take(&mut self.farewell)
     }
@@ -73,7 +74,7 @@ impl Hub {
         self.pause.as_ref().map_or(0, |pause| pause.waiting.len())
     }
 
-    /// Ends the pause when it is over, or at once.
+    /// Ends the pause if it has expired at `now`, or unconditionally if `now` is `None`.
     pub fn end_pause(&mut self, now: Option<Instant>) {
         let over = self.pause.as_ref().is_some_and(|pause| now.is_none_or(|now| now >= pause.until));
         if !over {

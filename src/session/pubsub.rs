@@ -1,4 +1,4 @@
-//! Who listens to what. Messages are encoded once for each protocol and pushed to outboxes.
+//! Pub/sub subscriptions. Each message is encoded once per protocol and pushed to the subscribers' outboxes.
 
 use super::{Outbox, Session, SessionId};
 use crate::resp::{Protocol, Writer};
@@ -54,13 +54,14 @@ impl PubSub {
         session.shard_channels.remove(channel);
     }
 
-    /// As [`PubSub::publish`], to those that listen with SSUBSCRIBE.
+    /// Like [`PubSub::publish`], for SSUBSCRIBE subscribers.
     pub fn publish_shard(&self, channel: &[u8], message: &[u8], bytes_max: usize) -> usize {
         let listeners = self.shards.get(channel);
         listeners.map_or(0, |all| send(all, &[b"smessage", channel, message], bytes_max))
     }
 
-    /// Sends a message; how many got it. `bytes_max`: what may wait for a listener.
+    /// Publishes a message and returns the number of receivers. `bytes_max` is the output limit per
+    /// subscriber.
     pub fn publish(&self, channel: &[u8], message: &[u8], bytes_max: usize) -> usize {
         let mut count = 0;
         if let Some(listeners) = self.channels.get(channel) {
@@ -74,7 +75,7 @@ impl PubSub {
         count
     }
 
-    /// Channels with a listener, in order, that match.
+    /// Active channels that match `pattern`, in sorted order.
     pub fn channels(&self, pattern: Option<&[u8]>) -> impl Iterator<Item = &[u8]> {
         let matches = move |name: &&[u8]| pattern.is_none_or(|pattern| glob::matches(pattern, name));
         self.channels.keys().map(|name| &**name).filter(matches)
@@ -105,7 +106,7 @@ impl PubSub {
         self.patterns.len()
     }
 
-    /// HELLO changed how this session is to be spoken to.
+    /// Updates the session's subscriptions after HELLO changed its protocol.
     pub fn set_protocol(&mut self, session: &Session) {
         let mine = |(names, set): (&std::collections::BTreeSet<Name>, &mut BTreeMap<Name, Listeners>)| {
             for name in names {
@@ -146,12 +147,12 @@ fn drop_one(set: &mut BTreeMap<Name, Listeners>, id: SessionId, name: &[u8]) {
     }
 }
 
-/// Around a word: `$`, its length, and two line ends.
+/// Framing overhead of a bulk string: `$`, the length, and two CRLFs.
 const WORD_HEAD_BYTES_MAX: usize = 16;
 
 fn send(listeners: &Listeners, words: &[&[u8]], bytes_max: usize) -> usize {
     let encode = |protocol| {
-        // As much as it takes: it may wait for long, many times over.
+        // Avoid spare capacity, because many messages may stay queued for a long time.
         let length = words.iter().map(|word| word.len() + WORD_HEAD_BYTES_MAX).sum::<usize>();
         let mut out = Vec::with_capacity(length + WORD_HEAD_BYTES_MAX);
         let mut writer = Writer::new(&mut out, protocol);

@@ -1,4 +1,4 @@
-//! SUBSCRIBE and its family. Each channel named gets a confirmation of its own.
+//! SUBSCRIBE and related commands. Each channel gets its own confirmation.
 
 use super::SessionError;
 use super::{Class, Handler, Hub, Session, SessionCommand};
@@ -8,7 +8,7 @@ use crate::stdx::time::Now;
 
 type Done = Result<(), SessionError>;
 
-/// Whether one who listens in RESP2, where messages and replies look alike, may ask this.
+/// Whether a subscribed RESP2 client, which cannot distinguish messages from replies, may run this command.
 pub fn may_listener_ask(command: &[u8]) -> bool {
     const ALLOWED: [&str; 9] = [
         "subscribe",
@@ -24,7 +24,7 @@ pub fn may_listener_ask(command: &[u8]) -> bool {
     ALLOWED.iter().any(|allowed| command.eq_ignore_ascii_case(allowed.as_bytes()))
 }
 
-/// In Redis' words.
+/// The Redis error for a command that is not allowed while subscribed.
 pub fn refusal_to_listener(command: &str) -> String {
     format!(
         "ERR Can't execute '{command}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
@@ -117,7 +117,7 @@ fn confirm(session: &mut Session, kind: &str, name: Option<&[u8]>, out: &mut Wri
         Some(name) => out.bulk(name),
         None => out.null(),
     }
-    // Channels of shards are counted by themselves.
+    // Shard channels are counted separately.
     let count = match kind {
         "ssubscribe" | "sunsubscribe" => session.shard_channels.len(),
         _ => session.channels.len() + session.patterns.len(),
@@ -186,10 +186,10 @@ pub const COMMANDS: &[SessionCommand] = &[
     row("psubscribe", AtLeast(2), 0, psubscribe, "Listens to channels that match patterns."),
     row("punsubscribe", AtLeast(1), 0, punsubscribe, "Stops listening to patterns."),
     row("publish", Exactly(3), FAST, publish, "Posts a message to a channel."),
-    row("pubsub", AtLeast(2), 0, pubsub, "Tells which channels have listeners."),
+    row("pubsub", AtLeast(2), 0, pubsub, "Inspects the state of the pub/sub system."),
 ];
 
-/// Where there may be shards: at a data server, and at no sentinel.
+/// Sharded pub/sub commands, which data servers have and sentinels do not.
 pub const SHARDED: &[SessionCommand] = &[
     row("ssubscribe", AtLeast(2), 0, ssubscribe, "Listens for messages published to channels of a shard."),
     row("sunsubscribe", AtLeast(1), 0, sunsubscribe, "Stops listening to channels of a shard."),

@@ -1,38 +1,38 @@
-//! What became of a batch of requests: what whoever runs them tells the connection.
+//! The result of running a batch of requests, as reported to the connection.
 
 use super::outbox::Hold;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Turn {
-    /// Requests that are done with; the rest is given again later.
+    /// Number of requests completed. The rest are submitted again later.
     pub executed: usize,
     pub stop: Stop,
-    /// A write is acknowledged in the replies: they pass the gate when this is fulfilled.
+    /// Set if the replies acknowledge a write. They are sent once this hold is satisfied.
     pub gated: Option<Hold>,
     pub authenticated: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
-    /// Go on reading.
+    /// Continue reading.
     No,
-    /// Write first, then give the rest again.
+    /// Write the replies, then resubmit the remaining requests.
     Yield,
-    /// Nothing more runs until the outbox says *resumed*.
+    /// Run nothing more until the outbox reports `resumed`.
     Blocked,
-    /// Write what is there, then close.
+    /// Write the replies, then close.
     Close,
 }
 
-/// What to do with a reply that acknowledges a write, asked when it is about to leave.
+/// The gate's decision on a reply that acknowledges a write, made just before it is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Passage {
     Open,
-    /// Keep it and ask again when there is news.
+    /// Hold the reply and check again when the gate changes.
     Wait,
-    /// The log's bytes wait to be written: let others run that are about to answer too, then have all
-    /// of it written at once.
+    /// The AOF bytes are not written yet. Let other connections run first, so that one write covers all of
+    /// them.
     Unwritten,
-    /// The history it belongs to is over: close the connection without it.
+    /// This server was demoted after the write: close the connection without replying.
     Never,
 }

@@ -1,5 +1,5 @@
-//! Bytes as a row of bits, the highest of each byte first, as Redis' bitmaps number them: counting,
-//! searching, and integers of any width at any place. What lies beyond the end reads as zero.
+//! Bit operations on byte slices: counting, searching, and integers of any width at any offset. As in Redis
+//! bitmaps, the most significant bit of each byte comes first. Bits past the end read as 0.
 
 use std::ops::Range;
 
@@ -8,7 +8,7 @@ pub fn get(bytes: &[u8], offset: u64) -> bool {
     byte & (0x80 >> (offset % 8)) != 0
 }
 
-/// The byte must be there.
+/// Sets or clears a bit. The offset must be in bounds.
 pub fn set(bytes: &mut [u8], offset: u64, on: bool) {
     let mask = 0x80u8 >> (offset % 8);
     let byte = &mut bytes[(offset / 8) as usize];
@@ -41,7 +41,7 @@ pub fn count(bytes: &[u8], range: Range<u64>) -> u64 {
 /// The first bit of a range that is `bit`.
 pub fn find(bytes: &[u8], bit: bool, range: Range<u64>) -> Option<u64> {
     let (whole, first, last) = ends(bytes, &range)?;
-    // What is looked for shows as ones.
+    // Invert if needed, so that matching bits are ones.
     let turned = |byte: u8| if bit { byte } else { !byte };
     let at = |index: usize, byte: u8| Some(index as u64 * 8 + u64::from(byte.leading_zeros()));
     let final_byte = whole.end - 1;
@@ -54,7 +54,7 @@ pub fn find(bytes: &[u8], bit: bool, range: Range<u64>) -> Option<u64> {
     }
     let middle = &bytes[whole.start + 1..final_byte];
     let nothing = if bit { 0 } else { 0xff };
-    // Eight at a time over what cannot hold it.
+    // Skip 8 bytes at a time while they contain no match.
     let (words, _) = middle.as_chunks::<8>();
     let skipped = words.iter().position(|word| *word != [nothing; 8]).unwrap_or(words.len()) * 8;
     if let Some(found) = middle[skipped..].iter().position(|&byte| byte != nothing) {
@@ -82,8 +82,8 @@ pub fn integer(bytes: &[u8], offset: u64, width: u32) -> u64 {
     ((wide << (offset % 8)) >> (128 - width)) as u64
 }
 
-/// Overwrites the integer of `width` bits at `offset` with the low bits of `value`; its bytes must
-/// be there.
+/// Overwrites the integer of `width` bits at `offset` with the low bits of `value`. The range must be in
+/// bounds.
 pub fn set_integer(bytes: &mut [u8], offset: u64, width: u32, value: u64) {
     let (range, wide) = window(bytes, offset);
     let shift = 128 - width - (offset % 8) as u32;
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
     use crate::stdx::Rng;
 
-    /// Against the same questions asked bit by bit.
+    /// Compares against a bit-by-bit implementation.
     #[test]
     fn ranges_agree_with_single_bits() {
         let mut rng = Rng::with_seed(7);

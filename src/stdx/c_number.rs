@@ -1,5 +1,5 @@
-//! Doubles as C's library writes and reads them: `printf("%.14g")` and `strtod`. What follows the
-//! number is left to the caller; locales are not known.
+//! Formats and parses doubles like C's `printf("%.14g")` and `strtod`. Trailing input is left to the caller.
+//! Locales are not supported.
 
 /// `value` as `%.{precision}g`: that many significant digits, without trailing zeros, with an exponent
 /// where it is below -4 or not below the precision.
@@ -16,7 +16,7 @@ pub fn general(value: f64, precision: usize) -> String {
     let exponent: i32 = exponent.parse().unwrap_or(0);
     let places = i32::try_from(precision).unwrap_or(i32::MAX);
     if (-4..places).contains(&exponent) {
-        // The digits are the same ones, so they are not worked out again.
+        // Reuse the digits instead of formatting the value again.
         let digits: String = mantissa.chars().filter(char::is_ascii_digit).collect();
         let sign = if mantissa.starts_with('-') { "-" } else { "" };
         let Ok(whole) = usize::try_from(exponent) else {
@@ -34,8 +34,8 @@ fn trimmed(digits: &str) -> &str {
     if digits.contains('.') { digits.trim_end_matches('0').trim_end_matches('.') } else { digits }
 }
 
-/// The number that `text` begins with and how many bytes it takes, as `strtod` without leading space:
-/// decimal, hexadecimal, infinite or not a number.
+/// Parses a number at the start of `text` like `strtod`, without skipping whitespace. Accepts decimal,
+/// hexadecimal, infinity and NaN. Returns the value and its length in bytes.
 pub fn leading_f64(text: &[u8]) -> Option<(f64, usize)> {
     let (negative, signs) = match text.first() {
         Some(b'-') => (true, 1),
@@ -61,7 +61,7 @@ fn starts_with(text: &[u8], word: &[u8]) -> bool {
     text.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word))
 }
 
-/// The length of `(...)` behind `nan`.
+/// Length of the `(...)` after `nan`.
 fn payload(text: &[u8]) -> usize {
     let Some(inner) = text.strip_prefix(b"(") else { return 0 };
     let length = inner.iter().take_while(|byte| byte.is_ascii_alphanumeric() || **byte == b'_').count();
@@ -72,7 +72,7 @@ fn digits(text: &[u8]) -> usize {
     text.iter().take_while(|byte| byte.is_ascii_digit()).count()
 }
 
-/// The length of an exponent that `mark` begins; none without a digit.
+/// Length of an exponent introduced by `mark`, or 0 if it has no digits.
 fn exponent(text: &[u8], mark: u8) -> usize {
     if !text.first().is_some_and(|byte| byte.eq_ignore_ascii_case(&mark)) {
         return 0;
@@ -118,7 +118,7 @@ fn hexadecimal(text: &[u8]) -> Option<(f64, usize)> {
                 mantissa = (mantissa << 4) | u64::from(digit);
                 power -= if point { 4 } else { 0 };
             } else {
-                // What no longer fits only says whether to round up.
+                // Digits that no longer fit only affect rounding.
                 mantissa |= u64::from(digit != 0);
                 power = power.saturating_add(if point { 0 } else { 4 });
             }
@@ -138,7 +138,7 @@ fn hexadecimal(text: &[u8]) -> Option<(f64, usize)> {
         power = power.saturating_add(said.parse().unwrap_or(limit));
         length += marked;
     }
-    // In two steps, so that neither factor leaves the range alone.
+    // Scale in two steps, so that neither factor overflows or underflows by itself.
     let half = power.clamp(-2200, 2200) / 2;
     let rest = power.clamp(-2200, 2200) - half;
     Some((mantissa as f64 * 2f64.powi(half) * 2f64.powi(rest), length))

@@ -1,4 +1,4 @@
-//! A wall clock reading as people and RFC 3339 write it. UTC only; knows no time zone.
+//! Formats wall clock times, including as RFC 3339. UTC only.
 
 use crate::stdx::time::Wall;
 
@@ -11,7 +11,7 @@ pub fn rfc3339(wall: Wall) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
 }
 
-/// `23:05:09.123`, for lists in which the day is said elsewhere.
+/// `23:05:09.123`, for lists that show the date separately.
 pub fn time_of_day(wall: Wall) -> String {
     let (hour, minute, second, ms) = clock(wall.0 % DAY_MS);
     format!("{hour:02}:{minute:02}:{second:02}.{ms:03}")

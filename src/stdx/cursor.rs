@@ -1,24 +1,24 @@
-//! Bytes read front to back, and written the same way: little-endian numbers, lengths before what
-//! they measure. Total on any bytes: every read checks what is left and what the caller allows, and
-//! nothing is reserved on the word of a length that was read.
+//! Sequential binary reader and writer with little-endian numbers and length prefixes. Safe on untrusted
+//! input: every read checks the remaining bytes and the caller's limit, and nothing is allocated based on a
+//! declared length.
 
-/// Why bytes were refused.
+/// A decoding error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
-    #[error("it ends in the middle of a value")]
+    #[error("data ends in the middle of a value")]
     Short,
-    #[error("bytes are left over at its end")]
+    #[error("data has trailing bytes")]
     Trailing,
     #[error("a length is larger than allowed")]
     TooLong,
-    #[error("it holds a value that has no meaning here")]
+    #[error("data contains an invalid value")]
     Meaningless,
     /// Records are checksummed or authenticated, so an unknown kind is not damage.
     #[error("its kind, {0}, comes from a newer version: upgrade Vedette")]
     NewerKind(u8),
 }
 
-/// What is still to be read.
+/// A reader over the remaining bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct Reader<'a> {
     rest: &'a [u8],
@@ -130,7 +130,7 @@ pub trait Put {
         self.put_u8(u8::from(value));
     }
 
-    /// Lengths are 32 bits wide; no frame of ours comes near that.
+    /// Lengths are 32 bits wide, far more than any frame needs.
     fn put_count(&mut self, count: usize) {
         self.put_u32(u32::try_from(count).unwrap_or(u32::MAX));
     }

@@ -1,6 +1,5 @@
-//! Places on the globe as numbers of 52 bits that keep neighbours near each other, as Redis' sorted
-//! sets hold them, and the squares that a search has to visit, in Redis' order. The arithmetic
-//! follows Redis step by step: clients compare distances as text.
+//! 52-bit geohashes, as Redis stores them in sorted sets, and the cells that a search must visit, in Redis'
+//! order. The arithmetic follows Redis step by step, because clients compare distances as text.
 
 use std::f64::consts::PI;
 
@@ -35,7 +34,7 @@ fn degrees(radians: f64) -> f64 {
     radians / (PI / 180.0)
 }
 
-/// Every bit moves to twice its place.
+/// Moves bit `i` to position `2 * i`.
 fn spread(value: u32) -> u64 {
     let mut wide = u64::from(value);
     for (shift, mask) in [
@@ -50,7 +49,7 @@ fn spread(value: u32) -> u64 {
     wide
 }
 
-/// Every second bit, moved together.
+/// Packs the even bits together. The inverse of `spread`.
 fn gather(bits: u64) -> u32 {
     let mut wide = bits & EVEN;
     for (shift, mask) in [
@@ -65,7 +64,7 @@ fn gather(bits: u64) -> u32 {
     wide as u32
 }
 
-/// A square (in degrees) of the map, `steps` halvings of it deep in both directions.
+/// A geohash cell, with `steps` bits of precision per coordinate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cell {
     pub bits: u64,
@@ -78,7 +77,7 @@ struct Area {
 }
 
 impl Cell {
-    /// The square that a point lies in, on a map that reaches `latitude_max` to the north and south.
+    /// The cell that contains a point, for a latitude range of plus or minus `latitude_max`.
     fn at(point: Point, steps: u32, latitude_max: f64) -> Cell {
         let part = |value: f64, max: f64| {
             let part = (value + max) / (max + max);
@@ -100,7 +99,7 @@ impl Cell {
         }
     }
 
-    /// The square so many columns to the east and rows to the north; beyond an edge is the other one.
+    /// The cell offset by `east` columns and `north` rows, wrapping at the edges.
     fn beside(self, east: i32, north: i32) -> Cell {
         let unused = 64 - self.steps * 2;
         let step = |bits: u64, fill: u64, by: i32| match by {
@@ -119,38 +118,38 @@ impl Cell {
         Cell { bits: columns | rows, steps: self.steps }
     }
 
-    /// What sorted sets hold of points inside: from the first to before the last.
+    /// The half-open range of scores of points in this cell.
     pub fn scores(self) -> (f64, f64) {
         let shift = 2 * (STEPS_MAX - self.steps);
         ((self.bits << shift) as f64, ((self.bits + 1) << shift) as f64)
     }
 }
 
-/// The number of a point, which must be on the map.
+/// Encodes a point, which must be within the valid range.
 pub fn encode(point: Point) -> u64 {
     Cell::at(point, STEPS_MAX, LATITUDE_MAX).bits
 }
 
-/// A score as C on x86 makes it a number: whatever ZADD put there is some place.
+/// Converts a score to an integer as C does on x86, so that any score set by ZADD decodes to a position.
 pub fn bits_of(score: f64) -> u64 {
     const HALF: f64 = 9_223_372_036_854_775_808.0;
     let truncate = |value: f64| if value.abs() < HALF { value as i64 } else { i64::MIN } as u64;
     if score < HALF { truncate(score) } else { truncate(score - HALF) ^ 1 << 63 }
 }
 
-/// The middle of the smallest square that a score names.
+/// Decodes a score to the center of its cell.
 pub fn decode(score: f64) -> Point {
     let area = Cell { bits: bits_of(score), steps: STEPS_MAX }.area();
     let middle = |(from, to): (f64, f64), max: f64| ((from + to) / 2.0).clamp(-max, max);
     Point { longitude: middle(area.longitude, LONGITUDE_MAX), latitude: middle(area.latitude, LATITUDE_MAX) }
 }
 
-/// The geohash string that the rest of the world uses: its map reaches to the poles.
+/// The standard geohash string, whose latitude range extends to the poles.
 pub fn text(point: Point) -> [u8; 11] {
     const ALPHABET: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
     let bits = Cell::at(point, STEPS_MAX, 90.0).bits;
     let mut text = [b'0'; 11];
-    // 52 bits are ten letters and two bits; the last letter is not worth having.
+    // 52 bits make 10 characters with 2 bits left over, so the last character is always `0`.
     for (place, letter) in text.iter_mut().take(10).enumerate() {
         *letter = ALPHABET[(bits >> (52 - (place + 1) * 5)) as usize & 0x1f];
     }
@@ -161,7 +160,7 @@ fn latitude_distance_m(a: f64, b: f64) -> f64 {
     EARTH_RADIUS_M * (radians(b) - radians(a)).abs()
 }
 
-/// Metres over a ball of the Earth's size.
+/// Great-circle distance in metres on a spherical Earth.
 pub fn distance_m(a: Point, b: Point) -> f64 {
     let v = ((radians(b.longitude) - radians(a.longitude)) / 2.0).sin();
     if v == 0.0 {
@@ -173,7 +172,7 @@ pub fn distance_m(a: Point, b: Point) -> f64 {
     2.0 * EARTH_RADIUS_M * square.sqrt().asin()
 }
 
-/// What a search may reach.
+/// The area of a search.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Shape {
     Circle { radius: f64 },
@@ -189,7 +188,7 @@ pub struct Search {
 }
 
 impl Search {
-    /// How far a point is from the middle, if it is inside.
+    /// Distance from the center in metres, if the point is inside the shape.
     pub fn reach_m(&self, point: Point) -> Option<f64> {
         match self.shape {
             Shape::Circle { radius } => {
@@ -210,7 +209,7 @@ impl Search {
         }
     }
 
-    /// The corners of what has to be seen: west, south, east, north.
+    /// The bounding box: west, south, east, north.
     fn bounds(&self) -> (f64, f64, f64, f64) {
         let Point { longitude, latitude } = self.center;
         let (width, height) = match self.shape {
@@ -219,12 +218,12 @@ impl Search {
         };
         let up = degrees(height / EARTH_RADIUS_M);
         let aside = |latitude: f64| degrees(width / EARTH_RADIUS_M / radians(latitude).cos());
-        // The side nearer to the pole is the wider one in degrees; Redis looks at the other.
+        // Use the edge nearer to the pole, which is wider in degrees.
         let aside = if latitude < 0.0 { aside(latitude - up) } else { aside(latitude + up) };
         (longitude - aside, latitude - up, longitude + aside, latitude + up)
     }
 
-    /// How deep a cell may be for it and its neighbours to cover the shape, at most.
+    /// Estimates the highest precision at which a cell and its neighbours cover the shape.
     fn steps(&self) -> u32 {
         let range = match self.shape {
             Shape::Circle { radius } => radius,
@@ -248,7 +247,7 @@ impl Search {
         steps.clamp(1, STEPS_MAX as i32) as u32
     }
 
-    /// The cells that together hold all that can be inside, in the order Redis visits them.
+    /// The cells that cover the shape, in the order Redis visits them.
     pub fn cells(&self) -> Vec<Cell> {
         let (west, south, east, north) = self.bounds();
         let mut steps = self.steps();
@@ -276,7 +275,7 @@ impl Search {
                 continue;
             }
             let next = cell.beside(east_by, north_by);
-            // Of a map of few cells the neighbours are the same ones.
+            // At low precision, several neighbours can be the same cell.
             if last != Some(next) {
                 cells.push(next);
                 last = Some(next);
@@ -304,7 +303,7 @@ mod tests {
         assert_eq!(&text(b), b"sqdtr74hyu0");
     }
 
-    /// Whatever is inside lies in a visited cell.
+    /// Every point inside the shape must lie in a visited cell.
     #[test]
     fn cells_hold_all_that_is_inside() {
         let mut rng = Rng::with_seed(3);

@@ -1,4 +1,4 @@
-//! Text that stands in XML or HTML.
+//! Escaping for XML and HTML.
 
 /// Appends `text`, for content and for quoted attributes.
 pub fn escape(text: &str, out: &mut String) {

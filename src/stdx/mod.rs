@@ -1,4 +1,5 @@
-//! What std could have had. Knows no domain word, reads no clock, throws no dice.
+//! General-purpose utilities with no domain knowledge. Nothing here reads a clock or a system source of
+//! randomness.
 
 pub mod bits;
 pub mod c_number;
@@ -17,5 +18,5 @@ pub mod time;
 pub(crate) mod version;
 pub mod words;
 
-/// Chance that is owned and seeded by whoever needs it; cores never ask the machine for any.
+/// An RNG that its user owns and seeds, so that core logic never uses system randomness.
 pub use fastrand::Rng;

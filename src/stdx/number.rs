@@ -21,8 +21,8 @@ pub fn parse_i64(text: &[u8]) -> Option<i64> {
     if negative { 0i64.checked_sub_unsigned(value) } else { i64::try_from(value).ok() }
 }
 
-/// A finite or infinite double as Redis' `getDoubleFromObject` takes it; NaN, spaces, and what C's `strtod` calls out of
-/// range are refused: more than the largest, or so little that nothing is left of it.
+/// Parses a finite or infinite double like Redis' `getDoubleFromObject`. Rejects NaN, whitespace, and values
+/// that overflow or underflow to zero in C's `strtod`.
 pub fn parse_f64(text: &[u8]) -> Option<f64> {
     // Most scores are counts or times, and a double holds fifteen digits exactly.
     if (1..=15).contains(&text.len()) && text.iter().all(u8::is_ascii_digit) {
@@ -37,7 +37,7 @@ pub fn parse_f64(text: &[u8]) -> Option<f64> {
     })
 }
 
-/// The same, with what is too large for a double as infinite and what is too small as zero.
+/// Like `parse_f64`, but overflow gives infinity and underflow gives zero.
 pub fn read_f64(text: &[u8]) -> Option<f64> {
     let text = std::str::from_utf8(text).ok()?;
     if text.is_empty() || text.starts_with(char::is_whitespace) || text.ends_with(char::is_whitespace) {

@@ -1,9 +1,9 @@
-//! Asking the processor for memory that will be read soon. Unlike a read it holds up nothing that follows, so many
-//! lines are on their way at once. Changes nothing that a program can see.
+//! CPU prefetch hints. Unlike a load, a prefetch does not stall later instructions, so many cache lines can
+//! be fetched in parallel. It has no observable effect.
 
 const LINE_BYTES: usize = 64;
 
-/// The first and the last line of `what`, which is all of it up to 64 bytes.
+/// Prefetches the first and last cache line of `what`, which covers values of up to 64 bytes.
 #[inline(always)]
 pub fn prefetch<T: ?Sized>(what: &T) {
     let first = std::ptr::from_ref(what).cast::<u8>();
@@ -11,7 +11,7 @@ pub fn prefetch<T: ?Sized>(what: &T) {
     line(first.wrapping_add(size_of_val(what).saturating_sub(1)));
 }
 
-/// Every line of `items`.
+/// Prefetches every cache line of `items`.
 #[inline]
 pub fn prefetch_all<T>(items: &[T]) {
     prefetch(items);
@@ -22,7 +22,7 @@ pub fn prefetch_all<T>(items: &[T]) {
     }
 }
 
-/// Every line of `bytes`, or of so many at their front.
+/// Prefetches up to `bytes_max` bytes from the start of `bytes`.
 #[inline]
 pub fn prefetch_front(bytes: &[u8], bytes_max: usize) {
     prefetch_all(&bytes[..bytes.len().min(bytes_max)]);
@@ -32,14 +32,14 @@ pub fn prefetch_front(bytes: &[u8], bytes_max: usize) {
 #[inline(always)]
 fn line(address: *const u8) {
     use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
-    // SAFETY: every x86-64 has SSE, and the instruction faults at no address.
+    // SAFETY: every x86-64 CPU has SSE, and the instruction never faults.
     unsafe { _mm_prefetch::<_MM_HINT_T0>(address.cast()) }
 }
 
 #[cfg(target_arch = "aarch64")]
 #[inline(always)]
 fn line(address: *const u8) {
-    // SAFETY: the instruction faults at no address and changes no register.
+    // SAFETY: the instruction never faults and changes no register.
     unsafe {
         std::arch::asm!("prfm pldl1keep, [{}]", in(reg) address, options(nostack, readonly, preserves_flags))
     }

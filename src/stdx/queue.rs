@@ -1,14 +1,14 @@
-//! A queue in blocks. A `VecDeque` of 65,000 items takes milliseconds to double; here no push moves more than one
-//! block, and a short queue is a `VecDeque` and nothing else.
+//! A queue stored in blocks. Doubling a `VecDeque` of 65,000 items takes milliseconds, whereas a push here
+//! moves at most one block. A short queue is a single `VecDeque`.
 
 use std::collections::VecDeque;
 
 const BLOCK_ITEMS: usize = 1024;
 
 pub struct Queue<T> {
-    /// Empty only when all is.
+    /// Empty only if the whole queue is empty.
     first: VecDeque<T>,
-    /// None is empty.
+    /// None of these blocks is empty.
     later: VecDeque<VecDeque<T>>,
 }
 
@@ -46,7 +46,7 @@ impl<T> Queue<T> {
         item
     }
 
-    /// Puts all of `other` behind; no item moves.
+    /// Appends `other` without moving any items.
     pub fn append(&mut self, other: Queue<T>) {
         if self.is_empty() {
             *self = other;
@@ -56,7 +56,7 @@ impl<T> Queue<T> {
         }
     }
 
-    /// Gives back the room beyond that for so many.
+    /// Shrinks the capacity to `items`.
     pub fn shrink_to(&mut self, items: usize) {
         self.first.shrink_to(items);
         self.later.shrink_to_fit();
@@ -67,7 +67,7 @@ impl<T> Queue<T> {
 mod tests {
     use super::*;
 
-    /// Found in a trace: clients waited 1, 2 and 4 ms while the stream held for a syncing replica doubled its room.
+    /// Doubling the stream buffer of a syncing replica would stall clients for 1 to 4 ms.
     #[test]
     fn keeps_the_order_and_no_block_grows_large() {
         let lengths = [0, 1, BLOCK_ITEMS, BLOCK_ITEMS + 1, 5000];

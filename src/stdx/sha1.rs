@@ -1,11 +1,11 @@
-//! SHA-1: names scripts, as Redis does. Never a protection against anybody.
+//! SHA-1, used to identify scripts as Redis does. Not for security purposes.
 
 /// The digest of `bytes` in lower-case hexadecimal.
 pub fn hex(bytes: &[u8]) -> String {
     digest(bytes).iter().map(|word| format!("{word:08x}")).collect()
 }
 
-/// The digest of `bytes` as it is.
+/// The raw digest of `bytes`.
 pub fn bytes(bytes: &[u8]) -> [u8; 20] {
     let mut all = [0; 20];
     for (place, word) in all.chunks_exact_mut(4).zip(digest(bytes)) {

@@ -1,13 +1,13 @@
-//! The one majority arithmetic, for votes, ODOWN, freezes and locks.
+//! Majority arithmetic shared by votes, ODOWN, freezes and locks.
 
-/// What a count of answers against a needed number says.
+/// The outcome of comparing a vote count with a threshold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// Enough said yes; no later answer can change it.
     Reached,
-    /// Not enough yet, but those still silent could make it.
+    /// Not reached yet, but outstanding votes could still reach it.
     Pending,
-    /// Even if all who are silent said yes it would not be enough.
+    /// Cannot be reached even if all outstanding votes are yes.
     Impossible,
 }
 
@@ -22,7 +22,7 @@ pub const fn verdict(yes: usize, silent: usize, needed: usize) -> Verdict {
     }
 }
 
-/// The smallest number that any two groups of which must share a member.
+/// The smallest group size for which any two groups overlap.
 pub const fn majority(of: usize) -> usize {
     of / 2 + 1
 }

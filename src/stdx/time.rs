@@ -1,8 +1,8 @@
-//! The moment, handed in.
+//! Time types. The current time is always passed in.
 //!
-//! Only `daemon::clock` and the simulator make a [`Now`]. `mono` counts suspension
-//! (`CLOCK_BOOTTIME`) and never goes back: every timeout and lease uses it. `wall` may jump:
-//! key expiry and what people read use it, and no decision does.
+//! Only `daemon::clock` and the simulator create a [`Now`]. `mono` includes suspension (`CLOCK_BOOTTIME`) and
+//! never goes backwards, so all timeouts and leases use it. `wall` may jump, so it is used for key expiry and
+//! display but never for decisions.
 
 use std::ops::{Add, Sub};
 pub use std::time::Duration;
@@ -30,14 +30,14 @@ impl Instant {
         self.0 / 1000
     }
 
-    /// The last moment of a grid that everybody shares, at or before this one. Work that is put on it
-    /// falls due together, and a thousand timers cost one wakeup.
+    /// Rounds down to a multiple of `grid`. Timers aligned this way fire together, so a thousand of them cost
+    /// one wakeup.
     pub fn down_to(self, grid: Duration) -> Instant {
         let us = u64::try_from(grid.as_micros()).unwrap_or(u64::MAX).max(1);
         Instant(self.0 - self.0 % us)
     }
 
-    /// So long before it; the beginning at the earliest.
+    /// Subtracts `duration`, saturating at zero.
     pub fn earlier_by(self, duration: Duration) -> Instant {
         Instant::from_micros(self.as_micros().saturating_sub(duration.as_micros() as u64))
     }

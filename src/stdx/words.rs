@@ -1,5 +1,5 @@
-//! A line to words, as Redis splits inline commands and configuration lines, and a word back to how it
-//! stands in one.
+//! Splits a line into arguments as Redis does for inline commands and configuration lines, and quotes
+//! arguments for such lines.
 
 /// Splits a line as Redis' `sdssplitargs`: double quotes with escapes, single quotes with `\'`.
 /// `None` when a quote is not closed or is followed by a letter.

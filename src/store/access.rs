@@ -1,17 +1,16 @@
-//! How recently or how often a key was used, in the 24 bits that every entry has for it: seconds
-//! of wall time, or sixteen bits of minutes and a counter that grows with the logarithm of the uses
-//! and falls with time. As Redis counts both. Knows no policy.
+//! Per-key access tracking in 24 bits, as in Redis. LRU stores wall clock seconds. LFU stores 16 bits of
+//! minutes and a logarithmic counter that decays over time. Does not depend on the eviction policy.
 
 use crate::stdx::Rng;
 
-/// What new keys begin with, so that they are not the first to go.
+/// Initial LFU counter, so that new keys are not evicted first.
 pub const FRESH: u8 = 5;
 
 /// `lfu-log-factor` and `lfu-decay-time`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lfu {
     pub log_factor: u32,
-    /// The counter falls by one each so many minutes; 0: never.
+    /// Minutes per decrement of the counter. 0 disables decay.
     pub decay_minutes: u32,
 }
 
@@ -29,24 +28,24 @@ pub enum Tracking {
     Frequency(Lfu),
 }
 
-/// How a key was used, as images and RESTORE say it.
+/// A key's idle time or LFU counter, as stored in an RDB or passed to RESTORE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Used {
     IdleS(u32),
     Count(u8),
 }
 
-/// How uses are noted, and as of when they are told.
+/// The tracking mode and reference times needed to interpret access bits.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Ages {
     pub tracking: Tracking,
     pub now_s: u32,
-    /// Of keys not used since: when they were loaded.
+    /// Load time, used for keys that have not been accessed since.
     pub loaded_s: u32,
 }
 
 impl Ages {
-    /// What the 24 bits of an entry say.
+    /// Decodes an entry's access bits.
     pub fn tell(&self, access: u32) -> Used {
         let access_or = |loaded| if access == 0 { loaded } else { access };
         match self.tracking {
@@ -57,7 +56,7 @@ impl Ages {
         }
     }
 
-    /// The bits that say it; `None`: it does not fit the tracking in force.
+    /// Encodes `used` as access bits. Returns `None` if it does not match the tracking mode.
     pub fn note(&self, used: Used) -> Option<u32> {
         match (self.tracking, used) {
             (Tracking::Recency, Used::IdleS(idle_s)) => {
@@ -69,12 +68,12 @@ impl Ages {
     }
 }
 
-/// What a use is noted by is 24 bits long: 194 days, as in Redis.
+/// LRU timestamps have 24 bits, which wrap after 194 days, as in Redis.
 const SECONDS_MASK: u32 = (1 << 24) - 1;
-/// The longest idle time that is told; a stamp that seems older is of a clock that was set back.
+/// Maximum reported idle time. A timestamp that appears older means the clock was set back.
 pub const IDLE_MAX_S: u32 = SECONDS_MASK - 86_400;
 
-/// What an entry used now holds.
+/// LRU access bits for an access at `now_s`.
 #[inline]
 pub fn recent(now_s: u32) -> u32 {
     (now_s & SECONDS_MASK).max(1)
@@ -90,19 +89,19 @@ fn minutes(now_s: u32) -> u16 {
     (now_s / 60) as u16
 }
 
-/// What an entry with a counter as of now holds.
+/// LFU access bits for `count` at `now_s`.
 pub fn stamp(now_s: u32, count: u8) -> u32 {
     u32::from(minutes(now_s)) << 8 | u32::from(count)
 }
 
-/// The counter less what time has taken of it.
+/// The LFU counter after decay.
 pub fn count(access: u32, now_s: u32, lfu: Lfu) -> u8 {
     let idle = minutes(now_s).wrapping_sub((access >> 8) as u16);
     let periods = u32::from(idle).checked_div(lfu.decay_minutes).unwrap_or(0);
     (access as u8).saturating_sub(periods.min(255) as u8)
 }
 
-/// One more use: the higher the counter, the less likely it grows.
+/// Records an access. The higher the counter, the less likely it is incremented.
 pub fn bump(access: u32, now_s: u32, lfu: Lfu, rng: &mut Rng) -> u32 {
     let count = count(access, now_s, lfu);
     let grown = count < u8::MAX && {

@@ -1,7 +1,7 @@
-//! Reading ahead for the requests that came together: keys first, then what of their values is asked for.
-//! See [`super::table`] for why. Changes nothing, and has never heard of a command: the second word of a
-//! request counts as its key, and where that holds a large collection the next words as its members; a
-//! guess that is wrong costs some nanoseconds.
+//! Prefetching for a batch of requests: first the keys, then the requested parts of their values. See
+//! [`super::table`] for the rationale. This module changes nothing and does not know about commands. It
+//! assumes that a request's second argument is its key and that, for a large collection, the following
+//! arguments are members. A wrong guess costs a few nanoseconds.
 
 use super::bytes::SmallBytes;
 use super::hash::Field;
@@ -12,7 +12,7 @@ use super::value::Value;
 use crate::stdx::prefetch::prefetch_front;
 use smallvec::SmallVec;
 
-/// Of longer strings the processor itself reads on once they are begun.
+/// Bytes to prefetch per string. The hardware prefetcher handles the rest.
 const FRONT_BYTES: usize = 256;
 
 #[inline]
@@ -21,7 +21,7 @@ fn read(bytes: &[u8]) {
 }
 
 impl Value {
-    /// Asks for so much of a string that lies elsewhere.
+    /// Prefetches up to `bytes_max` bytes of a heap-allocated string.
     #[inline]
     pub(super) fn prefetch_string(&self, bytes_max: usize) {
         if let Value::Str(string) = self
@@ -32,7 +32,7 @@ impl Value {
     }
 }
 
-/// The collections whose members are found by hash, when they are large.
+/// The hash table of a collection that is large enough to benefit from prefetching.
 enum Far<'t> {
     Hash(&'t Table<Field>),
     Set(&'t Table<SmallBytes>),
@@ -49,7 +49,7 @@ impl<'t> Far<'t> {
         }
     }
 
-    /// Reads what these requests are about.
+    /// Prefetches the members that these requests refer to.
     fn read<'k>(&self, of: &[usize], word: impl Fn(usize, usize) -> Option<&'k [u8]>) {
         let second = of.iter().filter_map(|&request| Some((request, word(request, 2)?)));
         match self {
@@ -61,7 +61,7 @@ impl<'t> Far<'t> {
             }
             Far::Set(table) => table.look_ahead(second, |_, _, member| read(member)),
             Far::ZSet(table) => {
-                // Behind its score, or alone.
+                // The member follows a score, or is the only argument after the key.
                 let member = |&n: &usize| Some((n, word(n, 3).or_else(|| word(n, 2))?));
                 table.look_ahead(of.iter().filter_map(member), |_, _, scored| read(&scored.member));
             }
@@ -69,12 +69,13 @@ impl<'t> Far<'t> {
     }
 }
 
-/// Where a key seemed to stand when it was read ahead.
+/// The probable position of a key, found while prefetching.
 #[derive(Clone, Copy, Debug)]
 pub struct Seen(Option<Spot>);
 
 impl Keyspace {
-    /// For one request about many strings; of the keys beyond [`AHEAD_MAX`] none. Where each seems to stand.
+    /// Prefetches for one request on many strings and returns a hint for each key. Keys beyond [`AHEAD_MAX`]
+    /// are ignored.
     #[inline]
     pub fn look_ahead_strings<'k>(
         &self,
@@ -91,13 +92,13 @@ impl Keyspace {
         seen
     }
 
-    /// As [`Keyspace::locate`], and quicker if this key still stands where it was seen.
+    /// Like [`Keyspace::locate`], but faster if the hint is still correct.
     #[inline(always)]
     pub fn locate_near(&self, db: usize, key: &[u8], seen: Seen) -> Place {
         Place { db, spot: self.dbs[db].table.locate_near(key, seen.0) }
     }
 
-    /// `word` gives the words of [`AHEAD_MAX`] requests or fewer.
+    /// Prefetches for up to [`AHEAD_MAX`] requests. `arg(request, index)` returns an argument.
     pub fn look_ahead<'k>(
         &self,
         db: usize,
@@ -107,7 +108,7 @@ impl Keyspace {
         let table = &self.dbs[db].table;
         let Some(first) = word(0, 1) else { return };
         if !table.is_far() || word(1, 1) == Some(first) {
-            // The key is near, or will be: only a collection that they are about is worth a look.
+            // The key is cached or soon will be, so only a collection's members are worth prefetching.
             if let Some(far) = self.get(db, first).and_then(Far::of) {
                 let same = (0..requests).filter(|&request| word(request, 1) == Some(first));
                 far.read(&same.collect::<SmallVec<[usize; AHEAD_MAX]>>(), word);
@@ -137,7 +138,7 @@ mod tests {
     use super::*;
     use crate::store::{Hash, HashSeed, Set, ZSet};
 
-    /// It may do nothing but read, whatever the words are.
+    /// Prefetching must have no side effects for any arguments.
     #[test]
     fn any_words_will_do() {
         let mut keyspace = Keyspace::new(9);

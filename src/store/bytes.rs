@@ -1,5 +1,5 @@
-//! Short byte strings without an allocation. Keys, fields, members and list items are this: most of
-//! them are short, and what lies inside its table entry costs no second cache miss.
+//! Byte strings that store short values inline. Used for keys, fields, members and list items: most are
+//! short, and inline data avoids a second cache miss.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -8,7 +8,7 @@ use std::ops::Deref;
 
 const INLINE_BYTES_MAX: usize = 22;
 
-/// An immutable byte string in 24 bytes; up to 22 of them lie inside.
+/// An immutable byte string of size 24 that stores up to 22 bytes inline.
 #[derive(Clone)]
 pub struct SmallBytes(Repr);
 

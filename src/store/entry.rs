@@ -1,5 +1,5 @@
-//! A key with its value, its time and its last use, in 56 bytes. Promises: reads back every time that it
-//! was given. Knows no table and no clock.
+//! A key with its value, expiry and access bits in 56 bytes. Any expiry time round-trips exactly. Does not
+//! depend on tables or clocks.
 
 use super::bytes::SmallBytes;
 use super::table::Keyed;
@@ -7,8 +7,8 @@ use super::value::Value;
 
 pub(super) const NEVER: u64 = u64::MAX;
 
-/// Times from here on take forty bits for the next 34 years; others lie beside their key. The begin of
-/// the year 2020.
+/// The start of 2020. Expiry times in the following 34 years are stored in 40 bits. Other times are boxed
+/// with the key.
 const NEAR_FROM_MS: u64 = 1_577_836_800_000;
 const TIME_BITS: u32 = 40;
 const TIME_MASK: u64 = (1 << TIME_BITS) - 1;
@@ -18,7 +18,7 @@ const TIME_FAR: u64 = TIME_MASK - 1;
 pub struct Entry {
     key: Key,
     pub(super) value: Value,
-    /// When or how often it was used, see [`super::access`] (0: not since it was loaded), and the time.
+    /// The access bits (see [`super::access`]; 0 means not accessed since loading) and the expiry time.
     bits: u64,
 }
 
@@ -60,7 +60,7 @@ impl Entry {
         (self.key.bytes(), &mut self.value)
     }
 
-    /// [`NEVER`] when it has none.
+    /// The expiry time, or [`NEVER`] if there is none.
     #[inline]
     pub(super) fn expire_or_never_ms(&self) -> u64 {
         match (self.bits & TIME_MASK, &self.key) {
@@ -104,19 +104,19 @@ impl Entry {
         self.bits = self.bits & !TIME_MASK | time;
     }
 
-    /// When or how often it was used; 0: not since it was loaded.
+    /// The LRU or LFU bits. 0 means not accessed since loading.
     #[inline]
     pub fn access(&self) -> u32 {
         (self.bits >> TIME_BITS) as u32
     }
 
-    /// Of `access` 24 bits are kept.
+    /// Stores the low 24 bits of `access`.
     #[inline]
     pub(super) fn set_access(&mut self, access: u32) {
         self.bits = self.bits & TIME_MASK | u64::from(access) << TIME_BITS;
     }
 
-    /// What it remembers of its uses, or what stands for a key not used since it was loaded.
+    /// The access bits, or `loaded` if the key has not been accessed since loading.
     #[inline]
     pub(super) fn access_or(&self, loaded: u32) -> u32 {
         if self.access() == 0 { loaded } else { self.access() }
@@ -126,7 +126,7 @@ impl Entry {
         self.value
     }
 
-    /// Memory beside its place in the table, without what the value points to.
+    /// Heap memory used by the key, excluding the value.
     pub fn key_heap_bytes(&self) -> usize {
         match &self.key {
             Key::Plain(key) => key.heap_bytes(),

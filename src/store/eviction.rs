@@ -1,6 +1,6 @@
-//! Which key goes when memory is short: a few keys are looked at, and the best of all that were looked
-//! at lately goes. Approximations as Redis makes them, for the exact order would cost memory in every
-//! key. Chance is handed in; has never heard of bytes, limits or commands.
+//! Chooses keys to evict: samples a few keys and picks the best recent candidate. These are Redis'
+//! approximations, because an exact order would cost memory in every key. The RNG is passed in. Does not
+//! depend on memory limits or commands.
 
 use super::access::{self, Tracking};
 use super::bytes::SmallBytes;
@@ -10,7 +10,7 @@ use crate::stdx::Rng;
 
 /// Candidates remembered from one choice to the next.
 const POOL_MAX: usize = 16;
-/// Keys looked at for one with a time, before they are searched for in order.
+/// Random attempts to find a key with an expiry before falling back to a scan.
 const TRIES: usize = 64;
 
 /// `maxmemory-policy`.
@@ -28,7 +28,7 @@ pub enum Policy {
 }
 
 impl Policy {
-    /// Only keys with a time may go.
+    /// Whether only keys with an expiry may be evicted.
     pub fn is_volatile(self) -> bool {
         use Policy::{VolatileLfu, VolatileLru, VolatileRandom, VolatileTtl};
         matches!(self, VolatileLru | VolatileLfu | VolatileRandom | VolatileTtl)
@@ -38,7 +38,7 @@ impl Policy {
         matches!(self, Policy::AllKeysLfu | Policy::VolatileLfu)
     }
 
-    /// What is noted of uses decides.
+    /// Whether the policy is LRU or LFU.
     pub fn is_by_use(self) -> bool {
         matches!(self, Policy::AllKeysLru | Policy::VolatileLru) || self.is_lfu()
     }
@@ -50,23 +50,23 @@ impl Policy {
 
 #[derive(Clone, Debug)]
 struct Candidate {
-    /// The higher, the sooner it goes.
+    /// A higher score is evicted sooner.
     score: u64,
     db: usize,
     key: SmallBytes,
 }
 
-/// The best candidates seen so far; what became of them meanwhile is looked at when they are chosen.
+/// The best eviction candidates seen so far. They are revalidated when chosen.
 #[derive(Clone, Debug, Default)]
 pub struct Pool {
-    /// Rising.
+    /// Sorted by ascending score.
     candidates: Vec<Candidate>,
-    /// Where a random choice goes on.
+    /// The next database for random eviction.
     next_db: usize,
 }
 
 impl Pool {
-    /// Other rules hold now: the scores mean nothing any more.
+    /// Clears the pool, because a policy change invalidates the scores.
     pub fn forget(&mut self) {
         self.candidates.clear();
     }
@@ -88,7 +88,7 @@ impl Pool {
 }
 
 impl Keyspace {
-    /// The key that is to go, with its database; `None` when no key may.
+    /// Returns the database and key to evict, or `None` if no key is eligible.
     pub fn choose_victim(
         &mut self,
         policy: Policy,
@@ -102,7 +102,7 @@ impl Keyspace {
         }
         let volatile = policy.is_volatile();
         if policy.is_random() {
-            // From behind the last choice to the end, then from the begin.
+            // Start after the previously chosen database and wrap around.
             let begin = pool.next_db;
             for (mut from, end) in [(begin, usize::MAX), (0, begin)] {
                 while let Some(db) = self.next_opened(from).filter(|&db| db < end) {
@@ -139,7 +139,7 @@ impl Keyspace {
         None
     }
 
-    /// Some key that may go.
+    /// Returns a random eligible key.
     fn sample(&mut self, db: usize, volatile: bool, rng: &mut Rng) -> Option<&Entry> {
         if !volatile {
             return self.random(db, rng);
@@ -148,7 +148,7 @@ impl Keyspace {
         if with_time == 0 {
             return None;
         }
-        // Where one in a hundred has a time, luck finds it sooner than a walk.
+        // If more than 1% of keys have an expiry, random sampling is faster than a scan.
         if with_time > all / 100 {
             for _ in 0..TRIES {
                 let found = self.table(db).random_spot(rng)?;
@@ -187,7 +187,7 @@ mod tests {
         Value::Str(Str::new(b"x"))
     }
 
-    /// Keys named by when they were last used; the next ones to go.
+    /// Names each key after its last access time and returns the next `count` victims.
     fn victims(policy: Policy, keys: u32, count: usize) -> Vec<u32> {
         let (mut keyspace, mut pool, mut rng) = (Keyspace::new(5), Pool::default(), Rng::with_seed(9));
         for n in 1..=keys {
@@ -201,7 +201,7 @@ mod tests {
             let Some((db, key)) = keyspace.choose_victim(policy, 5, now_ms, &mut pool, &mut rng) else {
                 break;
             };
-            assert!(keyspace.remove(db, &key).is_some(), "what is chosen is there");
+            assert!(keyspace.remove(db, &key).is_some(), "the chosen key exists");
             gone.push(String::from_utf8_lossy(&key).parse().unwrap());
         }
         gone
@@ -272,7 +272,7 @@ mod tests {
     }
 
     proptest! {
-        /// Against a plain list: the pool holds the highest scores offered, rising.
+        /// Compares with a sorted list: the pool holds the highest scores in ascending order.
         #[test]
         fn the_pool_holds_the_best(offers in proptest::collection::vec(0u64..1000, 0..200)) {
             let mut pool = Pool::default();

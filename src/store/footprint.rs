@@ -1,18 +1,18 @@
-//! What a key takes of memory: itself, its place in the table, and its value, of which only some
-//! parts may be looked at. For operators; nothing is decided by it.
+//! Estimates a key's memory use: the key, its table slot and its value, which may be sampled. The result is
+//! only informational.
 
 use super::entry::Entry;
 use super::value::Value;
 
-/// Of the index of a table and of what holds its entries, for each.
+/// Table overhead per entry.
 const INDEX_BYTES: usize = 4;
 
-/// `samples` parts of a value stand for all.
+/// Estimates an entry's size from `samples` elements of its value.
 pub fn of_entry(entry: &Entry, samples: usize) -> usize {
     size_of::<Entry>() + INDEX_BYTES + entry.key_heap_bytes() + of_value(entry.value(), samples)
 }
 
-/// Without the place it stands in.
+/// Estimates a value's heap size, excluding its table slot.
 pub fn of_value(value: &Value, samples: usize) -> usize {
     match value {
         Value::Str(string) => string.heap_bytes(),
@@ -24,7 +24,7 @@ pub fn of_value(value: &Value, samples: usize) -> usize {
     }
 }
 
-/// What `len` parts take, told from the first `samples` of them.
+/// Extrapolates the size of `len` parts from the first `samples`.
 pub(super) fn estimate(len: usize, samples: usize, parts: impl Iterator<Item = usize>) -> usize {
     let (mut seen, mut bytes) = (0, 0);
     for part in parts.take(samples) {

@@ -1,7 +1,6 @@
-//! What is deleted but not freed yet. Freeing a million items takes longer than any client should
-//! wait, so the engine only takes such a value out of sight; whoever holds the garbage drops it where
-//! nobody waits. Counts itself, so that what is still to be freed is known. Has never heard of a
-//! thread.
+//! Lazy freeing. Freeing a million items would block clients for too long, so the engine only unlinks such a
+//! value, and the owner of the `Garbage` drops it in the background. Counters track how much is still
+//! pending. Does not depend on threads.
 
 use super::keyspace::{DbTable, Keyspace};
 use super::value::Value;
@@ -9,7 +8,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// Values of so many parts are freed out of the way; as Redis' lazy freeing has it.
+/// Values with more parts than this are freed lazily, as in Redis.
 pub const HEAVY_PARTS: usize = 64;
 
 #[derive(Debug, Default)]
@@ -33,14 +32,14 @@ impl Counters {
     }
 }
 
-/// Held for nothing but its end.
-#[expect(dead_code, reason = "what is in it is dropped and never looked at")]
+/// Held only to be dropped.
+#[expect(dead_code, reason = "the contents are only dropped, never read")]
 pub(super) enum Content {
     Value(Value),
     Table(DbTable),
 }
 
-/// To be dropped where it takes nobody's time.
+/// Deleted data to be dropped in the background.
 pub struct Garbage {
     content: Option<Content>,
     objects: u64,
@@ -72,15 +71,15 @@ impl fmt::Debug for Garbage {
     }
 }
 
-/// Which heavy values are freed out of the way, besides those that UNLINK deletes.
+/// When to free large values lazily. UNLINK always does.
 #[derive(Clone, Copy, Debug)]
 pub struct Lazy {
     pub deleted: bool,
     pub replaced: bool,
     pub expired: bool,
-    /// FLUSHALL and FLUSHDB that do not say how.
+    /// FLUSHALL and FLUSHDB without SYNC or ASYNC.
     pub flushed: bool,
-    /// What a full sync replaces.
+    /// Data replaced by a full sync.
     pub resynced: bool,
 }
 
@@ -91,21 +90,21 @@ impl Default for Lazy {
 }
 
 impl Keyspace {
-    /// A value that left the keyspace: into the garbage if it is heavy, else freed here.
+    /// Queues a removed value for lazy freeing if it is large, and otherwise drops it now.
     pub fn discard_value(&mut self, value: Value) {
         if value.parts() > HEAVY_PARTS {
             self.garbage.push(Garbage::new(Content::Value(value), &self.counters));
         }
     }
 
-    /// A value that a command deleted.
+    /// Disposes of a value that a command deleted.
     pub fn deleted(&mut self, value: Value) {
         if self.lazy.deleted {
             self.discard_value(value);
         }
     }
 
-    /// A value that another took the place of.
+    /// Disposes of an overwritten value.
     #[inline]
     pub fn replaced(&mut self, value: Value) {
         if self.lazy.replaced && !matches!(value, Value::Str(_)) {
@@ -118,12 +117,12 @@ impl Keyspace {
         !self.garbage.is_empty()
     }
 
-    /// What is to be freed, for whoever has the time.
+    /// Takes the data that is waiting to be freed.
     pub fn take_garbage(&mut self) -> Vec<Garbage> {
         std::mem::take(&mut self.garbage)
     }
 
-    /// How much is and was freed out of the way.
+    /// Counts of pending and completed lazy frees.
     pub fn garbage_counters(&self) -> &Counters {
         &self.counters
     }

@@ -1,4 +1,4 @@
-//! A hash value: a short run of pairs in the order they came, then a table.
+//! A hash value: packed pairs in insertion order while small, otherwise a hash table.
 
 use super::bytes::SmallBytes;
 use super::footprint::estimate;
@@ -25,7 +25,7 @@ impl Lent for Field {
     }
 }
 
-/// Sixteen bytes; what making it large takes is handed in.
+/// A hash in 16 bytes. The seed and limits needed to convert it to a table are passed in.
 #[derive(Clone, Default)]
 pub struct Hash(Repr);
 
@@ -63,7 +63,7 @@ impl Hash {
         }
     }
 
-    /// Its table of fields, if that is large.
+    /// Returns the table if it is large enough to benefit from prefetching.
     pub(super) fn far_table(&self) -> Option<&Table<Field>> {
         match &self.0 {
             Repr::Large(table) if table.is_far() => Some(table),
@@ -71,7 +71,7 @@ impl Hash {
         }
     }
 
-    /// To be lent, not to be changed.
+    /// Mutable access for copy-on-write sharing only. The contents must not be changed.
     pub(super) fn table_mut(&mut self) -> Option<&mut Table<Field>> {
         match &mut self.0 {
             Repr::Large(table) => Some(table),
@@ -79,13 +79,14 @@ impl Hash {
         }
     }
 
-    /// Whether the field is new.
+    /// Sets a field and returns whether it is new.
     pub fn set(&mut self, seed: &HashSeed, name: &[u8], value: &[u8]) -> bool {
         self.grow_for(seed, name.len().max(value.len()));
         self.set_as_it_is(seed, name, value)
     }
 
-    /// The same, but long words make nothing large: as Redis takes over what was in one piece.
+    /// Like `set`, but long fields or values do not trigger conversion to a table. This matches how Redis
+    /// loads a listpack.
     pub fn set_as_it_is(&mut self, seed: &HashSeed, name: &[u8], value: &[u8]) -> bool {
         match &mut self.0 {
             Repr::Small(pairs) => {
@@ -95,7 +96,7 @@ impl Hash {
                     Some(from) => pairs.replace(from, pairs.skip(from, 1).unwrap_or(from), &[&value], 0),
                     None => pairs.replace(pairs.end(), pairs.end(), &[&name, &value], 2),
                 }
-                // Also without a new field, as in Redis: the limit may have been lowered.
+                // As in Redis, check even if no field was added, because the limit may have been lowered.
                 if pairs.len() / 2 > (seed.limits().get().hash_entries as usize).min(PAIRS_MAX) {
                     self.grow(seed);
                 }
@@ -114,7 +115,7 @@ impl Hash {
         }
     }
 
-    /// Whether it was there.
+    /// Removes a field and returns whether it existed.
     pub fn remove(&mut self, name: &[u8]) -> bool {
         match &mut self.0 {
             Repr::Small(pairs) => {
@@ -127,7 +128,8 @@ impl Hash {
         }
     }
 
-    /// A command that was handed a long argument makes a small hash large even if nothing is stored.
+    /// Converts to a table if `bytes` exceeds the limit. A long argument has this effect even if it is not
+    /// stored.
     pub fn grow_for(&mut self, seed: &HashSeed, bytes: usize) {
         if matches!(self.0, Repr::Small(_)) && bytes > seed.limits().get().hash_bytes as usize {
             self.grow(seed);
@@ -176,7 +178,7 @@ impl Hash {
         }
     }
 
-    /// About how many pieces of memory it is made of.
+    /// Approximate number of allocations.
     pub fn parts(&self) -> usize {
         match &self.0 {
             Repr::Small(_) => 1,
@@ -184,7 +186,7 @@ impl Hash {
         }
     }
 
-    /// Told from the first `samples` fields.
+    /// Estimates the heap size from the first `samples` fields.
     pub fn heap_bytes(&self, samples: usize) -> usize {
         let fields = |field: &Field| field.name.heap_bytes() + field.value.heap_bytes();
         match &self.0 {
@@ -197,7 +199,7 @@ impl Hash {
         }
     }
 
-    /// Whether it is one run of pairs.
+    /// Whether the hash uses the packed encoding.
     pub fn is_small(&self) -> bool {
         matches!(self.0, Repr::Small(_))
     }

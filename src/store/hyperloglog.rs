@@ -1,6 +1,6 @@
-//! HyperLogLog: how many different elements were seen, in at most 12 KiB, as the bytes of a string
-//! value. The bytes are Redis' own: a header, then 16384 registers of six bits, or their runs while
-//! those take less room. Every GET, DUMP and replica sees what Redis would have written.
+//! HyperLogLog cardinality estimation in a string value of at most 12 KiB. The format is Redis': a header
+//! followed by 16384 6-bit registers (dense), or by their run-length encoding while that is smaller (sparse).
+//! GET, DUMP and replicas see the same bytes that Redis would write.
 
 use std::ops::Range;
 
@@ -8,7 +8,7 @@ const MAGIC: &[u8; 4] = b"HYLL";
 /// Magic, encoding, three unused, and the cardinality of the last count.
 const HEADER_BYTES: usize = 16;
 const CARDINALITY: Range<usize> = 8..16;
-/// In the last byte of the cardinality: it is out of date.
+/// Flag in the last cardinality byte that marks the cache as stale.
 const STALE: u8 = 0x80;
 const DENSE: u8 = 0;
 const SPARSE: u8 = 1;
@@ -20,18 +20,18 @@ const RANK_BITS: u32 = 50;
 const DENSE_BYTES: usize = HEADER_BYTES + REGISTERS * REGISTER_BITS / 8;
 const HASH_SEED: u64 = 0xadc8_3b19;
 
-/// Redis' default of `hll-sparse-max-bytes`: beyond it runs become plain registers.
+/// Redis' default `hll-sparse-max-bytes`, above which the encoding becomes dense.
 pub const SPARSE_BYTES_MAX: usize = 3000;
-/// What a run can hold.
+/// Limits of a run in the sparse encoding.
 const RUN_VALUE_MAX: u8 = 32;
 const RUN_LEN_MAX: usize = 4;
 const ZEROS_LEN_MAX: usize = 64;
 
-/// The runs do not add up to all registers.
+/// The sparse runs do not cover exactly all registers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Corrupt;
 
-/// Nothing seen yet.
+/// Creates an empty HyperLogLog.
 pub fn empty() -> Vec<u8> {
     let mut bytes = Vec::with_capacity(HEADER_BYTES + 32);
     bytes.extend_from_slice(MAGIC);
@@ -41,7 +41,7 @@ pub fn empty() -> Vec<u8> {
     bytes
 }
 
-/// Whether a string looks like one. Its runs are only seen to when they are used.
+/// Whether the string has a valid header. Sparse runs are only validated when used.
 pub fn is_one(bytes: &[u8]) -> bool {
     bytes.len() >= HEADER_BYTES
         && bytes.starts_with(MAGIC)
@@ -59,7 +59,7 @@ pub fn cached(bytes: &[u8]) -> Option<u64> {
     (number[7] & STALE == 0).then_some(u64::from_le_bytes(number))
 }
 
-/// The bytes of a cardinality, and where in the string they stand.
+/// Returns the offset and bytes with which to cache a cardinality.
 pub fn cache_bytes(cardinality: u64) -> (usize, [u8; 8]) {
     (CARDINALITY.start, cardinality.to_le_bytes())
 }
@@ -88,20 +88,20 @@ fn hash(element: &[u8]) -> u64 {
     h ^ h >> 47
 }
 
-/// The register an element belongs to, and what it must at least hold then.
+/// Returns an element's register index and rank.
 fn place(element: &[u8]) -> (usize, u8) {
     let hash = hash(element);
     let rest = hash >> 14 | 1 << RANK_BITS;
     (hash as usize % REGISTERS, rest.trailing_zeros() as u8 + 1)
 }
 
-/// Whether any register changed. After an error the bytes may have changed too.
+/// Adds an element and returns whether a register changed. The bytes may also have changed after an error.
 pub fn add(bytes: &mut Vec<u8>, element: &[u8], sparse_max: usize) -> Result<bool, Corrupt> {
     let (index, value) = place(element);
     raise(bytes, index, value, sparse_max)
 }
 
-/// Makes a register hold at least `value`; whether it did not.
+/// Raises a register to at least `value` and returns whether it changed.
 pub fn raise(bytes: &mut Vec<u8>, index: usize, value: u8, sparse_max: usize) -> Result<bool, Corrupt> {
     if is_dense(bytes) {
         Ok(raise_dense(&mut bytes[HEADER_BYTES..], index, value))
@@ -132,7 +132,7 @@ fn raise_dense(registers: &mut [u8], index: usize, value: u8) -> bool {
     true
 }
 
-/// Registers beside each other that hold the same.
+/// Consecutive registers with the same value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Run {
     Zeros(usize),
@@ -140,7 +140,7 @@ pub enum Run {
 }
 
 impl Run {
-    /// The run at the front, and how many bytes it takes. One cut off reads as if zeros followed.
+    /// Decodes the first run and its length in bytes. A truncated run is padded with zeros.
     fn read(bytes: &[u8]) -> (Run, usize) {
         let first = bytes[0];
         match first >> 6 {
@@ -182,7 +182,7 @@ fn value_byte(value: u8, len: usize) -> u8 {
     0x80 | (value - 1) << 2 | (len - 1) as u8
 }
 
-/// The runs of a sparse one.
+/// Iterates over the sparse runs. The flag is true for a 2-byte run.
 pub fn runs(bytes: &[u8]) -> impl Iterator<Item = (Run, bool)> {
     let mut rest = &bytes[HEADER_BYTES..];
     std::iter::from_fn(move || {
@@ -270,7 +270,7 @@ fn promote(bytes: &mut Vec<u8>, index: usize, value: u8) -> Result<bool, Corrupt
     raise(bytes, index, value, SPARSE_BYTES_MAX)
 }
 
-/// Plain registers from now on; whether they were runs before.
+/// Converts to the dense encoding and returns whether it was sparse.
 pub fn make_dense(bytes: &mut Vec<u8>) -> Result<bool, Corrupt> {
     if is_dense(bytes) {
         return Ok(false);
@@ -289,7 +289,7 @@ pub fn make_dense(bytes: &mut Vec<u8>) -> Result<bool, Corrupt> {
     Ok(true)
 }
 
-/// Every run with its first register; none reaches beyond the last.
+/// Visits each run with the index of its first register. Fails unless the runs cover exactly all registers.
 fn each_run(bytes: &[u8], mut visit: impl FnMut(usize, Run)) -> Result<(), Corrupt> {
     let mut first = 0;
     for (run, _) in runs(bytes) {
@@ -319,7 +319,7 @@ pub fn count(bytes: &[u8]) -> Result<u64, Corrupt> {
     Ok(estimate(&histogram))
 }
 
-/// One byte a register: where several are merged.
+/// One byte per register, used for merging.
 pub struct Registers(Box<[u8; REGISTERS]>);
 
 impl Default for Registers {

@@ -1,30 +1,29 @@
-//! Where entries stand, found by their hashes: two bytes a slot, seven bits of the hash and nine of the
-//! place. Slots are searched by sixteen, which is half a cache line and a few dozen instructions without
-//! a branch, before an entry is looked at. Holds no keys; who asks says whether an entry is the one that
-//! is meant.
+//! Hash index from hashes to entry positions. Each 2-byte slot holds 7 hash bits and a 9-bit position. Slots
+//! are probed in groups of 16, which takes half a cache line and a few dozen branch-free instructions before
+//! any entry is read. The index holds no keys, so the caller confirms each match.
 
 use crate::stdx::prefetch::prefetch;
 
-/// Places that can be told apart.
+/// Maximum number of positions in one index.
 pub const PLACES_MAX: usize = 448;
 
 const PLACE_BITS: u32 = 9;
 const PLACE_MASK: u16 = (1 << PLACE_BITS) - 1;
-/// No place is as high as those of these two.
+/// The position bits of `EMPTY` and `TOMBSTONE` exceed every valid position.
 const EMPTY: u16 = u16::MAX;
 const GONE: u16 = u16::MAX - 1;
 
-/// Four slots in each number, the first in the lowest bits.
+/// Four slots per word, the first in the lowest bits.
 type Group = [u64; 4];
 const GROUP: usize = 16;
-/// Of an index with room for [`PLACES_MAX`].
+/// Number of groups in an index sized for [`PLACES_MAX`].
 const GROUPS_MAX: usize = 48;
-/// One in each slot.
+/// The value 1 in each slot.
 const ONES: u64 = 0x0001_0001_0001_0001;
 
-/// Whoever seeks goes on to the next group only from one that was full, and a group that was stays so:
-/// what is removed from it is marked as gone, and elsewhere a slot becomes empty again. As the first
-/// empty slot is taken, the last slot tells whether a group was ever full.
+/// A probe continues to the next group only if the current one was ever full. Removal from such a group
+/// therefore leaves a tombstone, while in other groups the slot becomes empty again. Inserts take the first
+/// free slot, so the last slot shows whether a group was ever full.
 #[derive(Clone, Default)]
 pub struct Index {
     groups: Box<[Group]>,
@@ -32,7 +31,7 @@ pub struct Index {
     taken: u16,
 }
 
-/// Where a slot is: the group, the number in it, the slot in that.
+/// A slot address: group, word in the group, slot in the word.
 type Slot = (usize, usize, usize);
 
 #[inline]
@@ -40,18 +39,18 @@ fn tag(hash: u64) -> u16 {
     ((hash >> 57) as u16) << PLACE_BITS
 }
 
-/// The slots with this tag: four bits of sixteen for each of the four of a number, from bit 4 on.
+/// Returns a bitmask of the slots with this tag. Bit `16 * slot + 4 + word` is set for each match.
 #[inline]
 fn matching(group: &Group, tag: u16) -> u64 {
     const TAGS: u64 = ONES * (u16::MAX >> PLACE_BITS) as u64;
     let wanted = ONES * u64::from(tag);
-    // Of another tag something is left, and then the sum reaches the eighth bit of its slot.
+    // A different tag leaves a nonzero XOR, so the sum carries into bit 7 of its slot.
     let other = |slots: u64| (((slots ^ wanted) >> PLACE_BITS & TAGS) + TAGS) & (ONES << 7);
     let [a, b, c, d] = *group;
     (other(a) >> 3 | other(b) >> 2 | other(c) >> 1 | other(d)) ^ (ONES * 0xf0)
 }
 
-/// Number and slot of the lowest bit.
+/// Word and slot of the lowest set bit.
 #[inline]
 fn lowest(bits: u64) -> (usize, usize) {
     let at = bits.trailing_zeros() as usize;
@@ -63,10 +62,11 @@ fn read(group: &Group, (number, slot): (usize, usize)) -> u16 {
     (group[number] >> (16 * slot)) as u16
 }
 
-/// Number and slot of the first that is empty or gone.
+/// Word and slot of the first empty slot or tombstone.
 #[inline]
 fn first_free(group: &Group) -> Option<(usize, usize)> {
-    // Both marks become zero. A borrow runs upwards only, so the lowest slot that is found is a true one.
+    // Both markers map to zero. Borrows only propagate upwards, so the lowest match is never a false
+    // positive.
     let free = group.map(|slots| !(slots | ONES)).map(|left| left.wrapping_sub(ONES) & !left & (ONES << 15));
     let numbers = (0..4).fold(0_u8, |bits, number| bits | u8::from(free[number] != 0) << number);
     let number = numbers.trailing_zeros() as usize;
@@ -79,7 +79,7 @@ fn was_full(group: &Group) -> bool {
 }
 
 impl Index {
-    /// With room for so many and some more, in a size that the allocator has.
+    /// Creates an index for `entries` plus some slack, rounded up to an allocator size class.
     pub fn with_room(entries: usize) -> Self {
         let bytes = (entries.min(PLACES_MAX) * 3).max(size_of::<Group>());
         let step = (bytes.next_power_of_two() / 8).max(size_of::<Group>());
@@ -87,8 +87,8 @@ impl Index {
         Index { groups: vec![[u64::MAX; 4]; groups].into(), taken: 0 }
     }
 
-    /// Of the entries with these hashes, which stand at the places from 0 on, [`PLACES_MAX`] at most. The same as
-    /// inserting each; but slots are counted off, and none is sought.
+    /// Builds an index of up to [`PLACES_MAX`] hashes at positions from 0. Equivalent to inserting each, but
+    /// counts filled slots instead of probing.
     pub fn of(hashes: &[u64]) -> Self {
         let mut index = Index::with_room(hashes.len());
         let mut filled = [0_u8; GROUPS_MAX];
@@ -105,13 +105,13 @@ impl Index {
         index
     }
 
-    /// It was never made: nothing is indexed.
+    /// Whether the index is unallocated.
     #[inline]
     pub fn is_absent(&self) -> bool {
         self.groups.is_empty()
     }
 
-    /// Whether one more may be put in.
+    /// Whether another entry can be inserted.
     #[inline]
     pub fn has_room(&self) -> bool {
         (usize::from(self.taken) + 1) * 5 <= self.groups.len() * GROUP * 4
@@ -144,7 +144,7 @@ impl Index {
             let mut bits = matching(group, tag);
             while bits != 0 {
                 let (word, slot) = lowest(bits);
-                // The marks have a place that no entry has.
+                // Markers hold a position that matches no entry.
                 let place = usize::from(read(group, (word, slot)) & PLACE_MASK);
                 if is_it(place) {
                     return Some((place, (number, word, slot)));
@@ -158,13 +158,13 @@ impl Index {
         }
     }
 
-    /// The place that is meant among those that an entry of this hash may have.
+    /// Returns the first candidate position for this hash that `is_it` accepts.
     #[inline]
     pub fn find(&self, hash: u64, is_it: impl FnMut(usize) -> bool) -> Option<usize> {
         self.seek(hash, is_it).map(|(place, _)| place)
     }
 
-    /// Asks for the memory where a search for this hash begins.
+    /// Prefetches the first group that a probe for this hash reads.
     #[inline]
     pub fn prefetch(&self, hash: u64) {
         if let Some(group) = self.groups.get(self.home(hash)) {
@@ -172,7 +172,7 @@ impl Index {
         }
     }
 
-    /// There must be room, and the place below [`PLACES_MAX`].
+    /// Requires free capacity and a position below [`PLACES_MAX`].
     pub fn insert(&mut self, hash: u64, place: usize) {
         let mut number = self.home(hash);
         loop {
@@ -185,7 +185,7 @@ impl Index {
         }
     }
 
-    /// Whether it was there.
+    /// Removes an entry and returns whether it was present.
     pub fn remove(&mut self, hash: u64, place: usize) -> bool {
         let Some((_, at)) = self.seek(hash, |other| other == place) else { return false };
         let was_full = was_full(&self.groups[at.0]);
@@ -194,7 +194,7 @@ impl Index {
         true
     }
 
-    /// An entry stands elsewhere now.
+    /// Updates the position of an entry that moved.
     pub fn change_place(&mut self, hash: u64, from: usize, to: usize) {
         if let Some((_, at)) = self.seek(hash, |other| other == from) {
             self.write(at, tag(hash) | to as u16);
@@ -240,7 +240,7 @@ mod tests {
     fn made_in_one_go_it_is_what_insertions_make() {
         let mut rng = Rng::with_seed(5);
         for count in 0..PLACES_MAX + 3 {
-            // Few homes, the last among them: groups run over, and round the end.
+            // Use few home groups, including the last, so that groups overflow and wrap around.
             let hashes: Vec<u64> = (0..count).map(|_| rng.u64(..) | 0xcfff_ffff).collect();
             let mut singly = Index::with_room(count);
             hashes.iter().take(PLACES_MAX).enumerate().for_each(|(place, &hash)| singly.insert(hash, place));

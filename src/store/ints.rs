@@ -1,7 +1,7 @@
-//! A sorted set of integers, each in as few bytes as the widest of them needs: two, four or eight.
-//! One allocation, exactly as long as it must be.
+//! An intset: sorted integers, each stored in the 2, 4 or 8 bytes that the widest one needs, in a single
+//! allocation of exact size.
 
-/// The width stands in front; nothing at all is the empty set.
+/// The first byte holds the width. An empty slice is the empty set.
 #[derive(Clone, Default)]
 pub struct Ints(Box<[u8]>);
 
@@ -54,7 +54,7 @@ impl Ints {
         self.body().chunks_exact(self.width()).map(read)
     }
 
-    /// Where the value is, or where it would stand.
+    /// Binary search. Returns the value's index or its insertion point.
     fn search(&self, value: i64) -> Result<usize, usize> {
         let (mut low, mut high) = (0, self.len());
         while low < high {

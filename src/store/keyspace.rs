@@ -1,10 +1,9 @@
-//! Databases of named values with times, as many as it is told at its begin: what they hold, and how a key is
-//! found. How keys change stands in `change`, and what is done with whole databases in `databases`, `expiry` and
-//! `snapshot`.
+//! The keyspace: a fixed number of databases that map keys to values with optional expiry. This module
+//! defines the data and lookups. Submodules handle changes, whole databases, active expiry and snapshots.
 //!
-//! Promises: one lookup hashes its key once ([`Keyspace::locate`]); nothing here takes time with the size of
-//! the data set, nor with the number of databases that never held anything. Knows times only as numbers handed
-//! in; has never heard of a command.
+//! A lookup hashes its key once ([`Keyspace::locate`]). No operation takes time proportional to the size of
+//! the data set or to the number of unused databases. Times are passed in as numbers. Does not depend on
+//! commands.
 
 mod change;
 mod databases;
@@ -24,17 +23,17 @@ pub use databases::NoDatabase;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Of a keyspace that is told no other number.
+/// Default number of databases.
 pub const DATABASES: usize = 16;
 
-/// What the keyspace remembers of a segment.
+/// Per-segment metadata.
 #[derive(Clone)]
 pub(super) struct Mark {
-    /// The last snapshot that has it.
+    /// Generation of the last snapshot that has written this segment.
     pub(super) generation: u32,
-    /// Nothing in it expires earlier; may be too early, never too late.
+    /// A lower bound on the expiry times in this segment.
     pub(super) earliest_expire_ms: u64,
-    /// Of a segment that the running snapshot is not done with.
+    /// Progress of the running snapshot, if it has not finished this segment.
     pub(super) settled: Option<Box<Settled>>,
 }
 
@@ -48,16 +47,16 @@ pub(super) type DbTable = Table<Entry, Mark>;
 
 pub(super) struct Db {
     pub(super) table: DbTable,
-    /// Keys with a time.
+    /// Number of keys with an expiry.
     expires: usize,
-    /// Its number when the running snapshot began.
+    /// The database's index when the running snapshot began.
     image_db: usize,
-    /// Where the search for keys with a time goes on.
+    /// Cursor of the scan for keys with an expiry.
     pub(super) volatile_walk: usize,
 }
 
-/// Where a key is, or would be. Good until the keyspace next changes; a stale one is answered as
-/// if another key had been asked for, never with a panic.
+/// The position of a key, or where it would be inserted. Valid until the keyspace changes. A stale place may
+/// refer to another key but never causes a panic.
 #[derive(Clone, Copy, Debug)]
 pub struct Place {
     pub(super) db: usize,
@@ -76,37 +75,37 @@ impl Place {
 
 pub struct Keyspace {
     pub(super) dbs: Vec<Db>,
-    /// Databases that held a key since they were last emptied as a whole. The others are as new, and no walk
-    /// looks at them: there may be thousands.
+    /// Databases that have held a key since they were last flushed. Scans skip the others, of which there may
+    /// be thousands.
     opened: BTreeSet<usize>,
     seed: HashSeed,
     snapshot: Option<Snapshot>,
     generation: u32,
-    /// Where the expiry walk stands: database and segment.
+    /// Cursor of the active expiry scan: database and segment.
     expire_walk: (usize, usize),
-    /// What new keys are stamped with; see [`Keyspace::touch`].
+    /// Access time for new keys; see [`Keyspace::touch`].
     clock_s: u32,
     pub(super) tracking: Tracking,
-    /// Keys go by their uses, so an image tells them.
+    /// Whether snapshots include idle times or LFU counters, which LRU and LFU eviction need.
     pub tells_uses: bool,
     /// For the counters of [`Tracking::Frequency`].
     chance: Rng,
-    /// When this data set was loaded: keys not used since count as used then.
+    /// Load time of this data set, used as the access time of keys not accessed since.
     pub(super) loaded_s: u32,
-    /// Deleted, and to be freed by whoever takes it.
+    /// Deleted data waiting to be taken and freed.
     pub(super) garbage: Vec<Garbage>,
     pub(super) counters: Arc<Counters>,
-    /// What goes into the garbage when it is heavy.
+    /// When to free large values lazily.
     pub lazy: Lazy,
 }
 
 impl Keyspace {
-    /// `seed` must be secret where strangers choose keys.
+    /// `seed` must be secret if untrusted clients choose keys.
     pub fn new(seed: u64) -> Self {
         Keyspace::with_databases(seed, DATABASES)
     }
 
-    /// The same of so many databases, and one at least.
+    /// Creates a keyspace with `databases` databases, at least 1.
     pub fn with_databases(seed: u64, databases: usize) -> Self {
         let chance = Rng::with_seed(seed);
         let seed = HashSeed::new(seed);
@@ -131,7 +130,7 @@ impl Keyspace {
         }
     }
 
-    /// The rules of the one that is replaced by this one, which was loaded just now.
+    /// Copies the settings of the keyspace that this newly loaded one replaces.
     pub fn inherit(&mut self, old: &Keyspace, now_s: u32) {
         (self.tracking, self.tells_uses) = (old.tracking, old.tells_uses);
         self.lazy = old.lazy;
@@ -140,7 +139,7 @@ impl Keyspace {
         (self.clock_s, self.loaded_s) = (now_s, now_s);
     }
 
-    /// Up to where collections stay small; counts for the next write of each.
+    /// Sets the compact encoding limits. They apply to each collection on its next write.
     pub fn set_limits(&mut self, limits: Limits) {
         self.seed.limits().set(limits);
     }
@@ -149,7 +148,7 @@ impl Keyspace {
         self.seed.limits().get()
     }
 
-    /// For the making of hashes, sets and sorted sets.
+    /// The seed for creating hashes, sets and sorted sets.
     pub fn seed(&self) -> &HashSeed {
         &self.seed
     }
@@ -164,7 +163,7 @@ impl Keyspace {
         self.dbs[place.db].table.at(place.spot)
     }
 
-    /// The value as it stands, expired or not.
+    /// Returns the value even if it has expired.
     pub fn get(&self, db: usize, key: &[u8]) -> Option<&Value> {
         self.at(self.locate(db, key)).map(Entry::value)
     }
@@ -177,7 +176,7 @@ impl Keyspace {
         self.dbs[db].table.len()
     }
 
-    /// Keys with a time.
+    /// Number of keys with an expiry.
     pub fn expires_len(&self, db: usize) -> usize {
         self.dbs[db].expires
     }
@@ -186,8 +185,8 @@ impl Keyspace {
         self.dbs[db].table.iter()
     }
 
-    /// About `count` entries from `cursor` on; the next cursor, 0 at the end. Whatever stays from
-    /// begin to end is visited.
+    /// Visits about `count` entries from `cursor` and returns the next cursor, or 0 at the end. Every key
+    /// that exists for the whole scan is visited.
     pub fn scan(&self, db: usize, cursor: u64, count: usize, visit: impl FnMut(&Entry)) -> u64 {
         self.dbs[db].table.scan(cursor, count, visit)
     }
@@ -196,7 +195,7 @@ impl Keyspace {
         self.dbs[db].table.random(rng)
     }
 
-    /// Notes a use, for idle times and eviction. No change in the sense of a snapshot.
+    /// Records an access for idle times and eviction. Snapshots do not treat this as a change.
     #[inline(always)]
     pub fn touch(&mut self, place: Place, now_s: u32) {
         if let Some(entry) = self.dbs[place.db].table.at_mut(place.spot) {
@@ -214,7 +213,7 @@ impl Keyspace {
         self.clock_s
     }
 
-    /// The time that new keys count as used at.
+    /// Sets the access time for new keys.
     #[inline]
     pub fn set_clock(&mut self, now_s: u32) {
         self.clock_s = now_s;

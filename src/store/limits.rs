@@ -1,11 +1,10 @@
-//! Up to where collections are kept in one piece: what `hash-max-listpack-entries` and its like say.
-//! They stand beside the seed that is handed in where a collection grows, so that a change counts for
-//! the next write of each. Knows no directive's name.
+//! Size limits for the compact encodings, such as `hash-max-listpack-entries`. They are stored with the hash
+//! seed that is passed to growing collections, so a change applies to each collection on its next write.
 
 use super::stream_node::NodeLimits;
 use std::sync::atomic::{AtomicI32, AtomicU32, AtomicUsize, Ordering::Relaxed};
 
-/// As Redis' defaults.
+/// Compact encoding limits. The defaults match Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     pub hash_entries: u32,
@@ -15,7 +14,7 @@ pub struct Limits {
     pub set_bytes: u32,
     pub zset_entries: u32,
     pub zset_bytes: u32,
-    /// Of one node of a list: so many items, or negative as Redis has it: -1 to -5 for 4 to 64 KiB.
+    /// Size of a list node: an item count or, as in Redis, -1 to -5 for 4 to 64 KiB.
     pub list_node: i32,
     pub stream_node: NodeLimits,
     pub hll_sparse_bytes: u32,
@@ -88,7 +87,7 @@ impl SharedLimits {
         self.hll_sparse_bytes.store(limits.hll_sparse_bytes, Relaxed);
     }
 
-    /// Alone, for it is asked for with every push.
+    /// Has its own accessor because every push reads it.
     #[inline]
     pub fn list_node(&self) -> i32 {
         self.list_node.load(Relaxed)

@@ -1,5 +1,5 @@
-//! A list value: pushes and pops at both ends cost the same however long it is. One node while it is
-//! short, then a chain of nodes of a few kilobytes.
+//! A list value with constant-time pushes and pops at both ends. A short list is one node, and a longer one
+//! is a chain of nodes of a few kilobytes each.
 
 use super::bytes::SmallBytes;
 use super::list_node::{Item, LentNode, Node};
@@ -8,7 +8,7 @@ use super::packed::Word;
 use super::seed::HashSeed;
 use std::collections::VecDeque;
 
-/// A node limited by its number of items is not longer than this either.
+/// Size limit for nodes when the configured limit is an item count.
 const COUNTED_BYTES_MAX: usize = 8192;
 
 #[derive(Clone)]
@@ -30,7 +30,7 @@ struct Nodes {
     len: usize,
 }
 
-/// A place between items, read in one direction.
+/// A forward iterator over the items.
 struct Walk<'a> {
     list: &'a List,
     node: usize,
@@ -60,7 +60,7 @@ impl List {
         }
     }
 
-    /// As many as [`List::parts`] says.
+    /// Iterates over the nodes. Their number is [`List::parts`].
     pub fn nodes(&self) -> impl Iterator<Item = &Node> {
         (0..self.parts()).filter_map(|number| self.node(number))
     }
@@ -69,7 +69,7 @@ impl List {
         self.many().nodes.iter_mut().map(|node| node.lend(retained))
     }
 
-    /// About how many pieces of memory it is made of.
+    /// Approximate number of allocations.
     pub fn parts(&self) -> usize {
         match &self.chain {
             Chain::One(_) => 1,
@@ -87,7 +87,7 @@ impl List {
         }
     }
 
-    /// Whether a node takes one more item.
+    /// Whether `item` fits in the node.
     #[inline]
     fn has_room(seed: &HashSeed, node: &Node, item: &Item<'_>) -> bool {
         let bytes = node.used_bytes() + item.bytes();
@@ -97,7 +97,7 @@ impl List {
         }
     }
 
-    /// The chain as one of many nodes.
+    /// Converts to the multi-node representation if needed and returns it.
     fn many(&mut self) -> &mut Nodes {
         if let Chain::One(node) = &mut self.chain {
             let node = std::mem::take(node);
@@ -208,7 +208,7 @@ impl List {
         }
     }
 
-    /// The node of the item at `index` and its number in it, from the nearer end.
+    /// Returns the node and the index within it of the item at `index`, searching from the nearer end.
     fn seek(&self, index: usize) -> Option<(usize, usize)> {
         if index >= self.len() {
             return None;
@@ -241,7 +241,7 @@ impl List {
         node.get(node.seek(place)).map(|(element, _)| element.into())
     }
 
-    /// Changes the node of an item and parts it when it has grown too long.
+    /// Modifies a node and splits it if it has become too large.
     fn change(&mut self, number: usize, change: impl FnOnce(&mut Node)) {
         let seed = self.seed.clone();
         let is_long = |node: &Node| node.len() > 1 && !Self::has_room(&seed, node, &Item::new(b""));
@@ -273,13 +273,13 @@ impl List {
         true
     }
 
-    /// Puts an item before the one at `index`; at the end when there is none.
+    /// Inserts an item before `index`, or at the end if `index` is out of range.
     pub fn insert(&mut self, index: usize, word: &[u8]) {
         let Some((number, place)) = self.seek(index) else { return self.push_back(word) };
         self.change(number, |node| node.insert(node.seek(place), &Item::new(word)));
     }
 
-    /// Removes up to `limit` items equal to `word`, from the front or from the back.
+    /// Removes up to `limit` items equal to `value`, from the front or from the back.
     pub fn remove_equal(&mut self, word: &[u8], limit: usize, from_back: bool) -> usize {
         let item = Item::new(word);
         let many = match &mut self.chain {
@@ -328,7 +328,7 @@ impl List {
         })
     }
 
-    /// Visits `count` items from `start` on; node by node, where an iterator looks its node up for each.
+    /// Visits `count` items from `start`. Faster than the iterator, which looks up the node for every item.
     #[inline(always)]
     pub fn visit(&self, start: usize, mut count: usize, mut visit: impl FnMut(&[u8])) {
         let Some((first, mut place)) = self.seek(start) else { return };
@@ -385,7 +385,7 @@ mod tests {
         }
     }
 
-    /// Nodes of a few items, of some hundred, and of one.
+    /// Covers nodes with a few items, hundreds of items and a single item.
     #[test]
     fn does_what_a_vector_would_do() {
         for (seed, list_node) in [(5, 4), (6, -1), (7, -2), (8, 1)] {

@@ -1,23 +1,22 @@
-//! A run of list items in one piece of memory, each encoded as in a listpack with its length behind
-//! it, so that both ends can be read. Room is kept where items were added last. Has never heard of
-//! the chain that nodes stand in.
+//! A list node: contiguous items in listpack encoding, each followed by its length so that the node can be
+//! read from both ends. Spare capacity is kept at the end that grew last.
 
 use super::listpack::{self, Element, Head};
 use super::loan::{Lendable, Loan, Retained};
 use crate::stdx::number::parse_i64;
 
-/// Up to here no room is kept in advance: most lists are short.
+/// Nodes up to this size keep almost no spare capacity, because most lists are short.
 const EXACT_BYTES: usize = 128;
 
 #[derive(Clone, Default)]
 pub struct Node {
     bytes: Lendable<Vec<u8>>,
-    /// Where the first item stands.
+    /// Offset of the first item.
     head: u32,
     count: u32,
 }
 
-/// A node as it was when it was lent.
+/// A copy-on-write view of a node at the time it was shared.
 pub struct LentNode {
     bytes: Loan<Vec<u8>>,
     head: u32,
@@ -31,7 +30,7 @@ impl LentNode {
     }
 }
 
-/// An item on its way in.
+/// An encoded item ready for insertion.
 pub struct Item<'a> {
     head: Head,
     body: &'a [u8],
@@ -93,7 +92,7 @@ impl Node {
         LentNode { bytes: self.bytes.lend(retained, Vec::capacity), head: self.head, count: self.count }
     }
 
-    /// What the items take.
+    /// Bytes used by the items.
     pub fn used_bytes(&self) -> usize {
         self.bytes.len() - self.first()
     }
@@ -102,7 +101,7 @@ impl Node {
         self.bytes.capacity()
     }
 
-    /// Where the first item stands.
+    /// Offset of the first item.
     pub fn first(&self) -> usize {
         self.head as usize
     }
@@ -148,7 +147,7 @@ impl Node {
         self.count += 1;
     }
 
-    /// The item at `at`, and where the next one stands; `None` at the end.
+    /// Returns the item at `at` and the offset of the next one, or `None` at the end.
     #[inline]
     pub fn get(&self, at: usize) -> Option<(Element<'_>, usize)> {
         let (element, length) = listpack::decode(self.bytes.get(at..)?)?;
@@ -169,7 +168,7 @@ impl Node {
         )
     }
 
-    /// Where the item stands that ends at `end`; `None` at the front.
+    /// Offset of the item that ends at `end`, or `None` at the front.
     pub fn before(&self, end: usize) -> Option<usize> {
         if end <= self.first() {
             return None;
@@ -187,7 +186,7 @@ impl Node {
         at.checked_sub(length)
     }
 
-    /// Where the item of this number stands, sought from the nearer end.
+    /// Offset of the item with this index, searching from the nearer end.
     pub fn seek(&self, number: usize) -> usize {
         if number <= self.len() / 2 {
             let mut at = self.first();
@@ -206,14 +205,14 @@ impl Node {
         }
     }
 
-    /// Takes the first so many items away.
+    /// Removes the first `count` items.
     pub fn drop_front(&mut self, count: usize) {
         self.head = self.seek(count) as u32;
         self.count -= count.min(self.len()) as u32;
         self.give_back();
     }
 
-    /// Takes the last so many items away.
+    /// Removes the last `count` items.
     pub fn drop_back(&mut self, count: usize) {
         let at = self.seek(self.len().saturating_sub(count));
         self.bytes.truncate(at);
@@ -221,7 +220,7 @@ impl Node {
         self.give_back();
     }
 
-    /// When most of the memory is not used any more.
+    /// Shrinks the allocation if most of it is unused.
     #[inline]
     fn give_back(&mut self) {
         if self.bytes.capacity() > 2 * EXACT_BYTES && self.used_bytes() < self.bytes.capacity() / 4 {
@@ -229,7 +228,7 @@ impl Node {
         }
     }
 
-    /// No more memory than the items need.
+    /// Releases all spare capacity.
     pub fn shrink(&mut self) {
         if self.bytes.capacity() > self.used_bytes() {
             self.bytes = self.bytes[self.first()..].to_vec().into();
@@ -246,7 +245,7 @@ impl Node {
         self.count += 1;
     }
 
-    /// Puts an item in the place of the one at `at`.
+    /// Replaces the item at `at`.
     pub fn set(&mut self, at: usize, item: &Item<'_>) {
         let next = self.get(at).map_or(at, |(_, next)| next);
         if next - at != item.bytes() {
@@ -270,7 +269,7 @@ impl Node {
         upper
     }
 
-    /// Removes up to `limit` items equal to this one, the first or the last of them; how many.
+    /// Removes the first or last `limit` items equal to `item` and returns the number removed.
     pub fn remove_equal(&mut self, item: &Item<'_>, limit: usize, from_back: bool) -> usize {
         let mut found: Vec<(usize, usize)> = Vec::new();
         let mut at = self.first();

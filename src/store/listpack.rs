@@ -1,8 +1,7 @@
-//! Redis' listpack: strings and integers one after the other in one piece of memory, the form in
-//! which stream entries are kept, saved and sent. Kept here without what only reading backwards needs (the
-//! length behind each element), which is a fifth of a usual stream, and written out exactly as Redis
-//! writes it. Promises: what was taken in by [`Listpack::parse`] is whole, and reading never goes past
-//! the end. Has never heard of a stream.
+//! Redis' listpack: strings and integers in one contiguous buffer, used to store, save and send stream
+//! entries. In memory the back-length after each element is omitted, because only reverse traversal needs it
+//! and it makes up a fifth of a typical stream. The serialized form is identical to Redis'.
+//! [`Listpack::parse`] fully validates its input, and reads never go out of bounds.
 
 use smallvec::SmallVec;
 
@@ -17,7 +16,7 @@ pub enum Element<'a> {
 }
 
 impl<'a> Element<'a> {
-    /// As a client wrote it; `buffer` serves integers.
+    /// The element as the client sent it. `buffer` holds the digits of an integer.
     #[inline]
     pub fn bytes<'b>(&'b self, buffer: &'b mut itoa::Buffer) -> &'b [u8] {
         match self {
@@ -42,7 +41,7 @@ fn written_bytes(elements: &[u8], back_bytes: usize) -> usize {
     HEAD_BYTES + elements.len() + back_bytes + 1
 }
 
-/// Elements with their lengths put behind them.
+/// Writes a listpack, adding each element's back-length.
 fn write_elements(elements: &[u8], back_bytes: usize, out: &mut Vec<u8>) {
     let begin = out.len();
     out.reserve(written_bytes(elements, back_bytes));
@@ -63,7 +62,7 @@ fn write_elements(elements: &[u8], back_bytes: usize, out: &mut Vec<u8>) {
     out[begin + 4..begin + HEAD_BYTES].copy_from_slice(&count.to_le_bytes());
 }
 
-/// Elements that have their lengths behind them already.
+/// Writes a listpack from elements that already have back-lengths.
 pub(super) fn write_whole(elements: &[u8], count: usize, out: &mut Vec<u8>) {
     let length = HEAD_BYTES + elements.len() + 1;
     out.reserve(length);
@@ -76,11 +75,11 @@ pub(super) fn write_whole(elements: &[u8], count: usize, out: &mut Vec<u8>) {
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Listpack {
     bytes: Box<[u8]>,
-    /// What lies behind the elements when it is written out.
+    /// Total size of the back-lengths in the serialized form.
     back_bytes: u32,
 }
 
-/// Elements on their way into a listpack.
+/// Encoded elements ready to be appended to a listpack.
 #[derive(Default)]
 pub struct Elements {
     bytes: SmallVec<[u8; 256]>,
@@ -94,7 +93,7 @@ impl Elements {
         self.bytes.extend_from_slice(&bytes);
     }
 
-    /// A word; one that is a canonical integer is kept as such.
+    /// Appends a string. A canonical integer is stored as an integer.
     pub fn push(&mut self, word: &[u8]) {
         if let Some(value) = crate::stdx::number::parse_i64(word) {
             return self.push_integer(value);
@@ -112,34 +111,34 @@ impl Elements {
 }
 
 impl Listpack {
-    /// Where the first element stands.
+    /// Offset of the first element.
     pub const FIRST: usize = 0;
 
-    /// Takes a listpack in as Redis writes it, if it is one in every byte.
+    /// Parses and fully validates a listpack in Redis' format.
     pub fn parse(written: &[u8]) -> Result<Self, &'static str> {
         let Some(([a, b, c, d, e, f], body)) = written.split_first_chunk() else {
             return Err("listpack ends early");
         };
         if u32::from_le_bytes([*a, *b, *c, *d]) as usize != written.len() {
-            return Err("listpack length is not its size");
+            return Err("listpack length does not match its size");
         }
         let Some((&END, mut rest)) = body.split_last() else {
-            return Err("listpack length is not its size");
+            return Err("listpack length does not match its size");
         };
         let announced = u16::from_le_bytes([*e, *f]);
         let (mut bytes, mut back_bytes, mut count) = (Vec::with_capacity(rest.len()), 0, 0usize);
         while !rest.is_empty() {
-            let length = encoded_bytes(rest).ok_or("listpack element is broken")?;
+            let length = encoded_bytes(rest).ok_or("invalid listpack element")?;
             let (element, behind) = rest.split_at(length);
             let mut back = [0; 5];
             let back = back_length(length, &mut back);
-            rest = behind.strip_prefix(back).ok_or("listpack element is not as long as it says")?;
+            rest = behind.strip_prefix(back).ok_or("listpack element has an invalid back-length")?;
             bytes.extend_from_slice(element);
             back_bytes += back.len();
             count += 1;
         }
         if announced != u16::MAX && usize::from(announced) != count {
-            return Err("listpack count is not its elements");
+            return Err("listpack count does not match its elements");
         }
         let back_bytes = u32::try_from(back_bytes).map_err(|_| "listpack is too long")?;
         Ok(Listpack { bytes: bytes.into(), back_bytes })
@@ -150,7 +149,7 @@ impl Listpack {
         write_elements(&self.bytes, self.back_bytes as usize, out);
     }
 
-    /// How long it is when it is written out.
+    /// Length of the serialized form.
     pub fn written_bytes(&self) -> usize {
         written_bytes(&self.bytes, self.back_bytes as usize)
     }
@@ -159,19 +158,19 @@ impl Listpack {
         self.bytes.len()
     }
 
-    /// The element at `at`, and where the next one stands; `None` at the end.
+    /// Returns the element at `at` and the offset of the next one, or `None` at the end.
     pub fn get(&self, at: usize) -> Option<(Element<'_>, usize)> {
         let (element, length) = decode(self.bytes.get(at..)?)?;
         Some((element, at + length))
     }
 
-    /// The integer at `at`, and where the next element stands.
+    /// Returns the integer at `at` and the offset of the next element.
     pub fn integer(&self, at: usize) -> Option<(i64, usize)> {
         let (element, next) = self.get(at)?;
         Some((element.integer()?, next))
     }
 
-    /// Where the element stands that comes `count` after the one at `at`.
+    /// Offset of the element `count` positions after the one at `at`.
     pub fn skip(&self, mut at: usize, count: usize) -> Option<usize> {
         for _ in 0..count {
             at += encoded_bytes(self.bytes.get(at..)?)?;
@@ -179,8 +178,8 @@ impl Listpack {
         Some(at)
     }
 
-    /// Behind all others. It is always exactly as long as it must be: the allocator makes a bit more of the
-    /// same block cheap.
+    /// Appends elements. The allocation keeps an exact size, because the allocator makes small in-place
+    /// growth cheap.
     pub fn append(&mut self, more: &Elements) {
         let mut bytes = std::mem::take(&mut self.bytes).into_vec();
         bytes.reserve_exact(more.bytes.len());
@@ -189,10 +188,10 @@ impl Listpack {
         self.back_bytes = self.back_bytes.saturating_add(u32::try_from(more.back_bytes).unwrap_or(u32::MAX));
     }
 
-    /// Puts an integer in the place of the one at `at`.
+    /// Replaces the integer at `at`.
     pub fn set_integer(&mut self, at: usize, value: i64) {
         let Some((_, next)) = self.get(at) else { return };
-        // Whatever its value, the length behind an integer takes one byte.
+        // The back-length of an integer is always 1 byte, so `back_bytes` is unchanged.
         let element = integer_bytes(value);
         if element.len() == next - at {
             self.bytes[at..next].copy_from_slice(&element);
@@ -204,7 +203,7 @@ impl Listpack {
     }
 }
 
-/// The element at the front and its length; `None` at the end and where it is cut off.
+/// Decodes the first element and its length. Returns `None` if the input is empty or truncated.
 #[inline(always)]
 pub(super) fn decode(bytes: &[u8]) -> Option<(Element<'_>, usize)> {
     let &head = bytes.first()?;
@@ -237,7 +236,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<(Element<'_>, usize)> {
     }
 }
 
-/// An integer's encoding, or what stands before a text.
+/// An encoded integer, or the header of a string.
 pub(super) type Head = SmallVec<[u8; 12]>;
 
 pub(super) fn integer_bytes(value: i64) -> Head {
@@ -261,7 +260,7 @@ pub(super) fn integer_bytes(value: i64) -> Head {
     out
 }
 
-/// What stands before a text of this length.
+/// The header for a string of this length.
 pub(super) fn text_head(length: usize) -> Head {
     let mut out = Head::new();
     match length {
@@ -275,7 +274,7 @@ pub(super) fn text_head(length: usize) -> Head {
     out
 }
 
-/// How long the element at the front is, without looking into it.
+/// Length of the first element, without decoding it.
 pub(super) fn encoded_bytes(bytes: &[u8]) -> Option<usize> {
     let &head = bytes.first()?;
     let length = match head {
@@ -296,8 +295,7 @@ pub(super) fn encoded_bytes(bytes: &[u8]) -> Option<usize> {
     (length <= bytes.len()).then_some(length)
 }
 
-/// How many bytes an element's own length takes behind it, seven bits each; the odd bounds are
-/// Redis'.
+/// Size of an element's back-length, at 7 bits per byte. The irregular bounds match Redis.
 #[inline]
 pub(crate) fn back_length_bytes(length: usize) -> usize {
     match length {
@@ -309,8 +307,8 @@ pub(crate) fn back_length_bytes(length: usize) -> usize {
     }
 }
 
-/// The length behind an element, to be read from the end: the high seven bits stand first, and
-/// every byte but the first has its top bit set.
+/// Encodes a back-length for reading in reverse: the high 7 bits come first, and every byte except the first
+/// has its top bit set.
 pub(super) fn back_length(length: usize, buffer: &mut [u8; 5]) -> &[u8] {
     let count = back_length_bytes(length);
     for (at, byte) in buffer[..count].iter_mut().enumerate() {
@@ -380,7 +378,7 @@ mod tests {
             for bits in 1..=255 {
                 let mut bytes = whole.clone();
                 bytes[at] ^= bits;
-                // What is taken is a listpack, and is written as it came.
+                // Any accepted input must serialize back to the same bytes.
                 if let Ok(pack) = Listpack::parse(&bytes)
                     && bytes[4..6] != [0xff; 2]
                 {

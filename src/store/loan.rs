@@ -1,14 +1,15 @@
-//! Copy on write for the pieces of a large collection: what a fork gets from the kernel page by page.
+//! Copy-on-write sharing for the pieces of a large collection, in place of the page-level sharing that a fork
+//! provides.
 //!
-//! Promises: a [`Loan`] reads as its piece did when it was lent, whatever the owner does since; a piece that
-//! is not lent costs no memory and no atomic operation for being lendable; what only a loan keeps alive is
-//! counted, so that nobody's keys are evicted for it. Has never heard of what a piece holds.
+//! A [`CowView`] keeps the contents that its piece had when it was shared, whatever the owner does
+//! afterwards. An unshared piece costs no extra memory and no atomic operations. Memory kept alive only by
+//! views is counted separately, so that it does not cause evictions.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// The memory of lent pieces that their owners have changed or dropped since.
+/// Counts the memory of shared pieces that their owners have since modified or dropped.
 #[derive(Clone, Default)]
 pub struct Retained(Arc<AtomicUsize>);
 
@@ -18,7 +19,7 @@ impl Retained {
     }
 }
 
-/// A piece as its owner has it. Reached mutably while a loan of it lasts, it is copied first.
+/// The owner's handle to a piece. Mutable access copies the piece first if a view of it still exists.
 pub struct Lendable<T>(State<T>);
 
 enum State<T> {
@@ -26,24 +27,25 @@ enum State<T> {
     Lent(Lender<T>),
 }
 
-/// A piece as it was when it was lent.
+/// A read-only view of a piece at the time it was shared.
 pub struct Loan<T>(Arc<Shared<T>>);
 
-/// The owner's end of a loan.
+/// The owner's reference to a shared piece.
 struct Lender<T>(Arc<Shared<T>>);
 
 struct Shared<T> {
     piece: T,
-    // Not bounds on `T`: the keyspace has its entries in the same table as a hash its fields, and cannot copy them.
+    // Function pointers rather than bounds on `T`, because the keyspace uses the same table type as a hash
+    // and its entries cannot be cloned.
     copy: fn(&T) -> T,
     heap_bytes: fn(&T) -> usize,
     retained: Retained,
-    /// Its part of `retained`.
+    /// This piece's contribution to `retained`.
     counted_bytes: AtomicUsize,
 }
 
 impl<T: Clone + Default> Lendable<T> {
-    /// Takes one small allocation, however large the piece is.
+    /// Shares the piece. Costs one small allocation regardless of its size.
     pub fn lend(&mut self, retained: &Retained, heap_bytes: fn(&T) -> usize) -> Loan<T> {
         let shared = Arc::new(Shared {
             piece: std::mem::take(&mut **self),
@@ -111,7 +113,7 @@ impl<T: Default> DerefMut for Lendable<T> {
         if matches!(self.0, State::Lent(_)) {
             self.take_back();
         }
-        let State::Own(piece) = &mut self.0 else { unreachable!("taken back above") };
+        let State::Own(piece) = &mut self.0 else { unreachable!("unshared above") };
         piece
     }
 }
@@ -128,7 +130,7 @@ impl<T: Default> Default for Lendable<T> {
     }
 }
 
-/// A copy is nobody's loan.
+/// A clone is never shared.
 impl<T: Clone> Clone for Lendable<T> {
     fn clone(&self) -> Self {
         T::clone(self).into()

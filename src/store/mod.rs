@@ -1,9 +1,9 @@
-//! The keyspace and its values; knows no command and no reply.
+//! The keyspace and its value types. Does not depend on commands or replies.
 //!
-//! Reading order: [`bytes`] and [`seed`] are the ground, [`table`] is the one hash table of the
-//! house (many small ones, so that no insert stalls), the value types stand one a file, `entry` puts a
-//! name and a time on a value, [`keyspace`] holds them by name, and [`snapshot`] writes one point in time while the data changes,
-//! large collections as [`pieces`] on [`loan`].
+//! [`bytes`] and [`seed`] are the basic types. [`table`] is the hash table used throughout, split into small
+//! segments so that no insert stalls. Each value type has its own module. `entry` adds a key and expiry to a
+//! value, and [`keyspace`] holds the entries. [`snapshot`] writes a point-in-time copy while the data
+//! changes, and shares large collections as copy-on-write [`pieces`].
 
 pub mod access;
 mod ahead;

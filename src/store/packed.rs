@@ -1,6 +1,5 @@
-//! Small collections in one piece of memory: elements one after the other, encoded as in a listpack
-//! but without what only reading backwards needs. One allocation, exactly as long as it must be.
-//! Has never heard of fields, members or scores.
+//! Compact storage for small collections: listpack-encoded elements without back-lengths, in a single
+//! allocation of exact size. Does not interpret the elements.
 
 use super::bytes::SmallBytes;
 use super::listpack::{self, Element};
@@ -8,16 +7,16 @@ use crate::stdx::number::parse_i64;
 use smallvec::SmallVec;
 use std::ops::Deref;
 
-/// The number of elements stands in front of them.
+/// Size of the element count that precedes the elements.
 const HEAD_BYTES: usize = 2;
 
-/// More pairs than these cannot be counted there, whatever the configuration says.
+/// Hard limit on pairs, so that the element count fits in the header regardless of the configuration.
 pub const PAIRS_MAX: usize = 32_000;
 
-/// An element on its way in; few are longer.
+/// An encoded element. Most fit inline.
 pub type Encoded = SmallVec<[u8; 96]>;
 
-/// An element on its way out: bytes where they lie, or the digits of a number.
+/// A decoded element: borrowed bytes, or the digits of an integer.
 #[derive(Clone, Debug)]
 pub enum Word<'a> {
     Text(&'a [u8]),
@@ -64,7 +63,7 @@ impl Deref for Word<'_> {
     }
 }
 
-/// An element as it is kept: one encoding for each, so that equal words are equal bytes.
+/// Encodes an element canonically, so that equal elements have equal encodings.
 pub fn encode(word: &[u8]) -> Encoded {
     match parse_i64(word) {
         Some(value) => encode_integer(value),
@@ -76,7 +75,7 @@ pub fn encode_integer(value: i64) -> Encoded {
     Encoded::from_slice(&listpack::integer_bytes(value))
 }
 
-/// Never as a number.
+/// Encodes as a string even if the bytes form an integer.
 pub fn encode_bytes(bytes: &[u8]) -> Encoded {
     let mut out = Encoded::from_slice(&listpack::text_head(bytes.len()));
     out.extend_from_slice(bytes);
@@ -87,7 +86,7 @@ pub fn encode_bytes(bytes: &[u8]) -> Encoded {
 pub struct Packed(Box<[u8]>);
 
 impl Packed {
-    /// Where the first element stands.
+    /// Offset of the first element.
     pub const FIRST: usize = HEAD_BYTES;
 
     /// How many elements.
@@ -103,7 +102,7 @@ impl Packed {
         self.0.len()
     }
 
-    /// The element at `at`, and where the next one stands; `None` at the end.
+    /// Returns the element at `at` and the offset of the next one, or `None` at the end.
     #[inline]
     pub fn element(&self, at: usize) -> Option<(Element<'_>, usize)> {
         let (element, length) = listpack::decode(self.0.get(at..)?)?;
@@ -115,7 +114,7 @@ impl Packed {
         Some((element.into(), next))
     }
 
-    /// Where the element stands that comes `count` after the one at `at`.
+    /// Offset of the element `count` positions after the one at `at`.
     pub fn skip(&self, mut at: usize, count: usize) -> Option<usize> {
         for _ in 0..count {
             at += listpack::encoded_bytes(self.0.get(at..)?)?;
@@ -123,12 +122,12 @@ impl Packed {
         Some(at)
     }
 
-    /// Where a pair stands whose first element is this, and its number among the pairs.
+    /// Returns the offset and index of the pair whose first element is `encoded`.
     pub fn find_pair(&self, encoded: &[u8]) -> Option<(usize, usize)> {
         self.find_each(2, encoded)
     }
 
-    /// Where this element stands.
+    /// Returns the offset of the element `encoded`.
     pub fn find(&self, encoded: &[u8]) -> Option<usize> {
         self.find_each(1, encoded).map(|(at, _)| at)
     }
@@ -146,7 +145,7 @@ impl Packed {
         None
     }
 
-    /// All elements, from one on.
+    /// Iterates over the elements starting at offset `at`.
     pub fn words(&self, mut at: usize) -> impl Iterator<Item = Word<'_>> {
         std::iter::from_fn(move || {
             let (word, next) = self.get(at)?;
@@ -159,7 +158,7 @@ impl Packed {
         self.0.len().max(Self::FIRST)
     }
 
-    /// Puts `parts` in the place of the bytes from `at` to `end`; `elements` more than before.
+    /// Replaces the bytes from `at` to `end` with `parts` and adjusts the element count by `elements`.
     pub fn replace(&mut self, at: usize, end: usize, parts: &[&[u8]], elements: isize) {
         let mut bytes = std::mem::take(&mut self.0).into_vec();
         if bytes.is_empty() {

@@ -1,8 +1,8 @@
-//! A large collection as it was at one moment, in pieces: for a snapshot that must not hold up everybody while
-//! it writes millions of elements.
+//! A point-in-time view of a large collection, split into pieces so that a snapshot can write millions of
+//! elements without blocking clients.
 //!
-//! Promise: lending takes time with the number of pieces, some hundred elements each, and reads no element.
-//! Has never heard of how they are written.
+//! Creating the view reads no elements. It takes time proportional to the number of pieces, which hold a few
+//! hundred elements each.
 
 use super::hash::Field;
 use super::list_node::LentNode;
@@ -11,8 +11,8 @@ use super::rows::Rows;
 use super::tree::Scored;
 use super::{SmallBytes, Value, stream_node};
 
-/// Fewer are written in about the time of one slice of a snapshot: of elements in a table, and of nodes of some
-/// kilobytes.
+/// Minimum table elements, or list and stream nodes, for splitting into pieces. Smaller values are written in
+/// about one snapshot slice.
 const ELEMENTS_MIN: usize = 1024;
 const NODES_MIN: usize = 32;
 
@@ -25,8 +25,9 @@ pub enum Piece {
 }
 
 impl Value {
-    /// Its [`Value::parts`] as they are now: those of a list or a stream in their order, others in none. `None`
-    /// for what is too small to be worth it. Nobody who reads or changes the value notices.
+    /// Shares the current [`Value::parts`] copy-on-write. Pieces are ordered for lists and streams and
+    /// unordered otherwise. Returns `None` if the value is too small to benefit. Later reads and writes of
+    /// the value are unaffected.
     pub fn lend(&mut self, retained: &Retained) -> Option<Vec<Piece>> {
         let parts_min =
             if matches!(self, Value::List(_) | Value::Stream(_)) { NODES_MIN } else { ELEMENTS_MIN };

@@ -1,17 +1,16 @@
-//! Entries beside each other in no order, in chunks that grow at one end: a place is a number, and stays
-//! good until something is removed. No entry moves because others are added, and the room that is kept
-//! in advance is that of a few entries. Has never heard of keys and hashes.
+//! Unordered entries stored in chunks. An entry's index stays valid until something is removed. Inserts never
+//! reorder entries, and spare capacity is limited to a few entries.
 
 use crate::stdx::prefetch::prefetch;
 
-/// Entries of a full chunk. Of every size of entry this is a size that the allocator has, so nothing
-/// is lost to rounding.
+/// Entries per full chunk. For every entry size in use, this gives an allocator size class, so nothing is
+/// lost to rounding.
 const CHUNK: usize = 32;
 
 #[derive(Clone)]
 pub struct Rows<T> {
     full: Vec<Box<[T; CHUNK]>>,
-    /// Never as long as a chunk.
+    /// Always shorter than a chunk.
     tail: Vec<T>,
 }
 
@@ -48,7 +47,7 @@ impl<T> Rows<T> {
         }
     }
 
-    /// Asks for the memory that says where any entry stands.
+    /// Prefetches the chunk pointers.
     #[inline]
     pub fn prefetch(&self) {
         prefetch(&*self.full);
@@ -58,7 +57,7 @@ impl<T> Rows<T> {
         self.full.iter().flat_map(|chunk| chunk.iter()).chain(&self.tail)
     }
 
-    /// Where the entry stands now.
+    /// Appends an entry and returns its index.
     pub fn push(&mut self, entry: T) -> usize {
         let (place, at) = (self.len(), self.tail.len());
         if at == self.tail.capacity() {
@@ -79,14 +78,14 @@ impl<T> Rows<T> {
                     }
                     self.full.push(chunk);
                 }
-                // Not as long as it was just seen to be: nothing is lost all the same.
+                // Unreachable because the length was just checked, but keep the entries anyway.
                 Err(tail) => self.tail = tail.into_vec(),
             }
         }
         place
     }
 
-    /// Takes one out; the last one takes its place.
+    /// Removes an entry and moves the last one into its position.
     pub fn swap_remove(&mut self, at: usize) -> Option<T> {
         if at >= self.len() {
             return None;
@@ -107,7 +106,7 @@ impl<T> Rows<T> {
         Some(taken)
     }
 
-    /// Hands all of them out, and frees chunk by chunk.
+    /// Passes each entry to `take`, freeing memory chunk by chunk.
     pub fn take_apart(self, mut take: impl FnMut(T)) {
         for chunk in self.full {
             let chunk: Box<[T]> = chunk;
@@ -116,7 +115,7 @@ impl<T> Rows<T> {
         self.tail.into_iter().for_each(take);
     }
 
-    /// Memory set aside for it beside its own.
+    /// Allocated heap memory in bytes.
     pub fn heap_bytes(&self) -> usize {
         self.full.capacity() * size_of::<usize>()
             + (self.full.len() * CHUNK + self.tail.capacity()) * size_of::<T>()
@@ -133,7 +132,7 @@ mod tests {
         let mut rng = Rng::with_seed(11);
         let (mut rows, mut model) = (Rows::default(), Vec::new());
         for step in 0..20_000u32 {
-            // Up, down, up: over the edges of chunks in both directions.
+            // Alternate growing and shrinking to cross chunk boundaries in both directions.
             if model.is_empty() || rng.u32(..100) < if step / 3000 % 2 == 0 { 70 } else { 35 } {
                 assert_eq!(rows.push(step.to_string()), model.len());
                 model.push(step.to_string());

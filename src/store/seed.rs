@@ -1,6 +1,5 @@
-//! What all collections of a keyspace share: the secret of the hash tables, which is handed in (a
-//! stranger who knew it could choose keys that all fall into one small table), and the limits of
-//! the small encodings.
+//! State shared by all collections of a keyspace: the secret hash seed and the compact encoding limits. The
+//! seed is passed in. A client that knew it could choose keys that all fall into one segment.
 
 use super::limits::SharedLimits;
 use foldhash::SharedSeed;
@@ -8,7 +7,7 @@ use foldhash::fast::FoldHasher;
 use std::hash::Hasher;
 use std::sync::Arc;
 
-/// Shared by every table of a keyspace; cloning is cheap, and it takes eight bytes of each.
+/// Shared by every table of a keyspace. It is 8 bytes and cheap to clone.
 #[derive(Clone)]
 pub struct HashSeed(Arc<Ground>);
 
@@ -26,7 +25,7 @@ impl HashSeed {
         HashSeed(Arc::new(Ground { shared, own, limits: SharedLimits::default() }))
     }
 
-    /// Up to where collections of this keyspace stay small.
+    /// The compact encoding limits of this keyspace.
     pub fn limits(&self) -> &SharedLimits {
         &self.0.limits
     }
@@ -35,7 +34,7 @@ impl HashSeed {
     pub fn hash(&self, bytes: &[u8]) -> u64 {
         let mut hasher = FoldHasher::with_seed(self.0.own, &self.0.shared);
         hasher.write(bytes);
-        // Strings that differ only in trailing zeros must part ways.
+        // Include the length, so that strings differing only in trailing zeros hash differently.
         hasher.write_u64(bytes.len() as u64);
         hasher.finish()
     }

@@ -1,4 +1,4 @@
-//! A set value: sorted integers while all members are such, a short run of words, then a table.
+//! A set value: an intset while all members are integers, then packed strings while small, then a hash table.
 
 use super::bytes::SmallBytes;
 use super::footprint::estimate;
@@ -21,14 +21,14 @@ impl Lent for SmallBytes {
     }
 }
 
-/// Sixteen bytes; what making it a table takes is handed in.
+/// A set in 16 bytes. The seed and limits needed to convert it to a table are passed in.
 #[derive(Clone, Default)]
 pub struct Set(Repr);
 
 #[derive(Clone)]
 enum Repr {
     Ints(Ints),
-    /// Behind one pointer: beside integers there is room for no more.
+    /// Boxed, because only one pointer fits alongside the `Ints` variant.
     Words(Box<Words>),
 }
 
@@ -54,7 +54,7 @@ impl Words {
             let members = few.words(Packed::FIRST).map(|word| word.to_small());
             *self = Words::Many(Box::new(table_of(seed, members)));
         }
-        let Words::Many(table) = self else { unreachable!("a few were handled above") };
+        let Words::Many(table) = self else { unreachable!("the packed encoding was handled above") };
         let spot = table.locate(member);
         if spot.bucket.is_some() {
             return false;
@@ -64,10 +64,10 @@ impl Words {
     }
 }
 
-/// Each word is sought among all, so no configuration makes more of them.
+/// Hard limit on packed members regardless of the configuration, because lookups are linear.
 const FEW_MAX: usize = 1024;
 
-/// Whether a word of so many bytes may join a short run of so many.
+/// Whether a member of length `bytes` may be added to `len` packed members.
 fn fits(seed: &HashSeed, len: usize, bytes: usize) -> bool {
     let limits = seed.limits().get();
     len < (limits.set_entries as usize).min(FEW_MAX) && bytes <= limits.set_bytes as usize
@@ -114,7 +114,7 @@ impl Set {
         }
     }
 
-    /// Its table of members, if that is large.
+    /// Returns the table if it is large enough to benefit from prefetching.
     pub(super) fn far_table(&self) -> Option<&Table<SmallBytes>> {
         match &self.0 {
             Repr::Words(words) => match &**words {
@@ -125,7 +125,7 @@ impl Set {
         }
     }
 
-    /// To be lent, not to be changed.
+    /// Mutable access for copy-on-write sharing only. The contents must not be changed.
     pub(super) fn table_mut(&mut self) -> Option<&mut Table<SmallBytes>> {
         match &mut self.0 {
             Repr::Words(words) => match &mut **words {
@@ -169,7 +169,8 @@ impl Set {
         }
     }
 
-    /// Integers become words, a few of them if a word of so many bytes may join them.
+    /// Converts an intset to packed strings if a member of length `bytes` would still fit, and otherwise to a
+    /// table.
     fn grow(&mut self, seed: &HashSeed, bytes: usize) {
         if let Repr::Ints(ints) = &self.0 {
             let words = if fits(seed, ints.len(), bytes) {
@@ -186,7 +187,7 @@ impl Set {
         }
     }
 
-    /// Members, ints in their order.
+    /// Iterates over the members. An intset yields them in ascending order.
     pub fn iter(&self) -> Box<dyn Iterator<Item = SmallBytes> + '_> {
         match &self.0 {
             Repr::Ints(ints) => Box::new(ints.iter().map(int_bytes)),
@@ -223,7 +224,7 @@ impl Set {
         }
     }
 
-    /// About how many pieces of memory it is made of.
+    /// Approximate number of allocations.
     pub fn parts(&self) -> usize {
         match &self.0 {
             Repr::Words(words) if let Words::Many(table) = &**words => table.len(),
@@ -231,7 +232,7 @@ impl Set {
         }
     }
 
-    /// Told from the first `samples` members.
+    /// Estimates the heap size from the first `samples` members.
     pub fn heap_bytes(&self, samples: usize) -> usize {
         match &self.0 {
             Repr::Ints(ints) => ints.heap_bytes(),
@@ -248,7 +249,7 @@ impl Set {
         }
     }
 
-    /// As Redis 7.0 names it, which has no short runs of words; 7.2 says `listpack`.
+    /// The encoding name in Redis 7.0, which has no packed sets. Redis 7.2 would report `listpack` for them.
     pub fn encoding(&self) -> &'static str {
         match self.0 {
             Repr::Ints(_) => "intset",

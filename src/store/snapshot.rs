@@ -1,9 +1,9 @@
-//! One point in time, written while the data changes, without a fork.
+//! Point-in-time snapshots of changing data, without a fork.
 //!
-//! The walk goes entry by entry, in slices between commands. Before an entry that the walk has not reached
-//! is changed or removed, it is written out, and one that comes meanwhile is passed over; so what the sink
-//! gets is the data set exactly as it was when the snapshot began, each entry once, in no particular order.
-//! No write costs it more than the one entry.
+//! The scan writes entries in slices between commands. An entry that the scan has not reached is written just
+//! before it is changed or removed, and new entries are skipped. The sink therefore receives the data set
+//! exactly as it was at the start, each entry once, in no particular order. A write command causes at most
+//! one extra entry to be written per key.
 
 use super::access::{Ages, Used};
 use super::entry::Entry;
@@ -13,10 +13,11 @@ use super::value::Value;
 use smallvec::SmallVec;
 use std::any::Any;
 
-/// Takes the entries of a running snapshot. Several replicas share one snapshot: who fans it out is
-/// the sink's business.
+/// Receives the entries of a running snapshot. If several replicas share a snapshot, the sink distributes the
+/// output.
 pub trait SnapshotSink: Any + Send {
-    /// `used`: where that decides which keys go. The value is not to be changed, only [lent](Value::lend).
+    /// Receives one entry. `used` is set under LRU or LFU eviction. The value must not be changed, only
+    /// [shared](Value::lend).
     fn entry(
         &mut self,
         db: usize,
@@ -26,24 +27,24 @@ pub trait SnapshotSink: Any + Send {
         used: Option<Used>,
     );
 
-    /// Whether it has put off writing some of what it was given. The walk waits meanwhile; writes do not.
+    /// Whether the sink has deferred output. The scan pauses meanwhile, but write commands continue.
     fn is_behind(&self) -> bool {
         false
     }
 
-    /// Writes a little of that.
+    /// Writes a small part of the deferred output.
     fn catch_up(&mut self) {}
 
-    /// Bytes that were written to it and not taken yet: a slice that writes many ends early.
+    /// Bytes written but not yet drained. A slice ends early if it adds too many.
     fn held_bytes(&self) -> usize;
 
-    /// What that takes of memory.
+    /// Memory used by the sink.
     fn allocated_bytes(&self) -> usize {
         self.held_bytes()
     }
 }
 
-/// How much is written before others have their turn: a slice ends at whichever it reaches first.
+/// Limits on the work done before other commands run. A slice ends at whichever limit it reaches first.
 #[derive(Clone, Copy, Debug)]
 pub struct SliceSize {
     pub entries: usize,
@@ -51,16 +52,17 @@ pub struct SliceSize {
 }
 
 impl SliceSize {
-    /// So many, or what is copied in some tens of microseconds, which a client may have to wait.
+    /// Limits a slice to `entries` or 64 KiB, which takes some tens of microseconds to copy while clients
+    /// wait.
     pub const fn of_entries(entries: usize) -> Self {
         SliceSize { entries, bytes: 64 * 1024 }
     }
 }
 
-/// What is left of a slice.
+/// The remaining budget of a slice.
 pub(super) struct Slice {
     entries: usize,
-    /// What the sink holds when it ends.
+    /// The slice ends when the sink holds this many bytes.
     held_bytes: usize,
 }
 
@@ -70,29 +72,32 @@ impl Slice {
     }
 }
 
-/// The values of neighbours lie anywhere: the walk asks for so much of the one that comes so much later.
+/// Values of adjacent entries are scattered in memory, so the scan prefetches `AHEAD_BYTES` of the value
+/// `AHEAD_ENTRIES` positions ahead.
 const AHEAD_BYTES: usize = 1024;
 const AHEAD_ENTRIES: usize = 3;
 
-/// The walk's place.
+/// State of a running snapshot.
 pub(super) struct Snapshot {
     pub(super) sink: Box<dyn SnapshotSink>,
-    /// Segments that carry it are written.
+    /// Segments marked with this generation have been written.
     pub(super) generation: u32,
     pub(super) db: usize,
     pub(super) segment: usize,
-    /// As of which moment uses are told, if they are.
+    /// Reference time for idle times and LFU counters, if the snapshot includes them.
     pub(super) ages: Option<Ages>,
-    /// Entries that the sink has.
+    /// Number of entries written to the sink.
     pub(super) written: usize,
-    /// Databases emptied or replaced meanwhile, with their number at the begin: still to be written.
+    /// Tables that were flushed or replaced during the snapshot and still need writing, with their original
+    /// database index.
     pub(super) detached: Vec<(usize, DbTable)>,
 }
 
-/// The places of one segment that the walk is to pass over: their entries are written, or came too late.
+/// Positions in a segment that the scan must skip, because their entries are already written or newer than
+/// the snapshot.
 #[derive(Clone)]
 pub(super) struct Settled {
-    /// Of which snapshot; those of an earlier one mean nothing.
+    /// The snapshot that these flags belong to. Flags of an earlier snapshot are ignored.
     generation: u32,
     places: SmallVec<[u64; SEGMENT_ENTRIES_MAX.div_ceil(64)]>,
 }
@@ -116,7 +121,7 @@ impl SegmentMark for Mark {
 }
 
 impl Snapshot {
-    /// The next slice. What the sink has put off is the first that it is spent on.
+    /// Starts the next slice. Its budget goes to the sink's deferred output first.
     pub(super) fn begin_slice(&mut self, size: SliceSize) -> Slice {
         let held_bytes = self.sink.held_bytes() + size.bytes;
         while self.sink.is_behind() && self.sink.held_bytes() < held_bytes {
@@ -125,7 +130,7 @@ impl Snapshot {
         Slice { entries: size.entries.max(1), held_bytes }
     }
 
-    /// Whether some of the segment is still to be written; its flags are this snapshot's then.
+    /// Returns whether the segment still needs writing, and if so initializes its flags for this snapshot.
     fn open(&self, mark: &mut Mark) -> bool {
         let generation = self.generation;
         if mark.generation == generation {
@@ -137,7 +142,7 @@ impl Snapshot {
         true
     }
 
-    /// Writes what is missing of a segment, as far as the slice goes; whether nothing is missing any more.
+    /// Writes a segment's remaining entries until the slice ends. Returns whether the segment is complete.
     pub(super) fn write(&mut self, db: usize, segment: &mut Segment<Entry, Mark>, slice: &mut Slice) -> bool {
         if !self.open(&mut segment.mark) {
             return true;
@@ -159,14 +164,14 @@ impl Snapshot {
         true
     }
 
-    /// Writes one entry unless it or its segment was.
+    /// Writes one entry unless it has already been written.
     pub(super) fn write_early(&mut self, db: usize, segment: &mut Segment<Entry, Mark>, place: usize) {
         if self.open(&mut segment.mark) && !segment.mark.is_flagged(place) {
             self.write_entry(db, segment, place);
         }
     }
 
-    /// An entry that has just come is no part of it.
+    /// Excludes a newly inserted entry from the snapshot.
     pub(super) fn pass_over(&self, segment: &mut Segment<Entry, Mark>, place: usize) {
         if self.open(&mut segment.mark) {
             segment.mark.set_flag(place, true);
@@ -182,7 +187,7 @@ impl Snapshot {
         segment.mark.set_flag(place, true);
     }
 
-    /// Writes what was detached, and frees it segment by segment; whether all of it is written.
+    /// Writes the detached tables and frees them segment by segment. Returns whether all are written.
     pub(super) fn write_detached(&mut self, slice: &mut Slice) -> bool {
         while let Some((db, mut table)) = self.detached.pop() {
             while let Some(last) = table.segment_count().checked_sub(1) {
@@ -190,7 +195,7 @@ impl Snapshot {
                     self.detached.push((db, table));
                     return false;
                 }
-                // Freeing takes its time too.
+                // Freeing also counts against the slice.
                 let freed = table.pop_segment().map_or(0, |segment| segment.len());
                 slice.entries = slice.entries.saturating_sub(freed.max(1));
             }

@@ -1,6 +1,5 @@
-//! A stream: entries in the order of their ids, in nodes of up to a hundred, and its consumer
-//! groups. Promises: ids only grow; a range costs what it yields and one node at either end. Knows
-//! no clock and no command.
+//! A stream: entries ordered by ID in nodes of up to 100 by default, and its consumer groups. IDs only
+//! increase. A range query costs its result plus one node at each end. Does not depend on clocks or commands.
 
 use super::loan::{Loan, Retained};
 use super::stream_group::Group;
@@ -21,10 +20,10 @@ pub struct Stream {
     groups: BTreeMap<Box<[u8]>, Group>,
 }
 
-/// What XADD and XTRIM let fall away.
+/// The entries that XADD and XTRIM keep when trimming.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keep {
-    /// The newest so many.
+    /// The newest entries, up to this count.
     Len(u64),
     /// Those from this id on.
     From(StreamId),
@@ -35,11 +34,11 @@ pub struct Trim {
     pub keep: Keep,
     /// Whole nodes only.
     pub approximate: bool,
-    /// At most about so many entries at once; 0 for no limit.
+    /// Approximate maximum of entries removed per call. 0 means no limit.
     pub limit: u64,
 }
 
-/// The numbers beside the entries, as XSETID sets them and files hold them.
+/// Stream metadata, as set by XSETID and stored in an RDB.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StreamMarks {
     pub last_id: StreamId,
@@ -60,12 +59,12 @@ impl Stream {
         self.len == 0
     }
 
-    /// The newest id ever given.
+    /// The highest ID ever assigned.
     pub fn last_id(&self) -> StreamId {
         self.last_id
     }
 
-    /// The oldest entry's; zero when there is none.
+    /// The ID of the oldest entry, or zero if the stream is empty.
     pub fn first_id(&self) -> StreamId {
         self.first_id
     }
@@ -78,7 +77,7 @@ impl Stream {
         self.entries_added
     }
 
-    /// What lies beside itself.
+    /// Heap memory in bytes.
     pub fn heap_bytes(&self) -> usize {
         let groups = self.groups.iter().map(|(name, group)| name.len() + group.heap_bytes());
         self.nodes.heap_bytes() + groups.sum::<usize>()
@@ -89,7 +88,7 @@ impl Stream {
         &self.nodes
     }
 
-    /// Adds an entry of fields with their values; whether its id was new enough.
+    /// Appends an entry. Returns false unless `id` is greater than the last ID.
     pub fn push(&mut self, id: StreamId, words: &[&[u8]], limits: NodeLimits) -> bool {
         if id <= self.last_id {
             return false;
@@ -148,7 +147,7 @@ impl Stream {
         self.first_id = first.unwrap_or(StreamId::ZERO);
     }
 
-    /// Deletes an entry; whether there was one.
+    /// Deletes an entry and returns whether it existed.
     pub fn delete(&mut self, id: StreamId) -> bool {
         let Some((place, node)) = self.nodes.find_mut(id) else { return false };
         if !node.delete(id) {
@@ -165,7 +164,7 @@ impl Stream {
         true
     }
 
-    /// Lets old entries go; how many went.
+    /// Removes old entries and returns how many were removed.
     pub fn trim(&mut self, trim: Trim) -> u64 {
         let mut gone = 0;
         while let Some(first) = self.nodes.first_mut() {
@@ -196,7 +195,7 @@ impl Stream {
                     }
                     Keep::From(id) => entry.id < id,
                 }) as u64;
-                // With nothing but marks left the node stays, as in Redis, until it is trimmed as a whole.
+                // As in Redis, a node with only deleted entries stays until it is trimmed as a whole.
                 self.len -= marked;
                 gone += marked;
             }
@@ -219,7 +218,7 @@ impl Stream {
         self.entries_added = marks.entries_added;
     }
 
-    /// Takes a node of a file in, behind all others.
+    /// Appends a node read from an RDB.
     pub fn load_node(&mut self, id: StreamId, bytes: &[u8]) -> Result<(), &'static str> {
         let (node, live) = Node::parse(id, bytes)?;
         if node.entries().next().is_some_and(|entry| entry.id < id)
@@ -248,7 +247,7 @@ impl Stream {
         self.groups.get_mut(name)
     }
 
-    /// Whether the name was free.
+    /// Adds a group. Returns false if the name is taken.
     pub fn add_group(&mut self, name: &[u8], group: Group) -> bool {
         if self.groups.contains_key(name) {
             return false;
@@ -261,14 +260,14 @@ impl Stream {
         self.groups.remove(name).is_some()
     }
 
-    // How far a group is.
+    // Consumer group progress.
 
-    /// Whether an entry was deleted out of the middle from `from` on.
+    /// Whether an entry at or after `from` was deleted from the middle of the stream.
     pub fn has_holes_from(&self, from: StreamId) -> bool {
         self.len > 0 && self.max_deleted_id >= self.first_id && from <= self.max_deleted_id
     }
 
-    /// How many entries were added up to `id`, if that can be told.
+    /// Number of entries added up to `id`, if it can be determined.
     pub fn added_up_to(&self, id: StreamId) -> Option<u64> {
         if self.entries_added == 0 {
             return Some(0);
@@ -290,7 +289,7 @@ impl Stream {
         None
     }
 
-    /// Entries that a group has yet to read, if that can be told.
+    /// Number of entries that a group has not read yet, if it can be determined.
     pub fn lag(&self, group: &Group) -> Option<i64> {
         if self.entries_added == 0 {
             return Some(0);

@@ -1,5 +1,5 @@
-//! Consumer groups: how far a group has read, what it handed to whom, and what is not acknowledged
-//! yet. Knows ids and times handed in; has never heard of the entries themselves.
+//! Consumer groups: the read position, the consumers and the pending entries. Works only with IDs and times
+//! that are passed in, not with entry contents.
 
 use super::stream_id::StreamId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,7 +8,7 @@ use std::fmt;
 /// A consumer within its group.
 pub type ConsumerId = u32;
 
-/// An entry that was handed out and not acknowledged.
+/// An entry that was delivered but not acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pending {
     pub consumer: ConsumerId,
@@ -19,7 +19,7 @@ pub struct Pending {
 #[derive(Clone, PartialEq)]
 pub struct Consumer {
     pub name: Box<[u8]>,
-    /// When it last asked for something.
+    /// Time of the consumer's last request.
     pub seen_at_ms: u64,
     pub pending: BTreeSet<StreamId>,
 }
@@ -27,7 +27,7 @@ pub struct Consumer {
 #[derive(Clone, Default, PartialEq)]
 pub struct Group {
     pub last_id: StreamId,
-    /// How many entries it has read of all ever added; `None` when that cannot be told.
+    /// Total entries read by the group, or `None` if unknown.
     pub entries_read: Option<u64>,
     pending: BTreeMap<StreamId, Pending>,
     consumers: BTreeMap<ConsumerId, Consumer>,
@@ -41,7 +41,7 @@ impl Group {
     }
 
     pub fn heap_bytes(&self) -> usize {
-        // Every pending entry stands in two trees.
+        // Each pending entry is stored in two trees.
         let entry = 2 * size_of::<StreamId>() + size_of::<Pending>();
         let consumers = self.consumers.values().map(|one| size_of::<Consumer>() + 2 * one.name.len());
         size_of::<Group>() + self.pending.len() * entry * 3 / 2 + consumers.sum::<usize>()
@@ -68,7 +68,7 @@ impl Group {
         self.consumers.get(&id).map_or(&[], |consumer| &consumer.name)
     }
 
-    /// The consumer of that name, which was seen just now; whether it had to be made.
+    /// Gets or creates the named consumer and updates its seen time. Also returns whether it was created.
     pub fn meet(&mut self, name: &[u8], now_ms: u64) -> (ConsumerId, bool) {
         if let Some(id) = self.consumer_id(name) {
             if let Some(consumer) = self.consumers.get_mut(&id) {
@@ -84,7 +84,7 @@ impl Group {
         (id, true)
     }
 
-    /// Takes a consumer away with what is pending for it; how much that was.
+    /// Removes a consumer and its pending entries. Returns the number of those entries.
     pub fn remove_consumer(&mut self, name: &[u8]) -> Option<usize> {
         let consumer = self.by_name.remove(name).and_then(|id| self.consumers.remove(&id))?;
         for id in &consumer.pending {
@@ -97,7 +97,7 @@ impl Group {
         &self.pending
     }
 
-    /// Puts an entry on the list of `pending.consumer`, wherever it was before.
+    /// Assigns a pending entry to `pending.consumer`, removing it from its previous owner.
     pub fn assign(&mut self, id: StreamId, pending: Pending) {
         if let Some(old) = self.pending.insert(id, pending)
             && old.consumer != pending.consumer
@@ -110,7 +110,7 @@ impl Group {
         }
     }
 
-    /// Takes an entry off the lists; whether it was pending.
+    /// Removes a pending entry and returns whether it was pending.
     pub fn acknowledge(&mut self, id: StreamId) -> bool {
         let Some(pending) = self.pending.remove(&id) else { return false };
         if let Some(consumer) = self.consumers.get_mut(&pending.consumer) {
@@ -120,7 +120,7 @@ impl Group {
     }
 }
 
-/// Consumers by name, and without the times they were seen at, which every replica has its own of.
+/// Lists consumers by name and omits their seen times, which differ between replicas.
 impl fmt::Debug for Group {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let pending = self.pending.iter().map(|(id, p)| {

@@ -1,4 +1,4 @@
-//! Names of stream entries: milliseconds and a number within them. Knows no clock.
+//! Stream entry IDs: a millisecond timestamp and a sequence number.
 
 use std::fmt;
 
@@ -32,7 +32,7 @@ impl StreamId {
         self.number().checked_sub(1).map(Self::of)
     }
 
-    /// The bytes that sort as the ids do; Redis' files have them.
+    /// The big-endian form, which sorts like the IDs and is used in RDB files.
     pub fn to_bytes(self) -> [u8; 16] {
         self.number().to_be_bytes()
     }

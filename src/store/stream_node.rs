@@ -1,14 +1,13 @@
-//! A run of stream entries in one listpack, laid out as Redis lays it out: a master entry first
-//! (how many live, how many are marked deleted, the fields of the first entry, 0), then the entries
-//! with their ids as differences to the node's own; one that has the master's fields keeps only its
-//! values. Has never heard of the tree that nodes stand in.
+//! A stream node: one listpack in Redis' layout. It starts with a master entry (live count, deleted count,
+//! the first entry's fields, 0). Entries follow, with IDs stored as deltas from the node's ID. An entry with
+//! the same fields as the master entry stores only its values.
 
 use super::listpack::{Element, Elements, Listpack};
 use super::stream_id::StreamId;
 
 const DELETED: i64 = 1;
 const SAME_FIELDS: i64 = 2;
-/// Above these a new node begins; 0: no limit of this kind.
+/// Limits at which a new node is started. 0 disables a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeLimits {
     pub bytes: usize,
@@ -28,17 +27,17 @@ pub struct Node {
     pack: Listpack,
 }
 
-/// An entry as it stands in its node.
+/// A view of an entry in its node.
 #[derive(Clone, Copy)]
 pub struct EntryView<'a> {
     pub id: StreamId,
     pub fields: usize,
     pub deleted: bool,
     pack: &'a Listpack,
-    /// Where its flags stand.
+    /// Offset of the entry's flags.
     at: usize,
     flags: i64,
-    /// Where its own words begin.
+    /// Offset of the entry's fields and values.
     words_at: usize,
     /// Where the master entry's fields begin.
     master_at: usize,
@@ -67,19 +66,19 @@ impl<'a> EntryView<'a> {
     }
 }
 
-/// What the master entry says.
+/// The decoded master entry.
 struct Master {
     live: i64,
     deleted_at: usize,
     deleted: i64,
     fields: usize,
     fields_at: usize,
-    /// Where the first entry stands.
+    /// Offset of the first entry.
     entries_at: usize,
 }
 
 impl Node {
-    /// A node with its first entry; `words` are fields with their values.
+    /// Creates a node with its first entry. `words` holds alternating fields and values.
     pub fn new(id: StreamId, words: &[&[u8]]) -> Self {
         let mut elements = Elements::default();
         elements.push_integer(1);
@@ -92,7 +91,7 @@ impl Node {
         node
     }
 
-    /// A node from a file, if it is one in every element, and how many entries live in it.
+    /// Parses and fully validates a node from an RDB. Also returns its number of live entries.
     pub fn parse(id: StreamId, bytes: &[u8]) -> Result<(Self, usize), &'static str> {
         let node = Node { id, pack: Listpack::parse(bytes)? };
         let master = node.master().ok_or("stream node without its master entry")?;
@@ -102,24 +101,24 @@ impl Node {
             let count = node.pack.integer(next).map(|(count, _)| count);
             let words = if entry.flags & SAME_FIELDS != 0 { entry.fields + 3 } else { 2 * entry.fields + 4 };
             if !has_pairs || count != Some(words as i64) || last.is_some_and(|last| entry.id <= last) {
-                return Err("stream entry is broken");
+                return Err("invalid stream entry");
             }
             last = Some(entry.id);
             *(if entry.deleted { &mut deleted } else { &mut live }) += 1;
-            end = node.pack.skip(next, 1).ok_or("stream entry is broken")?;
+            end = node.pack.skip(next, 1).ok_or("invalid stream entry")?;
         }
         if node.pack.get(end).is_some() || (live, deleted) != (master.live, master.deleted) {
-            return Err("stream node does not hold what it says");
+            return Err("stream node does not match its master entry");
         }
         Ok((node, live as usize))
     }
 
-    /// The id that those of its entries are told by.
+    /// The base ID from which entry IDs are stored as deltas.
     pub fn id(&self) -> StreamId {
         self.id
     }
 
-    /// As files hold it.
+    /// Writes the node in RDB format.
     pub fn write(&self, out: &mut Vec<u8>) {
         self.pack.write(out);
     }
@@ -143,7 +142,7 @@ impl Node {
         self.pack.integer(Listpack::FIRST).map_or(0, |(live, _)| live.max(0) as usize)
     }
 
-    /// Whether an entry of so many bytes of words still belongs here.
+    /// Whether an entry with this many bytes of fields and values fits in the node.
     pub fn has_room(&self, words_bytes: usize, limits: NodeLimits) -> bool {
         let deleted = self.master().map_or(0, |master| master.deleted.max(0) as usize);
         let bytes = self.pack.written_bytes().saturating_add(words_bytes);
@@ -151,7 +150,7 @@ impl Node {
             && (limits.entries == 0 || self.live() + deleted < limits.entries)
     }
 
-    /// Adds an entry behind all others.
+    /// Appends an entry.
     pub fn push(&mut self, id: StreamId, words: &[&[u8]]) {
         let Some(master) = self.master() else { return };
         let mut at = master.fields_at;
@@ -167,11 +166,11 @@ impl Node {
         self.write_entry(id, words, same, Elements::default());
     }
 
-    /// `elements`: what stands before the entry.
+    /// Appends an entry, preceded by `elements`.
     fn write_entry(&mut self, id: StreamId, words: &[&[u8]], same: bool, mut elements: Elements) {
         let fields = words.len() / 2;
         elements.push_integer(if same { SAME_FIELDS } else { 0 });
-        // Wrapping, as in Redis: the numbers within the millisecond may go back.
+        // Wrapping subtraction as in Redis, because the sequence delta can be negative.
         elements.push_integer(id.ms.wrapping_sub(self.id.ms) as i64);
         elements.push_integer(id.seq.wrapping_sub(self.id.seq) as i64);
         if same {
@@ -199,7 +198,7 @@ impl Node {
         Some((EntryView { id, fields, deleted, pack, at, flags, words_at, master_at }, end))
     }
 
-    /// Entries, each with the place of the count behind it.
+    /// Iterates over entries, each with the offset of its trailing element count.
     fn walk<'a>(&'a self, master: &Master) -> impl Iterator<Item = (EntryView<'a>, usize)> + use<'a> {
         let master = Master { ..*master };
         let mut at = Some(master.entries_at);
@@ -220,7 +219,7 @@ impl Node {
         self.entries().last().map_or(self.id, |entry| entry.id)
     }
 
-    /// Marks entries from the front as deleted for as long as `doomed` says so of one; how many.
+    /// Marks leading entries as deleted while `should_delete` holds, and returns how many were marked.
     pub fn mark_while(&mut self, mut doomed: impl FnMut(&EntryView<'_>) -> bool) -> usize {
         let places: Vec<(usize, i64)> = self
             .entries()
@@ -232,7 +231,7 @@ impl Node {
         places.len()
     }
 
-    /// Marks the entry of this id as deleted; whether there was one.
+    /// Marks the entry with this ID as deleted and returns whether it existed.
     pub fn delete(&mut self, id: StreamId) -> bool {
         let found = self.entries().find(|entry| entry.id == id && !entry.deleted);
         let Some(place) = found.map(|entry| (entry.at, entry.flags)) else { return false };
@@ -241,7 +240,7 @@ impl Node {
     }
 
     fn mark(&mut self, places: &[(usize, i64)]) {
-        // Flags take one byte with the mark and without: no place moves.
+        // The flags take 1 byte with or without `DELETED`, so offsets do not change.
         for &(at, flags) in places {
             self.pack.set_integer(at, flags | DELETED);
         }

@@ -1,5 +1,5 @@
-//! The nodes of a stream, oldest first, in runs: a node is added behind all others and found by its id,
-//! and only what stands in the same run ever moves. A node costs what it is and no place in a tree.
+//! The nodes of a stream, oldest first, grouped into runs. Nodes are appended and looked up by ID, and a
+//! removal only moves nodes in the same run. There is no per-node tree overhead.
 
 use super::loan::{Lendable, Loan, Retained};
 use super::stream_id::StreamId;
@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 const RUN_NODES: usize = 64;
 
-/// Of a node: its run, and its number there. One behind the last node stands for the end.
+/// A node's position: the run and the index within it.
 type Place = (usize, usize);
 
 #[derive(Clone, Default)]
@@ -57,7 +57,7 @@ impl Nodes {
         self.runs.back_mut()?.last_mut()
     }
 
-    /// Behind all others; its id is the largest.
+    /// Appends a node, whose ID must be the largest.
     pub fn push(&mut self, node: Node) {
         self.len += 1;
         if let Some(run) = self.runs.back_mut().filter(|run| run.len() < RUN_NODES) {
@@ -79,7 +79,7 @@ impl Nodes {
         self.remove((0, 0));
     }
 
-    /// The node in which this id stands or would stand, and where that is; `None`: before all.
+    /// Returns the node that would contain this ID and its position, or `None` if the ID precedes all nodes.
     pub fn find_mut(&mut self, id: StreamId) -> Option<(Place, &mut Node)> {
         let place = self.place(id)?;
         Some((place, &mut self.runs[place.0][place.1]))
@@ -100,7 +100,7 @@ impl Nodes {
         Some((run, self.runs[run].partition_point(|node| node.id() <= id) - 1))
     }
 
-    /// Those in which ids from `start` to `end` may stand.
+    /// The nodes that may contain IDs from `start` to `end`.
     pub fn between(&self, start: StreamId, end: StreamId) -> impl DoubleEndedIterator<Item = &Node> {
         let from = self.place(start).unwrap_or((0, 0));
         let to = if start <= end { self.place(end) } else { None };
@@ -114,7 +114,7 @@ impl Nodes {
     }
 }
 
-/// However they were cut into runs.
+/// Equality ignores how the nodes are grouped into runs.
 impl PartialEq for Nodes {
     fn eq(&self, other: &Self) -> bool {
         self.len == other.len && self.iter().eq(other.iter())
@@ -134,7 +134,7 @@ mod tests {
         for step in 0..20_000 {
             let id = StreamId::new(rng.u64(..=newest + 3), 0);
             match rng.u32(..10) {
-                // Now it grows, now it shrinks.
+                // Alternate between growing and shrinking phases.
                 0..7 if step / 2000 % 2 == 0 => {
                     newest += rng.u64(1..4);
                     nodes.push(Node::new(StreamId::new(newest, 0), &[b"f", b"v"]));

@@ -3,10 +3,10 @@
 use crate::stdx::number::parse_i64;
 
 const INLINE_BYTES_MAX: usize = 15;
-/// Up to here Redis calls a string that was never changed in place `embstr`.
+/// Maximum length for which Redis reports an unmodified string as `embstr`.
 const EMBSTR_BYTES_MAX: usize = 44;
 
-/// 24 bytes. Reads back exactly the bytes it was made of.
+/// A string value in 24 bytes. Always returns exactly the bytes it was created from.
 #[derive(Debug)]
 pub struct Str(Repr);
 
@@ -17,12 +17,12 @@ enum Repr {
         len: u8,
         data: [u8; INLINE_BYTES_MAX],
     },
-    /// Has spare capacity once it was changed in place: that is how Redis' encoding name is known.
+    /// Spare capacity marks a string that was modified in place, which determines its Redis encoding name.
     Raw(Vec<u8>),
 }
 
 impl Clone for Str {
-    /// A copy of what was changed in place counts as that too.
+    /// A copy of a `raw` string is also `raw`.
     fn clone(&self) -> Self {
         let mut copy = Str(self.0.clone());
         if self.encoding() == "raw" {
@@ -44,7 +44,7 @@ impl Str {
         Str::text(bytes)
     }
 
-    /// Never a number.
+    /// Stores the bytes as text even if they form an integer.
     #[inline]
     pub fn text(bytes: &[u8]) -> Self {
         if bytes.len() <= INLINE_BYTES_MAX {
@@ -60,7 +60,7 @@ impl Str {
         Str(Repr::Int(value))
     }
 
-    /// Takes the place of the old content, in its memory when that fits.
+    /// Replaces the contents, reusing the allocation if it fits.
     #[inline]
     pub fn assign(&mut self, bytes: &[u8]) {
         if let Repr::Raw(old) = &mut self.0
@@ -83,7 +83,7 @@ impl Str {
         }
     }
 
-    /// The content; `scratch` lends room for a number's digits.
+    /// Returns the contents. `scratch` holds the digits of an integer.
     #[inline]
     pub fn bytes<'a>(&'a self, scratch: &'a mut itoa::Buffer) -> &'a [u8] {
         match &self.0 {
@@ -93,7 +93,7 @@ impl Str {
         }
     }
 
-    /// What of it lies elsewhere.
+    /// The contents, if they are on the heap.
     #[inline]
     pub(super) fn far_bytes(&self) -> Option<&[u8]> {
         match &self.0 {
@@ -125,7 +125,7 @@ impl Str {
         bytes
     }
 
-    /// As the keeper of this value changed it in place: never `embstr` again.
+    /// Creates a string that counts as modified in place, so it is never `embstr`.
     pub fn grown(bytes: Vec<u8>) -> Self {
         let mut string = Str(Repr::Raw(bytes));
         string.make_raw();

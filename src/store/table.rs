@@ -1,10 +1,9 @@
-//! The one hash table of the house: many small tables by hash prefix (extendible hashing), split
-//! one at a time.
+//! The hash table used throughout the store. It uses extendible hashing: small segments are selected by hash
+//! prefix and split one at a time.
 //!
-//! Promises: no insert moves more than one segment of [`SEGMENT_ENTRIES_MAX`] entries; a scan
-//! returns everything that was there from its begin to its end, at least once, whatever was
-//! inserted or removed meanwhile. Has never heard of values, times or snapshots: what a user of
-//! the table must remember of a segment it keeps in the segment's mark `M`.
+//! No insert moves more than one segment of [`SEGMENT_ENTRIES_MAX`] entries. A scan returns every entry that
+//! exists for its whole duration at least once, regardless of concurrent inserts and removals. The table does
+//! not depend on values, expiry or snapshots; callers keep per-segment state in the mark `M`.
 
 mod ahead;
 mod lend;
@@ -20,24 +19,24 @@ use smallvec::SmallVec;
 pub use ahead::AHEAD_MAX;
 pub use lend::Lent;
 
-/// What an index can tell apart.
+/// Maximum entries per segment, set by the capacity of its index.
 pub const SEGMENT_ENTRIES_MAX: usize = PLACES_MAX;
 
-/// The bits of a hash that order segments and scans. The top 7 are the index's, and would tell
-/// nothing inside a segment chosen by them.
+/// Hash bits that order segments and scans. The top 7 bits are reserved for index tags, which would be
+/// useless if they also selected the segment.
 const PREFIX_BITS: u32 = 57;
 const PREFIX_MASK: u64 = (1 << PREFIX_BITS) - 1;
 const DEPTH_MAX: u32 = 40;
 
-/// Of the entries of one segment.
+/// The hashes of one segment's entries.
 type Hashes = SmallVec<[u64; 512]>;
 
 pub trait Keyed {
     fn key(&self) -> &[u8];
 }
 
-/// What a user of the table remembers of a segment. It may hold a flag for each place; the table moves the flag
-/// whenever it moves the entry. What stands at the place of a new entry is the user's to set.
+/// Caller-defined state for a segment. It may hold a flag per position, which the table moves along with the
+/// entry. The caller must set the flag of a new entry.
 pub trait SegmentMark: Clone + Default {
     fn is_flagged(&self, _place: usize) -> bool {
         false
@@ -48,16 +47,16 @@ pub trait SegmentMark: Clone + Default {
 
 impl SegmentMark for () {}
 
-/// Where an entry is, or would be. Good until the table next changes shape.
+/// The position of an entry, or where it would be inserted. Valid until the next insert or removal.
 #[derive(Clone, Copy, Debug)]
 pub struct Spot {
     pub hash: u64,
     pub segment: usize,
-    /// `None`: not there.
+    /// `None` if the entry does not exist.
     pub bucket: Option<usize>,
 }
 
-/// Most keys are compared in less time than a call of `memcmp` takes.
+/// Compares keys inline, which for most keys is faster than calling `memcmp`.
 #[inline(always)]
 fn is_same(one: &[u8], other: &[u8]) -> bool {
     fn ends<const N: usize>(bytes: &[u8]) -> (Option<&[u8; N]>, Option<&[u8; N]>) {
@@ -71,15 +70,15 @@ fn is_same(one: &[u8], other: &[u8]) -> bool {
     }
 }
 
-/// Up to here a segment is searched from its begin: one or two cache lines, and no index to keep.
+/// Segments up to this size are searched linearly, which touches 1 or 2 cache lines and needs no index.
 const UNINDEXED_MAX: usize = 8;
 
-/// Entries stand beside each other in no order, with little room to spare; an index finds them. A hash
-/// table of the entries themselves would be half empty most of the time.
+/// Entries are stored densely in no order and found through an index. Open addressing on the entries
+/// themselves would leave about half the memory unused.
 #[derive(Clone)]
 pub struct Segment<T, M> {
     entries: Lendable<Rows<T>>,
-    /// Absent until there are more than [`UNINDEXED_MAX`]; then of the first [`SEGMENT_ENTRIES_MAX`].
+    /// Unallocated up to [`UNINDEXED_MAX`] entries. Covers the first [`SEGMENT_ENTRIES_MAX`] entries.
     index: Index,
     depth: u32,
     pub mark: M,
@@ -112,14 +111,14 @@ impl<T, M> Segment<T, M> {
         self.entries.get_mut(at)
     }
 
-    /// Memory set aside for it beside its own.
+    /// Allocated heap memory in bytes.
     pub fn heap_bytes(&self) -> usize {
         self.entries.heap_bytes() + self.index.heap_bytes()
     }
 }
 
 impl<T: Keyed, M: SegmentMark> Segment<T, M> {
-    /// For half as many again as there are.
+    /// Rebuilds the index with room for 50% more entries.
     fn build_index(&mut self, seed: &HashSeed) {
         let mut hashes = Hashes::new();
         self.entries.iter().for_each(|entry| hashes.push(seed.hash(entry.key())));
@@ -139,7 +138,8 @@ impl<T: Keyed, M: SegmentMark> Segment<T, M> {
         if found.is_some() || self.len() <= SEGMENT_ENTRIES_MAX {
             return found;
         }
-        // Hashes that would not part: never with a secret seed.
+        // Overflow entries exist only if colliding hashes prevented a split, which a secret seed rules out in
+        // practice.
         (SEGMENT_ENTRIES_MAX..self.len()).find(|&at| self.holds(at, key))
     }
 
@@ -167,7 +167,7 @@ impl<T: Keyed, M: SegmentMark> Segment<T, M> {
         if !self.index.is_absent() {
             let is_indexed = at < SEGMENT_ENTRIES_MAX;
             if is_indexed && !self.index.remove(hash, at) {
-                // A stale spot: the entry's own key says where it is indexed.
+                // The spot is stale, so rehash the entry's key to find its index slot.
                 self.index.remove(seed.hash(self.entries.get(at)?.key()), at);
             }
             if at < last {
@@ -187,7 +187,7 @@ impl<T: Keyed, M: SegmentMark> Segment<T, M> {
 #[derive(Clone)]
 pub struct Table<T, M = ()> {
     seed: HashSeed,
-    /// The first `depth` prefix bits of a hash to a segment.
+    /// Maps the first `depth` prefix bits of a hash to a segment.
     directory: Vec<u32>,
     depth: u32,
     segments: Vec<Segment<T, M>>,
@@ -245,7 +245,7 @@ impl<T: Keyed, M: SegmentMark> Table<T, M> {
         self.at_mut(self.locate(key))
     }
 
-    /// Puts an entry where [`Table::locate`] found none; where it is now.
+    /// Inserts an entry that [`Table::locate`] did not find and returns its position.
     #[inline]
     pub fn insert_at(&mut self, spot: Spot, entry: T) -> Spot {
         debug_assert!(spot.bucket.is_none());
@@ -258,7 +258,7 @@ impl<T: Keyed, M: SegmentMark> Table<T, M> {
         Spot { hash: spot.hash, segment, bucket }
     }
 
-    /// Inserts or replaces; what was there before.
+    /// Inserts or replaces an entry and returns the previous one.
     pub fn insert(&mut self, entry: T) -> Option<T> {
         let spot = self.locate(entry.key());
         if let Some(old) = self.at_mut(spot) {
@@ -279,11 +279,11 @@ impl<T: Keyed, M: SegmentMark> Table<T, M> {
         self.remove_at(self.locate(key))
     }
 
-    /// Parts one segment in two by its next prefix bit; false when it must not be parted further.
+    /// Splits a segment by its next prefix bit. Returns false if it must not be split further.
     fn split(&mut self, hash: u64, segment: usize) -> bool {
         let depth = self.segments[segment].depth;
         if depth == self.depth {
-            // A directory much longer than its segments means hashes that will not part.
+            // A directory much larger than the segment count indicates colliding hashes.
             if depth >= DEPTH_MAX || self.directory.len() > 64 * self.segments.len() {
                 return false;
             }
@@ -314,7 +314,7 @@ impl<T: Keyed, M: SegmentMark> Table<T, M> {
             self.segments.reserve_exact(self.segments.len() / 8 + 1);
         }
         self.segments.push(upper);
-        // The slots that shared the old segment, and of them the upper half.
+        // Point the upper half of the old segment's directory slots at the new one.
         let width = 1usize << (self.depth - depth);
         let start = self.slot_of(hash) & !(width - 1);
         for slot in &mut self.directory[start + width / 2..start + width] {
@@ -331,7 +331,7 @@ impl<T: Keyed, M: SegmentMark> Table<T, M> {
         &mut self.segments[index]
     }
 
-    /// Memory set aside for it beside its own, without what entries point to.
+    /// Allocated heap memory in bytes, excluding memory that entries point to.
     pub fn heap_bytes(&self) -> usize {
         self.directory.capacity() * size_of::<u32>()
             + self.segments.capacity() * size_of::<Segment<T, M>>()
@@ -342,19 +342,19 @@ impl<T: Keyed, M: SegmentMark> Table<T, M> {
         self.segments.len()
     }
 
-    /// Takes out what lies in one segment.
+    /// Removes and returns the last segment.
     pub fn pop_segment(&mut self) -> Option<Segment<T, M>> {
         let segment = self.segments.pop()?;
         self.len -= segment.len();
         Some(segment)
     }
 
-    /// Everything, in an order that only the seed and the insertions decide.
+    /// Iterates over all entries. The order depends only on the seed and the operations performed.
     pub fn iter(&self) -> impl Iterator<Item = &T> {
         self.segments.iter().flat_map(|segment| segment.entries.iter())
     }
 
-    /// Where some entry is, each as likely as any other; `None` only when empty.
+    /// Returns the position of a uniformly random entry, or `None` if the table is empty.
     pub fn random_spot(&self, rng: &mut Rng) -> Option<Spot> {
         if self.len == 0 {
             return None;
@@ -363,14 +363,14 @@ impl<T: Keyed, M: SegmentMark> Table<T, M> {
         for _ in 0..256 {
             let segment = rng.usize(..self.segments.len());
             let len = self.segments[segment].len();
-            // However full its segment is.
+            // Rejection sampling keeps the choice uniform however full each segment is.
             let width = if self.segments.len() == 1 { len } else { SEGMENT_ENTRIES_MAX.max(len) };
             let at = rng.usize(..width);
             if at < len {
                 return spot(segment, at);
             }
         }
-        // Nearly everything was removed: look at all of it, from a random one on.
+        // The table is nearly empty, so pick a random rank and scan for it.
         let mut left = rng.usize(..self.len);
         for (number, segment) in self.segments.iter().enumerate() {
             if left < segment.len() {

@@ -1,4 +1,4 @@
-//! The keyspace against a map: what it holds, what expires, and what a snapshot writes meanwhile.
+//! Tests the keyspace against a map model: contents, expiry and concurrent snapshots.
 
 use super::access::Used;
 use super::keyspace::{Keyspace, NoDatabase};
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 const START_MS: u64 = 1_000_000;
 type Image = BTreeMap<(usize, Vec<u8>), (Vec<u8>, Option<u64>)>;
 
-/// Refuses to see an entry twice.
+/// A sink that panics if it receives an entry twice.
 #[derive(Default)]
 struct Collect(Image);
 
@@ -125,7 +125,7 @@ fn a_snapshot_is_one_point_in_time_under_any_writes() {
             change(&mut keyspace, &mut model, &mut rng, keys, false);
         }
         for _ in 0..2 {
-            // What one that was given up has noted means nothing to the next.
+            // Flags left by an abandoned snapshot must not affect the next one.
             keyspace.begin_snapshot(Box::<Collect>::default());
             keyspace.step_snapshot(SliceSize::of_entries(50));
             (0..50).for_each(|_| change(&mut keyspace, &mut model, &mut rng, keys * 2, false));
@@ -146,7 +146,7 @@ fn a_snapshot_is_one_point_in_time_under_any_writes() {
     }
 }
 
-/// With whole segments, ten thousand writes a second had a gigabyte written out, into memory, in no time.
+/// If a write flushed its whole segment, 10,000 writes per second would quickly buffer a gigabyte.
 #[test]
 fn a_write_costs_a_snapshot_one_entry() {
     let mut keyspace = Keyspace::new(1);
@@ -163,7 +163,7 @@ fn a_write_costs_a_snapshot_one_entry() {
         sink.downcast_mut::<Collect>().unwrap().0.len()
     };
     assert_eq!((written(), written()), (2, 2));
-    // Nor more where entries go, and nothing where so many come that every segment is split.
+    // A removal also costs one entry. Inserts cost nothing, even when they split every segment.
     keyspace.remove(0, b"9");
     for n in 2000..10_000 {
         keyspace.insert(0, format!("{n}").as_bytes(), value(n), None);
@@ -175,7 +175,7 @@ fn a_write_costs_a_snapshot_one_entry() {
     assert!(sink.downcast::<Collect>().unwrap().0 == expected);
 }
 
-/// A client waits for a slice, whatever stands side by side in a segment.
+/// Clients wait while a slice is written, so it must be short even if a segment holds many large values.
 #[test]
 fn a_slice_of_large_values_is_short() {
     let mut keyspace = Keyspace::new(1);
@@ -243,7 +243,7 @@ fn thousands_of_empty_databases_are_in_nobodys_way() {
     keyspace.insert(7, b"early", value(2), None);
     keyspace.begin_snapshot(Box::<Collect>::default());
     let expected = image(&keyspace);
-    // What comes, goes and moves meanwhile is no part of it.
+    // Later inserts, flushes and swaps must not affect the snapshot.
     keyspace.insert(300, b"new", value(3), None);
     keyspace.swap_dbs(7, 40_000);
     assert_eq!(keyspace.occupied().collect::<Vec<_>>(), [300, 40_000, LAST]);

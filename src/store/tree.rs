@@ -1,5 +1,5 @@
-//! Members in order of score, then bytes, with ranks: a B+tree that counts what is below each
-//! branch. Every range question is a question about ranks, answered in O(log n).
+//! A B+tree of members ordered by score and then bytes. Each branch counts the entries below it, so any range
+//! converts to ranks in O(log n).
 
 mod search;
 
@@ -37,7 +37,7 @@ enum Node {
 
 #[derive(Clone, Debug)]
 struct Branch {
-    /// Nothing below is less; everything before is.
+    /// A lower bound for this subtree, greater than every entry in earlier branches.
     least: Scored,
     count: usize,
     node: Node,
@@ -64,7 +64,7 @@ impl Tree {
         self.len == 0
     }
 
-    /// Without what long members take elsewhere.
+    /// Heap memory in bytes, excluding heap-allocated members.
     pub fn heap_bytes(&self) -> usize {
         self.root.heap_bytes()
     }
@@ -142,7 +142,7 @@ impl Tree {
 }
 
 impl Branch {
-    /// `None` for an empty node, which has no place in a tree.
+    /// Returns `None` for an empty node, which must not be in the tree.
     fn over(node: Node) -> Option<Branch> {
         let least = match &node {
             Node::Leaf(entries) => entries.first()?.clone(),
@@ -177,7 +177,7 @@ impl Node {
         }
     }
 
-    /// The new right neighbour when the node had to be parted.
+    /// Inserts an entry. Returns the new right sibling if the node was split.
     fn insert(&mut self, entry: Scored) -> Option<Branch> {
         match self {
             Node::Leaf(entries) => {
@@ -191,7 +191,7 @@ impl Node {
                 if entries.len() <= LEAF_MAX {
                     return None;
                 }
-                // Rising insertions leave full leaves behind.
+                // Split at the end for ascending inserts, so that leaves stay full.
                 let cut = if at_end { LEAF_MAX } else { LEAF_MAX / 2 };
                 let right = entries.split_off(cut);
                 entries.shrink_to(if at_end { cut } else { cut + cut / 4 });
@@ -249,7 +249,7 @@ impl Node {
         }
     }
 
-    /// Joins a branch that has become thin with a neighbour that has room for it.
+    /// Merges an underfull branch with a sibling that has room.
     fn merge(branches: &mut Vec<Branch>, index: usize) {
         let full = |branch: &Branch| match branch.node {
             Node::Leaf(_) => LEAF_MAX,

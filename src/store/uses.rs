@@ -1,5 +1,5 @@
-//! What a keyspace remembers of the uses of its keys, and the search for those with a time: what
-//! OBJECT tells and evictions choose by. Has never heard of a policy.
+//! Key access data for OBJECT and eviction, and the scan for keys with an expiry. Does not depend on the
+//! eviction policy.
 
 use super::access::{Ages, Tracking, Used};
 use super::entry::{Entry, NEVER};
@@ -7,8 +7,8 @@ use super::keyspace::{Db, DbTable, Keyspace, Place};
 use crate::stdx::Rng;
 
 impl Keyspace {
-    /// What is remembered of uses from now on. What entries hold is taken for it until they are
-    /// used again, as in Redis.
+    /// Sets the tracking mode. As in Redis, existing access bits are reinterpreted until each key is next
+    /// accessed.
     pub fn track(&mut self, tracking: Tracking) {
         self.tracking = tracking;
     }
@@ -25,17 +25,17 @@ impl Keyspace {
         Ages { tracking: self.tracking, now_s, loaded_s: self.loaded_s }
     }
 
-    /// As of the last command.
+    /// The access clock at the time of the last command.
     pub fn ages_now(&self) -> Ages {
         self.ages(self.clock_s())
     }
 
-    /// How long ago or how often a key was used, whichever is noted.
+    /// The key's idle time or LFU counter, depending on the tracking mode.
     pub fn used(&self, place: Place, now_s: u32) -> Option<Used> {
         self.at(place).map(|entry| self.ages(now_s).tell(entry.access()))
     }
 
-    /// As RESTORE sets it; what does not fit the tracking in force is left.
+    /// Sets the idle time or LFU counter for RESTORE. Ignored if it does not match the tracking mode.
     pub fn set_used(&mut self, place: Place, now_s: u32, used: Used) {
         let Some(access) = self.ages(now_s).note(used) else { return };
         if let Some(entry) = self.dbs[place.db].table.at_mut(place.spot) {
@@ -43,7 +43,7 @@ impl Keyspace {
         }
     }
 
-    /// For a value that was moved to `key`: what [`Entry::access`] said where it stood before.
+    /// Restores the [`Entry::access`] bits of a value that was moved to `key`.
     pub fn keep_access(&mut self, db: usize, key: &[u8], access: Option<u32>) {
         if let (Some(entry), Some(access)) = (self.dbs[db].table.get_mut(key), access) {
             entry.set_access(access);
@@ -54,7 +54,7 @@ impl Keyspace {
         &self.dbs[db].table
     }
 
-    /// The next key with a time, in the order of the tables, from where the last search ended.
+    /// Returns the next key with an expiry in table order, resuming from the previous call.
     pub(super) fn next_volatile(&mut self, db: usize, rng: &mut Rng) -> Option<&Entry> {
         let Db { table, volatile_walk, .. } = &mut self.dbs[db];
         let segments = table.segment_count();
@@ -66,7 +66,7 @@ impl Keyspace {
             }
             let start = rng.usize(..segment.len().max(1));
             let entries = segment.iter().enumerate().filter(|(_, entry)| entry.has_expire());
-            // From a random one on, so that keys beside each other do not all go together.
+            // Start at a random position, so that adjacent keys are not all evicted together.
             let found = entries.map(|(at, _)| at).min_by_key(|&at| (at < start, at));
             match found {
                 Some(at) => {
@@ -79,7 +79,7 @@ impl Keyspace {
         None
     }
 
-    /// About what the tables of keys take, without keys and values that lie elsewhere.
+    /// Approximate memory of a database's table, excluding heap-allocated keys and values.
     pub fn table_bytes(&self, db: usize) -> usize {
         let table = &self.dbs[db].table;
         table.segment_count() * 1024 + table.len() * size_of::<Entry>()

@@ -1,4 +1,4 @@
-//! What a key can hold.
+//! The value types of a key.
 
 use super::{Hash, List, Set, Str, Stream, ZSet};
 
@@ -37,7 +37,8 @@ impl Value {
         }
     }
 
-    /// The nodes of a list or a stream, the elements of a table, else one: about what freeing it takes.
+    /// Approximate cost of freeing the value: the number of list or stream nodes, the number of table
+    /// elements, or 1.
     pub fn parts(&self) -> usize {
         match self {
             Value::Str(_) => 1,
@@ -49,7 +50,7 @@ impl Value {
         }
     }
 
-    /// Nothing in it: a key must not hold such a value (a string and a stream may be empty).
+    /// Whether this is an empty collection, which a key must not hold. Strings and streams may be empty.
     pub fn is_empty_collection(&self) -> bool {
         match self {
             Value::Str(_) | Value::Stream(_) => false,

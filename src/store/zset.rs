@@ -1,4 +1,5 @@
-//! A sorted set value: a short sorted list, then a table of scores beside a tree of ranks.
+//! A sorted set value: a packed sorted list while small, otherwise a hash table of scores and a tree of
+//! ranks.
 
 use super::bytes::SmallBytes;
 use super::footprint::estimate;
@@ -23,7 +24,7 @@ impl Lent for Scored {
     }
 }
 
-/// Sixteen bytes; what making it large takes is handed in.
+/// A sorted set in 16 bytes. The seed and limits needed for the large encoding are passed in.
 #[derive(Clone, Default)]
 pub struct ZSet(Repr);
 
@@ -40,7 +41,7 @@ struct Large {
     tree: Tree,
 }
 
-/// A score as an element: a number where it is a whole one, else its eight bytes.
+/// Encodes a score as an integer if it is integral, and otherwise as its 8 bytes.
 fn encode_score(score: f64) -> Encoded {
     const WHOLE_MAX: f64 = 9_007_199_254_740_992.0;
     if score.fract() == 0.0 && score.abs() <= WHOLE_MAX {
@@ -56,7 +57,7 @@ fn decode_score(element: Element<'_>) -> f64 {
     }
 }
 
-/// A pair where it lies.
+/// A member and score with their offsets in the packed encoding.
 struct Pair<'a> {
     at: usize,
     end: usize,
@@ -107,7 +108,7 @@ impl ZSet {
         self.len() == 0
     }
 
-    /// Its table of scores, if that is large.
+    /// Returns the score table if it is large enough to benefit from prefetching.
     pub(super) fn far_table(&self) -> Option<&Table<Scored>> {
         match &self.0 {
             Repr::Large(large) if large.scores.is_far() => Some(&large.scores),
@@ -115,7 +116,7 @@ impl ZSet {
         }
     }
 
-    /// To be lent, not to be changed.
+    /// Mutable access for copy-on-write sharing only. The contents must not be changed.
     pub(super) fn table_mut(&mut self) -> Option<&mut Table<Scored>> {
         match &mut self.0 {
             Repr::Large(large) => Some(&mut large.scores),
@@ -133,7 +134,7 @@ impl ZSet {
         }
     }
 
-    /// Sets a member's score, which must not be NaN; the score it had.
+    /// Sets a member's score, which must not be NaN, and returns the previous score.
     pub fn insert(&mut self, seed: &HashSeed, score: f64, member: &[u8]) -> Option<f64> {
         let is_small = matches!(self.0, Repr::Small(_));
         if is_small && member.len() > seed.limits().get().zset_bytes as usize && self.score(member).is_none()
@@ -143,11 +144,12 @@ impl ZSet {
         self.insert_as_it_is(seed, score, member)
     }
 
-    /// The same, but a long member makes nothing large: as Redis takes over what was in one piece.
+    /// Like `insert`, but a long member does not trigger conversion to the large encoding. This matches how
+    /// Redis loads a listpack.
     pub fn insert_as_it_is(&mut self, seed: &HashSeed, score: f64, member: &[u8]) -> Option<f64> {
         match &mut self.0 {
             Repr::Small(small) => {
-                // Redis keeps small sets in integers where it can: minus zero becomes zero.
+                // Redis stores integral scores of small sets as integers, so -0 becomes 0.
                 let score = score + 0.0;
                 let encoded = packed::encode(member);
                 let found = small.find_pair(&encoded);
@@ -176,7 +178,7 @@ impl ZSet {
                 let spot = scores.locate(member);
                 if let Some(entry) = scores.at_mut(spot) {
                     let old = entry.score;
-                    // Zero does not replace minus zero, nor the other way round.
+                    // 0 and -0 compare equal, so neither replaces the other.
                     if old != score {
                         entry.score = score;
                         tree.remove(old, member);
@@ -221,7 +223,7 @@ impl ZSet {
         }
     }
 
-    /// As Redis makes the result of a store: small again when it is small.
+    /// Converts back to the packed encoding if the set fits, as Redis does for stored results.
     pub fn shrink(&mut self, seed: &HashSeed) {
         let limits = seed.limits().get();
         let Repr::Large(large) = &self.0 else { return };
@@ -306,7 +308,7 @@ impl ZSet {
         if self.is_empty() { None } else { self.get(rng.usize(..self.len())) }
     }
 
-    /// About how many pieces of memory it is made of.
+    /// Approximate number of allocations.
     pub fn parts(&self) -> usize {
         match &self.0 {
             Repr::Small(_) => 1,
@@ -314,13 +316,13 @@ impl ZSet {
         }
     }
 
-    /// Told from the first `samples` members.
+    /// Estimates the heap size from the first `samples` members.
     pub fn heap_bytes(&self, samples: usize) -> usize {
         match &self.0 {
             Repr::Small(small) => small.heap_bytes(),
             Repr::Large(large) => {
                 let Large { scores, tree } = &**large;
-                // Long members stand in both.
+                // Long members are stored in both the table and the tree.
                 let members = scores.iter().map(|entry| 2 * entry.member.heap_bytes());
                 size_of_val(&**large)
                     + scores.heap_bytes()
@@ -330,7 +332,7 @@ impl ZSet {
         }
     }
 
-    /// Whether it is one run of pairs.
+    /// Whether the set uses the packed encoding.
     pub fn is_small(&self) -> bool {
         matches!(self.0, Repr::Small(_))
     }

@@ -101,6 +101,6 @@ fn three_unmodified_files_found_one_fleet_and_a_fourth_joins_without_a_vote() {
         assert_eq!(&fs::read_to_string(file).unwrap(), text, "the file is never rewritten");
     }
     for sentinel in &fleet.sentinels {
-        assert_eq!(sentinel.log().matches("the fleet is founded, ").count(), 1, "{}", sentinel.log());
+        assert_eq!(sentinel.log().matches("bootstrap complete, ").count(), 1, "{}", sentinel.log());
     }
 }

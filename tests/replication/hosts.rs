@@ -18,7 +18,7 @@ fn every_command_refuses_a_malformed_host() {
             (&["SLAVEOF", host, "1"], "Invalid master host"),
             (&["VEDETTE", "FOLLOW", "g", "1", host, "1"], "Invalid master host"),
             (&["VEDETTE", "LEASE", "g", "1", "500", "0", "0", "1", &member], "list of host:port"),
-            (&["REPLCONF", "ip-address", host], "no address or name"),
+            (&["REPLCONF", "ip-address", host], "not a valid IP address or host name"),
             (&["CONFIG", "SET", "replica-announce-ip", host], "CONFIG SET failed"),
             (&["FAILOVER", "TO", host, "1"], "ERR FAILOVER"),
         ] {

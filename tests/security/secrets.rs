@@ -92,7 +92,7 @@ fn without_a_cluster_secret_a_password_is_not_taken_and_a_changed_file_is() {
     admin.ask(&["CLIENT", "KILL", "TYPE", "normal"]);
     one.await_status("master-refuses-us");
     fs::write(&file, "").unwrap();
-    one.await_log("is empty; write the secret into it; the secrets read before stay in force");
+    one.await_log("is empty; write the secret into it; keeping the previous secrets");
     fs::write(&file, format!("{SECOND}\n")).unwrap();
     eventually("and again", || is_well(&one));
     let log = one.process.log();
@@ -124,7 +124,7 @@ fn a_cluster_secret_that_is_refused_changes_nothing() {
 
     fs::write(secret(1), "too short\n").unwrap();
     hangup(&one.process);
-    one.await_log("the cluster secret read before stays in force");
+    one.await_log("keeping the previous cluster secret");
     // It has to log in anew, and is seen to fail while the server wants another password.
     let mut admin = Wire::connect(master.port);
     admin.ask(&["AUTH", PASSWORD]);

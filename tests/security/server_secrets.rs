@@ -54,7 +54,7 @@ fn passwords_in_files_are_renewed_without_a_restart() {
     hangup(&master);
     hangup(&replica);
     eventually("both have read it again", || {
-        [&master, &replica].iter().all(|process| process.log().contains("new secrets are in force"))
+        [&master, &replica].iter().all(|process| process.log().contains("new secrets loaded"))
     });
     eventually("the new password counts", || login(master_port, "second", &["PING"]) == "PONG");
     assert!(login(master_port, "first", &["PING"]).contains("WRONGPASS"));
@@ -85,7 +85,7 @@ fn users_of_an_aclfile_are_read_again_when_asked() {
     });
     fs::write(&users, "nonsense\n").unwrap();
     hangup(&process);
-    eventually("the mistake is told", || process.log().contains("stay in force"));
+    eventually("the mistake is told", || process.log().contains("keeping the previous users"));
     assert!(redis_cli(port, &[], &["ACL", "USERS"]).contains("bob"));
 }
 
@@ -107,7 +107,7 @@ fn only_a_new_requirepass_changes_the_default_user() {
     }
     fs::write(&pass, "second\n").unwrap();
     hangup(&process);
-    eventually("the file is read again", || process.log().contains("new secrets are in force"));
+    eventually("the file is read again", || process.log().contains("new secrets loaded"));
     // Told before it is done; this waits for its turn behind it.
     eventually("the new one is in force", || {
         login(port, "secret", &["CONFIG", "GET", "masterauth"]).contains("second")

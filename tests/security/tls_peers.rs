@@ -66,5 +66,5 @@ fn a_port_in_plain_text_is_for_clients_only() {
     eventually("clients are answered", || one.ask(&["PING"]).is_some_and(|reply| reply.error().is_none()));
     let_in_by_tls(ports[1], &ca, &ca.issue("peer"));
     cut_off_in_plain_text(one.port);
-    one.await_log("it came in plain text and this sentinel wants TLS");
+    one.await_log("it connected in plain text and this sentinel requires TLS");
 }

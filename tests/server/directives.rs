@@ -35,12 +35,12 @@ fn what_cannot_be_is_refused_with_the_reason() {
     let mut wire = server.connect();
     for (name, text, why) in [
         ("activedefrag", "yes", "MEMORY PURGE"),
-        ("list-compress-depth", "1", "not compressed"),
-        ("propagation-error-behavior", "panic", "does not end over it"),
-        ("replica-read-only", "no", "never takes writes of its own"),
-        ("tls-dh-params-file", "/x", "elliptic curves"),
-        ("tls-key-file-pass", "canary-5", "without one"),
-        ("tls-protocols", "TLSv1.1", "choose of TLSv1.2 and TLSv1.3"),
+        ("list-compress-depth", "1", "compression is not supported"),
+        ("propagation-error-behavior", "panic", "instead of exiting"),
+        ("replica-read-only", "no", "writable replicas are not supported"),
+        ("tls-dh-params-file", "/x", "elliptic-curve key exchange"),
+        ("tls-key-file-pass", "canary-5", "store the key unencrypted"),
+        ("tls-protocols", "TLSv1.1", "use TLSv1.2, TLSv1.3 or both"),
         ("maxclients", "4000000000", "try with"),
     ] {
         let refused = set(&mut wire, name, text);

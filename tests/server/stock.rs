@@ -83,8 +83,8 @@ fn what_is_not_done_here_is_refused_with_the_place_and_the_reason() {
     let conf = home.path().join("redis.conf");
     let path = conf.display().to_string();
     for (text, what) in [
-        ("hz 10\ncluster-enabled yes", "line 2: 'cluster-enabled': there is no cluster mode"),
-        ("rename-command NOSUCH x", "there is no command 'NOSUCH'"),
+        ("hz 10\ncluster-enabled yes", "line 2: 'cluster-enabled': cluster mode is not supported"),
+        ("rename-command NOSUCH x", "unknown command 'NOSUCH'"),
         ("loadmodule /lib/x.so", "/lib/x.so"),
         ("activedefrag yes", "'activedefrag'"),
         ("list-compress-depth 1", "'list-compress-depth'"),
@@ -97,7 +97,7 @@ fn what_is_not_done_here_is_refused_with_the_place_and_the_reason() {
     }
     std::fs::write(&conf, format!("include {path}")).unwrap();
     let output = started(&[&path]).wait_with_output().unwrap();
-    assert!(String::from_utf8_lossy(&output.stderr).contains("circle"));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("include cycle"));
 }
 
 #[test]

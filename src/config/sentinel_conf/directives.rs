@@ -1,7 +1,7 @@
-//! The directives of a `sentinel.conf`, line by line: taken over, left out with a word why, or refused.
+//! Parses `sentinel.conf` line by line. Each directive is imported, skipped with a reason, or rejected; none
+//! is dropped silently.
 //!
-//! Promise: none is passed over in silence. What only several lines together say is the business of
-//! `whole_file`.
+//! Checks that span several lines run after the whole file is read.
 
 use super::{Group, Reading};
 use crate::config::bind::Bind;
@@ -9,10 +9,11 @@ use crate::config::{ConfigError, Secret};
 use crate::model::Address;
 
 const RUNS_IN_FRONT: &str =
-    "it runs in the foreground and writes its log to stderr; systemd or a shell does the rest";
-const STATE: &str = "state that Redis Sentinel wrote: here it is agreed among the sentinels, and found again";
+    "Vedette runs in the foreground and logs to stderr; use systemd or a shell to daemonize it or redirect \
+     the log";
+const STATE: &str = "runtime state written by Redis Sentinel; Vedette rediscovers it and replicates it among the sentinels";
 
-/// Directives without a meaning here, and why.
+/// Directives that do not apply to Vedette, with the reason.
 const LEFT_OUT: &[(&[&str], &str)] = &[
     (
         &[
@@ -26,7 +27,7 @@ const LEFT_OUT: &[(&[&str], &str)] = &[
         ],
         RUNS_IN_FRONT,
     ),
-    (&["loglevel"], "give --log-level"),
+    (&["loglevel"], "use --log-level"),
     (
         &["timeout", "tcp-keepalive", "tcp-backlog", "maxclients", "acllog-max-len", "always-show-logo"],
         "limits of the sentinel port are fixed",
@@ -37,7 +38,7 @@ const LEFT_OUT: &[(&[&str], &str)] = &[
     ),
 ];
 
-/// `sentinel` directives of the whole process that are ours by the same name.
+/// Global `sentinel` directives that have the same name in `sentinel.yaml`.
 const FLEET_KEYS: &[&str] =
     &["announce-ip", "announce-port", "resolve-hostnames", "announce-hostnames", "deny-scripts-reconfig"];
 const TLS_KEYS: &[&str] = &[
@@ -59,9 +60,9 @@ const GROUP_KEYS: &[&str] = &[
     "master-reboot-down-after-period",
 ];
 
-const SCRIPT_ONCE: &str = "it runs once for the whole fleet, on the sentinel that leads, where Redis Sentinel runs it on \
-    each; what it does to its own machine (a virtual IP, the file of a local HAProxy) needs another way: see Scripts \
-    in docs/drop-in.md";
+const SCRIPT_ONCE: &str = "it runs once for the whole fleet, on the leader, whereas Redis Sentinel runs it on every sentinel; a \
+     script that changes its own machine (a virtual IP, a local HAProxy file) needs another approach: see \
+     Scripts in docs/drop-in.md";
 
 impl Reading {
     pub(super) fn refuse(&mut self, key: &str, message: impl Into<String>) {
@@ -84,9 +85,10 @@ impl Reading {
                 self.protected = one(&words).eq_ignore_ascii_case("yes");
             }
             "bind" => self.bind = Some(Bind(words)),
-            // As with an unset variable of the shell that wrote the file: nobody is let in over a mistake.
+            // Probably an unset shell variable in the script that wrote the file. Reject it so that a mistake
+            // cannot disable authentication.
             "requirepass" | "aclfile" if words.is_empty() => {
-                self.refuse(&name, "there is no value; write \"\" if there is to be none");
+                self.refuse(&name, "there is no value; use \"\" to leave it unset");
             }
             "requirepass" if !one(&words).is_empty() => {
                 self.secrets.requirepass = Some(Secret::new(one(&words)));
@@ -105,11 +107,12 @@ impl Reading {
                 self.keys.extend(known.map(|known| (*known, one(&words))));
             }
             "include" => {
-                self.refuse(&name, "other files are not read: put the lines of that file in its place");
+                self.refuse(&name, "other files are not read: replace this line with the contents of the included file");
             }
             key => match LEFT_OUT.iter().find(|(names, _)| names.contains(&key)) {
                 Some((_, why)) => self.leave_out(key, why),
-                None => self.refuse(key, "this directive is not known here; remove the line, and see the sentinel.yaml that Vedette comes with for what there is"),
+                None => self.refuse(key, "unknown directive; remove the line, and see the sentinel.yaml shipped with Vedette \
+                     for the supported settings"),
             },
         }
     }
@@ -122,11 +125,10 @@ impl Reading {
                 let (Some(address), Ok(quorum)) = (address(host, port), quorum.parse()) else {
                     return self.refuse("sentinel monitor", "expected: monitor name host port quorum");
                 };
-                // Redis takes a group up with these; ours differ.
                 let group = self.group(group);
                 (group.address, group.quorum) = (Some(address), quorum);
             }
-            // The old master among them: Redis Sentinel makes it a replica when it returns.
+            // The list may include the old master, which Redis Sentinel makes a replica when it returns.
             ("known-replica" | "known-slave", [group, host, port]) => match address(host, port) {
                 Some(address) => {
                     let line = self.line;
@@ -174,7 +176,7 @@ impl Reading {
                     self.group(group).keys.push((known, (*value).to_owned()));
                 }
             }
-            _ => self.refuse(&format!("sentinel {name}"), "no such directive, or not with these words"),
+            _ => self.refuse(&format!("sentinel {name}"), "unknown directive or wrong number of arguments"),
         }
     }
 
@@ -191,14 +193,15 @@ fn address(host: &str, port: &str) -> Option<Address> {
     Address::new(host, port.parse().ok()?).to_string().parse().ok()
 }
 
-/// A user's line with its passwords as SHA-256: what is written elsewhere holds none in clear.
+/// Formats a user line with its passwords replaced by SHA-256 hashes, so that the output has no cleartext
+/// password.
 fn hashed(words: &[String]) -> String {
     use sha2::{Digest, Sha256};
     let hash = |password: &str| -> String {
         Sha256::digest(password.as_bytes()).iter().map(|byte| format!("{byte:02x}")).collect()
     };
     let rules = words.iter().enumerate().map(|(at, word)| match word.as_bytes().first() {
-        // The first word is the name.
+        // The first argument is the user name.
         Some(b'>') if at > 0 => format!("#{}", hash(&word[1..])),
         Some(b'<') if at > 0 => format!("!{}", hash(&word[1..])),
         _ => word.clone(),

@@ -1,6 +1,7 @@
-//! The text of the `sentinel.yaml` that a `sentinel.conf` becomes, for a person to read and to keep.
+//! Generates readable `sentinel.yaml` text from a parsed `sentinel.conf`.
 //!
-//! Promise: where the file was silent and Redis' default is another than ours, Redis' default is written out.
+//! If the file omits a setting whose Redis default differs from ours, the Redis default is written
+//! explicitly.
 
 use super::{Fleet, Import, Reading};
 use crate::config::bind::Bind;
@@ -15,7 +16,7 @@ impl Reading {
             out.push('\n');
         };
         let quoted = |text: &str| serde_json::Value::from(text).to_string();
-        line("# The sentinels of this fleet, and this one among them.".into());
+        line("# Fleet members and the id of this sentinel.".into());
         if let Some(id) = id {
             line(format!("id: {id}"));
         }
@@ -32,18 +33,18 @@ impl Reading {
             let join: Vec<String> = fleet.join.iter().map(|address| quoted(&address.to_string())).collect();
             line(format!("join: [{}]", join.join(", ")));
         }
-        line("\n# Where it listens. Redis Sentinel has protected-mode off unless it is set.".into());
+        line("\n# Listen addresses. Redis Sentinel has protected-mode off unless it is set.".into());
         let bind: Vec<String> =
             self.bind.unwrap_or_else(Bind::everywhere).0.iter().map(|host| quoted(host)).collect();
         line(format!("bind: [{}]", bind.join(", ")));
         line(format!("port: {port}"));
         line(format!("protected-mode: {}", if self.protected { "yes" } else { "no" }));
-        line("\n# The agreed log; each sentinel has a directory of its own.".into());
+        line("\n# Directory of the Raft log; each sentinel needs its own.".into());
         let dir = self.dir.as_deref().unwrap_or(".").trim_end_matches('/');
-        // Who has no id yet is told from others on this machine by its port.
+        // Without an ID, the port distinguishes sentinels on the same machine.
         let own = id.map_or_else(|| format!("port-{port}"), |id| id.to_string());
         line(format!("dir: {}", quoted(&format!("{dir}/vedette-sentinel-{own}"))));
-        // Redis' defaults where the file is silent; ours are yes.
+        // Redis defaults these to no and Vedette to yes, so write the Redis default if the file omits them.
         for key in ["resolve-hostnames", "announce-hostnames"] {
             if !self.keys.iter().any(|(known, _)| *known == key) {
                 line(format!("{key}: no"));
@@ -54,7 +55,7 @@ impl Reading {
             line(format!("{key}: {}", if plain { value.clone() } else { quoted(value) }));
         }
         if !self.users.is_empty() {
-            line("\n# Passwords are here as SHA-256, as ACL LIST shows them.\nusers:".into());
+            line("\n# Passwords are stored as SHA-256 hashes, as in ACL LIST.\nusers:".into());
         }
         for user in &self.users {
             line(format!("  - {}", quoted(user)));
@@ -70,7 +71,7 @@ impl Reading {
                 line(format!("    replicas: [{}]", known.join(", ")));
             }
             line(format!("    quorum: {}", group.quorum));
-            // Redis' defaults, which the file relies on where it is silent; the last word counts.
+            // Omitted settings get the Redis defaults. If a directive is repeated, the last one wins.
             for (key, default) in [
                 ("down-after-milliseconds", "30000"),
                 ("failover-timeout", "180000"),

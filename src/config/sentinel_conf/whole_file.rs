@@ -1,5 +1,5 @@
-//! What no single line of a `sentinel.conf` says: whose replica a server is that two groups name, which
-//! settings have no group, which sentinel of the fleet this is, and whether they speak TLS to each other.
+//! Whole-file checks of a `sentinel.conf`: replicas listed in two groups, settings without a group, this
+//! sentinel's ID, and TLS between peers.
 
 use super::{Fleet, Import, Reading};
 use crate::config::{ConfigError, limits};
@@ -7,8 +7,8 @@ use crate::model::{Address, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Reading {
-    /// A server belongs to one group. Where Redis Sentinel still had it in two, it is that of the master
-    /// that lists it.
+    /// A server belongs to one group. A replica that the file lists in two is dropped from both, and is later
+    /// discovered through the master that reports it.
     fn sort_out_replicas(&mut self) {
         let mut claims: BTreeMap<Address, BTreeSet<usize>> = BTreeMap::new();
         for (at, (_, group)) in self.groups.iter().enumerate() {
@@ -22,7 +22,8 @@ impl Reading {
                 let shared = claims.get(address).is_some_and(|groups| groups.len() > 1);
                 if shared {
                     self.left_out.push(format!(
-                        "line {line}: sentinel known-replica: {address} stands in another group too; it is one of '{name}' if that master lists it"
+                        "line {line}: sentinel known-replica: {address} is also listed in another group; \
+                         it joins '{name}' only if that master reports it"
                     ));
                 }
                 !shared && known.insert(address.clone())
@@ -88,14 +89,16 @@ impl Reading {
             Some(id) => Ok(self.write(fleet, Some(id), &port)),
             None if founds => Ok(self.write(fleet, None, &port)),
             None => {
-                let message = "which sentinel is this? A sentinel.conf does not say: give --id N and --peers 1=HOST:PORT,2=HOST:PORT,... with the sentinels of the fleet, the same on each; or --bootstrap-expect N, and N sentinels of the same masters find each other";
+                let message = "a sentinel.conf does not identify this sentinel or its peers: give --id N and --peers \
+                     1=HOST:PORT,2=HOST:PORT,... with the same list on every sentinel; or give \
+                     --bootstrap-expect N so that N sentinels of the same masters discover each other";
                 self.errors.push(ConfigError::key("", message));
                 Err(self.errors)
             }
         }
     }
 
-    /// Redis checks no names, so the certificates of a sentinel.conf often have none.
+    /// Redis does not verify host names, so certificates used with a sentinel.conf often contain none.
     fn accept_certificates_of_redis(&mut self) {
         let last = |key: &str| self.keys.iter().rev().find(|(known, _)| *known == key);
         let dials = last("tls-replication").is_some_and(|(_, value)| value.eq_ignore_ascii_case("yes"));
@@ -104,8 +107,8 @@ impl Reading {
         }
     }
 
-    /// With `tls-replication` Redis' sentinels speak TLS to each other, too. Here they do wherever they
-    /// cannot be meant to come to the plain port.
+    /// With `tls-replication`, Redis sentinels also use TLS among themselves. Do the same if the plaintext
+    /// port is disabled or `--peers` lists this sentinel by its TLS port.
     fn speak_tls(&mut self, fleet: &Fleet, id: Option<NodeId>, port: &str) {
         let said = |key: &str| {
             let said = self.keys.iter().rev().find(|(known, _)| *known == key);
@@ -120,7 +123,8 @@ impl Reading {
             self.keys.push(("tls-peers", "yes".to_owned()));
         } else {
             self.left_out.push(format!(
-                "tls-replication: for data servers only: among themselves the sentinels speak plain text at port {port}; name them by their tls-port in --peers, or set `port 0`, for TLS there too"
+                "tls-replication: applies to data servers only; the sentinels talk to each other in plain \
+                 text at port {port}. To use TLS there too, list their tls-port in --peers, or set `port 0`"
             ));
         }
     }

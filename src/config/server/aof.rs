@@ -1,14 +1,14 @@
-//! What is configured of the append-only file. Has never heard of a file being written.
+//! Append-only file (AOF) settings.
 
 use super::values::one;
 
-/// When bytes of the log are forced to the disk.
+/// The `appendfsync` policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fsync {
     /// Before a write is acknowledged.
     Always,
     EverySecond,
-    /// When the kernel likes to.
+    /// Leave flushing to the kernel.
     Never,
 }
 
@@ -32,19 +32,19 @@ pub struct AofConfig {
     pub enabled: bool,
     /// `appenddirname`, inside `dir`.
     pub directory: String,
-    /// `appendfilename`: what the names of its files begin with.
+    /// `appendfilename`: the prefix of the AOF file names.
     pub filename: String,
     pub fsync: Fsync,
-    /// A rewrite begins by itself when it has grown by this much; 0: never.
+    /// Rewrite automatically when the AOF has grown by this percentage; 0: never.
     pub rewrite_percentage: u64,
     pub rewrite_min_bytes: u64,
     pub no_fsync_on_rewrite: bool,
-    /// A torn end is cut off instead of being refused.
+    /// Truncate an incomplete last command on load instead of failing.
     pub load_truncated: bool,
     pub timestamps: bool,
-    /// A base is a snapshot; otherwise commands.
+    /// Write the base file as an RDB snapshot instead of commands.
     pub rdb_preamble: bool,
-    /// Files that a base took the place of stay, and the manifest names them.
+    /// Keep files superseded by a new base, and list them in the manifest.
     pub keep_history: bool,
 }
 
@@ -66,7 +66,7 @@ impl Default for AofConfig {
     }
 }
 
-/// A name inside a directory, never a way out of it.
+/// Parses a file name. Paths are rejected so that the name cannot escape its directory.
 pub(super) fn plain_name(words: &[String], directive: &str) -> Result<String, String> {
     let name = one(words)?;
     if name.is_empty() || name == "." || name == ".." || name.contains(['/', '\n', '\r', '\0']) {

@@ -1,4 +1,4 @@
-//! One row a directive: how it is written, read and changed.
+//! The table of server directives. Each row has a name, a getter and a setter.
 
 use super::ServerConfig;
 use super::aof::{Fsync, plain_name};
@@ -13,7 +13,7 @@ const INVALID_HOST: &str = "expected a host name or an IP address, without port 
 #[derive(Clone, Copy)]
 pub struct Directive {
     pub name: &'static str,
-    /// The older name, also understood.
+    /// Legacy name that is also accepted.
     pub alias: Option<&'static str>,
     /// May be changed by CONFIG SET.
     pub at_runtime: bool,
@@ -27,7 +27,8 @@ pub fn find(name: &str) -> Option<&'static Directive> {
     })
 }
 
-/// Whether the values of a directive are nobody's business; as in Redis, and users with their passwords.
+/// Whether the directive's value must be redacted: the same directives as in Redis, plus `user`, which
+/// contains passwords.
 pub fn is_secret(name: &[u8]) -> bool {
     ["requirepass", "masterauth", "masteruser", "tls-key-file-pass", "tls-client-key-file-pass", "user"]
         .iter()
@@ -50,7 +51,7 @@ pub(super) const fn renamed(mut row: Directive, alias: &'static str) -> Directiv
     row
 }
 
-/// CONFIG GET shows passwords to those who are let in, as Redis does.
+/// CONFIG GET returns passwords to authorized clients, as in Redis.
 fn shown(secret: &Option<Secret>) -> String {
     secret.as_ref().map(|secret| secret.expose().to_owned()).unwrap_or_default()
 }
@@ -59,17 +60,17 @@ fn path_text(path: &Option<PathBuf>) -> String {
     path.as_ref().map_or_else(String::new, |path| path.display().to_string())
 }
 
-/// A choice of Redis that is made here: named in old files, and only this value is true.
+/// Parses a Redis directive for which only `value` is supported, so that existing files still load.
 fn only(words: &[String], value: &str, why: &str) -> Result<(), String> {
     if one(words)?.eq_ignore_ascii_case(value) { Ok(()) } else { Err(why.to_owned()) }
 }
 
 pub(super) const COUNT_MAX: i64 = i32::MAX as i64;
 
-/// Redis sets no bound, and takes memory for each though nothing is in it; here that is about 200 bytes.
+/// Redis has no limit. Each database uses memory even when empty, about 200 bytes here.
 const DATABASES_MAX: i64 = 65_536;
 
-/// Lengths inside of collections have 32 bits.
+/// Lengths inside collections are 32-bit.
 const STRING_BYTES_MAX: u64 = (4 << 30) - (1 << 20);
 
 pub const DIRECTIVES: &[Directive] =
@@ -85,7 +86,7 @@ pub const DIRECTIVES: &[Directive] =
         },
     >(&[GENERAL, tls::ROWS, memory::ROWS, unix::ROWS, ending::ROWS, oom::ROWS, stock::ROWS]);
 
-/// The rows of several lists as one.
+/// Concatenates directive tables at compile time.
 const fn joined<const COUNT: usize>(lists: &[&[Directive]]) -> [Directive; COUNT] {
     let mut rows = [GENERAL[0]; COUNT];
     let (mut list, mut at) = (0, 0);
@@ -114,7 +115,7 @@ const GENERAL: &[Directive] = &[
     ),
     live("port", |c| c.port.to_string(), |c, w| number(w, 0, 65_535).map(|v| c.port = v as u16)),
     start("aclfile", |c| path_text(&c.aclfile), |c, w| maybe(w).map(|v| c.aclfile = v.map(PathBuf::from))),
-    // Never shown: ACL LIST shows users to those who may see them.
+    // Never returned by CONFIG GET. ACL LIST shows users to authorized clients.
     start(
         "user",
         |_| String::new(),
@@ -149,7 +150,7 @@ const GENERAL: &[Directive] = &[
         |c| c.databases.to_string(),
         |c, w| number(w, 1, DATABASES_MAX).map(|v| c.databases = v as usize),
     ),
-    // Where files are written is never changed by whoever reaches the port.
+    // Immutable so that a client cannot change where files are written.
     start(
         "dir",
         |c| c.dir.display().to_string(),
@@ -305,7 +306,7 @@ const GENERAL: &[Directive] = &[
         live(
             "replica-read-only",
             |c| yes_no_text(c.replica_read_only),
-            |_, w| only(w, "yes", "a replica never takes writes of its own here"),
+            |_, w| only(w, "yes", "writable replicas are not supported"),
         ),
         "slave-read-only",
     ),
@@ -449,7 +450,7 @@ const GENERAL: &[Directive] = &[
         |c| notify::text(c.notify_events),
         |c, w| notify::parse(&w.concat()).map(|v| c.notify_events = v),
     ),
-    // What is beyond its bounds is taken for these, as in Redis.
+    // Out-of-range values are clamped, as in Redis.
     live("hz", |c| c.hz.to_string(), |c, w| number(w, 0, COUNT_MAX).map(|v| c.hz = v.clamp(1, 500) as u32)),
     start(
         "enable-drill-command",

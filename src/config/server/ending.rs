@@ -1,12 +1,11 @@
-//! How the process ends when it is asked to: how long replicas are waited for, and what a signal says
-//! besides. Has never heard of a signal being sent.
+//! Shutdown settings: how long to wait for replicas, and the SHUTDOWN options applied on SIGINT and SIGTERM.
 
 use super::directives::{Directive, live};
 use super::values::number;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EndingConfig {
-    /// How long replicas are waited for; 0: not at all.
+    /// How long to wait for replicas; 0: do not wait.
     pub timeout_s: u64,
     pub on_interrupt: Words,
     pub on_terminate: Words,
@@ -20,14 +19,14 @@ impl Default for EndingConfig {
 
 const SIGNAL_WORDS: [&str; 5] = ["default", "save", "nosave", "now", "force"];
 
-/// As the words of SHUTDOWN.
+/// The options of the SHUTDOWN command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Words {
-    /// `None`: if there are save points.
+    /// `None`: save only if save points are configured.
     pub save: Option<bool>,
-    /// Replicas are not waited for.
+    /// Do not wait for replicas.
     pub now: bool,
-    /// Also when saving fails.
+    /// Exit even if saving fails.
     pub force: bool,
 }
 

@@ -2,9 +2,9 @@
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct LatencyConfig {
-    /// What takes as long is noted; 0: nothing is.
+    /// Record events that take at least this long; 0: off.
     pub threshold_ms: u64,
-    /// How long each command takes is counted.
+    /// Track the latency of each command.
     pub tracking: bool,
     /// Shown by INFO latencystats.
     pub percentiles: Vec<f64>,

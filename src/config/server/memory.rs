@@ -1,11 +1,11 @@
-//! Directives about memory: how much, what goes when it is short, what is kept in one piece, and what
-//! is freed out of the way. Their rows are chained to those of [`super::directives`].
+//! Memory directives: limit, eviction policy, compact encodings and lazy freeing. The rows are appended to
+//! the table in [`super::directives`].
 
 use super::ServerConfig;
 use super::directives::{COUNT_MAX, Directive, live, renamed};
 use super::values::*;
 
-/// `maxmemory-policy`, as written.
+/// The values of `maxmemory-policy`.
 pub const POLICIES: [&str; 8] = [
     "volatile-lru",
     "volatile-lfu",
@@ -24,7 +24,7 @@ pub struct MemoryConfig {
     /// One of [`POLICIES`].
     pub policy: &'static str,
     pub samples: u32,
-    /// 0 to 100: how much one command may be held up by evictions; 100: until memory is enough.
+    /// 0 to 100: how long eviction may delay a command. 100 evicts until usage is below the limit.
     pub eviction_tenacity: u32,
     pub lfu_log_factor: u32,
     pub lfu_decay_minutes: u32,
@@ -34,7 +34,7 @@ pub struct MemoryConfig {
     pub lazy: LazyFreeing,
 }
 
-/// Up to where collections stay in one piece.
+/// Size limits for the compact encodings of collections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Encodings {
     pub hash_entries: u64,
@@ -50,7 +50,7 @@ pub struct Encodings {
     pub stream_node_entries: u64,
 }
 
-/// What of heavy values is freed out of the way, besides what UNLINK deletes.
+/// Which operations, besides UNLINK, free large values in the background.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LazyFreeing {
     pub eviction: bool,
@@ -98,16 +98,16 @@ impl Default for MemoryConfig {
 
 fn policy(words: &[String]) -> Result<&'static str, String> {
     let word = choice(words, &POLICIES)?;
-    // `choice` lets nothing else pass.
+    // `choice` has already rejected any other value.
     Ok(POLICIES.into_iter().find(|policy| *policy == word).unwrap_or("noeviction"))
 }
 
-/// A limit that Redis calls by an older name too.
+/// Defines the directive for an encoding limit, optionally with a legacy alias.
 macro_rules! limit {
     ($name:literal, $old:literal, $field:ident, $min:literal) => {
         renamed(limit!($name, $field, $min), $old)
     };
-    // As a size: `64`, `1kb`.
+    // The value is a memory size, such as `64` or `1kb`.
     ($name:literal, $old:literal, $field:ident) => {
         renamed(limit!($name, $field), $old)
     };
@@ -171,7 +171,7 @@ pub(super) const ROWS: &[Directive] = &[
     limit!("hash-max-listpack-entries", "hash-max-ziplist-entries", hash_entries, 0),
     limit!("hash-max-listpack-value", "hash-max-ziplist-value", hash_bytes),
     limit!("set-max-intset-entries", set_ints, 0),
-    // Of Redis 7.2.
+    // Added in Redis 7.2.
     limit!("set-max-listpack-entries", set_entries, 0),
     limit!("set-max-listpack-value", set_bytes),
     limit!("zset-max-listpack-entries", "zset-max-ziplist-entries", zset_entries, 0),
@@ -189,7 +189,7 @@ pub(super) const ROWS: &[Directive] = &[
         |_| "0".into(),
         |_, w| match number(w, 0, COUNT_MAX)? {
             0 => Ok(()),
-            _ => Err("nodes of lists are not compressed here; 0 is the only depth".into()),
+            _ => Err("list compression is not supported; the only valid depth is 0".into()),
         },
     ),
     live(

@@ -1,6 +1,5 @@
-//! The data server's configuration by Redis' names: every value with its default, and what follows from
-//! several of them. Every directive is one row of [`directives::DIRECTIVES`]; reading (`sources`), CONFIG GET
-//! and CONFIG SET know no other.
+//! The data server's configuration, with Redis directive names, defaults and derived values. Every directive
+//! is one row of [`directives::DIRECTIVES`], the only table that file parsing, CONFIG GET and CONFIG SET use.
 
 pub mod aof;
 pub mod directives;
@@ -35,22 +34,22 @@ pub use values::{ClientsMemory, OutputLimit, SavePoint};
 #[derive(Clone, Debug, PartialEq)]
 pub struct ServerConfig {
     pub bind: Vec<String>,
-    /// 0: any free port, told in the log.
+    /// 0: pick a free port and log it.
     pub port: u16,
-    /// 0: off. `port 0` beside it turns plain text off.
+    /// 0: off. If set, `port 0` disables plaintext.
     pub tls_port: u16,
     pub tls_cert_file: Option<PathBuf>,
     pub tls_key_file: Option<PathBuf>,
-    /// Shown to a master instead of the two above.
+    /// Client certificate presented to a master, instead of `tls_cert_file` and `tls_key_file`.
     pub tls_client_cert_file: Option<PathBuf>,
     pub tls_client_key_file: Option<PathBuf>,
     pub tls_ca_cert_file: Option<PathBuf>,
     pub tls_auth_clients: AuthClients,
-    /// The master is dialled by TLS.
+    /// Connect to the master over TLS.
     pub tls_replication: bool,
-    /// MIGRATE dials by TLS, as in Redis.
+    /// MIGRATE connects over TLS, as in Redis.
     pub tls_cluster: bool,
-    /// Expected in the master's certificate instead of the host that is dialled.
+    /// Name expected in the master's certificate, instead of the dialled host.
     pub tls_server_name: Option<String>,
     pub tls: tls::TlsConfig,
     pub unix: unix::UnixConfig,
@@ -59,7 +58,7 @@ pub struct ServerConfig {
     /// Idle clients are closed after this; 0: never.
     pub timeout_s: u64,
     pub io_threads: usize,
-    /// Several sockets are read or written in one system call, where the host allows it.
+    /// Batch socket reads and writes with `io_uring`, if the host allows it.
     pub io_uring: bool,
     pub databases: usize,
     pub dir: PathBuf,
@@ -71,11 +70,11 @@ pub struct ServerConfig {
     pub aof: AofConfig,
     pub sync: SyncConfig,
     pub requirepass: Option<Secret>,
-    /// Read in place of `requirepass` at the start, and again when it changes.
+    /// File that supplies `requirepass`. It is read at startup and whenever it changes.
     pub requirepass_file: Option<PathBuf>,
-    /// Where ACL LOAD and SAVE keep users.
+    /// The file that ACL LOAD and ACL SAVE use.
     pub aclfile: Option<PathBuf>,
-    /// Lines of `user`; they may hold passwords.
+    /// The `user` directives. They may contain passwords.
     pub users: Vec<Secret>,
     pub protected_mode: bool,
     pub clients_max: usize,
@@ -83,11 +82,11 @@ pub struct ServerConfig {
     pub output_limits: [OutputLimit; 3],
     pub memory: MemoryConfig,
     pub proto_max_bulk_bytes: u64,
-    /// Of one request, and of all that a session has queued since MULTI.
+    /// Limit for a single request, and for all commands that a session has queued since MULTI.
     pub query_buffer_bytes_max: u64,
     pub replicaof: Option<Address>,
     pub masterauth: Option<Secret>,
-    /// The same for `masterauth`.
+    /// File that supplies `masterauth`, read like `requirepass_file`.
     pub masterauth_file: Option<PathBuf>,
     pub masteruser: Option<String>,
     pub replica_read_only: bool,
@@ -106,21 +105,21 @@ pub struct ServerConfig {
     pub scripts: scripts::ScriptConfig,
     pub hz: u32,
     pub latency: latency::LatencyConfig,
-    /// Keys that CLIENT TRACKING remembers at most; 0: any number.
+    /// Maximum number of keys in the CLIENT TRACKING table; 0: no limit.
     pub tracking_keys_max: usize,
     pub clients_max_memory: ClientsMemory,
-    /// What is told of keys over pub/sub.
+    /// The enabled classes of keyspace notifications.
     pub notify_events: notify::Classes,
     /// `no`, `yes` or `local`.
     pub enable_debug_command: String,
-    /// Whether sentinels may have this server end or stand still for a drill: `no`, `yes`, or `local`
-    /// for those on this machine.
+    /// Whether sentinels may kill or hang this server for a drill: `no`, `yes`, or `local` for sentinels on
+    /// this machine only.
     pub enable_drill_command: String,
     pub ending: ending::EndingConfig,
     pub stock: stock::StockConfig,
     pub loglevel: String,
     pub logfile: String,
-    /// The file that most of this was read from.
+    /// The main configuration file.
     pub file: Option<PathBuf>,
 }
 
@@ -199,8 +198,8 @@ impl Default for ServerConfig {
 }
 
 impl ServerConfig {
-    /// The port that others are told: masters and sentinels reach a server whose replication is TLS
-    /// by TLS.
+    /// The port to announce. A server that replicates over TLS announces its TLS port, because masters and
+    /// sentinels then connect to it over TLS.
     pub fn announced_port(&self) -> u16 {
         match self.replica_announce_port {
             0 if self.tls_port != 0 && (self.tls_replication || self.port == 0) => self.tls_port,
@@ -209,7 +208,7 @@ impl ServerConfig {
         }
     }
 
-    /// Bytes that all clients together may take; 0: any number.
+    /// Memory limit in bytes for all clients together; 0: no limit.
     pub fn clients_bytes_max(&self) -> u64 {
         match self.clients_max_memory {
             ClientsMemory::Bytes(count) => count,
@@ -217,12 +216,12 @@ impl ServerConfig {
         }
     }
 
-    /// Bytes that may wait for a session: normal, replica, pubsub; 0: any number.
+    /// Hard output buffer limits in bytes for normal, replica and pubsub clients; 0: no limit.
     pub fn output_bytes_max(&self) -> [usize; 3] {
         self.output_limits.map(|limit| usize::try_from(limit.hard_bytes).unwrap_or(usize::MAX))
     }
 
-    /// Bytes that may wait for a session for so long: normal, replica, pubsub; 0: any number.
+    /// Soft output buffer limits (bytes and duration) for normal, replica and pubsub clients; 0: no limit.
     pub fn output_soft(&self) -> [(usize, Duration); 3] {
         self.output_limits.map(|limit| {
             let bytes = usize::try_from(limit.soft_bytes).unwrap_or(usize::MAX);

@@ -1,6 +1,6 @@
-//! `notify-keyspace-events`: letters that choose what is told of keys, as bits.
+//! `notify-keyspace-events`: conversion between the flag letters and a bit set.
 
-/// A set of classes of events, and of the two channels.
+/// A bit set of event classes and the two channel types.
 pub type Classes = u32;
 
 /// `__keyspace@<db>__:<key>` and `__keyevent@<db>__:<event>`.
@@ -20,7 +20,7 @@ pub const MODULE: Classes = 1 << 12;
 pub const NEW: Classes = 1 << 13;
 const ALL: Classes = GENERIC | STRING | LIST | SET | HASH | ZSET | EXPIRED | EVICTED | STREAM | MODULE;
 
-/// In the order in which they are shown. Redis does not show `n` beside `A`.
+/// In display order. Redis omits `n` when it shows `A`.
 const LETTERS: [(char, Classes); 14] = [
     ('g', GENERIC),
     ('$', STRING),

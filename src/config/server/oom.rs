@@ -1,4 +1,4 @@
-//! `oom-score-adj`: how gladly the kernel ends this process when memory runs out.
+//! `oom-score-adj`: how likely the kernel's OOM killer is to choose this process.
 
 use super::directives::{Directive, live};
 use super::values::choice;
@@ -6,7 +6,8 @@ use super::values::choice;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OomConfig {
     pub mode: OomMode,
-    /// As a master, as a replica, and of children that write snapshots, which do not exist here.
+    /// Scores for a master, a replica and a snapshot child process. The last is unused because Vedette does
+    /// not fork.
     pub values: [i32; 3],
 }
 
@@ -14,7 +15,7 @@ pub struct OomConfig {
 pub enum OomMode {
     /// The score stays as it was when the process started.
     Untouched,
-    /// Values are added to that.
+    /// Values are added to the initial score.
     Relative,
     Absolute,
 }
@@ -26,7 +27,7 @@ impl Default for OomConfig {
 }
 
 impl OomConfig {
-    /// What is to be in force for a process that started with `initial`.
+    /// The score to apply to a process that started with the score `initial`.
     pub fn score(&self, is_replica: bool, initial: i32) -> i32 {
         let value = self.values[usize::from(is_replica)];
         match self.mode {

@@ -1,9 +1,9 @@
-//! What is configured of scripts.
+//! Script settings.
 
 /// How long scripts may take.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScriptConfig {
-    /// From then on others are told BUSY; 0: never.
+    /// After a script has run this long, other clients get BUSY errors; 0: never.
     pub busy_reply_threshold_ms: u64,
 }
 

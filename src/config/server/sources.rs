@@ -1,8 +1,8 @@
-//! Where a configuration is said: a file in the manner of `redis.conf` with those that it includes, standard
-//! input, and flags.
+//! Loads the server configuration from a `redis.conf` with its includes, standard input, and command-line
+//! flags.
 //!
-//! Promises: later words win, and `save` lines add up; a directive that nobody knows, or that lacks its value, is
-//! refused with its place. Opens no file itself: the caller hands in what reads them.
+//! Later settings override earlier ones, except that `save` lines accumulate. An unknown directive or a
+//! missing value is rejected with its location. The caller supplies the function that reads files.
 
 use super::{ServerConfig, directives};
 use crate::config::limits;
@@ -10,7 +10,7 @@ use crate::stdx::words::split_words;
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
 
-/// What is wrong, where, and what would be right.
+/// A server configuration error and its location.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{place}: {what}")]
 pub struct ConfigError {
@@ -19,10 +19,10 @@ pub struct ConfigError {
     pub what: String,
 }
 
-/// A file as it was read.
+/// The name and contents of a configuration file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigFile {
-    /// As mistakes in it are told.
+    /// The name used in error messages.
     pub name: String,
     pub text: String,
 }
@@ -33,21 +33,21 @@ impl ConfigFile {
     }
 }
 
-/// Reads what a path means: one file, or with wildcards any number in their order.
+/// Reads the file at a path or, if the path has wildcards, all matching files in order.
 pub type Reader<'a> = dyn Fn(&Path) -> std::io::Result<Vec<ConfigFile>> + 'a;
 
-/// In the place of a file: standard input.
+/// The file name that stands for standard input.
 pub const STANDARD_INPUT: &str = "-";
 const INCLUDE_DEPTH_MAX: usize = 16;
-const REMEDY: &str = "; `CONFIG GET *` on a running server lists what it knows";
-/// What stands there when a variable of the shell is not set.
-const NO_VALUE: &str = "wrong number of arguments: there is no value; write \"\" if it is to be empty";
-/// Lists that may be said without a value, as in Redis.
+const REMEDY: &str = "; run `CONFIG GET *` on a running server to list the supported directives";
+/// A missing value is typically caused by an unset shell variable.
+const NO_VALUE: &str = "wrong number of arguments: there is no value; use \"\" for an empty value";
+/// List directives that may appear without a value, as in Redis.
 pub(super) const MAY_BE_BARE: [&str; 2] = ["save", "latency-tracking-info-percentiles"];
 
 impl ServerConfig {
-    /// `[file] [-] [--directive value ...]...` as they stand after `vedette server`; what is said on standard
-    /// input wins over the file, and flags win over both. The caller reads them.
+    /// Parses the arguments of `vedette server`: `[file] [-] [--directive value ...]...`. Standard input
+    /// overrides the file, and flags override both. `read` does all I/O.
     pub fn from_arguments(
         arguments: &[String],
         read: impl Fn(&Path) -> std::io::Result<Vec<ConfigFile>>,
@@ -73,7 +73,7 @@ impl ServerConfig {
             sources.push(file);
             config.file = Some(PathBuf::from(file));
         }
-        // First or last, as Redis has it.
+        // As in Redis, `-` may come first or last.
         let without_input = match rest {
             [first, more @ ..] if first == STANDARD_INPUT => Some(more),
             [more @ .., last] if last == STANDARD_INPUT => Some(more),
@@ -83,7 +83,7 @@ impl ServerConfig {
             rest = more;
             sources.push(STANDARD_INPUT);
         }
-        // Wherever `save` is said: the first one replaces the default points, the others add to it.
+        // Across all sources, the first `save` replaces the default save points and later ones add to it.
         let mut fresh = true;
         for file in sources {
             let fail = |why: String| ConfigError {
@@ -101,11 +101,11 @@ impl ServerConfig {
         while let Some((flag, more)) = rest.split_first() {
             let place = || flag.clone();
             let Some(name) = flag.strip_prefix("--").filter(|name| !name.is_empty()) else {
-                let what = "is no flag; flags begin with --, and a value of several words is quoted".into();
+                let what = "is not a flag; flags start with --, and a value that contains spaces must be quoted".into();
                 return Err(ConfigError { place: place(), what });
             };
             let count = more.iter().take_while(|word| !word.starts_with("--")).count();
-            // As in a file: one quoted word may hold several (`--save "60 1"`).
+            // As in a file, one quoted argument may hold several values (`--save "60 1"`).
             let mut words = Vec::new();
             for word in &more[..count] {
                 if word.contains(' ') {
@@ -121,7 +121,7 @@ impl ServerConfig {
         Ok(config)
     }
 
-    /// Given twice, which one counts would be a guess.
+    /// Rejects a password that is given both inline and as a file, because that is ambiguous.
     fn check_passwords(&self) -> Result<(), ConfigError> {
         let both = [
             ("requirepass", self.requirepass_file.is_some() && self.requirepass.is_some()),
@@ -136,13 +136,13 @@ impl ServerConfig {
         }
     }
 
-    /// Lines of a `redis.conf`; later lines win, `save` lines add up.
+    /// Applies the lines of a `redis.conf`. Later lines win, and `save` lines accumulate.
     pub fn apply_text(&mut self, text: &str, name: &str) -> Result<(), ConfigError> {
-        let none = |_: &Path| Err(std::io::Error::other("no further file is read here"));
+        let none = |_: &Path| Err(std::io::Error::other("`include` is not supported in this context"));
         self.apply_file(text, name, &none, 0, &mut true)
     }
 
-    /// The same with the files that it includes, read by `read`.
+    /// Like `apply_text`, but follows `include` directives using `read`.
     pub(super) fn apply_file(
         &mut self,
         text: &str,
@@ -180,7 +180,8 @@ impl ServerConfig {
         }
         if depth >= INCLUDE_DEPTH_MAX {
             return Err(fail(format!(
-                "files include each other too deeply (the limit is {INCLUDE_DEPTH_MAX} levels); is there a circle?"
+                "files include each other too deeply (the limit is {INCLUDE_DEPTH_MAX} levels); check for \
+                 an include cycle"
             )));
         }
         if values.is_empty() {

@@ -1,9 +1,9 @@
-//! Directives of a stock `redis.conf` that have one answer here. A file as Redis ships it starts as it
-//! is; another value is refused by name with the reason, never swallowed.
+//! Directives for compatibility with a stock `redis.conf`. The file that Redis ships loads unmodified, and an
+//! unsupported value is rejected with a reason.
 //!
-//! Fixed rows take the one value that is true here. Kept rows take any value that Redis takes, because
-//! what they are for does not exist here (a logo, a fork), or is done in either case: it is shown again
-//! and changes nothing.
+//! `fixed!` rows accept only the one supported value. `kept!` rows accept any value that Redis accepts and
+//! return it in CONFIG GET, but have no effect: the feature either does not exist (the logo, forking) or is
+//! always on.
 
 use super::directives::{COUNT_MAX, Directive, live, renamed, start};
 use super::oom::OomConfig;
@@ -14,11 +14,11 @@ use std::path::PathBuf;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct StockConfig {
-    /// Where the process id is written while it runs.
+    /// Path of the PID file.
     pub pidfile: Option<PathBuf>,
-    /// `no`, `auto`, `systemd` or `upstart`: who is told that it is ready. `auto`: who asks.
+    /// The supervisor to notify of readiness: `no`, `auto`, `systemd` or `upstart`. `auto` detects it.
     pub supervised: String,
-    /// Changes nothing but a line in the log: distributions ship it as `yes`.
+    /// Only produces a log line. It is accepted because distributions ship it as `yes`.
     pub daemonize: bool,
     /// Entries that ACL LOG keeps.
     pub acl_log_max: usize,
@@ -26,18 +26,18 @@ pub struct StockConfig {
     pub channels_open: bool,
     /// 1 to 10: how many entries active expiry looks at in a round.
     pub expire_effort: usize,
-    /// Whether sentinels are to tell clients of this replica.
+    /// Whether sentinels report this replica to clients.
     pub replica_announced: bool,
-    /// Links to a master go out from there.
+    /// Source address for connections to a master.
     pub source_address: Option<IpAddr>,
     pub oom: OomConfig,
-    /// See `daemon::machine`.
+    /// `disable-thp`: disable transparent huge pages for this process.
     pub huge_pages_disabled: bool,
     /// Passwords on the command line are overwritten (`set-proc-title`).
     pub hides_secrets: bool,
-    /// Commands and what they are called instead; empty: nothing.
+    /// `rename-command` pairs of old and new name. An empty new name disables the command.
     pub renames: Vec<(String, String)>,
-    /// Values that change nothing.
+    /// Values of directives that have no effect, stored for CONFIG GET.
     kept: BTreeMap<&'static str, String>,
 }
 
@@ -61,7 +61,8 @@ impl Default for StockConfig {
     }
 }
 
-/// Only this value is true here. `live` or `start`, as Redis has it.
+/// Defines a directive that accepts only `$value`. `$when` is `live` if Redis allows CONFIG SET for it,
+/// otherwise `start`.
 macro_rules! fixed {
     ($when:ident, $name:literal, $value:literal, $why:literal) => {
         $when(
@@ -72,7 +73,7 @@ macro_rules! fixed {
     };
 }
 
-/// Whatever `$read` takes is as good as another; it makes the text that is shown.
+/// Defines a directive without effect. `$read` validates the value and returns the text for CONFIG GET.
 macro_rules! kept {
     ($when:ident, $name:literal, $value:literal, $read:expr) => {
         $when(
@@ -87,11 +88,12 @@ macro_rules! kept {
     };
 }
 
-/// `locale-collate`: texts are compared byte by byte, which two locales and none mean.
+/// Parses `locale-collate`. Strings are compared bytewise, which matches only `C`, `POSIX` and the empty
+/// locale.
 fn byte_by_byte(words: &[String]) -> Result<String, String> {
     match text(words)? {
         name if ["", "C", "POSIX"].contains(&name.as_str()) => Ok(name),
-        _ => Err("texts are compared byte by byte; only \"\", C and POSIX can be honoured".into()),
+        _ => Err("strings are compared byte by byte; only \"\", C and POSIX are supported".into()),
     }
 }
 
@@ -125,7 +127,7 @@ macro_rules! pinned {
             start,
             $name,
             "",
-            "threads are not pinned to processors; let systemd's CPUAffinity or taskset do it"
+            "CPU pinning is not supported; use systemd's CPUAffinity or taskset"
         )
     };
 }
@@ -158,7 +160,7 @@ pub(super) const ROWS: &[Directive] = &[
         live,
         "activedefrag",
         "no",
-        "memory is not moved by a thread; MEMORY PURGE gives back what is unused"
+        "active defragmentation is not supported; use MEMORY PURGE to release unused memory"
     ),
     kept!(live, "active-defrag-cycle-min", "1", |w| number(w, 1, 99).map(|v| v.to_string())),
     kept!(live, "active-defrag-cycle-max", "25", |w| number(w, 1, 99).map(|v| v.to_string())),
@@ -185,25 +187,25 @@ pub(super) const ROWS: &[Directive] = &[
         |c| yes_no_text(c.stock.hides_secrets),
         |c, w| yes_no(w).map(|v| c.stock.hides_secrets = v),
     ),
-    // The command line tells more, and stays but for secrets.
+    // The original command line is more informative, so it is kept, with only secrets overwritten.
     kept!(live, "proc-title-template", "{title} {listen-addr} {server-mode}", text),
     kept!(live, "rdb-del-sync-files", "no", switch),
     kept!(live, "jemalloc-bg-thread", "yes", switch),
     kept!(live, "ignore-warnings", "", text),
     kept!(live, "crash-log-enabled", "yes", switch),
     kept!(live, "crash-memcheck-enabled", "yes", switch),
-    // Files are always synced on the way, so that their end stalls no disk.
+    // Files are always synced incrementally so that the final fsync does not stall the disk.
     kept!(live, "rdb-save-incremental-fsync", "yes", switch),
     kept!(live, "aof-rewrite-incremental-fsync", "yes", switch),
     // Every I/O thread reads as well as it writes.
     kept!(start, "io-threads-do-reads", "no", switch),
-    // A full sync is always sent without a file on the way.
+    // A full sync is always diskless.
     kept!(live, "repl-diskless-sync", "yes", switch),
-    // The stream leaves in large pieces by itself and is never held back to fill packets.
+    // The replication stream is already sent in large batches, so it is never delayed to fill packets.
     kept!(live, "repl-disable-tcp-nodelay", "no", switch),
-    // What RESTORE and a full sync bring is always checked.
+    // RESTORE and full sync payloads are always validated.
     kept!(live, "sanitize-dump-payload", "no", |w| choice(w, &["no", "yes", "clients"])),
-    // A replica whose log cannot be written says so, goes on and begins a new one: it stays a copy.
+    // A replica that cannot write its AOF logs the error, keeps replicating and starts a new AOF.
     kept!(live, "replica-ignore-disk-write-errors", "no", switch),
     live(
         "replica-announced",
@@ -214,17 +216,18 @@ pub(super) const ROWS: &[Directive] = &[
         live,
         "propagation-error-behavior",
         "ignore",
-        "the process does not end over it: what a replica cannot apply breaks its link and is told in the log"
+        "only 'ignore' is supported: a replica that cannot apply a command logs the error and drops its \
+         link instead of exiting"
     ),
     fixed!(
         start,
         "enable-protected-configs",
         "no",
-        "where files are written is never changed by whoever reaches the port"
+        "only 'no' is supported: clients can never change where files are written"
     ),
-    // Whoever may call MODULE finds none.
+    // There are no modules, so MODULE lists none.
     kept!(start, "enable-module-command", "no", |w| choice(w, &["yes", "no", "local"])),
-    fixed!(start, "syslog-enabled", "no", "log lines go to stderr, where systemd or a shell collects them"),
+    fixed!(start, "syslog-enabled", "no", "syslog is not supported; logs go to stderr, where systemd or a shell can collect them"),
     kept!(start, "syslog-ident", "redis", text),
     kept!(start, "syslog-facility", "local0", text),
     live(
@@ -236,13 +239,13 @@ pub(super) const ROWS: &[Directive] = &[
             Ok(())
         },
     ),
-    fixed!(start, "socket-mark-id", "0", "sockets are not marked"),
+    fixed!(start, "socket-mark-id", "0", "socket marks are not supported"),
     pinned!("server_cpulist"),
     pinned!("bio_cpulist"),
     pinned!("aof_rewrite_cpulist"),
     pinned!("bgsave_cpulist"),
-    fixed!(start, "cluster-enabled", "no", "there is no cluster mode"),
-    // Without cluster mode they change nothing in Redis either.
+    fixed!(start, "cluster-enabled", "no", "cluster mode is not supported"),
+    // Redis also ignores these without cluster mode.
     kept!(start, "cluster-config-file", "nodes.conf", text),
     kept!(start, "cluster-port", "0", port),
     kept!(live, "cluster-node-timeout", "15000", |w| number(w, 0, i64::MAX).map(|v| v.to_string())),
@@ -263,14 +266,14 @@ pub(super) const ROWS: &[Directive] = &[
     renamed(kept!(live, "cluster-replica-no-failover", "no", switch), "cluster-slave-no-failover"),
     renamed(kept!(live, "cluster-replica-validity-factor", "10", count), "cluster-slave-validity-factor"),
     kept!(live, "cluster-require-full-coverage", "yes", switch),
-    // Sessions are resumed by tickets; there is no cache to be sized.
+    // TLS sessions are resumed with tickets, so there is no cache to size.
     kept!(live, "tls-session-caching", "yes", switch),
     kept!(live, "tls-session-cache-size", "20480", count),
     kept!(live, "tls-session-cache-timeout", "300", count),
-    // The file that Redis 7.2 ships names it.
+    // Present in the redis.conf of Redis 7.2.
     kept!(start, "locale-collate", "", byte_by_byte),
     kept!(start, "cluster-announce-human-nodename", "", text),
-    // Not shown by Redis either: what a file may say of what is not here.
+    // Valid only in a file. As in Redis, CONFIG GET does not show their values.
     start(
         "rename-command",
         |_| String::new(),
@@ -285,7 +288,7 @@ pub(super) const ROWS: &[Directive] = &[
     start(
         "loadmodule",
         |_| String::new(),
-        |_, words| Err(format!("there are no modules, so '{}' cannot be loaded", words.join(" "))),
+        |_, words| Err(format!("modules are not supported, so '{}' cannot be loaded", words.join(" "))),
     ),
 ];
 
@@ -293,7 +296,7 @@ pub(super) const ROWS: &[Directive] = &[
 mod tests {
     use crate::config::server::ServerConfig;
 
-    /// What stands in /etc/redis/redis.conf of Debian 12 beside its comments.
+    /// The `/etc/redis/redis.conf` of Debian 12, without comments.
     const DEBIAN: &str = "\
 bind 127.0.0.1 -::1
 protected-mode yes
@@ -368,7 +371,7 @@ rdb-save-incremental-fsync yes
 jemalloc-bg-thread yes
 ";
 
-    /// What the file of Redis 7.2 has beyond it.
+    /// Additional directives in the redis.conf of Redis 7.2.
     const NEWER: &str = "set-max-listpack-entries 128\nset-max-listpack-value 64\nlocale-collate \"\"\n";
 
     #[test]

@@ -1,16 +1,16 @@
-//! What is configured of full syncs and of the stream's memory. Has never heard of a replica.
+//! Settings for full syncs and the replication backlog.
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SyncConfig {
-    /// A full sync waits so long for further replicas that can share it. Redis waits 5 s; here the walk
-    /// is shared by those that come while it is short, so nobody waits unless that is asked for.
+    /// How long a full sync waits for more replicas to share it. Redis defaults to 5 s. The default here is
+    /// 0, because replicas can still join a sync shortly after it starts.
     pub delay_s: u64,
-    /// So many waiting are enough; 0: the whole delay.
+    /// Start as soon as this many replicas are waiting; 0: wait for the whole delay.
     pub replicas_max: usize,
-    /// The stream is forgotten when no replica was there for so long; 0: never.
+    /// Free the backlog after this long without replicas; 0: never.
     pub backlog_ttl_s: u64,
-    /// How a replica takes an image, as said. Whichever it is: to a file without a name, read whole, and
-    /// only then in the place of what was there.
+    /// The configured `repl-diskless-load`. With any value, a replica receives the RDB snapshot into an
+    /// anonymous file and loads it completely before replacing its data.
     pub load: String,
 }
 

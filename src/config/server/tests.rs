@@ -1,4 +1,4 @@
-//! Directives as they are said in files and flags.
+//! Tests for directives given in files and flags.
 
 use super::sources::MAY_BE_BARE;
 use super::*;
@@ -46,7 +46,7 @@ fn mistakes_are_named_with_their_place() {
     assert!(arguments(&["--port"]).unwrap_err().to_string().contains("--port"));
 }
 
-/// Found with an unset variable of the shell: the server was open to everybody.
+/// An unset shell variable must not leave the server without a password.
 #[test]
 fn a_missing_value_is_a_mistake_and_an_empty_one_is_none() {
     for directive in DIRECTIVES.iter().filter(|row| !MAY_BE_BARE.contains(&row.name)) {
@@ -123,7 +123,7 @@ fn every_row_reads_back_what_it_says() {
     for directive in DIRECTIVES {
         let mut config = ServerConfig::default();
         let text = (directive.get)(&config);
-        // These show nothing, whatever they were told.
+        // The getters of these always return an empty string.
         if ["user", "rename-command", "loadmodule"].contains(&directive.name) {
             continue;
         }

@@ -1,4 +1,4 @@
-//! Directives about TLS: which port, which files, and what may be spoken.
+//! TLS directives: port, files, protocol versions and cipher suites.
 
 use super::ServerConfig;
 use super::directives::{Directive, live, start};
@@ -10,11 +10,11 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TlsConfig {
     pub rules: TlsRules,
-    /// The lists and versions as they were said, to be shown again.
+    /// The configured text of this and the next two directives, kept for CONFIG GET.
     protocols: String,
     older_suites: String,
     newest_suites: String,
-    /// A directory of CAs in the place of one file.
+    /// A directory of CA certificates, as an alternative to a single file.
     pub ca_dir: Option<PathBuf>,
     pub(crate) verify_name: VerifyName,
 }
@@ -33,36 +33,38 @@ fn no_passphrase(words: &[String]) -> Result<(), String> {
     match words.concat().is_empty() {
         true => Ok(()),
         false => {
-            Err("a key with a passphrase is not read; store it without one, readable by this user only"
+            Err("keys with a passphrase are not supported; store the key unencrypted, readable only by \
+                 this user"
                 .into())
         }
     }
 }
 
 impl ServerConfig {
-    /// Who signed the certificates that are believed.
+    /// The file or directory with the trusted CA certificates.
     fn tls_ca(&self) -> Option<PathBuf> {
         self.tls_ca_cert_file.clone().or_else(|| self.tls.ca_dir.clone())
     }
 
-    /// What the TLS port is served with; `None`: there is none.
+    /// TLS files for the TLS port. `None` if the port is disabled.
     pub fn tls_server(&self) -> Result<Option<ServerFiles>, String> {
         if self.tls_port == 0 {
             return Ok(None);
         }
         if self.port == self.tls_port {
-            return Err("tls-port: the same as port; `port 0` takes TLS only".into());
+            return Err("tls-port: must differ from port; set `port 0` to accept TLS only".into());
         }
         let (Some(certificate), Some(key)) = (self.tls_cert_file.clone(), self.tls_key_file.clone()) else {
             return Err("tls-port: TLS needs a certificate; set tls-cert-file and tls-key-file".into());
         };
         if self.tls_auth_clients != AuthClients::No && self.tls_ca().is_none() {
-            return Err("tls-auth-clients: nothing says whose certificates are good; set tls-ca-cert-file, or tls-auth-clients no".into());
+            return Err("tls-auth-clients: a CA is needed to verify client certificates; set tls-ca-cert-file, or \
+                 tls-auth-clients no".into());
         }
         Ok(Some(ServerFiles { certificate, key, ca: self.tls_ca(), rules: self.tls.rules.clone() }))
     }
 
-    /// How a master, and the target of MIGRATE, is dialled as far as that is by TLS.
+    /// TLS files for outgoing connections to a master or a MIGRATE target. `None` if neither uses TLS.
     pub fn tls_dialling(&self) -> Result<Option<ClientFiles>, String> {
         if !self.tls_replication && !self.tls_cluster {
             return Ok(None);
@@ -73,7 +75,7 @@ impl ServerConfig {
             } else {
                 "tls-cluster: the target of MIGRATE"
             };
-            return Err(format!("{name} is verified by its CA; set tls-ca-cert-file"));
+            return Err(format!("{name} must be verified against a CA; set tls-ca-cert-file"));
         };
         let own = self.tls_client_cert_file.clone().zip(self.tls_client_key_file.clone());
         let identity = own.or_else(|| self.tls_cert_file.clone().zip(self.tls_key_file.clone()));
@@ -159,7 +161,7 @@ pub(super) const ROWS: &[Directive] = &[
         |_| String::new(),
         |_, w| match w.concat().is_empty() {
             true => Ok(()),
-            false => Err("key exchange is by elliptic curves only; leave it out".into()),
+            false => Err("only elliptic-curve key exchange is supported; remove this directive".into()),
         },
     ),
     live("tls-key-file-pass", |_| String::new(), |_, w| no_passphrase(w)),

@@ -1,4 +1,4 @@
-//! The socket in the file system: where, and who may open it.
+//! Unix socket directives: path and permissions.
 
 use super::ServerConfig;
 use super::directives::{Directive, start};
@@ -7,9 +7,9 @@ use std::path::PathBuf;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UnixConfig {
-    /// `None`: there is none.
+    /// `None`: no Unix socket.
     pub path: Option<PathBuf>,
-    /// Permissions of the file; `None`: as the umask has it.
+    /// File permissions. `None`: determined by the umask.
     pub mode: Option<u32>,
 }
 
@@ -19,7 +19,7 @@ fn set_mode(config: &mut ServerConfig, words: &[String]) -> Result<(), String> {
     if mode > 0o777 {
         return Err("argument must be between 0 and 777 inclusive".into());
     }
-    // As Redis has it: 0 leaves the file as it is made.
+    // As in Redis, 0 keeps the default permissions.
     config.unix.mode = (mode != 0).then_some(mode);
     Ok(())
 }

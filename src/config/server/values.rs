@@ -15,7 +15,7 @@ impl SavePoint {
     }
 }
 
-/// Of one class of clients. 0: no limit.
+/// The output buffer limits of one client class. 0: no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OutputLimit {
     pub hard_bytes: u64,
@@ -24,7 +24,8 @@ pub struct OutputLimit {
 }
 
 impl OutputLimit {
-    /// As Redis; what may wait for a normal client is bounded by its not being read meanwhile.
+    /// The Redis defaults. A normal client's output is still bounded, because it is not read from while
+    /// output is pending.
     pub(super) fn defaults() -> [OutputLimit; 3] {
         let limit = |hard_mb: u64, soft_mb: u64, soft_s| OutputLimit {
             hard_bytes: hard_mb << 20,
@@ -44,7 +45,8 @@ pub(super) fn one(words: &[String]) -> Result<&str, String> {
     }
 }
 
-/// One value that may be empty. No value at all is a mistake: it must not take a password away.
+/// Parses one argument, mapping an empty string to `None`. A missing argument is an error so that it cannot
+/// clear a password.
 pub(super) fn maybe(words: &[String]) -> Result<Option<String>, String> {
     one(words).map(|word| (!word.is_empty()).then(|| word.to_owned()))
 }
@@ -83,16 +85,16 @@ pub(super) fn bytes(words: &[String]) -> Result<u64, String> {
         "mb" => 1 << 20,
         "g" => 1_000_000_000,
         "gb" => 1 << 30,
-        _ => return Err("argument must be a memory value, as 100mb or 1gb".into()),
+        _ => return Err("argument must be a memory value, such as 100mb or 1gb".into()),
     };
     digits
         .parse::<u64>()
         .ok()
         .and_then(|value| value.checked_mul(factor))
-        .ok_or_else(|| "argument must be a memory value, as 100mb or 1gb".into())
+        .ok_or_else(|| "argument must be a memory value, such as 100mb or 1gb".into())
 }
 
-/// The same within these bounds.
+/// Parses a memory size from `min` to `max` bytes.
 pub(super) fn size(words: &[String], min: u64, max: u64) -> Result<u64, String> {
     let value = bytes(words)?;
     if (min..=max).contains(&value) {
@@ -102,12 +104,12 @@ pub(super) fn size(words: &[String], min: u64, max: u64) -> Result<u64, String> 
     }
 }
 
-/// What all clients together may take.
+/// `maxmemory-clients`: the memory limit for all clients together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientsMemory {
     /// 0: no limit.
     Bytes(u64),
-    /// Of `maxmemory`; no limit without one.
+    /// Percentage of `maxmemory`. No limit if `maxmemory` is unset.
     Percent(u64),
 }
 
@@ -115,10 +117,10 @@ impl ClientsMemory {
     pub(super) fn parse(words: &[String]) -> Result<Self, String> {
         match one(words)?.strip_suffix('%').map(str::parse) {
             Some(Ok(percent @ 0..=100)) => Ok(ClientsMemory::Percent(percent)),
-            Some(_) => Err("argument must be a memory or percent value, as 100mb or 5%".into()),
+            Some(_) => Err("argument must be a memory or percent value, such as 100mb or 5%".into()),
             None => bytes(words)
                 .map(ClientsMemory::Bytes)
-                .map_err(|_| "argument must be a memory or percent value, as 100mb or 5%".into()),
+                .map_err(|_| "argument must be a memory or percent value, such as 100mb or 5%".into()),
         }
     }
 

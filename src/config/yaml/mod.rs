@@ -1,5 +1,4 @@
-//! The text of a YAML file to types, with every mistake at once: each with the path of its key, the line where
-//! that stands, and words for people.
+//! Deserializes YAML and reports all errors at once, each with its key path, position and a readable message.
 
 mod place;
 mod size;
@@ -9,11 +8,11 @@ use super::{ConfigError, limits};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use watch::Watch;
 
-/// Redis' names, which say no unit.
+/// Keys in milliseconds whose names do not include the unit.
 const IN_MILLISECONDS: &[&str] =
     &["failover-timeout", "failovers-window", "forget-replicas-after", "master-reboot-down-after-period"];
 
-/// `file` is how such a file is called, for whoever gave one of another kind.
+/// `file` is the usual name of this kind of file. It appears in the error if the text is of another kind.
 pub(super) fn read<T: DeserializeOwned>(text: &str, file: &str) -> Result<T, Vec<ConfigError>> {
     let passes = size::measure(text).map_err(|error| vec![error])?.passes();
     let mut watch = Watch::default();
@@ -31,13 +30,13 @@ pub(super) fn read<T: DeserializeOwned>(text: &str, file: &str) -> Result<T, Vec
         if errors.is_empty()
             && let Err(error) = serde_yaml::from_str::<IgnoredAny>(text)
         {
-            // What is no YAML has no keys.
+            // A syntax error has no key path.
             let (at, message) = (position(&error), bare(&error, ""));
             return Err(vec![ConfigError { at, key: String::new(), message }]);
         }
         let path = watch.place();
         let message = bare(&error, &path);
-        // A key that is missing because it was left out has had its complaint.
+        // A key that is missing only because it was skipped has already been reported.
         let follows = named(&message, "missing field `").is_some_and(|key| watch.leaves_out(&path, key));
         if !follows {
             errors.push(complaint(text, &path, &error, &message, file));
@@ -45,13 +44,13 @@ pub(super) fn read<T: DeserializeOwned>(text: &str, file: &str) -> Result<T, Vec
         if path.is_empty() {
             break;
         }
-        // The next round finds the next mistake.
+        // Skip this key so that the next pass finds the next error.
         watch.leave_out(path);
     }
     Err(errors)
 }
 
-/// The same complaints, each with the place of its key where the text has it.
+/// Adds to each error the position of its key, if the key is in `text`.
 pub fn placed(text: &str, mut errors: Vec<ConfigError>) -> Vec<ConfigError> {
     if errors.is_empty() {
         return errors;
@@ -68,7 +67,7 @@ fn position(error: &serde_yaml::Error) -> Option<(usize, usize)> {
     error.location().map(|location| (location.line(), location.column()))
 }
 
-/// The parser's sentence without the place that it puts around it: it is often that of the key above.
+/// The parser's message without its path and position, which often refer to the parent key.
 fn bare(error: &serde_yaml::Error, path: &str) -> String {
     let mut message = error.to_string();
     if let Some((line, column)) = position(error)
@@ -82,12 +81,12 @@ fn bare(error: &serde_yaml::Error, path: &str) -> String {
     }
 }
 
-/// The key that a sentence of serde begins with.
+/// Extracts the key name that follows `start` in a serde message.
 fn named<'a>(message: &'a str, start: &str) -> Option<&'a str> {
     message.strip_prefix(start)?.split('`').next()
 }
 
-/// serde lists every key there is, which nobody reads where there are fifty.
+/// Suggests the closest key. serde's own message lists every valid key, which is too long to read.
 fn unknown(message: &str, key: &str) -> String {
     const LISTED_MAX: usize = 8;
     const ALIKE: f64 = 0.8;
@@ -97,29 +96,29 @@ fn unknown(message: &str, key: &str) -> String {
     match nearest.filter(|name| alike(name) >= ALIKE) {
         Some(name) => format!("unknown field `{key}`; did you mean `{name}`?"),
         None if names.len() <= LISTED_MAX => message.to_owned(),
-        None => format!("unknown field `{key}`; the sentinel.yaml that Vedette comes with has every key"),
+        None => format!("unknown field `{key}`; see the sentinel.yaml shipped with Vedette for all keys"),
     }
 }
 
 fn complaint(text: &str, path: &str, error: &serde_yaml::Error, message: &str, file: &str) -> ConfigError {
     let at = place::find(text, path, 0);
     if let Some(key) = named(message, "unknown field `") {
-        // The sentence names it already.
+        // The message already names the key.
         let above = path.strip_suffix(key).unwrap_or(path).trim_end_matches('.');
         return ConfigError { at, key: above.to_owned(), message: unknown(message, key) };
     }
     if let (true, Some((line, _))) = (message.starts_with("duplicate field"), at) {
-        let message = format!("stands on line {line} already; remove one of the two");
+        let message = format!("duplicate key, first set on line {line}; remove one of the two");
         return ConfigError { at: place::find(text, path, 1), key: path.to_owned(), message };
     }
     let whole = if path.is_empty() { format!("; is it a {file}?") } else { String::new() };
-    // A key that is missing at the top is missing nowhere in particular.
+    // A missing top-level key has no meaningful position.
     let at = at.or_else(|| position(error).filter(|_| !message.starts_with("missing field")));
     ConfigError { at, key: path.to_owned(), message: in_words(bounded(message, &whole), path) }
 }
 
-/// The parser quotes a text that does not fit, which may be a whole file of another kind with its passwords:
-/// only a single short word is repeated.
+/// Elides a quoted value unless it is a single short word. The parser quotes the offending text, which may be
+/// a whole file of another kind, including its passwords.
 fn bounded(message: &str, whole: &str) -> String {
     const WORD_BYTES_MAX: usize = 80;
     const QUOTE: &str = "string \"";
@@ -134,7 +133,7 @@ fn bounded(message: &str, whole: &str) -> String {
     format!("{}...{}{whole}", &message[..start], &message[end..])
 }
 
-/// `expected u64` is said to programmers; the key knows the unit.
+/// Replaces Rust type names such as `u64` with plain descriptions, taking the unit from the key name.
 fn in_words(message: String, path: &str) -> String {
     let Some((found, kind)) = message.rsplit_once(", expected ") else { return message };
     let key = path.rsplit('.').next().unwrap_or(path);

@@ -1,13 +1,13 @@
-//! Where a key stands in a text. The parser tells places with its errors only, so whoever looks for one walks to
-//! it and fails there.
+//! Finds the position of a key in YAML text. The parser reports positions only in errors, so the search walks
+//! to the key and fails there on purpose.
 
 use super::watch::below;
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use std::cell::Cell;
 use std::fmt;
 
-/// Line and column, both from 1, of a key or an item of a list, as `masters[0].name`. A key that stands there
-/// several times is found behind the first `passed` of them.
+/// The 1-based line and column of a key or list item, such as `masters[0].name`. Skips the first `passed`
+/// occurrences of a repeated key.
 pub(super) fn find(text: &str, wanted: &str, passed: usize) -> Option<(usize, usize)> {
     if wanted.is_empty() {
         return None;
@@ -30,7 +30,7 @@ impl Walk<'_> {
         Walk { here, ..*self }
     }
 
-    /// The wanted one is somewhere below.
+    /// Whether the wanted key is below the current path.
     fn leads_there(&self) -> bool {
         self.wanted.strip_prefix(self.here.as_str()).is_some_and(|rest| rest.starts_with(['.', '[']))
     }
@@ -44,7 +44,7 @@ impl<'de> DeserializeSeed<'de> for Walk<'_> {
     }
 }
 
-/// What is not visited here, a single value, is an error by itself.
+/// Scalars have no visitor method here, so serde fails at their position by default.
 impl<'de> Visitor<'de> for Walk<'_> {
     type Value = ();
 
@@ -88,7 +88,7 @@ impl<'de> Visitor<'de> for Walk<'_> {
     }
 }
 
-/// Reads a key to its whole path.
+/// Deserializes a key into its full path.
 struct Key<'a, 'w>(&'a Walk<'w>);
 
 impl<'de> DeserializeSeed<'de> for Key<'_, '_> {
@@ -144,6 +144,6 @@ mod tests {
         ] {
             assert_eq!(find(text, wanted, passed), at, "{wanted}");
         }
-        assert_eq!(find("port 26379\n", "port", 0), None, "no YAML of ours");
+        assert_eq!(find("port 26379\n", "port", 0), None, "not a YAML mapping");
     }
 }

@@ -1,5 +1,5 @@
-//! A deserializer around another one, which remembers the key that is being read and passes over keys that are
-//! to be left out. The types that are read notice nothing of it.
+//! A deserializer wrapper that tracks the current key path and skips selected keys. It is transparent to the
+//! deserialized types.
 
 use serde::de::value::StringDeserializer;
 use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
@@ -9,7 +9,7 @@ use std::fmt;
 
 #[derive(Default)]
 pub(super) struct Watch {
-    /// Keys that were begun and not ended, each as its whole path: after an error the last one is to blame.
+    /// Full paths of the keys being read. After an error, the last one is the key that failed.
     open: RefCell<Vec<String>>,
     left_out: BTreeSet<String>,
 }
@@ -20,7 +20,7 @@ impl Watch {
         T::deserialize(Watched { inner: serde_yaml::Deserializer::from_str(text), watch: self })
     }
 
-    /// As `masters[0].name`; empty at the top.
+    /// The current path, such as `masters[0].name`. Empty at the top level.
     pub(super) fn place(&self) -> String {
         self.open.borrow().last().cloned().unwrap_or_default()
     }
@@ -46,7 +46,7 @@ pub(super) fn below(place: &str, key: &str) -> String {
     if place.is_empty() { key.to_owned() } else { format!("{place}.{key}") }
 }
 
-/// Whatever serde hands around, watched.
+/// Wraps a serde deserializer, visitor, seed or map access so that it updates the current path.
 struct Watched<'w, T> {
     inner: T,
     watch: &'w Watch,
@@ -149,7 +149,7 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Watched<'_, A> {
                 self.inner.next_value::<IgnoredAny>()?;
                 continue;
             }
-            // Before it is understood: an unknown key is to blame itself.
+            // Enter the key before deserializing it, so that an unknown key is reported at its own path.
             self.watch.enter(path);
             return seed.deserialize(StringDeserializer::new(key)).map(Some);
         }

@@ -1,4 +1,4 @@
-//! Forgetting the entries behind a snapshot: when that is due, and when it may not be.
+//! Log compaction: when a snapshot is due, and when it is not allowed.
 
 use super::Consensus;
 use crate::consensus::{Action, MAX_STATE, Persist, SnapshotRecord};
@@ -11,8 +11,8 @@ pub struct StateTooLarge {
 }
 
 impl Consensus {
-    /// Whether a snapshot is to be taken: enough entries lie behind the newest, or somebody who was
-    /// added since needs one that names it. While one voter replaces another none can be.
+    /// Whether a snapshot should be taken: enough entries follow the latest one, or a newly added member
+    /// needs one that lists it. Never true in a joint configuration.
     pub fn snapshot_due(&self) -> bool {
         let behind = self.applied.saturating_sub(self.snapshot().index);
         let wanted = behind > 0 && self.node.store().snapshot_wanted();
@@ -21,9 +21,9 @@ impl Consensus {
         may_be && self.members.contains(self.id) && (wanted || behind >= self.compact_after)
     }
 
-    /// `state` is what applying everything up to `index` made: entries up to there are forgotten. An
-    /// index that is not newer than the last snapshot or the last change of the members, or not applied
-    /// yet, changes nothing.
+    /// Takes a snapshot and discards the entries up to `index`. `state` is the result of applying them. Does
+    /// nothing if `index` is not after the last snapshot, is before the last membership change, or is not
+    /// applied yet.
     pub fn compact(
         &mut self,
         index: u64,
@@ -45,7 +45,8 @@ impl Consensus {
         let voters = self.members.voters.iter().copied().collect();
         let learners = self.members.learners.iter().copied().collect();
         let snapshot = SnapshotRecord { index, term, voters, learners, state };
-        // With the hard state of now: the stored commit index may lie before the snapshot's.
+        // Also write the current hard state, because the stored commit index may be lower than the snapshot's
+        // index.
         let hard_state = Some(self.hard_state());
         self.commit(Persist { snapshot: Some(snapshot), hard_state, ..Persist::default() }, actions);
         Ok(())

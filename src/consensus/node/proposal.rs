@@ -1,4 +1,4 @@
-//! What a leader is asked to have agreed: data, and changes of the members.
+//! Proposals to the leader: data entries and membership changes.
 
 use super::Consensus;
 use crate::consensus::members::{Change, ChangeError};
@@ -6,20 +6,20 @@ use crate::consensus::{Action, MAX_PROPOSAL, Role};
 use crate::model::NodeId;
 use crate::stdx::time::Now;
 
-/// Why data was not taken.
+/// Why a proposal was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    #[error("this node does not lead")]
+    #[error("this node is not the leader")]
     NotLeader { leader: Option<NodeId> },
-    #[error("too much waits for agreement already, or leadership is being handed over")]
+    #[error("too many uncommitted entries, or a leadership transfer is in progress")]
     Busy,
     #[error("a proposal of {bytes} bytes is larger than {MAX_PROPOSAL}")]
     TooLarge { bytes: usize },
 }
 
 impl Consensus {
-    /// Asks the fleet to agree on `data`; answers with the index it will have if it is agreed in this
-    /// term. Should the term change before that index is applied, nothing is known of its fate.
+    /// Proposes `data` and returns the index it will have if it commits in this term. If the term changes
+    /// before that index is applied, the outcome is unknown.
     pub fn propose(
         &mut self,
         now: Now,
@@ -34,7 +34,7 @@ impl Consensus {
         index
     }
 
-    /// The same for many: an entry of its own for each, and one durable commit for all.
+    /// Like `propose` for several entries, with one durable write for all of them.
     pub fn propose_all(
         &mut self,
         now: Now,
@@ -49,7 +49,7 @@ impl Consensus {
         indexes
     }
 
-    /// Into the log of a leader, from where the next batch takes it.
+    /// Appends to the leader's log. The next `Ready` batch persists and sends the entry.
     fn take(&mut self, data: Vec<u8>) -> Result<u64, ProposeError> {
         if self.ended || self.role() != Role::Leader {
             return Err(ProposeError::NotLeader { leader: self.leader() });
@@ -61,8 +61,8 @@ impl Consensus {
         Ok(self.node.raft.raft_log.last_index())
     }
 
-    /// The same for a change of the members; `data` is handed out with [`Action::Apply`] when it is
-    /// agreed, and from then on it holds. One at a time.
+    /// Proposes a membership change. Once it commits, it takes effect and `data` is emitted with
+    /// [`Action::Apply`]. Only one change can be pending.
     pub fn change_members(
         &mut self,
         now: Now,
@@ -81,7 +81,7 @@ impl Consensus {
         if self.role() != Role::Leader {
             return Err(ProposeError::NotLeader { leader: self.leader() }.into());
         }
-        // The crate would take it, and have an empty entry agreed in its place.
+        // The crate would accept the proposal but commit an empty entry instead.
         if self.node.raft.has_pending_conf() || self.members.is_joint() {
             return Err(ChangeError::Unsettled);
         }

@@ -1,16 +1,15 @@
-//! What the raft crate wants done: each of its `Ready` batches turned into actions.
+//! Turns the raft crate's `Ready` batches into actions.
 //!
-//! The order within a batch is the safety argument: what may leave first, leaves (a leader's appends,
-//! so that its own disk and its followers' work side by side); then one durable commit; then what
-//! speaks of that commit (votes, acknowledgements); then what is agreed. The shell carries actions
-//! out in this order and ends the process when a commit fails, so a batch may be called done as soon
-//! as its actions are pushed.
+//! Safety depends on the order within a batch: first the messages that need no write (a leader's appends, so
+//! that its disk and its followers' disks work in parallel), then one durable write, then the messages that
+//! depend on it (votes and acknowledgements), then the committed entries. The caller executes actions in this
+//! order and exits if a write fails, so a batch counts as done once its actions are pushed.
 //!
-//! With background writes, a batch is done only when the shell reports its commit. Until then its votes and
-//! acknowledgements are held here, its entries do not count for this node, and they are not applied.
+//! With background writes, a batch is done only when the caller reports the write as complete. Until then its
+//! votes and acknowledgements are held, and its entries neither count for this node nor are applied.
 //!
-//! A commit index alone is no reason to write: it travels with the next durable commit, and a
-//! restarted node learns the rest from its leader. Membership changes are the exception.
+//! A new commit index alone does not cause a write. It is stored with the next one, and a restarted node
+//! learns the rest from the leader. Membership changes are the exception.
 
 use super::Consensus;
 use crate::consensus::members::{self, Members};
@@ -22,7 +21,7 @@ use raft::SnapshotStatus;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
 impl Consensus {
-    /// Turns all that the crate wants done into actions.
+    /// Turns all pending `Ready` batches into actions.
     pub(super) fn carry_on(&mut self, actions: &mut Vec<Action>) {
         while !self.ended && self.node.has_ready() {
             let mut ready = self.node.ready();
@@ -35,7 +34,7 @@ impl Consensus {
             let snapshot = Some(ready.snapshot()).filter(|s| !s.is_empty()).map(record_from_snapshot);
             if ready.must_sync() {
                 let truncate_from = match &snapshot {
-                    // What lies behind a leader's snapshot is not known to follow it.
+                    // Local entries after the leader's snapshot may conflict with it.
                     Some(snapshot) => Some(snapshot.index + 1),
                     None => {
                         entries.first().map(|entry| entry.index).filter(|&i| i <= self.node.store().last())
@@ -92,8 +91,8 @@ impl Consensus {
         if !self.writes.snapshot_pending() {
             self.node.advance_apply();
         }
-        // Taken for delivered: if it was not, the next append is refused and it is sent again. So a
-        // lost snapshot never leaves its follower waiting for a word that nobody sends.
+        // Assume that the snapshot was delivered. If it was not, the follower rejects the next append and the
+        // snapshot is sent again, so a lost snapshot cannot stall replication.
         for peer in snapshots_to {
             self.node.report_snapshot(peer, SnapshotStatus::Finish);
         }
@@ -148,10 +147,10 @@ impl Consensus {
         }
     }
 
-    /// A change of the members, which holds from here on; its owner's data. Equal on every node: what
-    /// the crate refuses it refuses everywhere.
+    /// Applies a membership change and returns the caller's data. Deterministic: a change that the crate
+    /// rejects is rejected on every node.
     fn apply_change(&mut self, index: u64, bytes: &[u8]) -> Vec<u8> {
-        // Whatever is in the log passed the gate or the check at start.
+        // Every log entry was validated on receipt or at startup.
         let Ok((change, data)) = members::decode(bytes) else { return Vec::new() };
         match self.node.apply_conf_change(&change) {
             Ok(conf) => {
@@ -159,13 +158,13 @@ impl Consensus {
                 self.node.mut_store().note_added(self.members.learners.difference(&before.learners).copied());
                 self.members_since = index;
                 if !self.members.learners.is_empty() {
-                    // Who was just added can begin with nothing older than this.
+                    // A new learner cannot start from an older snapshot.
                     self.node.mut_store().want_snapshot();
                 }
                 data
             }
             Err(error) => {
-                slog::warn!(self.logger, "a change of the members changes nothing"; "why" => %error);
+                slog::warn!(self.logger, "a committed membership change was rejected and has no effect"; "why" => %error);
                 Vec::new()
             }
         }

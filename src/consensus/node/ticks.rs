@@ -1,5 +1,5 @@
-//! Time as the raft crate has it: which ticks are due, when the next one matters, and our own election
-//! timeouts in the place of its own.
+//! Drives the raft crate's clock: runs due ticks, computes the next wakeup, and overrides the crate's
+//! election timeouts.
 
 use super::{Consensus, Standing};
 use crate::consensus::pace::{FOLLOWER_TICKS, HEARTBEAT_TICKS};
@@ -8,7 +8,7 @@ use crate::stdx::time::{Instant, Now};
 use raft::StateRole;
 
 impl Consensus {
-    /// When `handle` wants to be called with a [`Input::Tick`](crate::consensus::Input::Tick) at the latest.
+    /// The latest time at which `handle` must be called with [`Input::Tick`](crate::consensus::Input::Tick).
     pub fn next_wakeup(&self) -> Option<Instant> {
         (!self.ended).then(|| self.pace.after(self.idle_ticks()))
     }
@@ -18,8 +18,8 @@ impl Consensus {
         self.pace.after(HEARTBEAT_TICKS.saturating_sub(self.node.raft.heartbeat_elapsed()).max(1))
     }
 
-    /// Ticks until one of them does something: the others are made up for then. Never more than are
-    /// made up for at once.
+    /// Number of ticks until the next one that has an effect. The ticks before it are run at that time, so
+    /// the result never exceeds the catch-up limit.
     fn idle_ticks(&self) -> usize {
         let raft = &self.node.raft;
         let (until, most) = match self.role() {
@@ -37,7 +37,7 @@ impl Consensus {
     pub(super) fn pass_time(&mut self, now: Now, actions: &mut Vec<Action>) {
         self.now = now.mono;
         for _ in 0..self.pace.due(now.mono) {
-            // A batch in between: the crate wants its own entries stable before it moves on.
+            // The crate needs its entries to be stable before the next tick.
             self.carry_on(actions);
             if self.role() == Role::Leader {
                 self.postpone_quorum_check();
@@ -51,7 +51,7 @@ impl Consensus {
                 self.timeouts.election_failed();
             }
             if stirred && self.role() != Role::Leader {
-                // A campaign began, perhaps anew from the same standing.
+                // A campaign started, possibly with the same role, term and leader as the previous one.
                 self.draw_timeout();
             }
             self.follow_standing();
@@ -84,12 +84,12 @@ impl Consensus {
         self.pace.scale(self.timeout, timeout)
     }
 
-    /// Draws a new election timeout when role, term or leader moved, and in any case puts ours in the
-    /// place of what the crate drew from the machine's generator.
+    /// Picks a new election timeout if the role, term or leader changed. Always overrides the timeout that
+    /// the crate chose with the system RNG.
     pub(super) fn follow_standing(&mut self) {
         if self.current_standing() != self.drawn_for {
-            // A state that was asked of a leader is not waited for when another leads, who may have less of the log: until it
-            // came no entry would be taken. Who still needs it asks again.
+            // Cancel a pending snapshot request: a new leader may have a shorter log, and this node accepts
+            // no entries while it waits. The caller requests it again if needed.
             self.node.raft.pending_request_snapshot = 0;
             if let Some(leader) = self.leader() {
                 self.timeouts.leader_elected(leader == self.id);

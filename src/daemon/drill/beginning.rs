@@ -1,4 +1,4 @@
-//! The first look of a drill, before anything is done: the group as it is, or why nothing can begin.
+//! The check before a drill starts: returns the group's status, or the reason why the drill cannot start.
 
 use super::conduct::Order;
 use super::{Field, POLL, witness};
@@ -10,15 +10,15 @@ use std::time::Duration;
 
 const READY_WITHIN: Duration = Duration::from_secs(10);
 
-/// The group as it is, from a sentinel that can speak for it.
+/// Waits until a sentinel with quorum contact reports the group as healthy, and returns that status.
 pub(super) async fn look(field: &Field, began: Instant) -> Result<GroupStatus, String> {
-    let mut why = "no sentinel in touch with the majority answers".to_owned();
+    let mut why = "no sentinel with quorum contact answers".to_owned();
     while clock::mono().since(began) < READY_WITHIN {
         if let Some(status) = witness::fresh_status(field).await {
             match witness::group(field, &status) {
                 None => return Err(format!("no group is named '{}'", field.group)),
                 Some(group) if group.situation != "ok" => {
-                    why = format!("the group is not well: {}", group.summary);
+                    why = format!("the group is not healthy: {}", group.summary);
                 }
                 Some(group) => return Ok(group.clone()),
             }
@@ -28,7 +28,7 @@ pub(super) async fn look(field: &Field, began: Instant) -> Result<GroupStatus, S
     Err(why)
 }
 
-/// Nothing was seen and nothing was done: no master is named, and there is nothing to judge.
+/// The scorecard of a drill that never started. It has no master and no results.
 pub(super) fn never_begun(field: &Field, order: &Order, began: Now, why: &str) -> Scorecard {
     Scorecard {
         name: order.name.clone(),
@@ -63,7 +63,7 @@ mod tests {
         }
     }
 
-    /// It named a master at port 0, and the log that took it in could not be read any more.
+    /// A placeholder master with port 0 would make the Raft log entry undecodable.
     #[tokio::test]
     async fn a_drill_that_cannot_begin_names_no_master_and_fits_into_the_log() {
         let order = Order {

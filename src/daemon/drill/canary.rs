@@ -1,8 +1,7 @@
-//! The canary: one client that writes unique numbers, each followed by WAIT, wherever the sentinels say
-//! the master is. Beside it one that stays with the old master, to hear whether that falls silent.
+//! The canary is a client that writes unique numbers, each followed by WAIT, to the master that the sentinels
+//! report. A second client keeps writing to the old master to check that it stops acknowledging writes.
 //!
-//! A number is written once: one without an answer is never sent again, so what is found later was
-//! written by that one attempt.
+//! A number is never resent, even without a reply, so any number found later belongs to exactly one attempt.
 
 use super::discovery::{Discovery, Known};
 use super::{CALL_DEADLINE, CONNECT_DEADLINE, Field};
@@ -16,13 +15,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Attempts remembered; at the usual pace ten minutes. The canary stops when it has made them.
+/// The canary stops after this many attempts: about 10 minutes at the usual rate.
 const ATTEMPTS_MAX: usize = 200_000;
 const AFTER_FAILURE: Duration = Duration::from_millis(5);
-/// How long WAIT may look for its replicas.
+/// The WAIT timeout.
 const WAIT_MS: &str = "200";
 
-/// What the canary has met so far.
+/// The canary's write attempts so far.
 #[derive(Debug, Default)]
 pub(super) struct Diary {
     pub(super) attempts: Vec<Attempt>,
@@ -47,12 +46,12 @@ pub(super) struct Canary {
     pub(super) key: String,
     pub(super) quorum: usize,
     pub(super) pause: Duration,
-    /// Moments are counted from here.
+    /// Origin of the recorded timestamps.
     pub(super) zero: Instant,
     pub(super) diary: Arc<Mutex<Diary>>,
 }
 
-/// The diary of a thread that died writing it is as good as it was.
+/// Ignores lock poisoning: the log is still usable after a panic.
 pub(super) fn open(diary: &Mutex<Diary>) -> MutexGuard<'_, Diary> {
     diary.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -86,7 +85,7 @@ impl Canary {
             let went_well = tokio::select! {
                 biased;
                 result = self.write(client, &mut attempt) => result.is_ok(),
-                // A client that is told of a new master waits for the old one no longer.
+                // Like a real client, stop waiting for the old master after +switch-master.
                 () = moved(&mut news, address) => {
                     attempt.error.get_or_insert_with(|| "given up at +switch-master".to_owned());
                     false
@@ -100,7 +99,7 @@ impl Canary {
                 tokio::time::sleep(self.pause).await;
             } else {
                 let here = connection.take().map(|(address, _)| address);
-                // Told of another one, it goes there at once; else it does not hammer.
+                // Reconnect at once if the master changed; otherwise back off.
                 if news.borrow().master == here {
                     tokio::time::sleep(AFTER_FAILURE).await;
                 }
@@ -126,7 +125,7 @@ impl Canary {
         diary.attempts.push(attempt);
     }
 
-    /// To the master that was heard of last; failing that, to the one that a sentinel names.
+    /// Connects to the last known master, or asks a sentinel if none is known.
     async fn connect(
         &self,
         field: &Field,
@@ -148,7 +147,7 @@ impl Canary {
             Err(trouble) => {
                 let mut attempt = self.attempt(0, &address);
                 attempt.error = Some(trouble.to_string());
-                // It was never sent, so it is nobody's number.
+                // Nothing was sent, so the attempt has number 0.
                 open(&self.diary).attempts.push(attempt);
                 discovery.ask().await;
                 None
@@ -180,16 +179,16 @@ impl Canary {
     }
 }
 
-/// An error by its code, so that equal ones are counted together.
+/// Describes a failed write. Equal failures get equal text so that they are counted together.
 fn why(outcome: Result<Reply, Trouble>) -> String {
     match outcome {
         Ok(Reply::Error(text)) => text.chars().take(80).collect(),
-        Ok(_) => "an answer of another kind".to_owned(),
+        Ok(_) => "unexpected reply type".to_owned(),
         Err(trouble) => trouble.to_string(),
     }
 }
 
-/// Returns when the master is known to be another one.
+/// Returns when a master other than `from` becomes known.
 async fn moved(news: &mut watch::Receiver<Known>, from: &Address) {
     let elsewhere = |known: &Known| known.master.as_ref().is_some_and(|master| master != from);
     if news.wait_for(elsewhere).await.is_err() {
@@ -197,18 +196,18 @@ async fn moved(news: &mut watch::Receiver<Known>, from: &Address) {
     }
 }
 
-/// What the client that stays behind found out.
+/// Results of the client that keeps writing to the old master.
 #[derive(Debug, Default)]
 pub(super) struct Late {
-    /// Writes that were acknowledged although they must not be.
+    /// Writes that the old master wrongly acknowledged.
     pub(super) acknowledged: u64,
-    /// Since when acknowledging is forbidden whatever it answers to: the fault was undone then, long
-    /// after the successor was published.
+    /// Time at which the fault was reverted, long after the new master was published. Any later
+    /// acknowledgement is a violation, whenever its write was sent.
     pub(super) silent_from: Option<Instant>,
 }
 
-/// Keeps writing to one server until `stop`; counts what it acknowledges of writes that were sent
-/// after a switch was published, or at all once it is back.
+/// Writes to the old master until `stop`. Counts acknowledgements of writes sent after +switch-master, and
+/// all acknowledgements after the fault was reverted.
 pub(super) async fn stay_behind(
     field: Field,
     server: Address,
@@ -232,7 +231,7 @@ pub(super) async fn stay_behind(
         };
         number += 1;
         let sent_after_switch = news.borrow().switched_at.is_some();
-        // It waits long: what lay in a stopped server's socket must not be acknowledged later either.
+        // Long timeout: a write buffered in a paused server's socket must not be acknowledged later either.
         let reply = client.call(&["SADD", &key, &number.to_string()], Duration::from_secs(60)).await;
         match reply {
             Ok(Reply::Integer(_)) => {

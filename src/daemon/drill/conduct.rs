@@ -1,8 +1,8 @@
-//! The order of a drill: look, lay the baseline, let the canary sing, do the harm, wait for the new
-//! master, undo the harm, wait until the fleet is whole, read what is left, judge.
+//! Runs the steps of a drill: check the group, write the baseline, start the canary, inject the fault, wait
+//! for the new master, revert the fault, wait for recovery, read each server's data and evaluate.
 //!
-//! Promises: however it ends, the harm is undone, nothing of its own keeps running, and what it wrote
-//! is removed as far as a master can be reached.
+//! On every exit path the fault is reverted, all drill tasks are stopped, and the drill's keys are deleted if
+//! a master is reachable.
 
 use super::beginning::{look, never_begun};
 use super::canary::{Canary, Diary, Late, open, stay_behind};
@@ -22,20 +22,20 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-/// So many promised writes, and so long, before the harm is done.
+/// Minimum number of WAIT-confirmed writes, and minimum time, before the fault is injected.
 const WARM_PROMISED: u64 = 50;
 const WARM: Duration = Duration::from_millis(1000);
 const WARM_WITHIN: Duration = Duration::from_secs(30);
-/// Above down-after: how long a new master is waited for.
+/// Time to wait for a new master, in addition to down-after.
 const SWITCH_WITHIN: Duration = Duration::from_secs(30);
 const WHOLE_WITHIN: Duration = Duration::from_secs(90);
-/// From the first write at the new master to undoing the harm: whoever then still acknowledges
-/// anything at the old one does so long after it was replaced.
+/// Delay between the first write on the new master and reverting the fault, so that any later acknowledgement
+/// by the old master is clearly stale.
 const UNDO_AFTER: Duration = Duration::from_millis(500);
 const BASELINE: u64 = 100;
 const EQUAL_WITHIN: Duration = Duration::from_secs(15);
 
-/// What is to be practised.
+/// Parameters of a drill.
 #[derive(Clone, Debug)]
 pub struct Order {
     pub id: u64,
@@ -43,25 +43,25 @@ pub struct Order {
     pub scenario: Scenario,
     pub live: bool,
     pub slo_gap_ms: Option<u64>,
-    /// Between two writes of the canary.
+    /// Interval between canary writes.
     pub pace: Duration,
-    /// The old master gets its place back.
+    /// Whether to switch back to the old master afterwards.
     pub go_back: bool,
 }
 
-/// Whoever does the harm, and undoes it.
+/// Injects and reverts a drill's fault.
 pub trait Hand: Send {
-    /// Returns when it is done, with what was done as words for a person.
+    /// Injects the fault and returns a human-readable description of it.
     fn fault(&mut self, master: &Address) -> impl Future<Output = Result<String, String>> + Send;
-    /// Undoes what does not undo itself. May be called without a fault.
+    /// Reverts a fault that does not end by itself. May be called when no fault was injected.
     fn heal(&mut self) -> impl Future<Output = Result<(), String>> + Send;
-    /// Where a client on the master's own side of a cut reaches it.
+    /// The master's address for a client on the master's side of a network partition.
     fn beside(&self, master: &Address) -> Address {
         master.clone()
     }
 }
 
-/// A line for whoever watches.
+/// A progress message for the user.
 #[derive(Clone, Debug)]
 pub struct Progress {
     /// Since the drill began.
@@ -69,7 +69,7 @@ pub struct Progress {
     pub text: String,
 }
 
-/// Runs it to its end, or until `abort` has a reason.
+/// Runs the drill until it finishes or `abort` holds a reason.
 pub async fn conduct(
     field: &Field,
     order: &Order,
@@ -85,10 +85,10 @@ pub async fn conduct(
     let group = match seen {
         Ok(group) => group,
         Err(why) => {
-            // Nobody has to watch.
+            // The progress receiver is optional.
             let _ = progress.send(Progress {
                 at: clock::mono().since(began.mono),
-                text: format!("it cannot begin: {why}"),
+                text: format!("cannot start the drill: {why}"),
             });
             return never_begun(field, order, began, &why);
         }
@@ -109,7 +109,7 @@ async fn told_to_end(abort: &mut watch::Receiver<Option<String>>) -> String {
     let why = abort.wait_for(Option::is_some).await.map(|why| why.clone());
     match why {
         Ok(why) => why.unwrap_or_default(),
-        // Whoever could say so is gone.
+        // The sender is gone, so no abort can arrive.
         Err(_) => std::future::pending().await,
     }
 }
@@ -197,7 +197,7 @@ impl<'a> Drill<'a> {
     }
 
     fn say(&self, text: impl Into<String>) {
-        // Nobody has to watch.
+        // The progress receiver is optional.
         let _ = self.progress.send(Progress { at: self.elapsed(), text: text.into() });
     }
 
@@ -252,12 +252,12 @@ impl<'a> Drill<'a> {
             let promised = open(&self.diary).promised;
             let waited = self.elapsed() - began;
             if promised >= WARM_PROMISED && waited >= WARM {
-                self.say(format!("the canary writes: {promised} writes promised by WAIT"));
+                self.say(format!("the canary is running: {promised} writes confirmed by WAIT"));
                 return Ok(());
             }
             if waited > WARM_WITHIN {
                 return Err(format!(
-                    "only {promised} writes were promised by WAIT within {} s",
+                    "only {promised} writes were confirmed by WAIT within {} s",
                     WARM_WITHIN.as_secs()
                 ));
             }
@@ -265,8 +265,7 @@ impl<'a> Drill<'a> {
         }
     }
 
-    /// Returns when a write was acknowledged by another server, or when that takes too long: the
-    /// record then says so.
+    /// Returns when another server has acknowledged a write, or on timeout, which is visible in the record.
     async fn await_new_master(&mut self, discovery: &Discovery) {
         let limit = self.elapsed() + SWITCH_WITHIN + Duration::from_millis(self.record.down_after_ms);
         let fault_us = self.record.fault_us.unwrap_or(0);
@@ -294,7 +293,7 @@ impl<'a> Drill<'a> {
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        self.say("no other master took a write in time");
+        self.say("no new master accepted a write in time");
     }
 
     async fn await_whole(&mut self) {
@@ -309,7 +308,7 @@ impl<'a> Drill<'a> {
                 let named = witness::named(self.field).await;
                 let old = Some(self.record.old_master.clone());
                 if named.iter().any(|(_, named)| *named == old) {
-                    doubts.push("a sentinel still names the old master".to_owned());
+                    doubts.push("a sentinel still reports the old master".to_owned());
                 }
             }
             if doubts.is_empty() {
@@ -320,7 +319,7 @@ impl<'a> Drill<'a> {
                     .say(format!("every replica is in sync again, {} after the fault", figure(after)));
             }
             if self.elapsed() > limit {
-                self.say(format!("not whole again: {}", doubts.join("; ")));
+                self.say(format!("the group has not recovered: {}", doubts.join("; ")));
                 self.record.doubts = doubts;
                 return;
             }
@@ -335,7 +334,7 @@ impl<'a> Drill<'a> {
         self.events.extend(ours.map(|event| (event.id, event.clone())));
     }
 
-    /// Each server's data: replicas may be a moment behind the last write.
+    /// Reads each server's data, retrying while replicas catch up with the last write.
     async fn read_what_is_left(&mut self) {
         if let Some(status) = witness::fresh_status(self.field).await {
             self.gather(&status);
@@ -358,14 +357,14 @@ impl<'a> Drill<'a> {
         self.say("every server's data was read and compared");
     }
 
-    /// By a planned switchover.
+    /// Restores the old master with a planned switchover.
     async fn go_back(&mut self) {
         let old = self.record.old_master.clone();
         let now = witness::named(self.field).await.into_iter().find_map(|(_, named)| named);
         if now.as_ref() == Some(&old) {
             return;
         }
-        self.say(format!("giving {old} its place back"));
+        self.say(format!("switching back to {old}"));
         let returned = match super::live::switchover(self.field, Some(&old)).await {
             Err(why) => Err(why),
             Ok(()) => self.await_return(&old).await,
@@ -384,14 +383,14 @@ impl<'a> Drill<'a> {
             }
             if self.elapsed() > limit {
                 let why =
-                    if back { doubts.join("; ") } else { "the switchover back was not agreed".to_owned() };
+                    if back { doubts.join("; ") } else { "the switchover back was not committed".to_owned() };
                 return Err(why);
             }
             tokio::time::sleep(POLL).await;
         }
     }
 
-    /// Everything is stopped, undone and removed, whatever happened before.
+    /// Stops the tasks, reverts the fault and deletes the drill's keys, whatever the result.
     async fn end(mut self, hand: &mut impl Hand, result: Result<(), String>) -> Scorecard {
         self.stop.send_replace(true);
         self.tasks.abort_all();

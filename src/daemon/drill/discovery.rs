@@ -1,4 +1,4 @@
-//! Who the master is, as a client learns it: asked from the sentinels, and heard on +switch-master.
+//! Discovers the master as a client does: by querying the sentinels and subscribing to +switch-master.
 
 use super::{CALL_DEADLINE, CONNECT_DEADLINE, Field};
 use crate::daemon::clock;
@@ -11,18 +11,18 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 const REDIAL: Duration = Duration::from_millis(100);
-/// A subscription with nothing to say stands as long as this before it is checked.
+/// Idle time after which a subscription is reconnected.
 const QUIET: Duration = Duration::from_secs(3600);
 
-/// The newest that was learned.
+/// The latest known master.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Known {
     pub(super) master: Option<Address>,
-    /// When a switch was first heard of.
+    /// Time of the first +switch-master message.
     pub(super) switched_at: Option<Instant>,
 }
 
-/// Listens at every sentinel until it is dropped.
+/// Subscribes to every sentinel until dropped.
 pub(super) struct Discovery {
     field: Field,
     known: watch::Sender<Known>,
@@ -47,7 +47,7 @@ impl Discovery {
         self.known.borrow().clone()
     }
 
-    /// Asks one sentinel after the other, as a client without a connection does.
+    /// Queries the sentinels in turn, as a reconnecting client does.
     pub(super) async fn ask(&self) -> Option<Address> {
         let found = ask(&self.field).await;
         if let Some(found) = &found {
@@ -72,7 +72,7 @@ pub(super) async fn ask(field: &Field) -> Option<Address> {
     None
 }
 
-/// Whom this sentinel names.
+/// The master address that this sentinel reports.
 pub(super) async fn ask_one(field: &Field, sentinel: &Address) -> Option<Address> {
     let mut client = field.to_sentinel(sentinel, CONNECT_DEADLINE).await.ok()?;
     master_of(&mut client, &field.group, CALL_DEADLINE).await.ok()
@@ -87,8 +87,8 @@ async fn listen(field: Field, sentinel: Address, known: watch::Sender<Known>) {
                 if let Some((from, to)) = switch(&reply, &field.group) {
                     let now = clock::mono();
                     known.send_if_modified(|known| {
-                        // Sentinels tell of one switch one after the other; only what leads on from
-                        // where we are is news.
+                        // Every sentinel publishes the same switch. Accept only a switch away from the
+                        // current master.
                         let news = known.master.as_ref().is_none_or(|master| *master == from);
                         if news {
                             known.master = Some(to);
@@ -103,7 +103,7 @@ async fn listen(field: Field, sentinel: Address, known: watch::Sender<Known>) {
     }
 }
 
-/// `group old-host old-port new-host new-port` as a message of the channel.
+/// Parses a +switch-master message: `group old-host old-port new-host new-port`.
 fn switch(reply: &Reply, group: &str) -> Option<(Address, Address)> {
     let [kind, _, payload] = reply.as_array()? else { return None };
     if kind.as_str() != Some("message") {

@@ -1,6 +1,6 @@
-//! The hand on a fleet that serves: what can be done through the ports alone. A bundled master is told
-//! to end or to stand still (`VEDETTE DRILL`, which it takes only from its sentinels and only if its
-//! `enable-drill-command` allows it); a switchover is asked of the sentinels.
+//! Fault injection for a live deployment, using commands only. A bundled master is crashed or paused with
+//! `VEDETTE DRILL`, which it accepts only from its sentinels and only if `enable-drill-command` allows it. A
+//! switchover is requested from the sentinels.
 
 use super::conduct::{Hand, Order, Progress, conduct};
 use super::{CALL_DEADLINE, CONNECT_DEADLINE, Field, witness};
@@ -12,9 +12,9 @@ use crate::resp::Reply;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
-/// Writes of the canary on a fleet that has others to serve.
+/// Interval between canary writes, chosen to limit the load on a live deployment.
 const PACE: Duration = Duration::from_millis(5);
-/// A master that stands still does so this much longer than it takes to be found down.
+/// How long the master stays paused beyond down-after.
 const HANG_BEYOND: Duration = Duration::from_secs(4);
 
 /// Runs a drill on the fleet that this sentinel belongs to.
@@ -37,36 +37,37 @@ struct LiveHand {
 
 impl Hand for LiveHand {
     async fn fault(&mut self, master: &Address) -> Result<String, String> {
-        // The lease may have been lost, the fleet may have fallen ill since the drill was agreed on.
-        let status = witness::fresh_status(&self.field).await.ok_or("no sentinel speaks for the fleet")?;
+        // The lease may have been lost, or the group may have become unhealthy, since the drill was
+        // committed.
+        let status = witness::fresh_status(&self.field).await.ok_or("no sentinel has quorum contact")?;
         if status.drills.running.as_ref().is_none_or(|running| running.id != self.order.id) {
-            return Err("this drill is no longer the one that is agreed on".to_owned());
+            return Err("this drill is no longer the active drill".to_owned());
         }
-        let group = witness::group(&self.field, &status).ok_or("the group is no longer watched")?;
+        let group = witness::group(&self.field, &status).ok_or("the group is no longer monitored")?;
         if group.situation != "ok" || group.failover.is_some() || group.master.address != *master {
-            return Err(format!("the group is not as it was: {}", group.summary));
+            return Err(format!("the group's state has changed: {}", group.summary));
         }
         let (epoch, down_after_ms) = (group.epoch, group.down_after_ms);
         match self.order.scenario {
             Scenario::Planned => {
                 switchover(&self.field, None).await?;
-                Ok("a switchover is agreed on".to_owned())
+                Ok("the switchover was accepted".to_owned())
             }
             Scenario::Kill => {
                 self.tell(master, epoch, &["CRASH"]).await?;
-                Ok(format!("{master} was told to end as if by kill -9"))
+                Ok(format!("{master} was told to crash, as with kill -9"))
             }
             Scenario::Hang => {
                 let hang = Duration::from_millis(down_after_ms) + HANG_BEYOND;
                 self.hangs_until = Some(tokio::time::Instant::now() + hang);
                 self.tell(master, epoch, &["HANG", &hang.as_millis().to_string()]).await?;
-                Ok(format!("{master} was told to stand still for {} ms", hang.as_millis()))
+                Ok(format!("{master} was told to hang for {} ms", hang.as_millis()))
             }
-            other => Err(format!("'{}' cannot be done to a fleet that serves", other.name())),
+            other => Err(format!("'{}' is not supported in a live drill", other.name())),
         }
     }
 
-    /// What was told to stand still goes on by itself.
+    /// A paused master resumes by itself.
     async fn heal(&mut self) -> Result<(), String> {
         if let Some(until) = self.hangs_until.take() {
             tokio::time::sleep_until(until).await;
@@ -76,7 +77,7 @@ impl Hand for LiveHand {
 }
 
 impl LiveHand {
-    /// An order that is obeyed gets no answer in time; only a refusal does.
+    /// Sends `VEDETTE DRILL`. A server that obeys does not reply in time, so only a refusal gets a reply.
     async fn tell(&self, master: &Address, epoch: u64, words: &[&str]) -> Result<(), String> {
         let mut client = self
             .field
@@ -105,7 +106,8 @@ pub(super) async fn switchover(field: &Field, to: Option<&Address>) -> Result<()
     for sentinel in &field.sentinels {
         let Ok(mut client) = field.to_sentinel(sentinel, CONNECT_DEADLINE).await else { continue };
         match client.call(&words, CALL_DEADLINE * 6).await {
-            // One that began and was undone is judged by its events, and must not be asked for again.
+            // A switchover that started and was rolled back is evaluated from its events and must not be
+            // retried.
             Ok(Reply::Error(text)) if !text.contains(FAILOVER_GIVEN_UP) => why = text,
             Ok(_) => return Ok(()),
             Err(trouble) => why = trouble.to_string(),

@@ -1,15 +1,8 @@
-//! Running a failover drill: a canary that writes like any client, somebody's hand that does the harm,
-//! and everything that happened written down for `drill::judge`.
+//! Failover drills: a canary writes like a normal client, a `FaultInjector` injects the fault, and the
+//! results are recorded for evaluation.
 //!
-//! | file | one line |
-//! |---|---|
-//! | `discovery` | who the master is, as a client learns it |
-//! | `canary` | numbered writes with WAIT, and one client that stays with the old master |
-//! | `witness` | what the sentinels and the servers say before and after |
-//! | `rehearsal` | whether the sentinels let the canary in, found out before anything begins |
-//! | `beginning` | the first look, and what is said when there is nothing to go on with |
-//! | `conduct` | the order of it all |
-//! | `live` | the hand on a fleet that serves |
+//! The submodules cover master discovery, the canary, status queries, the checks before a drill, the sequence
+//! of steps, and fault injection for live deployments.
 
 mod beginning;
 mod canary;
@@ -30,32 +23,32 @@ use crate::net::link::Route;
 use crate::sentinel::Auth;
 use std::time::Duration;
 
-/// Where a drill takes place, and how to get in.
+/// The group and sentinels that a drill runs against, with credentials.
 #[derive(Clone, Debug)]
 pub struct Field {
     pub group: String,
     pub sentinels: Vec<Address>,
     pub sentinel_auth: Option<Auth>,
     pub data_auth: Option<Auth>,
-    /// How they are reached.
+    /// Transport settings for connections to the sentinels.
     pub sentinel_route: Route,
     pub data_route: Route,
 }
 
-/// Reserved for drills: everything they write stands under it and is removed at their end.
+/// Reserved prefix of all keys that drills write. The keys are deleted when the drill ends.
 pub const PREFIX: &str = "vedette:drill:";
 
 const CONNECT_DEADLINE: Duration = Duration::from_millis(500);
 const CALL_DEADLINE: Duration = Duration::from_secs(1);
-/// Between two looks at something that is waited for.
+/// Polling interval.
 const POLL: Duration = Duration::from_millis(100);
 
-/// Everything that is not as it should be with a fleet and these data servers of it.
+/// Lists the health problems of the sentinels and the given data servers. Empty if all are healthy.
 pub async fn whole(field: &Field, servers: &[Address]) -> Vec<String> {
     witness::doubts(field, servers).await
 }
 
-/// Who leads, as this sentinel knows it.
+/// The Raft leader according to this sentinel.
 pub async fn leader_of(sentinel: &Address, sentinels: &[Address]) -> Option<Address> {
     let field = Field::open("", sentinels);
     let status = witness::status(&field, sentinel).await?;
@@ -66,13 +59,13 @@ pub async fn leader_of(sentinel: &Address, sentinels: &[Address]) -> Option<Addr
     status.peers.into_iter().find(|peer| peer.id == leader).map(|peer| peer.address)
 }
 
-/// Asks sentinels without a password for a planned switchover.
+/// Requests a planned switchover from sentinels that need no password.
 pub async fn switchover_of(group: &str, sentinels: &[Address]) -> Result<(), String> {
     live::switchover(&Field::open(group, sentinels), None).await
 }
 
 impl Field {
-    /// Where nobody asks for a password.
+    /// A target without authentication or TLS.
     pub fn open(group: &str, sentinels: &[Address]) -> Self {
         let route = Route { ways: Ways::plain(), tls: None };
         Field {
@@ -85,12 +78,12 @@ impl Field {
         }
     }
 
-    /// A connection to a sentinel, logged in.
+    /// Opens an authenticated connection to a sentinel.
     async fn to_sentinel(&self, at: &Address, deadline: Duration) -> Result<Client, Trouble> {
         Client::connect(at, self.sentinel_auth.as_ref(), &self.sentinel_route, deadline).await
     }
 
-    /// A connection to a data server, logged in.
+    /// Opens an authenticated connection to a data server.
     async fn to_server(&self, at: &Address, deadline: Duration) -> Result<Client, Trouble> {
         Client::connect(at, self.data_auth.as_ref(), &self.data_route, deadline).await
     }
@@ -101,9 +94,9 @@ impl Field {
 pub(crate) struct Keys {
     /// A set of the canary's numbers.
     pub(crate) canary: String,
-    /// Written before the fault: whoever lacks it was wiped.
+    /// Written before the fault. A server that lacks it has lost its data.
     pub(crate) baseline: String,
-    /// What the client that stays behind writes.
+    /// Written by the client that stays connected to the old master.
     pub(crate) late: String,
 }
 

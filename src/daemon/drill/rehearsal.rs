@@ -1,4 +1,4 @@
-//! Whether every sentinel answers what the canary of a live drill asks. Nothing is changed by it.
+//! Preflight check for a live drill: every sentinel must accept the canary's commands. Changes nothing.
 
 use super::{CALL_DEADLINE, CONNECT_DEADLINE, Field};
 use crate::model::Address;
@@ -7,10 +7,10 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// Whoever asked for the drill waits meanwhile, and not for longer than two seconds.
+/// The client that requested the drill is blocked during the check and must wait less than 2 s.
 const LIMIT: Duration = Duration::from_millis(1500);
 
-/// What stands in the way, and what to do about it; `None`: nothing.
+/// Returns the problem and its remedy, or `None` if the drill can run.
 pub async fn rehearse(field: Field) -> Option<String> {
     let mut tries = JoinSet::new();
     for sentinel in field.sentinels.clone() {
@@ -28,9 +28,9 @@ pub async fn rehearse(field: Field) -> Option<String> {
     refusals.sort();
     (!refusals.is_empty()).then(|| {
         format!(
-            "the drill's canary cannot ask the sentinel at {}: sentinel-user and sentinel-pass-file must name a user that \
-             every sentinel lets in with the rights &* +@connection +subscribe +sentinel|status +sentinel|failover \
-             +sentinel|get-master-addr-by-name",
+            "the drill's canary cannot query the sentinel at {}: sentinel-user and sentinel-pass-file must \
+             name a user that every sentinel accepts, with the permissions &* +@connection +subscribe \
+             +sentinel|status +sentinel|failover +sentinel|get-master-addr-by-name",
             refusals.join(", ")
         )
     })
@@ -42,7 +42,7 @@ async fn ask(field: &Field, sentinel: &Address) -> Result<(), String> {
     let questions: [&[&str]; 3] = [
         &["SENTINEL", "STATUS"],
         &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", &field.group],
-        // The last one: who listens may ask nothing more.
+        // Must be last: a subscribed client cannot send other commands.
         &["SUBSCRIBE", "+switch-master"],
     ];
     for question in questions {

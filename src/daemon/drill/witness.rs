@@ -1,5 +1,4 @@
-//! What the sentinels and the data servers say: before, to know what is there; afterwards, whether the
-//! fleet is whole again and what each server holds.
+//! Queries the sentinels and data servers for the state before a drill, and for health and data after it.
 
 use super::discovery::ask_one;
 use super::{CALL_DEADLINE, CONNECT_DEADLINE, Field, Keys};
@@ -10,9 +9,9 @@ use crate::resp::Reply;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// A set of many numbers takes its time.
+/// Allows for reading a large set.
 const READ_DEADLINE: Duration = Duration::from_secs(10);
-/// To read what a server holds.
+/// Maximum attempts to read a server's data.
 const ATTEMPTS: usize = 5;
 
 pub(super) async fn status(field: &Field, sentinel: &Address) -> Option<Status> {
@@ -21,7 +20,7 @@ pub(super) async fn status(field: &Field, sentinel: &Address) -> Option<Status> 
     serde_json::from_slice(reply.as_bytes()?).ok()
 }
 
-/// From the first sentinel that is in touch with the majority.
+/// The status from the first sentinel that has quorum contact.
 pub(super) async fn fresh_status(field: &Field) -> Option<Status> {
     for sentinel in &field.sentinels {
         if let Some(status) = status(field, sentinel).await.filter(|status| status.fresh) {
@@ -35,8 +34,8 @@ pub(super) fn group<'a>(field: &Field, status: &'a Status) -> Option<&'a GroupSt
     status.groups.iter().find(|group| group.name == field.group)
 }
 
-/// Everything that is not as it should be; empty: the fleet is whole. `servers`: all data servers that
-/// were there before.
+/// Lists the health problems; empty if there are none. `servers` are all data servers present before the
+/// drill.
 pub(super) async fn doubts(field: &Field, servers: &[Address]) -> Vec<String> {
     let mut doubts = Vec::new();
     let mut masters = BTreeSet::new();
@@ -46,7 +45,7 @@ pub(super) async fn doubts(field: &Field, servers: &[Address]) -> Vec<String> {
             continue;
         };
         if !status.fresh {
-            doubts.push(format!("sentinel {sentinel} is out of touch with the majority"));
+            doubts.push(format!("sentinel {sentinel} has lost quorum contact"));
         }
         let Some(group) = group(field, &status) else {
             doubts.push(format!("sentinel {sentinel} does not know the group"));
@@ -58,7 +57,7 @@ pub(super) async fn doubts(field: &Field, servers: &[Address]) -> Vec<String> {
         }
     }
     if masters.len() > 1 {
-        doubts.push("the sentinels name different masters".to_owned());
+        doubts.push("the sentinels report different masters".to_owned());
     }
     doubts
 }
@@ -80,7 +79,7 @@ fn group_doubt(group: &GroupStatus, servers: &[Address]) -> Option<String> {
     missing.map(|server| format!("{server} is not in sync"))
 }
 
-/// Whom each sentinel names.
+/// The master that each sentinel reports.
 pub(super) async fn named(field: &Field) -> Vec<(Address, Option<Address>)> {
     let mut named = Vec::new();
     for sentinel in &field.sentinels {
@@ -89,8 +88,7 @@ pub(super) async fn named(field: &Field) -> Vec<(Address, Option<Address>)> {
     named
 }
 
-/// What one server holds of the drill's keys. It is asked again when it gives no answer: a host that was busy for
-/// a moment would else turn a good failover into a failed drill.
+/// Reads the drill's keys from one server. Retries so that a briefly overloaded host does not fail the drill.
 pub(super) async fn holding(field: &Field, keys: &Keys, server: &Address, index: usize) -> Holding {
     let mut holding = held_now(field, keys, server, index).await;
     for _ in 1..ATTEMPTS {
@@ -115,7 +113,7 @@ async fn held_now(field: &Field, keys: &Keys, server: &Address, index: usize) ->
     let numbers = |reply: &Reply| -> Option<BTreeSet<u64>> {
         reply.as_array()?.iter().map(|item| item.as_str()?.parse().ok()).collect()
     };
-    // A replica that shows stale data would show it here; one that refuses is unread.
+    // A replica with stale data shows it here. One that refuses the read is recorded as unread.
     if let Ok(reply) = client.call(&["SMEMBERS", &keys.canary], READ_DEADLINE).await {
         holding.numbers = numbers(&reply);
     }
@@ -125,8 +123,8 @@ async fn held_now(field: &Field, keys: &Keys, server: &Address, index: usize) ->
     holding
 }
 
-/// Writes the keys that every server must still have afterwards, and waits until all have them. An
-/// hour is the most they stay should nobody be left to remove them.
+/// Writes the keys that every server must still have after the drill, and waits for all replicas. The keys
+/// expire after 1 hour in case the drill cannot delete them.
 pub(super) async fn lay_baseline(
     field: &Field,
     keys: &Keys,
@@ -154,9 +152,9 @@ pub(super) async fn lay_baseline(
     match client.call(&wait, Duration::from_secs(7)).await {
         Ok(Reply::Integer(have)) if have >= replicas as i64 => Ok(()),
         Ok(Reply::Integer(have)) => {
-            Err(format!("only {have} of {replicas} replicas follow the master closely"))
+            Err(format!("only {have} of {replicas} replicas acknowledged the baseline write"))
         }
-        Ok(other) => Err(failed(other.error().unwrap_or("an answer of another kind").to_owned())),
+        Ok(other) => Err(failed(other.error().unwrap_or("unexpected reply type").to_owned())),
         Err(trouble) => Err(failed(trouble.to_string())),
     }
 }
@@ -167,7 +165,7 @@ pub(super) async fn clean(field: &Field, keys: &Keys, master: &Address) -> Resul
     let mut client = field.to_server(master, CALL_DEADLINE).await.map_err(|trouble| trouble.to_string())?;
     match client.call(&words, READ_DEADLINE).await {
         Ok(Reply::Integer(_)) => Ok(()),
-        Ok(other) => Err(other.error().unwrap_or("an answer of another kind").to_owned()),
+        Ok(other) => Err(other.error().unwrap_or("unexpected reply type").to_owned()),
         Err(trouble) => Err(trouble.to_string()),
     }
 }

@@ -1,7 +1,7 @@
-//! One server of a lock: a connection that is made again when it broke, and one request after the other.
+//! The connection to one server of a lock. It sends requests one at a time and reconnects after an error.
 //!
-//! Promise: a request that was not sent in its time is never sent later, and a token that was never sent
-//! is not deleted either; so a server that stands still leaves no queue behind.
+//! A request that misses its deadline is never sent later, and a token that was never sent is not released,
+//! so no backlog builds up for a hung server.
 
 use super::{Access, Place};
 use crate::daemon::clock;
@@ -29,9 +29,9 @@ pub(super) struct Member {
     patience: Duration,
     client: Option<Client>,
     way: Way,
-    /// The token that may stand there.
+    /// The token that may be stored on this server.
     sent: Option<String>,
-    /// Where the sentinels are asked first: the one that answered last.
+    /// Index of the sentinel to query first: the last one that answered.
     sentinel: usize,
 }
 
@@ -57,12 +57,12 @@ impl Member {
     async fn answer(&mut self, ask: &Ask) -> Answer {
         let deadline = match ask.request {
             Request::Release if self.sent.as_ref() != Some(&ask.token) => return Answer::NotOurs,
-            // However late: it is better deleted than left to its ttl.
+            // Send a release however late it is, rather than leave the key until its TTL expires.
             Request::Release => self.patience,
             _ => self.patience.saturating_sub(clock::mono().since(ask.asked_at)),
         };
         if deadline.is_zero() {
-            return Answer::Failed("it did not answer in time before".to_owned());
+            return Answer::Failed("an earlier request timed out".to_owned());
         }
         let answer = match tokio::time::timeout(deadline, self.exchange(ask, deadline)).await {
             Ok(Ok(answer)) => answer,
@@ -70,8 +70,8 @@ impl Member {
             Err(_) => Answer::Failed("no answer in time".to_owned()),
         };
         match &answer {
-            // What is still on its way must not be taken for the next answer; and a group's master may
-            // have moved.
+            // Reconnect: a late reply must not be matched to the next request, and the group's master may
+            // have changed.
             Answer::Failed(_) => self.client = None,
             Answer::Released | Answer::Taken { .. } => self.sent = None,
             _ => {}
@@ -122,9 +122,9 @@ impl Member {
         let mut client = Client::connect(&address, auth, &access.data_route, deadline).await?;
         let role = client.call(&["ROLE"], deadline).await?;
         match role.as_array().and_then(|role| role.first()?.as_str()) {
-            // An ACL may forbid the question; a replica refuses the writes anyway.
+            // An ACL may forbid ROLE. A replica rejects the writes anyway.
             Some("master") | None => Ok(client),
-            Some(other) => Err(Trouble::Broken(format!("{address} is no master but a {other}"))),
+            Some(other) => Err(Trouble::Broken(format!("{address} is a {other}, not a master"))),
         }
     }
 
@@ -136,10 +136,10 @@ impl Member {
         sentinels: &[Address],
         deadline: Duration,
     ) -> Result<Address, Trouble> {
-        let mut last = Trouble::Broken("no sentinel is named".to_owned());
+        let mut last = Trouble::Broken("no sentinel is configured".to_owned());
         for step in 0..sentinels.len() {
             let index = (self.sentinel + step) % sentinels.len();
-            // One that stands still leaves time for another.
+            // A hung sentinel must leave time to try another.
             let share = deadline / 3;
             match ask_master(access, &sentinels[index], name, share).await {
                 Ok(address) => {
@@ -154,7 +154,7 @@ impl Member {
     }
 }
 
-/// A group that one of its sentinels says it does not watch: waiting for it would never end.
+/// Returns a group that one of its sentinels does not monitor. Waiting for such a group would never end.
 pub(super) async fn unknown_group(access: &Access, deadline: Duration) -> Option<&str> {
     for place in &access.places {
         let Place::Group { name, sentinels } = place else { continue };

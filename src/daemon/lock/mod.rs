@@ -1,8 +1,8 @@
-//! A lock kept over real servers: the core of `redlock` joined with connections, the clock and entropy.
-//! This is the library's way to a lock; `vedette lock` is made of it.
+//! A distributed lock: runs the `redlock` state machine with real connections, the clock and OS entropy. This
+//! is the library API for locks, and `vedette lock` is built on it.
 //!
-//! Promises: it is renewed as long as the [`Keeper`] lives, given back when it is dropped, and what
-//! [`Keeper::state`] says is never more than what the core says. Decides nothing itself.
+//! The lock is renewed while the [`Keeper`] lives and released when it is dropped. All decisions are made by
+//! the state machine; [`Keeper::state`] never claims more than it does.
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -16,10 +16,10 @@
 //!
 //! let mut keeper = Keeper::start(Access::open(places), "nightly-report", plan)?;
 //! let grant = keeper.acquired().await?;
-//! // Hand grant.fence to whatever stores the result: it refuses a lower one than it has seen.
+//! // Pass grant.fence to the storage system, which must reject tokens lower than one it has seen.
 //! tokio::select! {
 //!     () = work(grant.fence) => {}
-//!     why = keeper.ending() => eprintln!("the lock ends ({why}): the work was stopped"),
+//!     reason = keeper.ending() => eprintln!("lock lost ({reason}): the work was stopped"),
 //! }
 //! keeper.release().await;
 //! # Ok(())
@@ -43,7 +43,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 
-/// The clock counts the time a machine was suspended, timers do not: looked at so often.
+/// Maximum sleep. The clock counts time spent suspended but timers do not, so the clock is polled.
 const GLANCE: Duration = Duration::from_millis(500);
 
 /// One of the independent masters.
@@ -66,10 +66,10 @@ impl std::fmt::Display for Place {
     }
 }
 
-/// Long enough for a sentinel that is there.
+/// Timeout for asking a sentinel whether it monitors a group.
 const KNOWS_WITHIN: Duration = Duration::from_millis(500);
 
-/// Where the servers are, and how to get in.
+/// The lock's servers, with credentials and transport settings.
 #[derive(Clone, Debug)]
 pub struct Access {
     pub places: Vec<Place>,
@@ -77,18 +77,18 @@ pub struct Access {
     pub sentinel_auth: Option<Auth>,
     pub data_route: Route,
     pub sentinel_route: Route,
-    /// So many replicas of each must have the key before that server counts: a replica that is promoted
-    /// without it would have forgotten the lock.
+    /// Number of replicas that must have the key before a server counts toward the majority. Promoting a
+    /// replica without the key would lose the lock.
     pub replicas: usize,
 }
 
 impl Access {
-    /// The first group that its sentinels do not watch, as far as they can be asked.
+    /// The first group that its reachable sentinels do not monitor.
     pub async fn unknown_group(&self) -> Option<&str> {
         member::unknown_group(self, KNOWS_WITHIN).await
     }
 
-    /// In plain text, where nobody asks for a password. A group's key is to be at one replica.
+    /// Access without authentication or TLS. If any place is a group, the key must reach 1 replica.
     pub fn open(places: Vec<Place>) -> Access {
         let route = Route { ways: Ways::plain(), tls: None };
         let replicas = usize::from(places.iter().any(|place| matches!(place, Place::Group { .. })));
@@ -105,23 +105,23 @@ impl Access {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum State {
-    /// Not held yet; servers that do not count, and why.
+    /// Not held yet. Lists the servers that do not count toward the majority, with reasons.
     Waiting(Vec<String>),
     Held(Grant),
-    /// It could not be renewed so far and ends soon: stop what it protects.
+    /// Renewal has failed so far and the lock expires soon. Stop the work that it protects.
     Expiring(Grant),
     Lost(Loss),
-    /// Given up, with the servers that did not count.
+    /// Acquisition failed. Lists the servers that did not count toward the majority.
     Refused(Refusal, Vec<String>),
     Released,
 }
 
-/// Why there is no lock.
+/// The reason why the lock is not held.
 #[derive(Debug, thiserror::Error)]
 pub enum NotHeld {
-    #[error("somebody else has the lock")]
+    #[error("the lock is held by another client")]
     Conflict,
-    #[error("no majority of the servers counts: {}", .0.join("; "))]
+    #[error("no majority of the servers is available: {}", .0.join("; "))]
     Unreachable(Vec<String>),
     #[error("the lock is no longer held")]
     Over,
@@ -131,27 +131,27 @@ pub enum NotHeld {
 pub enum StartError {
     #[error(transparent)]
     Plan(#[from] BadPlan),
-    #[error("the plan is for {0} servers, and {1} are named")]
+    #[error("the plan is for {0} servers, but {1} are given")]
     Count(usize, usize),
     #[error("{0} is named twice: independent servers are needed")]
     Twice(Place),
-    #[error("the name of a lock is not empty")]
+    #[error("the lock name must not be empty")]
     Name,
-    #[error("no random numbers: {0}")]
+    #[error("cannot get random numbers: {0}")]
     Entropy(getrandom::Error),
 }
 
-/// A lock that is asked for, held, and renewed, until it is released or dropped.
+/// Acquires a lock and renews it until it is released or dropped.
 #[derive(Debug)]
 pub struct Keeper {
     state: watch::Receiver<State>,
-    /// Dropped when it is no longer wanted.
+    /// Dropping this sender releases the lock.
     wanted: oneshot::Sender<()>,
     task: JoinHandle<()>,
 }
 
 impl Keeper {
-    /// Begins to ask for it. Needs a tokio runtime with I/O and time.
+    /// Starts acquiring the lock. Needs a tokio runtime with I/O and time enabled.
     pub fn start(access: Access, name: &str, plan: Plan) -> Result<Keeper, StartError> {
         plan.check()?;
         if name.is_empty() {
@@ -173,21 +173,21 @@ impl Keeper {
         Ok(Keeper { state, wanted, task })
     }
 
-    /// The newest word.
+    /// The current state.
     pub fn state(&self) -> State {
         self.state.borrow().clone()
     }
 
-    /// The next word that is not the one before.
+    /// Waits for the next state change.
     pub async fn changed(&mut self) -> State {
-        // An error says that the driver ended; its last word stays.
+        // An error means that the driver has exited, so the state will not change again.
         if self.state.changed().await.is_err() {
             std::future::pending::<()>().await;
         }
         self.state.borrow_and_update().clone()
     }
 
-    /// Waits until it is held or given up.
+    /// Waits until the lock is acquired or acquisition fails.
     pub async fn acquired(&mut self) -> Result<Grant, NotHeld> {
         loop {
             match self.state.borrow_and_update().clone() {
@@ -205,7 +205,7 @@ impl Keeper {
         }
     }
 
-    /// Waits until what the lock protects has to stop, and says why.
+    /// Waits until the protected work must stop, and returns the reason.
     pub async fn ending(&mut self) -> Loss {
         loop {
             match self.state.borrow_and_update().clone() {
@@ -219,15 +219,15 @@ impl Keeper {
         }
     }
 
-    /// Gives it back, or stops waiting for it; returns when the servers were told.
+    /// Releases the lock or cancels acquisition. Returns after the release was sent to the servers.
     pub async fn release(self) {
         drop(self.wanted);
-        // A driver that panicked has told nobody; the servers forget by themselves.
+        // If the driver panicked, nothing was released and the keys expire by TTL.
         let _ = self.task.await;
     }
 }
 
-/// 160 random bits as hexadecimal digits, and a seed for what needs no secrecy.
+/// Returns a 160-bit random token in hexadecimal, and a seed for non-cryptographic use.
 fn chance() -> Result<(String, u64), getrandom::Error> {
     let mut bytes = [0_u8; 20];
     getrandom::fill(&mut bytes)?;
@@ -290,12 +290,12 @@ impl Driver {
             match action {
                 Action::Ask { server, id, token, request } => {
                     let ask = member::Ask { id, token, request, asked_at: clock::mono() };
-                    // A member ends with the driver only.
+                    // Members live as long as the driver.
                     let _ = self.asks[server].send(ask);
                 }
                 Action::Acquired(grant) | Action::Renewed(grant) => {
                     self.tell.send_modify(|state| match state {
-                        // Once told to stop it stays told.
+                        // A renewal does not leave `Expiring`: the caller has already been told to stop.
                         State::Expiring(old) => *old = grant,
                         other => *other = State::Held(grant),
                     });

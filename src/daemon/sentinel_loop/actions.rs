@@ -1,4 +1,4 @@
-//! What the core asks for, carried out one by one.
+//! Executes the actions of the sentinel core.
 
 use super::log_writer::Progress;
 use super::{Fatal, Shell};
@@ -10,13 +10,13 @@ use crate::stdx::time::{Duration, Instant, Now};
 use slog::{debug, info, warn};
 
 impl Shell {
-    /// In the order given. Log writes are only started here.
+    /// Executes the actions in order. Raft log writes are only queued here.
     pub(super) fn carry_out(&mut self, now: Now, actions: Vec<Action>) -> Result<(), Fatal> {
         let mut wishes = Vec::new();
         for action in actions {
             match action {
                 Action::Persist(persist) => self.log.append(persist),
-                // A peer that is away misses it; Raft and the beats expect that.
+                // A disconnected peer misses the message. Raft and the heartbeats tolerate that.
                 Action::SendPeer { to, message } => drop(self.peers.send(to, &message)),
                 Action::Watch { instance, auth } => self.watch(instance, auth),
                 Action::Unwatch { instance } => self.unwatch(&instance),
@@ -41,15 +41,15 @@ impl Shell {
                 Action::Errands { done } => self.own_errands(now, done),
                 Action::AskHook { group, epoch, hook, body } => self.errands.ask(group, epoch, hook, body),
                 Action::Exit { status, why } => {
-                    // Not through the log: its writer would have to be waited for.
-                    eprintln!("SIMULATE-FAILURE {why}: this process ends now with status {status}");
+                    // Bypass the asynchronous logger, which would have to be flushed first.
+                    eprintln!("SIMULATE-FAILURE {why}: exiting with status {status}");
                     std::process::exit(status);
                 }
                 Action::Rehearse { group } => self.drills.rehearse(group, &self.core),
                 Action::Drill(drill) => self.drills.start(&drill, &self.core),
                 Action::DrillAbort { id, reason } => self.drills.abort(id, reason),
                 Action::Fatal { message, rejoin: true } => return Err(Fatal::Forgotten(message)),
-                // A log that this version cannot read: another one is to be installed.
+                // This version cannot read the log, so a different version must be installed.
                 Action::Fatal { message, rejoin: false } => return Err(Fatal::Unfit(message)),
             }
         }
@@ -93,7 +93,8 @@ impl Shell {
         }
     }
 
-    /// What was not written did not happen, so no vote and no acknowledgement leaves after this.
+    /// Notifies the peers of a failed log write. The write is not durable, so no vote or acknowledgement may
+    /// follow.
     fn say_last_words(&mut self, error: &AppendError) -> Fatal {
         for (to, message) in self.core.last_words() {
             let _ = self.peers.send(to, &message);

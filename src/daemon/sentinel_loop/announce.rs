@@ -1,16 +1,16 @@
-//! `announce-hostnames: no`: clients are told where names lead, as far as that is known.
+//! Implements `announce-hostnames: no`: clients get the resolved IP address of a host name, if it is known.
 
 use crate::model::Address;
 use crate::net::names::Names;
 use crate::sentinel::api::Facts;
 
-/// The address that a name led to last, or the name itself.
+/// The last resolved address of a host name, or the name itself if there is none.
 pub(super) fn address(named: &Address, names: &Names) -> Address {
     let known = if named.is_ip() { None } else { names.known(&named.host) };
     known.map_or_else(|| named.clone(), |ip| Address::new(ip.to_string(), named.port))
 }
 
-/// Puts the address that a name led to last in the name's place.
+/// Replaces every host name with its last resolved address.
 pub(super) fn by_address(facts: &mut Facts, names: &Names) {
     let lead = |named: &mut Address| *named = address(named, names);
     for group in &mut facts.groups {
@@ -24,7 +24,8 @@ pub(super) fn by_address(facts: &mut Facts, names: &Names) {
     facts.peers.iter_mut().for_each(|peer| lead(&mut peer.address));
 }
 
-/// An event's payload with addresses in the place of names: a host stands before its port, or together with it.
+/// Replaces the host names in an event payload with addresses. A host is recognised as `host port` or
+/// `host:port`.
 pub(super) fn payload(text: &str, names: &Names) -> String {
     let words: Vec<&str> = text.split(' ').collect();
     let is_port = |word: Option<&&str>| word.is_some_and(|word| word.parse::<u16>().is_ok());

@@ -1,5 +1,5 @@
-//! What users of the HTTP side ask for: run like any client's command, under session numbers that no
-//! connection has, and answered by the same word of the leader.
+//! Commands submitted over HTTP. They run like client commands, under session IDs that no connection uses,
+//! and get the same reply from the leader.
 
 use super::{Fatal, Shell};
 use crate::daemon::clock;
@@ -12,9 +12,9 @@ use std::collections::BTreeMap;
 use std::task::{Context, Poll};
 use tokio::sync::{mpsc, oneshot};
 
-/// Connections are counted from 1; nobody opens this many.
+/// Connection session IDs start at 1 and never reach this value.
 const FIRST: SessionId = 1 << 62;
-/// Asks whose answer the leader still owes; an asker waits for seconds only.
+/// Maximum commands awaiting the leader's reply. An HTTP client waits only a few seconds.
 const OPEN_MAX: usize = 256;
 
 type Answer = oneshot::Sender<Result<String, String>>;
@@ -30,18 +30,18 @@ impl Asks {
         Asks { inbox, open: BTreeMap::new(), next: FIRST }
     }
 
-    /// The next ask; `None` when nobody can ask any more.
+    /// The next command; `None` once the HTTP server has stopped.
     pub(super) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Ask>> {
         self.inbox.poll_recv(context)
     }
 
-    /// Whether this answer was for one of ours.
+    /// Delivers a reply. Returns false if the session belongs to a normal connection.
     pub(super) fn answer(&mut self, session: SessionId, bytes: &[u8]) -> bool {
         if session < FIRST {
             return false;
         }
         if let Some(asker) = self.open.remove(&session) {
-            // Whoever gave up waiting has been told so.
+            // A client that timed out has already received an error.
             let _ = asker.send(plain(bytes));
         }
         true
@@ -58,7 +58,7 @@ impl Asks {
     }
 }
 
-/// `+OK` and `-ERR why` as text.
+/// Converts a `+OK` or `-ERR message` reply to a `Result`.
 fn plain(bytes: &[u8]) -> Result<String, String> {
     let line = bytes.split(|byte| *byte == b'\r').next().unwrap_or_default();
     let text = |line: &[u8]| String::from_utf8_lossy(line).into_owned();
@@ -81,7 +81,7 @@ impl Shell {
         let command = ask.words.join(" ");
         match outcome {
             Outcome::Submit { command: wanted, .. } => {
-                info!(self.logger, "asked over http: {command}"; "user" => &ask.who);
+                info!(self.logger, "command received over http: {command}"; "user" => &ask.who);
                 let session = self.asks.enter(ask.answer);
                 let mut actions = Vec::new();
                 self.core.propose_command(now, session, &wanted, &mut actions);
@@ -92,7 +92,7 @@ impl Shell {
                 let _ = ask.answer.send(plain(&out));
             }
             _ => {
-                let _ = ask.answer.send(Err("this is not done over HTTP".to_owned()));
+                let _ = ask.answer.send(Err("this command is not available over HTTP".to_owned()));
             }
         }
         Ok(())
@@ -108,10 +108,10 @@ mod tests {
         let mut asks = Asks::new(mpsc::channel(1).1);
         let (answer, asked) = oneshot::channel();
         let session = asks.enter(answer);
-        assert!(!asks.answer(7, b"+OK\r\n"), "a connection's");
+        assert!(!asks.answer(7, b"+OK\r\n"), "session 7 is a normal connection");
         assert!(asks.answer(session, b"-ERR no such master\r\n"));
         assert_eq!(asked.await.unwrap(), Err("no such master".to_owned()));
-        assert!(asks.answer(session, b"+OK\r\n"), "ours, though nobody waits");
+        assert!(asks.answer(session, b"+OK\r\n"), "still an HTTP session after its reply");
         for _ in 0..2 * OPEN_MAX {
             let _ = asks.enter(oneshot::channel().0);
         }

@@ -1,6 +1,6 @@
-//! Everyone who talks to the sentinel port as a client: their bytes cut into requests, each answered
-//! by the session layer or by `sentinel::api`, in order. A request that waits for the leader holds
-//! back what the same client sent after it, and nobody else. What one request comes to stands in `request`.
+//! Client connections on the sentinel port. Parses requests and answers them in order, through the session
+//! layer or `sentinel::api`. A request that waits for the leader blocks only the later requests of the same
+//! client. `request` handles a single request.
 
 mod request;
 
@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// What a request asks of the core or of the process.
+/// An action that a client request needs from the core or the process.
 #[derive(Debug)]
 pub(super) enum Wish {
     Submit { session: SessionId, command: Command },
@@ -32,24 +32,24 @@ pub(super) enum Wish {
     LogLevel(String),
 }
 
-/// What answers are made from, made at most once for a run of requests and only if needed.
+/// The data that replies are built from. It is computed lazily, at most once per batch of requests.
 pub(super) trait Source {
     fn facts(&mut self) -> &Facts;
-    /// The whole answer to SENTINEL MASTERS.
+    /// The complete reply to SENTINEL MASTERS.
     fn masters(&mut self, protocol: Protocol) -> &[u8];
-    /// Where a group's master is, if that may be said.
+    /// The address of a group's master, if this sentinel may report it.
     fn master_of(&self, group: &[u8]) -> Option<Cow<'_, Address>>;
     /// Whether a question about this group (`None`: all groups) should wait, because the majority may be back soon.
     fn awaits_majority(&self, group: Option<&[u8]>) -> bool;
     fn status_json(&mut self) -> Vec<u8>;
     fn ledger(&self) -> &Ledger;
-    /// `None`: there is no such group, or this one is no member any more.
+    /// `None` if the group does not exist or this sentinel has been removed.
     fn explain_json(&mut self, group: &str) -> Option<Vec<u8>>;
-    /// What is known of drills; nothing when there is no such one.
+    /// Drill information as JSON; `None` if there is no such drill.
     fn drill_json(&mut self, query: DrillQuery) -> Option<Vec<u8>>;
 }
 
-/// Who must log in does so within this.
+/// Time within which a client must authenticate, if authentication is required.
 const LOGIN_PATIENCE: Duration = Duration::from_secs(10);
 pub(super) const CLIENTS_MAX: usize = 10_000;
 const OUTPUT_BYTES_MAX: usize = 32 << 20;
@@ -61,7 +61,7 @@ const LIMITS: Limits = Limits {
     inline_bytes_max: 64 * 1024,
     request_bytes_max: 1 << 20,
 };
-/// What may wait behind a request that is at the leader.
+/// Maximum input buffered behind a request that is waiting for the leader.
 const WAITING_BYTES_MAX: usize = 2 << 20;
 
 pub(super) struct Clients {
@@ -75,7 +75,7 @@ pub(super) struct Clients {
     errors_total: u64,
     /// Clients whose request is not answered yet.
     waiting: usize,
-    /// Those of them that wait for touch with the majority.
+    /// The waiting clients that are blocked until quorum contact returns.
     held: Vec<SessionId>,
 }
 
@@ -118,19 +118,19 @@ impl Clients {
         }
     }
 
-    /// The password of the default user from now on; who is logged in stays so.
+    /// Sets the default user's password. Authenticated clients stay authenticated.
     pub(super) fn set_password(&mut self, password: Option<&Secret>) {
         self.hub.auth.set_password(password.map(|secret| secret.expose().as_bytes()));
     }
 
-    /// Closes those that should have logged in by now. To be called now and then.
+    /// Closes clients that have not authenticated in time. Call it periodically.
     pub(super) fn send_strangers_away(&self, now: Now) {
         let late = |session: &Session| now.mono.since(session.created) > LOGIN_PATIENCE;
         self.hub.close_where(|session| !session.authenticated && late(session));
     }
 
-    /// Users of the configuration, or of the file that it names.
-    /// `password` is the default user's, whatever is said of him elsewhere: a sentinel.conf has him open beside it.
+    /// Loads ACL users from the `aclfile` text, or else from the configuration. `password` overrides the
+    /// default user's rules, because a `sentinel.conf` can declare that user `nopass` next to `requirepass`.
     pub(super) fn load_users(
         &mut self,
         text: Option<&Secret>,
@@ -151,7 +151,7 @@ impl Clients {
         Ok(())
     }
 
-    /// The file was read or written: what the one who asked is told.
+    /// Completes ACL LOAD or ACL SAVE and returns the reply.
     pub(super) fn acl_file_done(&mut self, order: &Order, result: Result<String, String>) -> Vec<u8> {
         match self.hub.acl_file_done(order, result) {
             Ok(()) => b"+OK\r\n".to_vec(),
@@ -159,7 +159,7 @@ impl Clients {
         }
     }
 
-    /// Takes a connection in; without an id it is refused with these bytes.
+    /// Registers a connection. An error is the reply to send before closing it.
     pub(super) fn open(
         &mut self,
         now: Now,
@@ -178,7 +178,7 @@ impl Clients {
         self.waiting -= usize::from(gone.is_some_and(|client| client.waiting.is_some()));
     }
 
-    /// What INFO says of clients.
+    /// Client statistics for INFO.
     pub(super) fn facts(&self) -> ProcessFacts {
         ProcessFacts {
             clients: self.clients.len(),
@@ -198,7 +198,7 @@ impl Clients {
         }
     }
 
-    /// Bytes of a client: every whole request in them is answered or put to the leader.
+    /// Processes a client's input. Each complete request is answered or submitted to the leader.
     pub(super) fn feed(
         &mut self,
         now: Now,
@@ -222,7 +222,7 @@ impl Clients {
         self.run(now, id, source, wishes);
     }
 
-    /// The leader's answer to a submitted command; the client's next requests follow.
+    /// Delivers the leader's reply to a submitted command, then runs the client's next requests.
     pub(super) fn respond(
         &mut self,
         now: Now,
@@ -260,12 +260,12 @@ impl Clients {
         self.run(now, id, source, wishes);
     }
 
-    /// Somebody waits for touch with the majority.
+    /// Whether any client is waiting for quorum contact.
     pub(super) fn holds_any(&self) -> bool {
         !self.held.is_empty()
     }
 
-    /// Touch is there again, or was waited for long enough: whoever did is told what may be told now.
+    /// Reruns the held requests after quorum contact has returned or the wait has timed out.
     pub(super) fn answer_held(&mut self, now: Now, source: &mut dyn Source, wishes: &mut Vec<Wish>) {
         for id in std::mem::take(&mut self.held) {
             let Some(client) = self.clients.get_mut(&id) else { continue };
@@ -276,7 +276,8 @@ impl Clients {
         }
     }
 
-    /// An agreed event on its channel, and on the two that some clients listen to instead.
+    /// Publishes a committed event on its channel. Two events also have an alias channel that some clients
+    /// use.
     pub(super) fn publish(&self, kind: EventKind, payload: &str) {
         let also = match kind {
             EventKind::SwitchMaster => Some("switch-master"),

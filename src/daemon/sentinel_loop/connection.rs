@@ -1,5 +1,5 @@
-//! Connections that come in: told apart, clients from peers, by their first byte. What clients say
-//! further is read by the loop itself (`net::served`).
+//! Accepts connections and tells clients from peers by the first byte. The loop reads all further client
+//! input (`net::served`).
 
 use super::clients::CLIENTS_MAX;
 use crate::net::listener::{handshakes_max, keep_alive};
@@ -15,22 +15,22 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
 
 const REFUSAL_PATIENCE: Duration = Duration::from_secs(1);
-/// A connection that has not said a word by then, TLS included, is closed.
+/// Time allowed for the TLS handshake and the first byte.
 const FIRST_PATIENCE: Duration = Duration::from_secs(60);
 /// As `tcp-keepalive` of Redis.
 const KEEPALIVE: Duration = Duration::from_secs(300);
-/// Between two lines about connections that could not be taken.
+/// Minimum interval between log lines about accept errors.
 const TOLD_PERIOD: Duration = Duration::from_secs(5);
 /// The first byte of a peer's preface; no client begins with it.
 const PEER_BYTE: u8 = 0;
 
-/// A client that has begun to speak.
+/// A client connection that has sent its first byte.
 pub(super) struct Newcomer {
     pub(super) stream: Stream,
     pub(super) from: SocketAddr,
 }
 
-/// Takes connections in for as long as the process lives. `silent` has a place for each that has not sent a byte yet.
+/// Accepts connections until the process exits. Each holds a `silent` permit until it sends its first byte.
 pub(super) async fn accept(
     listener: TcpListener,
     tls: Option<Arc<Acceptor>>,
@@ -39,7 +39,7 @@ pub(super) async fn accept(
     peers: mpsc::Sender<Stream>,
     logger: Logger,
 ) {
-    // Whoever begins a handshake has shown nothing yet.
+    // Limit concurrent handshakes, because these clients are not authenticated yet.
     let handshakes = Arc::new(Semaphore::new(handshakes_max(CLIENTS_MAX)));
     let mut told: Option<Instant> = None;
     loop {
@@ -72,7 +72,7 @@ pub(super) async fn accept(
             match greeted {
                 Ok(Ok((stream, Some(PEER_BYTE)))) => drop(peers.send(stream).await),
                 Ok(Ok((stream, Some(_)))) => drop(clients.send(Newcomer { stream, from }).await),
-                // It said nothing.
+                // No byte was received.
                 Err(_) | Ok(Ok((_, None)) | Err(TlsError::Io(_))) => {}
                 Ok(Err(TlsError::Fault(fault))) => {
                     debug!(logger, "no TLS session with {}: {}", from, fault.sentence_about_caller());
@@ -82,7 +82,7 @@ pub(super) async fn accept(
     }
 }
 
-/// TLS where this port wants it, and the first byte.
+/// Performs the TLS handshake, if the port uses TLS, and peeks at the first byte.
 async fn greet(
     stream: tokio::net::TcpStream,
     tls: Option<Arc<Acceptor>>,
@@ -97,7 +97,7 @@ async fn greet(
     Ok((stream, first))
 }
 
-/// Tells a client why it is not taken, and closes.
+/// Sends the refusal to a client and closes the connection.
 pub(super) fn refuse(mut stream: Stream, refusal: String) {
     tokio::spawn(async move {
         let say = async {

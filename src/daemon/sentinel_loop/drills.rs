@@ -1,5 +1,5 @@
-//! Drills that this sentinel conducts: rehearsed before the fleet agrees on one, started when the log says so, their end
-//! told to the core.
+//! The drills that this sentinel runs. Each gets a preflight check before it is proposed and starts once it
+//! is committed. The result is reported to the core.
 
 use super::material::Material;
 use super::secrets::Secrets;
@@ -30,23 +30,23 @@ impl DrillRunner {
         runner
     }
 
-    /// Secrets as the files hold them now.
+    /// Applies reloaded secrets.
     pub(super) fn renew(&mut self, secrets: &Secrets) {
         self.sentinel_pass = secrets.sentinel_pass.clone().or_else(|| secrets.requirepass.clone());
     }
 
-    /// Whether the canary would be let in.
+    /// Checks that the sentinels accept the canary's commands.
     pub(super) fn rehearse(&self, group: String, core: &Sentinel) {
         let (field, sender) = (self.field(&group, core), self.sender.clone());
         tokio::spawn(async move {
             let trouble = drill::rehearse(field).await;
-            // Nobody waits any more only when the process ends.
+            // The receiver is dropped only when the process exits.
             let _ = sender.send(Input::Rehearsed { group, trouble });
         });
     }
 
     fn field(&self, group: &str, core: &Sentinel) -> Field {
-        // This one first: it answers even when others are slow.
+        // This sentinel goes first, because it answers even when the others are slow.
         let mut sentinels = vec![core.address().clone()];
         let others = core.ledger().voters.values().filter_map(|voter| voter.address.clone());
         sentinels.extend(others.filter(|address| address != core.address()).collect::<Vec<Address>>());
@@ -83,7 +83,7 @@ impl DrillRunner {
         let sender = self.sender.clone();
         tokio::spawn(async move {
             let card = Box::new(drill::run_live(field, order, progress, wish).await);
-            // As above.
+            // The receiver is dropped only when the process exits.
             let _ = sender.send(Input::DrillEnded { card });
         });
     }
@@ -96,7 +96,7 @@ impl DrillRunner {
         }
     }
 
-    /// What the core is to hear of them.
+    /// Polls for the next preflight or drill result for the core.
     pub(super) fn poll_news(&mut self, context: &mut Context<'_>) -> Poll<Option<Input>> {
         self.news.poll_recv(context)
     }

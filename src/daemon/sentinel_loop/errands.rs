@@ -1,5 +1,5 @@
-//! Scripts and hooks between the core and their runner. What the runner has to say reaches the core in the
-//! loop's next turn, never in the middle of carrying actions out.
+//! Connects the core to the script and hook runner. The runner's reports reach the core in the next loop
+//! iteration, never while actions are being executed.
 
 use super::{Fatal, Shell};
 use crate::daemon::clock;
@@ -46,7 +46,7 @@ impl Shell {
         Ok(())
     }
 
-    /// Retries that are due, and what is to be told.
+    /// Runs due retries and passes pending reports to the core.
     pub(super) fn tend_errands(&mut self, now: Now) -> Result<(), Fatal> {
         if self.errands.next_wakeup().is_some_and(|at| at <= now.mono) {
             self.errand(now, Errand::Tick);

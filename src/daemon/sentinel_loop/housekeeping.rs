@@ -1,5 +1,5 @@
-//! What a turn of the loop does besides handing inputs in: it follows the core where that has changed by
-//! itself, and makes the page, the metrics and the status line anew when they are due.
+//! Per-iteration housekeeping: reacts to changes in the core's state, and refreshes the status page, the
+//! metrics and the systemd status line when they are due.
 
 use super::{Fatal, Shell, founding};
 use crate::daemon::small_text;
@@ -7,15 +7,17 @@ use crate::model::status::Status;
 use crate::stdx::time::{Duration, Now};
 use slog::{info, warn};
 
-/// The page and the metrics are at most this old while nobody changes anything.
+/// Maximum age of the status page and metrics when nothing changes.
 const STATUS_EVERY: Duration = Duration::from_secs(1);
-/// What a start touches, and after it what a failover or an operator's command did.
+/// Delay before code pages touched during start-up are first released.
 pub(super) const START: Duration = Duration::from_secs(5);
-/// Looked up again, what is needed costs some hundred page faults, a fraction of a millisecond.
+/// Maximum interval between releases of code pages. Faulting the needed pages back in costs a few hundred
+/// page faults, under 1 ms.
 const SMALL_EVERY_MAX: Duration = Duration::from_secs(20);
 
 impl Shell {
-    /// What follows from the core's state and is no action: the log's name, the log line, the page.
+    /// Handles core state changes that produce no action: the cluster name, membership, log lines and the
+    /// status.
     pub(super) fn look_around(&mut self, now: Now) -> Result<(), Fatal> {
         let cluster = &self.core.ledger().cluster_id;
         if *cluster != self.cluster {
@@ -37,8 +39,8 @@ impl Shell {
             self.peers.set_statement(founding::statement(&self.core));
             if self.core.is_removed() && !std::mem::replace(&mut self.told_removed, true) {
                 self.cache.forget();
-                warn!(self.logger, "this sentinel was removed from the fleet: it votes no more and names no \
-                    master; stop it, and remove its directory"; "id" => self.core.id());
+                warn!(self.logger, "this sentinel was removed from the fleet: it no longer votes or reports a master; \
+                     stop it and remove its directory"; "id" => self.core.id());
             }
         }
         self.tend_joining(now);
@@ -55,8 +57,8 @@ impl Shell {
             if let Some(why) = self.core.outgrown() {
                 warn!(
                     self.logger,
-                    "no snapshot of what was agreed, so the log grows without end: {}; give some of \
-                    the groups to another fleet",
+                    "cannot snapshot the replicated state, so the Raft log keeps growing: {}; move some \
+                     groups to another fleet",
                     why
                 );
             }
@@ -70,7 +72,7 @@ impl Shell {
             for (group, differences) in self.core.unlike_file() {
                 info!(
                     self.logger,
-                    "'{}' goes on with what was agreed on, and not with this file: {}; change it with SENTINEL SET",
+                    "group '{}': the replicated settings override this file: {}; change them with SENTINEL SET",
                     group,
                     differences
                 );
@@ -116,11 +118,11 @@ fn summary(status: &Status) -> String {
         .map(|group| format!("{}: {}", group.name, group.situation))
         .collect();
     let groups = status.groups.len();
-    let health = if sick.is_empty() { "all well".to_owned() } else { sick.join(", ") };
+    let health = if sick.is_empty() { "all healthy".to_owned() } else { sick.join(", ") };
     let touch = if status.fresh {
         ""
     } else {
-        ", out of touch with the majority (if it is lost for good: vedette recover)"
+        ", no quorum contact (if the majority is permanently lost, run vedette recover)"
     };
     format!("{}{touch}; {groups} groups, {health}", status.raft_role)
 }

@@ -1,5 +1,5 @@
-//! How clients know a sentinel: forty hex digits that belong to its data directory, so that they are the
-//! same after a restart. (Peers also know each life by a number of its own.)
+//! The sentinel ID that clients see: 40 hex digits derived from the data directory's UUID, so it survives
+//! restarts. Peers also use a separate number for each run of the process.
 
 use sha2::{Digest, Sha256};
 use std::fmt::Write;

@@ -1,5 +1,5 @@
-//! What happens on the links to peers and to instances: told to the core as its inputs, and to the
-//! log. Has never heard of what is asked over them.
+//! Converts events on the links to peers and instances into core inputs and log lines. Does not interpret the
+//! requests that the links carry.
 
 use super::{Fatal, Shell, identity};
 use crate::model::Address;
@@ -39,14 +39,14 @@ impl Shell {
                 Ok(())
             }
             LinkEvent::Duplicate { id } => {
-                warn!(self.logger, "another process claims the id of a living peer and was turned away";
+                warn!(self.logger, "rejected another process that claims the id of a connected peer";
                     "peer" => id);
                 self.input(now, Input::PeerDuplicate { id })
             }
             LinkEvent::Failed { whom, fatal: Some(Refusal::Removed), .. } => {
-                // It is heard again with each attempt.
+                // The refusal is repeated on every connection attempt, so log it only once.
                 if !self.core.is_removed() {
-                    warn!(self.logger, "{} says that this sentinel was removed from the fleet", whom);
+                    warn!(self.logger, "{} reports that this sentinel was removed from the fleet", whom);
                 }
                 self.input(now, Input::Removed)
             }
@@ -103,7 +103,7 @@ impl Shell {
             LinkEvent::Called { whom: instance, message } => Input::Called { instance, message },
             LinkEvent::Tried { whom: instance, accepted } => Input::LoginTried { instance, accepted },
         };
-        // A link that was given up meanwhile may still have said something.
+        // Ignore events that were queued before the link was removed.
         let (Input::LinkUp { instance }
         | Input::LinkDown { instance, .. }
         | Input::Replied { instance, .. }
@@ -118,7 +118,7 @@ impl Shell {
         self.input(now, input)
     }
 
-    /// Once for each instance and fault: it is dialled again and again meanwhile.
+    /// Logs each fault once per instance, because reconnection attempts repeat it.
     fn log_link_fault(&mut self, instance: &Address, why: LinkError) {
         let text = match why {
             LinkError::Tls(fault) => format!("no TLS session with {instance}: {fault}"),
@@ -134,7 +134,7 @@ impl Shell {
 
     pub(super) fn watch(&mut self, instance: Address, auth: Option<Auth>) {
         if self.links.has(&instance) {
-            // A connection that is up has proven itself.
+            // An established connection is already authenticated and is kept.
             return self.links.log_in_with(&instance, auth);
         }
         let group = self.core.ledger().group_of(&instance).map_or("", |group| &group.name);

@@ -1,5 +1,5 @@
-//! What a sentinel's connections are made with: certificates, routes, names. Bound to its files, and
-//! read from them again, with the secrets, when they change.
+//! The TLS certificates, routes and name resolution for a sentinel's connections. Certificates and secrets
+//! are reloaded when their files change.
 
 use super::Fatal;
 use super::secrets::Secrets;
@@ -19,8 +19,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
-/// What a start would say of certificates and the cluster secret. Nothing where this user may not read one of the files, or
-/// it is not there: that is said of each by its name.
+/// Returns the error that start-up would report for the certificates or the cluster secret. Returns `None` if
+/// a file is missing or unreadable, which is reported separately for each file.
 pub fn unfit_material(config: &SentinelConfig) -> Option<String> {
     let tls = config.tls_to_group("").into_iter().chain(config.tls_to_peers());
     let tls = tls.chain(config.masters.iter().filter_map(|master| config.tls_to_group(&master.name)));
@@ -41,7 +41,7 @@ pub fn unfit_material(config: &SentinelConfig) -> Option<String> {
     secret.or_else(|| Material::read(config, &quiet).err().map(|error| error.to_string()))
 }
 
-/// Cheap to clone; every clone sees what was read last.
+/// Cheap to clone. All clones share the most recently loaded certificates.
 #[derive(Clone)]
 pub(super) struct Material {
     files: Arc<Mutex<Files>>,
@@ -65,7 +65,7 @@ impl Material {
             Some(files) => {
                 let clients = match alpn {
                     None => clients,
-                    // Browsers seldom have one; who may act there is told by `http-users`.
+                    // Browsers rarely have a client certificate. `http-users` controls access instead.
                     Some(_) => crate::config::tls::AuthClients::No,
                 };
                 Serving::start(files, clients, alpn, logger).map(Some)
@@ -77,7 +77,7 @@ impl Material {
         let peers =
             config.tls_to_peers().map(|files| Dialling::verifying(files, config.tls_verify_name, logger));
         let mut groups = BTreeMap::new();
-        // The empty name is no group's: it stands for those that no file describes.
+        // The empty name stands for groups that are not in the configuration file.
         for name in config.masters.iter().map(|master| master.name.as_str()).chain([""]) {
             if let Some(files) = config.tls_to_group(name)
                 && !groups.contains_key(&files)
@@ -89,7 +89,7 @@ impl Material {
         }
         let told = logger.clone();
         let names = Names::of_system(Box::new(move |host, old, new| {
-            warn!(told, "the name {} leads to {} now (before: {})", host, new, old);
+            warn!(told, "host name {} now resolves to {} (before: {})", host, new, old);
         }));
         let acceptor = |serving: &Option<Serving>| serving.as_ref().map(|serving| serving.acceptor.clone());
         Ok(Material {
@@ -110,22 +110,22 @@ impl Material {
         PeerWay { ways: self.ways.clone(), tls }
     }
 
-    /// How other sentinels are reached as a client reaches them.
+    /// The route for client connections to other sentinels.
     pub(super) fn route_to_peers(&self) -> Route {
         let PeerWay { ways, tls } = self.peer_way();
         Route { ways, tls }
     }
 
-    /// How the servers of this group are reached.
+    /// The route to the servers of this group.
     pub(super) fn route(&self, group: &str) -> Route {
         let files = self.config.tls_to_group(group);
         let known = self.files.lock();
-        // Every choice that the configuration can make was read at the start.
+        // Every TLS setup that the configuration can select was loaded at start-up.
         let tls = files.and_then(|files| known.groups.get(&files).map(|one| one.connector.clone()));
         Route { ways: self.ways.clone(), tls }
     }
 
-    /// Takes up what the files hold now. A file that is no good leaves the old in force, and is told.
+    /// Reloads the certificates. An invalid file is logged and the previous certificates stay in use.
     fn reload(&self, logger: &Logger) {
         let mut files = self.files.lock();
         let Files { serving, peers, groups } = &mut *files;
@@ -145,7 +145,8 @@ impl Material {
         paths
     }
 
-    /// The secrets, each time they were read again; certificates are replaced on the way.
+    /// Reloads certificates and secrets on SIGHUP or when a file changes. The receiver gets the reloaded
+    /// secrets.
     pub(super) fn watch(&self, logger: Logger) -> Result<mpsc::Receiver<Secrets>, Fatal> {
         let mut paths = self.paths();
         paths.extend(Secrets::paths(&self.config));
@@ -159,7 +160,8 @@ impl Material {
                     if why == Why::Signal {
                         info!(
                             log,
-                            "asked to read certificates and secrets again; the configuration itself is read at the start only"
+                            "reloading certificates and secrets; the configuration file is read only at \
+                             start-up"
                         );
                     }
                     material.reload(&log);
@@ -171,7 +173,7 @@ impl Material {
                             return;
                         }
                     }
-                    Ok(Err(why)) => error!(logger, "{}; the secrets read before stay in force", why),
+                    Ok(Err(why)) => error!(logger, "{}; keeping the previous secrets", why),
                     Err(_) => {}
                 }
             }

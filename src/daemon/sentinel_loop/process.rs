@@ -1,4 +1,4 @@
-//! What INFO says of the process itself.
+//! Process statistics for INFO.
 
 use crate::config::sentinel::SentinelConfig;
 use crate::daemon::{logging, machine};
@@ -7,7 +7,7 @@ use crate::stdx::time::{Instant, Now};
 
 pub(super) struct Process {
     pub started: Instant,
-    /// What is known of clients.
+    /// Client statistics.
     pub facts: ProcessFacts,
 }
 

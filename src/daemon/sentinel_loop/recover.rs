@@ -22,7 +22,7 @@ use std::path::PathBuf;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-/// What a sentinel whose fleet was recovered without it has to do.
+/// The remedy for a sentinel whose fleet was recovered without it.
 pub(super) const SUPERSEDED_REMEDY: &str = "Move this directory away and start the sentinel again with an empty one; \
     it then rejoins the recovered fleet";
 
@@ -92,7 +92,7 @@ impl Recovery {
         self.config.id
     }
 
-    /// It is the only voter already, as after an earlier recovery.
+    /// Whether this sentinel is already the only voter, as after an earlier recovery.
     pub(crate) fn is_needless(&self) -> bool {
         self.plan.is_only_voter(self.config.id)
     }
@@ -240,7 +240,7 @@ pub(super) fn ask_if_superseded(links: &LinkSettings, events: &mpsc::Sender<Link
             let Err(error) = answer else { return };
             if let fatal @ Some(Refusal::Superseded) = error.fatal() {
                 let whom = format!("the sentinel at {address}");
-                // Nobody receives it if the process is ending already.
+                // The receiver is gone if the process is already exiting.
                 let _ = events.send(LinkEvent::Failed { whom, error: error.to_string(), fatal }).await;
             }
         });

@@ -1,7 +1,7 @@
-//! What a sentinel whose log is gone, damaged or not its own says last: the command by which it comes
-//! back as a new member. One line that can be pasted as it stands.
+//! Builds the exit message of a sentinel whose Raft log is missing, corrupt or from another node. It ends
+//! with a one-line command for rejoining as a new member, ready to paste.
 //!
-//! Its own log does not know which ids were used, so the others are asked, as one asks who has no id yet.
+//! The local log cannot tell which IDs are in use, so the other members are queried without a node ID.
 
 use super::Fatal;
 use crate::config::sentinel::SentinelConfig;
@@ -33,7 +33,7 @@ pub(super) fn refuse_newer_log(config: &SentinelConfig) -> Result<(), Fatal> {
     newer.map_or(Ok(()), |error| Err(Fatal::Unfit(format!("{}: {error}", log.path().display()))))
 }
 
-/// `why` with the remedy behind it. `next` is an id that was never used, as far as this node knows.
+/// Appends the remedy to the error `why`. `next` is the next unused ID as far as this node knows.
 pub(super) async fn advise(
     why: &str,
     config: &SentinelConfig,
@@ -46,7 +46,7 @@ pub(super) async fn advise(
     Fatal::Unfit(format!("{why}. {}", remedy(config, next, answers.first().map(|(member, _)| member))))
 }
 
-/// The members that answer, the quickest first, and the id that each knows to be free.
+/// The members that answer, fastest first, each with the next unused ID that it knows.
 async fn ask_all(config: &SentinelConfig, way: &PeerWay, secret: &Secret) -> Vec<(Address, NodeId)> {
     let Ok(dice) = getrandom::u64() else { return Vec::new() };
     let identity = PeerIdentity {

@@ -1,5 +1,5 @@
-//! Clients in the middle of the loop: who comes is taken in, what was asked is answered, and what a
-//! request wants of the core or of the process is done here.
+//! Client handling in the sentinel loop: accepts clients, answers requests, and executes the actions that
+//! requests need from the core or the process.
 
 use super::clients::{Clients, Wish};
 use super::connection::{self, Newcomer};
@@ -32,14 +32,15 @@ impl Shell {
         self.grant(now, wishes)
     }
 
-    /// Everything there is to say, and those who ask: borrowed side by side.
+    /// Borrows the reply source and the clients at the same time.
     pub(super) fn answers(&mut self, now: Now) -> (Answers<'_>, &mut Clients) {
         let Shell { core, cache, clients, errands, alert_status, .. } = self;
         let answers = view::answers(core, cache, now, self.started, clients, errands, alert_status);
         (answers, &mut self.clients)
     }
 
-    /// Who asks for a master between two leaders is answered when there is one: to some clients "none" is the last word.
+    /// Answers master queries that were held during an election. They wait because some clients treat "no
+    /// master" as final.
     pub(super) fn tend_held(&mut self, now: Now) -> Result<(), Fatal> {
         let in_touch = self.core.is_fresh(now.mono);
         if in_touch {
@@ -63,7 +64,7 @@ impl Shell {
         }
     }
 
-    /// What clients' requests ask of the core.
+    /// Executes the actions that client requests need.
     pub(super) fn grant(&mut self, now: Now, wishes: Vec<Wish>) -> Result<(), Fatal> {
         for wish in wishes {
             match wish {
@@ -77,7 +78,8 @@ impl Shell {
                         _ => None,
                     };
                     let answer = self.clients.acl_file_done(&order, result);
-                    // What was just written, or read, is no news: users that are set meanwhile would be lost.
+                    // Remember this content so that the file watcher does not reload it, which would drop
+                    // users set in the meantime.
                     if let Some(text) = text.filter(|_| answer.starts_with(b"+")) {
                         self.secrets.users = Some(Secret::new(text));
                     }

@@ -1,5 +1,5 @@
-//! Secrets from the files that the configuration names, read at the start and whenever they change. A file
-//! that others may read is taken, and warned about.
+//! Reads the secret files named in the configuration, at start-up and whenever they change. A file that other
+//! users can read is accepted with a warning.
 
 use super::{Fatal, Shell, start};
 use crate::config::Secret;
@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 pub(super) struct Secrets {
     pub cluster: Option<Secret>,
     pub requirepass: Option<Secret>,
-    /// With what it logs in as a client of sentinels.
+    /// The password that this sentinel uses as a client of other sentinels.
     pub sentinel_pass: Option<Secret>,
     /// By group name.
     pub masters: BTreeMap<String, Auth>,
@@ -25,7 +25,7 @@ pub(super) struct Secrets {
     pub webhooks: BTreeMap<String, WebhookSecrets>,
     /// The text of `aclfile`.
     pub users: Option<Secret>,
-    /// With the secret of each.
+    /// The HTTP users, each with its secret.
     pub http_users: Vec<(HttpUser, Secret)>,
 }
 
@@ -103,7 +103,7 @@ impl Secrets {
 }
 
 impl Shell {
-    /// Secrets that were read again: each counts where it is used from now on.
+    /// Applies reloaded secrets to every component that uses them.
     pub(super) fn take_up(&mut self, mut fresh: Secrets) -> Result<(), Fatal> {
         let mut news = Vec::new();
         if fresh.cluster != self.secrets.cluster {
@@ -113,8 +113,9 @@ impl Shell {
                     news.push("cluster-secret-file");
                 }
                 Err(why) => {
-                    error!(self.logger, "{}; the cluster secret read before stays in force", why);
-                    // Passwords are sealed with it: what peers do not take must not open or seal them either.
+                    error!(self.logger, "{}; keeping the previous cluster secret", why);
+                    // Passwords are encrypted with this secret, so one rejected for peer links must not be
+                    // used for them either.
                     fresh.cluster = self.secrets.cluster.clone();
                 }
             }
@@ -130,7 +131,7 @@ impl Shell {
             let (lines, password) = (&self.core.config().users, fresh.requirepass.as_ref());
             match self.clients.load_users(fresh.users.as_ref(), lines, password) {
                 Ok(()) => news.push("aclfile"),
-                Err(why) => error!(self.logger, "{}; the users read before stay in force", why),
+                Err(why) => error!(self.logger, "{}; keeping the previous users", why),
             }
         }
         if fresh.http_users != self.secrets.http_users {
@@ -165,15 +166,15 @@ impl Shell {
                     news.extend(changes.into_iter().filter_map(|(changed, key)| changed.then_some(key)));
                 }
                 Err(why) => {
-                    error!(self.logger, "{}; the secrets read before stay in force", why);
+                    error!(self.logger, "{}; keeping the previous secrets", why);
                     secrets.clone_from(old);
                 }
             }
         }
         if news.is_empty() {
-            info!(self.logger, "the secrets are as they were");
+            info!(self.logger, "secrets are unchanged");
         } else {
-            info!(self.logger, "new secrets are in force: {}", news.join(", "));
+            info!(self.logger, "new secrets loaded: {}", news.join(", "));
         }
         self.drills.renew(&fresh);
         self.secrets = fresh;

@@ -1,8 +1,7 @@
-//! Where the loop's inputs come from. Each source has a waker of its own, so a turn looks at those that
-//! something happened to, and a client's question costs no look at a dozen others.
+//! The input sources of the sentinel loop. Each has its own waker, so an iteration polls only the sources
+//! that are ready and a client request does not pay for polling the others.
 //!
-//! Promises: what has arrived is taken in one of the next turns, whatever else is busy; nothing is lost when
-//! the future is dropped. Has never heard of what the inputs mean.
+//! No source is starved by a busy one, and the futures are cancel safe. Does not interpret the inputs.
 
 use super::Shell;
 use super::connection::Newcomer;
@@ -26,7 +25,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-/// What a turn begins with.
+/// An input that starts a loop iteration.
 pub(super) enum Begun {
     Peer(peer_link::LinkEvent),
     PeerConnection(Stream),
@@ -40,11 +39,11 @@ pub(super) enum Begun {
     Errand(News),
     Log(super::log_writer::Progress),
     Stop(&'static str),
-    /// It is time for something.
+    /// A timer is due.
     Time,
 }
 
-/// Those that are looked at only when their bell rings.
+/// The sources that are polled only after their waker fires.
 #[derive(Clone, Copy, Debug)]
 enum Source {
     Peers,
@@ -80,12 +79,12 @@ pub(super) struct Sources {
     rung: Vec<Source>,
     stop: Pin<Box<dyn Future<Output = &'static str> + Send>>,
     alarm: Alarm,
-    /// Whose turn it is to be looked at first.
+    /// The group of sources to poll first. It rotates for fairness.
     first: u8,
 }
 
 impl Sources {
-    /// Inside the runtime that runs the loop.
+    /// Must be called inside the runtime that runs the loop.
     pub(super) fn new(mut shutdown: Shutdown) -> std::io::Result<Self> {
         let ready = Arc::<Ready<Source>>::default();
         Ok(Sources {
@@ -100,14 +99,14 @@ impl Sources {
 }
 
 impl Shell {
-    /// The next thing that happened, or that it is time for something.
+    /// Waits for the next input or timer.
     pub(super) async fn begin_turn(&mut self, now: Now) -> Begun {
         let due = self.due(now.mono);
         self.sources.alarm.set(due);
         poll_fn(|context| self.poll_turn(context)).await
     }
 
-    /// The next thing that has happened already, without waiting.
+    /// Returns an input that is already available, without waiting.
     pub(super) async fn arrived(&mut self) -> Option<Begun> {
         match poll_fn(|context| Poll::Ready(self.poll_turn(context))).await {
             Poll::Ready(begun) => Some(begun),
@@ -115,7 +114,8 @@ impl Shell {
         }
     }
 
-    /// When the core, the page or the watchdog wants something.
+    /// The earliest deadline of the core, the hooks, the status, the watchdog, held clients and a leadership
+    /// transfer.
     fn due(&self, now: Instant) -> Instant {
         let beat = self.notifier.beat_every().map(|every: Duration| now + every);
         let held = self.clients.holds_any().then(|| self.cache.in_touch_at + TOUCH_PATIENCE);
@@ -166,7 +166,7 @@ impl Shell {
         }
     }
 
-    /// A source whose senders are all gone has nothing to say any more.
+    /// A source whose senders have all been dropped stays pending.
     fn look_at(&mut self, source: Source, context: &mut Context<'_>) -> Poll<Begun> {
         fn some<T>(polled: Poll<Option<T>>, begun: impl FnOnce(T) -> Begun) -> Poll<Begun> {
             match polled {
@@ -190,7 +190,7 @@ impl Shell {
                 let Poll::Ready(name) = self.sources.stop.as_mut().poll(context) else {
                     return Poll::Pending;
                 };
-                // It is said once, and a future that has ended is not polled again.
+                // A completed future must not be polled again.
                 self.sources.stop = Box::pin(std::future::pending());
                 Poll::Ready(Begun::Stop(name))
             }

@@ -1,5 +1,5 @@
-//! From a configuration to a running shell: everything that can be wrong before the first input is
-//! found here, and said in a sentence with its remedy.
+//! Sentinel start-up: builds a running `Shell` from the configuration. Every start-up error includes its
+//! remedy.
 
 use super::asks::Asks;
 use super::capacity::{Descriptors, LimitWarnings};
@@ -42,9 +42,9 @@ use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc, watch};
 
-/// Clients that have begun to speak and may wait for the loop.
+/// New client connections that may queue for the loop.
 const CLIENT_QUEUE: usize = 256;
-/// Messages of peers that may wait; beyond it their links wait.
+/// Peer messages that may queue for the loop. When the queue is full, the links wait.
 const PEER_QUEUE: usize = 1024;
 const BACKLOG: u32 = 1024;
 
@@ -59,7 +59,7 @@ pub(super) async fn start(
     let secrets = Secrets::read(&config, &logger).map_err(Fatal::Failed)?;
     let material = Material::read(&config, &logger)?;
     let descriptors = Descriptors::reserve(&config).map_err(Fatal::Unfit)?;
-    // The ports first: a sentinel that runs already must not lose its log to a second one.
+    // Bind the ports first, so that a second instance fails before it touches the running sentinel's log.
     let (mut newcomers, mut to_peers) = open_ports(&config, &material, descriptors.silent, &logger)?;
     let mut notifier = Notifier::from_environment();
     let doors = founding::Doors {
@@ -76,7 +76,7 @@ pub(super) async fn start(
     let seed =
         getrandom::u64().map_err(|error| Fatal::Failed(format!("the system has no entropy: {error}")))?;
     let mut rng = Rng::with_seed(seed);
-    // A number of this life, for peers; clients know the data directory.
+    // Peers get an ID that changes on every start; clients get one derived from the data directory.
     let life = RunId::random(&mut rng).to_string();
     let run_id = my_id(&node.uuid);
     let now = clock::now();
@@ -208,7 +208,7 @@ pub(super) async fn start(
     Ok(Some((shell, first)))
 }
 
-/// Takes clients and peers in from now on.
+/// Starts accepting clients and peers.
 fn open_ports(
     config: &SentinelConfig,
     material: &Material,
@@ -237,7 +237,7 @@ fn open_ports(
     Ok((newcomers, to_peers))
 }
 
-/// What this sentinel has agreed to so far. A log by which it must not vote is fatal, with what there is to do.
+/// Opens the Raft log. A log that is unsafe to vote with is a fatal error, reported with its remedy.
 async fn open_log(
     config: &SentinelConfig,
     way: &PeerWay,
@@ -272,7 +272,7 @@ pub(super) fn cluster_secret(secrets: &Secrets) -> Result<peer_link::Secret, Fat
 }
 
 fn listen(key: &str, hosts: &[String], port: u16, logger: &Logger) -> Result<Vec<TcpListener>, Fatal> {
-    let missing = |host: &str| warn!(logger, "bind: this machine has no {}; going on without it", host);
+    let missing = |host: &str| warn!(logger, "bind: address {} is not available on this host; skipping it", host);
     let listeners = listener::bind(hosts, port, BACKLOG, missing).map_err(|error| {
         let host = &error.host;
         Fatal::Failed(match error.kind {
@@ -280,11 +280,11 @@ fn listen(key: &str, hosts: &[String], port: u16, logger: &Logger) -> Result<Vec
                 format!("port {port} of {host} is in use by another process: stop it, or set another `{key}`")
             }
             ErrorKind::AddrNotAvailable => format!(
-                "this machine has no address {host}: set `bind` (for the page, `http`) to one of its own, or write \
-                 \"-{host}\" if it may be missing"
+                "this machine has no address {host}: set `bind` (or `http` for the status page) to a local \
+                 address, or write \"-{host}\" to make it optional"
             ),
             ErrorKind::PermissionDenied => {
-                format!("port {port} needs rights that this process has not: set a `{key}` above 1023")
+                format!("permission denied for port {port}: set a `{key}` above 1023")
             }
             _ => error.to_string(),
         })

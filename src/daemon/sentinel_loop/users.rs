@@ -1,12 +1,11 @@
-//! The users of a sentinel's port, judged before anybody listens there: by `vedette check`, and by every start.
+//! Validates a sentinel's ACL users before it listens. Used by `vedette check` and at start-up.
 
 use crate::config::ConfigError;
 use crate::config::sentinel::SentinelConfig;
 use crate::daemon::acl_file;
 use crate::session::acl::Acl;
 
-/// What the port would refuse in `users`, or in the file that takes their place. A file that cannot be read is
-/// somebody else's to complain about.
+/// Returns the errors in `aclfile` or, without one, in `users`. An unreadable file is reported elsewhere.
 pub fn wrong_users(config: &SentinelConfig) -> Vec<ConfigError> {
     if let Some(path) = &config.aclfile {
         let text = acl_file::read(path).unwrap_or_default();
@@ -22,7 +21,7 @@ pub fn wrong_users(config: &SentinelConfig) -> Vec<ConfigError> {
     if !wrong.is_empty() {
         return wrong;
     }
-    // Each is right by itself; together a name may stand twice.
+    // Each line is valid alone, but a user may be defined twice.
     let together = Acl::default().define(lines()).err();
     together.into_iter().map(|why| ConfigError::key("users", why)).collect()
 }

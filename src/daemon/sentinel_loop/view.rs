@@ -1,7 +1,7 @@
-//! What answers are made from, made when the first request needs it and kept for the next ones.
+//! The cached state snapshot that replies are built from. It is created when a request first needs it.
 //!
-//! Facts are made anew after every agreed event and change of role, so a client that heard of a
-//! switch is told of the new master; ages in them may lag by a moment.
+//! The cache is invalidated by every committed event and role change, so a client that has seen
+//! +switch-master gets the new master. Ages in the snapshot may be slightly stale.
 
 use super::announce;
 use super::clients::{Clients, Source};
@@ -21,27 +21,27 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// Facts are kept at least this long, and as much longer as making them took, fifty times over: making
-/// them never takes more than a fiftieth of the process.
+/// A snapshot is kept for 50 times as long as it took to build, within these bounds. That aims to limit
+/// snapshot building to 2% of the process's time.
 const KEEP_MIN: Duration = Duration::from_millis(50);
 const KEEP_MAX: Duration = Duration::from_secs(1);
 const KEEP_PER_COST: u32 = 50;
-/// So long a question for a master waits for touch with the majority: a new leader is there by then. Libraries give a
-/// sentinel two seconds and more.
+/// How long a master query waits for quorum contact: long enough for an election, and below the timeout of 2
+/// s or more that client libraries use.
 pub(super) const TOUCH_PATIENCE: Duration = Duration::from_secs(1);
 
 pub(super) struct Cache {
     made: Option<Made>,
-    /// When this sentinel was last in touch with the majority, or began.
+    /// Time of the last quorum contact, or of start-up.
     pub(super) in_touch_at: Instant,
-    /// What is known of names, for clients that are to be told addresses.
+    /// Resolved host names, for `announce-hostnames: no`.
     names: Option<Arc<Names>>,
 }
 
 struct Made {
     until: Instant,
     facts: Facts,
-    /// The answer to SENTINEL MASTERS in each protocol, once it was asked for.
+    /// The encoded SENTINEL MASTERS reply for each protocol, built on first use.
     masters: [Option<Vec<u8>>; 2],
 }
 
@@ -50,18 +50,18 @@ impl Cache {
         Cache { made: None, in_touch_at: now, names: Some(names) }
     }
 
-    /// Where clients are told the addresses that names lead to.
+    /// The resolved host names, if clients must get addresses instead of names.
     pub(super) fn hidden_by(&self, core: &Sentinel) -> Option<&Names> {
         self.names.as_deref().filter(|_| core.hides_hostnames())
     }
 
-    /// What was known is no longer so.
+    /// Discards the cached snapshot.
     pub(super) fn forget(&mut self) {
         self.made = None;
     }
 }
 
-/// One moment of the process, as a [`Source`].
+/// A [`Source`] for the state of the process at one instant.
 pub(super) struct Answers<'a> {
     core: &'a Sentinel,
     cache: &'a mut Cache,
@@ -153,7 +153,7 @@ impl Source for Answers<'_> {
 impl Answers<'_> {
     fn made(&mut self) -> &mut Made {
         let now = self.now;
-        // Freshness is a matter of time alone, so it is asked for each time.
+        // Freshness can expire without any event, so check it on every call.
         let fresh = self.core.is_fresh(now.mono);
         let kept = self.cache.made.take().filter(|made| now.mono < made.until && made.facts.fresh == fresh);
         let made = kept.unwrap_or_else(|| {
@@ -170,7 +170,7 @@ impl Answers<'_> {
         self.cache.made.insert(made)
     }
 
-    /// The snapshot for people, with the deliveries that this node itself makes.
+    /// The status for operators, including this node's webhook deliveries.
     fn status(&self) -> Status {
         let mut status = self.core.status(self.now);
         lay_over(&mut status.webhooks, &self.webhooks.borrow());

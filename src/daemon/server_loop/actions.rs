@@ -1,4 +1,4 @@
-//! What the engine asks for, carried out in order, and the threads and files that it takes.
+//! Executes the engine's actions in order.
 
 use crate::daemon::acl_file;
 use crate::daemon::clock;
@@ -19,26 +19,26 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
 
-/// What the loop does things with.
+/// The worker threads and paths that actions use.
 pub(super) struct Hands {
     pub(super) dir: std::path::PathBuf,
-    /// The name of the snapshot in there.
+    /// File name of the RDB snapshot in `dir`.
     pub(super) snapshot: String,
-    /// The folder of the append-only file in there.
+    /// Name of the AOF directory in `dir`.
     pub(super) log_folder: String,
     pub(super) link: ReplicaLink,
     pub(super) orders: Sender<Order>,
     pub(super) state: state_writer::StateWriter,
     pub(super) garbage: Sender<Vec<Garbage>>,
-    /// Has the threads of connections do something.
+    /// Runs a function on every I/O thread.
     pub(super) everywhere: Box<dyn Fn(fn()) + Send>,
     pub(super) aclfile: Option<PathBuf>,
     pub(super) carrier: Carrier,
-    /// Whoever started it is told that it is ready.
+    /// Whether to notify the service manager.
     pub(super) is_supervised: bool,
 }
 
-/// In order; the exit code when the process is to end.
+/// Executes the actions in order. Returns an exit code if the process must exit.
 pub(super) fn carry_out(engine: &Arc<Engine>, hands: &Hands, actions: Vec<Action>) -> Option<u8> {
     let logger = &engine.logger;
     for action in actions {
@@ -58,7 +58,7 @@ pub(super) fn carry_out(engine: &Arc<Engine>, hands: &Hands, actions: Vec<Action
             }
             Action::SnapshotEnd => drop(hands.orders.send(Order::End)),
             Action::Free(garbage) => {
-                // The thread lives as long as the loop; without it this one frees.
+                // If the lazy-free thread is gone, free the values here.
                 if let Err(unsent) = hands.garbage.send(garbage) {
                     drop(unsent);
                 }
@@ -85,7 +85,8 @@ pub(super) fn carry_out(engine: &Arc<Engine>, hands: &Hands, actions: Vec<Action
             Action::RoleConfigured(replicaof) => hands.state.set_configured_role(replicaof),
             Action::ForgetReleasedRole => hands.state.forget_released_role(),
             Action::KeepDivergent { report, content } => {
-                // Before the link to the new master: the loop waits for the disk.
+                // Blocks on the disk, because the data must be saved before replication from the new master
+                // starts.
                 let result = match &content {
                     Content::Commands(bytes) => divergent::write(&hands.dir, &report.file, bytes),
                     Content::Snapshot => divergent::link(&hands.dir, &hands.snapshot, &report.file),
@@ -106,7 +107,7 @@ pub(super) fn carry_out(engine: &Arc<Engine>, hands: &Hands, actions: Vec<Action
     None
 }
 
-/// The network is waited for elsewhere.
+/// Runs MIGRATE on its own thread, so that the loop does not block on the network.
 fn migrate(engine: &Arc<Engine>, carrier: Carrier, session: SessionId, errand: Errand) {
     let teller = engine.clone();
     let carry = move || {
@@ -114,7 +115,7 @@ fn migrate(engine: &Arc<Engine>, carrier: Carrier, session: SessionId, errand: E
         teller.tell(Input::Migrated { session, outcome });
     };
     if let Err(error) = std::thread::Builder::new().name("migrate".into()).spawn(carry) {
-        let failed = Some(format!("IOERR no thread to carry the keys: {error}"));
+        let failed = Some(format!("IOERR cannot start the MIGRATE thread: {error}"));
         engine.tell(Input::Migrated { session, outcome: Outcome { failed, ..Outcome::default() } });
     }
 }

@@ -1,5 +1,5 @@
-//! What stands before the loop begins: the core with its clocks, users and memory of an earlier life, and the threads that
-//! do what it asks for.
+//! Data server start-up: builds the engine with its clocks, users and persisted state, and starts the worker
+//! threads.
 
 use super::ServerError;
 use super::actions::Hands;
@@ -20,7 +20,7 @@ use crate::server::loading::Progress;
 use crate::server::supervised::Record;
 use std::sync::Arc;
 
-/// The core with what only a process can give it: clocks, memory, users, what its sentinels told it in an earlier life.
+/// Creates the server with its clocks, memory meter, users and the role persisted by an earlier run.
 pub(super) fn equip(
     config: &ServerConfig,
     kept: Option<Record>,
@@ -28,7 +28,7 @@ pub(super) fn equip(
     [port, tls_port]: [u16; 2],
 ) -> Result<(Server, Arc<Progress>), ServerError> {
     let seed =
-        getrandom::u64().map_err(|error| ServerError(format!("the system gives no entropy: {error}")))?;
+        getrandom::u64().map_err(|error| ServerError(format!("the system has no entropy: {error}")))?;
     let mut server = Server::new(config.clone(), seed, clock::now());
     server.rename_commands().map_err(ServerError)?;
     server.set_script_clock(clock::mono);
@@ -60,14 +60,15 @@ pub(super) fn equip(
     Ok((server, progress))
 }
 
-/// By the port that was asked for: one that the system chose is another one next time.
+/// Opens the state file. It is named after the configured port, because an OS-assigned port changes on
+/// restart.
 pub(super) fn open_state(config: &ServerConfig) -> Result<(StateFile, Option<Record>), ServerError> {
     let port = if config.port == 0 { config.tls_port } else { config.port };
     let data = format!("{} {}/{}", config.dbfilename, config.aof.directory, config.aof.filename);
     StateFile::open(&config.dir, port, data).map_err(ServerError)
 }
 
-/// The threads that carry out what the core asks for, beside those of its clients.
+/// Starts the worker threads that execute the engine's actions.
 pub(super) fn start_hands(
     config: &ServerConfig,
     state: StateFile,
@@ -93,11 +94,11 @@ pub(super) fn start_hands(
     let carrier = migration::carrier(move || to_target.to_target());
     engine.server.lock().set_carrier(carrier.clone());
     let link = ReplicaLink::start(engine.clone(), move || to_master.to_master())
-        .map_err(cannot_start("replica link's"))?;
+        .map_err(cannot_start("replication link"))?;
     let garbage = {
         let engine = engine.clone();
         freeing::start(move || engine.stirred.notify_one(), threads.everywhere())
-            .map_err(cannot_start("freeing"))?
+            .map_err(cannot_start("lazy-free"))?
     };
     Ok(Hands {
         dir: config.dir.clone(),

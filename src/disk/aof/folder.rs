@@ -1,8 +1,7 @@
-//! The directory of a log: what its files are called, the manifest that names them, how a log begins there, and
-//! how what is left over goes.
+//! The AOF directory: file names, the manifest, creation of a new AOF, and removal of leftover files.
 //!
-//! Promise: wherever a step was cut off, the next start can go on from what lies there. Has never heard of
-//! what is being written to the log.
+//! If any step is interrupted, the next start can continue from the files on disk. Does not depend on the
+//! contents of the AOF.
 
 use super::manifest::{self, Manifest, Part};
 use crate::disk::atomic_file::{self, Replaced};
@@ -11,7 +10,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-/// How a snapshot begins.
+/// The first bytes of an RDB file.
 const MAGIC: &[u8] = b"REDIS";
 
 /// The two cases have different remedies.
@@ -21,10 +20,10 @@ pub(crate) enum ManifestError {
     Unreadable(String),
 }
 
-/// As Redis makes them: backups may run as another user of the group, and the umask says who may not read.
+/// Same mode as Redis: backups may run as another user in the group, and the umask restricts access.
 pub(super) const MODE: u32 = 0o644;
 
-/// What a base is written as.
+/// The format of a base file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BaseKind {
     Snapshot,
@@ -39,7 +38,7 @@ impl BaseKind {
         }
     }
 
-    /// By its first bytes.
+    /// Detects the format from the file's first bytes.
     pub(super) fn of(path: &Path) -> io::Result<BaseKind> {
         let mut magic = Vec::new();
         File::open(path)?.take(MAGIC.len() as u64).read_to_end(&mut magic)?;
@@ -47,7 +46,7 @@ impl BaseKind {
     }
 }
 
-/// Where the files are and how their names begin.
+/// The AOF directory and the prefix of its file names.
 #[derive(Clone, Debug)]
 pub struct Folder {
     dir: PathBuf,
@@ -71,7 +70,7 @@ impl Folder {
         self.path(&format!("{}.manifest", self.stem))
     }
 
-    /// Where a base stands until it is taken.
+    /// Temporary path of a new base file until it is installed.
     pub fn new_base_path(&self) -> PathBuf {
         self.path(&format!("temp-{}.base.rdb", self.stem))
     }
@@ -80,7 +79,7 @@ impl Folder {
         self.path(&format!("temp-{}.incr.aof", self.stem))
     }
 
-    /// Named as Redis names it, after what is in it.
+    /// Same naming as Redis: the extension gives the format.
     pub(super) fn base_name(&self, seq: u64, kind: BaseKind) -> String {
         format!("{}.{seq}.base.{}", self.stem, kind.suffix())
     }
@@ -94,7 +93,7 @@ impl Folder {
         sync_dir(self.dir.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new(".")))
     }
 
-    /// `None`: there is no log.
+    /// Returns `None` if there is no AOF.
     pub fn manifest(&self) -> Result<Option<Manifest>, String> {
         self.read_manifest().map_err(|(ManifestError::Newer(why) | ManifestError::Unreadable(why))| why)
     }
@@ -116,7 +115,7 @@ impl Folder {
         Manifest::parse(&text).map(Some).map_err(|what| unreadable(format!("is damaged: {what}")))
     }
 
-    /// Files of a log that lies there, whether or not a manifest names them.
+    /// Whether the directory has AOF files, listed in a manifest or not.
     pub fn has_files(&self) -> bool {
         let Ok(entries) = fs::read_dir(&self.dir) else { return false };
         entries.flatten().any(|entry| {
@@ -130,12 +129,12 @@ impl Folder {
         atomic_file::replace_with_mode(&self.manifest_path(), manifest.text().as_bytes(), MODE)
     }
 
-    /// A first log: `base` puts the base under the path it is given.
+    /// Creates the first AOF. `base` writes the base file to the given path.
     pub fn begin(&self, kind: BaseKind, base: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<Manifest> {
         self.create()?;
         let part = Part { name: self.base_name(1, kind), seq: 1 };
         let path = self.path(&part.name);
-        // One without a manifest is of an attempt that did not come to its end.
+        // A base file without a manifest is left over from an interrupted attempt.
         remove(&path)?;
         base(&path)?;
         File::open(&path)?.sync_all()?;
@@ -147,19 +146,20 @@ impl Folder {
         Ok(manifest)
     }
 
-    /// The one file of a Redis before 7 becomes the base of a log.
+    /// Converts the single-file AOF of Redis before version 7 into the base file of a multi-part AOF.
     pub fn take_over(&self, old: &Path, name: &str) -> io::Result<Manifest> {
         self.create()?;
         let base = Part { name: name.to_owned(), seq: 1 };
         let manifest = Manifest { base: Some(base), ..Manifest::default() };
-        // The manifest first: with the file still outside it is found there and moved again.
+        // Write the manifest first: after a crash, the file is found at its old path and the move is
+        // repeated.
         self.keep(&manifest)??;
         fs::rename(old, self.path(name))?;
         sync_dir(&self.dir)?;
         Ok(manifest)
     }
 
-    /// What a rewrite left that did not come to its end, and history that was not deleted.
+    /// Removes the leftovers of an interrupted rewrite and, unless they are kept, the history files.
     pub fn clean(&self, manifest: &mut Manifest, keeps_history: bool) -> io::Result<()> {
         remove(&self.new_base_path())?;
         remove(&self.new_increment_path())?;
@@ -179,7 +179,7 @@ impl Folder {
         Ok(())
     }
 
-    /// The bytes of all files that the manifest names.
+    /// Total size of the base and incremental files in the manifest.
     pub fn bytes_of(&self, manifest: &Manifest) -> u64 {
         let parts = manifest.base.iter().chain(&manifest.increments);
         parts.map(|part| fs::metadata(self.path(&part.name)).map_or(0, |data| data.len())).sum()

@@ -1,8 +1,8 @@
-//! The log as it is written: bytes go to the end of its last file, a rotation begins the next one, and a base
-//! takes the place of all that was before its rotation.
+//! The AOF writer. Appends go to the last file, a rotation starts a new file, and a new base file replaces
+//! everything before its rotation.
 //!
-//! Promise: a write that failed leaves nothing behind it and can be tried again. Has never heard of what the
-//! bytes mean, or of when to sync.
+//! A failed write leaves no partial data and can be retried. Does not depend on the meaning of the bytes or
+//! on the sync policy.
 
 use super::folder::{BaseKind, Folder, create, remove, sync_dir};
 use super::manifest::{Manifest, Part};
@@ -12,7 +12,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
-/// The file that is written, good up to `bytes`.
+/// The file being appended to. Its first `bytes` bytes are valid.
 struct Current {
     file: Arc<File>,
     bytes: u64,
@@ -22,20 +22,20 @@ pub struct Log {
     folder: Folder,
     manifest: Manifest,
     current: Option<Current>,
-    /// The current file is not in the manifest: it waits for its base.
+    /// The current file is not in the manifest until its base file is installed.
     is_fresh: bool,
-    /// The first increment that a base begun last does not stand for.
+    /// Sequence number of the first incremental file that the pending base file does not cover.
     kept: Option<u64>,
-    /// Of the other files.
+    /// Total size of all files except the current one.
     others_bytes: u64,
-    /// What a base took the place of is not deleted.
+    /// Keep the files that a new base file replaces.
     keeps_history: bool,
-    /// Why no file may be begun: what lies there would be written over.
+    /// If set, the reason why no file may be created: existing files would be overwritten.
     refused: Option<String>,
 }
 
 impl Log {
-    /// Goes on behind what `manifest` names.
+    /// Opens the AOF for appending after the files in `manifest`.
     pub fn open(folder: Folder, manifest: Manifest) -> io::Result<Log> {
         let mut log = Log::closed(folder, manifest);
         if log.manifest.increments.is_empty() {
@@ -51,7 +51,7 @@ impl Log {
         Ok(log)
     }
 
-    /// One that waits for a fresh rotation.
+    /// Creates a closed log, which a fresh rotation opens.
     pub fn closed(folder: Folder, manifest: Manifest) -> Log {
         Log {
             folder,
@@ -65,7 +65,7 @@ impl Log {
         }
     }
 
-    /// One that never begins, and says why.
+    /// Creates a log whose rotations always fail with `why`.
     pub fn refused(folder: Folder, why: String) -> Log {
         Log { refused: Some(why), ..Log::closed(folder, Manifest::default()) }
     }
@@ -80,12 +80,12 @@ impl Log {
         self.current.is_some()
     }
 
-    /// Of all files.
+    /// Total size of all files.
     pub fn bytes(&self) -> u64 {
         self.others_bytes + self.current.as_ref().map_or(0, |current| current.bytes)
     }
 
-    /// All of it or, as far as the disk allows, nothing.
+    /// Appends all the bytes or, as far as the disk allows, none.
     pub fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         let Some(current) = &mut self.current else { return Ok(()) };
         match current.file.write_all_at(bytes, current.bytes) {
@@ -94,14 +94,15 @@ impl Log {
                 Ok(())
             }
             Err(error) => {
-                // Half a command at the end looks like a crash; the next attempt writes over it anyway.
+                // A partial command at the end would look like a crash. If truncation fails, the next attempt
+                // overwrites it.
                 let _ = current.file.set_len(current.bytes);
                 Err(error)
             }
         }
     }
 
-    /// The file that is written, to be synced while more is.
+    /// The current file, so that it can be synced while appends continue.
     pub fn file(&self) -> Option<Arc<File>> {
         self.current.as_ref().map(|current| current.file.clone())
     }
@@ -110,8 +111,8 @@ impl Log {
         self.current.as_ref().map_or(Ok(()), |current| current.file.sync_data())
     }
 
-    /// What follows goes into a new file. A fresh one is no part of the log until its base is taken.
-    /// The inner error: it does, and after a power cut nobody may know of that file.
+    /// Starts a new incremental file. With `fresh`, the file is not part of the AOF until its base file is
+    /// installed. An inner error means that the rotation happened but may not survive a power failure.
     pub fn rotate(&mut self, fresh: bool) -> Replaced {
         if let Some(why) = &self.refused {
             return Err(io::Error::other(why.clone()));
@@ -153,10 +154,10 @@ impl Log {
         Ok(lasts)
     }
 
-    /// The base under `new_base_path` takes the place of all that was before the last rotation.
+    /// Installs the base file at `new_base_path`, replacing everything before the last rotation.
     pub fn take_base(&mut self) -> io::Result<()> {
         let Some(kept) = self.kept.filter(|_| self.current.is_some()) else {
-            return Err(io::Error::other("no file was begun with it"));
+            return Err(io::Error::other("no incremental file was started for this base file"));
         };
         let folder = &self.folder;
         let (seq, kind) = (self.manifest.next_base(), BaseKind::of(&folder.new_base_path())?);
@@ -174,7 +175,7 @@ impl Log {
         folder.keep(&next)??;
         self.kept = None;
         self.is_fresh = false;
-        // From here on it counts; what cannot be deleted now is deleted at the next start.
+        // The new base is now durable. Files that cannot be deleted now are deleted at the next start.
         if !self.keeps_history {
             let _ = folder.forget_history(&mut next);
         }
@@ -183,10 +184,10 @@ impl Log {
         Ok(())
     }
 
-    /// Whether files that a base took the place of stay; once they need not, they go.
+    /// Sets whether files replaced by a new base file are kept. Turning it off deletes them.
     pub fn set_keeps_history(&mut self, keeps_history: bool) {
         self.keeps_history = keeps_history;
-        // Whatever it was before: it may have changed before anybody asked.
+        // Ignore the previous value: the setting may have changed before the first call.
         if !keeps_history && !self.manifest.history.is_empty() {
             let _ = self.folder.forget_history(&mut self.manifest);
         }

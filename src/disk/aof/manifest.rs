@@ -3,7 +3,7 @@
 
 use crate::stdx::words::split_words;
 
-/// More than the manifest of any log; Redis reads lines of 1024 bytes.
+/// Larger than any real manifest. Redis limits each line to 1024 bytes.
 pub const BYTES_MAX: u64 = 1 << 20;
 
 /// Version of Vedette's annotations (`#G`, `#H:`, `#P:`) in the files that a manifest lists. A manifest
@@ -28,9 +28,9 @@ pub struct Part {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Manifest {
     pub base: Option<Part>,
-    /// In the order of their numbers.
+    /// Sorted by sequence number.
     pub increments: Vec<Part>,
-    /// Of an earlier time, to be deleted.
+    /// Replaced files that are waiting to be deleted.
     pub history: Vec<Part>,
 }
 
@@ -52,7 +52,7 @@ impl Manifest {
                     [key, value] if key.eq_ignore_ascii_case("seq") => seq = value.parse::<u64>().ok(),
                     [key, value] if key.eq_ignore_ascii_case("type") => kind = Some(value.clone()),
                     [_, _] => {}
-                    _ => return bad("is not made of pairs of words"),
+                    _ => return bad("is not a list of key-value pairs"),
                 }
             }
             let (Some(name), Some(seq), Some(kind)) = (name, seq.filter(|&seq| seq > 0), kind) else {
@@ -74,7 +74,7 @@ impl Manifest {
             }
         }
         if manifest.base.is_none() && manifest.increments.is_empty() {
-            return Err("names no file of a log".into());
+            return Err("names no file of an AOF".into());
         }
         Ok(manifest)
     }
@@ -98,7 +98,8 @@ impl Manifest {
         self.increments.last().map_or(0, |last| last.seq) + 1
     }
 
-    /// The manifest once a base stands for all up to the increment `kept`, exclusive.
+    /// The manifest after `base` replaces the old base and all incremental files before sequence number
+    /// `kept`.
     pub fn with_base(&self, base: Part, kept: u64) -> Manifest {
         let mut history = self.history.clone();
         history.extend(self.base.clone());
@@ -109,7 +110,7 @@ impl Manifest {
     }
 }
 
-/// As a word of a line; in quotes where it needs them.
+/// Formats a file name as a manifest token, quoted if necessary.
 fn quoted(name: &str) -> String {
     if !name.contains(|c: char| c.is_ascii_whitespace() || c.is_ascii_control() || "\"\\'".contains(c)) {
         return name.to_owned();
@@ -118,7 +119,7 @@ fn quoted(name: &str) -> String {
     for c in name.chars() {
         match c {
             '"' | '\\' => text.extend(['\\', c]),
-            // It would end the line, or be lost at its end.
+            // A raw control character would end the line or be trimmed.
             c if c.is_ascii_control() => text.push_str(&format!("\\x{:02x}", u32::from(c))),
             c => text.push(c),
         }

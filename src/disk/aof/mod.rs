@@ -1,9 +1,8 @@
-//! The files of the append-only file: a base, what was written since, and the manifest that names
-//! them.
+//! The multi-part append-only file (AOF): a base file, incremental files, and the manifest that lists them.
 //!
-//! Promises: at any moment, also after the machine lost power, the manifest names files that are there
-//! and belong together; a write that failed leaves nothing behind it and can be tried again; a file is
-//! deleted only when no manifest on the disk names it. Has never heard of what the bytes mean.
+//! At all times, even after a power failure, the manifest lists a consistent set of existing files. A failed
+//! write leaves no partial data and can be retried. A file is deleted only when no manifest on disk needs it.
+//! Does not depend on the meaning of the bytes.
 
 mod folder;
 mod log;

@@ -1,4 +1,4 @@
-//! Logs on a real disk: what lies in the directory after each step.
+//! Checks the contents of a real AOF directory after each step.
 
 use super::folder::MODE;
 use super::manifest::Part;
@@ -27,7 +27,7 @@ fn a_base_takes_the_place_of_what_was_before_its_rotation() {
     log.append(b"one").unwrap();
     log.rotate(false).unwrap().unwrap();
     let mode = |name: &str| fs::metadata(folder.path(name)).unwrap().permissions().mode() & 0o777;
-    // A plain file has what the umask leaves.
+    // A file created with the default mode shows the effect of the umask.
     let plain = mode("appendonly.aof.1.base.rdb");
     assert_eq!(mode("appendonly.aof.2.incr.aof"), plain & MODE);
     assert_eq!(mode("appendonly.aof.manifest"), plain & MODE);
@@ -89,8 +89,8 @@ fn what_a_crash_left_behind_is_cleaned_away_and_nothing_else() {
     assert!(folder.has_files() && manifest.history.is_empty());
 }
 
-/// Found on a busy machine: the directive was set after the start and before the log's first turn, and
-/// the files stayed until the next start.
+/// The directive can change between startup and the writer's first iteration. The files must not stay until
+/// the next start.
 #[test]
 fn history_goes_though_nobody_knew_that_it_was_kept() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,6 +1,7 @@
-//! How replies leave a connection, and what others have sent to it.
+//! Writes replies and outbox data to a client connection.
 //!
-//! Promise: no byte of a reply that acknowledges a write is offered to the kernel unless its passage was open just before.
+//! No byte of a reply that acknowledges a write is passed to the kernel unless the write gate was open
+//! immediately before.
 
 use super::{Connection, Desk, Ended, emptied};
 use crate::net::service::Service;
@@ -9,16 +10,16 @@ use crate::session::outbox::Hold;
 use std::io;
 use std::time::{Duration, Instant};
 
-/// Of what others send to one client, a replica above all, so much leaves in one turn besides what is due: it
-/// keeps up with whatever they write, and catches up without their waiting for it.
+/// Outbox bytes sent per turn in addition to those that are due. A replica thus keeps up with new writes and
+/// catches up on its backlog without delaying other clients.
 const CATCH_UP_BYTES: usize = 64 * 1024;
-/// Both together.
+/// Limit for due and catch-up bytes together.
 const TURN_BYTES_MAX: usize = 4 << 20;
-/// So long the peer may take to close after us.
+/// How long the peer may take to close after our shutdown.
 const CLOSING_PATIENCE: Duration = Duration::from_secs(1);
 
 impl Connection {
-    /// Writes what waits, as far as that works now, and what others have sent meanwhile.
+    /// Writes pending replies and then outbox data, as far as possible without blocking.
     pub(in crate::net) fn flush(&mut self, service: &impl Service, desk: &mut Desk) -> Result<(), Ended> {
         let mut left = (self.outbox.due_bytes() + CATCH_UP_BYTES).min(TURN_BYTES_MAX);
         loop {
@@ -34,15 +35,15 @@ impl Connection {
     fn write_out(&mut self, service: &impl Service, desk: &mut Desk) -> Result<(), Ended> {
         let was_untaken = std::mem::take(&mut self.is_untaken);
         while self.written < self.out.len() || self.socket.holds_back() {
-            // What has left needs no passage: asked about that, one who stood still after his last answer would
-            // wait for a lease, and so would everything that his client asks next.
+            // Check the gate only for unsent bytes. Otherwise a server that was paused after its last reply
+            // would wait for a lease, and so would the client's next requests.
             if let Some(hold) = self.gated
                 && !self.passes(service, hold)?
             {
                 return self.waits();
             }
             let wrote = match &self.out[self.written..] {
-                // What TLS holds back has not left, so the passage was asked before this too.
+                // Bytes buffered by TLS are still unsent, so the gate check applies to them too.
                 [] => self.socket.flush().map(|()| 0),
                 rest => self.socket.write(rest),
             };
@@ -65,7 +66,7 @@ impl Connection {
         self.written = 0;
         self.gated = None;
         if self.outbox.has_pending() {
-            // A replica's stream: its next piece takes the same place.
+            // Reuse the buffer for the next chunk of a replication stream.
             self.out.clear();
         } else if self.out.capacity() > 0 {
             desk.outs.push(emptied(&mut self.out));
@@ -78,7 +79,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Whether replies that acknowledge writes may leave; if not, the waker is told when to ask again.
+    /// Whether replies that acknowledge writes may be sent. If not, registers the waker for the next gate
+    /// change.
     fn passes(&self, service: &impl Service, hold: Hold) -> Result<bool, Ended> {
         let mut passage = service.passage(hold);
         if passage == Passage::Unwritten {
@@ -87,7 +89,7 @@ impl Connection {
         }
         if matches!(passage, Passage::Wait | Passage::Unwritten) {
             service.on_passage(&self.waker);
-            // It may have opened before the waker was known.
+            // The gate may have opened before the waker was registered.
             passage = service.passage(hold);
         }
         match passage {
@@ -97,12 +99,12 @@ impl Connection {
         }
     }
 
-    /// Who cannot be written to may have to go meanwhile: too much waits, or it was killed.
+    /// A connection that cannot be written to is closed if it was killed or has too much pending output.
     fn waits(&self) -> Result<(), Ended> {
         if self.outbox.is_closed_now() || self.is_strangers_share() { Err(Ended) } else { Ok(()) }
     }
 
-    /// Whether it has more to catch up on than one turn sends.
+    /// Whether the outbox backlog is larger than one turn sends.
     pub(in crate::net) fn is_behind(&self) -> bool {
         self.outbox.has_pending() && self.outbox.len() > self.outbox.due_bytes() + CATCH_UP_BYTES
     }

@@ -1,8 +1,8 @@
-//! Single requests of many clients get what a pipeline gets: one system call reads them, they wait for memory
-//! together, and one system call writes their replies.
+//! Batches single requests from many clients like a pipeline: one system call reads them, their cache misses
+//! overlap, and one system call writes the replies.
 //!
-//! Promise: this only does early what [`Connection::run`] and [`Connection::flush`] would do next, and only in the
-//! ordinary case. Those are called all the same, and see to the rest: errors, and what a socket did not take.
+//! This only does early, and only in the common case, what [`Connection::run`] and [`Connection::flush`]
+//! would do next. Both are still called, and they handle errors and partial writes.
 
 use super::{Connection, Desk, Ended, READ_BYTES};
 use crate::net::service::{Service, TOGETHER_MAX};
@@ -11,14 +11,15 @@ use slab::Slab;
 use smallvec::SmallVec;
 use std::os::fd::AsFd;
 
-/// Fewer are served one by one.
+/// Smaller batches are served one connection at a time.
 const TOGETHER_MIN: usize = 3;
-/// A longer reply is worth its own system call, and would stand between others' passage and their leaving.
+/// A longer reply gets its own system call. In a batch it would delay the other replies after their gate
+/// check.
 const REPLY_BYTES_MAX: usize = 16 * 1024;
 
 type Few<T> = SmallVec<[T; TOGETHER_MAX]>;
 
-/// Reads the connections of these numbers, [`TOGETHER_MAX`] at most; those that are over.
+/// Reads from the connections in `numbers`, at most [`TOGETHER_MAX`]. Returns those that must be closed.
 pub(in crate::net) fn read(
     connections: &mut Slab<Connection>,
     numbers: &[usize],
@@ -48,7 +49,7 @@ pub(in crate::net) fn read(
     ended
 }
 
-/// Writes the replies of those of these numbers that are still there, [`TOGETHER_MAX`] at most.
+/// Writes the replies of the connections in `numbers` that still exist, at most [`TOGETHER_MAX`].
 pub(in crate::net) fn write(
     connections: &mut Slab<Connection>,
     numbers: &[usize],
@@ -61,7 +62,7 @@ pub(in crate::net) fn write(
     let Some(mut numbers) = enough(connections, numbers, Connection::has_only_to_write) else { return };
     let passage =
         |number: usize| connections[number].gated.map_or(Passage::Open, |hold| service.passage(hold));
-    // The log may take any time, so no passage that was open before it counts.
+    // Writing the log can take any amount of time, so every gate is checked again afterwards.
     if numbers.iter().any(|&number| passage(number) == Passage::Unwritten) {
         service.write_log();
     }
@@ -76,7 +77,7 @@ pub(in crate::net) fn write(
     }
 }
 
-/// Those that `fits` holds for, unless they are too few.
+/// The connections that satisfy `fits`, or `None` if they are too few for a batch.
 fn enough(
     connections: &Slab<Connection>,
     numbers: &[usize],

@@ -1,12 +1,12 @@
-//! Who is asking on the HTTP side, and what they may do.
+//! HTTP authentication and authorization.
 //!
-//! A user proves itself with its secret, as `Authorization: Bearer SECRET` (programs) or Basic
-//! (browsers). A route that changes something takes an [`Operator`] among its arguments and is then
-//! reached by users with the right `act` only; one that takes an [`Option<Person>`](Person) merely
-//! learns who looks. Promises: without configured users nobody can change anything; secrets are held
-//! as hashes and compared in constant time over all users; guesses from other machines are slowed
-//! down; a page of another site cannot make a logged-in browser act. Has never heard of what is acted
-//! on.
+//! A user authenticates with a secret, as `Authorization: Bearer SECRET` (programs) or Basic (browsers). A
+//! route that changes state takes an [`Operator`] argument, which requires the `act` right. A route that
+//! takes an [`Option<Person>`](Person) only learns who the viewer is.
+//!
+//! Without configured users, no changes are allowed. Secrets are stored as hashes and compared in constant
+//! time across all users. Failed logins from other hosts are rate limited. Cross-site requests cannot use a
+//! logged-in browser to act. Does not depend on the actions themselves.
 
 use crate::config::Secret;
 use crate::config::http_users::{HttpRight, HttpView};
@@ -25,33 +25,33 @@ use std::sync::Arc;
 use std::time::Instant;
 use subtle::{Choice, ConditionallySelectable, ConstantTimeEq};
 
-/// The other end of the connection that a request came on; every request carries one.
+/// The remote address of the request's connection. Attached to every request.
 #[derive(Clone, Copy, Debug)]
 pub struct Peer(pub SocketAddr);
 
-/// A user that proved itself.
+/// An authenticated user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Person {
     pub name: String,
     pub right: HttpRight,
 }
 
-/// A user that may act, asking from where it may ask from.
+/// An authenticated user with the `act` right, whose request is not cross-site.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operator(pub Person);
 
-/// Why a request is turned away.
+/// Why a request is denied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Denial {
-    /// Nobody is configured who could do this.
+    /// No configured user has the `act` right.
     NoUsers,
     /// No credentials, or wrong ones.
     Login,
-    /// Too many wrong ones from there.
+    /// Too many failed logins from this address.
     Later,
-    /// Known, but may only look.
+    /// The user has only the `view` right.
     ViewOnly,
-    /// A browser was sent here by another site.
+    /// The request is cross-site.
     Foreign,
 }
 
@@ -67,7 +67,7 @@ struct Known {
     hash: [u8; 32],
 }
 
-/// All users of this sentinel's HTTP side; may change while it serves.
+/// The HTTP users of this sentinel. They can be replaced at run time.
 pub struct Door {
     users: RwLock<Arc<Vec<Known>>>,
     view: HttpView,
@@ -83,7 +83,7 @@ impl Door {
         door
     }
 
-    /// From now on these are the users.
+    /// Replaces all users.
     pub fn replace(&self, users: Vec<User>) {
         let known = users.into_iter().map(|user| Known {
             hash: Sha256::digest(user.secret.expose()).into(),
@@ -92,12 +92,12 @@ impl Door {
         *self.users.write() = Arc::new(known.collect());
     }
 
-    /// Whether there is a user who could act.
+    /// Whether any user has the `act` right.
     pub fn anybody_may_act(&self) -> bool {
         self.users.read().iter().any(|user| user.person.right == HttpRight::Act)
     }
 
-    /// Who sends these headers: `None` without credentials, an error with wrong ones.
+    /// Authenticates the request. Returns `None` without credentials, and an error for wrong ones.
     pub fn who(&self, headers: &HeaderMap, from: IpAddr) -> Result<Option<Person>, Denial> {
         let Some(value) = headers.get(header::AUTHORIZATION) else { return Ok(None) };
         let (name, secret) = credentials(value.as_bytes()).ok_or(Denial::Login)?;
@@ -108,7 +108,7 @@ impl Door {
         }
         let hash: [u8; 32] = Sha256::digest(&secret).into();
         let users = self.users.read().clone();
-        // Every user is compared, whether one was found or not: the time taken says nothing.
+        // Compare every user even after a match, so that timing reveals nothing.
         let (mut found, mut at) = (Choice::from(0), 0_u64);
         for (index, user) in users.iter().enumerate() {
             let named = name.as_ref().is_none_or(|name| *name == user.person.name.as_bytes());
@@ -123,7 +123,7 @@ impl Door {
         Err(Denial::Login)
     }
 
-    /// Whether this request may look.
+    /// Checks that the request may view the status.
     pub fn may_look(&self, headers: &HeaderMap, from: IpAddr) -> Result<(), Denial> {
         match self.view {
             HttpView::Anybody => Ok(()),
@@ -131,7 +131,7 @@ impl Door {
         }
     }
 
-    /// Whether this request may change something, and in whose name.
+    /// Checks that the request may change state, and returns its user.
     pub fn may_act(&self, headers: &HeaderMap, from: IpAddr) -> Result<Person, Denial> {
         if !self.anybody_may_act() {
             return Err(Denial::NoUsers);
@@ -147,7 +147,7 @@ impl Door {
     }
 }
 
-/// The name (of Basic) and the secret.
+/// Parses an `Authorization` header into the user name (Basic only) and the secret.
 fn credentials(value: &[u8]) -> Option<(Option<Vec<u8>>, Vec<u8>)> {
     let space = value.iter().position(|&byte| byte == b' ')?;
     let (scheme, rest) = (&value[..space], value[space..].trim_ascii());
@@ -162,7 +162,7 @@ fn credentials(value: &[u8]) -> Option<(Option<Vec<u8>>, Vec<u8>)> {
     Some((Some(text[..colon].to_vec()), text[colon + 1..].to_vec()))
 }
 
-/// Browsers say which site a request was made from; programs say nothing.
+/// Browsers send the site that a request came from. Other clients send no such headers.
 fn is_foreign(headers: &HeaderMap) -> bool {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
     if text("sec-fetch-site").is_some_and(|site| site != "same-origin" && site != "none") {
@@ -185,7 +185,7 @@ where
     }
 }
 
-/// Of the other end. A request without one is treated as a stranger's.
+/// The client's IP address. A request without one is treated as remote.
 pub fn address(parts: &Parts) -> IpAddr {
     parts.extensions.get::<Peer>().map_or(IpAddr::from([0, 0, 0, 0]), |peer| peer.0.ip())
 }
@@ -195,19 +195,20 @@ impl IntoResponse for Denial {
         let (status, sentence) = match self {
             Denial::NoUsers => (
                 StatusCode::FORBIDDEN,
-                "Nobody may do this here; give a user of `http-users` the right `may: act` in sentinel.yaml.",
+                "No user is allowed to do this; give a user of `http-users` the right `may: act` in \
+                 sentinel.yaml.",
             ),
             Denial::Login => (StatusCode::UNAUTHORIZED, "Log in with a user of `http-users` and its secret."),
             Denial::Later => (
                 StatusCode::TOO_MANY_REQUESTS,
-                "Too many wrong logins from this address; try again in a second.",
+                "Too many failed logins from this address; try again in a second.",
             ),
             Denial::ViewOnly => {
-                (StatusCode::FORBIDDEN, "This user may only look; `may: act` in `http-users` lets it act.")
+                (StatusCode::FORBIDDEN, "This user has read-only access; set `may: act` in `http-users` to allow actions.")
             }
             Denial::Foreign => (
                 StatusCode::FORBIDDEN,
-                "This was asked from a page of another site; use this sentinel's own page.",
+                "Cross-site requests are not allowed; use this sentinel's own page.",
             ),
         };
         let body = Json(serde_json::json!({ "error": sentence }));
@@ -282,7 +283,7 @@ mod tests {
         }]);
         assert!(
             door.may_act(&headers(&[("authorization", "Bearer new")]), HERE).is_ok(),
-            "taken up while it serves"
+            "new users take effect at run time"
         );
     }
 

@@ -1,10 +1,8 @@
-//! What may be asked of the fleet over HTTP: each path is one SENTINEL command, handed to whoever runs
-//! the sentinel and answered when it is agreed. Decides nothing, and knows of the commands only their
-//! words.
+//! HTTP actions. Each path maps to one SENTINEL command, which is passed to the sentinel loop and answered
+//! once it commits. This module only builds the command's arguments.
 //!
-//! Promises: only a user with the right to act gets through; a request of a browser also shows the
-//! token of the page that it came from; everything is a POST without a body, and nothing is done twice
-//! by a page that is loaded again.
+//! Only a user with the `act` right is allowed. A browser request must also carry the status page's CSRF
+//! token. Every action is a POST without a body, so reloading a page never repeats it.
 
 use super::access::{Denial, Operator, Peer};
 use super::routes::{Shared, answer};
@@ -20,16 +18,16 @@ use std::time::Duration;
 use subtle::ConstantTimeEq;
 use tokio::sync::oneshot;
 
-/// A command for the sentinel, asked by a user of the HTTP side.
+/// A sentinel command requested by an HTTP user.
 #[derive(Debug)]
 pub struct Ask {
     pub who: String,
     pub words: Vec<String>,
-    /// The text of a success, or of an error.
+    /// Receives the success or error text.
     pub answer: oneshot::Sender<Result<String, String>>,
 }
 
-/// Asks at once; a person asks one.
+/// Maximum number of queued actions. An operator normally sends one at a time.
 pub const ASKS_MAX: usize = 16;
 /// The leader answers within seconds or not at all.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
@@ -43,7 +41,7 @@ pub(super) fn router() -> Router<Shared> {
         .route("/api/v1/fleet/acknowledge", post(on_fleet).fallback(only_posts))
 }
 
-/// Somebody tries a path in a browser: here is what it is for.
+/// Explains the API to a user who opens an action path in a browser.
 async fn only_posts(method: Method) -> Response {
     let text = format!(
         "{method} does nothing here: an action is a POST by a user who may act. POST /api/v1/groups/NAME/ with \
@@ -53,7 +51,7 @@ async fn only_posts(method: Method) -> Response {
     ([(header::ALLOW, "POST")], answer(Answer::new(405, text))).into_response()
 }
 
-/// What the page may offer to whoever asked for it.
+/// The actions that the status page may offer to this requester.
 pub(super) fn viewer(shared: &Shared, request: &Request) -> Viewer {
     let from = address_of(request);
     let can_act = shared.door.anybody_may_act();
@@ -65,7 +63,7 @@ fn address_of(request: &Request) -> std::net::IpAddr {
     request.extensions().get::<Peer>().map_or([0, 0, 0, 0].into(), |peer| peer.0.ip())
 }
 
-/// A browser says where a request was made; then it must show what only our own page was told.
+/// CSRF check: a request with browser headers must carry the token from our own page.
 fn is_ours(shared: &Shared, headers: &HeaderMap) -> bool {
     let browser = ["origin", "sec-fetch-site", "sec-fetch-mode", "referer"];
     match headers.get(TOKEN_HEADER) {
@@ -99,7 +97,7 @@ async fn on_fleet(State(shared): State<Shared>, Operator(person): Operator, head
     ask(&shared, person.name, words).await
 }
 
-/// The command of this action, or why there is none.
+/// Builds the command for this action, or the error response.
 fn words(
     group: &str,
     action: &str,
@@ -111,13 +109,13 @@ fn words(
         "pause" => &["seconds", "reason"],
         "resume" | "acknowledge" => &[],
         _ => {
-            let text = "There is no such action. There are switchover, pause, resume and acknowledge.";
+            let text = "Unknown action. Use switchover, pause, resume or acknowledge.";
             return Err(Answer::new(404, text));
         }
     };
     if let Some(strange) = parameters.keys().find(|name| !known.contains(&name.as_str())) {
         let name: String = strange.chars().filter(|c| !c.is_control()).take(40).collect();
-        return Err(Answer::new(400, format!("'{action}' knows no parameter '{name}'.")));
+        return Err(Answer::new(400, format!("'{action}' has no parameter '{name}'.")));
     }
     let mut words = vec!["SENTINEL".to_owned()];
     let mut say = |more: &[&str]| words.extend(more.iter().map(|word| (*word).to_owned()));
@@ -132,12 +130,12 @@ fn words(
             match parameters.get("force").map(String::as_str) {
                 None | Some("no") => {}
                 Some("yes") => say(&["FORCE"]),
-                Some(_) => return Err(Answer::new(400, "'force' is 'yes' or 'no'.")),
+                Some(_) => return Err(Answer::new(400, "'force' must be 'yes' or 'no'.")),
             }
         }
         "pause" => {
             let seconds: u64 = match parameters.get("seconds") {
-                Some(text) => text.parse().map_err(|_| Answer::new(400, "'seconds' is a whole number."))?,
+                Some(text) => text.parse().map_err(|_| Answer::new(400, "'seconds' must be an integer."))?,
                 None => 3600,
             };
             say(&["PAUSE", group, "FOR", &seconds.to_string(), "OWNER", who]);
@@ -169,7 +167,7 @@ async fn ask(shared: &Shared, who: String, words: Vec<String>) -> Response {
             };
             (code, axum::Json(serde_json::json!({ "ok": false, "error": text }))).into_response()
         }
-        _ => answer(Answer::new(504, "No answer in time; it may or may not happen: look, then try again.")),
+        _ => answer(Answer::new(504, "The request timed out and may still take effect; check the status before you retry.")),
     }
 }
 

@@ -1,7 +1,8 @@
 //! How long health checks may rely on the published snapshot.
 //!
 //! HTTP is served on its own thread, so it keeps answering while the sentinel loop is blocked. The loop
-//! therefore renews a deadline, and a snapshot counts as fresh only until that deadline (P7).
+//! therefore renews a deadline, and a snapshot counts as fresh only until that deadline (guarantee P7: no
+//! stale answer is presented as current).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};

@@ -1,9 +1,8 @@
-//! The sentinel's HTTP side: accepts connections, bounds them, and hands questions to `observe`.
-//! Who may look and who may act is told by its [`Door`]. Decides nothing.
+//! The sentinel's HTTP server: accepts and limits connections, and passes queries to `observe`. [`HttpAuth`]
+//! controls who may view and act.
 //!
-//! The publisher sends a snapshot at least every second; one that is older than
-//! `observe::STALE_AFTER_MS` is shown as not fresh, so a sentinel whose loop stands still does not
-//! keep on vouching for what it last saw.
+//! The publisher sends a snapshot at least once per second. A snapshot older than `observe::STALE_AFTER_MS`
+//! is marked as not fresh, so a sentinel whose loop is blocked does not report old state as current.
 
 pub mod access;
 mod actions;
@@ -36,17 +35,18 @@ use tokio_util::sync::CancellationToken;
 
 /// Further connections wait in the listener's backlog.
 const CONNECTIONS_MAX: usize = 256;
-/// From the start of a connection, or the end of a request, to the end of the next request's head.
+/// Time allowed from the start of a connection, or the end of a request, to the end of the next request's
+/// headers.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 const HEAD_BYTES_MAX: usize = 16 * 1024;
 const HEADERS_MAX: usize = 64;
-/// Nobody keeps a place for ever; pages reconnect by themselves.
+/// Stops a client from holding a connection slot forever. The status page reconnects automatically.
 const CONNECTION_LIFE: Duration = Duration::from_secs(15 * 60);
-/// How long answers under way may take to end at shutdown.
+/// How long in-flight responses may take to finish at shutdown.
 const DRAIN: Duration = Duration::from_secs(2);
 
-/// Serves until `shutdown` resolves or `status` has no sender any more, then lets the answers under
-/// way end.
+/// Serves until `shutdown` resolves or the sender of `status` is dropped, then lets in-flight responses
+/// finish.
 pub async fn serve(
     listener: TcpListener,
     status: watch::Receiver<Arc<Status>>,
@@ -114,7 +114,7 @@ impl Service {
     }
 }
 
-/// A place first, then a connection, so that the backlog is the queue.
+/// Acquires a slot before accepting, so that excess connections queue in the listen backlog.
 async fn accept(
     listener: &TcpListener,
     places: Arc<Semaphore>,
@@ -123,7 +123,7 @@ async fn accept(
     loop {
         match listener.accept().await {
             Ok((stream, from)) => return Some((stream, from, place)),
-            // One connection that failed early, or no file descriptors for now: neither ends the service.
+            // An aborted connection or a temporary lack of file descriptors must not stop the server.
             Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
         }
     }
@@ -139,7 +139,7 @@ async fn converse(stream: Stream, service: TowerToHyperService<axum::Router>, st
         .serve_connection(TokioIo::new(stream), service);
     tokio::pin!(connection);
     tokio::select! {
-        // What a client does wrong is its own affair; hyper has answered what can be answered.
+        // Client errors need no handling here: hyper has already sent any possible response.
         _ = connection.as_mut() => {}
         () = stop.cancelled() => {
             connection.as_mut().graceful_shutdown();

@@ -1,4 +1,4 @@
-//! Which question is at which path. Every answer, refusals included, is small and says a sentence.
+//! HTTP routes. Every error response is small and contains a readable message.
 
 use super::Live;
 use super::access::{self, Door};
@@ -29,11 +29,11 @@ pub(super) struct Shared {
     stop: CancellationToken,
     pub(super) door: Arc<Door>,
     pub(super) asks: mpsc::Sender<Ask>,
-    /// Drawn anew at every start.
+    /// CSRF token, generated at every start.
     pub(super) token: Arc<str>,
 }
 
-/// What a handler needs to take an [`access::Operator`].
+/// Lets handlers extract an [`access::Operator`].
 impl FromRef<Shared> for Arc<Door> {
     fn from_ref(shared: &Shared) -> Self {
         shared.door.clone()
@@ -73,7 +73,7 @@ pub(super) fn router(
     Router::new()
         .merge(shown)
         .merge(actions::router())
-        // Load balancers ask with the method they were taught: HAProxy's httpchk says OPTIONS.
+        // Load balancers use different methods: HAProxy's httpchk defaults to OPTIONS.
         .route("/healthz", get(alive).options(alive).fallback(wrong_method))
         .route("/readyz", get(ready).options(ready).fallback(wrong_method))
         .route("/master/{group}", get(master).options(master).fallback(wrong_method))
@@ -102,7 +102,7 @@ async fn status(State(shared): State<Shared>) -> Response {
 fn rendered(what: &str, result: Result<impl IntoResponse, String>) -> Response {
     match result {
         Ok(document) => document.into_response(),
-        Err(error) => answer(Answer::new(500, format!("The {what} cannot be written: {error}."))),
+        Err(error) => answer(Answer::new(500, format!("The {what} cannot be rendered: {error}."))),
     }
 }
 
@@ -116,7 +116,7 @@ fn incident_list(status: &Status, group: Option<&String>) -> Response {
     if let Some(name) = group
         && !status.groups.iter().any(|group| group.name == *name)
     {
-        return answer(Answer::new(404, "No group of this name is watched."));
+        return answer(Answer::new(404, "No group of this name is monitored."));
     }
     let chosen: Vec<_> = status.incidents.iter().filter(|i| group.is_none_or(|g| i.group == *g)).collect();
     Json(chosen).into_response()
@@ -125,7 +125,7 @@ fn incident_list(status: &Status, group: Option<&String>) -> Response {
 async fn incident(State(shared): State<Shared>, Path(id): Path<String>) -> Response {
     match shared.snapshots.current().incidents.iter().find(|incident| incident.id == id) {
         Some(incident) => Json(incident).into_response(),
-        None => answer(Answer::new(404, "No incident of this id is kept; /api/incidents lists them.")),
+        None => answer(Answer::new(404, "No incident of this id is stored; /api/incidents lists them.")),
     }
 }
 
@@ -139,12 +139,12 @@ async fn events(State(shared): State<Shared>, Query(parameters): Parameters) -> 
     let form = match parameters.get("view").map(String::as_str) {
         None => Form::Json,
         Some("page") => Form::PageTree,
-        Some(_) => return answer(Answer::new(400, "'view' is 'page' or absent.")),
+        Some(_) => return answer(Answer::new(400, "'view' must be 'page' or absent.")),
     };
     match shared.streams.clone().try_acquire_owned() {
         Ok(place) => stream::answer(shared.snapshots, form, shared.stop, place),
         Err(_) => {
-            let full = Answer::new(503, format!("{STREAMS_MAX} readers follow already; try again later."));
+            let full = Answer::new(503, format!("The limit of {STREAMS_MAX} event streams is reached; try again later."));
             ([(header::RETRY_AFTER, "10")], answer(full)).into_response()
         }
     }
@@ -154,7 +154,7 @@ async fn allowed() -> Response {
     (StatusCode::NO_CONTENT, [(header::ALLOW, "GET, HEAD, OPTIONS")]).into_response()
 }
 
-/// Without entropy there is no token, and no browser can act.
+/// If the system RNG fails, the token is empty and all browser actions are denied.
 fn token() -> Arc<str> {
     let mut bytes = [0_u8; 24];
     match getrandom::fill(&mut bytes) {
@@ -185,7 +185,7 @@ pub(super) fn answer(answer: Answer) -> Response {
     (code, Json(answer.body)).into_response()
 }
 
-/// What shows the fleet is for those who may look.
+/// Middleware that requires view access for the routes that show the fleet.
 async fn look(State(shared): State<Shared>, request: Request, next: Next) -> Response {
     let (parts, body) = request.into_parts();
     match shared.door.may_look(&parts.headers, access::address(&parts)) {
@@ -194,7 +194,7 @@ async fn look(State(shared): State<Shared>, request: Request, next: Next) -> Res
     }
 }
 
-/// Nothing here reads a body, so a request that brings one is refused before it can.
+/// No route reads a body, so a request with one is rejected.
 async fn no_body(request: Request, next: Next) -> Response {
     let length = request.headers().get(header::CONTENT_LENGTH).is_some_and(|length| length != "0");
     if length || request.headers().contains_key(header::TRANSFER_ENCODING) {

@@ -1,5 +1,5 @@
-//! `/events`: the snapshot by server-sent events, when it changed and not more often than a reader
-//! can follow. `?view=page` sends what the status page shows instead.
+//! `/events`: streams the status as server-sent events when it changes, at a limited rate. `?view=page` sends
+//! the status page's content instead.
 
 use super::snapshots::{Form, Snapshots};
 use axum::body::Bytes;
@@ -12,9 +12,9 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
-/// Readers at once; the others are told to come back.
+/// Maximum number of concurrent streams. Further clients get a 503 with `Retry-After`.
 pub(super) const STREAMS_MAX: usize = 64;
-/// Without a change, the page still hears that we are there.
+/// Interval of the heartbeat event that is sent while nothing changes.
 const PULSE: Duration = Duration::from_secs(2);
 
 pub(super) fn answer(
@@ -23,7 +23,7 @@ pub(super) fn answer(
     stop: CancellationToken,
     place: OwnedSemaphorePermit,
 ) -> Response {
-    // One event waits at most: a slow reader misses snapshots instead of hoarding them.
+    // At most one event is queued, so a slow reader skips snapshots instead of buffering them.
     let (events, queue) = mpsc::channel(1);
     tokio::spawn(async move {
         tokio::select! {
@@ -57,7 +57,7 @@ async fn feed(snapshots: &Snapshots, form: Form, events: &mpsc::Sender<Result<Ev
             return;
         }
         tokio::time::sleep(pace).await;
-        // The pause ends too, because a snapshot that nothing follows grows stale.
+        // Time out as well, because a snapshot that is not replaced becomes stale.
         if let Ok(Err(_)) = tokio::time::timeout(PULSE, changes.changed()).await {
             return;
         }

@@ -1,10 +1,10 @@
-//! The real service over loopback; and a fleet to look at, served by hand.
+//! Tests of the real HTTP server over loopback, and a sample fleet for manual inspection.
 
 use super::*;
 use crate::observe::sample;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "for the eye: serves the sample fleet until it is stopped and prints where"]
+#[ignore = "manual check: serves the sample fleet until stopped and prints the URL"]
 async fn serve_the_sample() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     println!("http://{}/", listener.local_addr().unwrap());
@@ -64,7 +64,7 @@ fn served_with(listener: TcpListener, address: SocketAddr, door: Door) -> Served
 }
 
 impl Served {
-    /// The whole answer to one request, headers in lower case.
+    /// Sends one request and returns the status code and the full response. Header names are in lower case.
     async fn ask(&self, request: &str) -> (u16, String) {
         let mut stream = TcpStream::connect(self.address).await.unwrap();
         let (line, headers) = request.split_once('\n').unwrap_or((request, ""));
@@ -110,7 +110,7 @@ async fn every_door_opens_and_every_answer_is_guarded() {
         ("GET /api/v1/groups/mymaster/switchover", 405, "allow: POST"),
         ("GET /api/v1/groups/mymaster/pause", 405, "an action is a POST"),
         ("OPTIONS /", 204, "allow: GET, HEAD, OPTIONS"),
-        ("GET /events?view=x-ray", 400, "'view' is"),
+        ("GET /events?view=x-ray", 400, "'view' must be"),
         ("GET /\nContent-Length: 5\r\n", 413, "A body is not expected"),
     ] {
         let (got, answer) = served.ask(request).await;
@@ -171,7 +171,7 @@ async fn a_sentinel_that_stands_still_stops_vouching() {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(10), silent).await.expect("it falls silent");
+    tokio::time::timeout(Duration::from_secs(10), silent).await.expect("the check starts to fail");
     assert_eq!(served.ask("GET /healthz").await.0, 200);
     served.status.send_replace(Arc::new(sample::well()));
     let back = async {
@@ -179,7 +179,7 @@ async fn a_sentinel_that_stands_still_stops_vouching() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(10), back).await.expect("and speaks again");
+    tokio::time::timeout(Duration::from_secs(10), back).await.expect("the check passes again");
 }
 
 #[tokio::test]
@@ -209,7 +209,7 @@ async fn more_readers_than_places_are_told_to_come_back() {
             }
         }
     };
-    tokio::time::timeout(Duration::from_secs(15), freed).await.expect("places are given back");
+    tokio::time::timeout(Duration::from_secs(15), freed).await.expect("slots are released");
 }
 
 #[tokio::test]

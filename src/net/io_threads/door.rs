@@ -1,4 +1,5 @@
-//! How others reach an I/O thread: they hand in errands and end its sleep. Nobody waits for it here.
+//! The handle that other threads use to send messages to an I/O thread and wake it. Senders never wait for
+//! the thread.
 
 use parking_lot::Mutex;
 use rustls::ServerConnection;
@@ -8,15 +9,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Wake, Waker};
 
-/// A connection that nobody serves yet.
+/// An accepted connection that is not assigned to a thread yet.
 pub enum Accepted {
-    /// From whom, and TLS when that is agreed on.
+    /// The stream, the peer's address, and the TLS session if one was negotiated.
     Tcp(std::net::TcpStream, SocketAddr, Option<Box<ServerConnection>>),
-    /// Over the socket at that path.
+    /// The stream and the path of the Unix socket.
     Unix(std::os::unix::net::UnixStream, Arc<str>),
 }
 
-/// What a thread is given to do besides its connections.
+/// A message to an I/O thread.
 pub(super) enum Errand {
     Serve(Accepted),
     Do(fn()),
@@ -36,7 +37,7 @@ impl Door {
     }
 }
 
-/// Ends a thread's sleep; one that is awake costs no system call.
+/// Wakes a sleeping thread. Waking a running thread costs no system call.
 pub(super) struct Alarm {
     pub(super) asleep: AtomicBool,
     pub(super) event: OwnedFd,
@@ -49,7 +50,7 @@ impl Wake for Alarm {
 
     fn wake_by_ref(self: &Arc<Self>) {
         if self.asleep.swap(false, Ordering::AcqRel) {
-            // Fails only when so many wait to be heard already that it overflows.
+            // Fails only if the counter would overflow, and then a wakeup is already pending.
             let _ = rustix::io::write(&self.event, &1_u64.to_ne_bytes());
         }
     }

@@ -1,16 +1,16 @@
-//! When an I/O thread does work that no client waits for. Requests come in bursts, and that nobody waits at one instant
-//! does not mean that the burst is over, nor that a client on the same core has taken its replies: a lull begins with a
-//! short silence.
+//! Decides when an I/O thread may do background work. Requests come in bursts, and an empty queue does not
+//! mean that the burst is over or that a client on the same core has read its replies. An idle period
+//! therefore starts only after a short time without events.
 //!
-//! Promise: traffic without silences only delays a lull. Has never heard of sockets, or of what the work is.
+//! Continuous traffic only delays an idle period. Does not depend on sockets or on the work.
 
 use std::time::{Duration, Instant};
 
-/// The kernel's timer slack makes about twice as much of it.
+/// The kernel's timer slack roughly doubles this.
 pub(super) const SILENCE: Duration = Duration::from_micros(50);
-/// A burst that lasts longer is steady traffic, in which one gap is as good as the next.
+/// A longer burst counts as steady traffic, where any gap will do.
 const BURST_MAX: Duration = Duration::from_micros(600);
-/// Most steps of work in one lull.
+/// Maximum number of work steps per idle period.
 pub(super) const STEPS: usize = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,14 +21,15 @@ pub(super) enum Lull {
 }
 
 impl Lull {
-    /// Clients were answered, and there is work for a lull.
+    /// Requests an idle period: clients were served and background work is pending.
     pub(super) fn want(&mut self, now: Instant) {
         if !matches!(self, Lull::Awaited { .. }) {
             *self = Lull::Awaited { since: now };
         }
     }
 
-    /// Nobody waits; whether that is a lull. `stays_silent` listens for [`SILENCE`].
+    /// Called when no request is waiting. Returns whether an idle period starts. `stays_silent` waits for
+    /// [`SILENCE`] and reports whether no event arrived.
     pub(super) fn begins(&mut self, now: Instant, stays_silent: impl FnOnce() -> bool) -> bool {
         let begins = matches!(*self, Lull::Awaited { since } if now >= since + BURST_MAX || stays_silent());
         if begins {
@@ -37,7 +38,7 @@ impl Lull {
         begins
     }
 
-    /// Does a step of `work` if this is a lull; `work` says whether there was any.
+    /// Runs one step of `work` during an idle period. `work` returns whether it had anything to do.
     pub(super) fn step(&mut self, work: impl FnOnce() -> bool) {
         if let Lull::Begun { steps_left } = *self {
             let goes_on = work() && steps_left > 1;

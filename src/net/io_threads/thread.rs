@@ -1,7 +1,7 @@
-//! One I/O thread. It sleeps until something happens to any of its connections, and serves in one turn what came together:
-//! everybody's requests are run before the first reply is written. So the log is written once for all of
-//! them, and one who serves many sockets himself (a proxy, a pool) wakes up once for many answers. The lull
-//! after a turn is offered to the service step by step, with a look at the sockets before each.
+//! The event loop of one I/O thread. Each turn runs the requests of all ready connections before it writes
+//! the first reply. The AOF is thus written once for all of them, and a client with many sockets (a proxy or
+//! a pool) wakes once for many replies. Idle time after a turn is offered to the service in steps, and the
+//! sockets are polled before each step.
 
 use super::door::{Accepted, Alarm, Door, Errand};
 use super::lull::{self, Lull};
@@ -26,14 +26,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
-/// Sockets served in one turn: the first reply waits until the last request has run.
+/// Maximum number of sockets per turn, because the first reply waits until the last request has run.
 const EVENTS_MAX: usize = 256;
-/// Between two turns of a replica that catches up after a full sync. Without it every turn of every client would carry a
-/// share of the arrears, and the replica would want a whole core for them.
+/// Delay between the turns of a replica that is catching up after a full sync. Without it, every client's
+/// turn would also send part of the backlog, and the replica would use a whole core to apply it.
 const CATCH_UP_REST: Duration = Duration::from_micros(1500);
-/// A lull may end a rest so much earlier.
+/// An idle period may end the catch-up delay this much earlier.
 const CATCH_UP_LEEWAY: Duration = Duration::from_millis(1);
-/// Numbers that no connection has.
+/// Reserved tokens that no connection can have.
 const ALARM: usize = usize::MAX;
 const DOOR: usize = usize::MAX - 1;
 
@@ -41,19 +41,19 @@ pub(super) struct Thread<S> {
     service: Arc<S>,
     poll: OwnedFd,
     alarm: Arc<Alarm>,
-    /// `alarm`, as it is given to others.
+    /// `alarm` as a `Waker`.
     waker: Waker,
-    /// Who has news that do not come from a socket.
+    /// Connections that were woken by something other than their socket.
     ready: Arc<Ready<usize>>,
     pub(super) door: Arc<Door>,
     connections: Slab<Connection>,
-    /// Whose turn it is next.
+    /// Connections to serve in the next turn.
     turn: Vec<usize>,
-    /// Whose turn comes at that moment, whatever their news; the earliest first.
+    /// Connections that are not served before the given time, whatever their events. Earliest first.
     resting: VecDeque<(Instant, usize)>,
     desk: Desk,
     lull: Lull,
-    /// The earliest moment by which a client must have logged in.
+    /// The earliest authentication or close deadline of any connection.
     deadline: Option<Instant>,
 }
 
@@ -61,7 +61,7 @@ impl<S: Service> Thread<S> {
     pub(super) fn new(service: Arc<S>) -> io::Result<Self> {
         let poll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
         let event = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
-        // Told at every write, so nobody has to read it.
+        // Edge-triggered: every write raises an event, so the eventfd never has to be read.
         epoll::add(&poll, &event, EventData::new_u64(ALARM as u64), EventFlags::IN | EventFlags::ET)?;
         let alarm = Arc::new(Alarm { asleep: AtomicBool::new(false), event });
         let ready = Arc::new(Ready::default());
@@ -90,7 +90,7 @@ impl<S: Service> Thread<S> {
         }
     }
 
-    /// Does what was handed in; `false`: the thread is to end.
+    /// Processes queued messages. Returns `false` if the thread must exit.
     fn errands(&mut self) -> bool {
         let errands = std::mem::take(&mut *self.door.errands.lock());
         for errand in errands {
@@ -119,7 +119,7 @@ impl<S: Service> Thread<S> {
         let session = match opened {
             Ok(session) => session,
             Err(refusal) => {
-                // A new connection has room for it.
+                // A new socket's send buffer always has room for this.
                 let _ = socket.write(refusal.to_string().as_bytes());
                 return socket.shutdown();
             }
@@ -133,9 +133,9 @@ impl<S: Service> Thread<S> {
         place.insert(Connection::new(socket, peer, session, outbox, waker));
     }
 
-    /// Until there is something to do; then it is known for whom.
+    /// Waits until there is work, and queues the connections that have some.
     fn sleep(&mut self, events: &mut Vec<Event>) {
-        // Before it looks whether anybody has news: who has some from here on wakes it.
+        // Set the flag before checking for wakeups, so that a later wakeup is not lost.
         self.alarm.asleep.store(true, Ordering::Release);
         let mut woken = Vec::new();
         let has_news = self.ready.poll(&mut Context::from_waker(&self.waker), &mut woken).is_ready();
@@ -155,7 +155,7 @@ impl<S: Service> Thread<S> {
         };
         let patience = patience.and_then(|patience| Timespec::try_from(patience).ok());
         events.clear();
-        // An error is a signal that came in between: there are no events then.
+        // An error means that a signal interrupted the wait, and there are no events.
         let _ = epoll::wait(&self.poll, spare_capacity(events), patience.as_ref());
         self.alarm.asleep.store(false, Ordering::Release);
         for event in events.iter() {
@@ -201,7 +201,7 @@ impl<S: Service> Thread<S> {
             some.iter().for_each(|&number| self.flush(number));
         }
         turn.clear();
-        // Its memory is used again.
+        // Reuse the allocation.
         turn.append(&mut self.turn);
         self.turn = turn;
         if std::mem::take(&mut self.desk.was_asked) && (self.service.wants_lull() || !self.resting.is_empty())
@@ -211,7 +211,7 @@ impl<S: Service> Thread<S> {
     }
 
     fn flush(&mut self, number: usize) {
-        // Some have ended.
+        // The connection may have been closed earlier in this turn.
         let Some(connection) = self.connections.get_mut(number) else { return };
         connection.has_turn = false;
         if connection.flush(&*self.service, &mut self.desk).is_err() {
@@ -230,7 +230,7 @@ impl<S: Service> Thread<S> {
         }
     }
 
-    /// Ends those that should have logged in by now.
+    /// Closes the connections whose deadline has passed.
     fn end_late(&mut self) {
         let Some(deadline) = self.deadline else { return };
         let now = Instant::now();
@@ -241,7 +241,8 @@ impl<S: Service> Thread<S> {
         let (late, others): (Vec<_>, Vec<_>) = deadlines.partition(|&(_, deadline)| deadline <= now);
         self.deadline = others.into_iter().map(|(_, deadline)| deadline).min();
         late.into_iter().for_each(|(number, _)| self.end(number));
-        // Who speaks on after he was told to go has a turn coming, and his number is given to the next who comes.
+        // A closed connection that kept sending may still be queued, and its slot will be reused by the next
+        // connection.
         self.turn.retain(|&number| self.connections.contains(number));
         self.resting.retain(|&(_, number)| self.connections.contains(number));
     }
@@ -252,7 +253,7 @@ impl<S: Service> Thread<S> {
     }
 }
 
-/// Whether nothing happens for a moment. The time limit of epoll itself would be rounded up to a millisecond.
+/// Whether no event arrives for a short time. Uses `poll`, because epoll rounds its timeout up to 1 ms.
 fn stays_silent(poll: &OwnedFd) -> bool {
     let silence = Timespec::try_from(lull::SILENCE).unwrap_or_default();
     rustix::event::poll(&mut [PollFd::new(poll, PollFlags::IN)], Some(&silence)) == Ok(0)

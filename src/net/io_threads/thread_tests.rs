@@ -1,4 +1,4 @@
-//! One thread driven by hand, with a service that repeats what it is told.
+//! Steps one I/O thread manually, with an echo service.
 
 #[path = "together_tests.rs"]
 mod crowds;
@@ -21,14 +21,14 @@ struct Repeater {
     outboxes: Mutex<Vec<Arc<Outbox>>>,
     ended: Mutex<Vec<SessionId>>,
     has_password: AtomicBool,
-    /// Every reply acknowledges a write, and waits.
+    /// Closes the write gate, so that every reply waits.
     is_shut: AtomicBool,
     waiting: Mutex<Vec<Waker>>,
-    /// Sessions whose replies have another passage than an open one.
+    /// Per-session overrides of the gate decision.
     passages: Mutex<BTreeMap<SessionId, Passage>>,
-    /// What becomes of those while the log is written.
+    /// Overrides that take effect when the log is written.
     passages_after_log: Mutex<BTreeMap<SessionId, Passage>>,
-    /// How many were read together, each time.
+    /// The size of each batched read.
     looked_ahead: Mutex<Vec<usize>>,
     lull_steps: AtomicUsize,
 }
@@ -45,7 +45,7 @@ impl Service for Repeater {
         self.open(nowhere, nowhere, outbox)
     }
 
-    /// `BLOCK` has no reply but a late one.
+    /// `BLOCK` gets no reply until the outbox resumes it.
     fn run(&self, id: SessionId, batch: &Batch, buffer: &[u8], out: &mut Vec<u8>) -> Turn {
         let (mut executed, mut stop) = (0, Stop::No);
         while executed < batch.len() && stop == Stop::No {
@@ -121,7 +121,7 @@ impl Stage {
         client
     }
 
-    /// Turns until the client has read so many bytes.
+    /// Runs turns until the client has read `bytes` bytes.
     fn heard(&mut self, client: &mut TcpStream, bytes: usize) -> String {
         let mut heard = Vec::new();
         while heard.len() < bytes {
@@ -138,7 +138,7 @@ impl Stage {
         String::from_utf8(heard).unwrap()
     }
 
-    /// Turns for which the thread has to wake up by itself.
+    /// Runs turns without external wakeups until `is_done` holds.
     fn unrung_until(&mut self, is_done: impl Fn(&Thread<Repeater>) -> bool) {
         let given_up = Instant::now() + Duration::from_secs(30);
         while !is_done(&self.thread) {
@@ -149,7 +149,8 @@ impl Stage {
         }
     }
 
-    /// As `Thread::run` has it, but without sleep: the kernel may be slow to tell the client.
+    /// One iteration of `Thread::run` that never sleeps, because the kernel may be slow to deliver data to
+    /// the client.
     fn turn(&mut self) {
         self.thread.door.bell.wake_by_ref();
         assert!(self.thread.errands());
@@ -168,7 +169,7 @@ fn replies_come_in_order_however_requests_are_cut_and_stopped() {
     assert_eq!(stage.heard(&mut client, 9), "$3\r\none\r\n");
     client.write_all(second.as_bytes()).unwrap();
     assert_eq!(stage.heard(&mut client, 9), "$3\r\ntwo\r\n");
-    // Whoever is blocked is read from, and hears nothing but what others say.
+    // A blocked client is still read from, but receives only outbox data.
     let outbox = stage.thread.service.outboxes.lock()[0].clone();
     outbox.push("said\r\n".into(), 100);
     assert_eq!(stage.heard(&mut client, 6), "said\r\n");
@@ -176,21 +177,22 @@ fn replies_come_in_order_however_requests_are_cut_and_stopped() {
     assert_eq!(stage.heard(&mut client, 27), "late\r\n$5\r\nthree\r\n$4\r\nfour\r\n");
 }
 
-/// Found by a reader: an element went to one who had left with much behind his BLPOP, and was gone.
+/// A client that disconnects with a large pipeline behind its BLPOP must not be handed an element, which
+/// would be lost.
 #[test]
 fn one_who_is_blocked_and_leaves_is_ended_however_much_he_said() {
     let mut stage = Stage::new();
     let mut client = stage.client();
     client.write_all(b"BLOCK\r\n").unwrap();
     client.write_all(&b"one\r\n".repeat(18_000)).unwrap();
-    // Until nobody reads from him any more.
+    // Run until the read-ahead limit is reached.
     for _ in 0..100 {
         stage.turn();
     }
     drop(client);
     let until = Instant::now() + Duration::from_secs(10);
     while stage.thread.service.ended.lock().is_empty() {
-        assert!(Instant::now() < until, "nobody saw that he left");
+        assert!(Instant::now() < until, "the disconnect was not detected");
         stage.turn();
     }
 }
@@ -225,12 +227,12 @@ fn acknowledgements_wait_for_the_gate_and_others_do_not_wait_for_them() {
     stage.thread.service.is_shut.store(false, Ordering::Relaxed);
     other.write_all(b"free\r\n").unwrap();
     assert_eq!(stage.heard(&mut other, 10), "$4\r\nfree\r\n");
-    assert!(one.read(&mut [0]).is_err(), "nobody told that the gate is open");
+    assert!(one.read(&mut [0]).is_err(), "the waker has not been called yet");
     std::mem::take(&mut *stage.thread.service.waiting.lock()).into_iter().for_each(Waker::wake);
     assert_eq!(stage.heard(&mut one, 10), "$4\r\nheld\r\n");
 }
 
-/// Found with redis-py, which sends the whole of a pipeline before it reads: both sides waited for ever.
+/// redis-py sends a whole pipeline before it reads, so the server must keep reading or both sides deadlock.
 #[test]
 fn a_whole_pipeline_may_be_sent_before_a_reply_is_taken() {
     let mut stage = Stage::new();
@@ -244,7 +246,7 @@ fn a_whole_pipeline_may_be_sent_before_a_reply_is_taken() {
     }
     speaking.join().unwrap();
     let outbox = stage.thread.service.outboxes.lock()[0].clone();
-    assert!(outbox.len() > 1 << 20, "{} bytes are said to wait", outbox.len());
+    assert!(outbox.len() > 1 << 20, "only {} bytes are reported as pending", outbox.len());
     let answers = stage.heard(&mut client, 16_000 * 1009);
     assert!(answers == format!("$1000\r\n{word}\r\n").repeat(16_000));
     stage.turn();
@@ -257,7 +259,7 @@ fn who_takes_nothing_is_not_read_from_for_ever_and_is_cut_off_when_told() {
     let (deaf, mut other) = (stage.client(), stage.client());
     deaf.set_nonblocking(true).unwrap();
     let words = format!("{}\r\n", "x".repeat(1000)).repeat(100);
-    // Until neither side takes more, three looks in a row.
+    // Write until 3 attempts in a row would block.
     let (mut said, mut refused) = (0, 0);
     while refused < 3 {
         match (&deaf).write(&words.as_bytes()[said..]) {
@@ -290,7 +292,8 @@ fn who_does_not_log_in_is_ended_when_his_time_is_over() {
     assert_eq!((stage.thread.deadline, stage.thread.connections.len()), (None, 0));
 }
 
-/// Found by a reader: the thread looked for him in vain, and everybody on it was left without an answer.
+/// A closed connection must be removed from the turn queue, or its stale entry could stop the thread from
+/// serving other clients.
 #[test]
 fn who_speaks_on_after_an_error_is_ended_with_a_turn_still_his() {
     let mut stage = Stage::new();
@@ -326,14 +329,14 @@ fn arrears_leave_between_rests_which_end_by_themselves() {
         replica.read_to_end(&mut heard).map(|_| heard)
     });
     while stage.thread.resting.is_empty() {
-        assert!(outbox.has_pending(), "all has left without a rest");
+        assert!(outbox.has_pending(), "the whole backlog was sent without a delay");
         stage.turn();
     }
     stage.thread.resting[0].0 += Duration::from_secs(3600);
     outbox.push("news".into(), usize::MAX);
     let waiting_bytes = outbox.len();
     stage.turn();
-    assert_eq!(outbox.len(), waiting_bytes, "news do not end a rest");
+    assert_eq!(outbox.len(), waiting_bytes, "new data must not end the delay");
     stage.thread.resting[0].0 = Instant::now();
     outbox.close(Close::AfterFlush);
     stage.unrung_until(|thread| thread.connections.is_empty());

@@ -1,5 +1,5 @@
-//! Many clients in one turn of a thread, with a ring and without. Over sockets in the file system: what is written
-//! to those is there at once.
+//! Many clients in one turn, with and without io_uring. Uses Unix sockets, because their writes arrive
+//! immediately.
 
 use super::*;
 use std::os::unix::net::UnixStream;
@@ -71,7 +71,7 @@ fn nobody_slips_through_the_gate_beside_others() {
 fn what_sockets_do_not_take_at_once_follows() {
     let (mut stage, clients) = crowd(4, true);
     let word: String = (10_000..13_000).map(|number| number.to_string()).collect();
-    // More than one read takes, too.
+    // Also larger than one read.
     clients.iter().for_each(|client| say(client, &format!("{word}\r\n").repeat(2)));
     stage.turn();
     let mut heard: Vec<_> = clients.iter().map(arrived).collect();
@@ -83,7 +83,7 @@ fn what_sockets_do_not_take_at_once_follows() {
     assert!(heard.iter().all(|whole| *whole == format!("$15000\r\n{word}\r\n").repeat(2)));
 }
 
-/// Found by a reader: slices of a full sync stood between an acknowledgement and the stream to the other replicas.
+/// Full sync steps must not run between an acknowledgement and the stream to the other replicas.
 #[test]
 fn a_lull_begins_when_nothing_is_left_to_send_and_ends_by_itself() {
     let (mut stage, clients) = crowd(2, true);

@@ -1,5 +1,5 @@
-//! A connection that is up: what has arrived is cut into replies, what was sent is written as far as the
-//! socket takes it. Nothing here waits.
+//! An established connection: parses incoming replies and writes queued requests as far as the socket allows.
+//! Never blocks.
 
 use super::login::Wire;
 use super::{REPLY_BYTES_MAX, kind_of};
@@ -12,21 +12,21 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// What arrives on a connection.
+/// A message from the server.
 pub(super) enum Said {
     Answer(RequestId, Reply),
     Unasked(Vec<Reply>),
 }
 
-/// A connection that is up.
+/// An established connection.
 pub(super) struct Carrier {
     pub(super) stream: Stream,
     waker: Waker,
     pub(super) pending: VecDeque<RequestId>,
-    /// Of a reply whose end has not arrived.
+    /// A partially received reply.
     incoming: Vec<u8>,
     pub(super) outgoing: Vec<u8>,
-    /// TLS may hold written bytes back.
+    /// TLS may still buffer written bytes.
     unflushed: bool,
 }
 
@@ -42,7 +42,7 @@ impl Carrier {
         }
     }
 
-    /// Everything that has arrived, cut into replies.
+    /// Reads all available input and passes each complete message to `emit`.
     pub(super) fn read(&mut self, scratch: &mut [u8], mut tell: impl FnMut(Said)) -> Result<(), LinkError> {
         let waker = self.waker.clone();
         let mut context = Context::from_waker(&waker);
@@ -68,7 +68,7 @@ impl Carrier {
         }
     }
 
-    /// As much as the socket takes; it wakes us for the rest.
+    /// Writes as much as the socket accepts. The waker fires when it can take more.
     pub(super) fn write(&mut self) -> Result<(), LinkError> {
         if self.outgoing.is_empty() && !self.unflushed {
             return Ok(());
@@ -98,7 +98,7 @@ impl Carrier {
     }
 }
 
-/// Tells the whole replies at the front of `bytes`, and how many bytes they were.
+/// Emits the complete replies at the start of `bytes`. Returns the number of bytes consumed.
 fn cut(
     bytes: &[u8],
     pending: &mut VecDeque<RequestId>,
@@ -113,7 +113,7 @@ fn cut(
             tell(Said::Unasked(message));
             continue;
         }
-        // Nothing was asked: a server that is no Redis.
+        // A reply without a request: this is not a Redis server.
         let request = pending.pop_front().ok_or(LinkError::Malformed)?;
         tell(Said::Answer(request, reply));
     }

@@ -1,4 +1,4 @@
-//! The first words on a new connection: who we are, as far as that is asked, and our name.
+//! Sets up a new connection: AUTH if configured, then CLIENT SETNAME.
 
 use super::{REPLY_BYTES_MAX, Route, kind_of};
 use crate::model::Address;
@@ -8,7 +8,7 @@ use crate::resp::{Reply, encode, reply};
 use crate::sentinel::{Auth, LinkError, Rejection};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// Resolves, connects, logs in, names itself.
+/// Resolves, connects, authenticates and sets the client name.
 pub(super) async fn open(
     address: &Address,
     auth: Option<&Auth>,
@@ -30,7 +30,7 @@ pub(super) async fn open(
             return Err(LinkError::AuthRefused);
         }
     }
-    // A server that knows no CLIENT SETNAME is none the worse for it.
+    // Only NOAUTH matters here: a server without CLIENT SETNAME is still usable.
     if wire
         .call(&["CLIENT", "SETNAME", client_name])
         .await?
@@ -39,14 +39,14 @@ pub(super) async fn open(
     {
         return Err(LinkError::AuthRefused);
     }
-    // Nothing was asked that is not answered.
+    // Every request has been answered, so extra bytes are a protocol error.
     if !wire.buffer.is_empty() {
         return Err(LinkError::Malformed);
     }
     Ok(wire)
 }
 
-/// A connection and what arrived on it.
+/// A connection and its read buffer.
 pub(super) struct Wire {
     pub(super) stream: Stream,
     pub(super) buffer: Vec<u8>,
@@ -92,8 +92,8 @@ impl Wire {
     }
 }
 
-/// A server without any password answers AUTH with an error that is no refusal: the default user
-/// is let in anyway.
+/// A server without a password also answers AUTH with an error. That is not a rejection, because the default
+/// user still has access.
 fn refuses_login(text: &str) -> bool {
     text.starts_with("WRONGPASS") || text.starts_with("NOAUTH") || text.contains("invalid password")
 }

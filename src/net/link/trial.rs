@@ -1,6 +1,6 @@
-//! New credentials for a link that is up: tried on a connection of their own until the server takes them. The old
-//! connection stays meanwhile, so a password may be changed on both sides in any order, and a wrong one is noticed before
-//! the old connection ends.
+//! Checks new credentials on a separate connection until the server accepts them. The existing connection
+//! stays open, so a password can be changed on the two sides in any order, and a wrong one is detected before
+//! that connection closes.
 
 use super::{Route, open};
 use crate::model::Address;
@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 const PATIENCE: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_secs(5);
 
-/// Ends when it is dropped.
+/// A running credential check. Dropping it cancels the check.
 pub(super) struct Trial(AbortHandle);
 
 impl Drop for Trial {
@@ -22,7 +22,8 @@ impl Drop for Trial {
 }
 
 impl Trial {
-    /// `tell`: each time whether the server takes them; a server that does not answer says neither.
+    /// Calls `report` after each attempt with whether the server accepted the credentials. It is not called
+    /// if the server does not answer.
     pub(super) fn begin(
         (address, route): (Address, Route),
         auth: Option<Auth>,

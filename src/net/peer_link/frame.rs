@@ -1,6 +1,6 @@
-//! Frames of a proven link: length, body, seal. The seal is an HMAC over a count and the body under a
-//! key of this link and direction, so no frame can be added, changed, repeated, left out or moved.
-//! An empty body is a sign of life.
+//! Frames of an authenticated peer link: length, body, MAC. The MAC is an HMAC over a sequence number and the
+//! body, with a key specific to the link and direction, so no frame can be injected, changed, replayed,
+//! dropped or reordered. An empty body is a keepalive.
 
 use super::handshake::{equal, hmac};
 use crate::sentinel::PeerMessage;
@@ -30,21 +30,21 @@ impl FrameKey {
     }
 }
 
-/// Why a link that was up is not to be read from any more.
+/// Why an established link can no longer be read.
 #[derive(Debug, thiserror::Error)]
 pub enum FrameError {
     #[error("the connection ended: {0}")]
     Io(#[from] std::io::Error),
     #[error("a frame of {bytes} bytes is larger than {MAX_FRAME}")]
     TooLarge { bytes: usize },
-    #[error("a frame's seal is wrong: somebody between the two changed it")]
+    #[error("frame authentication failed: the frame was modified in transit")]
     Seal,
     #[error("cannot decode a peer message: {0}")]
     Malformed(#[from] Malformed),
 }
 
 pub struct PeerReader<R> {
-    /// A frame is a few short fields: read together they are one system call.
+    /// Buffered, so that a frame's short fields take one system call.
     stream: BufReader<R>,
     key: FrameKey,
 }
@@ -54,12 +54,13 @@ impl<R: AsyncRead + Unpin> PeerReader<R> {
         PeerReader { stream: BufReader::new(stream), key }
     }
 
-    /// The next message; `None` is a sign of life. Not to be cancelled and then called again.
+    /// Reads the next message. `None` is a keepalive. Not cancel safe.
     pub async fn read(&mut self) -> Result<Option<PeerMessage>, FrameError> {
         self.read_noting(|| ()).await
     }
 
-    /// The same, and `alive` is called whenever a part of it arrives: a large one may take long.
+    /// Like `read`, but calls `alive` whenever part of the frame arrives, because a large frame can take a
+    /// long time.
     pub async fn read_noting(&mut self, alive: impl FnMut()) -> Result<Option<PeerMessage>, FrameError> {
         let body = self.body_noting(alive).await?;
         if body.is_empty() {
@@ -68,7 +69,7 @@ impl<R: AsyncRead + Unpin> PeerReader<R> {
         Ok(Some(peer_codec::decode(&body)?))
     }
 
-    /// The next frame, whatever it holds.
+    /// Reads the next frame's body without decoding it.
     pub async fn read_body(&mut self) -> Result<Vec<u8>, FrameError> {
         self.body_noting(|| ()).await
     }
@@ -78,7 +79,7 @@ impl<R: AsyncRead + Unpin> PeerReader<R> {
         if bytes > MAX_FRAME {
             return Err(FrameError::TooLarge { bytes });
         }
-        // The buffer grows with what arrives, not with what is announced.
+        // Grow the buffer with the received data, because the announced length is not authenticated yet.
         let mut body = Vec::new();
         let mut limited = (&mut self.stream).take(bytes as u64);
         while body.len() < bytes {
@@ -108,8 +109,8 @@ impl<W: AsyncWrite + Unpin> PeerWriter<W> {
         PeerWriter { stream, key, buffer: Vec::new() }
     }
 
-    /// Puts a frame behind those not yet flushed. One larger than the limit is left out: the other
-    /// side would end the link over it.
+    /// Buffers a frame until the next flush. An oversized frame is dropped, because the peer would close the
+    /// link.
     pub fn put(&mut self, body: &[u8]) {
         if body.len() > MAX_FRAME {
             return;

@@ -1,17 +1,17 @@
-//! Who is there: five short messages, after which both sides know the other for a member.
+//! The peer handshake: five short messages that authenticate both sides as members.
 //!
 //! ```text
 //! dialler                                   acceptor
-//!   preface, hello(nonce, who, whom)  ->
-//!                                      <-  preface, hello(nonce, who)
-//!   proof                             ->       (a stranger is turned away here)
-//!                                      <-  verdict, proven
-//!   verdict, proven                   ->
+//!   preface, hello(nonce, from, to)   ->
+//!                                      <-  preface, hello(nonce, from)
+//!   proof                             ->       (a wrong secret is rejected here)
+//!                                      <-  authenticated verdict
+//!   authenticated verdict             ->
 //! ```
 //!
-//! Proofs are HMAC-SHA256 over a label of the side and both hellos whole: fresh nonces keep them from
-//! being replayed, the labels from being reflected. The dialler proves first, so a stranger who dials
-//! learns nothing he could guess a secret against.
+//! A proof is an HMAC-SHA256 over the side's label and both complete hellos. Fresh nonces prevent replay, and
+//! the labels prevent reflection. The dialler proves first, so an attacker who connects gets no data for
+//! guessing the secret offline.
 
 use super::frame::{FrameKey, PeerReader, PeerWriter};
 use super::{Check, HANDSHAKE, HandshakeError, Hello, PREFACE, PeerIdentity, Refusal, Secret};
@@ -31,7 +31,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, Wr
 pub(super) const PROOF: usize = 32;
 const MAX_MESSAGE: usize = 1024;
 const MAX_TEXT: usize = 64;
-/// A host name of 253, a port, brackets.
+/// A 253-byte host name, a port and brackets.
 const MAX_ADDRESS: usize = 264;
 /// How long a refused peer may take to hang up.
 const DRAIN: Duration = Duration::from_millis(200);
@@ -41,21 +41,21 @@ const PROVE: u8 = 2;
 const VERDICT: u8 = 3;
 const REFUSAL: u8 = 4;
 
-/// The id that a sentinel dials which knows nobody yet.
+/// The target ID that a sentinel uses when it does not know the peer's ID yet.
 pub const ANYONE: NodeId = 0;
 
-/// A link whose both ends are proven.
+/// A mutually authenticated peer connection.
 pub struct PeerConnection {
     pub peer: Hello,
     pub reader: PeerReader<ReadHalf<Stream>>,
     pub writer: PeerWriter<WriteHalf<Stream>>,
 }
 
-/// How peers are reached.
+/// Transport settings for peer connections.
 #[derive(Clone, Debug)]
 pub struct PeerWay {
     pub ways: Ways,
-    /// Then nothing is said to a peer, or heard of one, outside TLS.
+    /// If set, all peer traffic in both directions must use TLS.
     pub tls: Option<Arc<Connector>>,
 }
 
@@ -65,7 +65,7 @@ impl PeerWay {
     }
 }
 
-/// Dials `address`, where `expected` should answer; [`ANYONE`]: whoever is there.
+/// Connects to `address` and authenticates node `expected`, or any node for [`ANYONE`].
 pub async fn connect(
     address: &Address,
     way: &PeerWay,
@@ -75,7 +75,7 @@ pub async fn connect(
     check: &Check<'_>,
 ) -> Result<PeerConnection, HandshakeError> {
     within(async {
-        // Without a secret nobody but this machine is even dialled.
+        // Without a secret, only loopback addresses may be dialled.
         let allow = |ip: std::net::IpAddr| secret.is_set() || ip.to_canonical().is_loopback();
         let dialled = way.ways.dial_if(address, way.tls.as_deref(), allow).await;
         let mut stream = dialled.map_err(|error| match error {
@@ -91,7 +91,7 @@ pub async fn connect(
     .await
 }
 
-/// Takes a connection whose first byte was seen, but not taken, to be NUL.
+/// Runs the acceptor's handshake on a connection whose first byte was peeked and is NUL.
 pub async fn accept(
     mut stream: Stream,
     identity: &PeerIdentity,
@@ -135,7 +135,7 @@ pub(super) struct Side<'a> {
     pub(super) identity: &'a PeerIdentity,
     pub(super) secret: &'a Secret,
     pub(super) check: &'a Check<'a>,
-    /// The id that is dialled; `None` on the side that answers.
+    /// The target node ID. `None` on the accepting side.
     pub(super) dials: Option<NodeId>,
 }
 
@@ -214,7 +214,7 @@ impl Side<'_> {
         Ok((peer, Keys { sending, receiving }))
     }
 
-    /// The word on a proven peer; `whom` is the id it meant to reach.
+    /// Decides whether to admit an authenticated peer. `target` is the ID that it meant to reach.
     fn judge(&self, peer: &Hello, whom: NodeId, dialled: bool) -> Result<(), Refusal> {
         let ours = self.identity;
         if peer.id == ours.id {
@@ -247,14 +247,14 @@ impl Side<'_> {
     }
 }
 
-/// Who, whom, and whether with a secret.
+/// Returns the sender's identity, the target ID, and whether the sender has a secret.
 fn read_hello(bytes: &[u8]) -> Result<(Hello, NodeId, bool), Malformed> {
     let mut reader = Reader::new(bytes);
     reader.array::<32>()?;
     let (id, whom, secured) = (reader.u64()?, reader.u64()?, reader.flag()?);
     let mut text = || {
         let text = reader.text(MAX_TEXT)?;
-        // These reach logs and pages.
+        // These values appear in logs and on the status page.
         if text.bytes().all(|byte| byte.is_ascii_graphic()) {
             Ok(text.to_owned())
         } else {
@@ -267,7 +267,7 @@ fn read_hello(bytes: &[u8]) -> Result<(Hello, NodeId, bool), Malformed> {
         text => Some(text.parse().map_err(|_| Malformed::Meaningless)?),
     };
     let log_version = reader.u16()?;
-    // Later versions may say more.
+    // Trailing bytes are allowed, because later versions may add fields.
     Ok((Hello { id, cluster, uuid, run_id, address, log_version }, whom, secured))
 }
 
@@ -294,17 +294,17 @@ impl Proofs<'_> {
         out
     }
 
-    /// `None`: it is not proven.
+    /// Returns `None` if the verdict's proof is invalid.
     fn verdict(&self, label: &str, bytes: &[u8]) -> Option<Result<(), Refusal>> {
         let (code, proof) = bytes.split_first()?;
         if !equal(proof, &self.prove(&format!("verdict of the {label}"), &[*code])) {
             return None;
         }
-        // A number of a later version is still a refusal.
+        // An unknown code from a later version is still a refusal.
         Some(if *code == 0 { Ok(()) } else { Err(Refusal::from_code(*code).unwrap_or(Refusal::Version)) })
     }
 
-    /// Of the dialler's frames, and of the acceptor's.
+    /// The keys for the dialler's frames and for the acceptor's frames.
     fn frame_keys(&self) -> (FrameKey, FrameKey) {
         let key = |label| FrameKey::new(self.prove(label, &[]));
         (key("frames of the dialler"), key("frames of the acceptor"))
@@ -312,7 +312,7 @@ impl Proofs<'_> {
 }
 
 pub(super) fn hmac(key: &[u8], parts: &[&[u8]]) -> [u8; PROOF] {
-    // HMAC takes keys of any length; the error type has no case.
+    // HMAC accepts keys of any length, so this cannot fail.
     let Ok(mut mac) = Hmac::<Sha256>::new_from_slice(key) else { return [0; PROOF] };
     for part in parts {
         mac.update(part);
@@ -371,12 +371,12 @@ async fn expect<S: AsyncRead + AsyncWrite + Unpin>(
     }
 }
 
-/// Tells the other side, unproven, why there will be no link.
+/// Sends an unauthenticated refusal and shuts the connection down.
 async fn refuse<S: AsyncRead + AsyncWrite + Unpin>(stream: &mut S, refusal: Refusal) -> HandshakeError {
-    // It may be gone already; our own log has the refusal anyway.
+    // The peer may already be gone. The refusal is logged locally in any case.
     let _ = write(stream, None, REFUSAL, &[refusal as u8]).await;
     let _ = stream.shutdown().await;
-    // Closing on unread bytes would reset the connection and may take the refusal with it.
+    // Closing with unread input would reset the connection and could discard the refusal.
     let mut rest = [0; MAX_MESSAGE];
     let drain = async { while stream.read(&mut rest).await.is_ok_and(|count| count > 0) {} };
     let _ = tokio::time::timeout(DRAIN, drain).await;

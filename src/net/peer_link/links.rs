@@ -1,10 +1,11 @@
-//! One link to every peer, kept alive.
+//! Maintains one link to every peer.
 //!
-//! Of each two sentinels the one with the lower id dials, every 50 to 100 ms while it is down (once a
-//! second after a refusal). The other one dials too when there was no link for a second: its peer may
-//! not know yet where it is. A sentinel that knows nobody dials those that it was told to join. When a peer comes a second time the newer connection takes over, unless
-//! the older one was heard a moment ago and belongs to another life of that id: then two processes
-//! share an id, and the newcomer is refused.
+//! In each pair of sentinels, the one with the lower ID dials, every 50 to 100 ms while the link is down
+//! (once per second after a refusal). The other one also dials after 1 s without a link, because its peer may
+//! not know its address yet. A sentinel without known peers dials its join addresses.
+//!
+//! A second connection from a peer replaces the first, unless the first was active recently and has a
+//! different run ID. Then two processes share a node ID, and the new one is refused.
 
 mod joining;
 mod live;
@@ -27,27 +28,27 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 const REDIAL_REFUSED: Duration = Duration::from_secs(1);
-/// A peer that should dial us has not for this long.
+/// Dial a peer that should dial us if it has not done so for this long.
 const OVERDUE: Duration = Duration::from_secs(1);
-/// Handshakes of strangers that may be under way at once.
+/// Maximum number of concurrent handshakes with unauthenticated peers.
 const STRANGERS: usize = 32;
 
 pub struct LinkSettings {
     pub identity: PeerIdentity,
     pub secret: Secret,
     pub way: PeerWay,
-    /// All peers, this node itself left out or not, each with the addresses to try in turn.
+    /// All peers, each with the addresses to try in turn. May include this node.
     pub peers: BTreeMap<NodeId, Vec<Address>>,
-    /// Whom to dial as long as there is no link to anybody.
+    /// Addresses to dial while there is no link to any peer.
     pub join: Vec<Address>,
-    /// What one is answered that has no id and asks what stands here.
+    /// The bootstrap statement: the reply to a sentinel that has no ID and asks for this node's state.
     pub statement: Vec<u8>,
-    /// The daemon's word on a proven peer, such as [`Refusal::LostLog`] when the ledger knows its id
-    /// under another uuid. Called on link tasks: it must not wait.
+    /// The daemon's admission check for an authenticated peer. For example, it returns [`Refusal::LostLog`]
+    /// if the ledger has the peer's ID with another UUID. It runs on link tasks and must not block.
     pub check: Arc<Check<'static>>,
 }
 
-/// What happened on the links. `Up` and `Down` of one peer alternate.
+/// An event on the peer links. `Up` and `Down` alternate for each peer.
 #[derive(Debug)]
 pub enum LinkEvent {
     Up {
@@ -61,12 +62,12 @@ pub enum LinkEvent {
         from: NodeId,
         message: PeerMessage,
     },
-    /// A living peer's id was claimed by another process, which was turned away.
+    /// Another process claimed a connected peer's ID and was refused.
     Duplicate {
         id: NodeId,
     },
-    /// No link came to be, for another reason than the last time; for the log. `fatal` is set when a
-    /// proven peer said that this process must end.
+    /// A connection attempt failed for a different reason than the previous one. For logging. `fatal` is set
+    /// if an authenticated peer reported that this process must stop.
     Failed {
         whom: String,
         error: String,
@@ -77,7 +78,7 @@ pub enum LinkEvent {
         request: JoinRequest,
         reply: oneshot::Sender<JoinReply>,
     },
-    /// The outcome of our own join request; `None`: nobody answered.
+    /// The result of our own join request. `None` if there was no answer.
     JoinReplied {
         address: Address,
         reply: Option<JoinReply>,
@@ -90,7 +91,7 @@ struct Live {
     heard: Arc<Mutex<Instant>>,
     queue: Arc<SendQueue>,
     close: Arc<Notify>,
-    /// Dropped with the link: who subscribed learns of its end.
+    /// Dropped with the link, which notifies subscribers.
     lasts: watch::Sender<()>,
 }
 
@@ -99,7 +100,7 @@ struct Shared {
     secret: Mutex<Secret>,
     way: PeerWay,
     peers: Mutex<BTreeMap<NodeId, Vec<Address>>>,
-    /// It knows nobody and takes whoever proves to be of a fleet.
+    /// This node is joining and accepts unknown authenticated peers.
     joins: AtomicBool,
     /// Addresses with a join request under way.
     join_targets: Mutex<BTreeSet<Address>>,
@@ -109,11 +110,11 @@ struct Shared {
     check: Arc<Check<'static>>,
     events: mpsc::Sender<LinkEvent>,
     live: Mutex<BTreeMap<NodeId, Live>>,
-    /// The last failure told of each counterpart.
+    /// The last failure reported for each peer.
     told: Mutex<BTreeMap<NodeId, String>>,
     numbers: AtomicU64,
     strangers: Arc<Semaphore>,
-    /// Held while `Up` or `Down` is told, so that they alternate.
+    /// Held while `Up` or `Down` is emitted, so that they alternate.
     order: tokio::sync::Mutex<()>,
 }
 
@@ -121,7 +122,7 @@ struct Shared {
 pub struct PeerLinks {
     shared: Arc<Shared>,
     tasks: Mutex<JoinSet<()>>,
-    /// Whom a task dials; it ends by itself when its peer is gone.
+    /// Peers that have a dial task. The task exits once its peer is removed.
     dialled: Mutex<BTreeSet<NodeId>>,
 }
 
@@ -155,8 +156,8 @@ impl PeerLinks {
         links
     }
 
-    /// Who the peers are from now on, and where. A link to one that is gone ends; one to a peer that only
-    /// moved lasts as long as it works.
+    /// Replaces the peers and their addresses. The link to a removed peer is closed. The link to a peer whose
+    /// address changed stays open as long as it works.
     pub fn set_peers(&self, mut peers: BTreeMap<NodeId, Vec<Address>>) {
         let shared = &self.shared;
         peers.remove(&shared.identity.lock().id);
@@ -203,14 +204,14 @@ impl PeerLinks {
                 handshake::connect(&address, &shared.way, &identity, &secret, handshake::ANYONE, &check)
                     .await;
             drop(permit);
-            // Anybody can publish a hint, so a failure is not worth a log line.
+            // Hints are unauthenticated, so a failure is not worth a log line.
             if let Ok(connection) = dialled {
                 shared.carry(connection).await;
             }
         });
     }
 
-    /// A connection to the sentinel port whose first byte, peeked at and not taken, is NUL.
+    /// Accepts a connection to the sentinel port whose first byte was peeked and is NUL.
     pub fn accept(&self, stream: impl Into<Stream>) {
         let stream = stream.into();
         let shared = Arc::clone(&self.shared);
@@ -218,7 +219,7 @@ impl PeerLinks {
         let mut tasks = self.tasks.lock();
         while tasks.try_join_next().is_some() {}
         tasks.spawn(async move {
-            let whom = stream.peer_addr().map_or_else(|_| "a stranger".to_owned(), |from| from.to_string());
+            let whom = stream.peer_addr().map_or_else(|_| "an unknown address".to_owned(), |from| from.to_string());
             let source = stream.peer_addr().ok().map(|from| from.ip());
             let identity = shared.identity.lock().clone();
             let check = |peer: &Hello| shared.judge(peer);
@@ -237,7 +238,7 @@ impl PeerLinks {
         });
     }
 
-    /// Best effort and never waiting; `false` when there is no link.
+    /// Queues a message, best effort and without blocking. Returns `false` if there is no link.
     pub fn send(&self, to: NodeId, message: &PeerMessage) -> bool {
         let live = self.shared.live.lock();
         let Some(link) = live.get(&to) else { return false };
@@ -245,28 +246,28 @@ impl PeerLinks {
         true
     }
 
-    /// What is answered from now on to those who have no id.
+    /// Sets the bootstrap statement that is returned to sentinels without an ID.
     pub fn set_statement(&self, statement: Vec<u8>) {
         *self.shared.statement.lock() = statement;
     }
 
-    /// For handshakes from now on; links that are up have proven themselves.
+    /// Sets the secret for future handshakes. Established links are already authenticated.
     pub fn set_secret(&self, secret: Secret) {
         *self.shared.secret.lock() = secret;
     }
 
-    /// The cluster is known now; later handshakes name it.
+    /// Sets the cluster name for future handshakes.
     pub fn set_cluster(&self, cluster: &str) {
         cluster.clone_into(&mut self.shared.identity.lock().cluster);
     }
 
-    /// How long nothing was heard on each link that is up, signs of life counted.
+    /// Time since data, including keepalives, was last received on each established link.
     pub fn silences(&self) -> Vec<(NodeId, Duration)> {
         self.shared.live.lock().iter().map(|(id, link)| (*id, link.heard.lock().elapsed())).collect()
     }
 }
 
-/// Until the peer is none any more.
+/// Keeps a link to peer `id` until the peer is removed.
 async fn keep_dialling(shared: Arc<Shared>, id: NodeId) {
     let mut down_since = Instant::now();
     let mut failed = 0_usize;
@@ -278,7 +279,7 @@ async fn keep_dialling(shared: Arc<Shared>, id: NodeId) {
         let identity = shared.identity.lock().clone();
         let came = shared.live.lock().get(&id).map(|link| link.lasts.subscribe());
         if let Some(mut lasts) = came {
-            // Ends with an error when the link does.
+            // Returns an error when the link closes.
             let _ = lasts.changed().await;
             down_since = Instant::now();
             continue;
@@ -311,14 +312,14 @@ async fn keep_dialling(shared: Arc<Shared>, id: NodeId) {
             }
         };
         let jitter = Duration::from_millis(fastrand::u64(50..=100));
-        // Two that dial each other in step would close each other's connection for ever.
+        // Two peers that dial each other in lockstep would keep replacing each other's connection.
         let pause = if id < identity.id { pause.max(OVERDUE) } else { pause };
         let _ = tokio::time::timeout(pause, shared.redial.notified()).await;
         tokio::time::sleep(jitter).await;
     }
 }
 
-/// As long as nobody else dials: one of the fleet is enough to be told what to do.
+/// Dials the join addresses while there is no link. One member is enough to get further instructions.
 async fn keep_joining(shared: Arc<Shared>, join: Vec<Address>) {
     for address in join.iter().cycle() {
         if shared.live.lock().is_empty() {

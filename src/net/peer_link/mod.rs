@@ -1,15 +1,15 @@
-//! Links between sentinels, on the port that clients use.
+//! Links between sentinels, on the client port.
 //!
-//! A peer begins with [`PREFACE`], whose first byte, NUL, can never begin a RESP request. Then both
-//! sides prove that they know the cluster secret and say who they are ([`handshake`]), and only then
-//! are frames read ([`frame`]): bounded, and each sealed, so that nobody between the two can add,
-//! change, repeat or reorder one. Without TLS
-//! (`tls-peers`) what is sent is not hidden from who listens on the network.
+//! A peer starts with [`PREFACE`], whose first byte, NUL, cannot start a RESP request. Both sides then
+//! identify themselves and prove that they know the cluster secret ([`handshake`]). Only then are frames read
+//! ([`frame`]). Frames are size-limited and carry a MAC, so they cannot be injected, changed, replayed or
+//! reordered. Without TLS (`tls-peers`) the traffic is not encrypted.
 //!
-//! [`links`] keeps one link to every peer: of each two, the one with the lower id dials, and the other
-//! does when that took too long.
-//! Promises: no peer is believed before its proof; a refusal that may end a process is itself proven;
-//! whatever a stranger sends costs at most [`HANDSHAKE`] and a few kilobytes; sending never waits.
+//! [`links`] keeps one link to every peer. In each pair the lower ID dials, and the other side dials if that
+//! takes too long.
+//!
+//! No peer is trusted before its proof. A refusal that can stop a process must be authenticated. An
+//! unauthenticated connection costs at most [`HANDSHAKE`] and a few kilobytes. Sending never blocks.
 
 pub mod frame;
 pub mod handshake;
@@ -26,9 +26,9 @@ pub use links::{LinkEvent, LinkSettings, PeerLinks};
 pub(crate) use question::request_join;
 pub use question::{answer, ask, asks, id_of_asker};
 
-/// First bytes of either side; the digit is the version of all that follows.
+/// The first bytes that each side sends. The digit is the protocol version.
 pub const PREFACE: &[u8; 16] = b"\0VEDETTE-PEER/1\n";
-/// Within this the whole handshake is done, or nothing.
+/// Timeout for the whole handshake.
 pub const HANDSHAKE: Duration = Duration::from_secs(2);
 
 /// The cluster secret. Never printed: it has neither `Debug` nor `Display`.
@@ -47,7 +47,7 @@ impl Secret {
         Secret(Vec::new())
     }
 
-    /// As read from a file: white space around it does not count.
+    /// Parses the contents of a secret file. Surrounding whitespace is ignored.
     pub fn new(text: &[u8]) -> Result<Self, SecretTooShort> {
         let trimmed = text.trim_ascii();
         if trimmed.len() < 16 {
@@ -69,31 +69,31 @@ impl Drop for Secret {
     }
 }
 
-/// Who a sentinel says it is.
+/// The identity that a sentinel announces.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerIdentity {
     /// Empty until known.
     pub cluster: String,
     pub id: NodeId,
-    /// Of the data directory.
+    /// UUID of the data directory.
     pub uuid: String,
-    /// Of this life of the process.
+    /// Changes at every process start.
     pub run_id: String,
-    /// Where it is to be reached, if it was told; else where the fleet says.
+    /// Its configured address, if any. Otherwise the fleet's record applies.
     pub address: Option<Address>,
-    /// What it can read of the agreed log.
+    /// The newest version of the replicated log that it can read.
     pub log_version: u16,
 }
 
-/// Who the other side proved to be: what the daemon's check sees.
+/// The authenticated identity of the other side, as passed to the daemon's check.
 pub type Hello = PeerIdentity;
 
-/// The daemon's word on a proven peer.
+/// The daemon's admission check for an authenticated peer.
 pub type Check<'a> = dyn Fn(&Hello) -> Result<(), Refusal> + Send + Sync + 'a;
 
 macro_rules! refusals {
     ($($name:ident = $code:literal $text:literal;)*) => {
-        /// Why a peer is not let in. Travels as its number; each side has the sentence for its log.
+        /// Why a peer is refused. Only the code is sent. Each side logs its own text.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Refusal { $(#[doc = $text] $name = $code,)* }
 
@@ -113,14 +113,14 @@ refusals! {
     OneSidedSecret = 3 "one sentinel has a cluster secret and the other has none; give both the same cluster-secret-file";
     SecretNeeded = 4 "a peer that is not on loopback needs a cluster secret; set cluster-secret-file on every sentinel";
     OtherCluster = 5 "the sentinel belongs to another cluster; correct `peers`, or give it an empty directory if it is to move";
-    WrongId = 6 "another node id than expected answers at this address; correct `id` or `peers`";
+    WrongId = 6 "an unexpected node id answers at this address; correct `id` or `peers`";
     SameId = 7 "both sentinels are configured with the same id; every sentinel needs its own";
     UnknownPeer = 8 "the fleet does not know this node id; add it with: vedette peer add ID HOST:PORT --sentinel ANY-MEMBER";
     LostLog = 9 "the node id is known to the fleet under another data directory: its log was lost or replaced";
-    Duplicate = 10 "another living process with the same node id is connected; stop one of the two";
-    Malformed = 11 "what was sent is no peer handshake";
+    Duplicate = 10 "another running process with the same node id is connected; stop one of the two";
+    Malformed = 11 "the data received is not a valid peer handshake";
     Removed = 12 "the sentinel was removed from the fleet, and its id is never used again";
-    NotFounded = 13 "the sentinel there waits until its fleet is founded";
+    NotFounded = 13 "that sentinel is waiting for its fleet to bootstrap";
     NotAdmitted = 14 "the node id has a new data directory, which the leader has not admitted yet";
     Superseded = 15 "the fleet was rebuilt with `vedette recover`, and the sentinel still has a log from before";
 }
@@ -130,8 +130,8 @@ impl Refusal {
         Self::ALL.iter().copied().find(|refusal| *refusal as u8 == code)
     }
 
-    /// Whether the side that is refused must take part no more. Only what the whole fleet agrees on is: a
-    /// sentinel of another cluster refuses everybody, and must not bring a healthy fleet down by doing so.
+    /// Whether the refused node must stop participating. Only refusals based on committed fleet state are
+    /// fatal: a sentinel of another cluster refuses every peer, and must not stop a healthy fleet that way.
     pub fn is_fatal(self) -> bool {
         matches!(self, Refusal::LostLog | Refusal::Removed | Refusal::Superseded)
     }
@@ -153,32 +153,34 @@ impl std::fmt::Display for Refusal {
     }
 }
 
-/// Why there is no link.
+/// Why a peer connection could not be established.
 #[derive(Debug, thiserror::Error)]
 pub enum HandshakeError {
     #[error("cannot reach it: {0}")]
     Io(std::io::Error),
     #[error("no TLS session with it: {0}")]
     Tls(TlsFault),
-    /// One that came without TLS where it is wanted.
+    /// The peer connected without TLS, but TLS is required.
     #[error(
-        "it came in plain text and this sentinel wants TLS (tls-peers); set tls-peers on every sentinel and name TLS ports in `peers`"
+        "it connected in plain text and this sentinel requires TLS (tls-peers); set tls-peers on every \
+         sentinel and name TLS ports in `peers`"
     )]
     PlainText,
     #[error("it did not finish the handshake within two seconds")]
     Timeout,
-    #[error("what answers there is no sentinel of this kind")]
+    #[error("the other side is not a Vedette sentinel")]
     NotAPeer,
-    /// The peer's word. Only a proven one came from a member and may end a process.
+    /// The peer refused us. Only an authenticated (`proven`) refusal comes from a member and may stop this
+    /// process.
     #[error("refused by the peer: {refusal}")]
     Refused { refusal: Refusal, proven: bool },
-    /// Ours, told to the peer.
+    /// We refused the peer.
     #[error("refused: {0}")]
     Refusing(Refusal),
 }
 
 impl From<std::io::Error> for HandshakeError {
-    /// With TLS 1.3 the word of the other side on our certificate comes with its first answer.
+    /// With TLS 1.3, a rejection of our certificate only shows on the first read.
     fn from(error: std::io::Error) -> Self {
         match crate::net::tls::fault_of(&error) {
             Some(fault) => HandshakeError::Tls(fault),
@@ -188,7 +190,7 @@ impl From<std::io::Error> for HandshakeError {
 }
 
 impl HandshakeError {
-    /// The refusal after which this process takes part no more, if that is what it is.
+    /// Returns the refusal if it means that this process must stop participating.
     pub fn fatal(&self) -> Option<Refusal> {
         match self {
             HandshakeError::Refused { refusal, proven: true } if refusal.is_fatal() => Some(*refusal),

@@ -1,7 +1,7 @@
-//! One question and one answer between sentinels that may have no ids yet: after the same handshake as any
-//! link's, each side sends one frame, and that is all.
+//! One-shot requests between sentinels that may have no IDs yet. After the normal handshake, each side sends
+//! one frame.
 //!
-//! Who asks bears a number above all ids, so it is never taken for a member.
+//! The requester uses a number above all valid IDs, so it is never mistaken for a member.
 
 use super::frame::FrameError;
 use super::handshake::{self, PeerConnection, PeerWay};
@@ -11,17 +11,17 @@ use crate::sentinel::members::{JoinReply, JoinRequest, JoinVerdict};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Ids are below; see the ledger of members.
+/// All member IDs are below this value.
 const NO_ID_FROM: NodeId = 1 << 32;
-/// The asker hangs up first, or is no longer waited for.
+/// How long the responder waits for the requester to close first.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// A number for one who has no id, from dice.
+/// Turns a random number into a temporary ID for a requester.
 pub fn id_of_asker(dice: u64) -> NodeId {
     dice | 1 << 63
 }
 
-/// Whether this peer wants an answer and no link.
+/// Whether this peer wants a one-shot reply instead of a link.
 pub fn asks(peer: &Hello) -> bool {
     peer.id >= NO_ID_FROM
 }
@@ -42,7 +42,7 @@ impl From<std::io::Error> for QuestionError {
     }
 }
 
-/// Says `ours` to whoever answers at `address`, and brings what is said there.
+/// Sends `ours` to the sentinel at `address` and returns its reply.
 pub async fn ask(
     address: &Address,
     way: &PeerWay,
@@ -94,7 +94,7 @@ async fn exchange(connection: PeerConnection, ours: &[u8]) -> Result<Vec<u8>, Qu
     timeout(HANDSHAKE, talk).await.unwrap_or(Err(QuestionError::Late))
 }
 
-/// The other side of it, on a connection whose peer [`asks`]; brings what was said.
+/// Replies with `ours` on a connection whose peer [`asks`]. Returns the request.
 pub async fn answer(connection: PeerConnection, ours: &[u8]) -> Result<Vec<u8>, QuestionError> {
     answer_with(connection, |_: &[u8]| std::future::ready(Some(ours.to_vec()))).await
 }
@@ -112,7 +112,7 @@ pub(super) async fn answer_with<F: Future<Output = Option<Vec<u8>>>>(
         Ok(theirs)
     };
     let theirs = timeout(HANDSHAKE, talk).await.unwrap_or(Err(QuestionError::Late))?;
-    // Closing first could reset the connection under the answer.
+    // Closing first could reset the connection before the reply is read.
     let _ = timeout(LINGER, reader.read_body()).await;
     Ok(theirs)
 }

@@ -1,11 +1,11 @@
-//! What waits to be written to one peer: bounded, never waited for. When it is full the oldest Raft
-//! messages go first, because that protocol asks again by itself.
+//! The bounded, non-blocking send queue of one peer. When it is full, the oldest Raft messages are dropped
+//! first, because Raft retries.
 
 use std::collections::VecDeque;
 use tokio::sync::Notify;
 
 const MAX_FRAMES: usize = 1024;
-/// Two of the largest frames fit, so that a snapshot does not push itself out.
+/// Two maximum-size frames fit, so that queueing a snapshot does not evict it.
 const MAX_BYTES: usize = 18 * 1024 * 1024;
 
 #[derive(Default)]
@@ -26,7 +26,7 @@ impl SendQueue {
         waiting.bytes += frame.len();
         waiting.frames.push_back((is_raft, frame));
         while waiting.frames.len() > 1 && (waiting.frames.len() > MAX_FRAMES || waiting.bytes > MAX_BYTES) {
-            // The newest stays: it is why there is no room.
+            // Never drop the frame that was just added.
             let older = waiting.frames.len() - 1;
             let oldest_raft = waiting.frames.iter().take(older).position(|(is_raft, _)| *is_raft);
             if let Some((_, frame)) = waiting.frames.remove(oldest_raft.unwrap_or(0)) {

@@ -1,4 +1,4 @@
-//! Handshakes and links over real loopback sockets, with friends, strangers and somebody in between.
+//! Handshakes and links over loopback sockets, with valid peers, invalid peers and a tampering proxy.
 
 use super::*;
 use crate::model::Address;
@@ -36,7 +36,7 @@ async fn listener() -> (TcpListener, Address) {
 
 type Outcome = Result<PeerConnection, HandshakeError>;
 
-/// Node 1 dials node 2, each as described.
+/// Runs a handshake from node 1 to node 2 with the given identities and secrets.
 async fn meet(dialler: (PeerIdentity, Secret), acceptor: (PeerIdentity, Secret)) -> (Outcome, Outcome) {
     meet_checked(dialler, acceptor, &anyone, &anyone).await
 }
@@ -75,7 +75,7 @@ async fn members_learn_who_the_other_is_and_talk() {
         two.writer.send(&PeerMessage::Raft(vec![7; 500_000])).await.unwrap();
         assert_eq!(two.reader.read().await.unwrap(), Some(beat(1)));
         assert_eq!(two.reader.read().await.unwrap(), Some(beat(2)));
-        // A large one may take longer than a silent link lives.
+        // A large frame can take longer than the idle timeout, so progress must be reported.
         let mut signs = 0;
         let large = one.reader.read_noting(|| signs += 1).await.unwrap();
         assert_eq!(large, Some(PeerMessage::Raft(vec![7; 500_000])));
@@ -117,7 +117,7 @@ async fn who_does_not_fit_is_refused_by_a_proven_word() {
         );
         assert!(matches!(two, HandshakeError::Refusing(refusal) if refusal == expected), "{two}");
     }
-    // A cluster not known yet fits every other.
+    // An empty cluster name matches any cluster.
     let mut newcomer = identity(2);
     newcomer.cluster.clear();
     let (one, two) = meet((identity(1), secret(b'a')), (newcomer, secret(b'a'))).await;
@@ -155,7 +155,7 @@ async fn a_stranger_cannot_end_a_process_by_refusing_it() {
     assert_eq!(error.fatal(), None);
 }
 
-/// Dials `to` and gives the bytes of a dialler's first message, or what it is told to.
+/// Connects to `to`, sends `bytes`, and returns the whole response.
 async fn raw(to: &Address, bytes: &[u8]) -> Vec<u8> {
     let mut stream = TcpStream::connect((to.host.as_str(), to.port)).await.unwrap();
     stream.write_all(bytes).await.unwrap();
@@ -298,8 +298,8 @@ async fn meddled(meddle: Meddle) -> (PeerConnection, PeerConnection) {
 #[tokio::test]
 async fn nobody_in_between_changes_repeats_or_invents_a_frame() {
     let meddlers: [(Meddle, &str); 4] = [
-        (|bytes| bytes[700] ^= 1, "seal is wrong"),
-        (|bytes| bytes.extend(bytes.clone()), "seal is wrong"),
+        (|bytes| bytes[700] ^= 1, "frame authentication failed"),
+        (|bytes| bytes.extend(bytes.clone()), "frame authentication failed"),
         (|bytes| bytes.splice(..4, u32::MAX.to_le_bytes()).for_each(drop), "larger than"),
         (|bytes| bytes.iter_mut().for_each(|byte| *byte = 1), "larger than"),
     ];
@@ -347,7 +347,7 @@ impl Node {
         Node { links, events, accepting: accepting.abort_handle() }
     }
 
-    /// The next event that is no failure to connect.
+    /// The next event, skipping connection failures.
     async fn event(&mut self) -> LinkEvent {
         loop {
             let next = tokio::time::timeout(Duration::from_secs(10), self.events.recv()).await;
@@ -406,7 +406,8 @@ async fn a_second_process_with_a_living_id_and_an_unknown_one_stay_outside() {
     two.up(1).await;
     let mut clone = identity(1);
     clone.run_id = "run-of-a-clone".to_owned();
-    // One of the same fleet may be known to the others and is let in; one of no fleet is not.
+    // An unknown peer of the same fleet is accepted, because other members may know it. One without a fleet
+    // is refused.
     let mut unknown = identity(9);
     unknown.cluster.clear();
     for (stranger, expected) in [(clone, Refusal::Duplicate), (unknown, Refusal::UnknownPeer)] {
@@ -416,11 +417,11 @@ async fn a_second_process_with_a_living_id_and_an_unknown_one_stay_outside() {
             "{expected:?}: {error}"
         );
     }
-    // And the link of the first is untouched.
+    // The original link still works.
     assert!(one.links.send(2, &beat(1)));
     let event = loop {
         match two.events.recv().await.unwrap() {
-            // What it tells of the two strangers.
+            // Events for the two refused connections.
             LinkEvent::Failed { .. } | LinkEvent::Duplicate { .. } => {}
             event => break event,
         }

@@ -1,8 +1,7 @@
-//! A full sync: the master's image, handed on to be decoded as it comes, and installed when all of it is there and
-//! good.
+//! Full sync: streams the master's RDB snapshot to the decoder and installs it once it is complete and valid.
 //!
-//! Promises: an image with a fault ends the attempt and leaves the old data in place; while the rest is decoded the
-//! master hears that we live.
+//! An invalid snapshot ends the attempt and leaves the old data in place. The master receives keepalives
+//! while decoding finishes.
 
 use super::wire::Wire;
 use super::{ACK_PERIOD, End, Follower, Link, fault_of};
@@ -20,10 +19,10 @@ impl<F: Follower> Link<'_, F> {
         self.follower.phase(self.generation, LinkPhase::Sync { received: 0, total: None })?;
         let head = wire.line().await?;
         let form = Form::parse(&head).ok_or_else(|| {
-            fault_of(format!("the master announced no image but: {}", String::from_utf8_lossy(&head)))
+            fault_of(format!("expected an RDB snapshot from the master, but got: {}", String::from_utf8_lossy(&head)))
         })?;
         let mut image = ImagePipe::start(self.follower.hash_seed())
-            .map_err(|error| fault_of(format!("no thread to decode the image: {error}")))?;
+            .map_err(|error| fault_of(format!("cannot start the RDB decoder thread: {error}")))?;
         let mut arrival = Arrival::new(form);
         let mut told = Instant::now();
         let mut early = None;
@@ -33,7 +32,7 @@ impl<F: Follower> Link<'_, F> {
             wire.buffer.clear();
             image.push(took.image).await;
             if image.is_over() && early.is_none() {
-                // What is wrong with it shows before its end.
+                // The decoder stopped early, usually with an error.
                 early = Some(self.decoded(image.outcome().await)?);
             }
             if let Some(rest) = took.rest {
@@ -54,7 +53,7 @@ impl<F: Follower> Link<'_, F> {
         let loaded = match early {
             Some(loaded) => loaded,
             None => loop {
-                // While the rest is decoded the master sees that we live.
+                // Send keepalives while decoding finishes, so that the master does not time out.
                 match timeout(ACK_PERIOD, image.outcome()).await {
                     Ok(outcome) => break self.decoded(outcome)?,
                     Err(_) => wire.send_bytes(b"\n").await?,
@@ -67,8 +66,8 @@ impl<F: Follower> Link<'_, F> {
 
     fn decoded(&self, outcome: Option<Result<Loaded, rdb::RdbError>>) -> Result<Loaded, End> {
         outcome
-            .ok_or_else(|| fault_of("reading the image failed: its thread panicked"))?
+            .ok_or_else(|| fault_of("cannot load the RDB snapshot: the decoder thread panicked"))?
             .inspect_err(|error| self.follower.snapshot_failed(self.generation, error))
-            .map_err(|error| fault_of(format!("the master's image is not taken: {error}")))
+            .map_err(|error| fault_of(format!("cannot load the master's RDB snapshot: {error}")))
     }
 }

@@ -1,5 +1,5 @@
-//! From dialling a master to where its stream can begin. What is said on the way, and what its answers mean,
-//! [`crate::server::replication::handshake`] knows.
+//! Connects to a master and runs the replication handshake up to the start of the stream.
+//! [`crate::server::replication::handshake`] builds the commands and interprets the replies.
 
 use super::wire::Wire;
 use super::{End, Follower, Link, fault_of};
@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 const DIAL_MAX: Duration = Duration::from_secs(5);
-/// Longer than sentinels take to look into INFO.
+/// Longer than the sentinels' INFO polling interval.
 const LISTED_FOR: Duration = Duration::from_secs(3);
 
 impl<F: Follower> Link<'_, F> {
@@ -48,12 +48,12 @@ impl<F: Follower> Link<'_, F> {
                     self.full_sync(&mut wire, replid, offset).await?;
                     break;
                 }
-                // Until it closes, or an order ends this link.
+                // Wait until the master closes the connection or the order is replaced.
                 Outcome::Listed => loop {
                     match listed_until {
                         Some(until) => tokio::time::timeout_at(until, wire.fill())
                             .await
-                            .map_err(|_| fault_of("it is asked for its stream again"))??,
+                            .map_err(|_| fault_of("reconnecting to request the replication stream again"))??,
                         None => wire.fill().await?,
                     }
                     wire.buffer.clear();

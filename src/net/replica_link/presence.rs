@@ -1,4 +1,4 @@
-//! The connections on which a server that waits for a role is listed by its peers, one for each peer.
+//! While a server waits for a role, it keeps one connection to each peer so that the peers list it.
 
 use super::{End, Follower, Link, RETRY_FIRST, RETRY_MAX};
 use crate::model::Address;

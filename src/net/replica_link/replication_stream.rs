@@ -1,7 +1,6 @@
-//! The master's stream on its way to the engine, and acknowledgements on their way back.
+//! Passes the master's replication stream to the engine and sends acknowledgements back.
 //!
-//! Promise: a long transaction is not cut into words again for every piece of it that comes. What the bytes do is
-//! the engine's business.
+//! A long transaction is not parsed again for every chunk that arrives. Does not interpret the commands.
 
 use super::wire::{READ_BYTES, Wire};
 use super::{ACK_PERIOD, End, Follower, Link, fault_of};
@@ -12,17 +11,17 @@ use std::time::Duration;
 use tokio::io::AsyncReadExt;
 use tokio::time::Instant;
 
-/// Until the stream begins, for a second at most. A stock master whose child gave the image away has not noticed yet that
-/// the child is done when the first acknowledgement comes, and sends nothing before the next.
+/// ACK interval until the stream starts, for at most 1 s. After a diskless sync, a stock Redis master may get
+/// the first ACK before it notices that its child has exited, and then sends nothing until the next ACK.
 const FIRST_ACK_PERIOD: Duration = Duration::from_millis(100);
 /// One more wait before a silent link is dropped. After a stall of this process, the master's data is already in the socket.
 const LAST_READ: Duration = Duration::from_millis(100);
 
-/// What the master kept for us during a sync comes at once, and is taken as courteously as the image; for so long at most,
-/// because a replica must keep up.
+/// The backlog that the master buffered during a sync arrives in a burst, and is applied with the same
+/// cooperative yielding as the snapshot. Only for this long, because a replica must keep up.
 const CATCH_UP: Duration = Duration::from_secs(1);
 
-/// Room that one large command took is given back beyond this.
+/// After a large command, the buffer shrinks back to this size.
 const IDLE_BYTES_MAX: usize = 1 << 20;
 
 impl<F: Follower> Link<'_, F> {
@@ -38,28 +37,28 @@ impl<F: Follower> Link<'_, F> {
         }
         let mut bytes = Vec::new();
         encode::command(&mut bytes, &words);
-        // Reading tells the end: a master that closed behind its stream leaves the last of it to be read.
+        // Ignore a write error and let the read detect the close: the end of the stream may still be unread.
         let _ = wire.write(&bytes).await?;
         Ok(())
     }
 
-    /// The stream, until something ends it.
+    /// Processes the replication stream until an error ends it.
     pub(super) async fn stream(&self, mut wire: Wire) -> Result<std::convert::Infallible, End> {
         let begun = Instant::now();
         let (mut next_ack, mut heard) = (begun + FIRST_ACK_PERIOD, begun);
-        // How much of a transaction was looked at in vain.
+        // Bytes of an incomplete transaction that were already scanned for EXEC.
         let mut vain = 0_usize;
         let mut courtesy = Courtesy::begin();
         let mut is_overdue = false;
         loop {
-            // A long transaction is not cut into words again for every piece of it that comes.
+            // Parse a long transaction again only when its EXEC may have arrived.
             let from = std::mem::take(&mut vain);
             if from > 0 && !holds_exec(&wire.buffer[from.saturating_sub(EXEC_BYTES)..]) {
                 vain = wire.buffer.len();
             } else if !wire.buffer.is_empty() {
                 let applied = self.follower.stream(self.generation, &wire.buffer)?;
                 wire.buffer.drain(..applied.consumed);
-                // One large command does not keep its room for good.
+                // Release the memory that a large command needed.
                 if wire.buffer.capacity() > IDLE_BYTES_MAX && wire.buffer.len() < IDLE_BYTES_MAX / 2 {
                     wire.buffer.shrink_to(IDLE_BYTES_MAX);
                 }
@@ -101,10 +100,10 @@ fn ack_period(linked_for: Duration, has_heard: bool) -> Duration {
     if has_heard || linked_for >= ACK_PERIOD { ACK_PERIOD } else { FIRST_ACK_PERIOD }
 }
 
-/// Of the end of EXEC that may have been cut off.
+/// Overlap between scans, because EXEC may be split across reads.
 const EXEC_BYTES: usize = 5;
 
-/// Whether EXEC may stand there, in whatever case.
+/// Whether `bytes` may contain EXEC, ignoring case.
 fn holds_exec(bytes: &[u8]) -> bool {
     memchr::memchr2_iter(b'x', b'X', bytes).any(|at| {
         let word = at.checked_sub(1).and_then(|from| bytes.get(from..from + 5));
@@ -116,14 +115,13 @@ fn holds_exec(bytes: &[u8]) -> bool {
 mod tests {
     use super::*;
 
-    /// Found by a test whose polls filled a log: a bundled replica of a stock master was sent nothing for 0.9 s after each
-    /// full sync.
+    /// Otherwise a replica of a stock Redis master receives nothing for 0.9 s after each full sync.
     #[test]
     fn acknowledgements_are_frequent_until_the_stream_begins() {
         let ms = Duration::from_millis;
         assert_eq!(ack_period(ms(100), false), FIRST_ACK_PERIOD);
         assert_eq!(ack_period(ms(100), true), ACK_PERIOD);
-        // Nobody writes there.
+        // The master has no writes to send.
         assert_eq!(ack_period(ms(1000), false), ACK_PERIOD);
     }
 }

@@ -1,7 +1,6 @@
-//! The connection to a master: bytes and lines from it, words to it.
+//! The connection to a master: reads bytes and lines, and writes commands.
 //!
-//! Promise: a master that says nothing, or reads nothing, for `repl-timeout` is an error and no wait. Has never heard
-//! of what the words mean.
+//! A read or write that makes no progress for `repl-timeout` is an error. Does not interpret the commands.
 
 use super::{End, fault_of};
 use crate::net::stream::Stream;
@@ -14,7 +13,7 @@ pub(super) const READ_BYTES: usize = 64 * 1024;
 /// The longest line of a handshake.
 const LINE_BYTES_MAX: usize = 16 * 1024;
 
-/// A connection with what was read of it and not used.
+/// A connection and its unconsumed input.
 pub(super) struct Wire {
     pub(super) stream: Stream,
     pub(super) buffer: Vec<u8>,
@@ -50,10 +49,10 @@ impl Wire {
             self.stream.write_all(bytes).await?;
             self.stream.flush().await
         };
-        timeout(self.silence_max, write).await.map_err(|_| fault_of("the master does not read"))
+        timeout(self.silence_max, write).await.map_err(|_| fault_of("timed out writing to the master"))
     }
 
-    /// The next line that is not empty: masters send empty ones to show that they live.
+    /// Reads the next non-empty line. Masters send empty lines as keepalives.
     pub(super) async fn line(&mut self) -> Result<Vec<u8>, End> {
         loop {
             if let Some(end) = memchr::memchr(b'\n', &self.buffer) {
@@ -65,7 +64,7 @@ impl Wire {
                 continue;
             }
             if self.buffer.len() > LINE_BYTES_MAX {
-                return Err(fault_of("the master's answer is longer than any answer"));
+                return Err(fault_of("the master's reply line is too long"));
             }
             self.fill().await?;
         }

@@ -1,10 +1,10 @@
-//! When a certificate ends: the one thing of it that people must be told before it is too late.
+//! Reads certificate expiry dates, so that operators can be warned in time.
 
 use super::material::certificates;
 use super::x509::Certificate;
 
-/// The end of the certificate that ends first, in milliseconds since the Unix epoch; `None` when the
-/// text holds none that can be read.
+/// The earliest expiry among the certificates in `pem`, in milliseconds since the Unix epoch. `None` if none
+/// can be parsed.
 pub fn first_end_ms(pem: &[u8]) -> Option<u64> {
     certificates(pem)?.iter().filter_map(|certificate| not_after_ms(certificate)).min()
 }

@@ -1,4 +1,4 @@
-//! From what rustls and the socket say to a typed fault.
+//! Converts rustls and socket errors to `TlsFault`.
 
 use crate::model::TlsFault;
 use rustls::{AlertDescription, CertificateError, Error, OtherError};
@@ -22,8 +22,8 @@ impl From<io::Error> for TlsError {
     }
 }
 
-/// The fault inside an error of a TLS stream; `None`: the connection itself failed. Also an error of
-/// a later read: with TLS 1.3 a server's word on our certificate comes after the handshake.
+/// Extracts the TLS fault from a stream error. `None` means that the connection itself failed. Also needed
+/// for later reads: with TLS 1.3, a server rejects our certificate only after the handshake.
 pub fn fault_of(error: &io::Error) -> Option<TlsFault> {
     if let Some(error) = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) {
         return Some(fault(error));
@@ -52,7 +52,7 @@ fn fault(error: &Error) -> TlsFault {
             }
             _ => TlsFault::BadCertificate,
         },
-        // As a server: the other side showed none.
+        // On the server side: the client presented no certificate.
         Error::NoCertificatesPresented => TlsFault::WantsCertificate,
         Error::AlertReceived(alert) => match alert {
             AlertDescription::CertificateRequired => TlsFault::WantsCertificate,

@@ -1,4 +1,4 @@
-//! Certificates, keys and roots from PEM text to what rustls works with. Every mistake is a sentence.
+//! Builds rustls configurations from PEM certificates, keys and CAs, with a readable error for each mistake.
 
 use super::verify::{ClientVerifier, NameRule, ServerVerifier, Trust};
 use super::version_1::Version1;
@@ -21,20 +21,20 @@ pub enum ClientAuth {
     Off,
 }
 
-/// What a server side is made of: PEM text.
+/// PEM inputs and settings for the server side.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ServerPems {
     pub certificate: Vec<u8>,
     pub key: Vec<u8>,
-    /// Those whose signature a client's certificate must bear.
+    /// The CAs that must have signed a client's certificate.
     pub ca: Option<Vec<u8>>,
     pub clients: ClientAuth,
-    /// Spoken inside, as HTTP's `http/1.1`.
+    /// The ALPN protocol, such as `http/1.1`.
     pub alpn: Option<&'static str>,
     pub rules: TlsRules,
 }
 
-/// What a client side is made of: PEM text.
+/// PEM inputs and settings for the client side.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ClientPems {
     pub ca: Vec<u8>,
@@ -51,17 +51,17 @@ pub enum MaterialError {
     NoKey,
     #[error("the CA file holds no PEM certificate")]
     NoCa,
-    #[error("tls-auth-clients needs a CA to judge clients by; set tls-ca-cert-file")]
+    #[error("tls-auth-clients needs a CA to verify clients; set tls-ca-cert-file")]
     ClientsWithoutCa,
     #[error("the key does not belong to the certificate")]
     Mismatch,
-    #[error("'{0}' is no name that a certificate can bear")]
+    #[error("'{0}' is not a valid certificate name")]
     Name(String),
     #[error("the certificate, key or CA cannot be used: {0}")]
     Unusable(String),
 }
 
-/// With the cipher suites that may be spoken, in the order in which they were named.
+/// A crypto provider with the allowed cipher suites, in the configured order.
 fn provider(rules: &TlsRules) -> Arc<CryptoProvider> {
     let mut provider = ring::default_provider();
     let known = std::mem::take(&mut provider.cipher_suites);

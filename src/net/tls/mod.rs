@@ -1,9 +1,9 @@
-//! TLS on either side of a connection, by rustls: versions 1.2 and 1.3, certificates always verified.
+//! Client and server TLS with rustls: versions 1.2 and 1.3, with certificates always verified.
 //!
-//! What it is made of comes as PEM text from the shell that reads files; replaced while it serves
-//! ([`Acceptor::replace`], [`Connector::replace`]), it counts for the next connection, and one that
-//! is no good changes nothing. Promises: a handshake ends within [`HANDSHAKE`]; what went wrong is a
-//! [`TlsFault`]; nobody falls back to plain text. Has never heard of what is spoken inside.
+//! The caller reads the files and passes PEM text. A replacement ([`Acceptor::replace`],
+//! [`Connector::replace`]) applies to new connections, and an invalid one changes nothing. A handshake ends
+//! within [`HANDSHAKE`], failures are reported as a [`TlsFault`], and there is no fallback to plaintext. Does
+//! not depend on the application protocol.
 
 pub mod dates;
 mod fault;
@@ -26,10 +26,10 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use verify::NameRule;
 
-/// Within this the handshake is done, or nothing.
+/// Timeout for the TLS handshake.
 pub const HANDSHAKE: Duration = Duration::from_secs(5);
 
-/// Takes connections in.
+/// The server side of TLS.
 pub struct Acceptor {
     config: RwLock<Arc<ServerConfig>>,
 }
@@ -39,14 +39,14 @@ impl Acceptor {
         Ok(Acceptor { config: RwLock::new(material::server(pems)?) })
     }
 
-    /// For connections from now on.
+    /// Replaces the configuration for new connections.
     pub fn replace(&self, pems: &ServerPems) -> Result<(), MaterialError> {
         let config = material::server(pems)?;
         *self.config.write() = config;
         Ok(())
     }
 
-    /// What the other one serves with counts for connections from now on.
+    /// Uses the configuration of `other` for new connections.
     pub fn take_over(&self, other: &Acceptor) {
         let config = other.config.read().clone();
         *self.config.write() = config;
@@ -56,7 +56,7 @@ impl Acceptor {
         Ok(Stream::from(tokio_rustls::TlsStream::from(self.handshake(stream).await?)))
     }
 
-    /// The same, for those who carry the bytes themselves afterwards.
+    /// Like `accept`, but returns the rustls stream for callers that do their own I/O.
     pub async fn handshake(
         &self,
         stream: TcpStream,
@@ -69,10 +69,10 @@ impl Acceptor {
     }
 }
 
-/// Makes connections.
+/// The client side of TLS.
 pub struct Connector {
     config: RwLock<Arc<ClientConfig>>,
-    /// Expected in their certificates instead of the host that is dialled.
+    /// The name to expect in server certificates instead of the dialled host.
     server_name: Option<String>,
     names: NameRule,
 }
@@ -95,20 +95,20 @@ impl Connector {
         Ok(Connector { config: RwLock::new(material::client(pems, names)?), server_name, names })
     }
 
-    /// For connections from now on.
+    /// Replaces the configuration for new connections.
     pub fn replace(&self, pems: &ClientPems) -> Result<(), MaterialError> {
         let config = material::client(pems, self.names)?;
         *self.config.write() = config;
         Ok(())
     }
 
-    /// The configuration and the name to expect, for those who carry the bytes themselves.
+    /// The configuration and the expected name, for callers that do their own I/O.
     pub fn parts(&self, host: &str) -> Result<(Arc<ClientConfig>, ServerName<'static>), MaterialError> {
         let name = material::server_name(self.server_name.as_deref().unwrap_or(host))?;
         Ok((self.config.read().clone(), name))
     }
 
-    /// Over a connection that is up; `host` is what was dialled.
+    /// Runs the handshake on an established connection. `host` is the dialled host.
     pub async fn connect(&self, stream: TcpStream, host: &str) -> Result<Stream, TlsError> {
         let (config, name) =
             self.parts(host).map_err(|_| TlsError::Fault(crate::model::TlsFault::WrongName))?;
@@ -121,7 +121,7 @@ impl Connector {
     }
 }
 
-// Keys are inside.
+// Redacted, because the configurations contain private keys.
 impl std::fmt::Debug for Acceptor {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Acceptor(redacted)")

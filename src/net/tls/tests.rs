@@ -1,4 +1,4 @@
-//! Both ends over a real socket, with the mistakes that people make.
+//! TLS client and server over a real socket, with common misconfigurations.
 
 use super::*;
 use crate::config::tls_rules::TlsRules;
@@ -21,7 +21,7 @@ impl Ca {
         Ca { issuer: Issuer::new(parameters, key), pem }
     }
 
-    /// A certificate for this name, ending in this year, and its key.
+    /// Issues a certificate for `name` that expires in year `end`. Returns it with its key.
     fn issue(&self, name: &str, end: i32) -> (Vec<u8>, Vec<u8>) {
         let mut parameters = CertificateParams::new(vec![name.to_owned()]).unwrap();
         parameters.not_before = rcgen::date_time_ymd(2001, 1, 1);
@@ -41,7 +41,7 @@ fn client(ca: &Ca, identity: Option<(Vec<u8>, Vec<u8>)>) -> ClientPems {
     ClientPems { ca: ca.pem.clone(), identity, rules: TlsRules::default() }
 }
 
-/// What each side found: an echo of four bytes, or why not.
+/// Echoes 4 bytes over TLS and returns the server's and the client's result.
 async fn meet(acceptor: &Acceptor, connector: &Connector) -> (Result<(), String>, Result<(), TlsFault>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

@@ -153,7 +153,7 @@ impl<'a> Certificate<'a> {
     }
 }
 
-/// From the fields behind the public key.
+/// Extension OIDs, read from the fields after the public key.
 fn extension_ids(mut fields: Der<'_>) -> Option<Vec<&[u8]>> {
     let mut ids = Vec::new();
     while fields.end().is_none() {

@@ -1,4 +1,4 @@
-//! Large collections leave piece by piece, and as they were when the snapshot began.
+//! Large collections are written piece by piece, with their contents from the start of the snapshot.
 
 use super::*;
 use crate::stdx::Rng;
@@ -56,7 +56,7 @@ fn with_large_ones() -> Keyspace {
     keyspace
 }
 
-/// What a snapshot writes in each slice, with `between` before each.
+/// Returns the output of each snapshot slice, calling `between` before each.
 fn slices(keyspace: &mut Keyspace, compress: bool, mut between: impl FnMut(&mut Keyspace)) -> Vec<Vec<u8>> {
     assert!(keyspace.begin_snapshot(Box::new(ImageWriter::new(Manner { compress, sum: true }, None, 0))));
     let mut slices = Vec::new();
@@ -122,7 +122,7 @@ fn no_slice_holds_one_whole_whether_it_is_left_alone_changed_or_flushed() {
     }
 }
 
-/// Or a cache at its limit would evict for it.
+/// Otherwise a cache at its memory limit would evict keys because of the snapshot.
 #[test]
 fn what_only_the_snapshot_still_holds_counts_as_its_memory() {
     let mut keyspace = with_large_ones();

@@ -1,5 +1,5 @@
-//! The SENTINEL subcommands that change something: checked here so that a mistake is answered at
-//! once and word for word as Redis answers it; carried out by the leader, who checks again.
+//! The SENTINEL subcommands that change state. They are validated here so that errors are returned at once,
+//! with the same text as in Redis. The leader validates them again and executes them.
 
 use super::family::Call;
 use super::{Outcome, quoted};
@@ -45,10 +45,10 @@ pub(super) fn remove(call: &mut Call<'_, '_>) -> Outcome {
     }
 }
 
-/// Answers with the number of groups that match, as seen when it was asked.
+/// Replies with the number of groups that matched when the command arrived.
 pub(super) fn reset(call: &mut Call<'_, '_>) -> Outcome {
     let Ok(pattern) = std::str::from_utf8(call.argv[2]) else {
-        return call.error("ERR The pattern is not text");
+        return call.error("ERR The pattern is not valid UTF-8");
     };
     let matches = |name: &str| glob::matches(pattern.as_bytes(), name.as_bytes());
     let count = call.facts.groups.iter().filter(|group| matches(&group.name)).count();
@@ -58,7 +58,7 @@ pub(super) fn reset(call: &mut Call<'_, '_>) -> Outcome {
 pub(super) fn set(call: &mut Call<'_, '_>) -> Outcome {
     let Some(name) = known_name(call) else { return Outcome::Replied };
     let mut options = Vec::new();
-    // A trial on throw-away settings: what is refused here would be refused by the leader.
+    // Validate against temporary settings: the leader would reject the same values.
     let mut trial = Settings::with_quorum(1);
     let mut words = &call.argv[3..];
     while let Some((option, rest)) = words.split_first() {
@@ -73,13 +73,13 @@ pub(super) fn set(call: &mut Call<'_, '_>) -> Outcome {
         words = rest.get(taken..).unwrap_or_default();
         let tried = match value {
             None => Err(SettingError::Unknown(quoted(pair_of))),
-            // An empty one would say that nothing is renamed.
+            // An empty value would mean that no command is renamed.
             Some(ref value)
                 if taken == 2 && value.split(' ').filter(|word| !word.is_empty()).count() != 2 =>
             {
                 Err(SettingError::Value { name: "rename-command", value: String::new(), expected: RENAME })
             }
-            // It is sealed before anybody agrees on it; its form is of no matter here.
+            // The password is encrypted before it is proposed, so any value is accepted here.
             Some(_) if option == "auth-pass" => Ok(()),
             Some(ref value) => trial.set(&option, value),
         };
@@ -93,7 +93,7 @@ pub(super) fn set(call: &mut Call<'_, '_>) -> Outcome {
 
 const RENAME: &str = "a command's name and what it is called on these servers";
 
-/// The name by which a setting is kept, where it has another one too.
+/// Maps an alias of a setting to the name under which the setting is stored.
 fn canonical(option: &str) -> String {
     match option {
         "primary-reboot-down-after-period" => "master-reboot-down-after-period".to_owned(),
@@ -101,7 +101,7 @@ fn canonical(option: &str) -> String {
     }
 }
 
-/// The words that one option takes, as one text; none of them may hold a space when there are several.
+/// Joins the arguments of one option with spaces. If there are several, none may contain a space.
 fn value_of(words: &[&[u8]]) -> Option<String> {
     let words: Option<Vec<&str>> = words.iter().map(|word| std::str::from_utf8(word).ok()).collect();
     Some(words?.join(" "))
@@ -123,6 +123,6 @@ fn number(word: &[u8]) -> Option<i64> {
 fn address(host: &[u8], port: i64) -> Option<Address> {
     let host = std::str::from_utf8(host).ok()?;
     let port = u16::try_from(port).ok()?;
-    // Written and read again, so one place decides what an address is.
+    // Format and parse again, so that only the address parser defines what is valid.
     Address::new(host, port).to_string().parse().ok()
 }

@@ -1,5 +1,5 @@
-//! COMMAND: every command that lives on this port, the session layer's and our own, with the shapes of
-//! Redis. Derived from the tables, so a new row is listed without another word here.
+//! COMMAND: lists the commands of the sentinel port, including those of the session layer, in the reply
+//! format of Redis. The list is derived from the command tables, so new commands appear automatically.
 
 use super::facts::Facts;
 use super::{Outcome, family, general, quoted};
@@ -37,7 +37,7 @@ const HELP: &[&str] = &[
     "    Prints this help.",
 ];
 
-/// Session commands that hold only where there is data, or that this port has its own row for.
+/// Session commands that the sentinel port does not list.
 const NOT_HERE: &[&str] = &["pubsub"];
 
 const CLIENT: &[(&str, Arity, &str)] = &[
@@ -94,7 +94,7 @@ fn from_spec(spec: &CommandSpec) -> Shown {
     }
 }
 
-/// In the order of their names.
+/// All commands, sorted by name.
 fn all() -> Vec<Shown> {
     let ours: Vec<&CommandSpec> = general::specs().collect();
     let theirs = session::COMMANDS

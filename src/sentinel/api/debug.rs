@@ -1,19 +1,19 @@
-//! SENTINEL DEBUG and SIMULATE-FAILURE: the timers, and crashing on demand.
+//! SENTINEL DEBUG (timers) and SENTINEL SIMULATE-FAILURE (crash on demand).
 
 use super::family::Call;
 use super::{Outcome, quoted};
 use crate::sentinel::command::Command;
 use crate::sentinel::fleet_settings::{self, FleetSettings};
 
-/// What a sentinel is to crash after, as bits of `sentinel_simulate_failure_flags`.
+/// Crash point: a bit of `sentinel_simulate_failure_flags`.
 pub const CRASH_AFTER_ELECTION: u8 = 1;
 pub const CRASH_AFTER_PROMOTION: u8 = 2;
 
 const FAILURES: &[(&str, u8)] =
     &[("crash-after-election", CRASH_AFTER_ELECTION), ("crash-after-promotion", CRASH_AFTER_PROMOTION)];
 
-/// Every timer of Redis Sentinel in its order. Those without a setter follow from sentinel.yaml or do not
-/// exist here: there is no tilt, for time is read from a clock that cannot jump.
+/// Lists or sets the timers of Redis Sentinel, in its order. Timers without a setter are derived from
+/// sentinel.yaml or do not apply: there is no TILT mode, because the clock is monotonic.
 pub(super) fn debug(call: &mut Call<'_, '_>) -> Outcome {
     if call.argv.len() == 2 {
         call.reply.map(call.facts.timers.len());
@@ -34,7 +34,8 @@ pub(super) fn debug(call: &mut Call<'_, '_>) -> Outcome {
         };
         if fleet_settings::timer(&name).is_none() {
             return call.error(&format!(
-                "ERR '{name}' is not changed at run time: 'raft' and 'lease-milliseconds' in sentinel.yaml set the fleet's pace, and there is no tilt"
+                "ERR '{name}' is not changed at run time: 'raft' and 'lease-milliseconds' in sentinel.yaml \
+                 set the fleet's timing, and there is no TILT mode"
             ));
         }
         let value = quoted(value);

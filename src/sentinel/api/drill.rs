@@ -1,4 +1,4 @@
-//! SENTINEL DRILL: asking for a drill, and what is known of them. Checked here, decided by the leader.
+//! SENTINEL DRILL: starts, aborts and queries drills. Requests are validated here and decided by the leader.
 
 use super::family::Call;
 use super::{DrillQuery, Outcome};
@@ -9,12 +9,12 @@ pub(super) const HELP: &[&str] = &[
     "DRILL START <master-name> <scenario> [SLO-GAP-MS <ms>] [COOL-DOWN-SECONDS <s>] [STAY] [DRYRUN]",
     "    Run a failover drill (planned, hang or kill) on this fleet, if every interlock holds.",
     "DRILL ABORT | STATUS | LIST | REPORT <id>",
-    "    End the one that runs; tell about it, about all, or show a whole scorecard (JSON).",
+    "    Abort the running drill, show its status, list all drills, or show a scorecard (JSON).",
 ];
 
 pub(super) fn drill(call: &mut Call<'_, '_>) -> Outcome {
     let words: Option<Vec<&str>> = call.argv[2..].iter().map(|word| std::str::from_utf8(word).ok()).collect();
-    let Some(words) = words else { return call.error("ERR the words are not text") };
+    let Some(words) = words else { return call.error("ERR the arguments are not valid UTF-8") };
     let is = |verb: &str| words[0].eq_ignore_ascii_case(verb);
     match words.as_slice() {
         [_] if is("STATUS") => Outcome::Drill(DrillQuery::Status),

@@ -1,4 +1,4 @@
-//! All that an answer may say, as plain data: one moment of one sentinel. Ages are milliseconds.
+//! A point-in-time snapshot of one sentinel, from which all API replies are built. Ages are in milliseconds.
 
 use crate::config::sentinel::Mode;
 use crate::model::{Address, Epoch, NodeId, Offset};
@@ -7,40 +7,40 @@ use std::sync::Arc;
 
 #[derive(Clone, Debug, Default)]
 pub struct Facts {
-    /// Forty hex digits that name this sentinel to clients.
+    /// The run ID that clients see: 40 hex digits.
     pub my_id: String,
     pub node: NodeId,
-    /// Where the others and the clients reach this sentinel.
+    /// The address at which peers and clients reach this sentinel.
     pub announce: Option<Address>,
-    /// In touch with the majority within an election time (P7).
+    /// This sentinel had quorum contact within the last election timeout, so its view is current (P7).
     pub fresh: bool,
     pub raft_role: &'static str,
     pub raft_term: u64,
     pub raft_leader: Option<NodeId>,
     pub raft_applied: u64,
-    /// In the order of their names.
+    /// Sorted by name.
     pub groups: Vec<GroupFacts>,
     /// The other sentinels.
     pub peers: Vec<PeerFacts>,
-    /// All sentinels as agreed.
+    /// All sentinels in the committed membership.
     pub members: Vec<super::peers::MemberFacts>,
-    /// This one was removed from the fleet, and names nobody.
+    /// This sentinel was removed from the fleet and no longer reports any master as current.
     pub left: bool,
     /// Named as SENTINEL DEBUG shows them, in milliseconds.
     pub timers: Vec<(&'static str, u64)>,
     pub process: ProcessFacts,
     pub resolve_hostnames: bool,
     pub blast_radius_percent: u64,
-    /// Clients are told the addresses that names lead to.
+    /// Clients receive resolved IP addresses instead of hostnames.
     pub hides_hostnames: bool,
-    /// The user with which it logs in at sentinels, and whether there is a password.
+    /// The user name for authenticating to other sentinels, and whether a password is set.
     pub sentinel_login: (String, bool),
     pub deny_scripts_reconfig: bool,
-    /// Names that were removed and not watched again, newest last.
+    /// Groups that were removed and not added again, newest last.
     pub removed: Vec<String>,
     /// See `debug`.
     pub simulated_failures: u8,
-    /// Programs of this sentinel that run or wait.
+    /// Scripts that are running or queued on this sentinel.
     pub scripts: Vec<ScriptFacts>,
     /// Names of the webhooks in this sentinel's configuration.
     pub webhooks: Vec<String>,
@@ -60,13 +60,13 @@ impl Facts {
         self.own_votes() + self.peers.iter().filter(|peer| !peer.learner).count()
     }
 
-    /// This sentinel and the others it can talk to.
+    /// The number of connected voters, including this sentinel if it votes.
     pub fn usable(&self) -> usize {
         self.own_votes() + self.peers.iter().filter(|peer| peer.connected && !peer.learner).count()
     }
 }
 
-/// What the shell knows of the process itself.
+/// Process statistics, supplied by the daemon.
 #[derive(Clone, Debug, Default)]
 pub struct ProcessFacts {
     pub pid: u32,
@@ -81,7 +81,7 @@ pub struct ProcessFacts {
     pub cpu_children_system_ms: u64,
     pub connections_rejected: u64,
     pub clients_max: usize,
-    /// Whose request is with the leader.
+    /// Clients that wait for a reply from the leader.
     pub clients_waiting: usize,
     pub errors_total: u64,
     pub input_bytes_total: u64,
@@ -96,18 +96,18 @@ pub struct ProcessFacts {
     pub executable: String,
     pub config_file: String,
     pub supervised: bool,
-    /// One of Redis' words.
+    /// A Redis log level name.
     pub log_level: &'static str,
 }
 
-/// A program that runs or waits to be run.
+/// A running or queued script.
 #[derive(Clone, Debug)]
 pub struct ScriptFacts {
-    /// The path first.
+    /// The first element is the path.
     pub argv: Vec<String>,
-    /// While it runs.
+    /// Set while the script runs.
     pub pid: Option<u32>,
-    /// Since it was started, or until it will be.
+    /// Time since the script started, or until it is due to start.
     pub time_ms: u64,
     pub retries: u32,
 }
@@ -134,16 +134,16 @@ pub struct GroupFacts {
     pub in_sync: Vec<Address>,
     pub sync_quorum: usize,
     pub lease_ms: Option<u64>,
-    /// Its replicas vouch for the master, so that it needs no lease.
+    /// The master's replicas grant its write lease, so it needs none from the sentinels.
     pub by_replicas: bool,
-    /// The named illness, or `ok`.
+    /// The name of the current problem, or `ok`.
     pub situation: String,
     /// As Redis names it (`select_slave`, ...); `None` between failovers, and as soon as clients may
     /// use the new master.
     pub failover_state: Option<String>,
-    /// A switchover that is to happen at a time.
+    /// The scheduled switchover, if any.
     pub scheduled: Option<Scheduled>,
-    /// An operator asked for the failover that runs.
+    /// An operator requested the running failover.
     pub failover_forced: bool,
 }
 
@@ -155,7 +155,7 @@ pub struct InstanceFacts {
     pub connected: bool,
     /// Requests without an answer yet.
     pub pending: usize,
-    /// Since the unanswered PING was sent; `None`: none is under way.
+    /// Age of the outstanding PING, or `None` if there is none.
     pub ping_sent_ms: Option<u64>,
     pub last_ok_ms: u64,
     pub last_reply_ms: u64,
@@ -174,27 +174,27 @@ pub struct ReplicaFacts {
     pub instance: InstanceFacts,
     pub link_up: bool,
     pub link_down_ms: u64,
-    /// Whom it follows, as it reports.
+    /// The master that this replica reports.
     pub follows: Option<Address>,
     pub priority: i64,
-    /// Whether clients are to be told of it (`replica-announced`).
+    /// Whether the replica is shown to clients (`replica-announced`).
     pub is_announced: bool,
     pub in_sync: bool,
     /// Chosen in the failover that runs now.
     pub promoted: bool,
-    /// How far it is on its way to a new master, while it is.
+    /// Progress of the reconfiguration to a new master, while one is in progress.
     pub reconf: Option<&'static str>,
 }
 
 #[derive(Clone, Debug)]
 pub struct PeerFacts {
     pub id: NodeId,
-    /// Forty hex digits, or empty until it was first heard.
+    /// 40 hex digits, or empty until the first message from this peer.
     pub run_id: String,
     pub address: Address,
     pub connected: bool,
     /// It has no vote yet.
     pub learner: bool,
-    /// Since it was last heard.
+    /// Time since the last message from this peer.
     pub heard_ms: Option<u64>,
 }

@@ -1,5 +1,5 @@
-//! SENTINEL FAILOVER: now, at a time, cancelled, or only asked about. Checked here so that a mistake
-//! is answered at once; carried out by the leader.
+//! SENTINEL FAILOVER: starts, schedules, cancels or queries a failover. Requests are validated here so that
+//! errors are returned at once. The leader executes them.
 
 use super::Outcome;
 use super::change::{known_name, submit};
@@ -11,9 +11,9 @@ use crate::stdx::time::Wall;
 
 pub(super) const HELP: &[&str] = &[
     "FAILOVER <master-name> [COORDINATED] [TO <host>:<port>] [TIMEOUT <ms>] [AT <time>] [FORCE]",
-    "    Move the master without losing a write; with AT later, with FORCE whatever may be lost.",
+    "    Switch masters without losing writes. AT schedules it; FORCE accepts data loss.",
     "FAILOVER <master-name> SCHEDULED | CANCEL",
-    "    Show or cancel the switchover that is to happen at a time.",
+    "    Show or cancel the scheduled switchover.",
 ];
 
 pub(super) fn failover(call: &mut Call<'_, '_>) -> Outcome {

@@ -1,5 +1,5 @@
-//! The SENTINEL family: one call, led to whoever answers it. The table at the foot is all the rest knows of the
-//! subcommands: names, arity (counting SENTINEL and the subcommand), help.
+//! Dispatch of SENTINEL subcommands. `TABLE` is the only definition of their names, arity (counting SENTINEL
+//! and the subcommand) and help text.
 
 use super::facts::Facts;
 use super::{
@@ -10,7 +10,7 @@ use crate::resp::Writer;
 use crate::resp::spec::Arity::{self, AtLeast, Exactly};
 use crate::session::acl::catalogue;
 
-/// One call: what is known, what was said, where the answer goes.
+/// The context of one call: state snapshot, arguments and reply writer.
 pub(super) struct Call<'a, 'w> {
     pub facts: &'a Facts,
     pub argv: &'a [&'a [u8]],
@@ -20,7 +20,7 @@ pub(super) struct Call<'a, 'w> {
 type Run = fn(&mut Call<'_, '_>) -> Outcome;
 
 struct Row {
-    /// The first is the one that help and errors use; the others are as good.
+    /// The first name appears in help and errors. The others are aliases.
     names: &'static [&'static str],
     arity: Arity,
     run: Run,
@@ -59,7 +59,7 @@ fn my_id(call: &mut Call<'_, '_>) -> Outcome {
 }
 
 fn flush_config(call: &mut Call<'_, '_>) -> Outcome {
-    // All that is agreed is on disk before it is answered; no configuration file is ever rewritten.
+    // Committed state is on disk before it is acknowledged, and configuration files are never rewritten.
     call.reply.ok();
     Outcome::Replied
 }
@@ -106,7 +106,7 @@ const TABLE: &[Row] = &[
         policy::command,
         &[
             "ACKNOWLEDGE <master-name> | *",
-            "    The failovers of a group (or, with *, the hold over the fleet) are known: go on.",
+            "    Acknowledge a group's failovers (with *, the fleet-wide hold) so that failovers resume.",
         ],
     ),
     row(
@@ -157,18 +157,18 @@ const TABLE: &[Row] = &[
         policy::explain,
         &[
             "EXPLAIN <master-name>",
-            "    Who would be promoted now, why nobody else, and what would hold it back; JSON.",
+            "    Show which replica would be promoted, why the others would not, and any holds (JSON).",
         ],
     ),
     row(&["FAILOVER"], AtLeast(3), failover::failover, failover::HELP),
-    row(&["FLUSHCONFIG"], Exactly(2), flush_config, &["FLUSHCONFIG", "    Nothing to do: all is on disk."]),
+    row(&["FLUSHCONFIG"], Exactly(2), flush_config, &["FLUSHCONFIG", "    No effect: all state is already on disk."]),
     row(
         &["INCIDENTS"],
         AtLeast(2),
         incidents::incidents,
         &[
             "INCIDENTS [<master-name>]",
-            "    Return the records of the last failovers, newest first, as JSON; every sentinel says the same.",
+            "    Return the records of recent failovers, newest first, as JSON; identical on all sentinels.",
         ],
     ),
     row(
@@ -225,7 +225,8 @@ const TABLE: &[Row] = &[
         scripts::pending_scripts,
         &[
             "PENDING-SCRIPTS",
-            "    Get pending scripts information: of the leader those it runs, of others what the fleet has pending.",
+            "    Get pending scripts information: the leader's own scripts, or on followers the replicated \
+             queue.",
         ],
     ),
     row(
@@ -249,14 +250,14 @@ const TABLE: &[Row] = &[
         peers::change,
         &[
             "PEER ADD <id> <host:port>",
-            "    Add a sentinel: it gets its vote when it is up to date.",
+            "    Add a sentinel. It becomes a voter once it has caught up.",
             "PEER REMOVE <id>",
-            "    Remove a sentinel for good.",
+            "    Remove a sentinel permanently.",
             "PEER REPLACE <old-id> <new-id> <host:port>",
-            "    Let a new sentinel take the place of another.",
+            "    Replace a sentinel with a new one.",
         ],
     ),
-    row(&["PEERS"], Exactly(2), peers::list, &["PEERS", "    Show all sentinels of the fleet, as agreed."]),
+    row(&["PEERS"], Exactly(2), peers::list, &["PEERS", "    Show the committed membership of the fleet."]),
     row(
         &["REPLICAS", "SLAVES"],
         Exactly(3),
@@ -303,14 +304,14 @@ const TABLE: &[Row] = &[
         ],
     ),
     row(&["VOUCH"], Exactly(5), vouch::vouch, vouch::HELP),
-    row(&["STATUS"], Exactly(2), status, &["STATUS", "    Return all that this sentinel knows, as JSON."]),
+    row(&["STATUS"], Exactly(2), status, &["STATUS", "    Return the full state of this sentinel as JSON."]),
     row(
         &["WEBHOOKS"],
         AtLeast(4),
         webhooks::wish,
         &[
             "WEBHOOKS TEST|ENABLE|REPLAY <name> [FROM <event-id>]",
-            "    Tell a webhook something, enable one that was gone, or send again what was given up.",
+            "    Send a test event, re-enable a disabled webhook, or resend undelivered events.",
         ],
     ),
     row(&["HELP"], Exactly(2), help, &["HELP", "    Prints this help."]),

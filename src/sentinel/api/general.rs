@@ -1,4 +1,4 @@
-//! The commands beside SENTINEL that live on this port, their table at the foot.
+//! Commands of the sentinel port other than SENTINEL, and their table.
 
 use super::facts::Facts;
 use super::{Outcome, commands, info, quoted};
@@ -14,7 +14,7 @@ pub fn execute(facts: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome
     let name = argv[0];
     let Some((spec, run)) = TABLE.iter().find(|(spec, _)| name.eq_ignore_ascii_case(spec.name.as_bytes()))
     else {
-        // Each word is followed by a space, the last one too: so it stands in clients' tests.
+        // Every argument is followed by a space, including the last, because client test suites expect it.
         let words: String = argv[1..].iter().take(8).map(|word| format!("'{}' ", quoted(word))).collect();
         reply.error(&format!("ERR unknown command '{}', with args beginning with: {}", quoted(name), words));
         return Outcome::Replied;
@@ -26,7 +26,7 @@ pub fn execute(facts: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome
     run(facts, argv, reply)
 }
 
-/// Whether there is a command of this name here.
+/// Whether the sentinel port has a command of this name.
 pub fn knows(name: &str) -> bool {
     TABLE.iter().any(|(spec, _)| spec.name.eq_ignore_ascii_case(name))
 }
@@ -41,7 +41,7 @@ fn ping(_: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
 }
 
 fn info_text(facts: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
-    // Plain in RESP3 too: a sentinel of Redis answers so.
+    // A plain bulk string in RESP3 too, as in Redis Sentinel.
     reply.bulk(info::text(facts, &argv[1..]).as_bytes());
     Outcome::Replied
 }
@@ -79,7 +79,7 @@ fn echo(_: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
     Outcome::Replied
 }
 
-/// A sentinel holds no data; clients that were given a database number ask for it all the same.
+/// A sentinel holds no data, but clients configured with a database number still send SELECT.
 fn select(_: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
     match argv[1] {
         b"0" => reply.ok(),
@@ -93,7 +93,7 @@ fn quit(_: &Facts, _: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
     Outcome::Close
 }
 
-/// What COMMAND knows of these rows.
+/// The specifications of these commands, for COMMAND.
 pub(super) fn specs() -> impl Iterator<Item = &'static CommandSpec> {
     TABLE.iter().map(|(spec, _)| spec)
 }
@@ -109,23 +109,23 @@ const fn spec(
     CommandSpec { name, arity, flags: flags | LOADING | STALE, keys: NO_KEYS, category, summary }
 }
 
-/// SENTINEL stands here so that COMMAND names it; it has its own table.
+/// SENTINEL has a row here so that COMMAND lists it. Its subcommands have their own table.
 fn sentinel(facts: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
     super::family::execute(facts, argv, reply)
 }
 
 const TABLE: &[(CommandSpec, Run)] = &[
     (
-        spec("command", Arity::AtLeast(1), 0, "@connection", "What this server can be asked."),
+        spec("command", Arity::AtLeast(1), 0, "@connection", "Returns details about commands."),
         commands::command,
     ),
     (spec("echo", Arity::Exactly(2), FAST, "@connection", "Returns the given text."), echo),
-    (spec("info", Arity::AtLeast(1), 0, "@dangerous", "Facts about this sentinel."), info_text),
+    (spec("info", Arity::AtLeast(1), 0, "@dangerous", "Returns information about this sentinel."), info_text),
     (spec("ping", Arity::AtLeast(1), FAST, "@connection", "Returns PONG."), ping),
-    (spec("publish", Arity::Exactly(3), PUBSUB | FAST, "@pubsub", "Takes hello messages only."), publish),
+    (spec("publish", Arity::Exactly(3), PUBSUB | FAST, "@pubsub", "Accepts hello messages only."), publish),
     (spec("quit", Arity::AtLeast(1), FAST | NO_AUTH, "@connection", "Closes the connection."), quit),
-    (spec("role", Arity::Exactly(1), FAST, "@admin", "Names this a sentinel, and its groups."), role),
+    (spec("role", Arity::Exactly(1), FAST, "@admin", "Returns the role and the monitored masters."), role),
     (spec("select", Arity::Exactly(2), FAST, "@connection", "Only database 0."), select),
-    (spec("sentinel", Arity::AtLeast(2), ADMIN, "@admin", "Asks or tells the sentinels."), sentinel),
-    (spec("shutdown", Arity::AtLeast(1), ADMIN, "@admin", "Ends this sentinel."), shutdown),
+    (spec("sentinel", Arity::AtLeast(2), ADMIN, "@admin", "A container for Sentinel commands."), sentinel),
+    (spec("shutdown", Arity::AtLeast(1), ADMIN, "@admin", "Shuts down this sentinel."), shutdown),
 ];

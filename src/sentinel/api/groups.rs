@@ -1,8 +1,8 @@
-//! The SENTINEL subcommands that tell of groups: their masters, replicas and sentinels, as this sentinel sees
-//! them.
+//! The SENTINEL subcommands that report this sentinel's view of masters, replicas and sentinels.
 //!
-//! A sentinel that may be out of date presents no address of a group in safe mode as current (P7). Lists give the
-//! last known state with every server flagged as down; questions for one master get nil or an error.
+//! A sentinel that may be out of date never presents an address of a safe-mode group as current (P7). Lists
+//! return the last known state with every server flagged as down. Queries for one master return nil or an
+//! error.
 
 use super::facts::{Facts, GroupFacts, InstanceFacts};
 use super::family::Call;
@@ -17,7 +17,7 @@ const NO_GROUPS_YET: &str = "LOADING This sentinel has not received the list of 
     if that majority is lost for good, use `vedette recover`";
 
 impl Call<'_, '_> {
-    /// The named group, or the error is written.
+    /// Returns the index of the named group, or writes an error reply.
     pub(super) fn known_group(&mut self) -> Option<usize> {
         let found = self.facts.groups.iter().position(|group| group.name.as_bytes() == self.argv[2]);
         if found.is_none() {
@@ -26,7 +26,7 @@ impl Call<'_, '_> {
         found
     }
 
-    /// The named group when it may be shown.
+    /// Like `known_group`, but also writes an error if the group's addresses are withheld.
     pub(super) fn shown_group(&mut self) -> Option<usize> {
         let index = self.known_group()?;
         if withheld(self.facts, &self.facts.groups[index]) {
@@ -82,7 +82,8 @@ pub(super) fn replicas(call: &mut Call<'_, '_>) -> Outcome {
     let facts = call.facts;
     if let Some(index) = call.known_group() {
         let group = &*listed(facts, &facts.groups[index]);
-        // Unannounced ones are watched and may be promoted, but clients do not hear of them (redis.conf).
+        // Unannounced replicas are monitored and may be promoted, but are hidden from clients (see
+        // redis.conf).
         let shown = || group.replicas.iter().filter(|replica| replica.is_announced);
         call.reply.array(shown().count());
         for replica in shown() {
@@ -119,8 +120,8 @@ pub fn write_address(master: Option<&Address>, reply: &mut Writer<'_>) {
     reply.bulk_integer(i64::from(master.port));
 }
 
-/// Asked by sentinels of other makes. It tells what we see and never lends them our vote: who leads
-/// here is decided by the log.
+/// Sent by other Sentinel implementations. Reports the local view but never grants a vote, because Raft
+/// elects the leader here.
 pub(super) fn is_master_down(call: &mut Call<'_, '_>) -> Outcome {
     let number = |word: &[u8]| std::str::from_utf8(word).ok().and_then(|text| text.parse::<i64>().ok());
     let (Some(port), Some(_)) = (number(call.argv[3]), number(call.argv[4])) else {

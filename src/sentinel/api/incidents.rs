@@ -1,5 +1,5 @@
-//! SENTINEL INCIDENTS and INCIDENT: which records of failovers are asked for. Whoever carries the outcome out
-//! has them.
+//! Argument parsing for SENTINEL INCIDENTS and SENTINEL INCIDENT. The caller holds the records and writes the
+//! reply.
 
 use super::family::Call;
 use super::{Outcome, quoted};

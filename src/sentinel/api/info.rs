@@ -5,7 +5,7 @@ use super::process;
 use crate::model::info::InfoWriter;
 use crate::sentinel::settings::mode_name;
 
-/// Redis clients compare this with what they need; it names the dialect, not our release.
+/// Clients check this for feature support. It is the compatible Redis version, not the Vedette release.
 pub const REDIS_VERSION: &str = "7.2.0";
 
 type Section = (&'static str, fn(&Facts, &mut InfoWriter));
@@ -19,7 +19,8 @@ const SECTIONS: &[Section] = &[
     ("raft", raft),
 ];
 
-/// The wanted sections in their own order; none named, or `all`, `default`, `everything`: all.
+/// Renders the requested sections in standard order. No argument, `all`, `default` and `everything` select
+/// all sections.
 pub fn text(facts: &Facts, wanted: &[&[u8]]) -> String {
     let says = |name: &str| wanted.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
     let all = wanted.is_empty() || ["all", "default", "everything"].into_iter().any(says);
@@ -35,7 +36,7 @@ pub fn text(facts: &Facts, wanted: &[&[u8]]) -> String {
 fn sentinel(facts: &Facts, info: &mut InfoWriter) {
     info.section("Sentinel")
         .field("sentinel_masters", facts.groups.len())
-        // Time is read from a clock that cannot jump, so there is no tilt to fall into.
+        // The clock is monotonic, so there is no TILT mode.
         .field("sentinel_tilt", 0)
         .field("sentinel_tilt_since_seconds", -1)
         .field("sentinel_total_tilt", 0)

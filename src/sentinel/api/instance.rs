@@ -5,7 +5,7 @@ use crate::resp::Writer;
 use crate::sentinel::settings::mode_name;
 use std::fmt::Display;
 
-/// Fields in order, then one map.
+/// Collects fields in order and writes them as one map.
 #[derive(Default)]
 struct Fields(Vec<(&'static str, String)>);
 
@@ -68,7 +68,7 @@ pub fn master(facts: &Facts, group: &GroupFacts, reply: &mut Writer<'_>) {
 pub fn replica(group: &GroupFacts, replica: &ReplicaFacts, reply: &mut Writer<'_>) {
     let instance = &replica.instance;
     let mut more = Vec::new();
-    // Clients read this as "its master cannot be used": true only while nobody may be master.
+    // Clients read this flag as "the master is unusable", so it is set only while there is no usable master.
     if group.master.s_down_ms.is_some() && !replica.link_up {
         more.push("master_down");
     }
@@ -103,7 +103,7 @@ pub fn sentinel(group: &GroupFacts, facts: &Facts, peer: &PeerFacts, reply: &mut
     if !peer.connected {
         flags.push("disconnected");
     }
-    // Until it was first heard its number stands in for its name.
+    // The node ID serves as the name until the peer's run ID is known.
     let name = if peer.run_id.is_empty() { peer.id.to_string() } else { peer.run_id.clone() };
     let leads = facts.raft_leader == Some(peer.id);
     let mut fields = Fields::default();

@@ -1,11 +1,12 @@
-//! What clients may ask on the sentinel port: the SENTINEL family and the few general commands, with
-//! the shapes and texts of Redis Sentinel (RESP2 and RESP3).
+//! The client API of the sentinel port: SENTINEL and a few general commands, with the reply formats and texts
+//! of Redis Sentinel (RESP2 and RESP3).
 //!
-//! Promises: every value of an instance map is a bulk string; a healthy master's flags are exactly
-//! `master` and a healthy replica's exactly `slave`, so facts of our own stand in fields of our own;
-//! what is not fresh is never given as if it were. Answers from [`Facts`] alone; a command that
-//! changes something is only checked here and carried out by the leader. Has never heard of sockets,
-//! sessions or Raft.
+//! Every value of an instance map is a bulk string. A healthy master's flags are exactly `master` and a
+//! healthy replica's exactly `slave`, so Vedette-specific state goes in separate fields. Stale state is never
+//! presented as current.
+//!
+//! Replies are built from [`Facts`] alone, without sockets, sessions or Raft. Commands that change state are
+//! only validated here; the leader executes them.
 
 pub mod change;
 mod commands;
@@ -36,10 +37,10 @@ use crate::sentinel::command::Command;
 const NO_MAJORITY: &str = "NOQUORUM This sentinel is out of touch with the majority, ask another one; \
     if that majority is lost for good, use `vedette recover`";
 
-/// What is asked about drills.
+/// A query about drills.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DrillQuery {
-    /// The one that runs.
+    /// The running drill.
     Status,
     /// All: running, scheduled, results.
     List,
@@ -47,13 +48,13 @@ pub enum DrillQuery {
     Report { id: u64 },
 }
 
-/// What became of a command.
+/// The result of a command, and any action that the caller must take.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// The reply is written.
     Replied,
-    /// Well formed as far as can be seen here: for the leader, whose answer is the reply; a `count`
-    /// takes the place of its OK.
+    /// The command passed local validation and must be sent to the leader, whose answer is the reply. A
+    /// `count` replaces the leader's OK.
     Submit { command: Command, count: Option<i64> },
     /// The whole snapshot is to be written, as one bulk string of JSON.
     Status,
@@ -69,16 +70,16 @@ pub enum Outcome {
     Publish,
     /// The process is to end; there is no reply.
     Shutdown,
-    /// The reply is written; the process is to crash after these (see `debug`).
+    /// The reply is written. The process must crash at these points (see `debug`).
     Simulate { flags: u8 },
-    /// The reply is written; the log is to be as talkative as this word says.
+    /// The reply is written. The log level must be set to this value.
     LogLevel(String),
     /// The reply is written, then the connection is to be closed.
     Close,
 }
 
-/// Runs one command of this port. The session layer has taken its own (HELLO, AUTH, CLIENT,
-/// SUBSCRIBE and their kin) before.
+/// Executes one command of the sentinel port. The session layer has already handled its own commands (HELLO,
+/// AUTH, CLIENT, SUBSCRIBE and so on).
 pub fn execute(facts: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
     let Some(name) = argv.first() else { return Outcome::Replied };
     if name.eq_ignore_ascii_case(b"SENTINEL") {
@@ -88,7 +89,7 @@ pub fn execute(facts: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome
     }
 }
 
-/// A word as text for an error message: bounded, and without what could not be printed.
+/// Formats an argument for an error message: at most 128 bytes, without control characters.
 fn quoted(word: &[u8]) -> String {
     String::from_utf8_lossy(&word[..word.len().min(128)]).chars().filter(|c| !c.is_control()).collect()
 }

@@ -1,4 +1,4 @@
-//! SENTINEL PEERS and SENTINEL PEER: the fleet of sentinels as agreed, and the requests to change it.
+//! SENTINEL PEERS and SENTINEL PEER: list and change the committed membership.
 
 use super::family::Call;
 use super::{Outcome, quoted};
@@ -6,7 +6,7 @@ use crate::model::{Address, NodeId};
 use crate::sentinel::command::Command;
 use crate::sentinel::members::PeerCommand;
 
-/// One sentinel of the fleet, this one too.
+/// One member of the fleet, possibly this sentinel.
 #[derive(Clone, Debug, Default)]
 pub struct MemberFacts {
     pub id: NodeId,
@@ -18,11 +18,11 @@ pub struct MemberFacts {
     pub connected: bool,
     pub uuid: String,
     pub run_id: String,
-    /// Of the log that it can read: newer ones read more. 0: unknown.
+    /// The newest log format version that this member can read, or 0 if unknown.
     pub log_version: u16,
 }
 
-/// A map for each, in the order of ids; every value is a bulk string.
+/// Writes one map per member, sorted by ID. Every value is a bulk string.
 pub(super) fn list(call: &mut Call<'_, '_>) -> Outcome {
     let yes = |flag: bool| if flag { "yes" } else { "no" };
     call.reply.array(call.facts.members.len());
@@ -52,8 +52,8 @@ pub(super) fn list(call: &mut Call<'_, '_>) -> Outcome {
 
 const USAGE: &str = "ERR use: SENTINEL PEER ADD id host:port | REMOVE id | REPLACE old-id new-id host:port; SENTINEL PEERS lists them";
 
-/// `PEER ADD id host:port`, `PEER REMOVE id`, `PEER REPLACE old new host:port`; a host and a port may
-/// also be two words.
+/// `PEER ADD id host:port`, `PEER REMOVE id`, `PEER REPLACE old new host:port`. Host and port may also be
+/// separate arguments.
 pub(super) fn change(call: &mut Call<'_, '_>) -> Outcome {
     let words: Result<Vec<&str>, _> = call.argv[2..].iter().map(|word| std::str::from_utf8(word)).collect();
     let Ok(mut words) = words else { return call.error(USAGE) };
@@ -71,7 +71,7 @@ pub(super) fn change(call: &mut Call<'_, '_>) -> Outcome {
         Some(command) => Outcome::Submit { command: Command::Peer(command), count: None },
         None if known && words.len() > 1 => {
             let shown: Vec<String> = words[1..].iter().map(|word| quoted(word.as_bytes())).collect();
-            call.error(&format!("ERR '{}' is no id and address. {}", shown.join(" "), &USAGE[4..]))
+            call.error(&format!("ERR '{}' is not a valid id and address. {}", shown.join(" "), &USAGE[4..]))
         }
         None => call.error(USAGE),
     }

@@ -1,5 +1,5 @@
-//! The SENTINEL subcommands about maintenance, holds and what would happen. Mistakes are answered
-//! here; the leader carries out the rest.
+//! The SENTINEL subcommands for maintenance, holds and failover previews. They are validated here, and the
+//! leader executes those that change state.
 
 use super::Outcome;
 use super::family::Call;
@@ -13,14 +13,14 @@ pub(super) fn command(call: &mut Call<'_, '_>) -> Outcome {
         return Outcome::Replied;
     }
     let words: Result<Vec<&str>, _> = call.argv[1..].iter().map(|word| std::str::from_utf8(word)).collect();
-    let Ok(words) = words else { return call.error("ERR The words are not text") };
+    let Ok(words) = words else { return call.error("ERR The arguments are not valid UTF-8") };
     match PolicyCommand::from_client(&words) {
         Ok(command) => Outcome::Submit { command: Command::Policy(command), count: None },
         Err(error) => call.error(&error),
     }
 }
 
-/// Answered from this sentinel's own view, which says of itself whether it is the fleet's.
+/// Answered from this sentinel's local view. The reply states whether that view is current.
 pub(super) fn explain(call: &mut Call<'_, '_>) -> Outcome {
     match call.known_group() {
         Some(index) => Outcome::Explain { group: call.facts.groups[index].name.clone() },

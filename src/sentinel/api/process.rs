@@ -1,5 +1,5 @@
-//! The sections of INFO that speak of the process: every field that Redis writes there, in its order.
-//! What a sentinel has none of (keys, replicas, forks) is a zero because it is one.
+//! The process sections of INFO, with all fields of Redis in the same order. Counters for features that a
+//! sentinel lacks (keys, replicas, forks) are 0.
 
 use super::facts::Facts;
 use super::info::REDIS_VERSION;
@@ -57,7 +57,7 @@ pub(super) fn cpu(facts: &Facts, info: &mut InfoWriter) {
         .field("used_cpu_user", seconds(process.cpu_user_ms))
         .field("used_cpu_sys_children", seconds(process.cpu_children_system_ms))
         .field("used_cpu_user_children", seconds(process.cpu_children_user_ms))
-        // One thread does nearly all of it.
+        // The main thread accounts for nearly all CPU time.
         .field("used_cpu_sys_main_thread", seconds(process.cpu_system_ms))
         .field("used_cpu_user_main_thread", seconds(process.cpu_user_ms));
 }

@@ -1,5 +1,5 @@
-//! SENTINEL CONFIG: what Redis keeps there, with the values that hold here. What the fleet shares is
-//! agreed in the log, and so is what concerns one sentinel; the level of its log is changed here.
+//! SENTINEL CONFIG GET and SET, with the parameter names of Redis. Fleet-wide and per-sentinel settings are
+//! committed to the Raft log. The log level applies only to this process.
 
 use super::facts::Facts;
 use super::family::Call;
@@ -16,15 +16,15 @@ struct Setting {
 }
 
 enum Change {
-    /// Agreed among the sentinels.
+    /// Fleet-wide, committed to the log.
     Fleet(fn(&str) -> bool),
-    /// Of this process, until it ends.
+    /// Applies to this process until it exits.
     Process(fn(&str) -> bool),
-    /// Of this sentinel alone, agreed too: it outlives the process, and the others learn of it.
+    /// Applies to this sentinel only, but is committed so that it survives restarts and peers learn it.
     Own,
 }
 
-/// Stands for a password.
+/// Shown in place of a password.
 const HIDDEN: &str = "******";
 
 fn is_level(value: &str) -> bool {
@@ -57,7 +57,7 @@ const SETTINGS: &[Setting] = &[
     Setting { name: "sentinel-user", value: |facts| facts.sentinel_login.0.clone(), change: Change::Own },
     Setting {
         name: "sentinel-pass",
-        // Redis shows it; we show that there is one.
+        // Redis returns the password. Vedette only shows whether one is set.
         value: |facts| if facts.sentinel_login.1 { HIDDEN } else { "" }.to_owned(),
         change: Change::Own,
     },
@@ -130,7 +130,7 @@ fn set(call: &mut Call<'_, '_>) -> Outcome {
     match changes(call.facts, &call.argv[3..]) {
         Err(error) => call.error(&error),
         Ok(changes) if changes.scopes() > 1 => call.error(
-            "ERR settings of the fleet, of this sentinel and of this process (loglevel) are set by themselves",
+            "ERR fleet settings, per-sentinel settings and loglevel must be set in separate commands",
         ),
         Ok(Changes { mut commands, log_level }) => match commands.pop() {
             Some(command) => Outcome::Submit { command, count: None },
@@ -172,7 +172,7 @@ fn changes(facts: &Facts, pairs: &[&[u8]]) -> Result<Changes, String> {
         match setting.change {
             Change::Fleet(_) => options.push((setting.name.to_owned(), value.to_owned())),
             Change::Process(_) => log_level = Some(value.to_ascii_lowercase()),
-            // What it is already, by file or before, is nothing to agree on.
+            // The value is already in effect, so there is nothing to commit.
             Change::Own if !secret && (setting.value)(facts).eq_ignore_ascii_case(value) => {}
             Change::Own => own.push((setting.name.to_owned(), value.to_owned())),
         }

@@ -1,16 +1,15 @@
-//! SENTINEL VOUCH: is this server the master, as the fleet agrees now? Asked by the agents that stand
-//! beside stock servers; see docs/agent.md.
+//! SENTINEL VOUCH: reports whether a server is the committed master. Used by the agents that run next to
+//! stock servers; see docs/agent.md.
 
 use super::Outcome;
 use super::family::Call;
 
 pub(super) const HELP: &[&str] = &[
     "VOUCH <master-name> <host> <port>",
-    "    Whether this server is the agreed master: master, other or undecided; epoch; down-after.",
+    "    Whether this server is the committed master. Returns master, other or undecided; epoch; down-after.",
 ];
 
-/// `master`, `other` or, while a failover is open, `undecided`. Only in touch with the majority,
-/// whatever the group's mode.
+/// Replies `master`, `other` or, during a failover, `undecided`. Requires quorum contact in every group mode.
 pub(super) fn vouch(call: &mut Call<'_, '_>) -> Outcome {
     let Some(index) = call.known_group() else { return Outcome::Replied };
     if !call.facts.fresh {

@@ -1,5 +1,5 @@
-//! `SENTINEL WEBHOOKS TEST|ENABLE|REPLAY name [FROM id]`: what an operator may want of a webhook.
-//! How they are is in the snapshot (`SENTINEL STATUS`).
+//! `SENTINEL WEBHOOKS TEST|ENABLE|REPLAY name [FROM id]`: operator actions on a webhook. `SENTINEL STATUS`
+//! reports webhook state.
 
 use super::family::Call;
 use super::{Outcome, quoted};
@@ -17,7 +17,7 @@ pub(super) fn wish(call: &mut Call<'_, '_>) -> Outcome {
             if call.facts.webhooks.is_empty() { "none".to_owned() } else { call.facts.webhooks.join(", ") };
         let name = quoted(name.as_bytes());
         return call
-            .error(&format!("ERR No webhook '{name}' in this sentinel's configuration; there are: {known}"));
+            .error(&format!("ERR No webhook '{name}' in this sentinel's configuration; configured: {known}"));
     }
     Outcome::Submit { command: Command::Webhook { name, wish }, count: None }
 }

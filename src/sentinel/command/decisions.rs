@@ -1,7 +1,7 @@
-//! What is to be agreed for a command, or why it is refused.
+//! Translates an operator command into the decisions to commit, using only the ledger.
 //!
-//! Promises: a refusal names its reason before anything is agreed; what is so already is a success with nothing
-//! to agree on. Has only the ledger to judge by.
+//! An invalid command is rejected with a reason before anything is proposed. A command that would change
+//! nothing succeeds with no decisions.
 
 use super::Command;
 use crate::config::limits::NAME_BYTES_MAX;
@@ -17,7 +17,7 @@ use crate::stdx::glob;
 const OPTIONS_MAX: usize = 64;
 
 impl Command {
-    /// What is to be agreed for it, or why not. Nothing to agree on is success.
+    /// Returns the decisions to commit, or the error reply. An empty list means success.
     pub fn decisions(&self, ledger: &Ledger) -> Result<Vec<Decision>, String> {
         let unknown = || "ERR No such master with that name".to_owned();
         match self {
@@ -66,7 +66,8 @@ impl Command {
                 for (name, value) in options {
                     trial.set(name, value).map_err(|error| format!("ERR {error}"))?;
                 }
-                // Automation tells each sentinel in turn: what is so already is nothing to agree on.
+                // Automation sends the same command to every sentinel, so a repeat must not create a log
+                // entry.
                 if trial == group.settings {
                     return Ok(Vec::new());
                 }
@@ -80,10 +81,12 @@ impl Command {
                 if group.failing_over() {
                     return Err("INPROG Failover in progress; remove the group when it is over".to_owned());
                 }
-                // Nobody would tell its replicas whom to follow.
+                // After the removal, no sentinel would assign a master to the frozen replicas.
                 if !group.bundled && group.policy.held.as_ref().is_some_and(|h| h.guard == Guard::AntiFlap) {
                     return Err(format!(
-                        "INPROG the replicas of '{name}' stand still until it has a master; SENTINEL ACKNOWLEDGE {name} gives it one, SENTINEL PAUSE {name} lets them look for the old one"
+                        "INPROG the replicas of '{name}' are frozen until it has a master; SENTINEL \
+                         ACKNOWLEDGE {name} promotes one, SENTINEL PAUSE {name} reconnects them to the old \
+                         master"
                     ));
                 }
                 Ok(vec![Decision::Remove { group: name.clone() }])
@@ -122,7 +125,7 @@ impl Command {
             Command::Webhook { name, wish } => {
                 Ok(vec![Decision::Webhook { name: name.clone(), wish: *wish }])
             }
-            // Whether one is safe to run is more than the ledger knows: see `Sentinel::drill_decisions`.
+            // The safety checks need more than the ledger: see `Sentinel::drill_decisions`.
             Command::Drill(_) => Err("ERR drills are decided by the leader".to_owned()),
             Command::Peer(command) => command.decisions(ledger),
             Command::Reset { pattern } => Ok(ledger
@@ -138,7 +141,7 @@ impl Command {
                         text: String::new(),
                         reason: None,
                     };
-                    // In a failover nobody is forgotten and the master is not well.
+                    // During a failover the master is still down, and no replica is forgotten.
                     let healed = (!group.failing_over()).then_some(healed);
                     std::iter::once(Decision::Reset { group: group.name.clone(), forget }).chain(healed)
                 })
@@ -147,7 +150,7 @@ impl Command {
     }
 }
 
-/// Four numbers are meant for an address and are no name.
+/// Whether the host has four numeric parts, and so is meant as an IPv4 address rather than a hostname.
 fn is_mistyped(host: &str) -> bool {
     host.split('.').count() == 4 && host.bytes().all(|b| b.is_ascii_digit() || b == b'.')
 }
@@ -155,7 +158,7 @@ fn is_mistyped(host: &str) -> bool {
 fn failover(group: &Group, wish: &Wish) -> Result<Vec<Decision>, String> {
     let name = &group.name;
     let (how, at_ms) = match wish {
-        // Answered where it was asked.
+        // The sentinel that received this query answers it.
         Wish::Scheduled => return Ok(Vec::new()),
         Wish::Cancel => {
             let scheduled = group.scheduled.as_ref();
@@ -168,7 +171,7 @@ fn failover(group: &Group, wish: &Wish) -> Result<Vec<Decision>, String> {
     if group.failover.is_some() && at_ms.is_none() {
         return Err("INPROG Failover already in progress".to_owned());
     }
-    // What a replica should hold is not known before a master was seen.
+    // Replicas cannot be checked against the master's replication ID until a master has been seen.
     if group.replicas.is_empty() || group.run_id.is_none() {
         return Err("NOGOODSLAVE No suitable replica to promote".to_owned());
     }

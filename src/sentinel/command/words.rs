@@ -1,7 +1,8 @@
-//! Commands as words: as a client says them, and as one sentinel passes them on to the leader.
+//! Converts commands to and from argument lists, both as clients send them and as sentinels forward them to
+//! the leader.
 //!
-//! Promise: what is written here reads back as the same command; words of another version that nobody knows
-//! are none. Whether a command can be carried out is not asked here.
+//! Encoding and parsing round-trip. Unknown commands from another version parse as `None`. Whether a command
+//! can be executed is checked elsewhere.
 
 use super::Command;
 use crate::model::Address;
@@ -12,7 +13,7 @@ use crate::sentinel::policy::PolicyCommand;
 use crate::sentinel::wish::Wish;
 
 impl Command {
-    /// The words that carry it to the leader.
+    /// Encodes the command as arguments for forwarding to the leader.
     pub fn words(&self) -> Vec<Vec<u8>> {
         let mut words: Vec<String> = Vec::new();
         match self {
@@ -55,7 +56,8 @@ impl Command {
         words.into_iter().map(String::into_bytes).collect()
     }
 
-    /// Reads what `words` wrote; a peer of another version may send what we do not know.
+    /// Parses the output of `words`. Returns `None` for unknown commands, which a peer of another version may
+    /// send.
     pub fn parse(words: &[Vec<u8>]) -> Option<Self> {
         let words: Option<Vec<&str>> = words.iter().map(|word| std::str::from_utf8(word).ok()).collect();
         Some(match words?.as_slice() {
@@ -89,7 +91,8 @@ impl Command {
         })
     }
 
-    /// Reads what a client sent, `SENTINEL` first; `api` has checked its shape and told mistakes.
+    /// Parses a client's arguments, starting with `SENTINEL`. `api` has already validated them and reported
+    /// errors.
     pub fn from_client(argv: &[&[u8]]) -> Option<Self> {
         let words: Option<Vec<&str>> = argv.iter().map(|word| std::str::from_utf8(word).ok()).collect();
         let words = words?;

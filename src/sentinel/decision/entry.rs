@@ -4,20 +4,20 @@ use super::Decision;
 use crate::model::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// One log entry: decisions that are agreed together or not at all.
+/// One log entry: decisions that are committed atomically.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// The proposing leader's wall clock; what people read, nothing decides by it.
+    /// The proposing leader's wall clock time.
     pub at_ms: u64,
-    /// Who proposed it; for people.
+    /// The proposing node. Informational only.
     pub by: NodeId,
     pub decisions: Vec<Decision>,
 }
 
-/// The longest entry; a proposal above it is refused before it is made.
+/// The maximum entry size. Larger entries are rejected before they are proposed.
 pub const ENTRY_BYTES_MAX: usize = crate::consensus::MAX_PROPOSAL;
 const VERSION: u8 = 1;
-/// Characters shown of what stands before the place at which an entry could not be read back.
+/// Bytes of context shown before the position of a parse error.
 const SHOWN: usize = 80;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -30,7 +30,7 @@ pub enum BadEntry {
     Version(u8),
     #[error("a log entry that this sentinel cannot read ({0}): it is too old for its fleet, upgrade it")]
     Unknown(String),
-    /// Agreed, it would end every sentinel, at every start.
+    /// Committing such an entry would crash every sentinel on every start.
     #[error(
         "this was not proposed, since no sentinel could read it from the log ({why}, after `{near}`): please report it"
     )]
@@ -38,8 +38,8 @@ pub enum BadEntry {
 }
 
 impl Entry {
-    /// One version byte, then JSON: entries are few and small, and a person can read them. Each is read back, for what is
-    /// once in the log cannot be taken out of it.
+    /// Encodes a version byte followed by JSON, which is readable and cheap enough for the few, small
+    /// entries. The result is parsed again as a check, because a committed entry cannot be removed.
     pub fn encode(&self) -> Result<Vec<u8>, BadEntry> {
         let mut bytes = vec![VERSION];
         serde_json::to_writer(&mut bytes, self).map_err(|e| BadEntry::Unknown(e.to_string()))?;
@@ -49,7 +49,7 @@ impl Entry {
         match serde_json::from_slice::<Entry>(&bytes[1..]) {
             Ok(_) => Ok(bytes),
             Err(error) => {
-                // The version's byte stands before the first column. All of it is one line.
+                // Byte 0 is the version and the JSON is a single line, so columns equal byte offsets.
                 let before = bytes.get(1..=error.column()).unwrap_or_default();
                 let near =
                     String::from_utf8_lossy(&before[before.len().saturating_sub(SHOWN)..]).into_owned();
@@ -111,7 +111,7 @@ mod tests {
         assert!(matches!(Entry::decode(b"\x01{\"at_ms\":1"), Err(BadEntry::Unknown(_))));
     }
 
-    /// One that was in the log ended every sentinel at every start.
+    /// An unparsable entry in the log would crash every sentinel on every start.
     #[test]
     fn what_nobody_could_read_back_is_no_entry() {
         let decisions = vec![Decision::AddReplica { group: "m".into(), address: Address::new("-", 0) }];

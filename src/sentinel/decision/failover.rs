@@ -1,4 +1,4 @@
-//! The words for a failover in the log: why it began, why it was given up, how far each replica is.
+//! Failover types stored in the log: cause, abort reason and replica reconfiguration stage.
 
 use crate::model::event::EventKind;
 use serde::{Deserialize, Serialize};
@@ -7,17 +7,17 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Cause {
-    /// No valid answer for down-after, by a quorum, and no replica heard from it either.
+    /// A quorum had no valid reply for down-after, and no replica had contact with the master either.
     Silent,
-    /// Connections refused at a quorum and replicas lost it too.
+    /// The master refused connections from a quorum, and the replicas lost their links too.
     Crashed,
     /// Another process, or one without a role, answers at its address.
     Restarted,
-    /// It says that it is a replica.
+    /// The master reports that it is a replica.
     WrongRole,
     /// An operator asked.
     Manual,
-    /// An operator asked, and takes the loss of what cannot be proven.
+    /// An operator requested it and accepts possible data loss.
     Forced,
 }
 
@@ -33,24 +33,24 @@ impl Cause {
         }
     }
 
-    /// The old master may be asked to hand over what it has.
+    /// Whether the old master may be asked to hand over its remaining writes.
     pub fn planned(self) -> bool {
         matches!(self, Cause::Manual | Cause::Forced)
     }
 }
 
-/// Why a failover was given up.
+/// Why a failover was aborted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum AbortKind {
     NoGoodReplica,
     ReplicaTimeout,
     MasterBack,
-    /// A planned switchover was undone before anybody was told to be master.
+    /// A planned switchover was rolled back before any server was promoted.
     RolledBack,
-    /// The pre-failover hook said no.
+    /// The pre-failover hook vetoed it.
     Vetoed,
-    /// A replica that may be master took over what only one had that may not: it begins anew.
+    /// An eligible replica copied writes that only an ineligible one had, so the failover restarts.
     CaughtUp,
 }
 
@@ -76,7 +76,7 @@ impl AbortKind {
     }
 }
 
-/// How far a replica is on its way to the new master.
+/// Progress of a replica's reconfiguration to the new master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Stage {
@@ -89,7 +89,7 @@ pub enum Stage {
 mod tests {
     use super::*;
 
-    /// Whoever waits for the end of a failover waits for these.
+    /// Code that waits for the end of a failover relies on these events.
     #[test]
     fn every_way_to_give_up_is_told_as_one() {
         for kind in AbortKind::ALL {

@@ -1,10 +1,10 @@
-//! What a decision is about: which group, whether deliveries are touched, and which feature level it needs.
+//! Properties of a decision: its group, whether it affects webhook delivery, and its required feature level.
 
 use super::Decision;
 use crate::sentinel::ledger::{BASE_LEVEL, IDENTITY_LEVEL, MemberDecision};
 
 impl Decision {
-    /// The feature level from which on it may be proposed.
+    /// The minimum feature level at which this decision may be proposed.
     pub(crate) fn feature_level(&self) -> u16 {
         match self {
             Decision::GroupId { .. }
@@ -17,7 +17,7 @@ impl Decision {
         }
     }
 
-    /// Whoever delivers a webhook must hear of it.
+    /// Whether the webhook sender must be notified of this decision.
     pub fn changes_webhooks(&self) -> bool {
         match self {
             Decision::Webhook { .. } => true,

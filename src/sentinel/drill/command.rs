@@ -1,4 +1,4 @@
-//! What may be asked about drills: `SENTINEL DRILL START | ABORT`, and between sentinels the result.
+//! Drill commands: `SENTINEL DRILL START | ABORT` from clients, and results between sentinels.
 
 use crate::config::drills::{SLO_GAP_MS_MAX, cool_down_seconds};
 use crate::model::drill::{SCENARIOS, Scenario, Scorecard};
@@ -11,21 +11,21 @@ pub enum DrillCommand {
         slo_gap_ms: Option<u64>,
         cool_down_s: u64,
         go_back: bool,
-        /// Only say whether it could begin.
+        /// Only check whether the drill could start.
         dry_run: bool,
     },
     Abort,
-    /// From the sentinel that conducted it, never from a client.
+    /// Sent by the sentinel that ran the drill, never by a client.
     End {
         card: Box<Scorecard>,
     },
 }
 
-/// Where a client's words went wrong, as its error.
+/// The error reply for invalid arguments.
 type Mistake = String;
 
 impl DrillCommand {
-    /// The words that carry it to the leader, after DRILL.
+    /// Encodes the arguments that follow DRILL, for forwarding to the leader.
     pub fn words(&self) -> Vec<String> {
         match self {
             DrillCommand::Start { group, scenario, slo_gap_ms, cool_down_s, go_back, dry_run } => {
@@ -44,13 +44,13 @@ impl DrillCommand {
             }
             DrillCommand::Abort => vec!["ABORT".to_owned()],
             DrillCommand::End { card } => {
-                // Every key of a scorecard is text, so writing it cannot fail.
+                // All map keys in a scorecard are strings, so serialization cannot fail.
                 vec!["END".to_owned(), serde_json::to_string(card).unwrap_or_default()]
             }
         }
     }
 
-    /// Reads what `words` wrote.
+    /// Parses the output of `words`.
     pub fn parse(words: &[&str]) -> Option<Self> {
         match words {
             ["END", card] => Some(DrillCommand::End { card: serde_json::from_str(card).ok()? }),
@@ -104,7 +104,8 @@ fn live(name: &str) -> Result<Scenario, Mistake> {
     match Scenario::parse(name) {
         Some(scenario) if scenario.row().live => Ok(scenario),
         Some(scenario) => Err(format!(
-            "ERR '{}' needs access to the servers' hosts; on a fleet that serves: {} (the others: vedette drill, on a throw-away fleet)",
+            "ERR '{}' needs access to the servers' hosts; scenarios for a live fleet: {} (run the others \
+             with vedette drill on a temporary fleet)",
             scenario.name(),
             names.join(", ")
         )),

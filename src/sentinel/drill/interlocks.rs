@@ -1,5 +1,5 @@
-//! Whether a drill may begin on a fleet that serves: every line must hold, and each that does not is
-//! said with what to do.
+//! Safety checks for starting a drill on a live fleet. All must pass, and each failure is reported with its
+//! remedy.
 
 use crate::config::drills::DrillConfig;
 use crate::model::drill::Scenario;
@@ -8,7 +8,7 @@ use crate::sentinel::node::Sentinel;
 use crate::sentinel::situation::Situation;
 use crate::stdx::time::{Duration, Now};
 
-/// A drill that is asked for.
+/// A request to start a drill.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Wish<'a> {
     pub group: &'a str,
@@ -17,7 +17,7 @@ pub(super) struct Wish<'a> {
 }
 
 impl Sentinel {
-    /// Everything that speaks against it; empty: it may begin. For the leader.
+    /// Returns every reason why the drill must not start, or an empty list. Called on the leader.
     pub(super) fn against_drill(&self, now: Now, wish: Wish<'_>) -> Vec<String> {
         let mut against = Vec::new();
         let mut refuse = |text: String| against.push(text);

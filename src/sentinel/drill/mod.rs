@@ -1,8 +1,8 @@
-//! Failover drills on a fleet that serves: who may run one now, that only one runs, and what it found.
+//! Failover drills on a live fleet: admission, mutual exclusion and results.
 //!
-//! The log holds the lease (one drill in the whole fleet), the scorecards and the moments at which a
-//! schedule was considered; the leader conducts, and its shell runs the canary. Has never heard of how
-//! a drill is judged (`drill`) nor of sockets.
+//! The log holds the lease (one drill at a time in the whole fleet), the scorecards, and the last due time
+//! handled for each schedule. The leader runs the drill, and its daemon runs the canary. Scoring (`drill`)
+//! and I/O happen elsewhere.
 
 mod command;
 mod interlocks;
@@ -18,49 +18,49 @@ use crate::model::{Address, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Scorecards kept in the log's state: a quarter of weekly drills, with room for those by hand.
+/// Scorecards kept in the replicated state: 3 months of weekly drills, plus some manual ones.
 pub const CARDS_MAX: usize = 20;
-/// A drill that is not over by then is given up: its conductor is stuck or gone.
+/// A drill that takes longer is aborted, because the sentinel that runs it is stuck or gone.
 pub const LIMIT_MS: u64 = 15 * 60 * 1000;
 
-/// What the agreed state says about drills.
+/// The replicated state of drills.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Drills {
     pub last_id: u64,
     pub running: Option<Drill>,
     /// Oldest first.
     pub cards: VecDeque<Scorecard>,
-    /// When each schedule was last due and decided on.
+    /// The last due time handled for each schedule.
     pub considered: BTreeMap<String, Considered>,
     pub last_ended_ms: u64,
 }
 
-/// The lease of the one that runs.
+/// The lease of the running drill.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Drill {
     pub id: u64,
     pub started_ms: u64,
-    /// The master when it began; it may be given its place back afterwards.
+    /// The master at the start. It may be switched back to afterwards.
     pub master: Address,
     pub plan: Plan,
 }
 
-/// What was asked for.
+/// The parameters of a drill.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// Of the schedule; empty when a person asked.
+    /// The schedule's name, or empty for a manual drill.
     pub name: String,
     pub group: String,
     pub scenario: Scenario,
     pub slo_gap_ms: Option<u64>,
-    /// The old master gets its place back by a planned switchover.
+    /// Switch back to the old master afterwards with a planned switchover.
     pub go_back: bool,
-    /// Who conducts it, and in which life: another life knows nothing of it.
+    /// The node that runs the drill. `run_id` identifies its process, because a restart loses the drill.
     pub by: NodeId,
     pub run_id: String,
 }
 
-/// A moment of a schedule: decided once, whoever leads.
+/// A due time of a schedule. Each is handled once, even across leader changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Considered {
     pub due_ms: u64,
@@ -68,11 +68,11 @@ pub struct Considered {
     pub skipped: String,
 }
 
-/// What the fleet agrees on about drills.
+/// Log decisions about drills.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DrillDecision {
-    /// `due_ms`: the moment of the schedule that it is for.
+    /// `due_ms` is the scheduled time, if this is a scheduled drill.
     Begin {
         plan: Plan,
         due_ms: Option<u64>,
@@ -86,7 +86,7 @@ pub enum DrillDecision {
     End {
         card: Box<Scorecard>,
     },
-    /// An operator wants it to stop; its conductor ends it with a scorecard.
+    /// An operator requested a stop. The sentinel that runs the drill ends it with a scorecard.
     Abort {
         id: u64,
         reason: String,

@@ -1,5 +1,5 @@
-//! The leader's side: taking a drill into the log, starting what is due, closing what was left open;
-//! and the conductor's: handing its scorecard in until the log has it.
+//! Drill lifecycle. The leader proposes drills, starts scheduled ones and closes abandoned ones. The sentinel
+//! that ran a drill resubmits its scorecard until it is committed.
 
 use super::interlocks::Wish;
 use super::rehearsal::VALID;
@@ -16,7 +16,7 @@ use crate::stdx::time::{Duration, Now};
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 impl Sentinel {
-    /// What is to be agreed for a command about drills, or why not.
+    /// Returns the decisions to commit for a drill command, or the error reply.
     pub(in crate::sentinel) fn drill_decisions(
         &self,
         now: Now,
@@ -44,7 +44,7 @@ impl Sentinel {
                 Ok(vec![Decision::Drill(DrillDecision::Begin { plan, due_ms: None })])
             }
             DrillCommand::Abort => match &self.ledger.drills.running {
-                None => Err("ERR no drill runs".to_owned()),
+                None => Err("ERR no drill is running".to_owned()),
                 Some(running) => Ok(vec![Decision::Drill(DrillDecision::Abort {
                     id: running.id,
                     reason: "an operator ended it".to_owned(),
@@ -59,7 +59,7 @@ impl Sentinel {
         }
     }
 
-    /// The conductor hears that its drill began, or is to stop.
+    /// Starts or aborts the local drill when the decision for it is applied.
     pub(in crate::sentinel) fn drill_applied(
         &mut self,
         decision: &Decision,
@@ -73,7 +73,7 @@ impl Sentinel {
             return;
         }
         match decision {
-            // The one that this decision began, not one that stood in its way.
+            // Start only if this decision began the running drill, rather than being ignored because of it.
             DrillDecision::Begin { plan, .. } if *plan == running.plan => {
                 actions.push(Action::Drill(Box::new(running.clone())));
             }
@@ -84,7 +84,7 @@ impl Sentinel {
         }
     }
 
-    /// The shell's scorecard: kept until the log has taken it.
+    /// Keeps the scorecard from the daemon until it is committed.
     pub(in crate::sentinel) fn drill_ended(&mut self, card: Box<Scorecard>) {
         self.drill_card = Some(card);
         self.next_drill_look = crate::stdx::time::Instant::ZERO;
@@ -102,7 +102,7 @@ impl Sentinel {
         if let Some(running) = &self.ledger.drills.running {
             if let Some(reason) = self.is_orphan(running, now.wall.as_millis()) {
                 let card = Box::new(given_up(running, now.wall.as_millis(), reason));
-                // Should it not be taken, it is tried again at the next look.
+                // A failed proposal is retried at the next check.
                 let _ = self.propose(now, vec![Decision::Drill(DrillDecision::End { card })], actions);
             }
             return;
@@ -112,13 +112,13 @@ impl Sentinel {
                 let decision = self.decide_due(now, &drill, due_ms);
                 let begins = matches!(decision, DrillDecision::Begin { .. });
                 if begins && self.rehearsal_of(now.mono, &drill.group).is_none() {
-                    // The outcome is followed by a look.
+                    // The preflight result triggers an earlier check.
                     self.next_drill_look = now.mono + VALID;
                     actions.push(Action::Rehearse { group: drill.group });
                     return;
                 }
                 let _ = self.propose(now, vec![Decision::Drill(decision)], actions);
-                // The next one is decided with this one in the log.
+                // The next schedule is evaluated after this decision is in the log.
                 return;
             }
         }
@@ -131,7 +131,7 @@ impl Sentinel {
             due_ms,
             reason,
         };
-        // A checked configuration names none that cannot be run live.
+        // Validation rejects scenarios that cannot run on a live fleet.
         let Some(scenario) = drill.scenario() else { return skip("no such scenario".to_owned()) };
         let cool_down = Duration::from_secs(drill.cool_down_seconds);
         let mut against = self.against_drill(now, Wish { group: &drill.group, scenario, cool_down });
@@ -153,7 +153,7 @@ impl Sentinel {
         DrillDecision::Begin { plan, due_ms: Some(due_ms) }
     }
 
-    /// Why nobody will ever hand its scorecard in.
+    /// Returns the reason if the scorecard of this drill will never be submitted.
     fn is_orphan(&self, running: &Drill, now_ms: u64) -> Option<&'static str> {
         let life = self.ledger.voters.get(&running.plan.by).map(|voter| voter.run_id.as_str());
         if life != Some(running.plan.run_id.as_str()) {
@@ -173,7 +173,7 @@ impl Sentinel {
             let _ = self.propose(now, vec![decision], actions);
         } else if let Some(to) = leader {
             let command = Command::Drill(DrillCommand::End { card: card.clone() });
-            // Nobody waits for the answer: the log tells.
+            // No reply is needed: the log shows when the scorecard is committed.
             actions.push(Action::SendPeer {
                 to,
                 message: PeerMessage::Forward { id: 0, argv: command.words() },
@@ -219,13 +219,13 @@ impl Sentinel {
         }
     }
 
-    /// The whole scorecard of a drill that is over.
+    /// The full scorecard of a finished drill.
     pub fn drill_card(&self, id: u64) -> Option<&Scorecard> {
         self.ledger.drills.cards.iter().find(|card| card.id == id)
     }
 }
 
-/// What stands in the list for a drill that nobody finished.
+/// The scorecard for an abandoned drill.
 fn given_up(drill: &Drill, now_ms: u64, reason: &str) -> Scorecard {
     Scorecard {
         name: drill.plan.name.clone(),

@@ -1,5 +1,6 @@
-//! Whether the canary of a drill would be let in. No agreed state says so, and a drill whose canary stands at a locked
-//! door is an alarm for nothing: so whoever would conduct it has that tried first, and those who ask wait for the outcome.
+//! Preflight check that a drill's canary can connect and authenticate. The replicated state does not record
+//! this, and a rejected canary would raise a false alarm. The sentinel that would run the drill checks first,
+//! and requests wait for the result.
 
 use super::DrillCommand;
 use super::interlocks::Wish;
@@ -9,14 +10,14 @@ use crate::sentinel::node::{Asker, Sentinel};
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeMap;
 
-/// An outcome counts for so long; nor is one waited for any longer.
+/// How long a result stays valid, and the longest wait for one.
 pub(super) const VALID: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(in crate::sentinel) struct Rehearsal {
-    /// Who waits for the outcome, by group.
+    /// Requests that wait for the result, by group.
     waiting: BTreeMap<String, Vec<(Asker, DrillCommand)>>,
-    /// The newest.
+    /// The latest result.
     outcome: Option<Outcome>,
 }
 
@@ -28,12 +29,13 @@ pub(super) struct Outcome {
 }
 
 impl Sentinel {
-    /// How it went, if that is known.
+    /// The group's preflight result, if it is still valid.
     pub(super) fn rehearsal_of(&self, now: Instant, group: &str) -> Option<&Outcome> {
         self.rehearsal.outcome.as_ref().filter(|known| known.group == group && now.since(known.at) < VALID)
     }
 
-    /// Whether this drill might begin, and is to be rehearsed before that is decided.
+    /// Queues the request and starts a preflight check if the drill could otherwise start and no valid result
+    /// exists. Returns whether the request was queued.
     pub(in crate::sentinel) fn rehearses_first(
         &mut self,
         now: Now,
@@ -54,7 +56,7 @@ impl Sentinel {
         true
     }
 
-    /// The outcome: what was asked for is decided now, and so is what is due.
+    /// Records a preflight result, then processes waiting requests and triggers a check of the schedules.
     pub(in crate::sentinel) fn rehearsed(
         &mut self,
         now: Now,

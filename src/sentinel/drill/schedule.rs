@@ -1,5 +1,5 @@
-//! When a schedule is due. A moment is decided on once, by whoever leads then; one that nobody led
-//! through is let go, for a drill at an unplanned hour is no drill but an outage.
+//! Due times of drill schedules. The current leader handles each due time once. One that passed while there
+//! was no leader is skipped, because a drill at an unplanned time is an outage.
 
 use super::Drills;
 use crate::config::drills::DrillConfig;
@@ -7,12 +7,12 @@ use crate::config::drills::DrillConfig;
 /// How late a due drill may still begin.
 const LATE_MS_MAX: u64 = 60_000;
 
-/// The moment of this schedule that is due now and was not decided on, if there is one.
+/// Returns the schedule's due time if it has arrived and has not been handled.
 pub fn due(drill: &DrillConfig, drills: &Drills, now_ms: u64) -> Option<u64> {
     let decided = drills.considered.get(&drill.name).map_or(0, |known| known.due_ms);
     let from = decided.max(now_ms.saturating_sub(LATE_MS_MAX));
     let mut due = drill.next_after(from).filter(|due| *due <= now_ms)?;
-    // Of several that have come due meanwhile, the newest stands for all.
+    // If several due times have passed, only the latest counts.
     while let Some(next) = drill.next_after(due).filter(|next| *next <= now_ms && *next > due) {
         due = next;
     }
@@ -40,7 +40,7 @@ mod tests {
         drills.considered.insert("d".into(), Considered { due_ms: MIDNIGHT, skipped: String::new() });
         assert_eq!(due(&hourly, &drills, MIDNIGHT + 5), None);
         assert_eq!(due(&hourly, &drills, MIDNIGHT + 3_600_000), Some(MIDNIGHT + 3_600_000));
-        // Nobody led for ten minutes.
+        // There was no leader for 10 minutes.
         assert_eq!(due(&hourly, &drills, MIDNIGHT + 3_600_000 + 600_000), None);
     }
 

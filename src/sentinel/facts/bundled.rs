@@ -1,5 +1,5 @@
-//! The section `# Vedette`, which only a bundled server has: whose orders it takes, what it was before, and what
-//! it kept of a history that nobody else has.
+//! Parses the `# Vedette` INFO section of a bundled server: its group, its previous role, and any divergent
+//! writes that it saved.
 
 use super::LISTED_MAX;
 use crate::model::info::Info;
@@ -12,7 +12,7 @@ const ERROR_CHARS_MAX: usize = 300;
 /// The section `# Vedette` of a bundled server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bundled {
-    /// Whose orders it takes; empty: it never got one.
+    /// The group that supervises the server. Empty if it was never supervised.
     pub group: String,
     pub epoch: Epoch,
     pub role: BundledRole,
@@ -20,19 +20,20 @@ pub struct Bundled {
     pub set_version: u64,
     pub silence: Option<Duration>,
     pub synced: bool,
-    /// The same wherever it is started with its directory.
+    /// Identifies the data directory, so it survives a change of address.
     pub node: Option<Box<str>>,
-    /// Of one that started and was told nothing since: its role before.
+    /// The role before the restart, until the server is assigned a new one.
     pub last_role: Option<BundledRole>,
-    /// Of one that waits for a role: whom it followed, or who counted for its WAIT.
+    /// While awaiting a role: its last master, or its last sync set members.
     pub last_peers: Vec<Address>,
-    /// The same: what its data set was called when it last reigned, whatever it has loaded now.
+    /// While awaiting a role: its replication ID when it was last master, regardless of the data it has now
+    /// loaded.
     pub last_history: Option<ReplId>,
     pub diverged: Option<Diverged>,
-    /// Of a master: where its newest write ended.
+    /// On a master: the offset at the end of its latest write.
     pub wrote: Option<Offset>,
     pub group_id: Option<GroupId>,
-    /// It accepts `GROUPID` at the end of an order.
+    /// It accepts `GROUPID` at the end of a `VEDETTE` command.
     pub takes_group_id: bool,
     /// It knows `VEDETTE SUPPLY`.
     pub can_supply: bool,
@@ -40,7 +41,7 @@ pub struct Bundled {
     pub apply_error: Option<String>,
     /// It accepts `DOWNAFTER` in LEASE and FOLLOW.
     pub(crate) takes_down_after: bool,
-    /// The down-after that it goes by.
+    /// The down-after value that the server uses.
     pub(crate) down_after_ms: Option<u64>,
     /// It knows `VEDETTE RELEASE`.
     pub(crate) can_release: bool,
@@ -48,14 +49,14 @@ pub struct Bundled {
     pub(crate) stopping: bool,
 }
 
-/// What a returned master kept of what only it had.
+/// Divergent writes that a returning master saved before it resynced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Diverged {
     pub history: ReplId,
     pub from: Offset,
-    /// Of writes.
+    /// Size of the divergent writes.
     pub bytes: u64,
-    /// Empty: nothing was there to keep, or it could not be kept.
+    /// Empty if there was nothing to save or saving failed.
     pub file: String,
 }
 

@@ -1,6 +1,6 @@
-//! The text of INFO, read: which fields of which Redis say what, and which sections are worth asking for again.
+//! Parses INFO across Redis versions, and selects the sections to request next time.
 //!
-//! Promise: what a server does not say, or says in a way that nobody knows, is no fact. Judges nothing.
+//! Missing or unrecognized fields are treated as unknown. This module makes no health decisions.
 
 use super::bundled::bundled;
 use super::{Facts, LISTED_MAX, Listed, Role};
@@ -8,7 +8,7 @@ use crate::model::info::Info;
 use crate::model::{Address, ReplId, RunId};
 use crate::stdx::time::{Duration, Instant};
 
-/// Where everything stands that is read here.
+/// The sections that contain every parsed field.
 const SECTIONS: &[&str] = &["server", "persistence", "stats", "replication", "keyspace"];
 const SECTIONS_BUNDLED: &[&str] = &["server", "persistence", "replication", "keyspace", "vedette"];
 
@@ -16,7 +16,7 @@ const SECTIONS_BUNDLED: &[&str] = &["server", "persistence", "replication", "key
 const AOF_WITH_A_KEY_BYTES_MIN: u64 = 110;
 
 impl Facts {
-    /// `None` when it names no role: then it is no INFO of a data server.
+    /// `None` if the text has no data server role.
     pub fn read(text: &str, asked_at: Instant, generation: u64) -> Option<Self> {
         let info = Info::parse(text);
         let role = match info.get("role")? {
@@ -46,7 +46,7 @@ impl Facts {
         let seconds = info.number("master_last_io_seconds_ago").and_then(|s| u64::try_from(s).ok());
         let silence = match &bundled {
             Some(bundled) => bundled.silence,
-            // Whole seconds, cut down.
+            // Redis rounds down to whole seconds.
             None => seconds.map(|seconds| Duration::from_secs(seconds + 1)),
         };
         let listed = listed(&info);
@@ -90,7 +90,7 @@ impl Facts {
         })
     }
 
-    /// What to ask this server for next time, if it can be asked for parts.
+    /// The sections to request next time, if the server accepts several.
     pub fn sections(&self) -> Option<&'static [&'static str]> {
         let sections = if self.bundled.is_some() { SECTIONS_BUNDLED } else { SECTIONS };
         self.takes_sections.then_some(sections)
@@ -136,8 +136,8 @@ fn keys(info: &Info<'_>) -> u64 {
     info.fields().filter_map(line).fold(0, u64::saturating_add)
 }
 
-/// Redis 7 says how many keys it read from a snapshot, and how large the append-only file was that it began with. An
-/// append-only file without a snapshot at its head may say 0 of both: there are more keys than commands then.
+/// Redis 7 reports the number of keys loaded from the RDB and the AOF size at startup. An AOF without an RDB
+/// preamble may report 0 for both; the server then has more keys than processed commands.
 ///
 /// A bundled server counts all files of its AOF, including the empty snapshot that a new one begins with.
 fn began_empty(info: &Info<'_>, keys: u64, is_bundled: bool) -> Option<Duration> {

@@ -1,4 +1,4 @@
-//! INFO as servers of several makes and ages say it.
+//! Tests with INFO output from several server types and versions.
 
 use super::*;
 
@@ -28,8 +28,8 @@ fn a_bundled_replica_says_how_long_its_master_is_silent() {
     assert!(facts.link_up);
 }
 
-/// INFO of redis-server 7.0: of a replica whose master died before anybody had written to it, and of
-/// one that never reached its master.
+/// INFO of redis-server 7.0 from a replica whose master died before any write, and from one that never
+/// reached its master.
 #[test]
 fn a_sync_at_offset_zero_is_a_sync() {
     let of = |offset: u64| {
@@ -56,8 +56,8 @@ fn keys_are_those_of_all_databases() {
     assert!(six.forgets_history && aof.forgets_history && six.keys == 0);
 }
 
-/// INFO of redis-server 7.0.15, as far as it matters: emptied and written to, restarted with a snapshot, with an
-/// append-only file, with one that has no snapshot at its head, and made master after it had followed.
+/// The relevant INFO fields of redis-server 7.0.15 after: an empty start plus writes; a restart from an RDB,
+/// from an AOF, and from an AOF without an RDB preamble; and a promotion.
 #[test]
 fn who_began_empty_is_told_from_who_read_his_data() {
     let age = |loaded: u32, aof: &str, commands: u32, before: &str| {
@@ -75,13 +75,13 @@ fn who_began_empty_is_told_from_who_read_his_data() {
     assert_eq!(age(0, "aof_enabled:1\r\naof_base_size:89", 51, &none), None);
     assert_eq!(age(0, fresh, 1, &none), None);
     assert_eq!(age(0, off, 51, &long_ago), None);
-    // Redis 6 does not say.
+    // Redis 6 does not report these fields.
     let six = "redis_version:6.2.14\r\nuptime_in_seconds:3\r\naof_enabled:0\r\nrole:master\r\n";
     assert_eq!(Facts::read(six, Instant::ZERO, 1).unwrap().began_empty, None);
 }
 
-/// Found by `tests/chaos`, restart-empty: what the second look needs stood in a section that only the first one had, so
-/// an emptied master was taken for somebody else's server and went on acknowledging.
+/// If the partial INFO lacks a field that the full INFO has, an emptied master is mistaken for a foreign
+/// server and keeps acknowledging writes.
 #[test]
 fn the_sections_that_are_asked_for_say_as_much_as_all_of_them() {
     let whole = "# Server\r\nredis_version:7.0.15\r\nrun_id:aa\r\nuptime_in_seconds:3\r\n\

@@ -1,6 +1,6 @@
-//! A role change that somebody else made on stock servers, with FAILOVER or with REPLICAOF by hand: the committed master
-//! now follows another server, which is master. The fleet follows that change. Choosing anew could promote a replica that
-//! missed the writes since, and overwrite the live master with it.
+//! Detects an external role change on stock servers, made with FAILOVER or a manual REPLICAOF: the committed
+//! master now replicates from another master. The fleet adopts that change. A new selection could promote a
+//! replica that missed the writes since, and overwrite the live master with it.
 
 use crate::model::incident::bytes_of;
 use crate::model::{Address, Offset, ReplId, RunId};
@@ -12,7 +12,7 @@ use crate::sentinel::successor::Frozen;
 #[derive(Debug)]
 pub(in crate::sentinel) enum Change {
     Done(NewMaster),
-    /// The master continued its history under a server that is not monitored yet.
+    /// The old master now replicates the same data set from a server that is not monitored yet.
     ToUnknown(Address),
 }
 
@@ -22,9 +22,10 @@ pub(in crate::sentinel) struct NewMaster {
     pub run_id: RunId,
     pub history: ReplId,
     pub bundled: bool,
-    /// How much of the committed history it took over. `None`: the role moved more than once since.
+    /// The offset up to which it shares the committed replication history. `None`: the role moved more than
+    /// once since.
     pub fork: Option<Offset>,
-    /// What each server that answers holds.
+    /// The offset of each reachable server.
     pub offsets: Vec<(Address, Offset)>,
     /// Another server holds writes that the new master may lack.
     pub risk: Option<String>,

@@ -1,5 +1,5 @@
-//! Who stands still before anybody is chosen: the old master hands over what it has, and replicas stop
-//! following it. Asks and remembers; whoever is best among them is `selection`'s to say.
+//! Stops replication before a successor is selected: the old master stops taking writes and the replicas are
+//! frozen. Records their state for the selection.
 
 use super::Conduct;
 use crate::model::Address;
@@ -15,8 +15,8 @@ use crate::stdx::time::Duration;
 const HANDOVER_LIMIT: Duration = Duration::from_secs(2);
 
 impl Work<'_> {
-    /// Planned: the master stops taking writes, and a replica gets all it has. True when it is time to
-    /// freeze the replicas.
+    /// In a planned failover, stops writes on the master and waits for a replica to catch up. Returns true
+    /// when the replicas can be frozen.
     pub(super) fn handed_over(&mut self, failover: &Failover, conduct: &mut Conduct) -> bool {
         let address = self.group.master.clone();
         let able = self.can_hand_over();
@@ -24,7 +24,7 @@ impl Work<'_> {
         let limit = conduct.timeout(HANDOVER_LIMIT, 8);
         if conduct.handed_over.is_none() {
             if !able {
-                // Nobody to hand over: from here on like a failover for cause, under the same rule.
+                // No master can hand over: continue as an unplanned failover, under the same promotion rule.
                 return true;
             }
             if self.due(conduct, &address) {
@@ -88,12 +88,12 @@ impl Work<'_> {
         false
     }
 
-    /// A restarted bundled master is asked what it still has: it may be the only one with anything.
+    /// Reads the state of a restarted master, which may hold the only copy of the data.
     pub(super) fn ask_restarted_master(&mut self, conduct: &mut Conduct) {
         let address = self.group.master.clone();
         let Some(facts) = self.registry.get(&address).and_then(Instance::current) else { return };
         if facts.bundled.is_none() {
-            // One that is being overwritten has nothing yet: neither what it had nor what it is to get.
+            // A server that is syncing or loading holds neither its old data nor the new data.
             let whole = !facts.syncing && !facts.loading;
             conduct.handed_over = Frozen::from_facts(facts).filter(|_| whole);
         } else if conduct.handed_over.is_none() && self.due(conduct, &address) {
@@ -107,12 +107,12 @@ impl Work<'_> {
     pub(super) fn freeze(&mut self, conduct: &mut Conduct) {
         for address in self.group.replicas.clone() {
             let Some(facts) = self.registry.get(&address).and_then(Instance::current) else { continue };
-            // One that restarted since it was frozen is asked again.
+            // A replica that restarted after it was frozen is frozen again.
             if conduct.frozen.get(&address).is_some_and(|f| Some(&f.run_id) == facts.run_id.as_ref()) {
                 continue;
             }
             conduct.frozen.remove(&address);
-            // It is told nothing, and it has been read.
+            // A foreign server is sent no commands, but counts as read.
             if self.is_foreign(&address) {
                 conduct.frozen.extend(Frozen::from_facts(facts).map(|frozen| (address.clone(), frozen)));
                 continue;

@@ -1,7 +1,8 @@
-//! Choosing the successor among the replicas that stand still; or nobody, or the restarted master itself.
+//! Selects the successor among the frozen replicas. The attempt may instead abort, or keep a restarted
+//! master.
 //!
-//! Those that could still answer are waited for, within limits. Promises that nobody is named while the old
-//! master may still be vouched for. Has never heard of how a replica is stopped.
+//! Replicas that could still answer are awaited for a limited time. Invariant: no successor is chosen while
+//! the old master may still hold a write lease.
 
 use super::Conduct;
 use crate::model::incident::bytes_of;
@@ -19,12 +20,12 @@ use crate::sentinel::{loss, subjective};
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
-/// Once enough have answered, how long those that could still answer are waited for.
+/// How long to wait for the remaining reachable replicas once the promotion rule is met.
 const LATECOMERS: Duration = Duration::from_millis(500);
-/// How long enough are waited for before the attempt is given up.
+/// How long to wait for enough frozen replicas before aborting the attempt.
 const FREEZE_LIMIT: Duration = Duration::from_secs(3);
 
-/// Long enough for a reconnect, an INFO and the order to freeze.
+/// Long enough for a reconnect, an INFO and the freeze command.
 fn freeze_limit(conduct: &Conduct) -> Duration {
     conduct.timeout(FREEZE_LIMIT, 10)
 }
@@ -60,7 +61,7 @@ impl Work<'_> {
         if failover.cause == Cause::Restarted && self.may_only_stay() {
             return self.stay_or_give_up(failover, conduct);
         }
-        // Or an operator takes the loss: a server that still has something is better than none.
+        // An operator may also accept the loss: a server with some data is better than none.
         let forced = failover.cause == Cause::Forced;
         let is_foreign = |master: &Instance| master.ownership.foreign().is_some();
         let all_there_is = match self.group.bundled {
@@ -93,14 +94,15 @@ impl Work<'_> {
         let risk = match &rule {
             Rule::Met => {
                 let met_at = *conduct.met_at.get_or_insert(self.now);
-                // A restarted master may have more than its replicas. Nobody was promised that, and it is not thrown away.
+                // A restarted master may hold more than its replicas. WAIT never acknowledged that data, but
+                // it is still kept.
                 let restarted = failover.cause == Cause::Restarted;
                 let speaks = self.master().and_then(Instance::current).is_some_and(|facts| !facts.loading);
                 let silent_master = restarted && speaks && conduct.handed_over.is_none();
                 if (silent_ones || silent_master) && self.now.since(met_at) < latecomers {
                     return;
                 }
-                // So may a master that was made a replica by mistake.
+                // The same applies to a master that was made a replica by mistake.
                 let ahead = self.master_may_stay(failover.cause) && self.master_is_newest(conduct);
                 if (restarted || ahead) && self.reconfirm(failover, conduct) {
                     return;
@@ -108,7 +110,7 @@ impl Work<'_> {
                 None
             }
             short => {
-                // What the restarted master still has weighs as much as what the replicas have.
+                // The restarted master's data counts as much as the replicas' data.
                 let may_stay = self.master_may_stay(failover.cause);
                 let silent_master = may_stay && conduct.handed_over.is_none();
                 let silent = silent_master || (may_stay && silent_ones);
@@ -119,8 +121,8 @@ impl Work<'_> {
                     return;
                 }
                 let take_risk = take_risk || self.all_is_seen(failover, conduct);
-                // Where nobody could be promoted anyway, one whose link stands is waited for even if it was silent for
-                // long: it may have much to do, or its answer stands behind many others here.
+                // If no promotion is possible anyway, a connected replica is awaited even after a long
+                // silence: it may be busy, or its reply may be queued behind many others here.
                 let may_come = silent_ones || self.linked_ones(conduct);
                 let patience = if take_risk || !may_come { latecomers } else { freeze_limit };
                 if (silent_ones || !take_risk) && waited < patience {
@@ -128,7 +130,8 @@ impl Work<'_> {
                 }
                 let forced = failover.cause == Cause::Forced && may_stay;
                 if forced && self.has_the_most(conduct) {
-                    // It has no less than those that answered: who fell silent a moment ago may have more.
+                    // The master holds at least as much as the replicas that answered, but one that just went
+                    // silent may hold more.
                     if waited < freeze_limit && !self.unread(conduct).awaited.is_empty() {
                         return;
                     }
@@ -237,13 +240,13 @@ impl Work<'_> {
         Unread::of(self.group, conduct.handed_over.as_ref(), &conduct.frozen)
     }
 
-    /// The old master was read, and holds more than every replica that was.
+    /// Whether the old master was read and holds more than every frozen replica.
     fn master_is_newest(&self, conduct: &Conduct) -> bool {
         let newest = conduct.frozen.values().filter_map(|frozen| frozen.recency(self.group)).max();
         conduct.handed_over.as_ref().is_some_and(|master| master.recency(self.group) > newest)
     }
 
-    /// A copy that was read and is overwritten although it holds writes that the successor lacks.
+    /// Describes a copy that will be overwritten although it holds writes that the successor lacks.
     fn newer_copy(&self, failover: &Failover, conduct: &Conduct, chosen: &Frozen) -> Option<String> {
         let master = conduct.handed_over.as_ref().filter(|_| self.master_may_stay(failover.cause));
         let (had, has) = (master.and_then(|master| master.holds(self.group)), chosen.holds(self.group));
@@ -258,14 +261,14 @@ impl Work<'_> {
         successor::other_branch(self.group, others, chosen)
     }
 
-    /// Nobody who stands still holds more than the restarted master.
+    /// Whether no frozen replica holds more than the restarted master.
     fn has_the_most(&self, conduct: &Conduct) -> bool {
         let held = |frozen: &Frozen| frozen.holds(self.group);
         let most = conduct.frozen.values().filter_map(held).max();
         conduct.handed_over.as_ref().is_some_and(|master| held(master) >= most)
     }
 
-    /// Replicas with a connection that have not said yet that they stand still.
+    /// Whether any connected replica has not yet confirmed its freeze.
     fn linked_ones(&self, conduct: &Conduct) -> bool {
         let linked = |address: &Address| self.registry.get(address).is_some_and(Instance::may_answer);
         self.group.replicas.iter().any(|address| linked(address) && !conduct.frozen.contains_key(address))
@@ -278,8 +281,8 @@ impl Work<'_> {
             .is_some_and(|tried| tried.all_in(&conduct.frozen, conduct.handed_over.is_some()))
     }
 
-    /// What the master has counts in the choice: it lives, and lost nothing but its role. A bundled one that says another
-    /// role than the agreed one was told so by another fleet.
+    /// Whether the master's data counts in the selection: it is alive and lost only its role. A bundled
+    /// master with an unexpected role was reconfigured by another fleet, so it does not count.
     pub(in crate::sentinel) fn master_may_stay(&self, cause: Cause) -> bool {
         let other = |facts: &Facts| facts.run_id != self.group.run_id;
         let forced = cause == Cause::Forced && self.master().and_then(Instance::current).is_some_and(other);
@@ -287,8 +290,9 @@ impl Work<'_> {
         !self.master_is_foreign() && (restarted || (cause == Cause::WrongRole && !self.group.bundled))
     }
 
-    /// When the old master can no longer be vouched for, by a lease or by what frozen replicas had
-    /// acknowledged. One that was fenced answers nobody from then on.
+    /// When the old master's write lease has certainly expired, whether granted by a sentinel or renewed by
+    /// acknowledgements of the now frozen replicas. A fenced master acknowledges nothing, so it needs no
+    /// wait.
     fn silence_until(&self, conduct: &Conduct) -> Instant {
         if !self.group.bundled || conduct.handed_over.is_some() || self.bugs.lease_not_awaited {
             return self.now;
@@ -298,24 +302,24 @@ impl Work<'_> {
         // In available mode a replica may have renewed the lease just before its own restart, which erased the time.
         let restarted = conduct.frozen.values().map(|f| f.at).min().filter(|_| !self.group.settings.safe());
         let by_replicas = by_replicas.or(restarted);
-        // It counts by what it was told last, perhaps by another leader.
+        // The master uses the last lease length it received, possibly from another leader.
         let granted = office.lease + self.own.lease_extension.earlier_excess();
         let told = if self.own.lease.was_told(&self.group.master) { granted } else { office.longest };
         let vouched = by_replicas.map(|at| at + with_margin(vouching::of_replicas(told)));
         self.own.lease.end.max(vouched.unwrap_or(self.now))
     }
 
-    /// Every data server that may hold acknowledged writes, the restarted master included, was read after its restart or
-    /// its freeze. What none of them has exists nowhere, so waiting for it would be waiting for ever: the best copy is
-    /// taken and the risk is told.
+    /// Whether every server that may hold acknowledged writes, including the restarted master, was read after
+    /// its restart or freeze. Data that none of them has is gone, so waiting is pointless: the best copy is
+    /// taken and the risk is reported.
     fn all_is_seen(&self, failover: &Failover, conduct: &Conduct) -> bool {
         let in_place = self.master_may_stay(failover.cause) && conduct.handed_over.is_some();
         (in_place || copies::master_moved(self.group, &conduct.frozen))
             && self.unread(conduct).awaited.is_empty()
     }
 
-    /// Nobody may be promoted, and the restarted master has at least as much as everyone who counts:
-    /// it keeps its role.
+    /// Keeps the restarted master in its role if it holds at least as much as every relevant replica. Returns
+    /// whether it did.
     fn reconfirm(&mut self, failover: &Failover, conduct: &Conduct) -> bool {
         let Some(master) = &conduct.handed_over else { return false };
         // A master that was made a replica may be behind another replica of the same new master.
@@ -333,7 +337,8 @@ impl Work<'_> {
         stays
     }
 
-    /// So many failovers were made that none more is due, so the restarted master keeps its role or nothing changes.
+    /// With the automatic failover limit reached, either the restarted master keeps its role or the attempt
+    /// aborts.
     fn stay_or_give_up(&mut self, failover: &Failover, conduct: &Conduct) {
         let all_in = conduct.handed_over.is_some() && self.unread(conduct).awaited.is_empty();
         if (!all_in && self.now.since(conduct.since) < freeze_limit(conduct))
@@ -355,7 +360,7 @@ impl Work<'_> {
                 "it restarted with {bytes} of writes less than it was seen with, and nobody has more"
             ))
         });
-        // What was acknowledged last was in the memory of these.
+        // The last acknowledged writes were in the memory of these replicas.
         let members = &self.group.sync_set().members;
         let lives = |(at, run): (&Address, &RunId)| conduct.frozen.get(at).is_some_and(|f| f.run_id == *run);
         let anew = match members.is_empty() || members.iter().any(lives) {

@@ -1,16 +1,16 @@
-//! The line of `__sentinel__:hello`, as Redis Sentinel writes it: where a sentinel is, which life of
-//! it, and what it thinks of the master.
+//! Messages on `__sentinel__:hello` in Redis Sentinel's format: the sender's address and run ID, and its view
+//! of the master.
 
 use super::Founder;
 use crate::model::Address;
 
-/// What a sentinel publishes that knows of no epoch yet.
+/// The hello message of a sentinel that has no epoch yet.
 pub fn line(own: &Founder, group: &str, master: &Address) -> String {
     let Founder { run_id, address } = own;
     format!("{},{},{run_id},0,{group},{},{},0", address.host, address.port, master.host, master.port)
 }
 
-/// Where the sentinel is that wrote this line; anybody may have.
+/// Extracts the sender's address. The input is untrusted, because any client can publish it.
 pub fn address(line: &str) -> Option<Address> {
     const LINE_BYTES_MAX: usize = 1024;
     if line.len() > LINE_BYTES_MAX {

@@ -1,16 +1,17 @@
-//! Founding a fleet out of sentinels that see each other (`--bootstrap-expect N`), as a state machine.
+//! The state machine that bootstraps a fleet from sentinels that discover each other (`--bootstrap-expect
+//! N`).
 //!
-//! Until a fleet stands, each sentinel hears on its masters' hello channel where others are, and asks
-//! them on their own port who they are and whom they see. What the channel says is a hint where to look
-//! and nothing else: only a sentinel that answered a direct question, with its proof, is counted.
+//! Until the fleet exists, each sentinel learns peer addresses from its masters' hello channel and queries
+//! each peer directly for its identity and the peers that it sees. The channel is only a hint: a sentinel
+//! counts only after an authenticated direct reply.
 //!
-//! Three steps, so that no two sets of founders can share a member, whoever dies when:
-//! 1. a sentinel that sees exactly N, itself among them, says so (*agreed*);
-//! 2. when all N say that they see the same set, it *promises* itself to that set, on disk;
-//! 3. when all N have promised, or one of them says that the fleet is *founded*, it is founded.
+//! Three steps ensure that no two initial memberships share a sentinel, regardless of crashes:
+//! 1. A sentinel that sees exactly N sentinels, including itself, reports that set (*agreed*).
+//! 2. When all N report the same set, it persists a promise to that set (*promised*).
+//! 3. When all N have promised, or one reports completion, bootstrap is complete (*founded*).
 //!
-//! A promise is given once and never taken back by itself. Ids follow the sorted run ids, so every
-//! founder knows the same voters. Has never heard of Raft, of sockets, or of what the fleet will watch.
+//! A promise is made once and is never withdrawn automatically. Node IDs follow the sorted run IDs, so all
+//! members derive the same voters. This module does not depend on Raft, sockets or group state.
 
 pub mod hello;
 pub mod statement;
@@ -24,29 +25,29 @@ use serde::{Deserialize, Serialize};
 pub use statement::{Stage, Statement};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Each known sentinel is asked this often.
+/// Interval between queries to each known sentinel.
 pub const ASK_EVERY: Duration = Duration::from_millis(300);
-/// An answer counts this long.
+/// How long a reply stays valid.
 const FRESH: Duration = Duration::from_secs(3);
-/// One of whom nothing was heard for this long is asked no more.
+/// A candidate that is silent for this long is dropped.
 const FORGET: Duration = Duration::from_secs(30);
-/// Places that are asked; anybody may publish on the channel.
+/// Limits the addresses to query, because any client can publish on the channel.
 const CANDIDATES_MAX: usize = 4 * MEMBERS_MAX;
 
 /// A sentinel before it has an id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Founder {
-    /// Of its data directory.
+    /// Identifies its data directory.
     pub run_id: String,
     pub address: Address,
 }
 
-/// What must survive this process.
+/// The bootstrap state that is persisted across restarts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Kept {
     pub run_id: String,
-    /// Whom it promised itself to, sorted; empty: nobody yet.
+    /// The set that this sentinel promised to join, sorted. Empty before the promise.
     #[serde(default)]
     pub promised: Vec<Founder>,
     /// All of them have promised.
@@ -55,7 +56,7 @@ pub struct Kept {
 }
 
 impl Kept {
-    /// The id of this sentinel and all voters, once the fleet is founded.
+    /// This sentinel's ID and all voters, once bootstrap is complete.
     pub fn voters(&self) -> Option<(NodeId, Vec<(NodeId, Address)>)> {
         let at = self.promised.iter().position(|one| one.run_id == self.run_id).filter(|_| self.founded)?;
         let numbered = (1..).zip(self.promised.iter().map(|one| one.address.clone()));
@@ -66,11 +67,11 @@ impl Kept {
 #[derive(Debug)]
 pub enum Input {
     Tick,
-    /// Somebody says that a sentinel is there.
+    /// A hello message announced a sentinel at this address.
     Hello {
         address: Address,
     },
-    /// What was answered there, or why nothing was.
+    /// The reply to a query, or the error.
     Answered {
         address: Address,
         answer: Result<Statement, String>,
@@ -80,13 +81,13 @@ pub enum Input {
 /// Carried out in the order pushed.
 #[derive(Debug, PartialEq)]
 pub enum Action {
-    /// Ask the sentinel there for its statement, and tell it ours.
+    /// Exchange statements with the sentinel at this address.
     Ask(Address),
-    /// On disk before anything is said again.
+    /// Persist this state before sending anything else.
     Keep(Kept),
-    /// A new sentence for whoever waits for this fleet.
+    /// A new progress message for the operator.
     Tell(String),
-    /// The fleet stands: see [`Kept::voters`].
+    /// Bootstrap is complete. `BootstrapState::voters` returns the membership.
     Founded,
 }
 
@@ -104,7 +105,7 @@ pub struct Founding {
     expect: usize,
     groups: Vec<String>,
     kept: Kept,
-    /// Whom it sees, while that is all it says.
+    /// The set that this sentinel reports before it makes a promise.
     agreed: Option<Vec<Founder>>,
     candidates: BTreeMap<Address, Candidate>,
     promised_by: BTreeSet<String>,
@@ -112,9 +113,9 @@ pub struct Founding {
 }
 
 impl Founding {
-    /// `kept`: as the disk has it; its run id is this sentinel's.
+    /// `kept` is the state loaded from disk, and holds this sentinel's run ID.
     pub fn new(address: Address, expect: usize, mut groups: Vec<String>, kept: Kept, now: Instant) -> Self {
-        // Where the others were told that it is.
+        // Keep the address that was promised to the peers.
         let before = kept.promised.iter().find(|one| one.run_id == kept.run_id);
         let own = Founder {
             run_id: kept.run_id.clone(),
@@ -141,7 +142,7 @@ impl Founding {
         &self.own
     }
 
-    /// What it says of itself now.
+    /// This sentinel's current statement.
     pub fn statement(&self) -> Statement {
         let set = self.kept.promised.clone();
         let stage = match (&self.agreed, set.is_empty()) {
@@ -218,7 +219,7 @@ impl Founding {
         }
     }
 
-    /// What may be said and done with what is known now.
+    /// Advances the protocol using the replies that are still valid.
     fn weigh(&mut self, now: Instant, actions: &mut Vec<Action>) {
         let fresh: Vec<(Address, Statement)> = self
             .candidates
@@ -265,8 +266,9 @@ impl Founding {
         let missing: Vec<String> = missing.iter().map(|one| one.address.to_string()).collect();
         let set: Vec<String> = promised.iter().map(|one| one.address.to_string()).collect();
         Some(format!(
-            "promised to found the fleet of {}; waiting for the same promise from {}. Start it with its directory as it was; \
-             if it is gone for good, stop the others, remove {FILE} from the directory of each, and start them again",
+            "promised to bootstrap the fleet of {}; waiting for the same promise from {}. Start it with \
+             its existing directory; if it is permanently lost, stop the others, remove {FILE} from the \
+             directory of each, and start them again",
             set.join(", "),
             missing.join(", ")
         ))
@@ -293,7 +295,7 @@ impl Founding {
                 }
             }
         }
-        // One that has promised waits for these, however many others came since.
+        // If a peer has already promised, its set is binding even if more sentinels have appeared since.
         let bound = with.values().find_map(|other| match &other.stage {
             Stage::Promised { set } => Some(set.clone()),
             _ => None,
@@ -305,15 +307,15 @@ impl Founding {
             if let Some(why) = &candidate.trouble
                 && candidate.answer.as_ref().is_none_or(|(at, _)| now.since(*at) >= FRESH)
             {
-                odd.push(format!("{address} does not answer as a sentinel of this kind ({why})"));
+                odd.push(format!("{address} does not answer as a Vedette sentinel ({why})"));
             }
         }
         let odd = if odd.is_empty() { String::new() } else { format!("; {}", odd.join("; ")) };
         let there = set.iter().filter(|one| everybody.contains(one)).count();
         if set.len() > self.expect {
             return Some(format!(
-                "{} sentinels are here and {} are expected, so which of them found the fleet is not clear: stop those \
-                 that are too many, or correct --bootstrap-expect on all: {}{odd}",
+                "{} sentinels are here and {} are expected, so the initial membership is ambiguous: stop \
+                 the extra sentinels, or correct --bootstrap-expect on all: {}{odd}",
                 set.len(),
                 self.expect,
                 here.join(", ")
@@ -321,7 +323,7 @@ impl Founding {
         }
         if there < self.expect {
             return Some(format!(
-                "{there} of {} sentinels are here ({}); the fleet is founded when all of them are{odd}",
+                "{there} of {} sentinels are here ({}); bootstrap starts when all are present{odd}",
                 self.expect,
                 here.join(", ")
             ));
@@ -353,7 +355,7 @@ impl Founding {
         ))
     }
 
-    /// Why one that answered is not counted.
+    /// Returns the reason if a peer that replied cannot be counted.
     fn does_not_fit(&self, address: &Address, other: &Statement) -> Option<String> {
         let who = &other.who;
         if who.run_id == self.own.run_id {
@@ -383,7 +385,7 @@ impl Founding {
         match &other.stage {
             Stage::Promised { set } if !set.contains(&self.own) => {
                 let set: Vec<String> = set.iter().map(|one| one.address.to_string()).collect();
-                Some(format!("{address} has promised itself to {}, without this sentinel", set.join(", ")))
+                Some(format!("{address} has promised to bootstrap with {}, without this sentinel", set.join(", ")))
             }
             _ => None,
         }
@@ -393,15 +395,15 @@ impl Founding {
         let id = other.next_id.unwrap_or(self.expect as NodeId + 1);
         let own = &self.own.address;
         format!(
-            "{member} belongs to a fleet that stands, and this sentinel is none of its founders. It joins by itself when \
-             that fleet has a majority and all its members run this version. If the majority is lost for good, run \
-             `vedette recover` on a survivor. To add it by hand, stop it, run \
-             `vedette peer add {id} {own} --sentinel {member} --no-wait`, and start it with `--id {id} --join {member}` \
-             in place of --bootstrap-expect; to replace a dead sentinel, `vedette peer replace DEAD-ID {id} {own} \
-             --sentinel {member} --no-wait`"
+            "{member} belongs to an existing fleet, and this sentinel is not one of its initial members. \
+             It joins by itself when that fleet has a majority and all its members run this version. If the \
+             majority is lost for good, run `vedette recover` on a survivor. To add it by hand, stop it, \
+             run `vedette peer add {id} {own} --sentinel {member} --no-wait`, and start it with `--id {id} \
+             --join {member}` in place of --bootstrap-expect; to replace a dead sentinel, `vedette peer \
+             replace DEAD-ID {id} {own} --sentinel {member} --no-wait`"
         )
     }
 }
 
-/// Where [`Kept`] is kept, in the directory of the sentinel.
+/// The file in the sentinel's directory that stores the bootstrap state.
 pub const FILE: &str = "founding.json";

@@ -1,5 +1,5 @@
-//! What a sentinel says of itself to another that asks, while a fleet is being founded and after:
-//! JSON, bounded, and read only from one that has proven itself.
+//! The statement that sentinels exchange during and after bootstrap. It is size-limited JSON and is accepted
+//! only from authenticated peers.
 
 use super::Founder;
 use crate::consensus::MEMBERS_MAX;
@@ -13,15 +13,15 @@ pub const BYTES_MAX: usize = 1 << 20;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "stage")]
 pub enum Stage {
-    /// It looks around.
+    /// The sender is still discovering peers.
     Gathering,
-    /// It sees exactly these, itself among them.
+    /// The sender sees exactly this set, which includes itself.
     Agreed { set: Vec<Founder> },
-    /// These or none, and that is on its disk.
+    /// The sender has persisted its promise to join only this set.
     Promised { set: Vec<Founder> },
-    /// The fleet of these stands.
+    /// Bootstrap of this set is complete.
     Founded { set: Vec<Founder> },
-    /// It is one of a fleet that was founded in another way.
+    /// The sender belongs to a fleet that was created in another way.
     Stands,
 }
 
@@ -33,14 +33,14 @@ pub struct Statement {
     pub groups: Vec<String>,
     #[serde(flatten)]
     pub stage: Stage,
-    /// Of a fleet that stands: an id that nobody had yet.
+    /// An unused node ID, if the sender belongs to an existing fleet.
     #[serde(default)]
     pub next_id: Option<NodeId>,
 }
 
 impl Statement {
     pub fn encode(&self) -> Vec<u8> {
-        // Strings and numbers: there is nothing in it that JSON cannot hold.
+        // Serialization cannot fail: the statement holds only strings and numbers.
         serde_json::to_vec(self).unwrap_or_default()
     }
 
@@ -58,7 +58,7 @@ impl Statement {
         }
         let said = serde_json::from_slice::<Statement>(bytes).ok();
         let said = said.filter(|said| said.version == VERSION).ok_or_else(unreadable)?;
-        // These reach logs.
+        // These strings are logged, so they must be short and printable.
         let plain = |text: &str| text.len() <= 300 && text.bytes().all(|b| b.is_ascii_graphic());
         let founder = |one: &Founder| plain(&one.run_id) && plain(&one.address.host);
         let set = match &said.stage {
@@ -68,7 +68,7 @@ impl Statement {
         let sorted = set.windows(2).all(|two| two[0] < two[1]);
         let fits = set.len() <= MEMBERS_MAX && sorted && set.iter().all(founder);
         if !fits || !founder(&said.who) || !said.groups.iter().all(|name| plain(name)) {
-            return Err("its statement makes no sense".to_owned());
+            return Err("its statement is invalid".to_owned());
         }
         Ok(said)
     }

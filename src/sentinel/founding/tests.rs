@@ -1,4 +1,4 @@
-//! Founders in a cup: lost messages, crashes with and without what was just written, more of them than expected.
+//! Simulated bootstrap with lost messages, crashes and more sentinels than expected.
 
 use super::*;
 use crate::stdx::Rng;
@@ -15,7 +15,7 @@ struct World {
     now: Instant,
     nodes: Vec<Node>,
     expect: usize,
-    /// Of a hundred messages.
+    /// Message loss in percent.
     lost: u32,
     rng: Rng,
 }
@@ -50,7 +50,7 @@ impl World {
         node.up = true;
     }
 
-    /// As the door of a sentinel whose fleet stands says it, too.
+    /// A bootstrapped sentinel's listener returns the same statement.
     fn statement(&self, of: usize) -> Statement {
         self.nodes[of].core.statement()
     }
@@ -95,7 +95,7 @@ impl World {
         (0..count).for_each(|_| self.step());
     }
 
-    /// No two fleets share a founder, and no fleet has another size.
+    /// Asserts that no two fleets share a member and that every fleet has the expected size.
     fn check(&self) {
         for node in self.nodes.iter().filter(|node| node.disk.founded) {
             assert_eq!(node.disk.promised.len(), self.expect);
@@ -176,7 +176,7 @@ fn other_numbers_and_other_masters_are_named_and_not_counted() {
 
 #[test]
 fn a_promise_outlives_the_process_and_waits_for_the_one_that_is_missing() {
-    // Some seed stops one founder between the promise of another and its own; all are tried.
+    // Only some seeds stop a sentinel after a peer has promised and before its own promise, so try many.
     let mut waited = 0;
     for seed in 0..80 {
         let mut world = World::new(3, 3, seed);

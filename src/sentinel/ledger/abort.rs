@@ -1,4 +1,4 @@
-//! A failover is given up: when that may still be, and what the group is left with.
+//! Applies a failover abort: the phases that allow it, and the resulting group state.
 
 use super::scribe::{Scribe, detail};
 use super::{Group, Phase};
@@ -6,7 +6,7 @@ use crate::model::Epoch;
 use crate::sentinel::decision::{AbortKind, Cause};
 
 impl Group {
-    /// `reign`: the master's next epoch, when somebody may have heard of the one that is given up.
+    /// `master_epoch` is the master's next epoch. It is set if a server may have seen the aborted epoch.
     pub(super) fn abort(
         &mut self,
         epoch: Epoch,
@@ -18,8 +18,8 @@ impl Group {
     ) {
         let Some(failover) = self.failover.as_ref().filter(|f| f.epoch == of) else { return };
         let promoted = failover.phase == Phase::Promoted;
-        // Once a successor was named only its own failure ends the attempt, and clients were told
-        // by the time of the switch.
+        // After a successor is committed, only its own failure can abort the attempt. After the switch,
+        // clients already use the new master.
         let allowed = match failover.phase {
             Phase::Begun => true,
             Phase::Promoted => kind == AbortKind::ReplicaTimeout,
@@ -28,7 +28,8 @@ impl Group {
         if !allowed || epoch <= self.last_epoch {
             return;
         }
-        // Who asked was told, and a master that serves needs no other: nothing is the matter with the group.
+        // A failed manual failover with a healthy master is not a problem of the group, and the requester
+        // gets the error.
         let unneeded = matches!(failover.cause, Cause::Manual | Cause::Forced) && !self.odown;
         let about = failover.successor.clone().filter(|_| promoted);
         let event = match &about {

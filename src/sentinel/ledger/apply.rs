@@ -1,5 +1,5 @@
-//! Applying agreed decisions. Total: where a precondition does not hold, nothing changes. The words
-//! and order of events are those of Redis Sentinel.
+//! Applies committed decisions. Applying never fails: a decision whose precondition does not hold is a no-op.
+//! Event texts and order match Redis Sentinel.
 
 mod group;
 
@@ -12,7 +12,7 @@ use crate::sentinel::settings::Settings;
 use std::collections::BTreeMap;
 
 impl Ledger {
-    /// Applies one agreed entry; the events it made, in order.
+    /// Applies one committed entry and returns its events in order.
     pub fn apply(&mut self, index: u64, entry: &Entry) -> Vec<Event> {
         self.applied = index;
         let mut last_id = self.last_event_id;
@@ -45,7 +45,7 @@ impl Ledger {
                 let voter = Voter { uuid: uuid.clone(), run_id: run_id.clone(), address };
                 match self.voters.get_mut(node) {
                     Some(known) if known.uuid == voter.uuid => *known = voter,
-                    // Bound to another data directory: `check_binding` ends the process that came second.
+                    // The ID is bound to another data directory. `check_binding` stops the later process.
                     Some(_) => {}
                     None => {
                         self.voters.insert(*node, voter);
@@ -62,7 +62,7 @@ impl Ledger {
             }
             Decision::Silence { node, silent_ms } => self.hear(*node, *silent_ms, scribe),
             Decision::Sentinel { node, uuid, run_id, address } => {
-                // Gone meanwhile: it is not brought back by what was proposed before.
+                // A proposal made before the member's removal must not bring it back.
                 let members = &self.membership.members;
                 if !members.is_empty() && !members.contains_key(node) {
                     return;
@@ -100,7 +100,7 @@ impl Ledger {
                     self.groups.insert(group.clone(), made);
                 }
             }
-            // Its replicas stand still and follow nobody: half a failover is no state to leave them in.
+            // Removing the group during a failover would leave its replicas frozen and without a master.
             Decision::Remove { group } if self.groups.get(group).is_some_and(Group::failing_over) => {}
             Decision::Remove { group } => {
                 if let Some(gone) = self.groups.remove(group) {
@@ -118,7 +118,7 @@ impl Ledger {
                     if *displaced {
                         group.forget_master(scribe.level);
                     } else if group.run_id.is_some() {
-                        // Others may have counted for WAIT meanwhile.
+                        // Other replicas may have counted for WAIT in the meantime.
                         group.restart_sets(BTreeMap::new(), scribe.level);
                     }
                 }
@@ -128,7 +128,8 @@ impl Ledger {
             }
             Decision::Configure { options } => {
                 for (name, value) in options {
-                    // The leader refused what is none; another version's setting is passed over.
+                    // The leader rejects invalid values, so a failure is a setting of another version. Skip
+                    // it.
                     let _ = self.fleet.set(name, value);
                 }
             }
@@ -221,8 +222,8 @@ impl Ledger {
         }
     }
 
-    /// A decision about one group. A failover that a drill brought about is one that an operator knows
-    /// of, so it does not count towards flapping.
+    /// Applies a decision about one group. A failover caused by a drill is expected, so it does not count
+    /// towards flapping.
     fn decide_group(&mut self, name: &str, epoch: Epoch, decision: &Decision, scribe: &mut Scribe<'_>) {
         let drilled = self.is_drilled(name);
         let Some(group) = self.groups.get_mut(name) else { return };

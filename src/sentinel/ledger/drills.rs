@@ -1,4 +1,4 @@
-//! Drills as agreed: one lease, bounded results, and an event for each turn of fortune.
+//! Replicated drill state: one lease, a bounded list of results, and an event for each state change.
 
 use super::Ledger;
 use super::scribe::{Scribe, detail};
@@ -40,12 +40,12 @@ impl Ledger {
                 detail(event, "reason", reason);
             }
             DrillDecision::End { card } => self.end_drill(card, scribe),
-            // Its conductor hears of it when it is applied there.
+            // The sentinel that runs the drill acts on this when it applies the entry.
             DrillDecision::Abort { .. } => {}
         }
     }
 
-    /// Of a group that is watched no longer no server is named: none is known.
+    /// Emits a drill event. If the group was removed, the event names no server.
     fn tell_of_drill<'a>(
         &self,
         kind: EventKind,
@@ -61,7 +61,7 @@ impl Ledger {
         event
     }
 
-    /// Whatever befalls this group now was brought about on purpose.
+    /// Whether a drill is running on this group, so that its failures are intentional.
     pub(super) fn is_drilled(&self, group: &str) -> bool {
         self.drills.running.as_ref().is_some_and(|running| running.plan.group == group)
     }
@@ -162,7 +162,7 @@ mod tests {
         assert_eq!(Ledger::decode(&ledger.encode()), Ok(ledger));
     }
 
-    /// Its event named a master that no address can be, and no sentinel could read the next snapshot.
+    /// An event with a placeholder master address would make the next snapshot unreadable.
     #[test]
     fn a_drill_of_a_group_that_is_gone_leaves_a_state_that_can_be_read() {
         let mut ledger = Ledger::default();

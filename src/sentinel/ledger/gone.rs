@@ -1,5 +1,5 @@
-//! Since when replicas are gone, and forgetting those that were gone long enough. Total and without a
-//! clock, as all of the ledger: the time is that of the entries.
+//! Tracks how long replicas have been gone and forgets them after the configured time. Like the rest of the
+//! ledger, it never fails and takes the time from log entries.
 
 use super::scribe::{Scribe, detail};
 use super::{Group, ServerRecord};
@@ -9,7 +9,7 @@ use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
 
 impl Group {
-    /// Gone since then, for as long as the group's settings want, and nothing needs it any more.
+    /// Whether the replica has been gone since `since_ms` for the configured time and is no longer needed.
     pub fn may_forget(&self, replica: &Address, since_ms: u64, now_ms: u64) -> bool {
         let after_ms = self.settings.policy.forget_replicas_after_ms;
         after_ms > 0
@@ -20,8 +20,9 @@ impl Group {
             && self.is_expendable(replica)
     }
 
-    /// A member of the sync set may hold what nobody else does: it leaves the set first. Who may still be served by an
-    /// old master is not forgotten before it was told of the new one. In a failover nobody is forgotten.
+    /// Whether a replica can be forgotten safely. A sync set member may hold the only copy of a write, so it
+    /// must leave the set first. A replica that may still follow an old master must be reconfigured first. No
+    /// replica is forgotten during a failover.
     pub(super) fn is_expendable(&self, replica: &Address) -> bool {
         self.failover.is_none()
             && self.replicas.contains(replica)
@@ -45,7 +46,7 @@ impl Group {
         }
     }
 
-    /// As if it had never been seen.
+    /// Removes all state about a replica.
     pub(super) fn forget<'a>(
         &mut self,
         replica: &Address,

@@ -1,4 +1,4 @@
-//! One group as agreed, and the arithmetic of its sync sets.
+//! The replicated state of one group, and the sync set calculations.
 
 use super::{IDENTITY_LEVEL, Policy, ServerRecord};
 use crate::model::status::PUBLISHED;
@@ -13,70 +13,71 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 pub struct Group {
     pub name: String,
     pub settings: Settings,
-    /// Who clients are told is the master.
+    /// The master reported to clients.
     pub master: Address,
     /// The epoch of that master.
     pub epoch: Epoch,
-    /// The newest epoch handed out for this group, to a failover or a confirmation.
+    /// The latest epoch assigned to this group, for a failover or a confirmation.
     pub last_epoch: Epoch,
-    /// The master's process, once it was seen.
+    /// The master's run ID, once known.
     pub run_id: Option<RunId>,
-    /// Its replication history, once it was seen.
+    /// The master's replication ID, once known.
     pub history: Option<ReplId>,
-    /// The histories before it, newest first, each shared up to an offset: a server that slept through
-    /// several failovers still holds what they had in common.
+    /// Earlier replication IDs, newest first, each valid up to an offset. A server that missed several
+    /// failovers still holds the common prefix.
     #[serde(default)]
     pub ancestors: VecDeque<Ancestor>,
-    /// Histories that successors began whose promotion was given up, and how much of the agreed one each holds. A server
-    /// names only its last two histories, and a second attempt in vain would make a stranger of it.
+    /// Replication IDs created by aborted promotions, each with the offset up to which it matches the
+    /// committed one. A server reports only its last 2 IDs, so it would look foreign after a second aborted
+    /// attempt.
     #[serde(default)]
     pub branches: VecDeque<Ancestor>,
     /// The master is a bundled server: leased and fenced.
     pub bundled: bool,
-    /// The master has still to be told its new epoch (after an abort or a confirmation).
+    /// The new epoch has yet to be sent to the master (after an abort or a confirmation).
     pub confirm: bool,
     pub replicas: BTreeSet<Address>,
     /// Never empty; the last is current. Older ones count for promotions until settled.
     pub sets: Vec<SyncSet>,
     pub failover: Option<Failover>,
-    /// Held to be down, as agreed.
+    /// Instances committed as down.
     pub down: BTreeSet<Address>,
-    /// Of those that are down: since when they are so and no master lists them, in milliseconds since 1970.
+    /// Since when each down instance has not been listed by any master (Unix time in milliseconds).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub gone_since: BTreeMap<Address, u64>,
     pub odown: bool,
-    /// Held to report another role than they should have, as told.
+    /// Instances flagged as reporting an unexpected role.
     #[serde(default)]
     pub odd_roles: BTreeSet<Address>,
-    /// Held to have data of somebody else, as told.
+    /// Instances flagged as holding foreign data.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub foreign: BTreeSet<Address>,
-    /// Commands that its servers refuse, as told: server and what was said of it.
+    /// Commands that servers reject: the server and the event text.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub refusing: BTreeSet<(Address, String)>,
-    /// Sentinels of somebody else watch the master, as told.
+    /// Sentinels outside this fleet also monitor the master.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub other_sentinels: bool,
-    /// Sentinels held to be down, as told.
+    /// Sentinels flagged as down.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub silent: BTreeSet<NodeId>,
-    /// Since a promotion at somebody's risk they were not seen in their place: they may live on as they were, and
-    /// acknowledge to each other what the new master never gets.
+    /// Instances not seen in their assigned role since a promotion with data loss risk. They may still
+    /// replicate among themselves and acknowledge writes that the new master never receives.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub unheard: BTreeSet<Address>,
     pub unreachable: bool,
     pub lease_lost: bool,
-    /// Why the last attempt at a promotion was refused; empty once the master is well.
+    /// Why the last promotion attempt was refused. Cleared once the master is healthy.
     pub refused: Option<String>,
     /// Completed failovers.
     pub failovers: u64,
     pub last_switch_ms: Option<u64>,
     #[serde(default)]
     pub scheduled: Option<Scheduled>,
-    /// Maintenance, holds, and the failovers that count.
+    /// Maintenance, holds and the failover count.
     #[serde(default)]
     pub policy: Policy,
-    /// Stock servers whose `min-replicas-to-write` was set by the fleet and not given back yet.
+    /// Stock servers whose `min-replicas-to-write` the fleet has changed and not yet restored.
     #[serde(default)]
     pub managed: BTreeMap<Address, Managed>,
     /// Stored by the group's bundled servers. `None` until the feature level allows it and the master was seen.
@@ -90,18 +91,19 @@ pub struct Group {
     pub(crate) recovered: Option<super::recovered::GroupRecovery>,
 }
 
-/// What one process of a stock server had from its operator, and has from the fleet.
+/// The `min-replicas` settings of one stock server process: the operator's (`own`) and the fleet's (`value`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Managed {
     pub run_id: RunId,
     pub own: MinReplicas,
     pub value: MinReplicas,
-    /// The highest count that this process was ever given: what it still shows of that is not its operator's.
+    /// The highest count that the fleet ever set on this process, so that it is not mistaken for the
+    /// operator's value.
     #[serde(default)]
     pub lent: usize,
 }
 
-/// A switchover that is to begin at a time, in milliseconds since 1970.
+/// A scheduled switchover. `at_ms` is Unix time in milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scheduled {
     pub at_ms: u64,
@@ -109,7 +111,7 @@ pub struct Scheduled {
     pub timeout_ms: u64,
 }
 
-/// Histories remembered: more failovers than a server sleeps through while it is still worth asking.
+/// Number of replication IDs kept: more than the failovers that a still useful server can miss.
 pub(super) const ANCESTORS_MAX: usize = 32;
 
 /// An earlier replication id of the group and how far it is shared with the next one.
@@ -117,8 +119,8 @@ pub(super) const ANCESTORS_MAX: usize = 32;
 pub struct Ancestor {
     pub history: ReplId,
     pub up_to: Offset,
-    /// The group went on with a history that says nothing of this one, as a stock server begins it that loads an
-    /// append-only file: offsets of the two do not compare.
+    /// The next replication ID does not continue this one, as when a stock server loads an append-only file.
+    /// Their offsets are not comparable.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub apart: bool,
 }
@@ -129,12 +131,12 @@ impl Ancestor {
     }
 }
 
-/// The replicas that count for WAIT and for promotions, each with the process that caught up: a
-/// restarted one has to be admitted again.
+/// The replicas that count for WAIT and for promotions, each with the run ID that caught up. A restarted
+/// replica must be admitted again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SyncSet {
     pub version: u64,
-    /// n: members that must acknowledge before WAIT's promise holds.
+    /// The number of members (n) that must acknowledge a write for the WAIT guarantee to hold.
     pub quorum: usize,
     pub members: BTreeMap<Address, RunId>,
 }
@@ -142,11 +144,11 @@ pub struct SyncSet {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Phase {
-    /// Freezing and choosing.
+    /// Freezing the replicas and selecting a successor.
     Begun,
-    /// The successor is named; it is being told.
+    /// The successor is committed and is being promoted.
     Promoted,
-    /// Clients are told; the rest is being re-pointed.
+    /// The new master is published and the replicas are being reconfigured.
     Switched,
 }
 
@@ -155,10 +157,10 @@ pub struct Failover {
     pub epoch: Epoch,
     pub cause: Cause,
     pub target: Option<Address>,
-    /// How long a planned one may hold writes back; 0: the default.
+    /// How long a planned switchover may pause writes; 0 selects the default.
     #[serde(default)]
     pub timeout_ms: u64,
-    /// In a planned one: who alone may be told to be master in this epoch.
+    /// In a planned switchover, the only server that may be promoted in this epoch.
     #[serde(default)]
     pub standby: Option<StandBy>,
     pub started_ms: u64,
@@ -168,7 +170,7 @@ pub struct Failover {
     pub successor_run: Option<RunId>,
     /// The successor's offset when it was chosen.
     pub offset: Offset,
-    /// The successor is of another history than the agreed one.
+    /// The successor's replication ID is unrelated to the committed one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub apart: bool,
     /// It does not count towards the failover limit.
@@ -178,7 +180,7 @@ pub struct Failover {
     pub stages: BTreeMap<Address, Stage>,
 }
 
-/// The replica, and the process, that was found fit to take over.
+/// The replica selected to take over, and its run ID.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StandBy {
     pub address: Address,
@@ -191,7 +193,7 @@ impl Failover {
         self.phase == Phase::Switched
     }
 
-    /// As Redis Sentinel names its states.
+    /// The state name that Redis Sentinel uses.
     pub fn phase_name(&self) -> &'static str {
         match self.phase {
             Phase::Begun => "select_slave",
@@ -205,21 +207,21 @@ impl Failover {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Rule {
     Met,
-    /// Frozen members of the tightest set, and how many it needs.
+    /// The frozen and required member counts of the sync set with the largest shortfall.
     Short {
         frozen: usize,
         needed: usize,
         /// Its other members.
         missing: Vec<Address>,
-        /// Those at whose address another process answers: it may have forgotten what it acknowledged.
+        /// Members with a new run ID. They may have lost writes that they acknowledged.
         restarted: Vec<Address>,
     },
-    /// No replica is known to hold all that was promised.
+    /// No replica is known to hold all acknowledged writes.
     NobodyInSync,
 }
 
 impl Rule {
-    /// For events and people.
+    /// The text for events and operators.
     pub fn explain(&self) -> String {
         match self {
             Rule::Met => "the promotion rule is met".to_owned(),
@@ -239,8 +241,8 @@ impl Rule {
         }
     }
 
-    /// What an operator can do about it; `away`: the master, if it does not answer. A replica that died counts no more
-    /// when it is started again, but with every copy in sight the best is known.
+    /// The remedy to suggest to an operator. `away` is the master, if it is unreachable. A restarted replica
+    /// no longer counts for the rule, but once all servers are reachable the best copy is known.
     pub fn remedy(&self, group: &str, away: Option<&Address>, force_helps: bool) -> Option<String> {
         let missing = if let Rule::Short { missing, .. } = self { missing.as_slice() } else { &[] };
         let away: Vec<Address> = missing.iter().chain(away).cloned().collect();
@@ -256,18 +258,18 @@ pub(crate) fn quorum_for(replicas: usize) -> usize {
     replicas.div_ceil(2).max(1)
 }
 
-/// What a refusal says before it names servers: those change with each one that returns.
+/// The first clause of a refusal. It omits the server lists, which change whenever a server returns.
 pub fn gist(refusal: &str) -> &str {
     refusal.split(';').next().unwrap_or(refusal)
 }
 
-/// A few of them: whoever lacks many looks at the status.
+/// Joins at most 4 addresses. The status output has the full list.
 fn list(addresses: &[Address], between: &str) -> String {
     addresses.iter().take(4).map(Address::to_string).collect::<Vec<_>>().join(between)
 }
 
 impl Group {
-    /// The history that follows says nothing of the agreed one.
+    /// Marks all known replication IDs as unrelated to the next one.
     pub(super) fn part_with_histories(&mut self) {
         let left = self.history.take().map(|history| Ancestor::new(history, 0));
         left.into_iter().for_each(|left| self.ancestors.push_front(left));
@@ -275,13 +277,14 @@ impl Group {
         self.ancestors.iter_mut().chain(&mut self.branches).for_each(|old| old.apart = true);
     }
 
-    /// The agreed history, an earlier one, or one that a promotion began which was given up.
+    /// Whether this is the committed replication ID, an earlier one, or one from an aborted promotion.
     pub fn has_had(&self, history: &ReplId) -> bool {
         let mut old = self.ancestors.iter().chain(&self.branches);
         self.history.as_ref() == Some(history) || old.any(|old| old.history == *history)
     }
 
-    /// How far an earlier history is part of the agreed one: up to the earliest branch since.
+    /// The offset up to which an earlier replication ID matches the committed one: the lowest fork point
+    /// since.
     pub fn shared_with(&self, earlier: &ReplId) -> Option<Offset> {
         let mut up_to = Offset::MAX;
         self.ancestors.iter().find_map(|ancestor| {
@@ -290,7 +293,8 @@ impl Group {
         })
     }
 
-    /// How much of the agreed history a server has that has `offset` bytes of this one; `None`: nothing is known of it.
+    /// How much of the committed stream a server holds at `offset` of this replication ID, or `None` if the
+    /// ID is unknown.
     pub fn share(&self, history: &ReplId, offset: Offset) -> Option<Offset> {
         if self.history.as_ref() == Some(history) {
             return Some(offset);
@@ -344,7 +348,7 @@ impl Group {
         self.failover.as_mut().filter(|f| f.epoch == epoch && f.phase == phase)
     }
 
-    /// The same master at a new epoch, which it has still to be told.
+    /// Moves the current master to a new epoch, which has yet to be sent to it.
     pub(super) fn new_reign(&mut self, epoch: Epoch) {
         self.epoch = epoch;
         self.last_epoch = epoch;
@@ -352,7 +356,8 @@ impl Group {
         self.refused = None;
     }
 
-    /// Who is master is to be found out anew, as for a group that is new. The history stays: who went on from it is kin.
+    /// Restarts master discovery, as for a new group. The replication ID is kept so that servers that
+    /// continued from it are recognized.
     pub(super) fn forget_master(&mut self, level: u16) {
         self.run_id = None;
         self.confirm = false;
@@ -386,7 +391,7 @@ impl Group {
     }
 
     pub fn sync_set(&self) -> &SyncSet {
-        // `sets` is made with one and only ever loses older ones.
+        // `sets` starts with one element, and only older ones are removed.
         &self.sets[self.sets.len() - 1]
     }
 
@@ -396,15 +401,15 @@ impl Group {
         self.settings.policy.sync_quorum.unwrap_or(quorum_for(self.replicas.len()))
     }
 
-    /// A failover that clients do not see the end of yet. From `Switched` on the new master is
-    /// published and writable, and flags say so.
+    /// Whether a failover is running and its new master is not yet published. From `Switched` on the new
+    /// master is writable, and the flags show no failover.
     pub fn failing_over(&self) -> bool {
         self.failover.as_ref().is_some_and(|f| f.phase != Phase::Switched)
     }
 
-    /// Whether these frozen replicas meet every set of acknowledgements that may have satisfied a
-    /// WAIT: of each set that the master may have counted, R - n + 1. Each is given with the
-    /// process that answered, for one that restarted may have forgotten what it acknowledged.
+    /// Whether the frozen replicas intersect every set of acknowledgements that may have satisfied a WAIT.
+    /// This needs R - n + 1 members of each sync set that the master may have used. Replicas are matched by
+    /// run ID, because a restarted one may have lost writes that it acknowledged.
     pub fn promotion_rule(&self, frozen: &BTreeMap<Address, RunId>) -> Rule {
         if self.sync_set().members.is_empty() {
             return Rule::NobodyInSync;

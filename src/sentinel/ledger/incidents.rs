@@ -1,6 +1,5 @@
-//! The incident records: what the log says of each failover, gathered while it is applied. Reads
-//! entries and the events that they made, changes nothing else, and is bounded in every direction.
-//! Has never heard of what a sentinel sees; what was seen comes as decisions.
+//! Builds an incident record for each failover from applied entries and their events. It changes no other
+//! state, and the number and size of records are bounded. Local observations enter only through decisions.
 
 use super::Group;
 use crate::model::Address;
@@ -11,15 +10,15 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// Records kept of the whole fleet, and of one group: a group that fails all day must not wash away
-/// what happened to the others.
+/// Limit on records in the whole fleet. The lower per-group limit keeps one flapping group from evicting the
+/// records of the others.
 pub const INCIDENTS_MAX: usize = 128;
 const OF_ONE_GROUP_MAX: usize = 24;
-/// A failover among as many replicas as a group may have tells more than a record needs to hold.
+/// A failover with the maximum number of replicas produces more steps than a record needs.
 const STEPS_MAX: usize = 64;
 const COPIES_MAX: usize = 24;
 const TEXT_BYTES_MAX: usize = 160;
-/// Why it was given up names servers and a remedy.
+/// Abort reasons are longer because they include servers and a remedy.
 const REASON_BYTES_MAX: usize = 480;
 
 /// Oldest first.
@@ -44,19 +43,19 @@ impl Incidents {
         self.iter().find(|incident| incident.id == id)
     }
 
-    /// Whether this old master's return is still to be told.
+    /// Whether the return of this old master has yet to be recorded.
     pub(super) fn awaits(&self, group: &str, epoch: u64, instance: &Address) -> bool {
         let found = self.of(group).find(|i| i.epoch == epoch && i.old_master == *instance);
         found.is_some_and(|incident| incident.receipt.returned_ms.is_none())
     }
 
-    /// The failover of this group that is not over yet.
+    /// The group's unfinished incident, if any.
     fn open(&mut self, group: &str) -> Option<&mut Incident> {
         let newest = self.kept.iter_mut().rev().find(|incident| incident.group == group)?;
         newest.outcome.is_open().then(|| Arc::make_mut(newest))
     }
 
-    /// Takes in one applied entry: `told` are its events, `before` those of earlier entries.
+    /// Records one applied entry. `events` are its events, and `before` those of earlier entries.
     pub(super) fn record(
         &mut self,
         entry: &Entry,
@@ -141,7 +140,7 @@ impl Incidents {
         }
         let cause = incident.cause.clone();
         incident.note(entry, StepKind::Began, entry.at_ms, Some(&old_master), &format!("cause: {cause}"));
-        // Attempts that fail again and again for the same reason are one story.
+        // Merge consecutive failed automatic attempts for the same master into one record.
         let last = self.kept.iter().rposition(|known| known.group == event.group);
         if let Some(at) = last
             && let known = &self.kept[at]
@@ -157,7 +156,7 @@ impl Incidents {
         self.kept.push_back(Arc::new(incident));
     }
 
-    /// The oldest that is over goes first.
+    /// Evicts the oldest record, preferring finished ones.
     fn make_room(&mut self, group: &str) {
         let drop_oldest = |kept: &mut VecDeque<Arc<Incident>>, wanted: &dyn Fn(&Incident) -> bool| {
             let over = kept.iter().position(|i| wanted(i) && !i.outcome.is_open());
@@ -174,7 +173,7 @@ impl Incidents {
     }
 }
 
-/// What was told of this master's health since it was last well, oldest first.
+/// The master's down events since it was last healthy, oldest first.
 fn omens<'a>(
     earlier: impl Iterator<Item = &'a Event>,
     group: &str,
@@ -214,8 +213,8 @@ fn reason(event: &Event) -> Option<String> {
 }
 
 impl Incident {
-    /// Adds a step where it belongs: behind all that stand before it in the order of a failover. Clocks
-    /// of two leaders may differ; the order of the log does not.
+    /// Inserts a step in failover order. The clocks of two leaders may differ, so log order takes precedence
+    /// over timestamps.
     fn note(&mut self, entry: &Entry, kind: StepKind, at_ms: u64, instance: Option<&Address>, text: &str) {
         if !self.leaders.contains(&entry.by) {
             self.leaders.push(entry.by);
@@ -239,7 +238,7 @@ impl Incident {
         self.steps.insert(place, step);
     }
 
-    /// An event of its group, while it is open.
+    /// Updates an open incident with an event of its group.
     fn hear(&mut self, entry: &Entry, event: &Event) {
         let instance = event.instance.as_ref();
         let at = entry.at_ms;
@@ -277,7 +276,7 @@ impl Incident {
                 self.receipt.settle();
                 let lost = event.detail("lost_bytes").and_then(|bytes| bytes.parse().ok());
                 self.receipt.verdict = match lost {
-                    // What it wrote after it was last looked at is not known.
+                    // Writes after the last probe are unknown.
                     None | Some(0) => format!("none known: {text}"),
                     Some(bytes) => format!("at least {} of writes: {text}", bytes_of(bytes)),
                 };
@@ -288,8 +287,8 @@ impl Incident {
         }
     }
 
-    /// Clients are served again since the newest step. Since when they were not is told by the last good answer, or by
-    /// what was agreed of the old master's health. A leader that began when it was lost already may know neither.
+    /// Computes the outage, which ends at the newest step. It starts at the last valid reply, or else at the
+    /// first committed down event. A leader elected after the master was lost may know neither.
     fn count_outage(&mut self, at_ms: u64) {
         let served = self.steps.last().map_or(at_ms, |step| step.at_ms);
         let was_lost = self.evidence.as_ref().is_some_and(|evidence| evidence.was_lost);
@@ -372,7 +371,7 @@ impl Incident {
             self.receipt.master_stopped = true;
         }
         for copy in replicas.iter().take(COPIES_MAX) {
-            // Told when one of them was chosen, and again when that came to nothing.
+            // Copies are committed when a successor is selected, and again if that attempt is aborted.
             let frozen =
                 |step: &Step| step.step == StepKind::Frozen && step.instance.as_ref() == Some(&copy.address);
             if self.steps.iter().any(|step| frozen(step) && step.at_ms == copy.at_ms) {

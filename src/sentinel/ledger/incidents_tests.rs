@@ -1,4 +1,4 @@
-//! However much fails, the records stay few, and those of the others stay.
+//! Tests that incident records stay bounded and that one group cannot evict those of others.
 
 use super::*;
 use crate::consensus::MAX_STATE;
@@ -17,7 +17,7 @@ fn run(text: &str) -> RunId {
 }
 
 fn address(group: &str, port: u16) -> Address {
-    // As long as a host name may be: the bound must hold for those too.
+    // Use very long hostnames, because the size bound must hold for them too.
     Address::new(format!("{group}{}", ".long".repeat(40)), port)
 }
 
@@ -134,7 +134,7 @@ fn failed_attempts_in_a_row_are_one_record() {
     assert_eq!(records[0].receipt.verdict, "nothing was promoted");
 }
 
-/// Vetoed and undone attempts stood in the list as under way for ever.
+/// Vetoed and rolled-back attempts must not stay open forever.
 #[test]
 fn every_attempt_that_is_given_up_ends_its_record_with_the_reason() {
     for kind in AbortKind::ALL {

@@ -1,8 +1,8 @@
-//! The fleet itself, as agreed: which sentinels there are, where each is reached, which ids were ever
-//! used, and the one change that is under way. Applying what was decided about it.
+//! The committed membership: the sentinels, their addresses, all IDs ever used, and the one change in
+//! progress.
 //!
-//! Promises: an id that an operator removed is never used again; an entry here changes in the same log
-//! entry as the vote it stands for. Has never heard of links or of who is up.
+//! An ID that an operator removed is never reused. A member's record changes in the same log entry as the
+//! Raft configuration. This module does not depend on links or liveness.
 
 use super::scribe::Scribe;
 use super::{Group, Ledger};
@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Membership {
-    /// Empty in a log of before the fleet's first leader: then the configuration names the peers.
+    /// Empty until the first leader commits it. Until then, the configuration file lists the peers.
     pub members: BTreeMap<NodeId, Member>,
     pub used: BTreeSet<NodeId>,
     pub job: Option<Job>,
@@ -27,7 +27,7 @@ pub struct Member {
     pub learner: bool,
 }
 
-/// The change that is under way; the leader carries it on, whoever leads.
+/// The membership change in progress. Any later leader continues it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Job {
@@ -36,7 +36,7 @@ pub enum Job {
 }
 
 impl Job {
-    /// As the end of a sentence.
+    /// Describes the change as a clause for messages.
     pub fn describe(&self) -> String {
         match self {
             Job::Add { id, replaces: None, .. } => format!("sentinel {id} is being added"),
@@ -55,17 +55,17 @@ impl Job {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum MemberDecision {
-    /// The first leader ever names those of its configuration.
+    /// The first leader commits the members from its configuration.
     Founded {
         members: BTreeMap<NodeId, Address>,
     },
-    /// A change begins; in the place of another only to undo it.
+    /// Starts a change. It replaces one in progress only to undo it.
     Begin {
         job: Job,
     },
-    /// It needs nothing more, or cannot be.
+    /// Ends a change that is complete or impossible.
     End,
-    /// These stand in the log entry that changes the votes.
+    /// `Learner`, `Voter` and `Gone` are part of the entry that changes the Raft configuration.
     Learner {
         id: NodeId,
         address: Address,
@@ -77,11 +77,11 @@ pub enum MemberDecision {
     Gone {
         id: NodeId,
     },
-    /// Two living processes claim this id; the newcomer was turned away.
+    /// Two live processes claim this ID. The later one was rejected.
     Duplicate {
         id: NodeId,
     },
-    /// It said that it cannot write its log, and ended.
+    /// The member reported that it cannot write its log, and exited.
     Failing {
         id: NodeId,
     },
@@ -97,7 +97,7 @@ pub enum MemberDecision {
 }
 
 impl Membership {
-    /// It was a member, and never will be again.
+    /// Whether the ID was removed permanently.
     pub fn is_removed(&self, id: NodeId) -> bool {
         let joins = self.job.as_ref().is_some_and(|job| job.adds(id));
         self.used.contains(&id) && !self.members.contains_key(&id) && !joins
@@ -182,7 +182,7 @@ impl Ledger {
     }
 
     pub(super) fn forget_member(&mut self, id: NodeId, scribe: &mut Scribe<'_>) {
-        // Whoever keeps its silence open as a problem must hear that it is none any more.
+        // Emit the recovery event first, so that open alerts about this member are closed.
         self.hear(id, 0, scribe);
         let member = self.membership.members.remove(&id);
         self.membership.finish(|job| matches!(job, Job::Remove { id: gone } if *gone == id) || job.adds(id));
@@ -195,7 +195,7 @@ impl Ledger {
         }
     }
 
-    /// Settings of one sentinel, where it is found among them.
+    /// Applies the settings of one sentinel, including its announced address.
     pub(super) fn set_own(
         &mut self,
         node: NodeId,
@@ -203,13 +203,13 @@ impl Ledger {
         address: Option<&Address>,
         scribe: &mut Scribe<'_>,
     ) {
-        // Gone meanwhile: nothing is kept of it.
+        // The sentinel was removed in the meantime.
         let Some(voter) = self.voters.get_mut(&node) else { return };
         let found_at = self.membership.address(node).or(voter.address.as_ref()).cloned();
         let own = self.own.entry(node).or_default();
         let announced = own.announces();
         for (name, value) in options {
-            // The leader refused what is none; another version's setting is passed over.
+            // The leader rejects invalid values, so a failure is a setting of another version. Skip it.
             let _ = own.set(name, value);
         }
         own.found_at = match (announced, own.announces()) {
@@ -224,7 +224,7 @@ impl Ledger {
         }
     }
 
-    /// A member says where it is reached now.
+    /// Updates a member's address.
     pub(super) fn move_member(&mut self, id: NodeId, to: &Address, run_id: &str, scribe: &mut Scribe<'_>) {
         let Some(member) = self.membership.members.get_mut(&id).filter(|member| member.address != *to) else {
             return;
@@ -238,7 +238,7 @@ impl Ledger {
     }
 }
 
-/// About the fleet and no group of it.
+/// Emits a membership event, which belongs to no group.
 pub(super) fn tell(scribe: &mut Scribe<'_>, kind: EventKind, id: NodeId, text: &str) {
     let nowhere = Group::new("", &Address::new("-", 0), &Settings::with_quorum(1), 0);
     let event = scribe.tell(kind, &nowhere, None, format!("{id} {text}"));
@@ -294,7 +294,7 @@ mod tests {
         assert!(ledger.membership.job.is_none() && ledger.membership.is_removed(2));
     }
 
-    /// What is announced lies over it, and it is not forgotten however often that changes.
+    /// The announced address overrides the discovered one, which must survive any number of changes.
     #[test]
     fn where_a_sentinel_was_found_is_kept_while_it_announces_another_address() {
         let mut ledger = Ledger::default();

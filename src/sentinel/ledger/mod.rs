@@ -1,7 +1,7 @@
-//! The replicated state: what applying the agreed decisions in order has made. Equal on every node
-//! at an equal index, whole in a snapshot, and without a clock.
+//! The replicated state machine: the result of applying committed decisions in order. It is identical on
+//! every node at the same index, is fully contained in a snapshot, and reads no clock.
 //!
-//! `apply` is its only writer; events come into being there and nowhere else, with dense ids.
+//! `apply` is the only writer and the only source of events, whose IDs are consecutive.
 
 mod abort;
 mod admissions;
@@ -45,29 +45,30 @@ pub use policy::{FleetHeld, Handover, Held, Pause, Policy, Recovery};
 pub(crate) use recovered::Survivor;
 pub use servers::{Absence, ServerRecord};
 
-/// Recent events kept for those who connect late and for webhooks that lag.
+/// Number of recent events kept for late subscribers and lagging webhooks.
 pub const EVENTS_MAX: usize = 512;
 pub const GROUPS_MAX: usize = crate::config::limits::GROUPS_MAX;
 pub const REPLICAS_MAX: usize = 128;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ledger {
-    /// Made at the first decision; peers of another cluster are turned away by it.
+    /// Set by the first decision. Peers with another cluster ID are rejected.
     pub cluster_id: String,
     /// The index of the newest entry in this state.
     pub applied: u64,
-    /// Added to an index to make an epoch: a fleet that starts anew over servers of an older one
-    /// must pass their epochs.
+    /// Added to a log index to form an epoch. A new fleet must exceed the epochs that its servers have from
+    /// an earlier fleet.
     epoch_base: u64,
-    /// Who took office last; webhooks are its business.
+    /// The most recent leader. It delivers webhooks.
     pub leader: Option<NodeId>,
-    /// Who there is.
+    /// The committed members.
     #[serde(default)]
     pub membership: Membership,
-    /// Which data directory each is bound to, as soon as it was seen.
+    /// The data directory that each sentinel is bound to, from its first contact.
     pub voters: BTreeMap<NodeId, Voter>,
     pub groups: BTreeMap<String, Group>,
-    /// Names once taken over from a configuration file: a removed group is not brought back by it.
+    /// Group names already imported from a configuration file, so that the file does not restore a removed
+    /// group.
     pub configured: BTreeSet<String>,
     /// Oldest first.
     pub events: VecDeque<Event>,
@@ -78,19 +79,19 @@ pub struct Ledger {
     pub webhooks: BTreeMap<String, u64>,
     #[serde(default)]
     pub fleet: FleetSettings,
-    /// What was set of single sentinels.
+    /// Per-sentinel settings made at run time.
     #[serde(default)]
     pub own: BTreeMap<NodeId, OwnSettings>,
-    /// Every script and hook of the events up to this one has been run,
+    /// All scripts and hooks of events up to this ID have run, except `errands_left`.
     #[serde(default)]
     pub errands: u64,
-    /// but for these, which run or are to be tried again.
+    /// Scripts and hooks that are running or awaiting a retry.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub errands_left: BTreeSet<(u64, Purpose)>,
     /// Automatic failovers are held fleet-wide.
     #[serde(default)]
     pub held: Option<FleetHeld>,
-    /// What else is known about webhooks; empty for most.
+    /// Per-webhook dead letters and status. Empty for most webhooks.
     #[serde(default)]
     pub webhook_cares: BTreeMap<String, webhooks::Care>,
     #[serde(default)]
@@ -166,7 +167,7 @@ impl Ledger {
         serde_json::from_slice(json).map_err(BadSnapshot::damaged)
     }
 
-    /// Eight bytes of a hash of all of it.
+    /// The first 8 bytes of the SHA-256 of the encoded state.
     pub fn digest(&self) -> u64 {
         let hash = Sha256::digest(self.encode());
         hash.iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte))
@@ -176,7 +177,7 @@ impl Ledger {
         self.groups.get(name)
     }
 
-    /// Which scripts and hooks need not be run any more.
+    /// The committed progress of scripts and hooks.
     pub fn errands_done(&self) -> Done {
         Done { up_to: self.errands, left: self.errands_left.clone() }
     }
@@ -186,8 +187,8 @@ impl Ledger {
         self.groups.values().find(|group| group.knows(instance))
     }
 
-    /// The last thing told of this name is that it is no longer watched: removing it once more is no
-    /// mistake but automation that tells every sentinel.
+    /// Whether the latest event for this name is its removal. A repeated removal is then accepted, because
+    /// automation sends the command to every sentinel.
     pub fn was_removed(&self, name: &str) -> bool {
         !self.groups.contains_key(name)
             && self

@@ -1,5 +1,4 @@
-//! What is agreed for later, and what stock servers were given: switchovers at a time, and
-//! `min-replicas-to-write`.
+//! Applies decisions about scheduled switchovers and the managed `min-replicas-to-write` of stock servers.
 
 use super::scribe::{Scribe, detail};
 use super::{Group, Scheduled};
@@ -13,7 +12,7 @@ impl Group {
     pub(super) fn plan(&mut self, decision: &Decision, scribe: &mut Scribe<'_>) {
         match decision {
             Decision::Manage { instance, managed, full, .. } => {
-                // A server is master or replica: no more of them than there are instances.
+                // Accept only known servers, so that the map stays bounded.
                 if !self.knows(instance) {
                     return;
                 }

@@ -1,5 +1,5 @@
-//! Maintenance, holds and the count of failovers: what applying their decisions makes. Deterministic;
-//! the only time it knows is the entry's own.
+//! Replicated state of maintenance, holds and failover counts. It is deterministic: time comes only from log
+//! entries.
 
 use super::scribe::{Scribe, detail};
 use super::{Group, IDENTITY_LEVEL, Ledger};
@@ -10,7 +10,7 @@ use crate::sentinel::policy::{Guard, PolicyDecision};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// A group's part.
+/// The policy state of one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Policy {
@@ -18,22 +18,22 @@ pub struct Policy {
     /// Replicas in maintenance.
     pub instances: BTreeMap<Address, Pause>,
     pub held: Option<Held>,
-    /// Masters that nobody elected, left alone because they have more than the elected one.
+    /// Unelected masters that are not demoted because they have more data than the elected one.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub spared: BTreeSet<Address>,
     /// When the automatic failovers of the current window were published.
     pub automatic_ms: VecDeque<u64>,
-    /// The limit was reached: from now on one per window.
+    /// The limit was reached, so only one failover per window is allowed.
     pub flapping: bool,
-    /// The preferred replica that was behind when the master fell.
+    /// The preferred replica, if it was lagging when the master failed.
     pub handover: Option<Handover>,
-    /// The last counted failover, until the group is whole again.
+    /// The last counted failover, until the sync set is back to its earlier size.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recovery: Option<Recovery>,
 }
 
-/// What it takes to remove a failover from the count: the old master's process is gone, and the sync set is as large
-/// as before. The limit is for a master that comes and goes; a restart that ends well is ordinary operation.
+/// The conditions for removing a failover from the count: the old master's process is gone, and the sync set
+/// is as large as before. The limit targets flapping masters, and a successful restart is normal operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recovery {
     at_ms: u64,
@@ -62,7 +62,7 @@ pub struct Held {
 pub struct Handover {
     pub target: Address,
     pub since_ms: u64,
-    /// What it had, and what the successor had, at the failover.
+    /// The target's offset at the failover. `best` is the successor's.
     pub had: Offset,
     pub best: Offset,
 }
@@ -73,12 +73,13 @@ pub struct FleetHeld {
     pub since_ms: u64,
     pub reason: String,
     pub groups: BTreeSet<String>,
-    /// An operator said to go on; it stands until the groups are back, so that they hold nothing again.
+    /// An operator released the hold. The record stays until the groups recover, so that they do not trigger
+    /// it again.
     pub acknowledged: bool,
 }
 
 impl Pause {
-    /// ` by ops (kernel upgrade)`, to follow other words.
+    /// A suffix for messages, such as ` by ops (kernel upgrade)`.
     pub fn describe(&self) -> String {
         let owner = if self.owner.is_empty() { String::new() } else { format!(" by {}", self.owner) };
         let reason = if self.reason.is_empty() { String::new() } else { format!(" ({})", self.reason) };
@@ -91,7 +92,8 @@ impl Policy {
         self.flapping || !self.automatic_ms.is_empty()
     }
 
-    /// When the next automatic failover may be, if not now: milliseconds on the wall clock.
+    /// The earliest time of the next automatic failover (Unix time in milliseconds), or `None` if there is no
+    /// restriction.
     pub fn next_failover_ms(&self, limits: &Limits) -> Option<u64> {
         let last = self.automatic_ms.back()?;
         (self.flapping && limits.failovers_max > 0).then(|| last + limits.failovers_window_ms)
@@ -105,7 +107,7 @@ impl Policy {
         }
         self.automatic_ms.retain(|at| at_ms.saturating_sub(*at) < window);
         self.automatic_ms.push_back(at_ms);
-        // With no limit, or with a clock that stands, the list must not grow.
+        // Keep the list bounded even with no limit or a stopped clock.
         while self.automatic_ms.len() as u64 > crate::config::policy::FAILOVERS_MAX {
             self.automatic_ms.pop_front();
         }
@@ -134,7 +136,7 @@ impl Policy {
 }
 
 impl Ledger {
-    /// Automatic failovers are held all over the fleet.
+    /// Whether automatic failovers are held fleet-wide.
     pub fn holds_all(&self) -> bool {
         self.held.as_ref().is_some_and(|held| !held.acknowledged)
     }
@@ -277,7 +279,7 @@ impl Group {
         }
     }
 
-    /// The successor is published: counted, unless an operator caused the failover.
+    /// Counts a published failover, unless an operator caused it.
     pub(super) fn count_switch(&mut self, old_master: Option<RunId>, scribe: &Scribe<'_>) {
         let Some(switched) = &self.failover else { return };
         if !switched.cause.planned() && !switched.uncounted {

@@ -1,5 +1,4 @@
-//! A group whose master is published at another address: after a failover, or because the one that it was given
-//! first was none.
+//! Publishes a new master address, after a failover or because the configured address was not the master.
 
 use super::Group;
 use super::scribe::{Scribe, detail};
@@ -8,7 +7,7 @@ use crate::model::{Address, Epoch, Offset};
 use crate::sentinel::decision::Cause;
 
 impl Group {
-    /// Nobody was ever seen as its master, and this server is it. It begins anew there, at an epoch of its own.
+    /// Makes `to` the master, at a new epoch. Allowed only while no master has been seen.
     pub(super) fn relocate(&mut self, epoch: Epoch, to: &Address, scribe: &mut Scribe<'_>) {
         let new = self.run_id.is_none() && self.failover.is_none() && epoch > self.last_epoch;
         if !new || !self.replicas.remove(to) {
@@ -28,7 +27,7 @@ impl Group {
         self.tell_switch(&old, Cause::WrongRole, None, scribe);
     }
 
-    /// Clients use the new master from here on. `offset`: what it had when it was chosen.
+    /// Emits `+switch-master`. `offset` is the new master's offset when it was selected.
     pub(super) fn tell_switch(
         &self,
         old: &Address,

@@ -1,4 +1,4 @@
-//! Writes down what an entry makes happen: events with dense ids, in the words of Redis Sentinel.
+//! Builds the events of an applied entry, with consecutive IDs and payloads in Redis Sentinel's format.
 
 use super::Group;
 use crate::model::Address;
@@ -9,7 +9,7 @@ pub(super) struct Scribe<'a> {
     pub(super) at_ms: u64,
     /// The ledger's feature level, which selects the apply rules.
     pub(super) level: u16,
-    /// The sentinel that leads, by the name that clients know.
+    /// The leader's run ID.
     pub(super) leader: String,
     pub(super) last_id: &'a mut u64,
     pub(super) out: Vec<Event>,
@@ -39,7 +39,7 @@ impl Scribe<'_> {
         &mut self.out[last]
     }
 
-    /// About the fleet as a whole.
+    /// Emits an event that belongs to no group.
     pub(super) fn fleet(&mut self, kind: EventKind, payload: String) -> &mut Event {
         *self.last_id += 1;
         self.out.push(Event {
@@ -56,7 +56,7 @@ impl Scribe<'_> {
         &mut self.out[last]
     }
 
-    /// About the master as it was named `master`.
+    /// Emits an event about the master at the given address, which may be a former master.
     pub(super) fn master(
         &mut self,
         kind: EventKind,

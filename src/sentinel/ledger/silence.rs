@@ -1,4 +1,5 @@
-//! Sentinels held to be down: agreed once, told in each group by its own down-after, in the words of Redis.
+//! Tracks sentinels that are down. The silence is committed once, and each group emits Redis-format events
+//! according to its own down-after.
 
 use super::Ledger;
 use super::scribe::{Scribe, detail};
@@ -6,7 +7,7 @@ use crate::model::NodeId;
 use crate::model::event::{EventKind, Subject};
 
 impl Ledger {
-    /// `silent_ms` 0: it is heard again, or no member any more.
+    /// Records how long a sentinel has been silent. 0 means that it is reachable again or was removed.
     pub(super) fn hear(&mut self, node: NodeId, silent_ms: u64, scribe: &mut Scribe<'_>) {
         let Some(voter) = self.voters.get(&node) else { return };
         let (Some(address), run_id) = (&voter.address, &voter.run_id) else { return };
@@ -26,7 +27,7 @@ impl Ledger {
             let event = scribe.tell(kind, group, Some(address), subject.to_string());
             detail(event, "sentinel", node);
             match first {
-                // Who hears of every group need not hear it of each.
+                // Lets subscribers to all groups skip the duplicates.
                 Some(first) => detail(event, "same_as", first),
                 None => first = Some(event.id),
             }
@@ -84,6 +85,6 @@ mod tests {
         let ends = [line(4, "-", "a", 10, ""), line(5, "-", "b", 20, &same), line(6, "-", "c", 30, &same)];
         assert_eq!(gone[..3], ends);
         assert!(gone[3].contains("-sentinel 3 "), "{gone:?}");
-        assert!(agree(&mut ledger, silence(9100)).is_empty(), "it is none of the fleet's any more");
+        assert!(agree(&mut ledger, silence(9100)).is_empty(), "the sentinel is no longer a member");
     }
 }

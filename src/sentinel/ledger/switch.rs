@@ -1,4 +1,4 @@
-//! Clients are told of a new master: what ends with the old one's reign, and what goes on.
+//! Applies the switch to a new master: resets the old master's state and carries over the rest.
 
 use super::group::ANCESTORS_MAX;
 use super::scribe::Scribe;
@@ -24,7 +24,7 @@ impl Group {
         let cause = failover.cause;
         scribe.replica(EventKind::PromotedReplica, self, &successor, "");
         scribe.master(EventKind::ReconfReplicas, self, &old, "");
-        // Whoever keeps these problems open must hear that they end with the old master's reign.
+        // Emit recovery events for the old master's problems, so that open alerts are closed.
         if std::mem::take(&mut self.odown) {
             scribe.master(EventKind::ODownEnd, self, &old, "");
         }
@@ -60,13 +60,14 @@ impl Group {
         self.failovers += 1;
         self.count_switch(old_run_id, scribe);
         self.last_switch_ms = Some(scribe.at_ms);
-        // What WAIT promised under the old master is all in the new one, and in those that held as
-        // much; any other replica counts once it has caught up.
+        // Every write acknowledged by WAIT is on the new master and on replicas with an equal offset. Other
+        // replicas count once they have caught up.
         equals.remove(&successor);
         self.restart_sets(equals, scribe.level);
         self.note_members_present();
         self.tell_switch(&old, cause, Some(up_to), scribe);
-        // It was told as the master's; who keeps a list of replicas to read from must hear it of the replica.
+        // The earlier `+sdown` described it as a master. Clients that track replicas for reads need it again
+        // for the replica.
         if self.down.contains(&old) {
             scribe.replica(EventKind::SDown, self, &old, "");
         }

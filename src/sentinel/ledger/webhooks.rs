@@ -1,5 +1,5 @@
-//! What the fleet knows about webhooks besides their cursors: who wants no more, what was given up,
-//! what an operator wants sent again. All of it bounded.
+//! Replicated webhook state other than cursors: disabled status, dead letters and pending replays. All of it
+//! is bounded.
 
 use super::Ledger;
 use crate::model::event::Event;
@@ -13,11 +13,11 @@ pub(super) const WEBHOOKS_MAX: usize = 256;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Care {
-    /// The receiver answered 410 Gone: why nothing is sent.
+    /// Why delivery is disabled. Set when the receiver answers 410 Gone.
     pub disabled: Option<String>,
     /// Oldest first.
     pub dead: VecDeque<DeadLetter>,
-    /// Events ever given up.
+    /// Total number of events whose delivery was abandoned.
     pub given_up: u64,
     /// To be sent again.
     pub replay: Vec<Event>,
@@ -41,7 +41,7 @@ impl Ledger {
         Some(self.webhook_cares.entry(name.to_owned()).or_default())
     }
 
-    /// `dropped` counts all that was given up; `dead` are those of them that somebody still held.
+    /// `dropped` counts all abandoned events. `dead` holds those whose content was still available.
     pub(super) fn care(
         &mut self,
         dropped: &BTreeMap<String, u64>,
@@ -70,7 +70,7 @@ impl Ledger {
         }
     }
 
-    /// Whether that is news.
+    /// Returns whether the webhook was enabled before.
     pub(super) fn disable_webhook(&mut self, name: &str, why: &str) -> bool {
         let Some(care) = self.care_for(name) else { return false };
         care.disabled.replace(why.to_owned()).is_none()
@@ -82,7 +82,7 @@ impl Ledger {
 
     pub(super) fn replay_webhook(&mut self, name: &str, from: Option<u64>) {
         let delivered = self.webhooks.get(name).copied().unwrap_or(0);
-        // Events after the cursor are on their way anyway.
+        // Events after the cursor will be delivered anyway.
         let again: Vec<Event> = match from {
             None => Vec::new(),
             Some(from) => {

@@ -16,7 +16,7 @@ use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeMap;
 
 const NON_VOTERS_MAX: usize = 16;
-/// A non-voter that the leader has not heard for this long is dropped. It asks again if it still runs.
+/// A non-voter that is silent for this long is dropped. If it is still running, it asks to join again.
 const NON_VOTER_EXPIRY: Duration = Duration::from_secs(30);
 /// An incarnation counts as running for this long after a sign of life. Longer than the delay of a redial.
 const LIVENESS: Duration = Duration::from_secs(3);
@@ -32,7 +32,7 @@ pub(super) struct RecentRequests {
     reserved: BTreeMap<NodeId, (String, Instant)>,
 }
 
-/// What a request calls for.
+/// The action that a request requires.
 enum Assessment {
     Answer(JoinVerdict),
     AlreadyAdmitted,
@@ -137,7 +137,7 @@ impl Sentinel {
         if peer.as_ref().is_none_or(|peer| !peer.connected || peer.uuid != request.uuid) {
             admitted.insert(id, now.mono);
         }
-        // The silence of the old incarnation is not the new one's.
+        // The old incarnation's silence must not count against the new one.
         if let Some(peer) = peer.filter(|peer| !peer.connected) {
             peer.heard_at = Some(now.mono);
         }

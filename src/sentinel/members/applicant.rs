@@ -1,7 +1,8 @@
-//! The side of a sentinel that sends join requests.
+//! The sending side of join requests.
 //!
-//! An empty log can mean a first start or a lost directory, and only the peers know which. So a sentinel with an empty
-//! log asks them before it votes. Once any of them has reported a fleet, it helps to found no other one.
+//! An empty log can mean a first start or a lost directory, and only the peers know which. So a sentinel with
+//! an empty log asks them before it votes. Once any of them has reported a fleet, it does not help to
+//! bootstrap another one.
 
 use super::join::{JoinReply, JoinRequest, JoinVerdict};
 use crate::consensus::MessageClass;
@@ -35,10 +36,10 @@ enum Mode {
 #[derive(Debug, Default)]
 pub(super) struct Applicant {
     mode: Mode,
-    /// When it began to ask; `None`: the shell sends no join requests.
+    /// When requests started, or `None` if the caller sends no join requests.
     since: Option<Instant>,
     next_request: Option<Instant>,
-    /// The peers that it would found a fleet with; empty with `--join`.
+    /// The peers to bootstrap a fleet with. Empty with `--join`.
     cofounders: BTreeMap<NodeId, Address>,
     /// The latest reply from each address; `None`: unreachable.
     replies: BTreeMap<Address, Option<JoinReply>>,
@@ -118,8 +119,8 @@ impl Applicant {
 }
 
 impl Sentinel {
-    /// Called once after the start by a shell that delivers [`Self::join_requests`]. Without it, a sentinel with an empty
-    /// log votes at once.
+    /// Called once after startup by a caller that delivers [`Self::join_requests`]. Without it, a sentinel
+    /// with an empty log votes at once.
     pub fn enable_joining(&mut self, now: Instant) {
         let (own, joins) = (self.config.id, self.config.joins());
         let cofounders = self.config.peers.iter().filter(|peer| peer.id != own && !joins);
@@ -136,8 +137,8 @@ impl Sentinel {
         self.has_empty_log() && self.care.applicant.mode == Mode::Joining
     }
 
-    /// The requests that are due. Each outcome is to be passed to [`Self::join_replied`]. The Raft timer wakes the
-    /// shell often enough to call this.
+    /// Returns the requests that are due. Pass each result to [`Self::join_replied`]. The Raft timer wakes
+    /// the event loop often enough to call this.
     pub fn join_requests(&mut self, now: Instant) -> Vec<(Address, JoinRequest)> {
         let (id, empty_log) = (self.config.id, self.has_empty_log());
         // The leader cannot tell a non-voter that it has expired, because that happens while it is unreachable.

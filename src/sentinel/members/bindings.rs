@@ -1,4 +1,4 @@
-//! Which data directory each id is bound to, and what follows for a peer that presents another one.
+//! Binds each node ID to a data directory, and handles peers that present a different one.
 
 use crate::consensus::MessageClass;
 use crate::model::{NodeId, RunId};

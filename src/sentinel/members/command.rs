@@ -1,5 +1,5 @@
-//! What an operator may ask of the fleet itself, and when it is refused: by what is agreed, and by who is up
-//! at this moment.
+//! Operator commands that change the membership, validated against the committed state and the current peer
+//! connectivity.
 
 use crate::consensus::MEMBERS_MAX;
 use crate::model::{Address, NodeId};
@@ -23,18 +23,18 @@ pub enum PeerCommand {
         new: NodeId,
         address: Address,
     },
-    /// A sentinel tells its leader; no client sends it.
+    /// Reports a duplicate ID to the leader. Never sent by clients.
     Duplicate {
         id: NodeId,
     },
-    /// A sentinel says of itself that it cannot write its log; no client sends it.
+    /// The sender cannot write its log. Never sent by clients.
     Failing {
         id: NodeId,
     },
 }
 
 impl PeerCommand {
-    /// The words behind `PEER` that carry it to the leader; those of clients are the same.
+    /// Encodes the arguments that follow `PEER`, for forwarding to the leader. Clients use the same syntax.
     pub fn words(&self) -> Vec<String> {
         match self {
             PeerCommand::Add { id, address } => vec!["ADD".into(), id.to_string(), address.to_string()],
@@ -65,18 +65,19 @@ impl PeerCommand {
         })
     }
 
-    /// What is to be agreed for it, or why not. What is so already needs nothing.
+    /// Returns the decisions to commit, or the error reply. A command that changes nothing returns an empty
+    /// list.
     pub(in crate::sentinel) fn decisions(&self, ledger: &Ledger) -> Result<Vec<Decision>, String> {
         let membership = &ledger.membership;
         if membership.members.is_empty() {
-            return Err("ERR the fleet has no agreed members yet; try again in a moment".to_owned());
+            return Err("ERR the fleet has no committed membership yet; try again in a moment".to_owned());
         }
         let job = match self {
             PeerCommand::Duplicate { id } => {
                 return Ok(vec![Decision::Member(MemberDecision::Duplicate { id: *id })]);
             }
             PeerCommand::Failing { .. } => {
-                return Err("ERR only a sentinel can say this, and only of itself".to_owned());
+                return Err("ERR only a sentinel can report this, and only about itself".to_owned());
             }
             PeerCommand::Add { id, address } => {
                 if membership.address(*id) == Some(address) && !ledger.admissions.non_voters.contains(id) {
@@ -107,7 +108,7 @@ impl PeerCommand {
     }
 }
 
-/// Why this cannot be, going by what is agreed alone.
+/// Returns the reason if the committed state does not allow this job.
 fn fault(ledger: &Ledger, job: &Job) -> Option<String> {
     let membership = &ledger.membership;
     let undoes = |open: &Job| matches!(job, Job::Remove { id } if open.adds(*id));
@@ -119,7 +120,8 @@ fn fault(ledger: &Ledger, job: &Job) -> Option<String> {
     }
     if let Some((name, failover)) = ledger.groups.iter().find_map(|(n, g)| Some((n, g.failover.as_ref()?))) {
         return Some(format!(
-            "the failover of '{name}' (epoch {}) is open, and the fleet is not changed meanwhile; try again when it is over",
+            "the failover of '{name}' (epoch {}) is open, and the membership cannot change during a \
+             failover; try again when it is over",
             failover.epoch
         ));
     }
@@ -127,7 +129,7 @@ fn fault(ledger: &Ledger, job: &Job) -> Option<String> {
         Job::Add { id, address, replaces } => {
             let next = membership.next_id();
             if *id == 0 || *id >= 1 << 32 {
-                return Some(format!("{id} is no id; the next free one is {next}"));
+                return Some(format!("{id} is not a valid id; the next free one is {next}"));
             }
             let is_non_voter = ledger.admissions.non_voters.contains(id);
             if membership.used.contains(id) && !is_non_voter {
@@ -168,14 +170,15 @@ fn fault(ledger: &Ledger, job: &Job) -> Option<String> {
     let unreachable = ledger.groups.values().find(|group| group.settings.quorum > left);
     unreachable.map(|group| {
         format!(
-            "the quorum of '{}' is {}, which {left} sentinels never reach; lower it first with SENTINEL SET {} quorum {left}",
+            "the quorum of '{}' is {}, which {left} sentinels cannot reach; lower it first with SENTINEL \
+             SET {} quorum {left}",
             group.name, group.settings.quorum, group.name
         )
     })
 }
 
 impl Sentinel {
-    /// What forbids it at this moment: too few would be left that are up.
+    /// Returns an error if the command would leave too few connected voters for a majority.
     pub(in crate::sentinel) fn too_few_left(&self, command: &PeerCommand) -> Option<String> {
         let goes = match command {
             PeerCommand::Remove { id } => *id,

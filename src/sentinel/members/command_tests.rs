@@ -1,4 +1,4 @@
-//! What may be asked of the fleet about itself, and why not.
+//! Tests of parsing and validation of membership commands.
 
 use super::*;
 use crate::sentinel::decision::Entry;
@@ -52,14 +52,14 @@ fn a_refusal_says_why_and_what_to_do() {
     assert_eq!(refusal(&ledger, "ADD 3 10.0.0.1:3"), "nothing to do");
     for (words, why) in [
         ("ADD 3 10.0.0.1:9", "used before, and ids are never used again; the next free one is 4"),
-        ("ADD 0 10.0.0.1:9", "0 is no id"),
+        ("ADD 0 10.0.0.1:9", "0 is not a valid id"),
         ("ADD 4 10.0.0.1:3", "10.0.0.1:3 is the address of sentinel 3"),
         ("REMOVE 9", "there is no sentinel 9; the fleet is 1, 2, 3"),
         ("REPLACE 9 10 10.0.0.1:9", "there is no sentinel 9"),
     ] {
         assert!(refusal(&ledger, words).contains(why), "{words}: {}", refusal(&ledger, words));
     }
-    assert_eq!(refusal(&ledger, "REPLACE 3 4 10.0.0.1:3"), "agreed", "the same machine, another life");
+    assert_eq!(refusal(&ledger, "REPLACE 3 4 10.0.0.1:3"), "agreed", "a replacement may reuse the address");
 
     let settings = crate::sentinel::settings::Settings::with_quorum(3);
     let monitor = Decision::Monitor { group: "m".into(), address: at(99), settings, configured: false };

@@ -1,4 +1,4 @@
-//! The leader carries out the open job, step by step: the votes change one at a time.
+//! The leader executes the current membership job, one Raft configuration change at a time.
 
 use crate::consensus::Change;
 use crate::model::NodeId;
@@ -8,13 +8,13 @@ use crate::sentinel::ledger::{Job, MemberDecision};
 use crate::sentinel::node::Sentinel;
 use crate::stdx::time::{Duration, Now};
 
-/// A new sentinel holds all that is agreed for this long before it gets its vote.
+/// A learner must stay caught up for this long before it becomes a voter.
 const STEADY: Duration = Duration::from_secs(1);
-/// A step that was not taken is tried again after this.
+/// Delay before a failed step is retried.
 const RETRY: Duration = Duration::from_millis(500);
 
 impl Sentinel {
-    /// The step of the open job that can be taken now.
+    /// Takes the next step of the current job, if one is possible.
     pub(in crate::sentinel) fn tend_members(&mut self, now: Now, actions: &mut Vec<Action>) {
         let Some(job) = self.ledger.membership.job.clone() else {
             self.care.steady_since = None;
@@ -47,7 +47,7 @@ impl Sentinel {
                 if now.mono.since(since) < STEADY {
                     return;
                 }
-                // Gone meanwhile: then it is an addition.
+                // If the old member has already left, this is a plain addition.
                 let leaves = replaces.filter(|old| members.voters.contains(old));
                 if leaves == Some(own) {
                     return self.step_aside(now, actions);
@@ -67,7 +67,7 @@ impl Sentinel {
                 self.care.not_before = Some(now.mono + RETRY);
                 let _ = self.propose(now, vec![Decision::Member(MemberDecision::Gone { id })], actions);
             }
-            // Done, as it turns out.
+            // The job is already complete.
             Job::Add { .. } | Job::Remove { .. } => {
                 self.care.not_before = Some(now.mono + RETRY);
                 let _ = self.propose(now, vec![Decision::Member(MemberDecision::End)], actions);
@@ -76,7 +76,7 @@ impl Sentinel {
     }
 
     fn change(&mut self, now: Now, change: Change, told: MemberDecision, actions: &mut Vec<Action>) {
-        // Whether it is taken or not: the next look is at what came of it.
+        // Back off unless the proposal is accepted. The next check sees the resulting state either way.
         self.care.not_before = Some(now.mono + RETRY);
         if self.propose_change(now, change, vec![Decision::Member(told)], actions) {
             self.care.not_before = Some(now.mono);
@@ -99,7 +99,7 @@ impl Sentinel {
         taken.is_ok()
     }
 
-    /// It was connected before the log knew it: its data directory is bound to its id now.
+    /// Binds the data directory of a peer that connected before the log listed it.
     fn bind(&mut self, now: Now, id: NodeId, actions: &mut Vec<Action>) {
         self.care.not_before = Some(now.mono + RETRY);
         let decision = self

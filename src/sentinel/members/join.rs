@@ -37,7 +37,7 @@ pub struct JoinReply {
 pub enum JoinVerdict {
     /// The answering sentinel belongs to no fleet yet.
     NoFleet,
-    /// The sender is a founding voter that starts late, and takes part as it is.
+    /// The sender is an initial voter that started late, and needs no admission.
     Founder,
     /// The sender is admitted, or the leader is working on it.
     Accepted,
@@ -48,7 +48,7 @@ pub enum JoinVerdict {
     Unsupported,
     /// An operator removed this id, or another directory replaced this one.
     Removed,
-    /// The fleet has as many non-voters as it takes.
+    /// The fleet has the maximum number of non-voters.
     Full,
     /// For a request without an id: only the leader assigns ids.
     AskLeader(Address),

@@ -1,13 +1,12 @@
-//! Whether this sentinel is in touch with the majority, so that what it answers is what the fleet agreed on. How
-//! touch is kept [`crate::sentinel::beat`] knows.
+//! Decides whether this sentinel has quorum contact, so that its replies reflect the committed state.
 
 use super::Sentinel;
 use crate::consensus::Role;
 use crate::stdx::time::{Duration, Instant};
 
 impl Sentinel {
-    /// In touch with the majority within an election time: what is answered from the ledger is what
-    /// the fleet agreed on.
+    /// Whether this sentinel had quorum contact within an election timeout, so that replies from the ledger
+    /// reflect the committed state.
     pub fn is_fresh(&self, now: Instant) -> bool {
         // A rolling restart goes on when this sentinel answers, and by then the fleet needs its vote.
         if self.removed || self.ledger.admissions.rejoining.contains(&self.config.id) {
@@ -36,7 +35,8 @@ impl Sentinel {
         self.capped(floor.max(self.beat.lag() + slack))
     }
 
-    /// P7 has a fixed bound, whatever is measured.
+    /// Guarantee P7 (no stale answers without quorum contact) has a fixed bound, whatever latency is
+    /// measured.
     fn capped(&self, limit: Duration) -> Duration {
         limit.min(Duration::from_millis(self.config.raft.election_milliseconds_max) * 2)
     }

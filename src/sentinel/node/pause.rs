@@ -1,13 +1,12 @@
-//! A pause of this process itself, noticed by how late it is woken.
-//!
-//! Promise: a long one does not count as the silence of others.
+//! Detects a pause of this process from a late wakeup, so that a long pause does not count as silence of
+//! other nodes.
 
 use super::{Sentinel, Timer};
 use crate::stdx::time::{Duration, Instant};
 
 impl Sentinel {
-    /// This process did not run for a while: what it saw before proves nothing about now, and its
-    /// own silence must not count as an instance's, nor as another sentinel's.
+    /// If this process was paused, discards its outdated observations. The pause must not count as silence of
+    /// an instance or another sentinel.
     pub(super) fn notice_own_pause(&mut self, now: Instant) {
         let Some(late) = self.next_wakeup().map(|due| now.since(due)) else { return };
         if late < Duration::from_millis(50) {

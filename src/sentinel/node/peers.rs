@@ -1,7 +1,7 @@
-//! The other sentinels as this one knows them, and what each kind of their messages does here.
+//! Peer state and the handling of peer messages.
 //!
-//! Promise: nothing is believed of one whose id belongs to another data directory, and no view counts as newer
-//! than the beat that it answers.
+//! Invariants: reports from a peer whose id is bound to another data directory are ignored, and a view is
+//! never dated later than the heartbeat it answers.
 
 use super::{Sentinel, Timer};
 use crate::consensus::{self, Role};
@@ -22,19 +22,19 @@ pub struct Peer {
     pub uuid: String,
     pub run_id: String,
     pub connected: bool,
-    /// Its id is bound to another data directory: nothing it reports or acknowledges counts.
+    /// Its id is bound to another data directory, so its reports and acknowledgements are ignored.
     pub rejected: bool,
-    /// Receives the log and has no vote: what it sees is not counted.
+    /// Receives the log but has no vote. Its views are not counted.
     pub learner: bool,
     pub log_version: u16,
     pub heard_at: Option<Instant>,
-    /// What it said it sees, and when.
+    /// Its latest reported views, dated by `views_at`.
     pub views: Vec<View>,
     pub views_at: Option<Instant>,
 }
 
 impl Sentinel {
-    /// A sign of life of a peer that has nothing to say: followers talk to their leader only.
+    /// Records that a peer is alive. Needed because followers send messages only to the leader.
     pub fn peer_lives(&mut self, id: NodeId, heard_at: Instant) {
         if let Some(peer) = self.peers.get_mut(&id) {
             peer.heard_at = peer.heard_at.max(Some(heard_at));
@@ -79,7 +79,8 @@ impl Sentinel {
                     let with_us = from.iter().copied().chain([own]).collect();
                     members.is_majority(&with_us)
                 };
-                // Made after that beat was sent: an answer that lay in a socket is as old as its beat.
+                // Dated by the heartbeat's send time, because the acknowledgement may have been queued in a
+                // socket.
                 let confirmed_before = self.beat.confirmed_at();
                 let made_at = self.beat.acknowledged(from, sequence, stamp_us, is_majority);
                 if self.beat.confirmed_at() > confirmed_before {

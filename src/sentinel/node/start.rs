@@ -1,6 +1,6 @@
-//! A sentinel as its disk left it, or why it cannot start from that.
+//! Starts a sentinel from its stored state.
 //!
-//! Promise: one whose votes are no longer certain does not start; it has to come back under a new id.
+//! Invariant: a sentinel whose past votes are uncertain does not start. It must rejoin under a new id.
 
 use super::{Identity, Peer, Sentinel};
 use crate::config::sentinel::SentinelConfig;
@@ -32,13 +32,13 @@ pub enum StartError {
     NotAPeer(NodeId),
     #[error("{0}")]
     Fatal(String),
-    /// What it voted is no longer certain.
+    /// Its past votes are no longer certain.
     #[error("{0}")]
     LostLog(String),
 }
 
 impl StartError {
-    /// Only a new id helps.
+    /// Whether the sentinel must rejoin under a new id.
     pub fn must_rejoin(&self) -> bool {
         use consensus::StartError::Contradiction;
         matches!(self, StartError::LostLog(_) | StartError::Consensus(Contradiction { .. }))
@@ -46,8 +46,8 @@ impl StartError {
 }
 
 impl Sentinel {
-    /// A sentinel as its disk left it, and the actions that bring its surroundings up to date.
-    /// `auth` gives the credentials read from files, by group.
+    /// Restores a sentinel from its stored state, and returns the initial actions to execute. `auth` gives
+    /// the credentials read from files, by group.
     pub fn new(
         config: &SentinelConfig,
         identity: Identity,
@@ -58,7 +58,7 @@ impl Sentinel {
     ) -> Result<(Self, Vec<Action>), StartError> {
         let address = match config.announced() {
             Some(own) => own,
-            // The fleet that it joins knows better.
+            // A fallback: the fleet's membership has the real address.
             None if config.joins() || stored.snapshot.is_some() => {
                 Address::new(config.bind.first(), config.port)
             }

@@ -1,6 +1,6 @@
-//! Links to instances that come up or break: what a break proves of the other side, and when it is dialled again.
+//! Handles instance links going up or down: what a failure proves about the server, and when to redial.
 //!
-//! Promise: a link that we closed ourselves proves nothing. Has never heard of a socket.
+//! Invariant: a link that this sentinel closed itself proves nothing.
 
 use super::{DIAL_PACE_MAX, DIAL_PACE_MIN, calm_pace};
 use crate::model::Address;
@@ -56,7 +56,8 @@ impl Sentinel {
                 instance.refused_since.get_or_insert(now);
             }
             LinkError::AuthRefused | LinkError::Tls(_) | LinkError::Rejected(_) => {
-                // It lives; it is us it does not want, or we it: no promotion would mend that.
+                // The server is alive and the problem is authentication, TLS or admission. A promotion would
+                // not fix that.
                 instance.complaint = Some(match why {
                     LinkError::Tls(fault) => Complaint::Tls(fault),
                     LinkError::Rejected(rejection) => Complaint::Rejected(rejection),
@@ -66,7 +67,7 @@ impl Sentinel {
                 instance.answered_at = Some(now);
                 instance.refused_since = None;
             }
-            // A broken link that is dialled again at once will say more.
+            // The immediate redial will give better evidence.
             LinkError::Reset | LinkError::Timeout | LinkError::Unreachable | LinkError::Malformed => {}
         }
         let pause = if established {

@@ -1,7 +1,7 @@
-//! What instances answer, taken over into the registry: to PING whether they live and serve, to INFO their facts.
+//! Records replies in the registry: PING for liveness, INFO for replication state.
 //!
-//! Promise: most answers say that all is well, and nobody is woken by them. A group is looked at for what is news,
-//! and in a failover for every answer.
+//! Routine replies do not wake the group. It is checked only when a reply shows a change, or on every reply
+//! during a failover.
 
 use crate::model::Address;
 use crate::resp::Reply;
@@ -17,7 +17,7 @@ use crate::sentinel::request::Request;
 use crate::stdx::time::Instant;
 use std::sync::Arc;
 
-/// Far above what a data server without a thousand replicas says.
+/// Far above the INFO size of a server with fewer than 1000 replicas.
 const INFO_BYTES_KEPT: usize = 32 * 1024;
 
 impl Sentinel {
@@ -62,7 +62,7 @@ impl Sentinel {
             }
             request => news = self.command_answered(now, &group, address, &request, reply),
         }
-        // In a failover the next step waits for this, or for nothing.
+        // During a failover, the next step may be waiting for this reply.
         news |= self.ledger.group(&group).is_some_and(|group| group.failing_over());
         if news {
             self.wake_group(&group, now);
@@ -70,7 +70,8 @@ impl Sentinel {
     }
 }
 
-/// Judges an answer to PING; whether it is news. `as_master`: the group whose agreed master answers.
+/// Records a reply to PING and returns whether anything changed. `as_master`: the group, if the instance is
+/// its committed master.
 fn pong(instance: &mut Instance, now: Instant, reply: &Reply, as_master: Option<&Group>) -> bool {
     let before = instance.complaint;
     let complaint = match reply.error() {
@@ -80,7 +81,7 @@ fn pong(instance: &mut Instance, now: Instant, reply: &Reply, as_master: Option<
             "BUSY" => Some(Complaint::Busy),
             "MISCONF" => Some(Complaint::CannotPersist),
             "NOAUTH" | "WRONGPASS" | "NOPERM" => Some(Complaint::AuthRefused),
-            // A replica that lost its master, and whatever else a living server may say.
+            // A replica that lost its master is still alive.
             "MASTERDOWN" => None,
             _ => Some(Complaint::Other),
         },
@@ -92,15 +93,15 @@ fn pong(instance: &mut Instance, now: Instant, reply: &Reply, as_master: Option<
         | Some(Complaint::AuthRefused | Complaint::Tls(_) | Complaint::Other | Complaint::Rejected(_)) => {
             true
         }
-        // A replica may take its time; a master that serves nobody for down-after has failed.
+        // A replica may load for any time. A master that serves no clients for down-after has failed.
         Some(Complaint::Loading) => {
             as_master.is_none_or(|group| rebooting::counts_as_answer(instance, group, now))
         }
-        // One that follows holds what its master has, whatever its own disk says.
+        // A replica still holds its master's data even if its disk fails.
         Some(Complaint::CannotPersist) => as_master.is_none(),
         Some(Complaint::Busy | Complaint::NotMaster) => false,
     };
-    // An answer of somebody else's server is no sign of life of ours.
+    // A reply from a foreign server does not show that ours is alive.
     let valid = valid && instance.ownership.counts_as_alive();
     let first = valid && !instance.ever_valid;
     instance.served = valid;
@@ -114,12 +115,13 @@ fn pong(instance: &mut Instance, now: Instant, reply: &Reply, as_master: Option<
     before != complaint || first
 }
 
-/// It is the process that was agreed to be master, and has that role. One that restarted answers PING long before.
+/// Whether the instance is the committed master process and has the master role. A restarted server answers
+/// PING long before that is true.
 pub(in crate::sentinel) fn reigns(instance: &Instance, group: &Group) -> bool {
     instance.current().is_some_and(|facts| facts.is_master() && facts.run_id == group.run_id)
 }
 
-/// As much of an INFO as is worth keeping.
+/// Truncates INFO text to the size that is cached.
 fn kept(text: &str) -> Arc<str> {
     let mut end = text.len().min(INFO_BYTES_KEPT);
     while !text.is_char_boundary(end) {
@@ -128,7 +130,7 @@ fn kept(text: &str) -> Arc<str> {
     text[..end].into()
 }
 
-/// Takes facts over; whether they are news worth a look at once.
+/// Records an INFO reply. Returns whether it shows a change that needs an immediate check.
 fn informed(instance: &mut Instance, asked: &Asked, reply: &Reply, now: Instant) -> bool {
     let facts = reply.as_str().and_then(|text| Facts::read(text, asked.at, instance.generation));
     let Some(facts) = facts else { return false };
@@ -146,7 +148,7 @@ fn informed(instance: &mut Instance, asked: &Asked, reply: &Reply, now: Instant)
         let grown = before.as_ref().filter(|old| {
             old.run_id == facts.run_id && old.history == facts.history && old.offset < facts.offset
         });
-        // Bytes came after the earlier sample was asked for, or so long before the later one.
+        // Data arrived after the previous INFO was requested, or at the reported time before this one.
         let by_growth = grown.map(|old| old.asked_at);
         let by_word = facts.silence.map(|silence| facts.asked_at.earlier_by(silence));
         instance.streamed_at = instance.streamed_at.max(by_growth).max(by_word);

@@ -1,5 +1,4 @@
-//! Requests on their way to an instance: numbered, remembered until they are answered, and never more of them than
-//! a link should hold.
+//! Sends requests to an instance. Each is numbered and tracked until it is answered, up to a limit per link.
 
 use crate::model::Address;
 use crate::sentinel::Action;
@@ -9,13 +8,13 @@ use crate::sentinel::registry::{Asked, Instance};
 use crate::sentinel::request::Request;
 use crate::stdx::time::{Duration, Instant};
 
-/// Requests without an answer on one link; beyond it nothing more is asked.
+/// Limit on unanswered requests per link.
 const ASKED_MAX: usize = 64;
-/// As often as Redis Sentinel asks for it.
+/// The same interval as Redis Sentinel's INFO.
 const WHOLE_INFO_EVERY: Duration = Duration::from_secs(10);
 
-/// Writes one request to an instance whose link is up. Every request passes here, so this is where a server that is not
-/// the group's is protected from orders.
+/// Writes one request to an instance whose link is up. Every request passes here, so this is where foreign
+/// servers are protected from commands.
 pub(in crate::sentinel) fn send(
     instance: &mut Instance,
     address: &Address,
@@ -42,7 +41,8 @@ pub(in crate::sentinel) fn send(
         if sets_timeouts && bundled.is_some_and(|b| b.takes_down_after) {
             argv.extend([b"DOWNAFTER".to_vec(), group.settings.down_after_ms.to_string().into_bytes()]);
         }
-        // Until the ledger has an id, the server's own is repeated: it accepts no order without it.
+        // Until the ledger has an id, the server's own is sent back, because the server accepts no command
+        // without it.
         let id = bundled.filter(|b| b.takes_group_id).and_then(|b| group.id.as_ref().or(b.group_id.as_ref()));
         argv.extend(id.into_iter().flat_map(|id| [b"GROUPID".to_vec(), id.as_str().into()]));
     }
@@ -52,8 +52,8 @@ pub(in crate::sentinel) fn send(
     true
 }
 
-/// What is judged by stands in a few sections, which cost a third of the whole to send and to read. The whole is for
-/// people (SENTINEL INFO-CACHE), and what a server says that is not known yet.
+/// Requests only the sections that health checks need, which costs a third as much to send and parse. The
+/// full INFO is requested periodically for SENTINEL INFO-CACHE, and from servers that are not known yet.
 fn info_words(instance: &mut Instance, id: u64, now: Instant) -> Vec<Vec<u8>> {
     let sections = instance.answering().and_then(Facts::sections);
     let recent = instance.whole_info.is_some_and(|(_, at)| now.since(at) < WHOLE_INFO_EVERY);

@@ -1,6 +1,5 @@
-//! What this sentinel sees of instances, in the words that the leader is told.
-//!
-//! Promise: groups in which all is well are not spoken of. Whether an instance is down [`subjective`] judges.
+//! Builds this sentinel's instance reports for the leader. Healthy groups are omitted. [`subjective`] decides
+//! whether an instance is down.
 
 use crate::model::Address;
 use crate::sentinel::facts::Facts;
@@ -13,8 +12,7 @@ use crate::sentinel::subjective;
 use crate::stdx::time::Instant;
 
 impl Sentinel {
-    /// What the leader must know: only what is not as it should be, so that many healthy groups
-    /// cost nothing.
+    /// Reports only degraded groups, so that healthy groups cost nothing.
     pub(in crate::sentinel) fn views(&self, now: Instant) -> Vec<View> {
         let mut views = Vec::new();
         for (name, _) in self.groups.iter().filter(|(_, own)| own.uneasy) {

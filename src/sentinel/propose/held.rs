@@ -1,5 +1,5 @@
-//! Where a command is decided: here, or at the leader. A fleet that starts has none for some tenths of a second, and
-//! whoever starts it says as soon as it answers what to watch: such a command waits for a leader, but not for long.
+//! Routes a command to the leader. A starting fleet has no leader for a few hundred milliseconds, and setup
+//! scripts send commands as soon as it answers, so commands wait briefly for a leader.
 
 use super::NO_LEADER;
 use crate::consensus::Role;
@@ -8,8 +8,8 @@ use crate::sentinel::node::{Asker, FORWARD_LIMIT, Sentinel};
 use crate::sentinel::{Action, PeerMessage, peer_codec};
 use crate::stdx::time::{Duration, Instant, Now};
 
-const TOO_LONG: &str = "ERR the command is too long to be passed to the leader: say it in parts";
-/// Commands that wait together; those that come later are refused at once.
+const TOO_LONG: &str = "ERR the command is too long to forward to the leader: split it into several commands";
+/// Limit on queued commands. Further ones are refused at once.
 const HELD_MAX: usize = 128;
 
 /// A command that waits for a leader.
@@ -21,7 +21,7 @@ pub(in crate::sentinel) struct Held {
 }
 
 impl Sentinel {
-    /// A command on its way: to be decided here or at the leader, as soon as there is one.
+    /// Executes or forwards a command, or queues it until there is a leader.
     pub(in crate::sentinel) fn take(
         &mut self,
         now: Now,
@@ -33,13 +33,13 @@ impl Sentinel {
         if self.held.len() >= HELD_MAX {
             return self.answer(asker, Some(NO_LEADER), actions);
         }
-        // An election that ends without a leader is followed by one that has better luck.
+        // Two election timeouts, because the first election may fail.
         let limit =
             self.commit_timeout(Duration::from_millis(self.config.raft.election_milliseconds_max) * 2);
         self.held.push_back(Held { asker, command, until: now.mono + limit });
     }
 
-    /// Gives the command back while nobody can decide it.
+    /// Returns the command if there is no leader to decide it.
     fn hand_on(
         &mut self,
         now: Now,
@@ -47,7 +47,7 @@ impl Sentinel {
         command: Command,
         actions: &mut Vec<Action>,
     ) -> Result<(), Command> {
-        // What a new leader says first brings the groups of its file with it, and the command may be about one of them.
+        // A new leader's first entry imports its configured groups, and the command may refer to one of them.
         if self.consensus.leads_and_is_current() && self.ledger.leader == Some(self.config.id) {
             self.decide(now, asker, &command, actions);
             return Ok(());
@@ -55,7 +55,7 @@ impl Sentinel {
         let session = match asker {
             Asker::Session(session) => session,
             Asker::Peer { .. } if self.consensus.role() == Role::Leader => return Err(command),
-            // Who sent it hears of the next leader by itself.
+            // The sender learns of the next leader by itself.
             Asker::Peer { .. } => {
                 self.answer(asker, Some(NO_LEADER), actions);
                 return Ok(());
@@ -76,7 +76,7 @@ impl Sentinel {
         Ok(())
     }
 
-    /// Commands that waited go on when somebody leads, and are refused when that takes too long.
+    /// Retries queued commands, and refuses those that have waited too long for a leader.
     pub(in crate::sentinel) fn tend_held(&mut self, now: Now, actions: &mut Vec<Action>) {
         for Held { asker, command, until } in std::mem::take(&mut self.held) {
             match self.hand_on(now, asker, command, actions) {
@@ -87,7 +87,7 @@ impl Sentinel {
         }
     }
 
-    /// Nobody here will ever decide them.
+    /// Refuses all queued commands, when this sentinel can no longer route them.
     pub(in crate::sentinel) fn refuse_held(&mut self, why: &str, actions: &mut Vec<Action>) {
         for held in std::mem::take(&mut self.held) {
             self.answer(held.asker, Some(why), actions);

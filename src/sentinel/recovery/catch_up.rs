@@ -1,8 +1,8 @@
-//! After a recovery the ledger may lack failovers of the lost majority. The leader gives no order in a group before it
-//! has read every server that answers.
+//! After a recovery the ledger may lack failovers of the lost majority. The leader sends no commands in a
+//! group before it has read every server that answers.
 //!
-//! Bundled servers show a missed failover by their epoch, which `identity` handles. Stock servers have none: there a
-//! promoted replica is recognized by its replication IDs, and is adopted or left alone, never overwritten.
+//! Bundled servers show a missed failover by their epoch. Stock servers have none: there a promoted replica
+//! is recognized by its replication IDs, and is adopted or left alone, never overwritten.
 
 use crate::model::Address;
 use crate::sentinel::decision::{Cause, Decision};
@@ -67,7 +67,7 @@ impl Work<'_> {
         self.registry.get(address).and_then(Instance::current)
     }
 
-    /// It has not answered INFO yet, and is not known to be away.
+    /// Whether the server has not answered INFO yet and is not known to be down.
     fn is_unread(&self, address: &Address) -> bool {
         self.registry.get(address).is_some_and(|server| {
             server.facts.is_none()
@@ -76,7 +76,8 @@ impl Work<'_> {
         })
     }
 
-    /// The master is as the ledger knows it. A new epoch also starts a new sync set, without the lost servers.
+    /// Starts a new epoch if the master matches the ledger. That also starts a new sync set, without the lost
+    /// servers.
     fn renew_epoch(&self) -> Option<Decision> {
         let epochs = self.group.instances().filter_map(|address| self.facts_of(address)?.bundled.as_ref());
         let above = self.group.last_epoch;
@@ -107,7 +108,7 @@ impl Work<'_> {
         else {
             return false;
         };
-        // A restart from a snapshot also begins a new replication ID, but nobody has written under it.
+        // A restart from a snapshot also begins a new replication ID, but without any writes under it.
         let continues = self.group.history.as_ref() == Some(previous) && !facts.untouched;
         facts.bundled.is_none()
             && facts.is_master()
@@ -138,7 +139,7 @@ impl Work<'_> {
             .find(|master| self.registry.get(master).is_none() && *master != Request::frozen_master())
     }
 
-    /// Commits the promotion without freezing anybody: the server is serving clients already.
+    /// Commits the promotion without freezing any server, because the new master is already serving clients.
     fn adopt(&self, failover: &Failover, address: &Address) -> Vec<Decision> {
         let Some(facts) = self.facts_of(address) else { return Vec::new() };
         let (Some(run_id), Some(history)) = (facts.run_id.clone(), facts.history.clone()) else {

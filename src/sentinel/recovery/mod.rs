@@ -25,7 +25,7 @@ pub enum RecoveryError {
     TooLarge(usize),
 }
 
-/// A recovery that is worked out and not stored yet.
+/// A computed recovery that is not stored yet.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Plan {

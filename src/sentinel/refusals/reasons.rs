@@ -27,7 +27,7 @@ pub(super) enum Outcome {
     Accepted,
     /// With the text of the event.
     Refused(String),
-    /// The server runs no such command at the moment.
+    /// The server is temporarily not running commands, so the reply proves nothing.
     Unknown,
 }
 

@@ -34,7 +34,7 @@ pub(super) fn is_alias(group: &Group, registry: &Registry, replica: &Address, le
     same_process(group, registry, replica).any(|other| rank(other) > rank(replica))
 }
 
-/// Replicas that follow the master by another of its names follow the master.
+/// Rewrites the master address of replicas that follow the master under another of its names.
 pub(super) fn see_through_names(group: &Group, registry: &mut Registry) {
     let agreed = &group.master;
     let Some(master) = registry.get(agreed).and_then(Instance::current).filter(|f| f.is_master()) else {
@@ -61,8 +61,9 @@ pub(super) fn see_through_names(group: &Group, registry: &mut Registry) {
     }
 }
 
-/// Only the server that began a history knows where it left the one before. A replica shows no earlier ID after a full
-/// sync, and its own old offset after a partial one.
+/// Fills in each replica's previous replication ID from the server that started the current one, since only
+/// that server knows the fork point. A replica shows no earlier ID after a full sync, and its own old offset
+/// after a partial one.
 pub(super) fn complete_lineage(group: &Group, registry: &mut Registry) {
     for address in group.instances() {
         let Some(facts) = registry.get(address).and_then(Instance::answering) else { continue };

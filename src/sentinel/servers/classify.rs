@@ -1,8 +1,10 @@
-//! Whether the server at an address belongs to the group (guarantee P10).
+//! Decides whether the server at an address belongs to the group (guarantee P10: foreign servers are left
+//! alone).
 //!
-//! Proof is the group's id or one of its replication IDs. A group name, an epoch and a key count prove nothing. Without
-//! proof a server is judged by its connections: whom it follows, who follows it, and whose sentinels watch it. What is
-//! left is a lone stock server with keys, which `foreign` judges.
+//! Proof is the group's id or one of its replication IDs. A group name, an epoch and a key count prove
+//! nothing. Without proof a server is classified by its connections: its master, its replicas, and the
+//! sentinels that monitor it. The remaining case, a lone stock server with keys, is handled by
+//! `holds_foreign_data`.
 
 use super::aliases;
 use super::ownership::Verdict;
@@ -70,7 +72,7 @@ struct Rules<'a> {
     now: Instant,
     /// The group's id; until one is committed, the one that its master shows.
     id: Option<&'a GroupId>,
-    /// The verdict on the master, once it has been judged.
+    /// The verdict on the master, once it has been classified.
     master: Verdict,
 }
 
@@ -123,8 +125,9 @@ impl Rules<'_> {
             || nodes.any(|node| Some(node) == facts.node())
     }
 
-    /// One of our servers that holds other data now. A replica that was pointed elsewhere by mistake is taken back, as
-    /// Redis Sentinel does; one that was moved to a group with sentinels of its own is not fought over.
+    /// Classifies one of our servers that now holds other data. A replica that was pointed elsewhere by
+    /// mistake is reclaimed, as Redis Sentinel does. One that was moved to a group with its own sentinels is
+    /// left alone.
     fn judge_known(&self, address: &Address, instance: &Instance, facts: &Facts) -> Judged {
         match self.outside_master(facts).filter(|_| facts.link_up && *address != self.group.master) {
             Some(_) => self.unless_other_fleet(instance, facts, Verdict::Ours),
@@ -148,13 +151,13 @@ impl Rules<'_> {
     /// A stock server, or a bundled one without a state file.
     fn judge_unsupervised(&self, address: &Address, instance: &Instance, facts: &Facts) -> Judged {
         if let Some(upstream) = facts.master.as_ref().filter(|master| self.is_inside(master)) {
-            // It shares the fate of the server that it streams from, so that one is judged first.
+            // It gets the same verdict as its upstream server, so that one is classified first.
             let unseen = facts.link_up
                 && self.registry.get(upstream).is_some_and(|known| known.current().is_none())
                 && instance.ownership.watched_for(facts, self.now) < PROBATION;
             let unjudged =
                 if *upstream == self.group.master { self.master == Verdict::Pending } else { unseen };
-            // The same text may name another master where this server runs.
+            // The same address may lead to another master from this server's network.
             return self.unless_other_fleet(
                 instance,
                 facts,

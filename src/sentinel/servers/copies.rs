@@ -17,7 +17,7 @@ pub(in crate::sentinel) struct Unread {
 }
 
 impl Unread {
-    /// `master`: what answers at the master's address. `replicas`: what was read at the others.
+    /// `master`: the state read at the master's address. `replicas`: the states read at the other addresses.
     pub fn of(group: &Group, master: Option<&Frozen>, replicas: &BTreeMap<Address, Frozen>) -> Self {
         let copies = || master.into_iter().chain(replicas.values());
         let best = copies().filter_map(|copy| copy.holds(group)).max().unwrap_or(0);
@@ -40,7 +40,7 @@ impl Unread {
         unread
     }
 
-    /// The text of `+data-loss-risk` for going on now.
+    /// The text of `+data-loss-risk` for proceeding now.
     pub fn risk(&self) -> Option<String> {
         let some: Vec<String> =
             self.awaited.iter().chain(&self.given_up).take(4).map(Address::to_string).collect();

@@ -32,8 +32,8 @@ use crate::stdx::time::Instant;
 use ownership::Verdict;
 
 impl Sentinel {
-    /// Judges every address of a group by the newest facts. Runs before anything reads those facts. Returns whether a
-    /// verdict changed.
+    /// Classifies every address of a group from the latest INFO. Must run before anything reads that INFO.
+    /// Returns whether a verdict changed.
     pub(super) fn identify_servers(&mut self, now: Instant, name: &str, actions: &mut Vec<Action>) -> bool {
         let Some(group) = self.ledger.group(name) else { return false };
         aliases::complete_lineage(group, &mut self.registry);
@@ -50,7 +50,7 @@ impl Sentinel {
                 // As certain as a refused connection: our server is not there.
                 instance.refused_since.get_or_insert(now);
             } else if !was_alive && instance.ownership.counts_as_alive() && answers {
-                // The PONG that came while the verdict was open was not counted.
+                // A PONG received while the verdict was pending was not counted.
                 if instance.complaint.is_none() {
                     (instance.valid_at, instance.ever_valid) = (now, true);
                 }
@@ -67,15 +67,16 @@ impl Sentinel {
         changed
     }
 
-    /// The answer to CLIENT LIST.
+    /// Records the reply to CLIENT LIST.
     pub(super) fn note_clients(&mut self, now: Instant, address: &Address, reply: &Reply) {
         let committed = self.ledger.voters.values().map(|voter| voter.run_id.as_str());
         let committed = committed.chain(self.ledger.admissions.former_run_ids());
         let connected = self.peers.values().map(|peer| peer.run_id.as_str());
         let ours: Vec<&str> = committed.chain(connected).chain([self.identity.run_id.as_str()]).collect();
         let clients = reply.as_str().unwrap_or_default();
-        // A member that is not connected may have restarted under a run id that is not known here. By the time that the
-        // question is repeated every live member has a link to this server, so the same holds for one that is not listed.
+        // A disconnected member may have restarted under a run id that is not known here. By the time CLIENT
+        // LIST is repeated, every live member has a link to this server, so the same holds for a member that
+        // is not listed.
         let repeated = self.registry.get(address).is_some_and(|known| known.ownership.foreign().is_some());
         let unaccounted =
             |peer: &&Peer| !peer.connected || (repeated && !other_fleet::lists(clients, &peer.run_id));

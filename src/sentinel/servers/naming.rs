@@ -16,7 +16,8 @@ pub(in crate::sentinel) fn withheld(group: &Group, registry: &Registry) -> Optio
     is_emptied(group, registry).then_some("it restarted without its data")
 }
 
-/// Another process answers at the master's address, without the group's data, while a replica may still have that.
+/// Whether a new process without the group's data answers at the master's address while a replica may still
+/// have that data.
 pub(in crate::sentinel) fn is_emptied(group: &Group, registry: &Registry) -> bool {
     let last_seen = |address: &Address| registry.get(address)?.facts.as_ref();
     let Some(master) = last_seen(&group.master) else { return false };

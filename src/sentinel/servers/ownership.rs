@@ -1,4 +1,4 @@
-//! The verdict on the server that answers at one address, and what must be remembered about its process to reach the next.
+//! The ownership verdict for the server at one address, and the per-process state needed to update it.
 
 use crate::model::RunId;
 use crate::sentinel::facts::Facts;
@@ -15,11 +15,11 @@ const CLIENTS_LISTED_MAX: u64 = 1000;
 pub(super) enum Verdict {
     #[default]
     Ours,
-    /// More evidence is on its way.
+    /// More evidence has been requested.
     Pending,
     /// The same process answers at another address of the group, which is the one that is used.
     Alias,
-    /// It belongs to somebody else, for this reason.
+    /// It belongs to another installation, for this reason.
     Foreign(String),
 }
 

@@ -8,8 +8,9 @@ use crate::sentinel::registry::{Instance, Registry};
 use crate::sentinel::subjective;
 use crate::stdx::time::Instant;
 
-/// The records that differ from the committed ones. `master`: its facts if it is as committed. Without such a master
-/// identities are left alone, because a failover needs to know who was where before.
+/// The records that differ from the committed ones. `master`: its INFO, if it matches the ledger. Without
+/// such a master, identities are not updated, because a failover needs to know which server was at which
+/// address before.
 pub(in crate::sentinel) fn changed(
     group: &Group,
     registry: &Registry,
@@ -66,7 +67,8 @@ pub(in crate::sentinel) fn replaced(
     gone.into_iter().take(joining).map(|(address, _)| mark(address)).collect()
 }
 
-/// The record of an address from the file that is tried again: nothing waits for it, and it must prove that it is ours.
+/// The record for a configured address that is tried again. Nothing waits for it, and it must prove that it
+/// belongs to the group.
 pub(in crate::sentinel) fn of_seed() -> ServerRecord {
     ServerRecord {
         absence: Some(Absence { up_to: 0, covered: true }),

@@ -1,6 +1,5 @@
-//! From the stopped master to its standby: writes wait, the standby gets all there is, is told, and is
-//! published with those that hold as much. What each step waits for is here; when it has waited too long is
-//! `switchover`'s to say.
+//! The steps of a switchover: pause writes, wait for the standby to catch up, promote it, and commit the
+//! switch together with the replicas that are equally up to date. The caller enforces the timeouts.
 
 use super::promotion_limit;
 use crate::model::{Address, Offset, ReplId, RunId};
@@ -15,15 +14,16 @@ use crate::sentinel::successor::Frozen;
 use crate::stdx::time::Duration;
 use std::collections::BTreeMap;
 
-/// A pause outlasts all that is done in it: who was forgotten by every sentinel resumes by itself.
+/// Margin by which the pause outlasts the switchover. The pause is finite, so the master resumes by itself if
+/// no sentinel unpauses it.
 const PAUSE_SPARE: Duration = Duration::from_secs(1);
 const PAUSE_AGAIN: Duration = Duration::from_secs(1);
 
-/// A standby that took over, as the log is to know it.
+/// The promoted standby's identity, to be committed.
 pub(super) struct Taken {
     run_id: RunId,
     history: ReplId,
-    /// Where its own history begins.
+    /// The offset at which its new replication ID begins.
     from: Offset,
     bundled: bool,
 }
@@ -34,13 +34,13 @@ fn is_master_or_frozen(facts: &Facts) -> bool {
 }
 
 impl Work<'_> {
-    /// Writes wait at the master; then it says what it has.
+    /// Pauses writes on the master, then reads its final offset.
     pub(super) fn stop_writes(&mut self, failover: &Failover, conduct: &mut Conduct) {
         let address = self.group.master.clone();
         let length = failover.pause_limit(conduct) + promotion_limit(conduct) + PAUSE_SPARE;
         let planned = &mut conduct.planned;
         let Some(master) = self.registry.get(&address) else { return };
-        // PUBLISH waits like a write, and everything on its connection behind it.
+        // A pause blocks PUBLISH like a write, and every command behind it on that connection.
         let hello = master.awaits(|request| matches!(request, Request::Hello { .. }));
         let due = planned.pause_sent_at.is_none_or(|at| self.now.since(at) >= PAUSE_AGAIN);
         if hello {
@@ -57,7 +57,7 @@ impl Work<'_> {
             return;
         }
         let facts = self.registry.get(&address).and_then(|master| master.since(paused_at));
-        // One that restarted meanwhile holds nothing back.
+        // A master that restarted meanwhile is no longer paused.
         match facts.filter(|facts| facts.run_id == self.group.run_id && is_master_or_frozen(facts)) {
             Some(facts) => planned.goal = Some((facts.offset, self.now)),
             None => {
@@ -71,7 +71,7 @@ impl Work<'_> {
         }
     }
 
-    /// The standby has all that the stopped master had.
+    /// Whether the standby has reached the stopped master's offset.
     pub(super) fn holds_all(&mut self, standby: &StandBy, conduct: &Conduct) -> bool {
         let Some((goal, since)) = conduct.planned.goal else { return false };
         if self.bugs.handover_not_awaited {
@@ -83,7 +83,7 @@ impl Work<'_> {
                 && facts.history == self.group.history
                 && facts.run_id.as_ref() == Some(&standby.run_id)
         });
-        // The others too: those that hold as much count for WAIT from the first moment on.
+        // Read the other replicas too: those that are equally up to date count for WAIT immediately.
         for address in self.group.replicas.clone() {
             let Some(replica) = self.registry.get(&address) else { continue };
             let wanted = replica.since(since).is_none() || (address == standby.address && !holds);
@@ -94,8 +94,8 @@ impl Work<'_> {
         holds
     }
 
-    /// A stopped master that is bundled is fenced as well: whatever happens, it acknowledges nothing
-    /// in its old reign. True when no more is to be waited for.
+    /// Fences a paused bundled master, so that it can acknowledge nothing more in its old epoch. Returns true
+    /// once the master is stopped.
     pub(super) fn silenced(&mut self, failover: &Failover, conduct: &mut Conduct) -> bool {
         if !self.group.bundled {
             return conduct.planned.refusal.is_none() || self.freeze_master(conduct);
@@ -112,13 +112,13 @@ impl Work<'_> {
             }
             return false;
         };
-        // A process that is not the one that was stopped has handed over nothing.
+        // A reply from a restarted process does not complete the handover.
         Some(&handed.run_id) == self.group.run_id.as_ref()
     }
 
-    /// Stops a stock master that cannot be paused by making it a replica of nobody. From Redis 7 on it still sends its
-    /// replicas what it has. If the switchover is undone, `thaw_master` gives it its role back. True once its final offset
-    /// is the goal.
+    /// Stops a stock master that cannot be paused by freezing it. From Redis 7 on it still sends its replicas
+    /// what it has. If the switchover is rolled back, `unfreeze_master` restores its role. Returns true once
+    /// its final offset is the goal.
     fn freeze_master(&mut self, conduct: &mut Conduct) -> bool {
         if conduct.handed_over.is_some() {
             return true;
@@ -165,7 +165,7 @@ impl Work<'_> {
         }
     }
 
-    /// The standby is master, told by this leader or by the one before.
+    /// The standby's identity if it has become master, promoted by this leader or the previous one.
     pub(super) fn taken_over(
         &self,
         failover: &Failover,
@@ -179,7 +179,8 @@ impl Work<'_> {
         let from = if branched { facts.offset2 } else { facts.offset };
         let done = match &facts.bundled {
             Some(b) => b.role == BundledRole::Master && b.epoch == self.acting_epoch(failover.epoch),
-            // Nothing but what it shows tells who made it master: it must hold what the old one had.
+            // A stock server does not show who promoted it, so it must hold everything that the old master
+            // had.
             None => {
                 let stopped = conduct.planned.refusal.is_none() || conduct.handed_over.is_some();
                 let goal = conduct.planned.goal.is_some_and(|(goal, _)| stopped && branched && from >= goal);
@@ -203,7 +204,7 @@ impl Work<'_> {
         let old = self.group.master.clone();
         let still_master =
             self.registry.get(&old).and_then(Instance::current).is_some_and(is_master_or_frozen);
-        // A stock server only waits: before that ends it follows the one that took over.
+        // A stock master is only paused, so it must follow the new master before the pause ends.
         if !self.group.bundled && still_master && self.due(conduct, &old) {
             self.send(&old, Request::ReplicaOf { master: standby.address.clone() });
             self.ask(&old);

@@ -1,7 +1,8 @@
-//! A switchover of a master that somebody else has paused, as the stop hooks of container images do.
+//! Handles the switchover of a master that another client has paused, as the stop hooks of container images
+//! do.
 //!
-//! `CLIENT PAUSE ... WRITE` holds our PUBLISH and everything behind it on that connection. `CLIENT PAUSE ... ALL` holds
-//! every command, so a stock master cannot take part at all.
+//! `CLIENT PAUSE ... WRITE` blocks our PUBLISH and everything behind it on that connection. `CLIENT PAUSE ...
+//! ALL` blocks every command, so a stock master cannot take part at all.
 
 use crate::model::Offset;
 use crate::sentinel::Action;
@@ -70,7 +71,7 @@ impl Work<'_> {
     /// replaced like a failed master.
     pub(super) fn is_paused_entirely(&self, conduct: &mut Conduct) -> bool {
         let answered = self.master().and_then(|master| master.answered_at);
-        // It may only be out of reach. Then nothing but `min-replicas-to-write` stops it when its replicas leave.
+        // It may merely be unreachable. Then only `min-replicas-to-write` stops it when its replicas leave.
         let needs_replicas =
             self.group.managed.get(&self.group.master).is_some_and(|set| set.value.count > 0);
         if !needs_replicas || answered.is_some_and(|at| at > conduct.since) {

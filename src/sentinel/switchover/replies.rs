@@ -29,7 +29,7 @@ pub(in crate::sentinel) struct FailoverReplies {
 
 impl FailoverReplies {
     pub fn note(&mut self, event: &Event) {
-        // After the latter, another attempt follows at once.
+        // After `AbortCaughtUp`, another attempt follows at once.
         if !event.kind.ends_attempt() || event.kind == EventKind::AbortCaughtUp {
             return;
         }

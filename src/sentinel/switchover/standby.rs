@@ -1,5 +1,5 @@
-//! Who is to take over in a planned switchover: the best of the replicas that could do so now, named and
-//! agreed before a single write waits.
+//! Selects the standby for a planned switchover: the best replica that could take over now. It is committed
+//! before any write is paused.
 
 use crate::model::{Address, Offset, RunId};
 use crate::sentinel::decision::{AbortKind, Cause, Decision};
@@ -11,12 +11,12 @@ use crate::sentinel::request::Request;
 use crate::sentinel::{subjective, successor};
 use crate::stdx::time::{Duration, Instant};
 
-/// How long every replica is waited for when one is to be chosen among them.
+/// How long to wait for all replicas to answer before choosing among them.
 const EVERYBODY: Duration = Duration::from_millis(100);
 
 impl Work<'_> {
-    /// Chooses among the replicas that could take over now, and has it agreed. No write waits yet. False when a
-    /// forced switchover waits for none of them any longer.
+    /// Chooses the standby and proposes it, before writes are paused. Returns false when a forced switchover
+    /// stops waiting for a candidate.
     pub(super) fn name_standby(&mut self, failover: &Failover, conduct: &mut Conduct) -> bool {
         let waited = self.now.since(conduct.since);
         let candidates: Vec<Address> = match &failover.target {
@@ -50,7 +50,7 @@ impl Work<'_> {
                 Err(obstacle) => {
                     obstacles.push(format!("{address} {obstacle}"));
                     let Some(replica) = self.registry.get(&address) else { continue };
-                    // Asked again until it is fit: a sample may have been read before the master's.
+                    // Polled until eligible, because its offset may have been read before the master's.
                     silent |= replica.up() && replica.since(conduct.since).is_none();
                     if replica.up() && !replica.awaits(|request| *request == Request::Info) {
                         self.ask(&address);
@@ -79,7 +79,7 @@ impl Work<'_> {
         !conduct.planned.unplanned
     }
 
-    /// What makes this replica fit to take over, or why it is not.
+    /// The replica's run id, priority and offset if it can take over, or the reason why it cannot.
     pub(in crate::sentinel) fn fitness(
         &self,
         address: &Address,

@@ -1,4 +1,4 @@
-//! COMMAND: what the table knows of every command, in Redis' shape where Redis has it too.
+//! COMMAND: describes the entries of the command table, in Redis's format for commands that Redis also has.
 
 use super::super::Server;
 use super::interface::{self, KeySpec};
@@ -114,7 +114,8 @@ fn row(spec: &CommandSpec, out: &mut Writer<'_>) {
     (0..3).for_each(|_| out.set(0));
 }
 
-/// What is told of a request's command, and where its keys are. A container is its subcommand here.
+/// Returns a request's command spec, key specs and key positions. A container command resolves to its
+/// subcommand.
 fn keys_of(
     server: &Server,
     argv: &[&[u8]],
@@ -139,13 +140,13 @@ fn keys_of(
     let miscounted =
         |one: &KeySpec<'_>| one.is_counted() && one.positions(argv).is_none_or(|keys| keys.is_empty());
     let mut positions = match specs.iter().any(miscounted) {
-        // No key is announced, or more than there are.
+        // The key count is zero or exceeds the number of arguments.
         true => Vec::new(),
         false => keys::positions(&spec, argv),
     };
     let is_loose = specs.iter().any(|one| one.is_counted_loosely(argv));
     if is_loose && matches!(spec.name, "zunionstore" | "zinterstore" | "zdiffstore") {
-        // Counted by the commands' own way, where the destination comes last.
+        // Redis falls back to the command's own key lookup here, which lists the destination last.
         let destinations = positions.len().min(1);
         positions.rotate_left(destinations);
     }
@@ -160,7 +161,7 @@ fn keys_and_flags(server: &Server, argv: &[&[u8]], out: &mut Writer<'_>) -> Done
     let flags_of = |position: usize| -> Vec<&str> {
         match spec.name {
             _ if specs.iter().any(|one| one.is_counted_loosely(argv)) => Vec::new(),
-            // These say only in their words whether they read.
+            // Whether these commands read the key depends on their arguments.
             "set" | "bitfield" => match catalogue::access(catalogue::of_request(argv), argv)[0] {
                 catalogue::R => vec!["RO", "access"],
                 catalogue::W => vec!["OW", "update"],
@@ -169,7 +170,7 @@ fn keys_and_flags(server: &Server, argv: &[&[u8]], out: &mut Writer<'_>) -> Done
             _ => {
                 let holds =
                     |one: &&KeySpec<'_>| one.positions(argv).is_some_and(|found| found.contains(&position));
-                // Where no specification says, it is the destination of a STORE.
+                // A key that no key spec covers is a STORE destination.
                 let found = specs.iter().find(holds).map(|one| one.flags.clone());
                 found.unwrap_or_else(|| vec!["OW", "update"])
             }
@@ -227,7 +228,7 @@ fn docs(server: &Server, names: &[&[u8]], out: &mut Writer<'_>) {
     for name in names {
         out.bulk(name.as_bytes());
         let spec = server.table.spec_of(name.as_bytes());
-        let summary = spec.map_or("A form of its command.", |spec| spec.summary);
+        let summary = spec.map_or("A subcommand.", |spec| spec.summary);
         match (interface::find(&name), spec) {
             (Some(line), _) => line.docs(summary, out),
             (None, spec) => {

@@ -1,5 +1,5 @@
-//! CONFIG: the rows of `config::server::DIRECTIVES`, read and changed. A change of several directives
-//! happens whole or not at all.
+//! CONFIG: reads and changes the entries of `config::server::DIRECTIVES`. A change to several directives is
+//! atomic.
 
 use super::super::{NewSecrets, Server};
 use crate::commands::CommandError;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 type Done = Result<(), CommandError>;
 
-/// A configuration that is to take the place of another.
+/// The current configuration and its proposed replacement.
 #[derive(Clone, Copy, Debug)]
 pub struct Change<'a> {
     pub old: &'a ServerConfig,
@@ -21,20 +21,21 @@ pub struct Change<'a> {
     pub is_replica: bool,
 }
 
-/// What to make of the text of the configuration file.
+/// Transforms the text of the configuration file.
 pub type Edit<'a> = dyn Fn(&str, &Reader<'_>) -> Result<String, String> + 'a;
 
-/// What of the configuration is not this core's: ports, certificates, the process, the file. Asked at once
-/// and not by an action, for the answer says whether it worked, also inside of a transaction.
+/// Applies the settings that live outside the server core: ports, certificates, the process and the
+/// configuration file. It is called synchronously instead of through an action, because the reply must report
+/// the outcome, even inside a transaction.
 pub trait Surroundings: Send + Sync {
-    /// Carries out what of a change concerns them, or names the directive that cannot be honoured and says
-    /// why; then all is as before.
+    /// Applies the external part of a change. On failure, changes nothing and returns the rejected directive
+    /// and the reason.
     fn adjust(&self, change: &Change<'_>) -> Result<(), (&'static str, String)>;
 
-    /// Before the append-only file is written where it is off: not while it is another server's.
+    /// Claims the AOF before it is written while AOF is disabled. Fails if another server owns the file.
     fn claim_log(&self, config: &ServerConfig) -> Result<(), String>;
 
-    /// Replaces the file's text as a whole, or leaves it and says why.
+    /// Replaces the file's text atomically. On error the file is unchanged.
     fn edit_file(&self, edit: &Edit<'_>) -> Result<(), String>;
 }
 
@@ -85,7 +86,8 @@ pub(super) fn config(
     }
 }
 
-/// Lines of a file that have no value, and those of Redis 7.2: clients are told that this is 7.0.
+/// Directives hidden from CONFIG GET: those without a value, and those added in Redis 7.2, because the server
+/// reports version 7.0.
 const NOT_SHOWN: [&str; 5] =
     ["user", "rename-command", "loadmodule", "locale-collate", "cluster-announce-human-nodename"];
 
@@ -128,7 +130,7 @@ fn set(server: &mut Server, now: Now, pairs: &[&[u8]]) -> Done {
         }
         seen.push(row.name);
         let value = String::from_utf8_lossy(pair[1]).into_owned();
-        // A password may hold spaces; lists of values are what is left.
+        // A password may contain spaces. Any other value with spaces is a list.
         let secret = row.name == "requirepass" || row.name.starts_with("master");
         let words = if value.contains(' ') && !secret {
             value.split_whitespace().map(str::to_owned).collect()
@@ -147,7 +149,7 @@ fn set(server: &mut Server, now: Now, pairs: &[&[u8]]) -> Done {
 }
 
 impl Server {
-    /// Before this there are none: a change of the configuration concerns this core alone.
+    /// Sets the `ConfigApplier`. Without one, a configuration change affects only the server core.
     pub fn set_surroundings(&mut self, surroundings: Arc<dyn Surroundings>) {
         self.surroundings = Some(surroundings);
     }
@@ -163,11 +165,12 @@ impl Server {
         self.take_config(now, next);
     }
 
-    /// In force from now on, also where others copied from it.
+    /// Installs a configuration and updates the components that keep copies of its values.
     fn take_config(&mut self, now: Now, next: ServerConfig) {
         let old = std::mem::replace(&mut self.config, next);
         let config = &self.config;
-        // Users of a file and ACL SETUSER may have given the default user another password, or none to log in with.
+        // Only on a change: an ACL file or ACL SETUSER may have changed or removed the default user's
+        // password.
         if config.requirepass != old.requirepass {
             let password = config.requirepass.as_ref().map(|secret| secret.expose().as_bytes());
             self.hub.auth.set_password(password);

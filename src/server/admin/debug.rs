@@ -1,4 +1,4 @@
-//! DEBUG: what tests of clients ask of a server. What would need Redis' own structures is refused by name.
+//! DEBUG: the subcommands that client test suites use. Those that depend on Redis internals are rejected.
 
 use super::super::{Action, Level, Server};
 use super::{digest, help};
@@ -14,7 +14,7 @@ use crate::store::{Keyspace, Str, Value};
 
 type Done = Result<(), CommandError>;
 
-/// The longest DEBUG SLEEP: a slip of the finger must not look like a dead server for ever.
+/// Upper limit for DEBUG SLEEP, so that a typo cannot hang the server indefinitely.
 const SLEEP_MAX_S: f64 = 3600.0;
 
 pub(super) fn debug(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
@@ -30,11 +30,11 @@ pub(super) fn debug(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], o
         (b"sleep", [seconds]) => {
             let seconds = parse_f64(seconds).filter(|s| (0.0..=SLEEP_MAX_S).contains(s));
             let duration = Duration::from_secs_f64(seconds.ok_or(CommandError::NotFloat)?);
-            // The engine itself stands still, as a stuck server does: the reply comes after it.
+            // Block the engine itself to simulate a hung server. The reply is sent afterwards.
             s.note_stall(now, duration);
             s.actions.push(Action::Stall { duration });
             if s.propagation.in_exec {
-                // A transaction answers as a whole: it sleeps when all of it is done.
+                // A transaction has a single reply, so the sleep happens after EXEC completes.
                 out.ok();
             } else {
                 s.block(c);
@@ -55,7 +55,7 @@ pub(super) fn debug(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], o
             s.log(Level::Warning, format!("DEBUG LOG: {}", text.escape_ascii()));
             out.ok();
         }
-        #[expect(clippy::panic, reason = "it is what was asked for")]
+        #[expect(clippy::panic, reason = "DEBUG PANIC must panic")]
         (b"panic", []) => panic!("DEBUG PANIC was sent"),
         (b"populate", [count, rest @ ..]) if rest.len() <= 2 => populate(s, c.db, count, rest, out)?,
         (b"protocol", [name]) => protocol(name, out)?,
@@ -87,7 +87,7 @@ fn object(s: &Server, now: Now, db: usize, key: &[u8]) -> Result<String, Command
         _ => 0,
     };
     let value = entry.value();
-    // The type in front and the foot of a DUMP are no part of the value.
+    // The DUMP type byte and footer are not part of the value.
     let serialized = rdb::dump(value).len().saturating_sub(1 + rdb::DUMP_FOOT_BYTES);
     let nodes = match value {
         Value::List(list) if value.encoding() == "quicklist" => {
@@ -103,7 +103,7 @@ fn object(s: &Server, now: Now, db: usize, key: &[u8]) -> Result<String, Command
     ))
 }
 
-/// Keys that are in nobody's stream, as in Redis: those that exist stay as they are.
+/// DEBUG POPULATE. As in Redis, the keys are not propagated and existing keys are left unchanged.
 fn populate(s: &mut Server, db: usize, count: &[u8], rest: &[&[u8]], out: &mut Writer<'_>) -> Done {
     let positive = |word: &[u8]| {
         let value = parse_i64(word).and_then(|value| u32::try_from(value).ok());
@@ -129,7 +129,7 @@ fn populate(s: &mut Server, db: usize, count: &[u8], rest: &[&[u8]], out: &mut W
     Ok(())
 }
 
-/// One reply of each kind, with Redis' contents.
+/// DEBUG PROTOCOL: a sample reply of the given type, with the same contents as in Redis.
 fn protocol(name: &[u8], out: &mut Writer<'_>) -> Done {
     let is_newer = out.protocol() == Protocol::Resp3;
     match name.to_ascii_lowercase().as_slice() {
@@ -182,7 +182,7 @@ fn protocol(name: &[u8], out: &mut Writer<'_>) -> Done {
     Ok(())
 }
 
-/// All values to the bytes of a snapshot and back.
+/// DEBUG RELOAD: round-trips every value through the RDB encoding.
 fn reload(s: &mut Server, now: Now) -> Done {
     if s.admin.snapshot.is_walking() || s.keyspace.is_snapshot_running() {
         return Err("ERR a snapshot is being written, try again when it is done".into());
@@ -194,7 +194,7 @@ fn reload(s: &mut Server, now: Now) -> Done {
             let read = rdb::restore(&rdb::dump(entry.value()), fresh.seed());
             let value = read.map_err(|error| {
                 let key = entry.key().escape_ascii();
-                CommandError::Text(format!("ERR the value of '{key}' is not read back: {error}"))
+                CommandError::Text(format!("ERR failed to reload the value of '{key}': {error}"))
             })?;
             fresh.insert_loaded(db, entry.key(), value, entry.expire_at_ms(), Some(entry.access()));
         }

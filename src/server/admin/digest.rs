@@ -1,5 +1,5 @@
-//! DEBUG DIGEST: a signature of what is held, the one that Redis would give for the same data. However it
-//! is laid out, the same data have the same signature. Changes nothing.
+//! DEBUG DIGEST: a read-only digest of the data set, equal to the one Redis computes. It does not depend on
+//! how the data is encoded.
 
 use crate::stdx::number::format_f64;
 use crate::stdx::sha1;
@@ -9,13 +9,13 @@ use crate::store::{Entry, Keyspace, StreamId, Value};
 pub struct Digest([u8; 20]);
 
 impl Digest {
-    /// Order does not matter among what is added.
+    /// Adds bytes in an order-independent way.
     fn add(&mut self, bytes: &[u8]) {
         let sum = sha1::bytes(bytes);
         self.0.iter_mut().zip(sum).for_each(|(byte, other)| *byte ^= other);
     }
 
-    /// Order matters among what is mixed in.
+    /// Adds bytes in an order-dependent way.
     fn mix(&mut self, bytes: &[u8]) {
         self.add(bytes);
         self.0 = sha1::bytes(&self.0);
@@ -71,7 +71,7 @@ fn mix_entry(digest: &mut Digest, entry: &Entry) {
     }
 }
 
-/// Of one value; of no key nothing but zeros.
+/// Digest of one value; all zeros for a missing key.
 pub fn of_entry(entry: Option<&Entry>) -> Digest {
     let mut digest = Digest::default();
     if let Some(entry) = entry {

@@ -1,6 +1,5 @@
-//! What COMMAND DOCS tells besides the shape of a command: how its cost grows, and what came to it in which
-//! version of Redis. `documents.txt` is the data, a command or subcommand a line: name, cost, and by `;;`
-//! the versions with what they brought; read when it is asked for.
+//! Complexity and version history for COMMAND DOCS. `documents.txt` has one command or subcommand per line:
+//! name, complexity, and history entries separated by `;;`. Lines are parsed on demand.
 
 use super::sorted_text;
 
@@ -8,7 +7,7 @@ const TEXT: &str = include_str!("documents.txt");
 
 #[derive(Clone, Copy, Default)]
 pub struct Document {
-    /// Empty: it does not grow with anything.
+    /// Time complexity; empty if none is documented.
     pub cost: &'static str,
     history: &'static str,
 }
@@ -21,7 +20,7 @@ impl Document {
         Document { cost: next(), history: next() }
     }
 
-    /// Versions, and what came with them; the oldest first.
+    /// Pairs of version and change, oldest first.
     pub fn history(&self) -> Vec<(&'static str, &'static str)> {
         self.history.split(";;").filter_map(|change| change.split_once('=')).collect()
     }

@@ -1,5 +1,5 @@
-//! Commands whose subject is not here, answered as Redis answers them without it: CLUSTER and its kin with
-//! cluster mode off, MODULE without a module, and LOLWUT.
+//! Commands for features that this server lacks. Cluster commands reply as Redis does with cluster mode off,
+//! and MODULE as Redis does with no modules loaded. Also LOLWUT.
 
 use super::super::{REDIS_VERSION, Server};
 use crate::commands::CommandError;
@@ -19,7 +19,7 @@ pub(super) fn cluster(_: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], _
     if !known {
         return Err(unknown_subcommand("cluster", argv).into());
     }
-    // Those with a fixed number of words say so first.
+    // For fixed-arity subcommands, the arity error takes precedence.
     let words = match name.as_str() {
         "bumpepoch" | "flushslots" | "help" | "info" | "links" | "myid" | "myshardid" | "nodes"
         | "saveconfig" | "shards" | "slots" => Some(2),
@@ -56,7 +56,7 @@ pub(super) fn module(_: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], ou
         b"list" if argv.len() == 2 => out.array(0),
         b"list" => return Err(CommandError::Arity("module|list".into())),
         b"load" | b"loadex" | b"unload" => {
-            return Err("ERR MODULE is not supported: no foreign code is loaded into this server".into());
+            return Err("ERR MODULE is not supported: this server does not load modules".into());
         }
         b"help" => help(out, super::help::MODULE),
         _ => return Err(unknown_subcommand("module", argv).into()),
@@ -65,7 +65,7 @@ pub(super) fn module(_: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], ou
 }
 
 pub(super) fn lolwut(_: &mut Server, _: &mut Session, _: Now, _: &[&[u8]], out: &mut Writer<'_>) -> Done {
-    // A watchtower; clients look for the words below it.
+    // A watchtower. Clients look for the version line below it.
     let tower = "    |>\n    |\n   _|_\n  |o o|\n  |___|\n  |   |\n__|___|__\n";
     out.verbatim("txt", format!("{tower}Redis ver. {REDIS_VERSION}\n"));
     Ok(())

@@ -1,4 +1,4 @@
-//! What the HELP of containers answers, in Redis' words where Redis has them. Decides nothing.
+//! HELP text of container commands, using Redis's wording where it exists.
 
 /// CONFIG HELP.
 pub const CONFIG: &[&str] = &[
@@ -31,7 +31,7 @@ pub const SLOWLOG: &[&str] = &[
     "    Prints this help.",
 ];
 
-/// SCRIPT HELP; scripts are not debugged in steps here.
+/// SCRIPT HELP. SCRIPT DEBUG is not supported.
 pub const SCRIPT: &[&str] = &[
     "SCRIPT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
     "EXISTS <sha1> [<sha1> ...]",
@@ -59,7 +59,7 @@ pub const MODULE: &[&str] = &[
     "    Prints this help.",
 ];
 
-/// DEBUG HELP: what is for tests of clients.
+/// DEBUG HELP: the subcommands that client test suites use.
 pub const DEBUG: &[&str] = &[
     "DEBUG <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
     "DIGEST",

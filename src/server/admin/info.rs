@@ -1,4 +1,4 @@
-//! INFO: sections by name, written with the one writer that sentinels read back.
+//! INFO: builds the requested sections with `InfoWriter`, whose output the sentinels parse.
 
 use super::super::{REDIS_VERSION, Server};
 use crate::commands::CommandError;
@@ -10,7 +10,7 @@ use crate::stdx::time::Now;
 
 type Section = fn(&Server, Now, &mut InfoWriter);
 
-/// In the order shown; the last ones only when asked for.
+/// Sections in output order. Those after the first `DEFAULTS` appear only on request.
 const SECTIONS: &[(&str, Section)] = &[
     ("server", server),
     ("clients", clients),
@@ -27,7 +27,7 @@ const SECTIONS: &[(&str, Section)] = &[
     ("latencystats", super::super::latency::info),
 ];
 const DEFAULTS: usize = 11;
-/// Keys of a database whose time to live INFO looks at.
+/// Number of keys per database that INFO samples for the average TTL.
 const TTL_SAMPLES: usize = 200;
 
 pub(super) fn info(
@@ -45,7 +45,7 @@ pub(super) fn info(
     server.count_replica_bytes();
     let mut text = InfoWriter::default();
     for (index, (name, section)) in SECTIONS.iter().enumerate() {
-        // The section Vedette stands with Replication.
+        // The Vedette section is written together with Replication.
         let named = asked(name) || (*name == "replication" && asked("vedette"));
         if all || named || (defaults && index < DEFAULTS) {
             section(server, now, &mut text);
@@ -56,7 +56,8 @@ pub(super) fn info(
 }
 
 impl Server {
-    /// What replicas were sent is gathered with them, and counted before anybody looks.
+    /// Adds the per-replica counters of sent bytes to the stats. Call it before reading or resetting the
+    /// stats.
     pub(in crate::server) fn count_replica_bytes(&mut self) {
         self.stats.replication_output_bytes += self.replication.replicas.take_sent_bytes();
     }
@@ -76,7 +77,7 @@ fn server(server: &Server, now: Now, out: &mut InfoWriter) {
         .field("monotonic_clock", server.admin.place.monotonic_clock)
         .field("multiplexing_api", "epoll")
         .field("atomicvar_api", "std")
-        // As Redis says when another compiler made it.
+        // Redis reports this value when it is not built with GCC.
         .field("gcc_version", "0.0.0")
         .field("process_id", server.admin.process_id)
         .field("process_supervised", &server.admin.place.supervised)
@@ -97,7 +98,7 @@ fn server(server: &Server, now: Now, out: &mut InfoWriter) {
     listeners(server, out);
 }
 
-/// One line for each way in, as Redis 7.2 has them.
+/// Writes one line per listener, as in Redis 7.2.
 fn listeners(server: &Server, out: &mut InfoWriter) {
     let config = &server.config;
     let bound: String = config.bind.iter().map(|address| format!(",bind={address}")).collect();
@@ -111,7 +112,7 @@ fn listeners(server: &Server, out: &mut InfoWriter) {
 
 fn clients(server: &Server, _: Now, out: &mut InfoWriter) {
     let count = |class| server.hub.others().filter(|session| session.class == class).count();
-    // For keys, for replicas, for disks.
+    // Clients blocked on keys, in WAIT, or in WAITAOF.
     let blocked = server.blocking.len() + server.replication.waits.len() + server.aof.waits.count();
     out.section("Clients")
         .field("connected_clients", server.hub.len() - count(Class::Replica))
@@ -130,7 +131,7 @@ fn persistence(server: &Server, now: Now, out: &mut InfoWriter) {
     out.section("Persistence").field("loading", u8::from(server.loading)).field("async_loading", 0);
     server.loading_info(now, out);
     let [processed, total] = snapshot.progress(server.keyspace.snapshot_written());
-    // Nothing is copied on write, for nothing forks.
+    // The server never forks, so the copy-on-write figures are zero.
     out.field("current_cow_peak", 0)
         .field("current_cow_size", 0)
         .field("current_cow_size_age", 0)
@@ -175,7 +176,7 @@ fn stats(server: &Server, now: Now, out: &mut InfoWriter) {
         .field("sync_partial_ok", stats.sync_partial_ok)
         .field("sync_partial_err", stats.sync_partial_err)
         .field("expired_keys", stats.expired_keys)
-        // They are found by their time, not by samples.
+        // Expired keys are found by expiry time, not by sampling.
         .field("expired_stale_perc", "0.00")
         .field("expired_time_cap_reached_count", stats.expiry_cut_short)
         .field("expire_cycle_cpu_milliseconds", stats.expiry_took.as_millis())
@@ -203,11 +204,11 @@ fn stats(server: &Server, now: Now, out: &mut InfoWriter) {
         .field("tracking_total_prefixes", server.hub.tracking.prefixes())
         .field("unexpected_error_replies", 0)
         .field("total_error_replies", stats.error_replies)
-        // Payloads are checked while they are read, never in a pass of its own; no reply buffer has a fixed size.
+        // Payloads are validated while parsing, not in a separate pass. Reply buffers have no fixed size.
         .field("dump_payload_sanitizations", 0)
         .field("reply_buffer_shrinks", 0)
         .field("reply_buffer_expands", 0);
-    // As Redis 7.2 names them.
+    // Field names follow Redis 7.2.
     for (reason, count) in server.hub.auth.acl.log.denied {
         let short = if reason == "command" { "cmd" } else { reason };
         out.field(&format!("acl_access_denied_{short}"), count);
@@ -245,7 +246,8 @@ fn errorstats(server: &Server, _: Now, out: &mut InfoWriter) {
     }
 }
 
-/// The mean of some, as Redis' is of those that its expiry happened to see.
+/// Average TTL of a sample of keys. Redis also reports an estimate, based on the keys its expiry cycle
+/// visits.
 fn mean_ttl_ms(server: &Server, db: usize, now: Now) -> u64 {
     let now_ms = now.wall.as_millis();
     let times = server.keyspace.iter(db).take(TTL_SAMPLES).filter_map(|entry| entry.expire_at_ms());

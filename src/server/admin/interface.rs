@@ -1,7 +1,7 @@
-//! What Redis 7.0 tells of its commands: flags, key specifications, tips, subcommands, the shape of
-//! arguments. Client libraries build routing and completion from it, so it is told in Redis' shape for
-//! every command that both have. `interface.txt` is the data, a command or subcommand a line; a line is
-//! read when it is asked for, so it takes no memory besides.
+//! Redis 7.0 command metadata: flags, key specs, tips, subcommands and argument structure. Client libraries
+//! use it for routing and completion, so it is reported in Redis's format for every shared command.
+//! `interface.txt` has one command or subcommand per line. Lines are parsed on demand, so the table needs no
+//! extra memory.
 
 use super::documents::Document;
 use super::keys::leading_number;
@@ -10,23 +10,23 @@ use crate::resp::Writer;
 use crate::resp::spec::Arity;
 use crate::stdx::number::parse_i64;
 
-/// Columns, by tabs: name, arity, flags, first/last/step, categories, tips, key specifications, group,
-/// since, deprecated since, flags of the documentation, what replaces it, arguments.
+/// Tab-separated columns: name, arity, flags, first/last/step, categories, tips, key specs, group, since,
+/// deprecated since, doc flags, replaced by, arguments.
 const TEXT: &str = include_str!("interface.txt");
 const COLUMNS: usize = 13;
 
-/// One line.
+/// Metadata of one command or subcommand.
 #[derive(Clone, Copy)]
 pub struct Interface<'a> {
     columns: [&'a str; COLUMNS],
 }
 
-/// A command or `command|subcommand`, in lower case.
+/// Looks up a lowercase `command` or `command|subcommand`.
 pub fn find(name: &str) -> Option<Interface<'static>> {
     sorted_text::row(TEXT, name).map(read)
 }
 
-/// They stand behind their container.
+/// Subcommands of a container command. Their lines follow the container's line.
 pub fn subcommands(name: &str) -> impl Iterator<Item = Interface<'static>> {
     let first = format!("{name}|");
     let rows = sorted_text::from(TEXT, &first).lines();
@@ -52,7 +52,7 @@ impl<'a> Interface<'a> {
         self.columns[0]
     }
 
-    /// How many words a request may have.
+    /// Number of arguments accepted, including the command name.
     pub fn arity(&self) -> Arity {
         let words = number(self.columns[1]);
         let count = usize::try_from(words.unsigned_abs()).unwrap_or(usize::MAX);
@@ -91,7 +91,7 @@ impl<'a> Interface<'a> {
         specs.iter().for_each(|spec| spec.write(out));
         let subcommands: Vec<_> =
             if self.name().contains('|') { Vec::new() } else { subcommands(self.name()).collect() };
-        // Redis says an array where there are some, and an empty set where there are none.
+        // Redis replies with an array if there are subcommands, and with an empty set otherwise.
         if subcommands.is_empty() {
             out.set(0)
         } else {
@@ -100,7 +100,7 @@ impl<'a> Interface<'a> {
         subcommands.iter().for_each(|line| line.info(out));
     }
 
-    /// The map of COMMAND DOCS, without its name.
+    /// Writes the COMMAND DOCS map, without the command name.
     pub fn docs(&self, summary: &str, out: &mut Writer<'_>) {
         let arguments = Argument::parse_all(&mut self.columns[12].chars().peekable());
         let subcommands: Vec<_> =
@@ -159,13 +159,13 @@ impl<'a> Interface<'a> {
             for line in subcommands {
                 out.bulk(line.name().as_bytes());
                 let container = self.name().to_uppercase();
-                line.docs(&format!("A form of {container}; {container} HELP lists them."), out);
+                line.docs(&format!("A subcommand of {container}. See {container} HELP."), out);
             }
         }
     }
 }
 
-/// Where some keys of a command stand, and what is done with them.
+/// A Redis key spec: the positions of some of a command's keys and how they are accessed.
 #[derive(Clone, Debug)]
 pub struct KeySpec<'a> {
     pub flags: Vec<&'a str>,
@@ -213,13 +213,13 @@ impl<'a> KeySpec<'a> {
         }
     }
 
-    /// The request says how many keys it has.
+    /// Whether the request contains a key count (`numkeys`).
     pub fn is_counted(&self) -> bool {
         self.find.0 == "keynum"
     }
 
-    /// It says so with more than a plain number: keys are then found by the command's own way, which tells
-    /// nothing of what is done to them.
+    /// Whether the key count is not a plain integer. Redis then uses the command's own key lookup, which
+    /// reports no access flags.
     pub fn is_counted_loosely(&self, argv: &[&[u8]]) -> bool {
         let place = |values: &[&str]| values.first().map_or(0, |text| number(text));
         let at = usize::try_from(place(&self.begin.1) + place(&self.find.1)).ok();
@@ -227,7 +227,7 @@ impl<'a> KeySpec<'a> {
         self.is_counted() && word.is_some_and(|word| parse_i64(word).is_none())
     }
 
-    /// Positions in `argv`; `None` where the specification does not say.
+    /// Key positions in `argv`, or `None` if the spec cannot determine them.
     pub fn positions(&self, argv: &[&[u8]]) -> Option<Vec<usize>> {
         let count = argv.len() as i64;
         let value = |values: &[&str], at: usize| values.get(at).map_or(0, |text| number(text));

@@ -1,11 +1,10 @@
-//! Where a request's keys are: from its spec, counted out for commands that announce a number, or
-//! behind a STORE.
+//! Finds a request's keys: from the command spec, from a `numkeys` argument, or after a STORE option.
 
 use crate::resp::spec::CommandSpec;
 
 /// Indexes of the keys in `argv`, in order.
 pub fn positions(spec: &CommandSpec, argv: &[&[u8]]) -> Vec<usize> {
-    // Where the number of keys stands, and whether a destination stands before it.
+    // Index of the key count, and of the destination key if one precedes it.
     let (count_at, destination) = match spec.name {
         "lmpop" | "zmpop" | "sintercard" | "zintercard" | "zunion" | "zinter" | "zdiff" => (1, None),
         "blmpop" | "bzmpop" | "eval" | "evalsha" | "eval_ro" | "evalsha_ro" | "fcall" | "fcall_ro" => {
@@ -28,7 +27,8 @@ pub fn positions(spec: &CommandSpec, argv: &[&[u8]]) -> Vec<usize> {
     destination.into_iter().chain(count_at + 1..end).collect()
 }
 
-/// As Redis counts keys, with C's `atoi`: what follows the digits does not matter. The command itself is stricter.
+/// Parses a key count as Redis does, with C's `atoi`: anything after the digits is ignored. The command
+/// itself is stricter.
 pub(super) fn leading_number(word: &[u8]) -> usize {
     let digits = word.trim_ascii_start();
     let digits = digits.strip_prefix(b"+").unwrap_or(digits);
@@ -36,7 +36,7 @@ pub(super) fn leading_number(word: &[u8]) -> usize {
     value.fold(0usize, |number, digit| number.saturating_mul(10).saturating_add(usize::from(digit - b'0')))
 }
 
-/// The key that a result goes to, as the command itself will read its words: the last one counts.
+/// Index of the STORE destination, parsed as the command parses it: the last STORE wins.
 pub fn stored(name: &str, argv: &[&[u8]]) -> Option<usize> {
     let is = |at: usize, names: &[&str]| {
         argv.get(at).is_some_and(|word| names.iter().any(|name| word.eq_ignore_ascii_case(name.as_bytes())))
@@ -84,7 +84,7 @@ mod tests {
         assert_eq!(positions(&spec("lmpop"), &argv), [2, 3]);
     }
 
-    /// Found by asking both servers for GETKEYS: rules about keys did not see this one.
+    /// ACL key rules depend on this position, and GETKEYS must agree with Redis.
     #[test]
     fn memory_usage_names_a_key_and_its_siblings_none() {
         let spec = CommandSpec {

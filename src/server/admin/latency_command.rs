@@ -1,4 +1,4 @@
-//! LATENCY: the history of what was slow, in figures, as a graph and as advice.
+//! LATENCY: reports latency spikes as samples, graphs, histograms and advice.
 
 use super::super::Server;
 use super::super::latency::Series;
@@ -11,9 +11,10 @@ use std::fmt::Write;
 
 type Done = Result<(), CommandError>;
 
-const OFF: &str = "Nothing is noted: latency-monitor-threshold is 0. Turn it on with CONFIG SET latency-monitor-threshold <milliseconds>.\n";
+const OFF: &str = "Latency monitoring is disabled: latency-monitor-threshold is 0. Enable it with CONFIG SET \
+     latency-monitor-threshold <milliseconds>.\n";
 const NOTHING: &str =
-    "Nothing took as long as latency-monitor-threshold since it was set, or since LATENCY RESET.\n";
+    "No event has reached latency-monitor-threshold since it was set, or since LATENCY RESET.\n";
 const GRAPH_COLUMNS: usize = 80;
 const GRAPH_ROWS: u64 = 4;
 
@@ -137,7 +138,7 @@ fn histogram(server: &Server, names: &[&[u8]], out: &mut Writer<'_>) {
     }
 }
 
-/// Columns of bars, the newest to the right, and how long ago each was written below it downwards.
+/// Draws one bar per sample, newest on the right, with each sample's age written vertically below it.
 fn graph(name: &str, series: &Series, now: Now) -> String {
     let skip = series.samples.len().saturating_sub(GRAPH_COLUMNS);
     let shown: Vec<(u64, u64)> = series.samples.iter().skip(skip).copied().collect();
@@ -191,7 +192,7 @@ fn graph(name: &str, series: &Series, now: Now) -> String {
 }
 
 fn diagnosis(server: &Server) -> String {
-    let mut text = "Some things took longer than latency-monitor-threshold:\n\n".to_owned();
+    let mut text = "These events reached latency-monitor-threshold:\n\n".to_owned();
     for (index, (name, series)) in server.latency.events.iter().enumerate() {
         let count = series.samples.len() as u64;
         let sum: u64 = series.samples.iter().map(|(_, ms)| ms).sum();
@@ -210,7 +211,9 @@ fn diagnosis(server: &Server) -> String {
         );
     }
     text.push_str(
-        "\nWhat helps: SLOWLOG GET names the commands; those that walk whole collections (KEYS, SMEMBERS, LRANGE 0 -1, SORT) are better asked in parts (SCAN and its kin); a script may be too long; large collections are better split.\n",
+        "\nAdvice: use SLOWLOG GET to find the slow commands. Replace commands that read whole collections \
+         (KEYS, SMEMBERS, LRANGE 0 -1, SORT) with incremental ones such as SCAN. Check for long-running \
+         scripts, and split large collections.\n",
     );
     text
 }

@@ -1,4 +1,4 @@
-//! MEMORY, and the section Memory of INFO: what is used, by what, and what of it is no data.
+//! MEMORY and the Memory section of INFO: memory usage, broken down into data set and overhead.
 
 use super::super::{Action, Server};
 use crate::commands::CommandError;
@@ -12,9 +12,9 @@ use crate::store::footprint;
 
 type Done = Result<(), CommandError>;
 
-/// Parts of a value that MEMORY USAGE looks at when it is not told how many.
+/// Default number of elements that MEMORY USAGE samples.
 const SAMPLES: usize = 5;
-/// Below this much nothing can be said of the use of memory; as Redis has it.
+/// MEMORY DOCTOR gives no diagnosis below this usage, as in Redis.
 const TELLING_BYTES: u64 = 5 << 20;
 
 const HELP: &[&str] = &[
@@ -34,7 +34,7 @@ const HELP: &[&str] = &[
     "    Prints this help.",
 ];
 
-/// Who uses how much.
+/// Memory usage by component, in bytes.
 struct Account {
     used: u64,
     peak: u64,
@@ -44,7 +44,7 @@ struct Account {
     replicas: u64,
     clients: u64,
     log: u64,
-    /// The tables of each database that holds keys, with its number.
+    /// Database index and hash table size of each non-empty database.
     tables: Vec<(usize, u64)>,
     keys: u64,
 }
@@ -105,7 +105,7 @@ impl Account {
     }
 }
 
-/// As Redis writes sizes for people.
+/// Formats a size like Redis's `*_human` fields.
 fn human(bytes: u64) -> String {
     const UNITS: [&str; 6] = ["K", "M", "G", "T", "P", "E"];
     if bytes < 1024 {
@@ -268,7 +268,7 @@ fn stats(s: &Server, out: &mut Writer<'_>) {
         out.bulk(format!("db.{db}").as_bytes());
         out.map(3);
         count(out, "overhead.hashtable.main", *bytes as i64);
-        // Times stand in the entries themselves.
+        // Expiry times are stored in the entries, not in a separate table.
         count(out, "overhead.hashtable.expires", 0);
         count(out, "overhead.hashtable.slot-to-keys", 0);
     }
@@ -279,7 +279,7 @@ fn stats(s: &Server, out: &mut Writer<'_>) {
     ratio(out, "dataset.percentage", account.dataset_percent());
     ratio(out, "peak.percentage", account.peak_percent());
     count(out, "allocator.allocated", account.used as i64);
-    // The allocator's pages and those of the process are not told apart.
+    // Allocator pages are not measured separately from process pages.
     count(out, "allocator.active", account.resident as i64);
     count(out, "allocator.resident", account.resident as i64);
     ratio(out, "allocator-fragmentation.ratio", account.fragmentation());
@@ -292,27 +292,32 @@ fn stats(s: &Server, out: &mut Writer<'_>) {
     count(out, "fragmentation.bytes", account.fragmentation_bytes());
 }
 
-/// What an operator should know, in the order of what it costs.
+/// The MEMORY DOCTOR report, most costly issue first.
 fn doctor(account: &Account) -> String {
     if account.used < TELLING_BYTES {
-        return "Too little memory is used to say anything about it (less than 5 MB).".into();
+        return "Too little memory is in use for a diagnosis (less than 5 MB).".into();
     }
     let mut text = String::new();
     if account.peak > account.used + account.used / 2 {
-        text.push_str(" * Peak memory: in the past this instance used more than 150% of what it uses now. The allocator may keep memory until MEMORY PURGE; a resident size above used memory is to be expected.\n\n");
+        text.push_str(" * Peak memory: in the past this instance used more than 150% of its current memory. The \
+             allocator may retain pages until MEMORY PURGE, so a resident size above used memory is \
+             expected.\n\n");
     }
     if account.fragmentation() > 1.4 && account.fragmentation_bytes() > 10 << 20 {
         text.push_str(&format!(
-            " * High total RSS: resident memory is {:.2} times of what is allocated ({} bytes more). After many deletions MEMORY PURGE gives pages back.\n\n",
+            " * High total RSS: resident memory is {:.2} times the allocated memory ({} bytes more). After \
+             many deletions, MEMORY PURGE returns pages to the operating system.\n\n",
             account.fragmentation(),
             account.fragmentation_bytes()
         ));
     }
     if account.replicas > 10 << 20 {
-        text.push_str(" * Big replica buffers: more than 10 MB wait for replicas; look with INFO replication and CLIENT LIST which of them is slow.\n\n");
+        text.push_str(" * Big replica buffers: more than 10 MB is queued for replicas. Use INFO replication and \
+             CLIENT LIST to find the slow one.\n\n");
     }
     if account.clients > 200 * 1024 * 16 {
-        text.push_str(" * Big client buffers: clients do not read their replies as fast as they ask for them; look with CLIENT LIST (omem).\n\n");
+        text.push_str(" * Big client buffers: some clients send requests faster than they read the replies. Use \
+             CLIENT LIST (omem) to find them.\n\n");
     }
     match text.is_empty() {
         true => "No memory problem was found in this instance.".into(),

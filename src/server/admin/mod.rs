@@ -1,4 +1,4 @@
-//! What operators ask the server about itself.
+//! Administrative commands: introspection, configuration, snapshots and shutdown.
 
 mod command;
 pub mod config;
@@ -27,16 +27,16 @@ use crate::server::table::CommandId;
 use crate::session::Session;
 use crate::stdx::time::{Duration, Now};
 
-/// Where the process runs, as INFO tells it.
+/// Details of the process and its host, reported by INFO.
 #[derive(Clone, Debug, Default)]
 pub struct Place {
     pub os: String,
     pub executable: String,
-    /// Empty without one.
+    /// Empty if the server runs without a configuration file.
     pub config_file: String,
     /// `no` or `systemd`.
     pub supervised: String,
-    /// What tells the time that never goes back.
+    /// Name of the monotonic clock source.
     pub monotonic_clock: &'static str,
 }
 
@@ -49,12 +49,12 @@ pub struct Admin {
     pub active_expire_off: bool,
     pub process_id: u32,
     pub place: Place,
-    /// What the last data set that was loaded held, and what of it was past its time.
+    /// Keys read by the last load. `loaded_expired` counts the keys that had expired.
     pub loaded_keys: u64,
     pub loaded_expired: u64,
-    /// User and system time of the process, told now and then.
+    /// User and system CPU time of the process, updated periodically.
     pub cpu_seconds: [f64; 2],
-    /// The same of the thread that does what nobody asked for.
+    /// User and system CPU time of the main thread, which runs the background work.
     pub first_thread_seconds: [f64; 2],
 }
 
@@ -80,38 +80,38 @@ const fn row(
 const ANYTIME: Flags = LOADING | STALE;
 
 use Arity::{AtLeast, Exactly};
-/// Every family's table.
+/// The administrative command tables.
 pub const COMMANDS: &[&[ServerCommand]] = &[&[
-    row("info", AtLeast(1), ANYTIME, NO_KEYS, info::info, "Tells about the server, section by section."),
+    row("info", AtLeast(1), ANYTIME, NO_KEYS, info::info, "Returns server information by section."),
     row("config", AtLeast(2), ADMIN | ANYTIME, NO_KEYS, config::config, "Reads and changes directives."),
-    row("command", AtLeast(1), ANYTIME, NO_KEYS, command::command, "Tells about commands."),
-    row("time", Exactly(1), FAST | ANYTIME, NO_KEYS, operate::time, "Tells the time."),
-    row("debug", AtLeast(2), ADMIN | ANYTIME, NO_KEYS, debug::debug, "For tests."),
+    row("command", AtLeast(1), ANYTIME, NO_KEYS, command::command, "Returns details about commands."),
+    row("time", Exactly(1), FAST | ANYTIME, NO_KEYS, operate::time, "Returns the server time."),
+    row("debug", AtLeast(2), ADMIN | ANYTIME, NO_KEYS, debug::debug, "Debugging and test commands."),
     row(
         "memory",
         AtLeast(2),
         READONLY,
         Keys { first: 2, ..KEY_1 },
         memory::memory,
-        "Tells what a key takes.",
+        "Reports memory usage.",
     ),
-    row("cluster", AtLeast(2), ANYTIME, NO_KEYS, elsewhere::cluster, "There is no cluster mode."),
+    row("cluster", AtLeast(2), ANYTIME, NO_KEYS, elsewhere::cluster, "Cluster mode is not supported."),
     row("asking", Exactly(1), FAST | ANYTIME, NO_KEYS, elsewhere::without_cluster, "For clusters only."),
     row("readonly", Exactly(1), FAST | ANYTIME, NO_KEYS, elsewhere::without_cluster, "For clusters only."),
     row("readwrite", Exactly(1), FAST | ANYTIME, NO_KEYS, elsewhere::without_cluster, "For clusters only."),
-    row("module", AtLeast(2), ANYTIME, NO_KEYS, elsewhere::module, "There are no modules."),
-    row("lolwut", AtLeast(1), READONLY | FAST, NO_KEYS, elsewhere::lolwut, "Something to look at."),
-    row("slowlog", AtLeast(2), ADMIN | ANYTIME, NO_KEYS, operate::slowlog, "Tells which commands were slow."),
+    row("module", AtLeast(2), ANYTIME, NO_KEYS, elsewhere::module, "Modules are not supported."),
+    row("lolwut", AtLeast(1), READONLY | FAST, NO_KEYS, elsewhere::lolwut, "Shows art and the version."),
+    row("slowlog", AtLeast(2), ADMIN | ANYTIME, NO_KEYS, operate::slowlog, "Reads or resets the slow log."),
     row(
         "latency",
         AtLeast(2),
         ADMIN | ANYTIME,
         NO_KEYS,
         latency_command::latency,
-        "Tells what was slow, and when.",
+        "Reports latency spikes.",
     ),
     row("monitor", Exactly(1), ADMIN | ANYTIME, NO_KEYS, super::monitor::monitor, "Shows every command."),
-    row("shutdown", AtLeast(1), ADMIN | ANYTIME | NO_MULTI, NO_KEYS, shutdown::shutdown, "Ends the process."),
+    row("shutdown", AtLeast(1), ADMIN | ANYTIME | NO_MULTI, NO_KEYS, shutdown::shutdown, "Stops the server."),
     row("save", Exactly(1), ADMIN | NO_MULTI, NO_KEYS, snapshot::save, "Writes a snapshot and waits for it."),
     row("bgsave", AtLeast(1), ADMIN, NO_KEYS, snapshot::bgsave, "Writes a snapshot."),
     row(
@@ -120,12 +120,12 @@ pub const COMMANDS: &[&[ServerCommand]] = &[&[
         FAST | ANYTIME,
         NO_KEYS,
         snapshot::lastsave,
-        "Tells when data was last saved.",
+        "Returns the time of the last successful save.",
     ),
 ]];
 
 impl Server {
-    /// A command ran: counted, and remembered if it was slow.
+    /// Records a finished command in the stats, the latency monitor and the slow log.
     pub(in crate::server) fn note_call(
         &mut self,
         now: Now,
@@ -145,7 +145,7 @@ impl Server {
             self.latency.note(now, if fast { "fast-command" } else { "command" }, took);
         }
         let limit = self.config.slowlog_slower_than_us;
-        // A transaction's commands stand there themselves.
+        // EXEC is not logged, because its queued commands are logged individually.
         let is_slow = limit >= 0 && took.as_micros() as i64 >= limit;
         if is_slow && self.table.entry(command).spec.name != "exec" {
             let len_max = self.config.slowlog_len_max;
@@ -153,13 +153,14 @@ impl Server {
         }
     }
 
-    /// Whether a key exists whose time has passed.
+    /// Whether the key is still stored but has expired.
     pub(in crate::server) fn keyspace_has_expired(&self, now: Now, db: usize, key: &[u8]) -> bool {
         self.keyspace.entry(db, key).is_some_and(|entry| entry.is_expired(now.wall.as_millis()))
     }
 
-    /// Deletes a key whose time has passed, as any access would; a replica leaves that to its master. Not while a script
-    /// stands: no time passes inside it, and the deletion would overtake what it did to the key.
+    /// Deletes an expired key, as any access would. A replica leaves that to its master. Skipped while a
+    /// script is suspended: time is frozen inside a script, and the deletion would be propagated ahead of the
+    /// script's writes to the key.
     pub(in crate::server) fn drop_if_expired(&mut self, now: Now, db: usize, key: &[u8]) {
         let may_change = !self.replication.is_replica() && !self.scripting.is_busy();
         if may_change && self.keyspace_has_expired(now, db, key) {

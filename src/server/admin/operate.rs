@@ -1,4 +1,4 @@
-//! Small commands of operators: TIME, SLOWLOG.
+//! TIME and SLOWLOG.
 
 use super::super::Server;
 use crate::commands::CommandError;
@@ -48,7 +48,7 @@ pub(super) fn slowlog(s: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], o
             out.ok();
         }
         b"help" => help(out, super::help::SLOWLOG),
-        // As Redis says it here, and nowhere else.
+        // Redis uses this wording for SLOWLOG instead of the usual unknown-subcommand error.
         _ => {
             let name = String::from_utf8_lossy(argv[1]);
             return Err(CommandError::Text(format!(

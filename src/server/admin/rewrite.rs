@@ -1,5 +1,5 @@
-//! CONFIG REWRITE: an operator wants what is in force in the file. Decides what that is; the text is
-//! changed by `config::server::rewrite`, and the file replaced by whoever holds it.
+//! CONFIG REWRITE: determines the effective configuration to persist. `config::server::rewrite` edits the
+//! text, and the `ConfigApplier` replaces the file.
 
 use super::config::Surroundings;
 use crate::commands::CommandError;
@@ -10,7 +10,7 @@ use crate::server::{Level, Server};
 use crate::session::acl::Acl;
 use std::borrow::Cow;
 
-/// The users that a configuration makes, and who is the default user without any line of `user`.
+/// Returns the ACL text that `config` produces, with and without its `user` lines.
 fn users_of(config: &ServerConfig) -> Result<(String, String), String> {
     let mut acl = Acl::beginning_with_channels(config.stock.channels_open);
     let password = config.requirepass.as_ref().map(|secret| secret.expose().as_bytes());
@@ -23,7 +23,7 @@ fn users_of(config: &ServerConfig) -> Result<(String, String), String> {
 }
 
 impl Server {
-    /// As it is now: whom it follows is said at run time.
+    /// The effective configuration: `replicaof` reflects the current role, which can change at run time.
     pub(in crate::server) fn config_in_force(&self) -> Cow<'_, ServerConfig> {
         let replicaof = match &self.replication.role {
             Role::Master => None,
@@ -38,7 +38,7 @@ impl Server {
 
     fn rewritten(&self, text: &str, read: &Reader<'_>) -> Result<String, String> {
         let config = self.config_in_force();
-        // The password that is in force, wherever it stands.
+        // Use the effective password, wherever it was set.
         let mut said = ServerConfig::said_by(text, read);
         said.requirepass.clone_from(&config.requirepass);
         let acl = &self.hub.auth.acl;
@@ -53,7 +53,7 @@ impl Server {
             }
         };
         let new = config.rewrite(text, read, users.as_deref())?;
-        // Those of an included file would be defined a second time.
+        // Users from an included file would be defined twice.
         match users_of(&ServerConfig::said_by(&new, read)) {
             Err(why) if users.is_some() => Err(format!("{why}; keep users in one file")),
             _ => Ok(new),
@@ -64,7 +64,7 @@ impl Server {
         let edited = surroundings.edit_file(&|text: &str, read: &Reader<'_>| self.rewritten(text, read));
         match edited {
             Ok(()) => {
-                self.log(Level::Info, "CONFIG REWRITE: the configuration file says what is in force");
+                self.log(Level::Info, "CONFIG REWRITE: the configuration file was updated");
                 let replicaof = self.config_in_force().replicaof.clone();
                 self.actions.push(crate::server::Action::RoleConfigured(replicaof));
                 Ok(())

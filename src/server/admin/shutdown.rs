@@ -1,8 +1,7 @@
-//! SHUTDOWN: the orderly end, and how it is taken back. A master without a supervisor waits for its
-//! replicas first, at most for `shutdown-timeout`, with writes held back; a supervised one asks its
-//! sentinels for a switchover instead, within the same limit.
+//! SHUTDOWN and SHUTDOWN ABORT. An unsupervised master first pauses writes and waits up to `shutdown-timeout`
+//! for its replicas. A supervised master asks its sentinels for a switchover instead, within the same limit.
 //!
-//! Promise: whoever asked hears about it if the process does not end.
+//! Invariant: every client that requested a shutdown gets an error if the process does not exit.
 
 use super::super::{Level, Server};
 use crate::commands::CommandError;
@@ -17,16 +16,16 @@ type Done = Result<(), CommandError>;
 
 const FAILED: &str = "ERR Errors trying to SHUTDOWN. Check logs.";
 
-/// An end that was asked for and has not come.
+/// State of a pending shutdown.
 #[derive(Debug, Default)]
 pub struct Ending {
-    /// Replicas are waited for until then, and what follows is whether to save.
+    /// While waiting for replicas: the deadline, and whether to save afterwards.
     awaits: Option<(Instant, Option<bool>)>,
-    /// A switchover is waited for, and what follows is whether to save.
+    /// While waiting for a switchover: the wait state, and whether to save afterwards.
     switchover: Option<(SwitchoverWait, Option<bool>)>,
-    /// Nothing keeps it from ending.
+    /// FORCE: exit even if the final snapshot fails.
     pub(in crate::server) force: bool,
-    /// Who asked.
+    /// Sessions that sent SHUTDOWN.
     asked: Vec<SessionId>,
 }
 
@@ -35,7 +34,7 @@ impl Ending {
         self.awaits.is_some()
     }
 
-    /// How long replicas are waited for still, in milliseconds.
+    /// Time left to wait for replicas or a switchover, in milliseconds.
     pub fn left_ms(&self, now: Instant) -> Option<u128> {
         let switchover = self.switchover.as_ref().map(|(wait, _)| wait.deadline());
         self.awaits.map(|(until, _)| until).or(switchover).map(|until| until.since(now).as_millis())
@@ -100,13 +99,13 @@ pub(super) fn shutdown(
         if !s.is_ending() {
             return Err("ERR No shutdown in progress.".into());
         }
-        s.log(Level::Info, format!("the shutdown is taken back by {}", c.peer_text()));
+        s.log(Level::Info, format!("shutdown aborted by {}", c.peer_text()));
         s.take_back_shutdown(now);
         out.ok();
         return Ok(());
     }
-    s.log(Level::Info, format!("SHUTDOWN asked for by {}", c.peer_text()));
-    // No reply: the connection ends with the process.
+    s.log(Level::Info, format!("SHUTDOWN requested by {}", c.peer_text()));
+    // No reply: the connection closes when the process exits.
     s.block(c);
     s.admin.ending.asked.push(c.id);
     s.admin.ending.force |= words.force;
@@ -115,14 +114,14 @@ pub(super) fn shutdown(
 }
 
 impl Server {
-    /// It was asked to end, and has not refused.
+    /// Whether a shutdown is in progress.
     pub fn is_ending(&self) -> bool {
         self.admin.ending.is_waiting()
             || self.admin.ending.awaits_switchover()
             || self.admin.snapshot.is_ending()
     }
 
-    /// `at_once`: neither replicas nor a switchover are waited for.
+    /// Starts a shutdown. With `at_once`, waits neither for replicas nor for a switchover.
     pub(in crate::server) fn begin_ending(&mut self, now: Now, save: Option<bool>, at_once: bool) {
         let is_first = !self.is_ending();
         if is_first {
@@ -134,7 +133,7 @@ impl Server {
         if may_wait && is_first && self.can_ask_for_switchover() {
             self.admin.ending.switchover = Some((SwitchoverWait::new(now.mono, timeout), save));
             let message = format!(
-                "asking the sentinels for a switchover, for up to {} s (SHUTDOWN NOW does not)",
+                "asking the sentinels for a switchover, for up to {} s (SHUTDOWN NOW skips this)",
                 timeout.as_secs()
             );
             return self.log(Level::Info, message);
@@ -158,11 +157,11 @@ impl Server {
         }
         let until = now.mono + timeout;
         self.admin.ending.awaits = Some((until, save));
-        // A little longer than that: what follows pauses anew.
+        // Pause slightly past the deadline, so that there is no gap before the next step pauses writes again.
         self.hub.pause(until + Duration::from_secs(1), true);
         self.log(
             Level::Info,
-            format!("replicas are waited for, up to {} s (SHUTDOWN NOW does not)", timeout.as_secs()),
+            format!("waiting up to {} s for replicas (SHUTDOWN NOW skips this)", timeout.as_secs()),
         );
     }
 
@@ -174,7 +173,7 @@ impl Server {
             && replication.replicas.online().any(|replica| replica.acked < offset)
     }
 
-    /// To be called several times a second.
+    /// Advances a pending shutdown. Call it several times per second.
     pub(in crate::server) fn go_on_ending(&mut self, now: Now) {
         if let Some((mut wait, save)) = self.admin.ending.switchover.take() {
             match self.await_switchover(now.mono, &mut wait) {
@@ -188,7 +187,7 @@ impl Server {
             return;
         }
         if behind {
-            self.log(Level::Warning, "a replica does not have everything; ending without it");
+            self.log(Level::Warning, "a replica has not caught up; shutting down anyway");
         }
         self.admin.ending.awaits = None;
         self.shut_down(now, save);
@@ -197,7 +196,7 @@ impl Server {
     fn take_back_shutdown(&mut self, now: Now) {
         self.admin.ending.awaits = None;
         self.admin.snapshot.forget_ending();
-        // During a switchover the pause is the sentinels'.
+        // During a switchover the sentinels own the pause.
         if !self.admin.ending.awaits_switchover() {
             self.hub.end_pause(None);
         }
@@ -205,7 +204,7 @@ impl Server {
         self.serve_ready(now);
     }
 
-    /// Those who asked are told that it does not come.
+    /// Cancels the shutdown and sends an error to the sessions that requested it.
     pub(in crate::server) fn ending_failed(&mut self) {
         let mut reply = Vec::new();
         Writer::new(&mut reply, Protocol::Resp2).error(FAILED);
@@ -249,7 +248,7 @@ mod tests {
         server.handle(now, Input::Terminate { by_interrupt: false }, &mut actions);
         assert!(actions.iter().any(|action| matches!(action, Action::Exit { code: 0 })), "{actions:?}");
         assert_eq!(send(&mut server, &[b"GET", b"a"]), ("$1\r\n1\r\n".into(), Stop::No));
-        // The file is closed: nobody may read what no restart brings back.
+        // The file is closed, so clients must not see writes that a restart would lose.
         assert_eq!(send(&mut server, &[b"SET", b"a", b"2"]), (String::new(), Stop::Blocked));
     }
 

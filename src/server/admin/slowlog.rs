@@ -1,4 +1,5 @@
-//! SLOWLOG: requests that took longer than a limit. Words are cut, passwords never kept.
+//! SLOWLOG: records requests that exceed a time limit. Arguments are truncated and passwords are never
+//! stored.
 
 use crate::config::server::directives;
 use crate::session::Session;
@@ -25,7 +26,7 @@ pub struct Entry {
     pub name: String,
 }
 
-/// Where passwords stand, and what is told of users.
+/// Indexes of the arguments to redact: passwords and ACL user definitions.
 fn secrets(argv: &[&[u8]]) -> Vec<usize> {
     let is = |at: usize, name: &str| argv.get(at).is_some_and(|w| w.eq_ignore_ascii_case(name.as_bytes()));
     let behind = |from: usize, word: &str, count: usize| {

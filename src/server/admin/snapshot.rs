@@ -1,8 +1,9 @@
-//! SAVE, BGSAVE, save points: the keyspace is walked in slices between commands and leaves as parts
-//! that the shell writes; nothing forks, nothing stalls. SAVE differs from BGSAVE only in that its
-//! session waits. The walk pauses while a part is written: so memory is bounded, and whoever packs the
-//! parts sleeps after each, where a whole queue would have him hold a processor for as long as the kernel
-//! lets anybody.
+//! SAVE, BGSAVE and save points. The keyspace is serialized in slices between commands and handed to the I/O
+//! layer in parts, so the server neither forks nor stalls. SAVE differs from BGSAVE only in that its session
+//! blocks.
+//!
+//! Serialization pauses while a part is being written. This bounds memory and lets the compressing thread
+//! sleep after each part; with a queue of parts it would hold a CPU for its full scheduler time slice.
 
 mod flushed;
 
@@ -20,14 +21,14 @@ use std::any::Any;
 
 type Done = Result<(), CommandError>;
 
-/// Some tens of microseconds.
+/// Work per tick: a few tens of microseconds.
 const TICK_SLICE: SliceSize = SliceSize::of_entries(500);
-/// Writes wait so long for the end of the process, however long its snapshot takes.
+/// Length of the write pause before exit, long enough for any final snapshot.
 const ENDING_MAX: Duration = Duration::from_secs(24 * 3600);
-/// After a failure the next automatic attempt waits.
+/// Delay before an automatic retry after a failed snapshot.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// How saving went and goes.
+/// Snapshot status and statistics.
 #[derive(Debug, Default)]
 pub struct Snapshot {
     running: Option<Running>,
@@ -38,30 +39,31 @@ pub struct Snapshot {
     pub saves: u64,
     last_took: Option<Duration>,
     last_tried: Option<Instant>,
-    /// The process ends when the running snapshot is on disk.
+    /// The process exits when the running snapshot is on disk.
     then_exit: bool,
-    /// BGSAVE SCHEDULE came while the keyspace was walked for something else.
+    /// BGSAVE SCHEDULE arrived while the keyspace was being serialized for another purpose.
     scheduled: bool,
     flushed: flushed::Flushed,
 }
 
 #[derive(Debug)]
 struct Running {
-    /// Of the append-only file.
+    /// Whether this writes an AOF base file instead of an RDB snapshot.
     is_base: bool,
     began: Instant,
-    /// How many there are to write.
+    /// Number of keys to write.
     keys: usize,
-    /// Changes before it began.
+    /// Value of the dirty counter when the snapshot began.
     dirty: u64,
     waiting: Vec<SessionId>,
-    /// Whose FLUSHALL it makes good.
+    /// Sessions whose FLUSHALL this snapshot persists.
     flushers: Vec<SessionId>,
-    /// A part is being written.
+    /// Size of the part being written; 0 if there is none.
     ahead_bytes: usize,
     pace: Pace,
     walked: bool,
-    /// It holds all that was ever acknowledged: writes were held back when it began.
+    /// The final snapshot before exit. Writes were paused when it began, so it contains every acknowledged
+    /// write.
     is_last: bool,
 }
 
@@ -70,7 +72,7 @@ impl Snapshot {
         self.saving().is_some()
     }
 
-    /// A snapshot or a base is written.
+    /// Whether an RDB snapshot or an AOF base is being written.
     pub fn is_walking(&self) -> bool {
         self.running.is_some()
     }
@@ -79,12 +81,12 @@ impl Snapshot {
         self.running.as_ref().filter(|running| !running.is_base)
     }
 
-    /// The process ends as soon as its data set is on the disk.
+    /// Whether the process exits as soon as the data set is on disk.
     pub fn is_ending(&self) -> bool {
         self.then_exit
     }
 
-    /// It goes on after all.
+    /// Cancels the exit that would follow the snapshot.
     pub fn forget_ending(&mut self) {
         self.then_exit = false;
     }
@@ -97,14 +99,15 @@ impl Snapshot {
         self.saving().map_or(-1, |running| now.since(running.began).as_secs() as i64)
     }
 
-    /// Keys that are written, and all of them; `written`: by the walk. Zeros while none runs.
+    /// Returns keys written and total keys, or zeros if no snapshot is running. `written` is the keyspace's
+    /// count so far.
     pub fn progress(&self, written: usize) -> [usize; 2] {
         self.running
             .as_ref()
             .map_or([0; 2], |running| [if running.walked { running.keys } else { written }, running.keys])
     }
 
-    /// Memory of the part that is being written: as it was made, and packed beside it.
+    /// Memory held by the part being written: the raw bytes plus the compressed copy.
     pub fn ahead_bytes(&self) -> usize {
         self.running.as_ref().map_or(0, |running| 2 * running.ahead_bytes)
     }
@@ -117,12 +120,12 @@ impl Snapshot {
 }
 
 impl Server {
-    /// As configured, for files.
+    /// The configured options for writing RDB files.
     pub(in crate::server) fn image_manner(&self) -> Manner {
         Manner { compress: self.config.rdb_compression, sum: self.config.rdb_checksum }
     }
 
-    /// Begins a snapshot; `waiting` is told when it is on disk.
+    /// Starts a snapshot. The `waiting` session gets its reply when the file is on disk.
     fn begin_save(&mut self, now: Now, waiting: Option<SessionId>) -> Result<(), CommandError> {
         let created_s = now.wall.as_millis() / 1000;
         let position = self.replication.position();
@@ -153,7 +156,7 @@ impl Server {
         Ok(())
     }
 
-    /// Begins the same walk for a base of the append-only file; not while there is another one.
+    /// Starts serializing the keyspace for an AOF base. Returns false if another snapshot is running.
     pub(in crate::server) fn begin_base_walk(&mut self, now: Now, sink: Box<FileWriter>) -> bool {
         if self.admin.snapshot.running.is_some() || !self.keyspace.begin_snapshot(sink) {
             return false;
@@ -176,14 +179,15 @@ impl Server {
         true
     }
 
-    /// Walks one slice of the running snapshot, unless lulls do.
+    /// Serializes one slice of the running snapshot, unless idle periods are already driving it.
     pub(in crate::server) fn tick_snapshot(&mut self, now: Now) {
         if self.admin.snapshot.next_wakeup(now.mono) == Some(now.mono) {
             self.save_slice(TICK_SLICE, PART_BYTES);
         }
     }
 
-    /// Whether a slice was taken. Ticks are put off also while the disk is behind: they would be no quicker.
+    /// Serializes a slice during an idle period and returns whether it did. Ticks are postponed even while
+    /// the disk is behind, because they would be no faster.
     pub(in crate::server) fn save_in_lull(&mut self, now: Now) -> bool {
         let is_due = !self.is_save_awaited()
             && self.admin.snapshot.running.as_mut().is_some_and(|running| {
@@ -204,7 +208,7 @@ impl Server {
         })
     }
 
-    /// What the walk has written leaves as a part from `part_bytes` on.
+    /// Serializes one slice, and emits a part once at least `part_bytes` are buffered.
     fn save_slice(&mut self, size: SliceSize, part_bytes: usize) {
         let in_haste = self.is_save_awaited();
         let Some(running) = &mut self.admin.snapshot.running else { return };
@@ -213,7 +217,7 @@ impl Server {
         if done {
             running.walked = true;
             let sink = self.keyspace.take_snapshot_sink().map(|sink| sink as Box<dyn Any>);
-            // The sink is the one given above: a snapshot has one owner from begin to end.
+            // The downcast succeeds because a snapshot has one owner from start to end.
             if let Some(writer) = sink.and_then(|sink| sink.downcast::<FileWriter>().ok()) {
                 part = Some(writer.take_last_part());
             }
@@ -230,19 +234,19 @@ impl Server {
         }
     }
 
-    /// The disk took a part.
+    /// Called when a part has been written.
     pub(in crate::server) fn snapshot_part_written(&mut self) {
         if let Some(running) = &mut self.admin.snapshot.running {
             running.ahead_bytes = 0;
         }
     }
 
-    /// The file stands under its name, or why not.
+    /// Called when the file has been renamed into place, or writing it has failed.
     pub(in crate::server) fn snapshot_ended(&mut self, now: Now, result: Result<(), String>) {
         let Some(running) = self.admin.snapshot.running.take() else { return };
         self.log_policy_changed();
         if !running.walked {
-            // The disk gave up before the walk did.
+            // The write failed before serialization finished.
             self.keyspace.take_snapshot_sink();
         }
         if running.is_base {
@@ -251,11 +255,12 @@ impl Server {
         }
         let took = now.mono.since(running.began);
         self.admin.snapshot.last_tried = Some(now.mono);
-        // Whoever waits for it hears of a failure, and that is all, as with Redis; writes are refused after one that
-        // nobody else would notice.
+        // As in Redis, a failure that is reported to a waiting client has no further effect. Writes are
+        // refused only after a failure that would otherwise go unnoticed.
         let is_heard = !running.waiting.is_empty() || self.admin.snapshot.then_exit;
         self.admin.snapshot.failing = result.is_err() && (self.admin.snapshot.failing || !is_heard);
-        // One that began before writes were held back lacks the newest; the next round begins another.
+        // A snapshot that began before writes were paused lacks the latest writes, so the next tick starts
+        // another.
         let then_exit = self.admin.snapshot.then_exit && (running.is_last || result.is_err());
         let reply = match &result {
             Ok(()) => {
@@ -280,7 +285,7 @@ impl Server {
         match (then_exit, result) {
             (true, Ok(())) => self.actions.push(Action::Exit { code: 0 }),
             (true, Err(_)) if self.admin.ending.is_forced() => {
-                self.log(Level::Warning, "ending without a snapshot: SHUTDOWN was said with FORCE");
+                self.log(Level::Warning, "exiting without a snapshot because of SHUTDOWN FORCE");
                 self.actions.push(Action::Exit { code: 0 });
             }
             (true, Err(_)) => {
@@ -288,7 +293,7 @@ impl Server {
                 self.hub.end_pause(None);
                 self.log(
                     Level::Error,
-                    "not shutting down: the snapshot failed; SHUTDOWN NOSAVE ends without one",
+                    "not shutting down: the snapshot failed; use SHUTDOWN NOSAVE to exit without one",
                 );
                 self.ending_failed();
             }
@@ -319,13 +324,14 @@ impl Server {
         }
     }
 
-    /// Ends the process, after a snapshot if asked for (`None`: if there are save points).
+    /// Exits the process, after a snapshot if `save` requests one. `None` saves if save points are
+    /// configured.
     pub(in crate::server) fn shut_down(&mut self, now: Now, save: Option<bool>) {
         let save = save.unwrap_or(!self.config.save.is_empty());
-        // Half a data set must not take the place of a whole one.
+        // A partly loaded data set must not overwrite a complete snapshot.
         if !save || self.loading {
-            // Connections are served for a moment yet. What they would write now is in no file and is
-            // never acknowledged, but others would read it, and miss it after the restart.
+            // Connections are still served briefly. New writes would be neither persisted nor acknowledged,
+            // but other clients could read them and then find them missing after the restart.
             self.hub.pause(now.mono + ENDING_MAX, true);
             self.actions.push(Action::Exit { code: 0 });
             return;
@@ -334,12 +340,13 @@ impl Server {
             return;
         }
         self.admin.snapshot.then_exit = true;
-        self.log(Level::Info, "writes wait from now on; the process ends when the snapshot is on the disk");
-        // What is acknowledged from here on would be in no file, and replicas would be ahead of it.
+        self.log(Level::Info, "writes are paused; the process exits when the snapshot is on disk");
+        // Writes acknowledged from here on would be missing from the snapshot, and replicas would be ahead of
+        // it.
         self.hub.pause(now.mono + ENDING_MAX, true);
         let waiting = self.abandon_unfinished();
         self.abandon_image();
-        // When a walk is just being written out, the next round tries again.
+        // If an earlier snapshot is still being written out, the next tick retries.
         if self.begin_save(now, None).is_ok()
             && let Some(running) = &mut self.admin.snapshot.running
         {
@@ -355,8 +362,9 @@ impl Server {
         }
     }
 
-    /// A base on its way is not worth waiting for, and a snapshot lacks the newest writes. One that is
-    /// walked already is there soon. Gives back who waited for it.
+    /// Abandons a snapshot or AOF base that is still being serialized: a base is not worth waiting for, and a
+    /// snapshot lacks the latest writes. One that is fully serialized finishes soon and is kept. Returns the
+    /// sessions that were waiting for it.
     fn abandon_unfinished(&mut self) -> Vec<SessionId> {
         let Some(running) = self.admin.snapshot.running.take_if(|running| !running.walked) else {
             return Vec::new();
@@ -369,7 +377,7 @@ impl Server {
         running.waiting
     }
 
-    /// A shutdown that could not begin its snapshot at once.
+    /// Starts the final snapshot if the shutdown could not start it immediately.
     pub(in crate::server) fn retry_shutdown(&mut self, now: Now) {
         if self.admin.snapshot.then_exit && !self.admin.snapshot.is_running() {
             let _ = self.begin_save(now, None);
@@ -396,7 +404,7 @@ pub(super) fn bgsave(
         _ => return Err(CommandError::Syntax),
     };
     let walking = s.keyspace.is_snapshot_running() || s.admin.snapshot.is_walking();
-    // Half a transaction is no moment to keep.
+    // A snapshot must not capture a partial transaction.
     if s.propagation.in_exec || schedule && walking && !s.admin.snapshot.is_running() {
         s.admin.snapshot.scheduled = true;
         out.simple("Background saving scheduled");

@@ -1,10 +1,10 @@
-//! A table as text: a row a line, columns by tabs, sorted by the first. It is part of the program's file and takes no
-//! memory besides; a row is found by halving. Has never heard of commands.
+//! Binary search in a text table: one row per line, tab-separated columns, sorted by the first column. The
+//! text is embedded in the executable and needs no extra memory.
 
-/// The rows from the first on whose name is `name` or stands behind it.
+/// Returns the text from the first row whose name is greater than or equal to `name`.
 pub fn from<'a>(text: &'a str, name: &str) -> &'a str {
     let bytes = text.as_bytes();
-    // Each is where a row begins, or the end.
+    // Both bounds are always the start of a row or the end of the text.
     let (mut low, mut high) = (0, bytes.len());
     while low < high {
         let middle = low + (high - low) / 2;
@@ -20,7 +20,7 @@ pub fn from<'a>(text: &'a str, name: &str) -> &'a str {
     &text[low..]
 }
 
-/// The row of that name.
+/// The row with exactly this name.
 pub fn row<'a>(text: &'a str, name: &str) -> Option<&'a str> {
     from(text, name).lines().next().filter(|row| name_of(row) == name)
 }

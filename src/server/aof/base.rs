@@ -1,8 +1,8 @@
-//! A base of the append-only file as commands, for `aof-use-rdb-preamble no`: what a reader runs to have
-//! the data set. Collections come in pieces, as Redis writes them, so that no command is huge.
+//! Writes an AOF base file as commands, for `aof-use-rdb-preamble no`. As in Redis, large collections are
+//! split over several commands.
 //!
-//! Promise: nothing in it depends on when it is read; times are absolute. Its last lines say where in
-//! which history it stands, so they count only when all of it is there.
+//! The output does not depend on when it is loaded: all times are absolute. The replication ID and offset
+//! come last, so they apply only if the file is complete.
 
 use crate::rdb::{ImageWriter, Part, Position};
 use crate::resp::encode;
@@ -11,17 +11,17 @@ use crate::store::stream_group::Group;
 use crate::store::{SnapshotSink, Stream, StreamId, Value};
 use std::collections::BTreeSet;
 
-/// Items of one command.
+/// Maximum number of collection items per command.
 const ITEMS_MAX: usize = 64;
 
-/// What a walk that ends in a file is written with.
+/// Output format of a snapshot that is written to a file.
 pub enum FileWriter {
     Image(Box<ImageWriter>),
     Commands(Box<CommandWriter>),
 }
 
 impl FileWriter {
-    /// What was written since the last part.
+    /// Takes the bytes written since the previous part.
     pub fn take_part(&mut self) -> Part {
         match self {
             FileWriter::Image(image) => image.take_part(),
@@ -29,7 +29,7 @@ impl FileWriter {
         }
     }
 
-    /// The rest and the end.
+    /// Takes the remaining bytes and the trailer.
     pub fn take_last_part(self) -> Part {
         match self {
             FileWriter::Image(image) => image.take_last_part(),
@@ -104,7 +104,7 @@ impl CommandWriter {
         encode::command(&mut self.out, words);
     }
 
-    /// `width` words make an item.
+    /// Splits `args` over several commands. Each item consists of `width` arguments.
     fn pieces(&mut self, name: &[u8], key: &[u8], words: &[Vec<u8>], width: usize) {
         for piece in words.chunks(ITEMS_MAX * width) {
             let mut argv = vec![name, key];
@@ -114,8 +114,8 @@ impl CommandWriter {
     }
 
     fn stream(&mut self, key: &[u8], stream: &Stream) {
-        // What is pending and gone from the stream stands in it for a while: nobody can be given what is
-        // not there.
+        // XCLAIM needs the entry to exist, so pending entries that were deleted from the stream are added as
+        // placeholders and deleted again afterwards.
         let pending = stream.groups().values().flat_map(|group| group.pending().keys().copied());
         let gone: BTreeSet<StreamId> = pending.filter(|id| !stream.contains(*id)).collect();
         let mut absent = gone.iter().copied().peekable();
@@ -137,7 +137,7 @@ impl CommandWriter {
             self.put(&[b"XADD", key, id.to_string().as_bytes(), b"x", b"y"]);
         }
         if stream.is_empty() && gone.is_empty() {
-            // One that was made and emptied again.
+            // Creates the empty stream.
             self.put(&[b"XADD", key, b"MAXLEN", b"0", b"0-1", b"x", b"y"]);
         }
         for (name, group) in stream.groups() {

@@ -1,10 +1,10 @@
-//! The bytes of the log: what a turn did, as commands. SELECT is its own, not the replication
-//! stream's; MULTI and EXEC stand around what came together; words between servers are not in it.
+//! Encodes the writes of an event loop turn as AOF commands. The AOF tracks SELECT separately from the
+//! replication stream, wraps transactions in MULTI/EXEC, and omits replication control commands.
 //!
-//! When a history is kept, a turn ends with a line that says how much of it the log now stands for:
-//! `#P:<offset>:<db>`, and `#H:<replication id>` before the first one of a file. Readers pass over
-//! lines that begin with `#`, Redis' own among them. `#G` says that a script kept writes out of the log
-//! (`redis.set_repl`): what comes later may lean on them, and fail when it is read back.
+//! While the replication stream is active, each turn ends with the annotation `#P:<offset>:<db>`. The first
+//! one in a file is preceded by `#H:<replication id>`. Loaders, including Redis, skip lines that start with
+//! `#`. `#G` records that a script excluded writes from the AOF (`redis.set_repl`), so later commands that
+//! depend on them may fail on replay.
 
 use super::{Aof, State};
 use crate::model::Offset;
@@ -12,18 +12,18 @@ use crate::resp::encode;
 use crate::server::{Action, Server};
 use crate::stdx::time::Now;
 
-/// Stretches that are told apart for acknowledgements; beyond it the newest two become one.
+/// Maximum number of (AOF position, replication offset) pairs. At the limit the newest pair is overwritten.
 const STAMPS_MAX: usize = 4096;
-/// A buffer that grew beyond this is given back.
+/// Buffer capacity above this is released after a flush.
 const IDLE_BYTES_MAX: usize = 1 << 20;
 
 impl Aof {
-    /// Whether what happens now is written down.
+    /// Whether writes are currently appended to the AOF.
     fn is_fed(&self) -> bool {
         match self.state {
             State::Off => false,
             State::On => true,
-            // What happens before the base is begun will be in it.
+            // Writes made before the rewrite starts will be in the base file.
             State::Waiting => self.rewrite.is_valid(),
         }
     }
@@ -37,12 +37,12 @@ impl Aof {
     fn line(&mut self, line: std::fmt::Arguments<'_>) {
         use std::io::Write;
         let from = self.fresh.len();
-        // A vector takes all that is written to it.
+        // Writing to a `Vec` cannot fail.
         let _ = write!(self.fresh, "{line}\r\n");
         self.fed += (self.fresh.len() - from) as u64;
     }
 
-    /// One command that ran in `db`; `in_exec`: together with others.
+    /// Appends a command that ran in `db`. `in_exec` is set if it is part of a transaction.
     pub fn feed(&mut self, db: usize, argv: &[&[u8]], in_exec: bool) {
         if !self.is_fed() {
             return;
@@ -61,7 +61,7 @@ impl Aof {
         self.put(argv);
     }
 
-    /// From now on some writes are not fed.
+    /// Records that some of the following writes are excluded from the AOF.
     pub fn leaves_gaps(&mut self) {
         self.has_gap |= self.is_fed();
     }
@@ -72,13 +72,13 @@ impl Aof {
         }
     }
 
-    /// A new file begins: its reader knows nothing.
+    /// Resets per-file state, so that a new file repeats SELECT and the replication ID.
     pub(super) fn forget_reader(&mut self) {
         self.selected = None;
         self.history = None;
     }
 
-    /// How much of the stream is on the disk for certain.
+    /// The highest replication offset known to be fsynced.
     pub(super) fn synced_offset(&mut self, durable: u64) -> Offset {
         while let Some(&(position, offset)) = self.stamps.front()
             && position <= durable
@@ -99,15 +99,15 @@ impl Aof {
 }
 
 impl Server {
-    /// The end of a turn: its bytes go to the writer.
+    /// Hands this turn's bytes to the AOF writer.
     pub(in crate::server) fn flush_log(&mut self, now: Now) {
         let aof = &mut self.aof;
         if aof.state == State::Off {
             return;
         }
         let stream = &self.replication.stream;
-        // The last word of a process that ends says where its stream does: words between servers are in no log, and a
-        // replica that has them would seem to hold more than the restarted master.
+        // Record the final offset on shutdown. Replication control commands advance the offset but are not in
+        // the AOF, so a replica would otherwise appear to be ahead of the restarted master.
         let ends = self.actions.iter().any(|action| matches!(action, Action::Exit { .. })) && aof.is_fed();
         if !aof.fresh.is_empty() || ends {
             if stream.is_active() {

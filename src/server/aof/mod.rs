@@ -1,11 +1,10 @@
-//! The append-only file as the engine sees it: which bytes belong into it, when a new base is begun,
-//! and when writes must be refused. Reading order: [`feed`] makes the bytes, [`queue`] hands them to
-//! the writer, [`rewrite`] replaces what grew too long, [`replay`] reads it all back, [`waits`] is
-//! WAITAOF, [`report`] is INFO.
+//! Engine side of the append-only file (AOF): what to append, when to rewrite, and when to refuse writes.
+//! [`feed`] encodes commands, [`queue`] hands them to the writer, [`rewrite`] creates a new base file,
+//! [`replay`] loads the AOF, [`waits`] implements WAITAOF, and [`report`] the INFO fields.
 //!
-//! Promises: the bytes of a turn are in the queue before its replies leave; a file begins with a
-//! SELECT and a transaction is never cut by a change of files; what waits for the disk is bounded by
-//! refusing writes. Has never heard of file names and manifests: those are the disk's.
+//! Invariants: a turn's bytes are queued before its replies are sent; each file starts with SELECT; a
+//! transaction never spans two files; queued bytes are bounded by refusing writes. File names and manifests
+//! belong to the disk layer.
 
 pub mod base;
 mod checkpoint;
@@ -33,26 +32,26 @@ use std::sync::Arc;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
     Off,
-    /// There is none that counts yet: a base has to be written first.
+    /// Enabled, but not valid until a base file has been written.
     Waiting,
     On,
 }
 
-/// What the writer tells.
+/// An event reported by the AOF writer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Told {
-    /// Writing fails, for this reason; it is tried again.
+    /// A write failed with this error and will be retried.
     Trouble(String),
     Recovered,
-    /// Syncing failed. What the kernel did with the bytes is unknown, so only a new base helps.
+    /// fsync failed. The state of the written data is unknown, so only a rewrite recovers.
     Poisoned(String),
-    /// No new file could be begun: the base that was begun with it is void.
+    /// The new incremental file could not be created, which invalidates the running rewrite.
     RotateFailed(String),
-    /// A base took its place, with the size of all files; or why not.
+    /// Result of installing a new base file: the total size of the AOF files, or the error.
     Rewritten(Result<u64, String>),
-    /// More is on the disk.
+    /// More data has been fsynced.
     Synced,
-    /// Something took the disk long, as LATENCY names it.
+    /// A disk operation was slow. `event` is its LATENCY event name.
     Slow {
         event: &'static str,
         took: Duration,
@@ -62,24 +61,24 @@ pub enum Told {
 pub struct Aof {
     pub queue: Arc<Queue>,
     state: State,
-    /// Bytes of this turn.
+    /// Bytes produced in this turn and not yet queued.
     fresh: Vec<u8>,
-    /// Bytes ever made.
+    /// Total bytes produced since startup.
     fed: u64,
-    /// The database that a reader has selected; `None`: unknown, say it again.
+    /// The database last selected in the file. `None` forces a new SELECT.
     selected: Option<usize>,
-    /// A script keeps writes out of it; not said in it yet.
+    /// A script is excluding writes, and `#G` has not been written yet.
     has_gap: bool,
     /// Inside EXEC: MULTI was written.
     opened: bool,
-    /// The history that a reader knows.
+    /// The replication ID last written to the current file.
     history: Option<ReplId>,
     stamped_s: u64,
-    /// How much of the stream each stretch of the log stands for, oldest first.
+    /// Pairs of AOF position and the replication offset it covers, oldest first.
     stamps: VecDeque<(u64, Offset)>,
     synced_offset: Offset,
     rewrite: rewrite::Rewrites,
-    /// Why writes are refused.
+    /// The error for which writes are refused.
     trouble: Option<String>,
     pace: Pace,
     pub waits: waits::Waits,
@@ -108,7 +107,7 @@ impl Default for Aof {
 }
 
 impl Aof {
-    /// Bytes that wait for the disk.
+    /// Memory held by bytes not yet written.
     pub fn waiting_bytes(&self) -> u64 {
         self.queue.waiting_bytes() + self.fresh.capacity() as u64
     }
@@ -117,12 +116,12 @@ impl Aof {
         self.state == State::On
     }
 
-    /// Bytes ever made: who wrote until now is on the disk when that has reached this.
+    /// Current AOF position. All writes so far are durable once the fsynced position reaches it.
     pub fn position(&self) -> u64 {
         self.fed
     }
 
-    /// Why writes are refused now.
+    /// The error to return for writes, if they are currently refused.
     pub fn refuse_write(&self) -> Option<CommandError> {
         if self.state == State::Off {
             return None;
@@ -131,29 +130,29 @@ impl Aof {
         Some(CommandError::Text(format!("MISCONF Errors writing to the AOF file: {why}")))
     }
 
-    /// The disk does not keep up: more waits for it than may.
+    /// Whether the queued bytes exceed their limit.
     fn is_overdue(&self) -> bool {
         self.pace.is_overdue(self.queue.waiting_bytes())
     }
 }
 
 impl Server {
-    /// Shared with the log's writer.
+    /// The queue shared with the AOF writer.
     pub fn log_queue(&self) -> Arc<Queue> {
         self.aof.queue.clone()
     }
 
-    /// Whether there is a log that counts.
+    /// Whether the AOF is enabled and has a valid base file.
     pub fn is_log_on(&self) -> bool {
         self.aof.is_on()
     }
 
-    /// What a reply made now, to a write, has to wait for.
+    /// The conditions that a reply to a write made now must wait for.
     pub(in crate::server) fn hold(&self) -> Hold {
         Hold { generation: self.gate.generation(), logged: self.aof.fed }
     }
 
-    /// The log was read (or begun) and its writer stands ready: it counts from now on.
+    /// Marks the AOF as valid, once it has been loaded or created and its writer is ready.
     pub fn log_opened(&mut self, files_bytes: u64) {
         self.aof.state = State::On;
         self.aof.queue.set_files_bytes(files_bytes);
@@ -161,38 +160,39 @@ impl Server {
         self.log_policy_changed();
     }
 
-    /// CONFIG SET changed something, or the state did.
+    /// Reapplies the fsync policy after a configuration or state change.
     pub(in crate::server) fn log_policy_changed(&mut self) {
         let config = &self.config.aof;
         let paused = config.no_fsync_on_rewrite && self.admin.snapshot.is_walking();
         let slow_ms = self.config.latency.threshold_ms;
         let policy = Policy { fsync: config.fsync, paused, keeps_history: config.keep_history, slow_ms };
         self.aof.queue.set_policy(policy);
-        // A log that was given up for an unsure disk keeps back what it has not acknowledged.
+        // An AOF invalidated by a disk error must keep holding back unacknowledged replies.
         let counts = self.aof.is_on() || (self.aof.state == State::Waiting && self.aof.trouble.is_some());
         self.gate.require(match config.fsync {
             _ if !counts => Proof::Nothing,
-            // As Redis: whoever asked for the pause takes the risk. Not of a disk that has failed.
+            // As in Redis, `no-appendfsync-on-rewrite` trades durability for latency, but not after a disk
+            // error.
             Fsync::Always if paused && self.aof.is_on() => Proof::Written,
             Fsync::Always => Proof::Synced,
             Fsync::EverySecond | Fsync::Never => Proof::Written,
         });
     }
 
-    /// `appendonly` was changed while running.
+    /// Applies a runtime change of `appendonly`.
     pub(in crate::server) fn log_switched(&mut self, now: Now) {
         if self.loading {
-            // Looked at again when the data set stands.
+            // Checked again when loading ends.
             return;
         }
         match (self.config.aof.enabled, self.aof.state) {
             (true, State::Off) => {
                 self.aof.state = State::Waiting;
                 self.aof.trouble = None;
-                // One that was asked for by hand lacks what was written since it began.
+                // A manual rewrite that is already running lacks the writes made since it started.
                 self.aof.rewrite.void();
                 self.aof.rewrite.retry_at = Instant::ZERO;
-                self.log(Level::Info, "append-only file: begins; it counts as soon as its base is written");
+                self.log(Level::Info, "append-only file: enabled; valid once the base file is written");
                 self.consider_rewrite(now);
             }
             (false, State::Waiting | State::On) => {
@@ -209,7 +209,7 @@ impl Server {
         self.log_policy_changed();
     }
 
-    /// The log on the disk is not what memory holds, or may not be: a new base is begun.
+    /// Starts a rewrite because the AOF on disk may no longer match the data set.
     pub(in crate::server) fn give_log_up(&mut self, now: Now) {
         if self.aof.state == State::Off {
             return;
@@ -225,7 +225,7 @@ impl Server {
     pub(in crate::server) fn log_told(&mut self, now: Now, told: Told) {
         match told {
             Told::Trouble(why) => {
-                // It is tried again several times a second.
+                // The writer retries several times per second; log each error once.
                 if self.aof.trouble.as_ref() != Some(&why) {
                     self.log(
                         Level::Error,
@@ -235,9 +235,9 @@ impl Server {
                 self.aof.trouble = Some(why);
             }
             Told::Recovered => {
-                // While a base is missing, only that heals.
+                // If the base file is missing, only a rewrite clears the error.
                 if self.aof.is_on() && self.aof.trouble.take().is_some() {
-                    self.log(Level::Warning, "append-only file: written again, writes are taken");
+                    self.log(Level::Warning, "append-only file: write error resolved; accepting writes again");
                 }
             }
             Told::Poisoned(why) => {
@@ -252,7 +252,7 @@ impl Server {
                 }
             }
             Told::RotateFailed(why) => {
-                self.log(Level::Error, format!("append-only file: no rewrite: {why}"));
+                self.log(Level::Error, format!("append-only file: cannot start the rewrite: {why}"));
                 self.aof.rewrite.void();
                 self.aof.rewrite.failed(now.mono);
             }
@@ -264,7 +264,7 @@ impl Server {
         self.end_log_waits(now);
     }
 
-    /// Work of ten times a second.
+    /// Periodic AOF work, run 10 times per second.
     pub(in crate::server) fn log_cron(&mut self, now: Now) {
         let policy = self.aof.queue.policy();
         let is_synced = policy.fsync != Fsync::Never && !policy.paused;
@@ -275,10 +275,10 @@ impl Server {
         match self.aof.pace.look(now.mono, &at) {
             Some(Turn::StandsStill) => self.log(
                 Level::Error,
-                "append-only file: the disk confirms nothing; writes are refused until it does",
+                "append-only file: disk I/O is stalled; writes are refused until it resumes",
             ),
             Some(Turn::WorksAgain) => {
-                self.log(Level::Warning, "append-only file: the disk works again");
+                self.log(Level::Warning, "append-only file: disk I/O has resumed");
             }
             None => {}
         }
@@ -287,7 +287,8 @@ impl Server {
             if !resting {
                 self.log(
                     Level::Error,
-                    "append-only file: the disk does not keep up; given up, a new base is written",
+                    "append-only file: the disk cannot keep up; abandoning the current file and scheduling \
+                     a rewrite",
                 );
                 self.aof.rewrite.retry_later(now.mono);
                 self.give_log_up(now);
@@ -298,12 +299,12 @@ impl Server {
     }
 }
 
-/// For the seconds that INFO shows.
+/// Whole seconds for INFO, or -1 if there is no value.
 fn seconds(duration: Option<Duration>) -> i64 {
     duration.map_or(-1, |duration| duration.as_secs() as i64)
 }
 
-/// Rows of the families here.
+/// Command table entries of the AOF commands.
 pub const COMMANDS: &[&[ServerCommand]] = &[rewrite::COMMANDS, waits::COMMANDS];
 
 #[cfg(test)]

@@ -1,28 +1,28 @@
-//! Whether the disk keeps up with the log. It need not report an error to be lost: one that hangs says nothing at all.
+//! Detects a disk that cannot keep up with the AOF. A hung disk reports no error, so progress is monitored.
 
 use super::standstill::Standstill;
 use crate::stdx::time::{Duration, Instant};
 
-/// More than this does not wait for a disk that takes nothing: a master refuses writes, a replica gives its log up
-/// and begins a new one when the disk is back.
+/// Limit on queued bytes while the disk is stalled. Above it, a master refuses writes, and a replica abandons
+/// its AOF and rewrites it when the disk recovers.
 const STALLED_BYTES_MAX: u64 = 64 << 20;
-/// More than this does not wait for any disk.
+/// Limit on queued bytes while the disk is making progress.
 const WAITING_BYTES_MAX: u64 = 1 << 30;
-/// A disk that took nothing for so long stands still. One large value may take it a while.
+/// Time without progress after which the disk is considered stalled. Allows for writing one large value.
 const STALL: Duration = Duration::from_secs(3);
-/// A disk that confirmed nothing for so long counts as one that fails, however little waits for it: nobody would be
-/// answered, or no failure of power be survived.
+/// Time without a confirmed write after which the disk is considered failed, however few bytes are queued.
+/// Otherwise clients would get no replies, or their writes would not survive a power loss.
 const UNCONFIRMED_MAX: Duration = Duration::from_secs(5);
 
-/// Positions of the log, in bytes since it was begun.
+/// AOF positions, in bytes since startup.
 pub(super) struct Positions {
-    /// Given to the writer.
+    /// Queued for the writer.
     pub handed: u64,
-    /// The writer has done with.
+    /// Processed by the writer.
     pub taken: u64,
-    /// Is where `appendfsync` wants it.
+    /// Written or fsynced, as `appendfsync` requires.
     pub confirmed: u64,
-    /// The log counts: what was handed over has to be confirmed.
+    /// The AOF is valid, so queued bytes must be confirmed.
     pub counts: bool,
 }
 
@@ -32,11 +32,11 @@ pub(super) struct Pace {
     is_stalled: bool,
     confirmed: Standstill,
     is_unconfirmed: bool,
-    /// How often it began to confirm nothing for too long.
+    /// Number of times that `UNCONFIRMED_MAX` was exceeded.
     pub delays: u64,
 }
 
-/// What changed since the last look.
+/// State change since the previous check.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Turn {
     StandsStill,
@@ -44,7 +44,7 @@ pub(super) enum Turn {
 }
 
 impl Pace {
-    /// A look at it; a few each second.
+    /// Updates the state. Called several times per second.
     pub(super) fn look(&mut self, now: Instant, at: &Positions) -> Option<Turn> {
         self.is_stalled = self.taken.look(now, at.taken, at.taken < at.handed) >= STALL;
         let is_due = at.counts && at.confirmed < at.handed;
@@ -63,17 +63,17 @@ impl Pace {
         self.is_unconfirmed
     }
 
-    /// More bytes wait for it than may.
+    /// Whether `waiting` bytes exceed the current queue limit.
     pub(super) fn is_overdue(&self, waiting: u64) -> bool {
         waiting > if self.is_stalled { STALLED_BYTES_MAX } else { WAITING_BYTES_MAX }
     }
 
-    /// Why writes are refused.
+    /// The reason to refuse writes, if any.
     pub(super) fn complaint(&self, waiting: u64) -> Option<String> {
         if self.is_unconfirmed {
             let seconds = UNCONFIRMED_MAX.as_secs();
-            return Some(format!("the disk has confirmed nothing for more than {seconds} seconds"));
+            return Some(format!("the disk has not confirmed a write for more than {seconds} seconds"));
         }
-        self.is_overdue(waiting).then(|| format!("{waiting} bytes wait for the disk already"))
+        self.is_overdue(waiting).then(|| format!("{waiting} bytes are already waiting to be written to disk"))
     }
 }

@@ -1,8 +1,8 @@
-//! What waits for the log's writer, in order: bytes, and marks between them. The engine pushes at the
-//! end of a turn, one writer takes all there is.
+//! Ordered queue of bytes and control items for the AOF writer. The engine pushes at the end of each turn,
+//! and a single writer drains it.
 //!
-//! Promise: nothing is lost between a push and a wait. It does not bound itself: the engine refuses
-//! writes by [`Queue::waiting_bytes`]. Has never heard of files or threads.
+//! No wakeup is lost between a push and a wait. The queue is unbounded: the engine refuses writes based on
+//! [`Queue::waiting_bytes`]. It does not depend on files or threads.
 
 use crate::config::server::aof::Fsync;
 use parking_lot::Mutex;
@@ -10,19 +10,19 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::Waker;
 
-/// Room that grew beyond this is given back.
+/// Larger buffers are freed instead of reused.
 const SPARE_BYTES_MAX: usize = 256 << 10;
-/// Bytes pushed within a moment become one item up to this size.
+/// Consecutive pushes are merged into one item up to this size.
 const ITEM_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Item {
-    /// `end`: how much of the log there is with these.
+    /// `end` is the AOF position after these bytes.
     Bytes { bytes: Vec<u8>, end: u64 },
-    /// What follows goes into a new file. `fresh`: what was written until now is void as soon as the
-    /// base that begins here is done, and is not worth completing.
+    /// Switches to a new file. If `fresh` is set, the new base file will replace all earlier data, so earlier
+    /// writes need not be completed.
     Rotate { fresh: bool, at: u64 },
-    /// The base that began with the last rotation is on the disk: it takes the place of what was before.
+    /// The base file started at the last rotation is on disk and replaces the older files.
     BaseReady,
     /// Nothing follows until a fresh rotation.
     Close,
@@ -33,22 +33,22 @@ struct Inner {
     items: VecDeque<Item>,
     end: u64,
     closing: bool,
-    /// Bytes call the writer; otherwise whoever is about to answer writes them.
+    /// Whether pushing bytes wakes the writer. If not, the thread that is about to send replies writes them.
     eager: bool,
-    /// Room that was used before.
+    /// A buffer kept for reuse.
     spare: Vec<u8>,
     waker: Option<Waker>,
 }
 
-/// How the writer is to sync.
+/// Settings of the AOF writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Policy {
     pub fsync: Fsync,
-    /// A snapshot is written, and syncing waits for its end.
+    /// fsync is suspended while a snapshot is written.
     pub paused: bool,
-    /// Files that a base took the place of stay.
+    /// Keep files that a new base file has replaced.
     pub keeps_history: bool,
-    /// What takes the disk this long is told; 0: nothing is.
+    /// Disk operations that take this long are reported. 0 disables reporting.
     pub slow_ms: u64,
 }
 
@@ -58,7 +58,7 @@ pub struct Queue {
     policy: Mutex<Policy>,
     waiting: AtomicU64,
     files: AtomicU64,
-    /// Somebody waits to be told of syncs.
+    /// A client in WAITAOF needs fsync notifications.
     watched: AtomicBool,
 }
 
@@ -69,7 +69,7 @@ impl Default for Queue {
             policy: Mutex::new(Policy {
                 fsync: Fsync::EverySecond,
                 paused: false,
-                // Until it is told: what is deleted does not come back.
+                // Keep files until the policy is set, because deletion is irreversible.
                 keeps_history: true,
                 slow_ms: 0,
             }),
@@ -81,7 +81,7 @@ impl Default for Queue {
 }
 
 impl Queue {
-    /// Appends bytes of the log.
+    /// Appends AOF bytes.
     pub fn push(&self, bytes: &[u8]) {
         self.waiting.fetch_add(bytes.len() as u64, Ordering::AcqRel);
         let eager = |inner: &Inner| inner.eager;
@@ -114,13 +114,13 @@ impl Queue {
         self.change(|inner| inner.items.push_back(Item::Close));
     }
 
-    /// The process ends: the writer writes what is here, syncs it and ends.
+    /// Tells the writer to write and fsync the remaining items, then exit.
     pub fn finish(&self) {
         self.change(|inner| inner.closing = true);
     }
 
-    /// All that waits, and whether nothing follows. When there is nothing, `waker` is called once with
-    /// the next mark, or with the next bytes if they call.
+    /// Takes all items and returns whether the queue is closing. If it is empty, `waker` is woken once by the
+    /// next control item, or by the next bytes under `appendfsync always`.
     pub fn take(&self, waker: &Waker) -> (VecDeque<Item>, bool) {
         let mut inner = self.inner.lock();
         if inner.items.is_empty() && !inner.closing {
@@ -129,7 +129,7 @@ impl Queue {
         (std::mem::take(&mut inner.items), inner.closing)
     }
 
-    /// What waits in front, if that is bytes.
+    /// Takes the first item if it is `Item::Bytes`.
     pub fn take_bytes(&self) -> Option<Item> {
         let mut inner = self.inner.lock();
         match inner.items.front() {
@@ -138,12 +138,12 @@ impl Queue {
         }
     }
 
-    /// Calls the writer, if it waits.
+    /// Wakes the writer if it is waiting.
     pub fn call(&self) {
         self.change(|_| {});
     }
 
-    /// These bytes are done with.
+    /// Marks `bytes` as processed and recycles the buffer.
     pub fn done(&self, mut bytes: Vec<u8>) {
         self.waiting.fetch_sub(bytes.len() as u64, Ordering::AcqRel);
         if bytes.capacity() <= SPARE_BYTES_MAX {
@@ -159,7 +159,7 @@ impl Queue {
         self.waiting.load(Ordering::Acquire)
     }
 
-    /// How large the log's files are together, as the writer tells.
+    /// Sets the total size of the AOF files, as reported by the writer.
     pub fn set_files_bytes(&self, bytes: u64) {
         self.files.store(bytes, Ordering::Release);
     }
@@ -174,7 +174,7 @@ impl Queue {
 
     pub fn set_policy(&self, policy: Policy) {
         if std::mem::replace(&mut *self.policy.lock(), policy) != policy {
-            // The writer looks at once: acknowledgements may wait by the new rule.
+            // Wake the writer now, because held replies may depend on the new policy.
             self.change(|inner| inner.eager = policy.fsync == Fsync::Always);
         }
     }
@@ -225,6 +225,6 @@ mod tests {
         queue.push(b"e");
         queue.close();
         assert_eq!(queue.take_bytes(), Some(bytes(b"e", 5)));
-        assert_eq!(queue.take_bytes(), None, "a mark is the writer's");
+        assert_eq!(queue.take_bytes(), None, "control items are left for the writer");
     }
 }

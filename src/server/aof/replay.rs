@@ -1,10 +1,10 @@
-//! The log read back: the bytes of its files, in order, become the data set. The shell reads files and
-//! gives pieces of any size.
+//! Loads the data set by replaying the AOF files in order. The caller reads the files and passes chunks of
+//! any size.
 //!
-//! Promises: what is half there at the end of a file is told apart from what is wrong in the middle;
-//! a transaction is carried out whole or not at all; a command that is not known or fails stops the
-//! start with the byte where it stands, for going on would lose what it did. Only where a script kept writes out of
-//! the log may what leans on them fail. Memory follows the bytes of one command or transaction.
+//! A truncated tail is distinguished from corruption in the middle. A transaction is applied completely or
+//! not at all. An unknown or failing command aborts startup and reports its byte offset, because continuing
+//! would lose data. Failures are tolerated only after a script excluded writes from the AOF. Memory use is
+//! proportional to one command or transaction.
 
 use crate::model::ReplId;
 use crate::rdb::Position;
@@ -18,7 +18,7 @@ use crate::store::NoDatabase;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-/// The longest line that begins with `#`, as Redis has it.
+/// Maximum length of a `#` annotation line, as in Redis.
 const LINE_BYTES_MAX: usize = 1024;
 const LIMITS: Limits = Limits { inline_bytes_max: 0, ..Limits::TRUSTED };
 
@@ -27,7 +27,7 @@ pub enum ReplayFault {
     #[error("damaged at byte {at}: {what}")]
     Damaged { at: u64, what: String },
     #[error(
-        "at byte {at} stands '{name}', a command that this server does not have: starting without it would silently lose data"
+        "unsupported command '{name}' at byte {at}: starting without it would silently lose data"
     )]
     Unknown { at: u64, name: String },
     #[error("at byte {at} '{name}' failed: {why}")]
@@ -39,9 +39,9 @@ pub enum ReplayFault {
 /// How a file ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct End {
-    /// Up to here all of it is good and was carried out.
+    /// Length of the prefix that is valid and was applied.
     pub valid_bytes: u64,
-    /// What follows is the beginning of something whose end is missing.
+    /// The file ends with an incomplete command or transaction.
     pub is_torn: bool,
 }
 
@@ -49,7 +49,7 @@ type Command = Vec<Box<[u8]>>;
 
 #[derive(Debug)]
 struct Multi {
-    /// Where it began.
+    /// Byte offset of the MULTI.
     at: u64,
     queue: Vec<(u64, Command)>,
 }
@@ -58,16 +58,16 @@ pub struct Replay {
     session: Session,
     parser: Parser,
     buffer: Vec<u8>,
-    /// Of `buffer`, done with.
+    /// Bytes of `buffer` already consumed.
     used: usize,
-    /// Of the file, before `buffer`.
+    /// File offset of the start of `buffer`.
     before: u64,
     multi: Option<Multi>,
     history: Option<ReplId>,
-    /// Where in its history all that was carried out stands; none if commands came after the last word of it.
+    /// Replication offset and database of the replayed data. `None` if commands followed the last `#P` line.
     place: Option<(u64, usize)>,
     pub commands: u64,
-    /// Scripts kept writes out of what was read.
+    /// A script excluded writes from the AOF being replayed.
     has_gaps: bool,
     failed: u64,
 }
@@ -92,13 +92,13 @@ impl Replay {
         }
     }
 
-    /// A base that was loaded stands here.
+    /// Sets the replication position of the loaded base file.
     pub fn base(&mut self, position: Option<&Position>) {
         self.history = position.and_then(|position| ReplId::parse(&position.replid));
         self.place = position.map(|position| (position.offset, position.stream_db));
     }
 
-    /// A file follows; `skipped`: bytes of it that were read by others (a snapshot in front).
+    /// Starts a new file. `skipped` is the length of its RDB preamble, which was loaded separately.
     pub fn begin_file(&mut self, skipped: u64) {
         self.session.db = 0;
         self.parser = Parser::default();
@@ -108,14 +108,14 @@ impl Replay {
         self.multi = None;
     }
 
-    /// Where the data set stands in which history, if the log says so to the end.
+    /// Replication position of the data set, if the AOF records one after its last command.
     pub fn position(&self) -> Option<Position> {
         let (offset, stream_db) = self.place?;
         let replid = self.history.as_ref()?.to_string();
         Some(Position { replid, offset, stream_db })
     }
 
-    /// All pieces of the file were given.
+    /// Finishes the file after its last chunk.
     pub fn end_file(&mut self) -> End {
         let at = self.before + self.used as u64;
         match self.multi.take() {
@@ -138,7 +138,7 @@ impl Replay {
 }
 
 impl Server {
-    /// Reading begins, while loading: nothing is fed to anybody, no time passes.
+    /// Enters the loading state, in which nothing is propagated and no keys expire.
     pub fn replay_begins(&mut self) {
         self.loading = true;
     }
@@ -148,7 +148,7 @@ impl Server {
         self.admin.snapshot.last_saved = now.wall;
     }
 
-    /// The next piece of a file.
+    /// Replays the next chunk of a file.
     pub fn replay(&mut self, replay: &mut Replay, now: Now, piece: &[u8]) -> Result<(), ReplayFault> {
         replay.before += replay.used as u64;
         replay.buffer.drain(..replay.used);
@@ -181,7 +181,7 @@ impl Server {
                             replay.annotation(head[..end].trim_ascii_end());
                             replay.used += end + 1;
                         }
-                        None if head.len() == LINE_BYTES_MAX => return Err(damaged("a line without an end")),
+                        None if head.len() == LINE_BYTES_MAX => return Err(damaged("unterminated annotation line")),
                         None => return Ok(()),
                     }
                 }
@@ -191,12 +191,12 @@ impl Server {
                     let mut argv = Argv::new();
                     parser.words(rest, &mut argv);
                     if argv.is_empty() {
-                        return Err(damaged("a command without words"));
+                        return Err(damaged("empty command"));
                     }
                     replay.used += used;
                     self.replay_command(replay, now, at, &argv)?;
                 }
-                _ => return Err(damaged("no command begins here")),
+                _ => return Err(damaged("expected the start of a command")),
             }
         }
         Ok(())
@@ -242,7 +242,7 @@ impl Server {
         let (spec, run) = (*spec, *run);
         let failed = |why: &str| ReplayFault::Failed { at, name: name(), why: why.to_owned() };
         if !spec.arity.accepts(argv.len()) {
-            return Err(failed("the number of its arguments is wrong"));
+            return Err(failed("wrong number of arguments"));
         }
         let is_known = matches!(run, Run::Data(_)) || spec.name == "select" || apply::is_replayed(spec.name);
         if !is_known {
@@ -263,7 +263,8 @@ impl Server {
                 self.log(
                     Level::Warning,
                     format!(
-                        "append-only file: {fault}; passed over, as scripts kept writes out of this log (redis.set_repl)"
+                        "append-only file: {fault}; skipped because scripts excluded writes from this file \
+                         (redis.set_repl)"
                     ),
                 );
             }
@@ -329,7 +330,7 @@ mod tests {
     #[test]
     fn a_log_cut_at_any_byte_gives_what_was_whole_and_says_where_that_ends() {
         let bytes = log(STORY);
-        // Where each line ends, and how many keys there are then.
+        // End offsets of all complete commands and transactions.
         let mut whole = vec![0];
         for lines in 1..=STORY.len() {
             let open = STORY[..lines].contains(&"MULTI") && !STORY[..lines].contains(&"EXEC");
@@ -347,12 +348,12 @@ mod tests {
             assert_eq!(again.keyspace.total_len(), server.keyspace.total_len());
         }
         let (server, replay, _) = run(&bytes, bytes.len());
-        assert_eq!(server.keyspace.total_len(), 3, "a key past its time stays until the log says otherwise");
+        assert_eq!(server.keyspace.total_len(), 3, "expired keys are kept during replay");
         let position = replay.position().unwrap();
         assert_eq!((position.offset, position.stream_db), (512, 3));
     }
 
-    /// Found by a reviewer: redis-server starts from such a log, and this one did not.
+    /// redis-server starts from such an AOF, so this server must too.
     #[test]
     fn what_leans_on_writes_that_a_script_kept_out_of_the_log_may_fail() {
         let (server, replay, end) = run(&log(&["SET a 1", "#G", "RENAME nothing b", "SET c 1"]), 9);
@@ -374,7 +375,7 @@ mod tests {
         for (lines, text) in [
             (&["SET a 1", "FROBNICATE a"][..], "'FROBNICATE'"),
             (&["SET a 1", "LPUSH a x"], "WRONGTYPE"),
-            (&["SET a"], "number of its arguments"),
+            (&["SET a"], "wrong number of arguments"),
             (&["EXEC"], "without MULTI"),
             (&["MULTI", "MULTI"], "inside MULTI"),
             (&["SELECT 99"], "'SELECT' failed: there is no database 99 here"),

@@ -1,4 +1,4 @@
-//! The lines of INFO about the log, with Redis' names.
+//! The AOF fields of INFO, named as in Redis.
 
 use super::{State, seconds};
 use crate::model::info::InfoWriter;

@@ -1,8 +1,8 @@
-//! A new base: the walk of a snapshot under another name. With its beginning the log goes on in a new
-//! file; when the base is on the disk, it and that file are the log, and what was before goes.
+//! AOF rewrite. The base file is written like a snapshot. When the rewrite starts, appends move to a new
+//! incremental file. Once the base file is on disk, those two files form the AOF and older files are dropped.
 //!
-//! A rewrite is *void* when it must not count at its end (the data was replaced meanwhile, the log was
-//! given up); it is then walked to its end, because a walk has one, and begun anew.
+//! A rewrite is *void* if its result must be discarded because the data set was replaced or the AOF was
+//! invalidated. A void rewrite still runs to completion and is then restarted.
 
 use super::base::{CommandWriter, FileWriter};
 use super::{Aof, State};
@@ -23,10 +23,10 @@ pub struct Rewrites {
     pub scheduled: bool,
     pub retry_at: Instant,
     retry_pause: Option<Duration>,
-    /// Of all files when the last base was taken.
+    /// Total size of the AOF files after the last rewrite.
     pub base_bytes: u64,
     pub(super) failing: bool,
-    /// Attempts that failed since the last one that did not.
+    /// Consecutive failed attempts.
     pub(super) failures: u64,
     pub(super) last_took: Option<Duration>,
     pub(super) count: u64,
@@ -75,12 +75,12 @@ impl Rewrites {
 }
 
 impl Aof {
-    /// The walk was ended for something that matters more.
+    /// The rewrite's snapshot was aborted for a higher-priority one.
     pub fn rewrite_abandoned(&mut self) {
         self.rewrite.running = None;
     }
 
-    /// Whether it grew as much as asked for.
+    /// Whether the AOF has grown enough for an automatic rewrite.
     fn has_grown(&self, percentage: u64, min_bytes: u64) -> bool {
         let (bytes, base) = (self.queue.files_bytes(), self.rewrite.base_bytes.max(1));
         percentage > 0 && bytes > min_bytes && bytes.saturating_sub(base) / base.div_ceil(100) >= percentage
@@ -88,7 +88,7 @@ impl Aof {
 }
 
 impl Server {
-    /// Begins a rewrite if one is due and the keyspace is not walked for something else.
+    /// Starts a rewrite if one is due and no other snapshot is running.
     pub(in crate::server) fn consider_rewrite(&mut self, now: Now) {
         let aof = &self.aof;
         if aof.rewrite.is_running() || (aof.state == State::Off && !aof.rewrite.scheduled) {
@@ -104,7 +104,7 @@ impl Server {
     }
 
     fn begin_rewrite(&mut self, now: Now) -> bool {
-        // What was done until now stands in front of the base, also in the stream whose place it tells.
+        // Flush first, so that earlier writes precede the base file and the replication position it records.
         self.flush_log(now);
         let position = self.replication.position();
         let sink = if self.config.aof.rdb_preamble {
@@ -122,11 +122,11 @@ impl Server {
         aof.forget_reader();
         aof.rewrite.running = Some(Running { began: now.mono, void: false });
         aof.rewrite.scheduled = false;
-        self.log(Level::Info, "append-only file: a new base is begun");
+        self.log(Level::Info, "append-only file: rewrite started");
         true
     }
 
-    /// The walk is over and its file is on the disk under a name of its own, or why not.
+    /// Handles the result of writing the base file under its temporary name.
     pub(in crate::server) fn base_written(&mut self, now: Now, result: Result<(), String>) {
         let valid = self.aof.rewrite.is_valid();
         match result {
@@ -136,7 +136,7 @@ impl Server {
             }
             Ok(()) => {}
             Err(why) => {
-                self.log(Level::Error, format!("append-only file: the base failed: {why}"));
+                self.log(Level::Error, format!("append-only file: cannot write the base file: {why}"));
                 self.aof.rewrite.failed(now.mono);
             }
         }
@@ -160,17 +160,17 @@ impl Server {
                     self.aof.state = State::On;
                     self.aof.trouble = None;
                 }
-                // Asked for by hand: it stands there, and nothing is written behind it.
+                // A manual rewrite with the AOF disabled: keep the base file, but append nothing.
                 if self.aof.state == State::Off {
                     self.aof.queue.close();
                 }
                 self.log(
                     Level::Info,
-                    format!("append-only file: the new base counts, after {} ms", took.as_millis()),
+                    format!("append-only file: rewrite finished in {} ms", took.as_millis()),
                 );
             }
             Err(why) => {
-                self.log(Level::Error, format!("append-only file: the new base is not taken: {why}"));
+                self.log(Level::Error, format!("append-only file: cannot install the new base file: {why}"));
                 self.aof.rewrite.failed(now.mono);
             }
         }
@@ -206,7 +206,7 @@ pub const COMMANDS: &[ServerCommand] = &[ServerCommand {
         flags: ADMIN,
         keys: NO_KEYS,
         category: "@admin",
-        summary: "Writes a new base of the append-only file.",
+        summary: "Rewrites the append-only file in the background.",
     },
     handler: bgrewriteaof,
 }];

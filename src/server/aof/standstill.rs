@@ -1,9 +1,9 @@
-//! How long something has not moved although there was something to do.
+//! Measures how long a position has not advanced while work was pending.
 
 use crate::stdx::time::{Duration, Instant};
 
-/// The engine may have stood still itself, with a script or with the whole machine: no more than this counts from one
-/// look to the next.
+/// Maximum time counted between two checks. The engine itself may have been blocked by a script or a
+/// suspended machine.
 const STEP_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
@@ -14,7 +14,7 @@ pub(super) struct Standstill {
 }
 
 impl Standstill {
-    /// It has come to `at`, and is to come further if `is_due`.
+    /// Records position `at` and returns the stall duration. `is_due` is set if work is pending.
     pub(super) fn look(&mut self, now: Instant, at: u64, is_due: bool) -> Duration {
         let step = self.looked.replace(now).map_or(Duration::ZERO, |looked| now.since(looked).min(STEP_MAX));
         let moves = std::mem::replace(&mut self.at, at) != at;

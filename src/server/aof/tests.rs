@@ -1,4 +1,4 @@
-//! What the engine makes of what the writer tells, without a disk.
+//! Tests of how the engine handles AOF writer events, without a disk.
 
 use super::*;
 use crate::config::server::ServerConfig;
@@ -26,7 +26,7 @@ fn after_a_failed_sync_only_a_new_base_lets_anything_out_or_in() {
     let passes = || gate.passage(hold, || Instant::ZERO) == Passage::Open;
     server.handle(at(2), Input::Log(Told::Poisoned("input/output error".into())), &mut actions);
     assert!(server.aof.refuse_write().is_some_and(|why| why.to_string().starts_with("MISCONF")));
-    // The base is begun a while later, in a file of its own.
+    // The rewrite starts after a delay, with a new incremental file.
     let mut now = 2;
     let mut ended = false;
     while !ended {
@@ -45,14 +45,14 @@ fn after_a_failed_sync_only_a_new_base_lets_anything_out_or_in() {
     assert!(items.iter().any(|item| matches!(item, Item::Rotate { fresh: true, .. })), "{items:?}");
     assert_eq!(items.back(), Some(&Item::BaseReady));
     server.handle(at(now), Input::Log(Told::Recovered), &mut actions);
-    assert!(server.aof.refuse_write().is_some() && !passes(), "a write that works proves nothing");
+    assert!(server.aof.refuse_write().is_some() && !passes(), "a successful write must not clear an fsync failure");
     server.handle(at(now), Input::Log(Told::Rewritten(Ok(50))), &mut actions);
     assert!(server.aof.is_on() && server.aof.refuse_write().is_none());
     gate.disk_reached(hold.logged);
     assert!(passes());
 }
 
-/// Found by a reviewer: one value of 33 MB made every write beside it fail.
+/// One large value (33 MB, for example) must not make concurrent writes fail.
 #[test]
 fn much_may_wait_for_a_disk_that_works_and_less_for_one_that_stands_still() {
     let mut config = ServerConfig::default();
@@ -117,7 +117,7 @@ fn a_base_of_data_that_was_replaced_meanwhile_does_not_count() {
     assert!(!server.aof.is_on(), "another one is needed");
 }
 
-/// Found by a reviewer: nobody was answered, and the sentinels saw a master that works.
+/// Otherwise clients get no replies while the sentinels see a healthy master.
 #[test]
 fn a_disk_that_confirms_nothing_is_one_that_fails() {
     for fsync in [Fsync::Always, Fsync::EverySecond] {
@@ -139,7 +139,7 @@ fn a_disk_that_confirms_nothing_is_one_that_fails() {
         let logged = server.hold().logged;
         gate.kernel_reached(logged);
         pass(&mut server, 3);
-        assert!(server.aof.refuse_write().is_none(), "a slow one");
+        assert!(server.aof.refuse_write().is_none(), "a slow disk is tolerated");
         pass(&mut server, 5);
         assert!(server.aof.refuse_write().is_some_and(|why| why.to_string().starts_with("MISCONF")));
         gate.disk_reached(logged);

@@ -1,5 +1,4 @@
-//! WAITAOF: sessions that stand still until what was written is on the disk, here and with enough
-//! replicas.
+//! WAITAOF: blocks a client until earlier writes are fsynced locally and on enough replicas.
 
 use super::State;
 use crate::commands::CommandError;
@@ -15,9 +14,9 @@ use bytes::Bytes;
 #[derive(Debug)]
 struct Wait {
     session: SessionId,
-    /// Of the log.
+    /// AOF position to wait for.
     position: u64,
-    /// Of the stream.
+    /// Replication offset to wait for.
     offset: Offset,
     local: usize,
     replicas: usize,
@@ -32,14 +31,14 @@ impl Waits {
         self.0.len()
     }
 
-    /// Whether there was one.
+    /// Removes the session's wait. Returns whether it had one.
     pub fn forget(&mut self, session: SessionId) -> bool {
         let before = self.0.len();
         self.0.retain(|wait| wait.session != session);
         self.0.len() < before
     }
 
-    /// Lets a wait end at the next look; whether there was one.
+    /// Makes the session's wait time out at the next check. Returns whether it had one.
     pub fn expire(&mut self, session: SessionId) -> bool {
         let wait = self.0.iter_mut().find(|wait| wait.session == session);
         wait.map(|wait| wait.deadline = Some(Instant::ZERO)).is_some()
@@ -59,7 +58,7 @@ impl Server {
         usize::from(self.aof.state == State::On && self.gate.durable() >= position)
     }
 
-    /// Answers those whose WAITAOF is over.
+    /// Replies to clients whose WAITAOF is satisfied or has timed out.
     pub(in crate::server) fn end_log_waits(&mut self, now: Now) {
         if self.aof.waits.0.is_empty() {
             return;
@@ -69,7 +68,7 @@ impl Server {
         waits.0.retain(|wait| {
             let have = (self.local_count(wait.position), self.replication.count_synced(wait.offset));
             let late = wait.deadline.is_some_and(|deadline| deadline <= now.mono);
-            // Switched off meanwhile: it will never be.
+            // The AOF was disabled, so the local fsync will never happen.
             let hopeless = wait.local > 0 && self.aof.state == State::Off;
             let over = late || hopeless || (have.0 >= wait.local && have.1 >= wait.replicas);
             if over {
@@ -84,8 +83,8 @@ impl Server {
         }
     }
 
-    /// How much of the master's stream is on this replica's disk, for `REPLCONF ACK ... FACK`; `None`:
-    /// it keeps no log that counts.
+    /// The fsynced replication offset of this replica, for `REPLCONF ACK ... FACK`. `None` without a valid
+    /// AOF.
     pub fn link_synced(&mut self) -> Option<Offset> {
         let durable = self.gate.durable();
         (self.aof.state == State::On).then(|| self.aof.synced_offset(durable))
@@ -115,7 +114,7 @@ fn waitaof(
         return Err("ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.".into());
     }
     let local = local as usize;
-    // Everything executed so far, not only by this session: never less than what it wrote.
+    // Waits for the writes of all clients, which include this session's.
     let (position, offset) = (server.aof.position(), server.replication.stream.offset());
     let have = (server.local_count(position), server.replication.count_synced(offset));
     let waits_not = session.multi.is_some() || server.propagation.in_exec;
@@ -143,7 +142,7 @@ pub const COMMANDS: &[ServerCommand] = &[ServerCommand {
         flags: BLOCKING,
         keys: NO_KEYS,
         category: "@connection",
-        summary: "Waits until what was written is on disks, here and with replicas.",
+        summary: "Blocks until earlier writes are fsynced locally and on replicas.",
     },
     handler: waitaof,
 }];

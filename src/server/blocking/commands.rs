@@ -1,4 +1,4 @@
-//! BLPOP and its kin as they are written: where the timeout stands, and which words are keys.
+//! Handlers for BLPOP and related commands. Each locates the timeout and keys among its arguments.
 
 use super::{Asked, Done, Kind};
 use crate::resp::Writer;
@@ -38,7 +38,7 @@ fn bmove(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Wr
 fn many(kind: Kind, s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
     let count = parse_i64(argv[2]).and_then(|count| usize::try_from(count).ok()).filter(|&count| count > 0);
     let count = count.ok_or("ERR numkeys should be greater than 0")?;
-    // Too few words: the sister says what is wrong.
+    // If arguments are missing, the non-blocking command reports the error.
     let keys = argv.get(3..3usize.saturating_add(count)).unwrap_or(&[]);
     s.wait_or_reply(c, now, Asked { kind, argv, timeout: argv[1], keys }, out)
 }
@@ -59,7 +59,7 @@ const fn row(
     category: &'static str,
     handler: crate::server::Handler,
 ) -> ServerCommand {
-    let summary = "As the command without B; waits until there is something or the timeout is over.";
+    let summary = "Blocking variant of the command without the B prefix. Waits for data until the timeout.";
     ServerCommand {
         spec: CommandSpec { name, arity, flags: WRITE | BLOCKING | flags, keys, category, summary },
         handler,

@@ -1,5 +1,5 @@
-//! XREAD and XREADGROUP that wait: tried as the data commands they are; with BLOCK and nothing to
-//! read they wait for their keys with every `$` fixed to the id it stood for.
+//! Blocking XREAD and XREADGROUP. They run as data commands first. With BLOCK and nothing to read, they wait
+//! for their keys, with each `$` resolved to the stream's current last ID.
 
 use super::{Done, Kind, Server, Waiting};
 use crate::commands::CommandError;
@@ -9,7 +9,7 @@ use crate::session::Session;
 use crate::stdx::time::{Duration, Now};
 use crate::store::{Entry, StreamId, Value};
 
-/// These take the place of the data commands of the same names, which never wait.
+/// Handlers that replace the non-blocking data commands of the same names.
 pub const INSTEAD: &[(&str, crate::server::Handler)] = &[("xread", xread), ("xreadgroup", xreadgroup)];
 
 fn xread(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
@@ -54,7 +54,7 @@ impl Server {
         }
     }
 
-    /// For a consumer whose wait for this key cannot go on.
+    /// The error for a consumer whose group or stream was deleted while it was blocked.
     pub(super) fn why_group_is_gone(&self, db: usize, key: &[u8]) -> &'static str {
         match self.keyspace.entry(db, key).map(Entry::value) {
             Some(Value::Stream(_)) => {
@@ -64,7 +64,7 @@ impl Server {
         }
     }
 
-    /// Whether there was something to read; takes back its reply if not.
+    /// Returns whether there was something to read. If not, no reply is written.
     pub(super) fn attempt_read(
         &mut self,
         now: Now,

@@ -1,4 +1,4 @@
-//! Who waits for which keys, in the order of arrival, and until when. Knows no command.
+//! Registry of blocked clients: their keys, arrival order and deadlines. Does not depend on command handlers.
 
 use super::Kind;
 use crate::resp::Protocol;
@@ -14,19 +14,19 @@ pub struct Blocking {
     pub(super) waits: BTreeMap<SessionId, Wait>,
     pub(super) by_key: BTreeMap<Key, VecDeque<Waiter>>,
     pub(super) deadlines: BTreeSet<(Instant, SessionId)>,
-    /// Touched and not looked at yet, in that order; `is_ready` holds the same.
+    /// Modified keys not yet processed, in order. `is_ready` holds the same keys for lookup.
     ready: VecDeque<Key>,
     is_ready: BTreeSet<Key>,
-    /// The version of the users' rules by which all of them may go on waiting.
+    /// The ACL version against which all blocked clients were last checked.
     pub allowed_at: u64,
-    /// A deadline was added since the shell last looked.
+    /// The event loop must recompute its next wakeup, for example because a deadline was added.
     pub stirred: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Waiter {
     pub(super) id: SessionId,
-    /// It takes nothing away, and is to be tried whoever was before it.
+    /// A stream reader. It removes nothing and is tried regardless of earlier waiters.
     pub(super) reads: bool,
 }
 
@@ -35,7 +35,7 @@ pub(super) struct Wait {
     pub(super) db: usize,
     pub(super) protocol: Protocol,
     pub(super) kind: Kind,
-    /// Shared: a try copies none of what may be very many words.
+    /// Shared, so that a retry does not copy a long argument list.
     pub(super) argv: Arc<[Box<[u8]>]>,
     pub(super) keys: Vec<Box<[u8]>>,
     pub(super) deadline: Option<Instant>,
@@ -50,17 +50,17 @@ impl Blocking {
         self.waits.len()
     }
 
-    /// Of them, those that will not wait for ever.
+    /// Number of blocked clients that have a timeout.
     pub fn with_timeout(&self) -> usize {
         self.deadlines.len()
     }
 
-    /// Keys that somebody waits for.
+    /// Number of keys with blocked clients.
     pub fn keys(&self) -> usize {
         self.by_key.len()
     }
 
-    /// Of them, those whose end is told too: a group of consumers goes with its stream.
+    /// Number of keys whose deletion unblocks a client, that is, keys with a blocked XREADGROUP.
     pub fn keys_missed(&self) -> usize {
         let hears = |waiter: &Waiter| {
             self.waits.get(&waiter.id).is_some_and(|wait| wait.kind == Kind::Read { group: true })
@@ -68,7 +68,7 @@ impl Blocking {
         self.by_key.values().filter(|queue| queue.iter().any(hears)).count()
     }
 
-    /// Who waits, and what was asked for.
+    /// Each blocked client and its command.
     pub fn asked(&self) -> impl Iterator<Item = (SessionId, &[Box<[u8]>])> {
         self.waits.iter().map(|(id, wait)| (*id, &wait.argv[..]))
     }

@@ -21,13 +21,12 @@ fn error(why: String) -> CommandError {
 }
 
 impl Server {
-    /// Whether what a session says was allowed where it came from: by a master, or before it came to
-    /// the log.
+    /// Whether the command comes from the master or the AOF, and so was already admitted at its origin.
     fn obeys(&self, session: &Session) -> bool {
         self.loading || session.id == 0
     }
 
-    /// Why libraries cannot be changed here and now.
+    /// Returns an error if libraries cannot be changed right now.
     fn refuse_library_change(&self, session: &Session, now: Now, grows: bool) -> Done {
         if self.obeys(session) {
             return Ok(());
@@ -46,7 +45,7 @@ impl Server {
         if self.obeys(session) { Patience::unlimited() } else { Patience::limited(self.scripting.clock()) }
     }
 
-    /// Libraries changed: the change counts and goes to replicas and the log.
+    /// Counts a library change and propagates it to replicas and the AOF.
     fn library_changed(&mut self, session: &Session, argv: &[&[u8]]) {
         self.propagation.writes += 1;
         self.stats.dirty += 1;
@@ -125,7 +124,7 @@ impl Server {
         }
         let count = usize::try_from(count).map_err(|_| "ERR Number of keys can't be negative")?;
         let (keys, args) = rest.split_at_checked(count).unwrap_or((rest, &[]));
-        let machine = self.functions.machine.take().ok_or("ERR a script runs already")?;
+        let machine = self.functions.machine.take().ok_or("ERR a script is already running")?;
         let call = (|| {
             let lua = &machine.world().lua;
             Ok::<_, mlua::Error>(Call {
@@ -161,7 +160,7 @@ fn function(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut
             _ => Err(CommandError::Arity(format!("function|{name}"))),
         }
     };
-    // What Redis says where a word follows that it does not expect.
+    // Redis's error for an unexpected extra argument.
     let surplus = || {
         let word = String::from_utf8_lossy(argv[1]);
         CommandError::Text(format!(
@@ -190,7 +189,7 @@ fn function(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut
             if argv.len() > 3 {
                 return Err(surplus());
             }
-            // Either way it is done at once: what is dropped is small beside a data set.
+            // Both modes flush synchronously, because libraries are small compared with a data set.
             let known = argv
                 .get(2)
                 .is_none_or(|how| how.eq_ignore_ascii_case(b"sync") || how.eq_ignore_ascii_case(b"async"));
@@ -243,8 +242,8 @@ fn fcall_ro(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut
 
 use Arity::AtLeast;
 pub const COMMANDS: &[ServerCommand] = &[
-    // What of it writes is refused by itself where writes are refused: LIST is answered by replicas.
-    row("function", AtLeast(2), MAY_REPLICATE, function, "Libraries of functions: LOAD, DELETE, LIST, ..."),
+    // Not flagged WRITE, so that replicas can serve LIST. The writing subcommands check for themselves.
+    row("function", AtLeast(2), MAY_REPLICATE, function, "Manages function libraries: LOAD, DELETE, LIST, ..."),
     row("fcall", AtLeast(3), STALE | MAY_REPLICATE, fcall, "Calls a function."),
     row("fcall_ro", AtLeast(3), STALE | READONLY, fcall_ro, "Calls a function that may not write."),
 ];

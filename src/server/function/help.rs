@@ -1,4 +1,4 @@
-//! What FUNCTION HELP says.
+//! FUNCTION HELP text.
 
 pub const LINES: &[&str] = &[
     "FUNCTION <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",

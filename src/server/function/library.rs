@@ -1,4 +1,4 @@
-//! What is kept of a library and of its functions.
+//! Data types for loaded libraries and their functions.
 
 use crate::server::script::Flags;
 
@@ -6,7 +6,7 @@ use crate::server::script::Flags;
 #[derive(Clone, Debug)]
 pub struct Library {
     pub name: String,
-    /// As it was given, first line and all.
+    /// The source as submitted, including the shebang line.
     pub text: Vec<u8>,
     pub functions: Vec<Function>,
 }
@@ -17,7 +17,7 @@ pub struct Function {
     pub name: String,
     pub description: Option<Vec<u8>>,
     pub flags: Flags,
-    /// Under which number the machine keeps what is called.
+    /// Key of the Lua callback in the machine's callback table.
     pub callback: u64,
 }
 
@@ -28,7 +28,7 @@ pub fn is_name(name: &[u8]) -> bool {
 
 pub const BAD_NAME: &str = "Library names can only contain letters, numbers, or underscores(_) and must be at least one character long";
 
-/// The names of a function's flags, in the order Redis tells them.
+/// The names of a function's flags, in the order Redis lists them.
 pub fn flag_names(flags: Flags) -> Vec<&'static str> {
     let all = [
         (flags.no_writes, "no-writes"),

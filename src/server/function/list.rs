@@ -37,7 +37,7 @@ impl Server {
         Ok(())
     }
 
-    /// What runs now, and how much there is.
+    /// FUNCTION STATS: the running function, and library and function counts.
     pub(super) fn function_stats(&self, out: &mut Writer<'_>) -> Done {
         let standing = self.scripting.standing();
         if let Some((Kind::Eval, ..)) = standing {

@@ -1,5 +1,5 @@
-//! A library from its text: compiled, run so that it registers its functions, and joined with what is
-//! there, whole or not at all.
+//! Loads a library: compiles its source, runs it so that it registers its functions, and adds it to the
+//! loaded libraries atomically.
 
 use super::library::Library;
 use super::register::{self, Collector, Names};
@@ -10,10 +10,10 @@ use crate::server::script::{Machine, build};
 use crate::stdx::time::{Duration, Instant};
 use mlua::MultiValue;
 
-/// A library that takes longer to register its functions is given up.
+/// Loading is aborted if a library takes longer than this to register its functions.
 const LOAD_TIME_MAX: Duration = Duration::from_millis(500);
 
-/// How long loading may take.
+/// Time limit for loading a library.
 pub struct Patience {
     clock: Option<fn() -> Instant>,
     end: Option<Instant>,
@@ -21,13 +21,13 @@ pub struct Patience {
 }
 
 impl Patience {
-    /// Without a clock a breath counts as a millisecond.
+    /// Without a clock, each instruction-hook yield counts as 1 ms.
     pub fn limited(clock: Option<fn() -> Instant>) -> Self {
         let end = clock.map(|clock| clock() + LOAD_TIME_MAX);
         Patience { clock, end, breaths_left: LOAD_TIME_MAX.as_millis() as u32 }
     }
 
-    /// What a master, a file or a log holds is loaded however long it takes.
+    /// No time limit, for libraries from a master, an RDB file or the AOF.
     pub fn unlimited() -> Self {
         Patience { clock: None, end: None, breaths_left: u32::MAX }
     }
@@ -43,29 +43,30 @@ impl Patience {
     }
 }
 
-/// What a library said while it was loaded, by level.
+/// Level and text of the lines that a library logged while loading.
 pub type Said = Vec<(u8, Vec<u8>)>;
 
 impl Functions {
-    /// The machine; built if there is none. While a function holds it, libraries that come (a replica's
-    /// master may send some) get another one, and those that are here move there.
+    /// Returns the Lua machine, creating it if needed. If a running function holds the machine when libraries
+    /// arrive (from a replica's master, for example), a new machine is created and the existing libraries are
+    /// reloaded into it.
     fn machine(&mut self) -> Result<&mut Machine, String> {
         if self.machine.is_none() {
             let world =
-                build(|_, _| Ok(())).map_err(|error| format!("functions cannot run here: {error}"))?;
-            register::prepare(&world.lua).map_err(|error| format!("functions cannot run here: {error}"))?;
+                build(|_, _| Ok(())).map_err(|error| format!("cannot initialize Lua for functions: {error}"))?;
+            register::prepare(&world.lua).map_err(|error| format!("cannot initialize Lua for functions: {error}"))?;
             let machine = Machine::new(world)
-                .map_err(|error| format!("no memory for the stack of functions: {error}"))?;
+                .map_err(|error| format!("cannot allocate the stack for functions: {error}"))?;
             self.machine = Some(Box::new(machine));
             for (name, library) in std::mem::take(&mut self.libraries) {
                 let moved = self.read(&library.text, Patience::unlimited(), &mut Vec::new())?;
                 self.libraries.insert(name, moved);
             }
         }
-        self.machine.as_deref_mut().ok_or_else(|| "functions cannot run here".to_owned())
+        self.machine.as_deref_mut().ok_or_else(|| "cannot initialize Lua for functions".to_owned())
     }
 
-    /// Loads one library and joins it; its name.
+    /// Loads and adds one library. Returns its name.
     pub fn load(
         &mut self,
         text: &[u8],
@@ -88,7 +89,7 @@ impl Functions {
         Ok(name)
     }
 
-    /// Loads many, or none.
+    /// Loads all the given libraries, or none of them.
     pub fn join(
         &mut self,
         texts: &[Vec<u8>],
@@ -98,7 +99,7 @@ impl Functions {
         said: &mut Said,
     ) -> Result<(), String> {
         let mut others = Functions::default();
-        // Their callbacks stand on the same machine, because they stay if all goes well.
+        // Load them on the same machine, because their callbacks are kept on success.
         std::mem::swap(&mut others.machine, &mut self.machine);
         let loaded = texts.iter().try_for_each(|text| others.load(text, false, patience(), said).map(drop));
         std::mem::swap(&mut others.machine, &mut self.machine);
@@ -138,7 +139,7 @@ impl Functions {
         Ok(())
     }
 
-    /// Whether the functions of `library` are not there yet, outside of what it replaces.
+    /// Fails if a function of `library` already exists in a library other than `replaced`.
     fn fits(&self, library: &Library, replaced: &str) -> Result<(), String> {
         let others = || self.libraries.values().filter(|other| other.name != replaced);
         match library.functions.iter().find(|function| others().any(|other| other.has(&function.name))) {
@@ -155,14 +156,14 @@ impl Functions {
         }
     }
 
-    /// Deletes a library; whether there was one.
+    /// Deletes a library. Returns whether it existed.
     pub fn delete(&mut self, name: &str) -> bool {
         let Some(library) = self.libraries.remove(name) else { return false };
         self.drop_callbacks(&library);
         true
     }
 
-    /// Runs a library's text. What it registers is in the machine; nothing is joined yet.
+    /// Runs a library's source. Its callbacks are stored in the machine, but the library is not added yet.
     fn read(&mut self, text: &[u8], mut patience: Patience, said: &mut Said) -> Result<Library, String> {
         let (name, code) = metadata::parse(text)?;
         let machine = self.machine()?;

@@ -2,12 +2,13 @@
 
 use super::library::{BAD_NAME, is_name};
 
-/// The name, and the code behind the first line with the line's end, so that lines keep their numbers.
+/// Returns the library name and the code after the first line. The code keeps the leading newline, so that
+/// line numbers are preserved.
 pub fn parse(text: &[u8]) -> Result<(String, &[u8]), String> {
     if !text.starts_with(b"#!") {
         return Err("Missing library metadata".into());
     }
-    // A zero byte ends what Redis looks for the line's end in.
+    // Redis stops searching for the newline at a NUL byte.
     let searched = text.iter().position(|&byte| byte == 0).map_or(text, |end| &text[..end]);
     let end = memchr::memchr(b'\n', searched).ok_or("Invalid library metadata")?;
     let (line, code) = text.split_at(end);
@@ -36,7 +37,7 @@ pub fn parse(text: &[u8]) -> Result<(String, &[u8]), String> {
     Ok((name.to_owned(), code))
 }
 
-/// The line's words; quotes hold one together, as in a configuration file.
+/// Splits the line into tokens, with the quoting rules of a configuration file.
 fn words(line: &str) -> Option<Vec<String>> {
     let mut words = Vec::new();
     let mut rest = line.trim_start();
@@ -53,7 +54,7 @@ fn words(line: &str) -> Option<Vec<String>> {
                 }
                 (None, '"' | '\'') => quote = Some(character),
                 (Some(open), close) if open == close => {
-                    // A quoted part ends its word.
+                    // A closing quote ends the token.
                     quote = None;
                     end = at + 1;
                     if rest[end..].starts_with(|next: char| !next.is_ascii_whitespace()) {

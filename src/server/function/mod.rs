@@ -1,10 +1,10 @@
-//! Functions: scripts that are loaded as libraries, live with the data (in the file on disk, the log,
-//! a full sync) and are called by name.
+//! Redis Functions: scripts that are loaded as libraries, stored with the data (RDB, AOF, full sync) and
+//! called by name.
 //!
-//! The libraries of a server stand on one machine of their own (`script::Machine`); their texts are
-//! the truth, the machine can be built from them anew. `metadata` reads a library's first line,
-//! `load` runs its text so that it registers what it has, `commands` is FUNCTION and FCALL. Nothing
-//! here knows a socket, a file or a clock.
+//! All libraries share one dedicated `script::Machine`. Their source text is authoritative, and the machine
+//! can be rebuilt from it. `metadata` parses a library's first line, `load` runs its source to register its
+//! functions, and `commands` implements FUNCTION and FCALL. This module performs no I/O and reads no system
+//! clock.
 
 mod commands;
 mod help;
@@ -21,16 +21,16 @@ use super::script::{Flags, Machine};
 use library::Library;
 use std::collections::BTreeMap;
 
-/// All that the server keeps of functions.
+/// The server's function state.
 #[derive(Default)]
 pub struct Functions {
-    /// Built when the first library comes; away while a function runs.
+    /// Created when the first library is loaded. Taken out while a function runs.
     machine: Option<Box<Machine>>,
     /// By name.
     libraries: BTreeMap<String, Library>,
-    /// The request that a running function answers: FUNCTION STATS tells it.
+    /// Arguments of the running function's request, for FUNCTION STATS.
     request: Vec<Box<[u8]>>,
-    /// A library of the snapshot that was loaded at the start is missing.
+    /// A library from the startup snapshot failed to load.
     pub(in crate::server) is_incomplete: bool,
 }
 
@@ -43,16 +43,16 @@ impl Functions {
         self.libraries.values().map(|library| library.functions.len()).sum()
     }
 
-    /// What the texts take, and what Lua takes.
+    /// Bytes used by library sources, and by Lua.
     pub fn sizes(&self) -> (usize, usize) {
         let texts = self.libraries.values().map(|library| library.text.len()).sum();
         (texts, self.machine.as_ref().map_or(0, |machine| machine.used_bytes()))
     }
 
-    /// A script on the machine of functions ended.
+    /// Returns the machine after a function has finished.
     pub(in crate::server) fn put_machine_back(&mut self, machine: Box<Machine>) {
         self.request.clear();
-        // Libraries that came meanwhile stand on a machine of their own.
+        // If libraries were loaded meanwhile, they are on a new machine, which is kept.
         if self.machine.is_none() {
             self.machine = Some(machine);
         }
@@ -62,7 +62,7 @@ impl Functions {
         self.find(name).map(|(_, function)| function.flags)
     }
 
-    /// Without regard to case, as Redis looks functions up.
+    /// Case-insensitive lookup, as in Redis.
     fn find(&self, name: &[u8]) -> Option<(&Library, &library::Function)> {
         self.libraries.values().find_map(|library| {
             let found =

@@ -1,4 +1,4 @@
-//! Libraries on their way to and from the disk and other servers: as texts.
+//! Persistence and replication of libraries, which are stored as source text.
 
 use super::Functions;
 use super::load::Patience;
@@ -6,20 +6,20 @@ use crate::rdb::ImageWriter;
 use crate::server::{Level, Server};
 
 impl Functions {
-    /// In the order of their names.
+    /// Library sources, ordered by library name.
     pub fn texts(&self) -> impl Iterator<Item = &[u8]> {
         self.libraries.values().map(|library| library.text.as_slice())
     }
 }
 
 impl Server {
-    /// Puts the libraries in front of the keys of an image.
+    /// Writes the libraries ahead of the keys in an RDB snapshot.
     pub(in crate::server) fn image_with_functions(&self, image: ImageWriter) -> ImageWriter {
         image.with_functions(self.functions.texts())
     }
 
-    /// Takes the libraries of an image in place of those that are here. One that does not load is left
-    /// out and named in the log: the data does not depend on it.
+    /// Replaces the current libraries with those of an RDB snapshot. A library that fails to load is skipped
+    /// and logged, because the data does not depend on it.
     pub fn take_functions(&mut self, texts: &[Vec<u8>]) {
         self.functions = Functions::default();
         for text in texts {
@@ -32,7 +32,7 @@ impl Server {
                 let first = String::from_utf8_lossy(&first[..first.len().min(100)]).into_owned();
                 self.log(
                     Level::Error,
-                    format!("a library of functions is left out ({first}): {why}; load it again with FUNCTION LOAD once it is mended"),
+                    format!("skipped a function library ({first}): {why}; fix it and reload it with FUNCTION LOAD"),
                 );
             }
         }

@@ -1,5 +1,5 @@
-//! What a library sees while it is loaded: a `redis` table with `register_function`, `log` and a few
-//! constants, and nothing else. When it is loaded, its names are looked up in the world of all scripts.
+//! The environment of a library while it loads: only a `redis` table with `register_function`, `log` and a
+//! few constants. After loading, its globals resolve to the normal script environment.
 
 use super::library::{BAD_NAME, Function, is_name};
 use crate::server::REDIS_VERSION;
@@ -7,7 +7,7 @@ use crate::server::script::Flags;
 use crate::server::script::libraries::native::{Arguments, Failure, function, message};
 use mlua::{Lua, LuaString, Table, Value};
 
-/// What the library that is being loaded has registered; kept by the Lua state.
+/// Functions and log lines from the library being loaded. Stored in the Lua state.
 #[derive(Default)]
 pub struct Collector {
     pub is_open: bool,
@@ -16,9 +16,9 @@ pub struct Collector {
     next_callback: u64,
 }
 
-/// Where the machine keeps callbacks by their numbers.
+/// Registry key of the table that maps callback numbers to Lua functions.
 const CALLBACKS: &str = "vedette.callbacks";
-/// A library that says more is not heard.
+/// Log lines beyond this count are dropped while a library loads.
 const LINES_MAX: usize = 100;
 
 /// Prepares a Lua state for libraries.
@@ -32,13 +32,13 @@ pub fn callback(lua: &Lua, number: u64) -> mlua::Result<mlua::Function> {
 }
 
 pub fn forget(lua: &Lua, number: u64) {
-    // Without memory for the access, the callback stays until the machine is built anew.
+    // If this fails for lack of memory, the callback remains until the machine is rebuilt.
     if let Ok(callbacks) = lua.named_registry_value::<Table>(CALLBACKS) {
         let _ = callbacks.raw_set(number, Value::Nil);
     }
 }
 
-/// The names of one library: what it sees while it is loaded.
+/// The global environment of one library, restricted while the library loads.
 pub struct Names {
     /// The library's environment.
     pub table: Table,
@@ -64,13 +64,13 @@ impl Names {
         Ok(Names { table, meta })
     }
 
-    /// From now on the names are those of `globals`.
+    /// Resolves names in `globals` from now on.
     pub fn open(&self, globals: &Table) -> mlua::Result<()> {
         self.meta.raw_set("__index", globals)
     }
 }
 
-/// A name that is not there is an error.
+/// Makes reading an undefined name an error.
 fn close(lua: &Lua, table: &Table) -> mlua::Result<()> {
     let missing = function(lua, |_, arguments| -> Result<(), Failure> {
         let name = match arguments.string(2) {
@@ -85,7 +85,7 @@ fn close(lua: &Lua, table: &Table) -> mlua::Result<()> {
     table.set_metatable(Some(meta))
 }
 
-/// An empty table that shows `real` and cannot be changed; and its metatable.
+/// Returns a read-only proxy table for `real`, and the proxy's metatable.
 fn face(lua: &Lua, real: &Table) -> mlua::Result<(Table, Table)> {
     let refuse =
         function(lua, |_, _| -> Result<(), Failure> { message("Attempt to modify a readonly table") })?;
@@ -98,7 +98,7 @@ fn face(lua: &Lua, real: &Table) -> mlua::Result<(Table, Table)> {
     Ok((face, meta))
 }
 
-/// An error as Redis' own functions raise them: a table.
+/// Raises an error table, as Redis's built-in functions do.
 fn fail<T>(lua: &Lua, text: &str) -> Result<T, Failure> {
     let error = lua.create_table()?;
     error.raw_set("err", format!("ERR {text}"))?;
@@ -244,7 +244,7 @@ fn named(lua: &Lua, arguments: &Arguments<'_>) -> Result<Given, Failure> {
     Ok(Given { name, description, flags, callback })
 }
 
-/// A string, or a number as one.
+/// Converts a string or a number to a string.
 fn text(lua: &Lua, value: &Value) -> Result<Option<LuaString>, Failure> {
     match value {
         Value::String(_) | Value::Integer(_) | Value::Number(_) => Ok(lua.coerce_string(value.clone())?),
@@ -252,7 +252,7 @@ fn text(lua: &Lua, value: &Value) -> Result<Option<LuaString>, Failure> {
     }
 }
 
-/// `None`: one of them is not known.
+/// Returns `None` if a flag is unknown.
 fn read_flags(lua: &Lua, names: &Table) -> Result<Option<Flags>, Failure> {
     let mut flags = Flags::NONE;
     for index in 1.. {

@@ -1,6 +1,6 @@
-//! Who is told that a key changed: WATCH, blocked sessions, clients that cache it, and whoever listens to
-//! keyspace notifications. `rules` names the events of each command; a handler knows nothing of it, and
-//! while nobody listens one branch is all it costs.
+//! Reports key changes to WATCH, blocked sessions, client-side caching and keyspace notifications. `rules`
+//! derives the events of each command, so handlers need not emit them. Without listeners the cost is one
+//! branch.
 
 mod rules;
 
@@ -12,7 +12,7 @@ use crate::session::Class;
 pub use rules::{Event, Happened};
 
 impl Server {
-    /// Whether anybody wants to know which keys change.
+    /// Whether any feature needs to know which keys change.
     #[inline]
     pub(in crate::server) fn is_noting(&self) -> bool {
         self.config.notify_events != 0
@@ -21,7 +21,7 @@ impl Server {
             || self.hub.tracking.is_on()
     }
 
-    /// Publishes an event of a key, where its class is asked for.
+    /// Publishes a keyspace event if its class is enabled.
     pub(in crate::server) fn notify(&self, class: Classes, event: &str, db: usize, key: &[u8]) {
         let asked = self.config.notify_events;
         if asked & class == 0 {
@@ -39,7 +39,7 @@ impl Server {
         }
     }
 
-    /// Tells what the unit that ran as `argv` did to which keys.
+    /// Reports the key changes made by the command `argv`.
     pub(super) fn tell_changes(&mut self, db: usize, argv: &[&[u8]], effects: &Effects) {
         for note in &effects.notes {
             if let Note::Missed(db, key) = note {
@@ -59,7 +59,7 @@ impl Server {
         let exists = |db: usize, key: &[u8]| keyspace.entry(db, key).is_some();
         let happened = Happened { name: spec.name, db, argv, effects };
         if !happened.events(&exists, &mut |event| events.push(event)) {
-            // Without a rule: all its keys, under no name.
+            // No rule for this command: mark all its keys as modified, without an event.
             for position in admin::keys::positions(&spec, argv) {
                 self.touch(db, argv[position]);
             }
@@ -72,7 +72,7 @@ impl Server {
                 _ => {}
             }
         }
-        // Redis makes the new name first, then tells of the old one.
+        // Redis emits `new` for the destination before the event for the source key.
         let at_once = matches!(spec.name, "rename" | "renamenx" | "move");
         for event in events {
             let mut is_new = false;
@@ -87,7 +87,7 @@ impl Server {
             if is_new || event.changes_value() {
                 self.touch(event.db, event.key);
             } else {
-                // Who waits as a consumer hears that its group is gone.
+                // Wake blocked consumers, whose group may have been destroyed.
                 self.blocking.signal(event.db, event.key);
             }
             self.notify(event.class, event.name, event.db, event.key);

@@ -1,5 +1,5 @@
-//! Which events a command that changed something makes, in the order in which Redis 7.0 tells them: found
-//! from the request, what was propagated for it, and which of its keys are still there.
+//! Derives the keyspace events of a write command, in the order Redis 7.0 emits them, from the request, the
+//! propagated commands and which keys still exist.
 
 use crate::commands::effects::Note;
 use crate::commands::{Effects, Propagate};
@@ -8,7 +8,7 @@ use crate::stdx::number::parse_i64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Event<'a> {
-    /// 0: the key changed, and Redis has no name for it.
+    /// 0 if the key changed but Redis has no event for the change.
     pub class: Classes,
     pub name: &'static str,
     pub db: usize,
@@ -16,8 +16,8 @@ pub struct Event<'a> {
 }
 
 impl Event<'_> {
-    /// Groups and the last id of a stream are none of its entries: for Redis, neither WATCH nor a client's
-    /// cache has to know.
+    /// Consumer groups and a stream's last ID are not entries, so Redis does not signal WATCH or client-side
+    /// caching for them.
     pub fn changes_value(&self) -> bool {
         self.name != "xsetid" && !self.name.starts_with("xgroup-")
     }
@@ -25,14 +25,14 @@ impl Event<'_> {
 
 /// A command that changed something.
 pub struct Happened<'a> {
-    /// In lower case, as the table has it.
+    /// Lowercase name from the command table.
     pub name: &'static str,
     pub db: usize,
     pub argv: &'a [&'a [u8]],
     pub effects: &'a Effects,
 }
 
-/// Commands that tell one event of their first key, and `del` besides when they left it empty.
+/// Commands that emit one event for their first key, plus `del` if they leave it empty.
 const ONE_KEY: &[(&str, Classes, &str)] = &[
     ("append", STRING, "append"),
     ("bitfield", STRING, "setbit"),
@@ -80,7 +80,8 @@ const ONE_KEY: &[(&str, Classes, &str)] = &[
     ("zremrangebyscore", ZSET, "zremrangebyscore"),
 ];
 
-/// Commands that put a result where the number says, and tell it if there is one.
+/// Commands that store a result in the key at the given argument index. The event is emitted only if that key
+/// exists afterwards.
 const RESULTS: &[(&str, usize, Classes, &str)] = &[
     ("bitop", 2, STRING, "set"),
     ("geosearchstore", 1, ZSET, "geosearchstore"),
@@ -107,7 +108,8 @@ fn is(word: &[u8], name: &str) -> bool {
 }
 
 impl<'a> Happened<'a> {
-    /// Whether there is a rule for this command. Keys that were noted as made or deleted are not told here.
+    /// Emits the command's events and returns whether it has a rule. Keys noted as created or deleted are
+    /// reported by the caller.
     pub fn events(&self, exists: &dyn Fn(usize, &[u8]) -> bool, tell: &mut dyn FnMut(Event<'a>)) -> bool {
         let (argv, db) = (self.argv, self.db);
         let Some(&first) = argv.get(1) else { return false };
@@ -143,9 +145,9 @@ impl<'a> Happened<'a> {
                 };
                 say(GENERIC, event, first);
             }
-            // Each key that was there is noted.
+            // Each deleted key is already in the effect notes.
             "del" | "unlink" => {}
-            // A better way to keep its count, known to Redis under no name.
+            // PFCOUNT updates the cached cardinality, for which Redis has no event.
             "pfcount" => argv[1..].iter().for_each(|key| say(0, "", key)),
             "zadd" => {
                 let option =
@@ -197,7 +199,7 @@ impl<'a> Happened<'a> {
                     say(STREAM, event, argv[2]);
                 }
             }
-            // What they do to a group is no change of the key; that it knows a consumer more is told.
+            // Changes to a group do not modify the key. Only the creation of a consumer emits an event.
             "xreadgroup" | "xclaim" | "xautoclaim" => self.met(tell),
             "xack" => {}
             _ => return false,
@@ -205,7 +207,7 @@ impl<'a> Happened<'a> {
         true
     }
 
-    /// LMPOP and ZMPOP: which key it was stands in what was propagated.
+    /// LMPOP and ZMPOP: the propagated command names the key that was popped.
     fn taken_from_the_first(
         &self,
         exists: &dyn Fn(usize, &[u8]) -> bool,

@@ -1,8 +1,8 @@
-//! The master's stream carried out: its commands change the data here as they did there, and its bytes go on
-//! to our own replicas, word for word.
+//! Applies the master's replication stream and forwards its bytes unchanged to this server's replicas.
 //!
-//! The offset advances only past commands and transactions that were applied in full. The first one that fails ends
-//! the link, and neither it nor anything after it is acknowledged, passed on or written to the append-only file.
+//! The offset advances only past commands and transactions that were applied in full. The first one that
+//! fails ends the link, and neither it nor anything after it is acknowledged, forwarded or written to the
+//! append-only file.
 
 use super::Role;
 use super::apply_error::{command_name, describe_reply, is_conditional_write, is_raised_by_script};
@@ -16,18 +16,18 @@ use crate::stdx::number::parse_i64;
 use crate::stdx::time::{Instant, Now};
 use crate::store::{Keyspace, NoDatabase};
 
-/// What the task has to do after it gave bytes of the stream.
+/// Result of passing stream bytes to the engine, for the link task to act on.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Applied {
-    /// Bytes at the front that are done with.
+    /// Number of leading bytes that were consumed.
     pub consumed: usize,
-    /// The master asks for this acknowledgement now.
+    /// The master requested an immediate acknowledgement of this offset.
     pub acknowledge: Option<Offset>,
-    /// The rest is a transaction: nothing of it is carried out before its EXEC is there.
+    /// The remaining bytes start a transaction, which is not applied until its EXEC arrives.
     pub awaits_exec: bool,
 }
 
-/// Where a run through the master's commands stands.
+/// Progress through one batch of the master's commands.
 struct Progress {
     done: usize,
     acknowledge: bool,
@@ -37,14 +37,14 @@ struct Progress {
 }
 
 impl Server {
-    /// Carries out the complete commands at the front of `buffer` and repeats their bytes to our own
-    /// replicas. A transaction is carried out whole or not yet.
+    /// Applies the complete commands at the front of `buffer` and forwards their bytes to this server's
+    /// replicas. A transaction is applied only once it is complete.
     pub fn link_stream(&mut self, now: Now, generation: u64, buffer: &[u8]) -> Result<Applied, LinkFault> {
         let upstream = self.replication.current(generation)?;
         upstream.last_io = Some(now.mono);
         self.replication.master_heard_at = Some(now.mono);
         if self.scripting.is_busy() {
-            // What a script reads does not change under it: it is taken with the bytes that come next.
+            // Data must not change under a running script. These bytes are retried with the next read.
             return Ok(Applied { consumed: 0, acknowledge: None, awaits_exec: false });
         }
         let mut parser = std::mem::take(&mut self.replication.current(generation)?.parser);
@@ -59,7 +59,7 @@ impl Server {
         let wrote_before = self.propagation.writes;
         let mut progress = Progress { done: 0, acknowledge: false, awaits_exec: false, is_partial: false };
         let result = self.apply(now, &mut upstream.session, &batch, buffer, &mut progress).and(parsed);
-        // It stands behind all that was whole; what was left of that is cut again.
+        // The parser state is valid only if the whole batch was applied. Otherwise the rest is parsed again.
         if progress.done == batch.len() {
             upstream.parser = parser;
         }
@@ -109,7 +109,7 @@ impl Server {
                         return Ok(());
                     }
                 }
-                // Whole or not at all: the link comes back to where it began.
+                // Validate the whole transaction first, because a reconnect resumes at its start.
                 for index in progress.done..end {
                     self.recognise(&batch.argv(index, buffer))?;
                 }
@@ -139,7 +139,8 @@ impl Server {
         Ok(())
     }
 
-    /// The command that the words call, if a stream may hold it; `None`: a word between the servers.
+    /// Looks up the command and checks that it is allowed in a replication stream. Returns `None` for control
+    /// commands (PING, REPLCONF, MULTI, EXEC).
     fn recognise(&self, argv: &Argv<'_>) -> Result<Option<CommandId>, LinkFault> {
         let Some(&name) = argv.first() else { return Ok(None) };
         let is = |word: &[u8]| name.eq_ignore_ascii_case(word);
@@ -150,15 +151,15 @@ impl Server {
         let unknown = || LinkFault::UnknownCommand(command_name(name));
         let id = self.table.find(name).ok_or_else(unknown)?;
         let entry = self.table.entry(id);
-        // Handlers rely on it, and what a master sends was not looked at by anybody.
+        // Handlers rely on the arity check, and the master's commands bypass client dispatch.
         if !entry.spec.arity.accepts(argv.len()) {
             return Err(LinkFault::CommandFailed {
                 command: entry.spec.name,
                 reason: "wrong number of arguments",
             });
         }
-        // Libraries of functions are data of the server itself. Masters before 7 may send scripts as they
-        // were called; these run to their end here, and do the same.
+        // Function libraries are server-level data. Masters before Redis 7 may replicate scripts verbatim;
+        // these run to completion here with the same effect.
         match entry.run {
             Run::Server(_) if !is_replayed(entry.spec.name) => Err(unknown()),
             Run::Session(_) if !matches!(entry.spec.name, "select" | "publish" | "spublish") => {
@@ -171,7 +172,8 @@ impl Server {
         }
     }
 
-    /// What was carried out, to be counted as a client's. Redis counts words between the servers too.
+    /// Applies one command and returns its ID for the command statistics. As in Redis, control commands count
+    /// too.
     fn apply_one(
         &mut self,
         now: Now,
@@ -182,7 +184,7 @@ impl Server {
     ) -> Result<Option<CommandId>, LinkFault> {
         let Some(&name) = argv.first() else { return Ok(None) };
         let Some(id) = self.recognise(argv)? else {
-            // Together in the log as well.
+            // Keep the transaction atomic in the AOF as well.
             if name.eq_ignore_ascii_case(b"multi") {
                 self.begin_exec();
             } else if name.eq_ignore_ascii_case(b"exec") {
@@ -224,13 +226,13 @@ impl Server {
     }
 }
 
-/// Commands of the server itself that a stream or a log may hold.
+/// Whether this server-level command may appear in a replication stream or an AOF.
 pub(in crate::server) fn is_replayed(name: &str) -> bool {
     matches!(name, "function" | "eval" | "evalsha" | "fcall" | "script")
 }
 
-/// Whether the databases that a command of a stream or a log names are here. Redis' replica goes on without: behind
-/// a SELECT that failed, all that follows changes another database.
+/// Checks that the databases named by a replicated or AOF command exist. A Redis replica ignores a failed
+/// SELECT and then applies all later commands to the wrong database.
 pub(in crate::server) fn find_databases(
     keyspace: &Keyspace,
     name: &str,
@@ -239,7 +241,7 @@ pub(in crate::server) fn find_databases(
     let names_from = match name {
         "select" | "swapdb" => 1,
         "move" => 2,
-        // Of its options one alone is a number.
+        // The value of DB is its only numeric option.
         "copy" => 3,
         _ => return Ok(()),
     };
@@ -254,7 +256,7 @@ mod tests {
     use crate::model::Address;
     use crate::resp::encode;
 
-    /// Found by a reviewer: its first half was done again at each new connection.
+    /// Otherwise the first half of the transaction would be applied again on every reconnect.
     #[test]
     fn a_transaction_with_an_unknown_command_is_not_begun() {
         let now = Now::at_millis(1_000_000);
@@ -285,12 +287,12 @@ mod tests {
             assert_eq!(fault, LinkFault::NoDatabase(NoDatabase { wanted: 20, databases: 20 }), "{line}");
             assert!(fault.to_string().contains("only 0 to 19; give this server `databases 21`"), "{fault}");
         }
-        assert_eq!(stream(&["COPY b 20"]), Ok(3), "a key may be called so");
+        assert_eq!(stream(&["COPY b 20"]), Ok(3), "a numeric key name is not a database index");
     }
 
     #[test]
     fn a_command_of_a_million_words_is_taken_in_pieces_and_looked_at_once() {
-        // What SPOP of a large set is told as.
+        // SPOP on a large set is propagated as an SREM like this.
         const WORDS: usize = 1_100_000;
         let now = Now::at_millis(1_000_000);
         let mut server = Server::new(ServerConfig::default(), 1, now);

@@ -1,8 +1,8 @@
-//! An image as it arrives: which bytes belong to it, and where it ends.
+//! Framing of an incoming RDB snapshot: finds where it ends and the replication stream begins.
 
 use super::image::MARK_BYTES;
 
-/// How the master said where the image ends.
+/// How the master delimits the snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Form {
     Length(u64),
@@ -10,7 +10,7 @@ pub enum Form {
 }
 
 impl Form {
-    /// From the line before the image: `$<length>` or `$EOF:<mark>`.
+    /// Parses the line before the snapshot: `$<length>` or `$EOF:<mark>`.
     pub fn parse(line: &[u8]) -> Option<Form> {
         let rest = line.strip_prefix(b"$")?;
         if let Some(mark) = rest.strip_prefix(b"EOF:") {
@@ -20,21 +20,21 @@ impl Form {
     }
 }
 
-/// Takes chunks as they come from the connection.
+/// Splits chunks read from the connection into snapshot bytes and stream bytes.
 #[derive(Debug)]
 pub struct Arrival {
     form: Form,
-    /// With a mark: the newest bytes, which may be its beginning.
+    /// With an EOF mark: the most recent bytes, held back because they may start the mark.
     tail: Vec<u8>,
     received: u64,
 }
 
-/// What a chunk was.
+/// The parts of one received chunk.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Took {
-    /// Bytes of the image to keep.
+    /// Bytes that belong to the snapshot.
     pub image: Vec<u8>,
-    /// The image is complete; the rest of the chunk belongs to the stream.
+    /// Set once the snapshot is complete: the remaining bytes, which belong to the stream.
     pub rest: Option<Vec<u8>>,
 }
 
@@ -43,12 +43,12 @@ impl Arrival {
         Arrival { form, tail: Vec::new(), received: 0 }
     }
 
-    /// Bytes of the image received so far.
+    /// Snapshot bytes received so far.
     pub fn received(&self) -> u64 {
         self.received
     }
 
-    /// Of the whole image, if it was announced.
+    /// Total size of the snapshot, if announced.
     pub fn total(&self) -> Option<u64> {
         match self.form {
             Form::Length(length) => Some(length),
@@ -65,8 +65,8 @@ impl Arrival {
                 Took { image: chunk[..cut].to_vec(), rest }
             }
             Form::Mark(mark) => {
-                // Forty bytes of chance: they do not stand inside an image. Masters send nothing
-                // after them until we acknowledge, yet looking everywhere costs little.
+                // The mark is 40 random bytes, so it will not occur inside a snapshot. Masters send nothing
+                // after it until the replica acknowledges, but searching the whole chunk is cheap.
                 self.tail.extend_from_slice(chunk);
                 match memchr::memmem::find(&self.tail, mark) {
                     Some(at) => {
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn the_end_is_found_however_the_bytes_are_split() {
-        // The image ends as the mark begins, and the mark does not repeat itself.
+        // The snapshot ends with a prefix of the mark, and the mark has no repeating pattern.
         let mark = *b"0123456789abcdefghijklmnopqrstuvwxyzABCD";
         let mut bytes = b"REDIS image 0123456789".to_vec();
         bytes.extend(mark);

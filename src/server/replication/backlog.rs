@@ -1,6 +1,5 @@
-//! The newest bytes of the replication stream, so that a replica whose link was cut goes on where
-//! it stopped. It stands in blocks that come as bytes do: nothing is copied while it grows, and no room is left
-//! behind that it grew out of. Knows offsets and nothing else.
+//! The replication backlog: the most recent bytes of the stream, kept for partial resynchronization. Blocks
+//! are allocated on demand, so growth neither copies data nor leaves outgrown buffers behind.
 
 use crate::model::Offset;
 use std::collections::VecDeque;
@@ -11,11 +10,11 @@ const BLOCK_BYTES: usize = 64 << 10;
 pub struct Backlog {
     /// All but the last are full.
     blocks: VecDeque<Vec<u8>>,
-    /// Bytes at the front of the first block that count no more.
+    /// Bytes at the front of the first block that were already evicted.
     passed: usize,
     len: usize,
     bytes_max: usize,
-    /// Bytes of the stream produced when the last byte here was.
+    /// Replication offset of the last byte held.
     end: Offset,
 }
 
@@ -88,7 +87,7 @@ impl Backlog {
         self.bytes_max
     }
 
-    /// As INFO counts it: the first byte of the stream is number 1.
+    /// Offset of the first byte held, counted from 1 as in INFO.
     pub fn first_byte_offset(&self) -> Offset {
         self.end - self.len as u64 + 1
     }
@@ -112,7 +111,7 @@ mod tests {
         assert_eq!((backlog.first_byte_offset(), backlog.len()), (103, 8));
     }
 
-    /// Found by a reviewer: 105 MB took 197, and 262 once they were full.
+    /// A single growing buffer used up to 262 MB for a 105 MB backlog.
     #[test]
     fn it_takes_no_more_room_than_its_size_and_holds_what_a_plain_tail_would() {
         let size = 5 * BLOCK_BYTES / 2;

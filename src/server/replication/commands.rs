@@ -63,7 +63,7 @@ fn peer_address(session: &Session) -> Address {
     Address::new(session.peer.ip().to_canonical().to_string(), session.peer.port())
 }
 
-/// What a replica says of itself, and its acknowledgements (which get no answer).
+/// REPLCONF: replica options and acknowledgements. Acknowledgements get no reply.
 fn replconf(
     server: &mut Server,
     session: &mut Session,
@@ -118,9 +118,9 @@ fn replconf(
                 replica.address.port = port.ok_or(CommandError::NotInteger)?;
             }
             b"ip-address" => {
-                // It is shown in INFO, a line for each replica.
+                // The value is shown in the replica's line of INFO.
                 if !Address::is_valid_host(&text(value)) {
-                    return Err("ERR REPLCONF ip-address is no address or name".into());
+                    return Err("ERR REPLCONF ip-address is not a valid IP address or host name".into());
                 }
                 replica.address.host = text(value);
             }
@@ -172,8 +172,8 @@ fn replconf(
     Ok(())
 }
 
-/// PSYNC replid offset: the rest of the stream, or all data. Answered through the outbox, so that
-/// answer and stream keep their order.
+/// PSYNC replid offset: partial or full resynchronization. The reply goes through the outbox, so that it
+/// stays ordered with the stream.
 fn psync(server: &mut Server, session: &mut Session, now: Now, argv: &[&[u8]], _: &mut Writer<'_>) -> Done {
     let replid = text(argv[1]);
     if argv.get(3).is_some_and(|word| word.eq_ignore_ascii_case(b"failover")) {
@@ -183,7 +183,7 @@ fn psync(server: &mut Server, session: &mut Session, now: Now, argv: &[&[u8]], _
     server.attach_replica(session, now, Some((&replid, u64::try_from(wanted).unwrap_or(0))))
 }
 
-/// SYNC, from before PSYNC; `redis-cli --rdb` still says it.
+/// SYNC, the predecessor of PSYNC. `redis-cli --rdb` still uses it.
 fn sync(server: &mut Server, session: &mut Session, now: Now, _: &[&[u8]], _: &mut Writer<'_>) -> Done {
     server.attach_replica(session, now, None)
 }
@@ -192,7 +192,8 @@ fn replicaof(server: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out
     let supervision = &server.replication.supervision;
     if supervision.is_supervised() {
         return Err(CommandError::Text(format!(
-            "ERR this server is supervised (group '{}', epoch {}): its role is its sentinels' to change, with SENTINEL FAILOVER. {}",
+            "ERR this server is supervised (group '{}', epoch {}): change its role through its sentinels, \
+             with SENTINEL FAILOVER. {}",
             supervision.group,
             supervision.epoch,
             supervision.release_hint()
@@ -230,7 +231,7 @@ fn wait(server: &mut Server, session: &mut Session, now: Now, argv: &[&[u8]], ou
     let timeout = parse_i64(argv[2]).ok_or("ERR timeout is not an integer or out of range")?;
     let timeout = u64::try_from(timeout).map_err(|_| "ERR timeout is negative")?;
     let needed = usize::try_from(needed).unwrap_or(0);
-    // Everything executed so far, not only by this session: never less than what it wrote.
+    // Waits for the writes of all clients, which include this session's.
     let offset = server.replication.stream.offset();
     let have = server.replication.count_acknowledged(offset);
     if have >= needed || session.multi.is_some() || server.propagation.in_exec {
@@ -252,7 +253,7 @@ fn role(server: &mut Server, _: &mut Session, _: Now, _: &[&[u8]], out: &mut Wri
 const STANDS_STILL: &str = "NOMASTERLINK Can't SYNC while not connected with my master";
 
 impl Server {
-    /// Answers those whose WAIT is over.
+    /// Replies to clients whose WAIT is satisfied or has timed out.
     pub(in crate::server) fn end_waits(&mut self, now: Now) {
         if self.replication.waits.is_empty() {
             return;
@@ -265,15 +266,16 @@ impl Server {
         }
     }
 
-    /// Fenced, with the data and the stream it had then: it may be all that is left of the newest writes.
-    /// One of its own epoch, whom the fleet has sent, gets what it lacks of them, and nobody gets more.
+    /// Whether this server is fenced but still has its data and backlog, which may be the only copy of the
+    /// latest writes. A replica of the same epoch, sent by the sentinels, may fetch what it lacks by partial
+    /// resync; other requests are refused.
     pub(in crate::server) fn is_fenced_with_data(&self) -> bool {
         let replication = &self.replication;
         let fenced = replication.supervision.told == Some(Told::Still);
         fenced && replication.synced && replication.stream.is_active()
     }
 
-    /// `wanted`: the history and the first byte lacking, numbered from 1; `None` for the old SYNC.
+    /// `wanted` is the replication ID and the first missing byte, counted from 1. It is `None` for SYNC.
     fn attach_replica(&mut self, session: &mut Session, now: Now, wanted: Option<(&str, u64)>) -> Done {
         let own_group = self.replication.supervision.identity();
         if let Some(replica) = self.replication.replicas.get_mut(session.id) {
@@ -303,8 +305,9 @@ impl Server {
         }
         let resume =
             wanted.map_or(Resume::Full, |(replid, wanted)| self.replication.stream.resume(replid, wanted));
-        // Whom the fleet sent here was sent to a master. As a replica this one may be behind who asks, and a
-        // full image would take from it what only it and the master have: it is told of the new one soon.
+        // The sentinels sent this replica to a master, but this server has since been demoted and may be
+        // behind it. A full sync could erase writes that only the replica and the new master have. The
+        // replica will soon be given the new master.
         let demoted = own_epoch > 0 && !matches!(self.replication.role, Role::Master);
         let sent = replica.epoch.is_some_and(|epoch| epoch > 0);
         let is_supplied = is_supplying && replica.epoch.is_none_or(|epoch| epoch == own_epoch);
@@ -335,15 +338,15 @@ impl Server {
                 replica.go_online(&limit);
                 replica.send(Bytes::from(bytes), &limit);
                 self.stats.sync_partial_ok += 1;
-                self.log(Level::Info, format!("replica {address} goes on: {count} bytes it had missed"));
+                self.log(Level::Info, format!("replica {address}: partial resynchronization accepted, sending {count} bytes"));
             }
             Resume::Full => {
                 replica.phase = Phase::WaitingImage;
                 replica.asked_at = now.mono;
                 self.stats.sync_full += 1;
-                // A first sync names no history.
+                // A first sync has no replication ID, so it is not a failed partial resync.
                 self.stats.sync_partial_err += u64::from(wanted.is_some_and(|(replid, _)| replid != "?"));
-                self.log(Level::Info, format!("replica {address} asks for all data"));
+                self.log(Level::Info, format!("replica {address}: full resynchronization requested"));
                 self.pump_image(now);
             }
         }
@@ -367,11 +370,11 @@ const fn row(
 
 use Arity::{AtLeast, Exactly};
 pub const COMMANDS: &[ServerCommand] = &[
-    row("replconf", AtLeast(1), ADMIN | LOADING | STALE, replconf, "What a replica says of itself."),
-    row("psync", AtLeast(3), ADMIN | NO_MULTI, psync, "Makes the connection a replica's."),
-    row("sync", Exactly(1), ADMIN | NO_MULTI, sync, "Makes the connection a replica's, as of old."),
-    row("replicaof", Exactly(3), ADMIN | STALE, replicaof, "Follows a master, or nobody."),
+    row("replconf", AtLeast(1), ADMIN | LOADING | STALE, replconf, "Configures the replication link. Used by replicas."),
+    row("psync", AtLeast(3), ADMIN | NO_MULTI, psync, "Starts a partial or full resynchronization. Used by replicas."),
+    row("sync", Exactly(1), ADMIN | NO_MULTI, sync, "Starts a full resynchronization. The predecessor of PSYNC."),
+    row("replicaof", Exactly(3), ADMIN | STALE, replicaof, "Makes the server a replica of another, or promotes it to master."),
     row("slaveof", Exactly(3), ADMIN | STALE, replicaof, "The older name of REPLICAOF."),
-    row("role", Exactly(1), LOADING | STALE | FAST, role, "The role, and who is on the other side."),
-    row("wait", Exactly(3), BLOCKING, wait, "Waits until replicas have what was written."),
+    row("role", Exactly(1), LOADING | STALE | FAST, role, "Returns the replication role and the master or replicas."),
+    row("wait", Exactly(3), BLOCKING, wait, "Blocks until replicas have acknowledged earlier writes."),
 ];

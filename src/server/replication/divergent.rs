@@ -1,43 +1,42 @@
-//! Writes that only this server has: a former master whose history was continued elsewhere keeps what
-//! it wrote behind the fork in a file of its own before it is resynced, and says what and how much.
+//! Saves divergent writes. Before a former master is resynchronized, the writes it made after the fork point
+//! go to a separate file, and their size is reported.
 //!
-//! Promises: the file is asked for before the new master is followed, and the shell carries out in
-//! order; words between servers (PING, GETACK) are no writes and are not counted; what is no longer in
-//! the backlog is taken from the last snapshot when that holds all of it, and otherwise said to be
-//! gone. Has never heard of files.
+//! The file is requested before the new master is followed, and the daemon runs these actions in order.
+//! Control commands (PING, GETACK) are not counted as writes. If the writes have left the backlog, the AOF or
+//! an up-to-date snapshot is kept instead; otherwise they are reported as lost. This module does no file I/O.
 
 use crate::model::{Offset, ReplId};
 use crate::resp::{Batch, Limits, Parser, encode};
 use crate::server::{Action, Level, Server};
 
-/// Where this server's history was continued by another one.
+/// The replication ID and offset at which another master continued this server's stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fork {
     pub history: ReplId,
     pub offset: Offset,
 }
 
-/// What is to be kept.
+/// The source of the divergent writes to save.
 #[derive(Debug)]
 pub enum Content {
     /// Commands, as a client would send them.
     Commands(Vec<u8>),
-    /// The snapshot on disk is what memory holds.
+    /// The snapshot on disk, which matches the data in memory.
     Snapshot,
-    /// The append-only file is.
+    /// The append-only file, which matches the data in memory.
     Log,
 }
 
-/// What became of it, as INFO says.
+/// Report on divergent writes, as shown in INFO.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Diverged {
     pub fork: Fork,
     pub to: Offset,
-    /// `None`: a whole snapshot, in which they are not told apart.
+    /// Number of write commands. `None` if a whole snapshot or AOF was kept.
     pub commands: Option<usize>,
-    /// Of writes; of a snapshot, all bytes of the stream behind the fork.
+    /// Size of the writes. For a snapshot or AOF, all stream bytes after the fork.
     pub bytes: u64,
-    /// Empty: there was nothing to keep, or it could not be kept.
+    /// Empty if there was nothing to save or saving failed.
     pub file: String,
 }
 
@@ -50,7 +49,8 @@ impl std::fmt::Display for Diverged {
     }
 }
 
-/// The writes of a piece of the stream, and how many. `None`: it does not begin at a command.
+/// Extracts and counts the writes in part of the stream. Returns `None` if it does not start at a command
+/// boundary.
 fn writes(stream: &[u8]) -> Option<(Vec<u8>, usize)> {
     let mut batch = Batch::default();
     batch.fill(&mut Parser::default(), stream, &Limits::TRUSTED, usize::MAX).ok()?;
@@ -68,7 +68,7 @@ fn writes(stream: &[u8]) -> Option<(Vec<u8>, usize)> {
 }
 
 impl Server {
-    /// Called before a new master is followed: what stands behind the fork goes to a file.
+    /// Saves the writes after `fork` to a file. Called before a new master is followed.
     pub(in crate::server) fn keep_divergent(&mut self, fork: &Fork) {
         let stream = &self.replication.stream;
         let to = stream.offset();
@@ -113,7 +113,8 @@ impl Server {
                 self.log(
                     Level::Error,
                     format!(
-                        "{} bytes that only this server has are neither in the backlog nor in a snapshot and go with the resync; a larger repl-backlog-size would have kept them",
+                        "{} bytes that only this server has are in neither the backlog nor a snapshot and \
+                         will be lost in the resync; a larger repl-backlog-size would have kept them",
                         report.bytes
                     ),
                 );
@@ -157,7 +158,7 @@ mod tests {
         encode::command(&mut stream, &["REPLCONF", "GETACK", "*"]);
         assert_eq!(writes(&stream).unwrap().1, 0);
         encode::command(&mut stream, &["PUBLISH", "__sentinel__:hello", "x"]);
-        assert_eq!(writes(&stream).unwrap().1, 0, "sentinels greet each other at every master");
+        assert_eq!(writes(&stream).unwrap().1, 0, "sentinels publish hello messages on every master");
         encode::command(&mut stream, &["SELECT", "3"]);
         encode::command(&mut stream, &["SET", "a", "1"]);
         encode::command(&mut stream, &["REPLCONF", "GETACK", "*"]);

@@ -1,10 +1,9 @@
-//! FAILOVER: a master without supervisors hands its role to one of its replicas. Writes wait, the
-//! replica catches up, then this server asks it with PSYNC ... FAILOVER to be master and follows it;
-//! and the other side of that: a replica that is asked so.
+//! The FAILOVER command, on both master and replica. An unsupervised master pauses writes, waits for a
+//! replica to catch up, promotes it with `PSYNC ... FAILOVER`, and becomes its replica.
 //!
-//! Promise: the role is handed over only to a replica that has every byte, unless FORCE and a timeout
-//! say otherwise; whatever goes wrong before it was taken, this server is master again and writes go on.
-//! A supervised server has sentinels for this.
+//! Only a fully caught-up replica is promoted, unless FORCE is given and the timeout expires. On any failure
+//! before the promotion, this server is master again and writes resume. Supervised servers fail over through
+//! their sentinels instead.
 
 use super::handshake::Fault;
 use super::{Role, replicas::Replicas};
@@ -19,11 +18,11 @@ use crate::stdx::time::{Duration, Instant, Now};
 
 type Done = Result<(), CommandError>;
 
-/// Writes wait until it ends, whenever that is.
+/// Effectively unlimited: writes stay paused until the failover ends.
 const PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
-/// Acknowledgements are looked for this often, besides when they come.
+/// Interval of the catch-up check, which also runs on each acknowledgement.
 const LOOK: Duration = Duration::from_millis(100);
-/// How a master answers that is asked to become one.
+/// The error that a master returns for `PSYNC ... FAILOVER`.
 const IS_MASTER: &str = "PSYNC FAILOVER can't be sent to a master";
 
 #[derive(Debug, Default)]
@@ -31,11 +30,11 @@ pub struct Failover(Option<Running>);
 
 #[derive(Debug)]
 struct Running {
-    /// `None`: whoever is first to have all.
+    /// `None` selects the first replica to catch up.
     target: Option<Address>,
     deadline: Option<Instant>,
     force: bool,
-    /// It was asked to take over; before that it is waited for.
+    /// The target was asked to take over. Until then, this server waits for it to catch up.
     handing: bool,
 }
 
@@ -44,12 +43,12 @@ impl Failover {
         self.0.is_some()
     }
 
-    /// The link's next PSYNC asks for the take-over.
+    /// Whether the link's next PSYNC carries the FAILOVER option.
     pub fn is_handing(&self) -> bool {
         self.0.as_ref().is_some_and(|running| running.handing)
     }
 
-    /// As INFO names it.
+    /// The state as shown in INFO.
     pub fn state(&self) -> &'static str {
         match &self.0 {
             None => "no-failover",
@@ -81,7 +80,7 @@ impl Running {
                 [word, host, port, rest @ ..] if is(word, "to") && target.is_none() => {
                     let port = parse_i64(port).ok_or(CommandError::NotInteger)?;
                     let host = String::from_utf8_lossy(host).into_owned();
-                    // One that no port can be is no replica's.
+                    // An out-of-range port becomes 0, which matches no replica.
                     target = Some(Address::new(host, u16::try_from(port).unwrap_or(0)));
                     rest
                 }
@@ -110,7 +109,7 @@ impl Running {
         if replica.is_online() { Ok(()) } else { Err("ERR FAILOVER target replica is not online.".into()) }
     }
 
-    /// Who has all of the stream, of those it may go to.
+    /// Returns an eligible replica that has acknowledged the whole stream.
     fn caught_up(&self, replicas: &Replicas, offset: Offset) -> Option<Address> {
         let wanted = |address: &Address| self.target.as_ref().is_none_or(|target| target == address);
         let mut ready =
@@ -138,7 +137,7 @@ fn failover(server: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out:
         if !server.replication.failover.is_running() {
             return Err("ERR No failover in progress.".into());
         }
-        server.abort_failover("aborted by hand");
+        server.abort_failover("aborted by FAILOVER ABORT");
         out.ok();
         return Ok(());
     }
@@ -152,23 +151,23 @@ fn failover(server: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out:
     running.check(&server.replication.replicas)?;
     server.hub.pause(now.mono + PAUSE_MAX, true);
     server.replication.failover = Failover(Some(running));
-    // The last bytes of the stream until it is over.
+    // This GETACK is the last addition to the stream until the failover ends.
     server.replication.want_acknowledgements();
     server.blocking.stirred = true;
-    server.log(Level::Warning, "failover: writes wait until a replica has all of the stream");
+    server.log(Level::Warning, "failover: writes are paused until a replica has caught up");
     out.ok();
     Ok(())
 }
 
 impl Server {
-    /// Writes wait, for a hand-over or for the last snapshot: nothing is added to the stream.
+    /// Whether the stream must not grow, because of a FAILOVER or a shutdown in progress.
     pub(in crate::server) fn stream_is_held(&self) -> bool {
         self.admin.snapshot.is_ending()
             || self.admin.ending.is_waiting()
             || self.replication.failover.is_running()
     }
 
-    /// Looks whether the replica has caught up, or the time is over.
+    /// Checks whether a replica has caught up or the timeout has expired.
     pub(in crate::server) fn tick_failover(&mut self, now: Now) {
         let Some(running) = self.replication.failover.0.as_mut().filter(|running| !running.handing) else {
             return;
@@ -180,7 +179,7 @@ impl Server {
             None if !late => return,
             None => match running.target.clone().filter(|_| running.force) {
                 Some(target) => {
-                    self.log(Level::Warning, "failover: the time is over, and it is forced");
+                    self.log(Level::Warning, "failover: timeout expired, forcing the failover");
                     target
                 }
                 None => return self.abort_failover("no replica caught up in time"),
@@ -189,13 +188,13 @@ impl Server {
         if let Some(running) = &mut self.replication.failover.0 {
             running.handing = true;
         }
-        self.log(Level::Warning, format!("failover: {target} is asked to take over at offset {offset}"));
+        self.log(Level::Warning, format!("failover: asking {target} to take over at offset {offset}"));
         self.become_replica(now, target, false);
     }
 
     fn abort_failover(&mut self, why: &str) {
         let Some(running) = self.replication.failover.0.take() else { return };
-        self.log(Level::Warning, format!("failover is given up: {why}"));
+        self.log(Level::Warning, format!("failover aborted: {why}"));
         if running.handing {
             self.become_master();
         }
@@ -210,22 +209,22 @@ impl Server {
         }
     }
 
-    /// The link stands, to whom the role went; or this server's role is no longer its own to give.
+    /// Ends a FAILOVER once the link to the new master is up, or this server no longer controls its role.
     pub(in crate::server) fn end_failover(&mut self) {
         if self.replication.failover.0.take().is_some() {
-            self.log(Level::Warning, "failover: over, this server follows");
+            self.log(Level::Warning, "failover: finished, this server is now a replica");
             self.hub.end_pause(None);
         }
     }
 
-    /// The master said no to the link's handshake.
+    /// Handles a failed handshake with the master.
     pub fn link_refused(&mut self, generation: u64, fault: &Fault) {
         let is_current = self.replication.generation == generation;
         if !is_current || !self.replication.failover.is_handing() {
             return;
         }
         match fault {
-            // It had taken over, and only its answer was lost.
+            // The target already took over, and only its reply was lost.
             Fault::Psync(why) if why.contains(IS_MASTER) => self.end_failover(),
             fault => self.abort_failover(&fault.to_string()),
         }
@@ -255,7 +254,7 @@ pub const COMMANDS: &[ServerCommand] = &[ServerCommand {
         flags: ADMIN | STALE | NO_MULTI,
         keys: NO_KEYS,
         category: "@dangerous",
-        summary: "Hands the role of master to a replica.",
+        summary: "Starts a coordinated failover to a replica.",
     },
     handler: failover,
 }];

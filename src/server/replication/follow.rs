@@ -1,6 +1,8 @@
-//! What the link to the master asks and tells: its terms, how far it has come, a stream that goes on, a data
-//! set that was read. The link's task, with its socket, is a shell's; each call names the generation of its
-//! order, and a task of an earlier order is told that it is over.
+//! Engine side of the link to the master: handshake parameters, link state, and the results of partial and
+//! full resynchronization.
+//!
+//! The link task and its socket belong to the daemon. Each call carries the link's generation, and a task of
+//! an older generation is told to stop.
 
 use super::apply_error::describe_snapshot;
 use super::handshake::{Membership, Terms};
@@ -18,18 +20,19 @@ const TOLD_AGAIN: Duration = Duration::from_secs(10);
 const STREAM_SILENCE_MIN: Duration = Duration::from_secs(1);
 
 impl Server {
-    /// Seeds the hashing of a data set that is read outside.
+    /// Load options, including the hash seed, for a snapshot that is decoded outside the engine.
     pub fn link_seed(&mut self) -> crate::rdb::Ground {
         self.hash_seed()
     }
 
-    /// A master that says nothing for so long is gone.
+    /// Time without data after which the link to the master is considered down.
     pub fn link_silence_max(&self) -> Duration {
         self.replication.settings.timeout
     }
 
-    /// The same once the stream flows. A supervised bundled master sends something every 100 ms, so down-after is enough. A
-    /// quiet stock master only pings, and is assumed to use this server's `repl-ping-replica-period`.
+    /// The link timeout while streaming. A supervised bundled master sends something every 100 ms, so
+    /// down-after is enough. An idle stock master only pings, and is assumed to use this server's
+    /// `repl-ping-replica-period`.
     pub(crate) fn link_stream_silence_max(&self) -> Duration {
         let replication = &self.replication;
         let Some(upstream) = replication.upstream().filter(|_| self.is_supervised()) else {
@@ -46,7 +49,7 @@ impl Server {
         Some(Membership { group, run_id: self.run_id.clone() })
     }
 
-    /// What the task needs for its next attempt, or `None`: end.
+    /// Parameters for the link task's next attempt, or `None` if the task must stop.
     pub fn link_terms(&mut self, generation: u64) -> Option<Terms> {
         let config = &self.config;
         let announce_port = config.announced_port();
@@ -81,7 +84,8 @@ impl Server {
         let upstream = self.replication.current(generation).ok()?;
         upstream.phase = LinkPhase::Connecting;
         upstream.parser = Parser::default();
-        // Its master is none any more, and sentinels that know that may not know this replica.
+        // The master was demoted, and the sentinels that know this may not know this replica, so announce it
+        // there.
         let stranded = std::mem::take(&mut upstream.stranded) && !group.is_empty();
         upstream.shows = stranded;
         let (presence_in, is_brief) = (stranded.then_some(group), stranded);
@@ -94,7 +98,7 @@ impl Server {
             return Ok(());
         }
         let upstream = self.replication.current(generation)?;
-        // An image counts as far as the link has told of it.
+        // Count the snapshot bytes received since the last progress report.
         if let LinkPhase::Sync { received, .. } = phase {
             let before = match upstream.phase {
                 LinkPhase::Sync { received, .. } => received,
@@ -110,7 +114,7 @@ impl Server {
         Ok(())
     }
 
-    /// The link is lost, or could not be made; it will be tried again.
+    /// Records that the link was lost or could not be established. It will be retried.
     pub fn link_down(&mut self, now: Now, generation: u64, why: &str) -> Result<(), LinkFault> {
         if self.replication.shows_itself(generation) {
             if let Some(peer) = self.presence_peers(generation).first() {
@@ -135,7 +139,7 @@ impl Server {
         }
         upstream.stranded = why.contains("NOMASTERLINK");
         let message = format!("link to master {}: {why}", upstream.master);
-        // It is tried again every second: the same news is told now and then.
+        // The link is retried every second, so repeats of the same error are rate-limited.
         let known =
             upstream.told.as_ref().is_some_and(|(told, at)| told == why && now.mono.since(*at) < TOLD_AGAIN);
         if !known {
@@ -153,11 +157,12 @@ impl Server {
     /// A command from the master was not applied. `is_partial`: its transaction or script had already changed data.
     pub(super) fn stream_failed(&mut self, now: Now, fault: &LinkFault, is_partial: bool) {
         let replication = &mut self.replication;
-        // They get what was applied in full, and can return once this server has recovered.
+        // Replicas receive what was applied in full, and can reconnect once this server has recovered.
         replication.replicas.finish();
         if is_partial {
-            // The data matches no offset of the master's history. Without a history, no snapshot or append-only
-            // file records a position, and no partial resync starts from here, not even after a promotion.
+            // The data matches no offset of the master's stream. Dropping the replication ID ensures that no
+            // snapshot or AOF records a position and no partial resync starts from here, even after a
+            // promotion.
             replication.stream.forget(ReplId::random(&mut self.rng));
             replication.synced = false;
         }
@@ -209,7 +214,7 @@ impl Server {
         self.link_install(now, generation, snapshot.keyspace, stream_db, replid, offset)
     }
 
-    /// The stream goes on where we stopped.
+    /// Handles `+CONTINUE`: the stream resumes at the current offset.
     pub fn link_continue(
         &mut self,
         now: Now,
@@ -220,22 +225,22 @@ impl Server {
         let recovery = &self.replication.recovery;
         if recovery.needs_full_sync() || recovery.has_partial_write() {
             return Err(LinkFault::Protocol(
-                "it answered a request for a full sync with CONTINUE".to_owned(),
+                "the master answered a full sync request with CONTINUE".to_owned(),
             ));
         }
         if let Some(replid) = replid
             && replid != *self.replication.stream.replid()
         {
-            // Whoever follows us must learn the new name, and can go on from where it is.
+            // Disconnect replicas so that they learn the new replication ID. They can then resync partially.
             self.replication.stream.rename(replid);
             self.replication.replicas.close_where(|_| true);
         }
         self.link_is_up(now, generation)?;
-        self.log(Level::Info, "partial resynchronization: the stream goes on where it stopped");
+        self.log(Level::Info, "partial resynchronization accepted by the master");
         Ok(())
     }
 
-    /// A whole data set was read and verified: it takes the place of the old one.
+    /// Replaces the data set with a fully loaded and verified one.
     pub fn link_install(
         &mut self,
         now: Now,
@@ -246,14 +251,14 @@ impl Server {
         offset: Offset,
     ) -> Result<(), LinkFault> {
         let upstream = self.replication.current(generation)?;
-        // The stream may go on in it without another SELECT.
+        // The stream may continue in this database without a SELECT.
         upstream.select(self.keyspace.database(stream_db as u64)?);
         self.replication.replicas.close_where(|_| true);
         self.abandon_image();
         self.keyspace.replace_data(data);
         self.replication.stream.adopt(replid, offset);
         self.replication.synced = true;
-        // What the log on the disk holds is another data set.
+        // The AOF on disk describes the old data set.
         self.give_log_up(now);
         self.touch_databases(&Vec::from_iter(0..self.keyspace.databases()));
         self.link_is_up(now, generation)?;
@@ -274,7 +279,7 @@ impl Server {
         Ok(())
     }
 
-    /// How much of the stream we have, for REPLCONF ACK.
+    /// The replication offset to send in REPLCONF ACK.
     pub fn link_offset(&mut self, generation: u64) -> Result<Offset, LinkFault> {
         self.replication.current(generation)?;
         Ok(self.replication.stream.offset())

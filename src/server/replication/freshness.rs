@@ -1,19 +1,19 @@
-//! When bytes of the stream were produced: pairs of an offset and a moment, so that an
-//! acknowledgement says not only *how much* a replica has but *until when* it certainly followed.
+//! Maps replication offsets to the times they were produced. An acknowledged offset then proves that the
+//! replica was still following at that time.
 
 use crate::model::Offset;
 use crate::stdx::time::{Duration, Instant};
 use std::collections::VecDeque;
 
-/// Older stamps say nothing that a lease would still believe.
+/// Older timestamps are too old to support a lease.
 const KEPT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub struct Freshness(VecDeque<(Offset, Instant)>);
 
 impl Freshness {
-    /// The byte at `offset`, the last of the stream, was produced at this very moment. To stamp an
-    /// older byte would make acknowledgements look fresher than they are.
+    /// Records that the last byte of the stream, at `offset`, was produced at `now`. Stamping an older byte
+    /// would make acknowledgements look fresher than they are.
     pub fn stamp(&mut self, now: Instant, offset: Offset) {
         if self.0.back().is_some_and(|&(last, _)| last >= offset) {
             return;
@@ -24,8 +24,8 @@ impl Freshness {
         }
     }
 
-    /// The latest moment by which who acknowledged `acked` certainly still followed: the newest
-    /// stamped byte among those acknowledged did not exist before.
+    /// The latest time at which a replica that acknowledged `acked` was certainly still following: the time
+    /// of the newest stamped offset that `acked` covers.
     pub fn of(&self, acked: Offset) -> Option<Instant> {
         let covered = self.0.partition_point(|&(offset, _)| offset <= acked);
         covered.checked_sub(1).map(|index| self.0[index].1)

@@ -1,7 +1,7 @@
-//! Full syncs: one walk through the keyspace feeds all replicas that asked before it began, slice by slice between
-//! commands.
+//! Full syncs. One snapshot serves all replicas that asked before it started, and is produced in slices
+//! between commands.
 //!
-//! Ticks take slices in bursts, unless [lulls](crate::server::lull) put them off.
+//! Ticks produce slices in bursts, unless idle periods are doing the work and defer the ticks.
 
 use super::image::{Image, MARK_BYTES};
 use super::replica::{Phase, Replica, WithoutKeys};
@@ -15,19 +15,22 @@ use crate::store::{SliceSize, SnapshotSink};
 use bytes::Bytes;
 use std::any::Any;
 
-/// Holds the engine for some tens of microseconds.
+/// One slice holds the engine for tens of microseconds.
 const TICK_SLICE: SliceSize = SliceSize::of_entries(512);
-/// So many follow each other closely, with whoever waits for the engine in between; then there is a pause.
+/// Slices per burst. Waiting clients run between slices, and a pause follows each burst.
 const SLICES: usize = 8;
-/// The stream waits in memory until the image is sent. Unless that grows so many times as fast, ticks are not put off.
+/// The stream is buffered until the snapshot is sent. Ticks are deferred only if the snapshot grows at least
+/// this many times as fast as that buffer.
 const IMAGE_PER_STREAM_MIN: u64 = 10;
-/// Nor if by the end it would fill this part of what may wait for a replica: a sync that is cut off begins again.
+/// Ticks are also not deferred if the projected buffer exceeds the replica output limit divided by this,
+/// because a disconnected replica restarts its sync.
 const LIMIT_PER_STREAM_MIN: u64 = 2;
-/// So little of it says nothing about how it grows.
+/// This many buffered bytes are too few to estimate the growth rate.
 const STREAM_BYTES_IGNORED: u64 = 256 * 1024;
 
 impl Server {
-    /// Whether a slice was taken. Ticks are put off also while the readers are behind: they would be no quicker.
+    /// Produces a slice during an idle period and returns whether it did. Ticks are also deferred while
+    /// replicas lag behind, since ticks would be no faster.
     pub(in crate::server) fn feed_image_in_lull(&mut self, now: Now) -> bool {
         let Some(mut image) = self.replication.image.take() else { return false };
         let is_due = !self.is_urgent(&image)
@@ -52,7 +55,7 @@ impl Server {
         image.is_hungry(self.replication.replicas.is_whole_image_needed())
     }
 
-    /// Begins, feeds and ends the image as far as its readers want it.
+    /// Starts, advances and finishes the full sync at the pace of its replicas.
     pub(in crate::server) fn pump_image(&mut self, now: Now) {
         if self.replication.image.is_none() && !self.replication.replicas.is_any_waiting() {
             return;
@@ -62,7 +65,7 @@ impl Server {
         }
         self.replication.image_pace.next_tick = now.mono + IMAGE_PERIOD;
         if self.admin.snapshot.is_ending() {
-            // Nobody would be there to finish it.
+            // The server is shutting down and could not finish the sync.
             return;
         }
         self.join_or_begin_image(now);
@@ -77,7 +80,7 @@ impl Server {
         self.hand_out(image);
     }
 
-    /// Gives its readers what they can take, and keeps the image as long as one of them needs it.
+    /// Sends each replica as much as it can accept, and keeps the snapshot while any replica needs it.
     fn hand_out(&mut self, mut image: Image) {
         let limit = self.replication.settings.limit;
         if image.is_beyond_whole() {
@@ -92,9 +95,9 @@ impl Server {
         } else if !image.is_complete() {
             self.replication.image = Some(image);
             self.abandon_image();
-            self.log(Level::Warning, "full sync given up: nobody is left who reads it");
+            self.log(Level::Warning, "full sync aborted: no replica is receiving it");
         } else {
-            self.log(Level::Info, "full sync: the image is sent");
+            self.log(Level::Info, "full sync: snapshot sent");
         }
     }
 
@@ -106,11 +109,12 @@ impl Server {
         if !self.replication.replicas.have_gathered(now.mono, sync_delay, sync_replicas_max) {
             return;
         }
-        // Bytes already made belong in front of the image's offset, not behind it.
+        // Flush first: bytes already produced precede the snapshot's offset.
         self.replication.flush(now);
         let limit = self.replication.settings.limit;
         match &self.replication.image {
-            // Who joins later than the walk began would also need the stream since then.
+            // A late replica waits for the next snapshot, because it would also need the stream since this
+            // one started.
             Some(_) => {}
             None if self.keyspace.is_snapshot_running() => {}
             None => {
@@ -127,7 +131,7 @@ impl Server {
                 }
                 let announce = format!("+FULLRESYNC {} {}\r\n", stream.replid(), stream.offset());
                 self.replication.image = Some(Image::new(stream.offset(), mark, transit));
-                // A pause after the first slice, in which lulls can take over.
+                // Pause after the first slice, so that idle periods can take over.
                 self.replication.image_slices = SLICES - 1;
                 self.replication.replicas.join_image(&Bytes::from(announce), &limit);
                 self.log(
@@ -138,18 +142,18 @@ impl Server {
         }
     }
 
-    /// Strings go as they are: packing them would hold up clients for most of the time that a sync takes, and
-    /// a network between servers is faster than a compressor.
+    /// Strings are not compressed: compression would delay clients for most of the sync, and a network
+    /// between servers is faster than the compressor.
     fn sync_manner(&self) -> Manner {
         Manner { compress: false, ..self.image_manner() }
     }
 
-    /// Bytes that end an image, which nothing in it can be.
+    /// A random EOF mark for the snapshot.
     fn image_mark(&mut self) -> [u8; MARK_BYTES] {
         std::array::from_fn(|_| b"0123456789abcdef"[self.rng.usize(0..16)])
     }
 
-    /// An image that holds no keys needs no walk: those that want one get it at once.
+    /// A snapshot without keys needs no keyspace scan, so it is sent immediately.
     pub(super) fn serve_image_without_keys(&mut self, session: SessionId, holds: WithoutKeys, now: Now) {
         let position = self.replication.position();
         let writer = ImageWriter::new(self.sync_manner(), position.as_ref(), now.wall.as_millis() / 1000);
@@ -190,7 +194,7 @@ impl Server {
         }
     }
 
-    /// Ends an image whose data or readers are gone.
+    /// Aborts the running full sync, because its data set was replaced or its replicas are gone.
     pub(in crate::server) fn abandon_image(&mut self) {
         if let Some(image) = self.replication.image.take()
             && !image.is_complete()

@@ -1,32 +1,32 @@
-//! How a replica introduces itself to its master, as lines sent and lines answered, up to the
-//! answer of PSYNC. Used by the link's task; knows no socket and no engine.
+//! The replica's side of the replication handshake, up to the reply to PSYNC. A state machine driven by the
+//! link task; it does not depend on sockets or the engine.
 
 use crate::config::Secret;
 use crate::model::{Address, Epoch, Offset, ReplId, RunId};
 use crate::server::supervised::GroupIdentity;
 use std::net::IpAddr;
 
-/// All that the handshake needs to know beforehand.
+/// Inputs of the handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Terms {
     pub master: Address,
-    /// The link goes out from there; `None`: as the system chooses.
+    /// Source address of the link. `None` lets the OS choose.
     pub source: Option<IpAddr>,
     pub user: Option<String>,
     pub password: Option<Secret>,
     pub announce_ip: Option<String>,
     pub announce_port: u16,
-    /// Our own epoch; 0: unsupervised.
+    /// This server's epoch, or 0 if unsupervised.
     pub epoch: Epoch,
-    /// The supervisor vouches for a master that cannot show an epoch.
+    /// The sentinel declared the master a stock server, which cannot report an epoch.
     pub stock_master: bool,
-    /// Only to be listed there, as one of this group that waits for a role.
+    /// If set, do not replicate: only ask to be listed as a member of this group that awaits a role.
     pub presence_in: Option<String>,
-    /// For a moment: it may be a master again.
+    /// Stay listed only briefly, because the other server may become a master again.
     pub is_brief: bool,
-    /// Asks to be followed: the master is to take over the role.
+    /// Sends `PSYNC ... FAILOVER`, asking the other server to become master.
     pub hands_over: bool,
-    /// The history we hold and how much of it; `None`: nothing.
+    /// This server's replication ID and offset, if a partial resync is possible.
     pub position: Option<(ReplId, Offset)>,
 }
 
@@ -40,15 +40,15 @@ pub struct Membership {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Send these words and ask again with the line that answers.
+    /// Send this command and pass the reply line to `answer`.
     Send(Vec<Vec<u8>>),
-    /// The stream goes on where we stopped; the id may be new.
+    /// Partial resynchronization, possibly under a new replication ID.
     Continue { replid: Option<ReplId> },
-    /// An image follows; it stands for this position.
+    /// Full resynchronization: a snapshot at this position follows.
     Full { replid: ReplId, offset: Offset },
-    /// It lists us for as long as the connection stands.
+    /// The other server lists this one while the connection stays open.
     Listed,
-    /// There is no following it, by this fault.
+    /// The handshake failed.
     Failed(Fault),
 }
 
@@ -59,11 +59,12 @@ pub enum Fault {
     #[error("the master refused our credentials (masterauth, masteruser): {0}")]
     Auth(String),
     #[error(
-        "the master shows {}, this replica has seen epoch {own}: its data may be older than ours and is not taken",
+        "the master reports {}, but this replica has seen epoch {own}: refusing to sync, because the \
+         master's data may be older",
         shown.map_or_else(|| "no epoch".to_owned(), |epoch| format!("epoch {epoch}"))
     )]
     Epoch { shown: Option<Epoch>, own: Epoch },
-    #[error("the server at this address belongs to another group, so nothing is taken from it: {0}")]
+    #[error("the server at this address belongs to another group, refusing to sync from it: {0}")]
     OtherGroup(String),
     #[error("it does not list servers that wait for a role: {0}")]
     Presence(String),
@@ -111,15 +112,15 @@ impl Handshake {
         words(&["PING"])
     }
 
-    /// The master's answer to what was sent last, without its line end.
+    /// Processes the master's reply to the last command, given without its line ending.
     pub fn answer(&mut self, line: &[u8]) -> Outcome {
         let text = String::from_utf8_lossy(line);
         let error = text.strip_prefix('-');
         match self.step {
             Step::Start => self.start(),
             Step::Ping => match error {
-                // Without our password it will not even answer PING; AUTH comes next. One whose disk is
-                // full still has data to give away; one that lost its own master says so at PSYNC.
+                // These errors are not fatal. PING may require AUTH, which comes next. A master with a full
+                // disk can still serve its data. A server that lost its own master reports that at PSYNC.
                 Some(why)
                     if !["NOAUTH", "NOPERM", "MISCONF", "MASTERDOWN"]
                         .iter()
@@ -133,7 +134,7 @@ impl Handshake {
                 Some(why) => Outcome::Failed(Fault::Auth(refusal(why))),
                 None => self.port(),
             },
-            // Redis before some version lacks one or the other: go on.
+            // Older Redis versions lack some of these options, so errors are ignored.
             Step::Port => self.ip(),
             Step::Ip => self.capabilities(),
             Step::Capabilities => {
@@ -212,8 +213,8 @@ impl Handshake {
         words(&["REPLCONF", "vedette-epoch", &self.terms.epoch.to_string()])
     }
 
-    /// A supervised replica takes nothing, neither stream nor image, from a reign before its own:
-    /// a master that lost its directory would otherwise wipe what is left (promise P4).
+    /// A supervised replica never syncs from a master of an older epoch (guarantee P4). Otherwise a master
+    /// that lost its data directory would wipe the remaining copies.
     fn psync(&mut self, shown: Option<Epoch>) -> Outcome {
         let own = self.terms.epoch;
         if own > 0 && !self.terms.stock_master && shown.is_none_or(|epoch| epoch < own) {
@@ -230,8 +231,8 @@ impl Handshake {
     }
 }
 
-/// Why AUTH failed, by the name of the error only: a server that knows no AUTH quotes the words that it
-/// was sent, and this text is logged.
+/// Describes an AUTH failure by its error code only. A server without AUTH echoes the arguments, including
+/// the password, and this text is logged.
 fn refusal(why: &str) -> String {
     if why.starts_with("ERR AUTH <password> called without any password") {
         return "it has no password; remove masterauth here or set requirepass there".to_owned();
@@ -288,7 +289,7 @@ mod tests {
         }
     }
 
-    /// Runs a handshake against scripted answers; what was said and how it ended.
+    /// Runs a handshake against scripted replies. Returns the commands sent and the outcome.
     fn run(terms: Terms, answers: &[&str]) -> (Vec<String>, Outcome) {
         let mut handshake = Handshake::new(terms);
         let mut said = Vec::new();

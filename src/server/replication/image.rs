@@ -1,8 +1,7 @@
-//! A full sync on its way: the chunks of one walk through the keyspace, shared by all replicas that
-//! asked before it began.
+//! The RDB snapshot of a running full sync, as chunks shared by all replicas that asked before it started.
 //!
-//! Promise: memory is bounded by the slowest reader's window plus what the walk must write out
-//! early; a reader that does not read is cut off by `repl-timeout`, so it cannot stop the walk.
+//! Memory is bounded by the slowest replica's window plus the keys that concurrent writes force out early. A
+//! replica that stops reading is disconnected after `repl-timeout`, so it cannot stall the snapshot.
 
 use super::replica::{OutputLimit, Phase, Replica};
 use crate::model::Offset;
@@ -10,20 +9,20 @@ use crate::server::transit::Transit;
 use bytes::Bytes;
 use std::collections::VecDeque;
 
-/// What may wait on one connection; the rest stays here, where it is shared.
+/// Bytes queued per connection. The rest stays in the shared chunks.
 const OUTBOX_BYTES: usize = 512 * 1024;
 const CHUNK_BYTES_MAX: usize = 128 * 1024;
-/// How far the walk may be ahead of its slowest reader. A lead is fresh memory, which clients wait for, and makes no
-/// reader quicker.
+/// How far the snapshot may run ahead of the slowest replica. A larger lead needs fresh memory, which delays
+/// clients and speeds up no replica.
 const AHEAD_BYTES: usize = 1024 * 1024;
-/// The largest image for a reader that must be told its length first (no `capa eof`).
+/// Maximum snapshot size for a replica that needs the length up front (no `capa eof`).
 const WHOLE_BYTES: usize = 256 * 1024 * 1024;
-/// Of the mark that ends an image whose length was not announced.
+/// Length of the EOF mark that ends a snapshot of unannounced size.
 pub const MARK_BYTES: usize = 40;
 
 #[derive(Debug)]
 pub struct Image {
-    /// The stream offset that the image stands for.
+    /// The replication offset of the snapshot.
     pub offset: Offset,
     mark: [u8; MARK_BYTES],
     transit: Transit,
@@ -31,7 +30,7 @@ pub struct Image {
     /// Number of the first chunk kept.
     first: u64,
     bytes: usize,
-    /// Of the whole image so far.
+    /// Total bytes produced so far.
     produced_bytes: u64,
     complete: bool,
 }
@@ -50,7 +49,8 @@ impl Image {
         }
     }
 
-    /// In pieces: what writes made the walk write out early may be more at once than a connection may hold.
+    /// Appends `bytes` in chunks, because concurrent writes can force out more at once than a connection may
+    /// buffer.
     pub fn push(&mut self, bytes: Vec<u8>) {
         self.bytes += bytes.len();
         self.produced_bytes += bytes.len() as u64;
@@ -73,17 +73,17 @@ impl Image {
         self.complete
     }
 
-    /// The walk should go on: readers could soon be out of work, or wait for all of it (`whole`).
+    /// Whether to produce more data: replicas are about to run out, or need the complete snapshot (`whole`).
     pub fn is_hungry(&self, whole: bool) -> bool {
         !self.complete && self.bytes < if whole { WHOLE_BYTES } else { AHEAD_BYTES }
     }
 
-    /// Too big for a reader that must be told its length first.
+    /// Whether the snapshot is too large for a replica that needs the length up front.
     pub fn is_beyond_whole(&self) -> bool {
         self.bytes >= WHOLE_BYTES
     }
 
-    /// The line that announces the image.
+    /// The header line that precedes the snapshot.
     pub fn head(&self, replica: &Replica) -> Option<Bytes> {
         if replica.takes_eof_mark {
             let mut head = b"$EOF:".to_vec();
@@ -91,16 +91,16 @@ impl Image {
             head.extend_from_slice(b"\r\n");
             Some(head.into())
         } else {
-            // Old readers must be told the length first, so the whole image waits for them here.
+            // Older replicas need the length first, so the whole snapshot is buffered for them.
             self.complete.then(|| format!("${}\r\n", self.produced_bytes).into())
         }
     }
 
-    /// Puts what fits on the connection of `replica`; moves it on when all is sent.
+    /// Queues as many chunks as fit on the replica's connection, and advances its phase once all are sent.
     pub fn serve(&self, replica: &mut Replica, limit: &OutputLimit) {
         let Phase::Image { mut next_chunk } = replica.phase else { return };
         if next_chunk == 0 {
-            // Chunk 0 is the head; the image's own chunks count from 1.
+            // Chunk 0 is the header. Data chunks are numbered from 1.
             let Some(head) = self.head(replica) else { return };
             replica.send_image(head, limit);
             next_chunk = 1;
@@ -139,8 +139,8 @@ impl Image {
 mod tests {
     use super::*;
 
-    /// Found with a gigabyte under load: writes had made the walk write out more than a replica's connection
-    /// may hold, as one chunk, so every replica was cut off and every sync began again.
+    /// Under write load, a single chunk could exceed the replica output limit, which would disconnect every
+    /// replica and restart its sync.
     #[test]
     fn what_comes_at_once_goes_in_pieces() {
         let mut image = Image::new(0, [b'x'; MARK_BYTES], Transit::default());

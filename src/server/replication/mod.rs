@@ -1,11 +1,12 @@
-//! Replication: the stream this server produces, the replicas that take it, and the master it
-//! follows. Reading order: [`stream`] and [`backlog`] hold the bytes; [`replica`], [`replicas`] and
-//! [`image`] give them away; [`handshake`], [`arrival`] and [`follow`] take them from a master, the
-//! [`upstream`], and [`apply`] carries them out;
-//! [`divergent`] keeps what only this server has; [`failover`] hands the role over; [`presence`] shows one that waits
-//! for a role; [`waits`] and [`freshness`] know what was acknowledged; [`commands`] and [`report`] are the words.
+//! Replication: this server's stream, its replicas, and its link to a master.
 //!
-//! Knows who may write ([`Role`]) and asks [`Supervision`] what a sentinel allowed.
+//! [`stream`] and [`backlog`] hold the bytes. [`replica`], [`replicas`] and [`image`] serve them.
+//! [`handshake`], [`arrival`], [`follow`] and [`upstream`] receive them from a master, and [`apply`] executes
+//! them. [`divergent`] saves writes that only this server has. [`failover`] implements FAILOVER. [`presence`]
+//! announces a server that awaits a role. [`waits`] and [`freshness`] track acknowledgements. [`commands`]
+//! and [`report`] hold the command handlers and INFO output.
+//!
+//! Whether writes are accepted depends on the [`Role`] and on what the sentinels allow ([`Supervision`]).
 
 pub mod apply;
 mod apply_error;
@@ -45,25 +46,25 @@ use std::sync::Arc;
 use stream::Stream;
 pub use upstream::Upstream;
 
-/// While an image is on its way the walk is looked after this often.
+/// Tick interval during a full sync.
 const IMAGE_PERIOD: Duration = Duration::from_millis(1);
-/// A supervised master asks for acknowledgements this often: they vouch for it.
+/// Interval at which a supervised master requests acknowledgements, which renew its write lease.
 const GETACK_PERIOD: Duration = Duration::from_millis(100);
 /// Limits and timeouts are checked this often.
 const CHECK_PERIOD: Duration = Duration::from_millis(100);
 
-/// The answer to a write that a replica gets.
+/// The error for a write sent to a replica.
 pub const READ_ONLY: &str = "READONLY You can't write against a read only replica.";
 
 #[derive(Debug)]
 pub enum Role {
     Master,
     Replica(Box<Upstream>),
-    /// Supervised, and not told a role since the start or since it was fenced.
+    /// Supervised, with no role assigned since startup or since it was fenced.
     Awaiting,
 }
 
-/// What of the configuration matters here.
+/// The replication settings from the server configuration.
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub limit: OutputLimit,
@@ -109,27 +110,27 @@ pub struct Replication {
     pub role: Role,
     pub supervision: Supervision,
     pub image: Option<image::Image>,
-    /// What is held of images, sent or not.
+    /// Memory held by snapshot chunks, including those queued on connections.
     pub image_transit: Transit,
     pub waits: waits::Waits,
     pub failover: failover::Failover,
     pub presence: Option<presence::Presence>,
-    /// No replica was there since then.
+    /// Since when this master has had no replicas.
     alone_since: Option<Instant>,
     pub freshness: freshness::Freshness,
-    /// Holds a completed sync, or data of which it is or was the master.
+    /// The data set comes from a completed sync, or this server is or was its master.
     pub synced: bool,
-    /// What only this server had when it was last told to follow, and where it is kept.
+    /// Divergent writes found when this server was last told to follow a master.
     pub diverged: Option<divergent::Diverged>,
-    /// The last byte of a master came then.
+    /// When data was last received from a master.
     pub master_heard_at: Option<Instant>,
-    /// The database that the stream has selected where we stand, while no link knows it.
+    /// The database selected at the current stream offset, used while there is no link.
     pub restored_db: usize,
-    /// A script that began as a master's ends, and this server is none any more.
+    /// A script that started while this server was master is finishing after its demotion.
     pub outlives_reign: bool,
-    /// Counts orders to follow: a link of an earlier one is not listened to.
+    /// Incremented whenever the link is reconfigured. Calls from older link tasks are rejected.
     pub generation: u64,
-    /// What becomes of orders once they are kept; see `supervised::commands`.
+    /// Sentinel commands that take effect once persisted.
     pub orders: supervised::commands::Orders,
     pub(crate) releases: supervised::Releases,
     pub(crate) write_hold: WriteHold,
@@ -144,9 +145,9 @@ pub struct Replication {
     next_getack: Instant,
     next_check: Instant,
     image_pace: Pace,
-    /// Taken by ticks; says where in a burst they are.
+    /// Slices produced by ticks, which gives the position within a burst.
     image_slices: usize,
-    /// WAIT came: acknowledgements are asked for at the end of this batch.
+    /// Send GETACK at the end of this batch, for example after WAIT.
     getack_wanted: bool,
 }
 
@@ -189,7 +190,7 @@ impl Replication {
         }
     }
 
-    /// CONFIG SET changed something.
+    /// Applies changes made by CONFIG SET.
     pub fn config_changed(&mut self, config: &ServerConfig) {
         self.settings = Settings::of(config);
         let backlog_bytes = usize::try_from(config.repl_backlog_bytes).unwrap_or(usize::MAX);
@@ -236,16 +237,16 @@ impl Replication {
         })
     }
 
-    /// One command for the stream, in the order of execution. `db` is where it ran. A replica's
-    /// stream is its master's, word for word: nothing is added to it here. What a script did whose master was fenced
-    /// meanwhile is in nobody else's history, and ours must not look as if it were nowhere.
+    /// Appends a command that ran in `db` to the stream, in execution order. A replica forwards its master's
+    /// stream unchanged and appends nothing. The exception is a script that was running when this master was
+    /// fenced: no other server has its writes, so the offset must reflect them.
     pub fn feed(&mut self, db: usize, argv: &[&[u8]]) {
         if matches!(self.role, Role::Master) || self.outlives_reign {
             self.stream.command(db, argv);
         }
     }
 
-    /// The end of a batch: what was fed goes to every replica as one shared piece.
+    /// Sends the bytes of this batch to all replicas as one shared buffer.
     pub fn flush(&mut self, now: Now) {
         if std::mem::take(&mut self.getack_wanted) {
             self.ask_for_acknowledgements(now.mono);
@@ -261,7 +262,8 @@ impl Replication {
         }
     }
 
-    /// Bytes made at this very moment, so that an acknowledgement of them is as fresh.
+    /// Appends GETACK and timestamps it, so that its acknowledgement proves the replica was following at
+    /// `now`.
     fn ask_for_acknowledgements(&mut self, now: Instant) {
         if matches!(self.role, Role::Master) && self.stream.is_active() {
             self.stream.control(&[b"REPLCONF", b"GETACK", b"*"]);
@@ -279,13 +281,13 @@ impl Replication {
         }
     }
 
-    /// CLIENT UNBLOCK of a session that waits here (WAIT): answers it at the next tick; whether it was known.
+    /// CLIENT UNBLOCK for a session in WAIT, which gets its reply at the next tick. Returns whether it was
+    /// waiting.
     pub fn cancel_wait(&mut self, id: SessionId) -> bool {
         self.waits.expire(id)
     }
 
-    /// Where this data set stands in its history, for the head of an image; `None` when no history
-    /// is kept.
+    /// The replication position to record in a snapshot. `None` if the stream is inactive.
     pub fn position(&self) -> Option<crate::rdb::Position> {
         self.stream.is_active().then(|| crate::rdb::Position {
             replid: self.stream.replid().to_string(),
@@ -294,17 +296,17 @@ impl Replication {
         })
     }
 
-    /// The database that a reader of the stream has selected where we stand.
+    /// The database selected at the current stream offset.
     pub fn stream_db(&self) -> usize {
         self.upstream().map(Upstream::db).or(self.stream.selected()).unwrap_or(self.restored_db)
     }
 
-    /// Replicas are asked what they have at the end of this turn.
+    /// Requests acknowledgements from replicas at the end of this turn.
     pub fn want_acknowledgements(&mut self) {
         self.getack_wanted = true;
     }
 
-    /// How many replicas have the first `offset` bytes on their disks; members only where a sentinel names them.
+    /// Number of replicas that have fsynced up to `offset`. Under supervision only sync set members count.
     pub fn count_synced(&self, offset: Offset) -> usize {
         let supervision = &self.supervision;
         let members = supervision.is_supervised().then_some((&supervision.set[..], supervision.epoch));
@@ -328,8 +330,8 @@ impl Replication {
         if asks { self.next_getack } else { self.next_check }
     }
 
-    /// How many replicas have the first `offset` bytes, as WAIT counts: under supervision only
-    /// members of the set that follow this reign.
+    /// Number of replicas that have acknowledged `offset`, for WAIT. Under supervision only sync set members
+    /// of the current epoch count.
     pub fn count_acknowledged(&self, offset: Offset) -> usize {
         let supervision = &self.supervision;
         let members = supervision.is_supervised().then_some((&supervision.set[..], supervision.epoch));
@@ -340,7 +342,7 @@ impl Replication {
         self.replicas.fresh_members(&self.supervision.set, self.supervision.epoch)
     }
 
-    /// Tells the gate until when this master is vouched for.
+    /// Updates the gate with the expiry of this master's write lease.
     pub fn refresh_gate(&mut self) {
         if !self.supervision.is_supervised() || self.supervision.told != Some(Told::Master) {
             return;
@@ -367,13 +369,13 @@ impl Replication {
         self.gate.open();
     }
 
-    /// Nothing that waits at the gate ever leaves; closed until somebody vouches again.
+    /// Discards all replies held at the gate, and closes it until a new lease is granted.
     pub fn silence(&mut self) {
         self.vouched_until = Instant::ZERO;
         self.gate.silence();
     }
 
-    /// Closed until somebody vouches; what waits at it may still leave then.
+    /// Closes the gate until a new lease is granted. Held replies may still be sent then.
     pub fn close_gate(&mut self) {
         self.write_hold.reset_timer();
         self.vouched_until = Instant::ZERO;
@@ -392,7 +394,7 @@ impl Server {
         let is_held = self.stream_is_held();
         let replication = &mut self.replication;
         let supervised = replication.supervision.is_supervised();
-        // The last snapshot says where the stream ends: nothing is added to it.
+        // The final snapshot records the end of the stream, so nothing may be appended.
         let master = matches!(replication.role, Role::Master) && !is_held;
         if supervised && master && now.mono >= replication.next_getack {
             replication.next_getack = now.mono + GETACK_PERIOD;
@@ -409,7 +411,7 @@ impl Server {
                 replication.replicas.keep_waiting_alive(&limit);
             }
             for cut in replication.replicas.check_limits(now.mono, timeout, &limit) {
-                self.log(super::Level::Warning, format!("replica {} cut off: it {}", cut.address, cut.why));
+                self.log(super::Level::Warning, format!("replica {} disconnected: it {}", cut.address, cut.why));
             }
         }
         self.forget_stream_if_alone(now);
@@ -418,7 +420,8 @@ impl Server {
         self.end_waits(now);
     }
 
-    /// A master that nobody followed for `repl-backlog-ttl` keeps no stream; whoever comes then takes all.
+    /// Frees the backlog of a master that has had no replicas for `repl-backlog-ttl`. Later replicas need a
+    /// full sync.
     fn forget_stream_if_alone(&mut self, now: Now) {
         let replication = &mut self.replication;
         let ttl = replication.settings.backlog_ttl;
@@ -432,11 +435,11 @@ impl Server {
         } else if now.mono.since(*replication.alone_since.get_or_insert(now.mono)) >= ttl {
             replication.alone_since = None;
             replication.stream.forget(ReplId::random(&mut self.rng));
-            self.log(super::Level::Info, "no replica for repl-backlog-ttl: the stream is kept no longer");
+            self.log(super::Level::Info, "replication backlog freed: no replicas for repl-backlog-ttl");
         }
     }
 }
 
-/// Rows of the families here.
+/// Command table entries for replication and supervision.
 pub const COMMANDS: &[&[ServerCommand]] =
     &[commands::COMMANDS, failover::COMMANDS, supervised::commands::COMMANDS];

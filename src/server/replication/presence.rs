@@ -1,11 +1,11 @@
-//! A server that waits for a role after its start asks other servers of its group to list it in INFO. Sentinels that
-//! do not know its address, because it has a new one or because they lost their disks, find it there.
+//! A server that awaits a role after startup asks other servers of its group to list it in INFO. Sentinels
+//! that do not know its address, because it changed or because they lost their disks, find it there.
 //!
-//! It asks all known peers at the same time. After a restart at new addresses, a peer that lists it may be one that no
-//! sentinel watches, and the waiting server cannot tell.
+//! It asks all known peers at the same time. After a restart at new addresses, a peer that lists it may be
+//! one that no sentinel watches, and the waiting server cannot tell.
 //!
-//! Promises: nothing is taken from that server, neither its stream nor its data: which of the two holds more is for
-//! the sentinels to weigh. Ends with the first order.
+//! No data is replicated from these peers: the sentinels decide which server is more up to date. The
+//! announcement ends with the first role assignment.
 
 use super::{Replication, Role};
 use crate::model::Address;
@@ -27,14 +27,14 @@ impl Presence {
 }
 
 impl Replication {
-    /// Whether this order of the link is to show ourselves.
+    /// Whether the link of this generation only announces this server.
     pub(super) fn shows_itself(&self, generation: u64) -> bool {
         self.presence.is_some() && self.generation == generation
     }
 }
 
 impl Server {
-    /// After the start, where a supervisor gives the roles.
+    /// Starts announcing this server to its peers, if it awaits a role after startup.
     pub(in crate::server) fn show_itself(&mut self) {
         let supervision = &self.replication.supervision;
         let mut peers = [supervision.peers.as_slice(), &supervision.known].concat();

@@ -1,4 +1,4 @@
-//! One replica that takes its stream from this server.
+//! State of one replica connected to this server.
 
 use crate::commands::CommandError;
 use crate::model::{Address, Epoch, Offset};
@@ -8,24 +8,25 @@ use crate::stdx::time::{Duration, Instant};
 use bytes::Bytes;
 use std::sync::Arc;
 
-/// How far it is.
+/// Synchronization state of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// Introducing itself with REPLCONF.
+    /// Sending its REPLCONF options.
     Handshake,
-    /// Asked for the whole data set; a walk that it can share has not begun.
+    /// Requested a full sync and waits for the next snapshot to start.
     WaitingImage,
-    /// Reading the image from this chunk on.
+    /// Receiving the snapshot. `next_chunk` is the next chunk to send.
     Image {
         next_chunk: u64,
     },
-    /// Has the whole image; says so with its first ACK, or what follows could be taken for image.
+    /// The snapshot was sent. The stream is held until the first ACK, or the replica could mistake it for
+    /// snapshot data.
     Loading,
     Online,
 }
 
 impl Phase {
-    /// As INFO names it.
+    /// The state as shown in INFO.
     pub fn name(self) -> &'static str {
         match self {
             Phase::Handshake | Phase::WaitingImage => "wait_bgsave",
@@ -35,7 +36,7 @@ impl Phase {
     }
 }
 
-/// What an image without keys holds: `REPLCONF rdb-filter-only`.
+/// Contents of a snapshot without keys (`REPLCONF rdb-filter-only`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WithoutKeys {
     Functions,
@@ -45,7 +46,7 @@ pub enum WithoutKeys {
 /// `client-output-buffer-limit replica`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OutputLimit {
-    /// 0: none.
+    /// 0 means no limit.
     pub hard_bytes: usize,
     pub soft_bytes: usize,
     pub soft_period: Duration,
@@ -61,7 +62,7 @@ impl OutputLimit {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Progress {
     pub(super) applied: Offset,
-    /// `None`: it has no append-only file.
+    /// `None` if the replica has no append-only file.
     pub(super) on_disk: Option<Offset>,
 }
 
@@ -69,20 +70,20 @@ pub(super) struct Progress {
 pub struct Replica {
     pub session: SessionId,
     outbox: Arc<Outbox>,
-    /// Where others reach it, as it said or as it came.
+    /// The address it announced, or else the peer address of its connection.
     pub address: Address,
     pub takes_eof_mark: bool,
     pub takes_new_id: bool,
-    /// Asked with SYNC: no line that names the stream comes before its image.
+    /// Used SYNC instead of PSYNC, so no `+FULLRESYNC` line precedes its snapshot.
     pub is_of_old: bool,
-    /// No replica but the reader of one image, whose connection ends with it.
+    /// Wants only a snapshot (`REPLCONF rdb-only`), after which the connection is closed.
     pub reads_image_only: bool,
-    /// Of the image it gets no keys, and of the functions what this says.
+    /// If set, the snapshot has no keys, and this says whether it includes functions.
     pub without_keys: Option<WithoutKeys>,
     pub version: String,
-    /// No replica of ours, but one of our group that waits for a role, and is to be listed.
+    /// Not a replica, but a server of this group that awaits a role and must be listed in INFO.
     pub awaits_role: bool,
-    /// The epoch it showed in its handshake.
+    /// The epoch it reported in the handshake.
     pub epoch: Option<Epoch>,
     /// The group it named in its handshake.
     pub(crate) group: Option<GroupIdentity>,
@@ -91,22 +92,22 @@ pub struct Replica {
     /// `acked` and `synced` as of its last acknowledgement that arrived while this master held the write lease.
     pub(super) under_lease: Progress,
     pub phase: Phase,
-    /// When it asked for all data.
+    /// When it requested a full sync.
     pub asked_at: Instant,
-    /// Stream bytes that wait until the image is through.
+    /// Stream bytes buffered until the snapshot has been sent.
     held: Outbox,
     pub acked: Offset,
-    /// On its disk, as it says; `None`: it keeps no log.
+    /// The offset it reports as fsynced. `None` if it has no AOF.
     pub synced: Option<Offset>,
-    /// When it last said anything.
+    /// Time of its last sync request or acknowledgement.
     pub heard_at: Instant,
-    /// When the newest byte that it acknowledged was produced (as far as stamped).
+    /// Production time of the newest timestamped byte that it has acknowledged.
     pub fresh_at: Option<Instant>,
     over_soft_since: Option<Instant>,
-    /// Bytes of an image that it had taken when it last took some, and when that was.
+    /// Snapshot bytes it had read at its last progress, and the time of that progress.
     taken: (u64, Instant),
     image_bytes: u64,
-    /// Put on its connection since this was last counted.
+    /// Bytes queued on its connection since the last statistics update.
     pub sent_bytes: u64,
     pub is_closed: bool,
 }
@@ -175,12 +176,12 @@ impl Replica {
         self.phase == Phase::Online && !self.is_closed
     }
 
-    /// Everything that may come after it asked for a sync.
+    /// Whether it has requested a sync and is still connected.
     pub fn is_attached(&self) -> bool {
         self.phase != Phase::Handshake && !self.is_closed
     }
 
-    /// Bytes that wait for it here.
+    /// Bytes buffered for this replica.
     pub fn waiting_bytes(&self) -> usize {
         self.held.len() + self.outbox.len()
     }
@@ -189,20 +190,20 @@ impl Replica {
         self.outbox.len()
     }
 
-    /// Puts bytes on its connection.
+    /// Queues bytes on its connection.
     pub fn send(&mut self, bytes: Bytes, limit: &OutputLimit) {
         self.sent_bytes += bytes.len() as u64;
         self.outbox.push(bytes, limit.bytes_max());
         self.is_closed |= self.outbox.is_closed_now();
     }
 
-    /// Puts a piece of an image on its connection.
+    /// Queues a snapshot chunk on its connection.
     pub fn send_image(&mut self, bytes: Bytes, limit: &OutputLimit) {
         self.image_bytes += bytes.len() as u64;
         self.send(bytes, limit);
     }
 
-    /// Whether it has taken nothing of an image that waits for it for so long.
+    /// Whether it has read none of its queued snapshot data for `timeout`.
     pub fn is_stuck(&mut self, now: Instant, timeout: Duration) -> bool {
         let waiting = self.outbox.len() as u64;
         let taken = self.image_bytes.saturating_sub(waiting);
@@ -212,7 +213,7 @@ impl Replica {
         now - self.taken.1 > timeout
     }
 
-    /// The next bytes of the stream: on their way at once, or kept behind the image.
+    /// Sends stream bytes, or buffers them until the snapshot has been sent.
     pub fn stream(&mut self, bytes: &Bytes, limit: &OutputLimit) {
         match self.phase {
             _ if self.reads_image_only => {}
@@ -227,7 +228,7 @@ impl Replica {
         }
     }
 
-    /// From now on the stream flows.
+    /// Sends the buffered stream and switches to live streaming.
     pub fn go_online(&mut self, limit: &OutputLimit) {
         self.phase = Phase::Online;
         self.sent_bytes += self.held.len() as u64;
@@ -235,8 +236,8 @@ impl Replica {
         self.is_closed |= self.outbox.is_closed_now();
     }
 
-    /// The image is through. Who wanted nothing else is sent home; with a mark at its end, the stream
-    /// waits for a first acknowledgement.
+    /// Called once the whole snapshot is queued. An `rdb-only` client is disconnected. After an EOF mark, the
+    /// stream waits for the first acknowledgement.
     pub fn has_image(&mut self, limit: &OutputLimit) {
         if self.reads_image_only {
             self.outbox.close(Close::AfterFlush);
@@ -248,15 +249,15 @@ impl Replica {
         }
     }
 
-    /// Cuts it off; what waits for it is freed. It may come back and go on from the backlog.
+    /// Disconnects it and frees its buffers. It may reconnect and resume from the backlog.
     pub fn close(&mut self) {
         self.outbox.close(Close::Now);
         self.is_closed = true;
         self.held = Outbox::default();
     }
 
-    /// Ends its stream where it is: what stands in it still reaches the replica, and then the connection
-    /// closes. One that is in the middle of a sync is cut off.
+    /// Closes the connection after the queued stream is delivered. A replica that is still syncing is
+    /// disconnected immediately.
     pub fn finish(&mut self) {
         if self.is_online() {
             self.outbox.close(Close::AfterFlush);
@@ -266,7 +267,7 @@ impl Replica {
         }
     }
 
-    /// Closes it when it was over the soft limit for too long; says whether it did.
+    /// Disconnects it if it has exceeded the soft limit for too long. Returns whether it did.
     pub fn check_soft_limit(&mut self, now: Instant, limit: &OutputLimit) -> bool {
         if limit.soft_bytes == 0 || self.waiting_bytes() <= limit.soft_bytes {
             self.over_soft_since = None;
@@ -285,7 +286,7 @@ impl Replica {
 mod tests {
     use super::*;
 
-    /// Found by a reader: one that stood still in the middle of its image held up every snapshot and every other sync.
+    /// A replica that hangs during a full sync would otherwise block all other snapshots and syncs.
     #[test]
     fn who_takes_nothing_of_its_image_for_the_whole_timeout_is_stuck() {
         let outbox = Arc::new(Outbox::default());
@@ -295,12 +296,12 @@ mod tests {
         let timeout = Duration::from_secs(60);
         let after = |seconds| start + Duration::from_secs(seconds);
         replica.phase = Phase::Image { next_chunk: 1 };
-        assert!(!replica.is_stuck(after(100), timeout), "nothing waits for it");
+        assert!(!replica.is_stuck(after(100), timeout), "nothing is queued");
         replica.send_image(Bytes::from_static(b"much"), &limit);
         assert!(!replica.is_stuck(after(160), timeout));
         outbox.take();
         replica.send_image(Bytes::from_static(b"more"), &limit);
-        assert!(!replica.is_stuck(after(161), timeout), "it took some");
+        assert!(!replica.is_stuck(after(161), timeout), "it made progress");
         assert!(!replica.is_stuck(after(221), timeout));
         assert!(replica.is_stuck(after(222), timeout));
     }

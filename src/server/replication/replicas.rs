@@ -1,4 +1,4 @@
-//! All replicas of this server: who they are, what they have, what they still get.
+//! The replicas of this server, their acknowledged offsets, and their pending output.
 
 use super::freshness::Freshness;
 use super::image::Image;
@@ -10,16 +10,16 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// More members than a set may have.
+/// Larger than the maximum size of a sync set.
 const PARTED_MAX: usize = 256;
 
 #[derive(Debug, Default)]
 pub struct Replicas {
     by_session: BTreeMap<SessionId, Replica>,
-    /// What those said last whose connections are gone. Until when somebody followed does not become
-    /// untrue by that, so a master is not silent at once when its replica goes.
+    /// Last acknowledgements of disconnected replicas. They remain valid, so a master does not lose its write
+    /// lease the moment a replica disconnects.
     parted: Vec<Parted>,
-    /// What they were sent that is not counted yet.
+    /// Bytes sent to disconnected replicas and not yet counted in the statistics.
     parted_sent_bytes: u64,
 }
 
@@ -31,7 +31,7 @@ struct Parted {
 }
 
 impl Replicas {
-    /// The entry of a session; made when it first speaks as a replica.
+    /// Returns the session's entry, creating it on its first replication command.
     pub fn entry(
         &mut self,
         session: SessionId,
@@ -48,7 +48,7 @@ impl Replicas {
         self.by_session.get_mut(&session)
     }
 
-    /// Its connection is gone.
+    /// Removes a replica whose connection was closed.
     pub fn remove(&mut self, session: SessionId) -> Option<Replica> {
         let replica = self.by_session.remove(&session)?;
         self.parted_sent_bytes += replica.sent_bytes;
@@ -62,18 +62,18 @@ impl Replicas {
         Some(replica)
     }
 
-    /// What all were sent since this was last asked.
+    /// Bytes sent to all replicas since the last call.
     pub fn take_sent_bytes(&mut self) -> u64 {
         let sent = self.by_session.values_mut().map(|replica| std::mem::take(&mut replica.sent_bytes));
         sent.sum::<u64>() + std::mem::take(&mut self.parted_sent_bytes)
     }
 
-    /// Those that asked for a sync, in order of arrival.
+    /// Replicas that have requested a sync, in connection order.
     pub fn attached(&self) -> impl Iterator<Item = &Replica> {
         self.by_session.values().filter(|replica| replica.is_attached())
     }
 
-    /// Everybody whom INFO names: those, and who waits for a role from the sentinels.
+    /// The entries shown in INFO: attached replicas and servers that await a role.
     pub fn listed(&self) -> impl Iterator<Item = &Replica> {
         let awaits = |replica: &Replica| replica.awaits_role && !replica.is_closed;
         self.by_session.values().filter(move |replica| replica.is_attached() || awaits(replica))
@@ -107,18 +107,19 @@ impl Replicas {
         }
     }
 
-    /// How many have the first `offset` bytes. With `members`, only those in the sync set, and no bundled
-    /// replica of another epoch: its acknowledgement proves nothing about the next failover.
+    /// Number of replicas that have acknowledged `offset`. With `members`, only sync set members count,
+    /// excluding bundled replicas of another epoch, whose acknowledgements prove nothing about the next
+    /// failover.
     pub fn count_acknowledged(&self, offset: Offset, members: Option<(&[Address], Epoch)>) -> usize {
         self.count(members, |progress| progress.applied >= offset)
     }
 
-    /// How many have the first `offset` bytes on their disks, of the same ones.
+    /// Like `count_acknowledged`, for fsynced offsets.
     pub fn count_synced(&self, offset: Offset, members: Option<(&[Address], Epoch)>) -> usize {
         self.count(members, |progress| progress.on_disk.is_some_and(|synced| synced >= offset))
     }
 
-    /// A member counts once, also while a connection that broke on its side only still stands here beside the new one.
+    /// Each member counts once, even if a half-open connection lingers beside its new one.
     fn count(&self, members: Option<(&[Address], Epoch)>, has: impl Fn(Progress) -> bool) -> usize {
         let Some((set, epoch)) = members else {
             return self.online().filter(|replica| has(replica.progress())).count();
@@ -134,14 +135,15 @@ impl Replicas {
         }
     }
 
-    /// What a replica says of its disk.
+    /// Records the fsynced offset that a replica reported.
     pub fn synced(&mut self, session: SessionId, offset: Offset) {
         if let Some(replica) = self.by_session.get_mut(&session) {
             replica.synced = Some(offset);
         }
     }
 
-    /// Until when each member of the set that showed `epoch` certainly followed, latest first.
+    /// For each sync set member in `epoch`, the latest time at which it was certainly following. Sorted
+    /// latest first.
     pub fn fresh_members(&self, set: &[Address], epoch: Epoch) -> Vec<Instant> {
         let mut moments = Vec::with_capacity(set.len());
         for member in set {
@@ -171,14 +173,14 @@ impl Replicas {
         self.by_session.values().any(|replica| replica.phase == Phase::WaitingImage && !replica.is_closed)
     }
 
-    /// Whether those that wait for an image have gathered long enough.
+    /// Whether to start a full sync: `enough` replicas are waiting, or one has waited for `delay`.
     pub fn have_gathered(&self, now: Instant, delay: Duration, enough: usize) -> bool {
         let waiting = || self.by_session.values().filter(|r| r.phase == Phase::WaitingImage && !r.is_closed);
         let full = enough > 0 && waiting().count() >= enough;
         full || waiting().any(|replica| now.since(replica.asked_at) >= delay)
     }
 
-    /// Gives the image to those who read it, and drops what all of them have.
+    /// Sends snapshot chunks to syncing replicas and drops the chunks that all of them have.
     pub fn serve_image(&mut self, image: &mut Image, limit: &OutputLimit) {
         let mut slowest = None;
         for replica in self.by_session.values_mut().filter(|replica| !replica.is_closed) {
@@ -196,14 +198,14 @@ impl Replicas {
             .any(|replica| matches!(replica.phase, Phase::Image { .. }) && !replica.is_closed)
     }
 
-    /// Somebody must be told the image's length before its first byte.
+    /// Whether any syncing replica needs the snapshot's length up front.
     pub fn is_whole_image_needed(&self) -> bool {
         self.by_session.values().any(|replica| {
             matches!(replica.phase, Phase::Image { .. }) && !replica.takes_eof_mark && !replica.is_closed
         })
     }
 
-    /// Every waiting replica joins an image that begins now.
+    /// Attaches all waiting replicas to the snapshot that starts now.
     pub fn join_image(&mut self, announce: &Bytes, limit: &OutputLimit) {
         for replica in self.by_session.values_mut().filter(|replica| !replica.is_closed) {
             if replica.phase == Phase::WaitingImage {
@@ -215,7 +217,7 @@ impl Replicas {
         }
     }
 
-    /// A sign of life for those that wait for an image: Redis ignores empty lines there.
+    /// Sends a newline, which Redis ignores, as a keepalive to replicas waiting for a snapshot.
     pub fn keep_waiting_alive(&mut self, limit: &OutputLimit) {
         for replica in self.by_session.values_mut().filter(|replica| !replica.is_closed) {
             if replica.phase == Phase::WaitingImage {
@@ -224,7 +226,8 @@ impl Replicas {
         }
     }
 
-    /// Cuts off who was silent for too long or does not read. Who loads an image may be silent.
+    /// Disconnects replicas that timed out or read too slowly. A replica that is loading a snapshot may be
+    /// silent.
     pub fn check_limits(&mut self, now: Instant, timeout: Duration, limit: &OutputLimit) -> Vec<Cut> {
         let mut cuts = Vec::new();
         for replica in self.by_session.values_mut().filter(|replica| replica.is_attached()) {
@@ -242,12 +245,12 @@ impl Replicas {
         cuts
     }
 
-    /// The stream ends here: everybody gets it to its end.
+    /// Ends the stream: online replicas receive all of it and are then disconnected.
     pub fn finish(&mut self) {
         self.by_session.values_mut().for_each(Replica::finish);
     }
 
-    /// Cuts off those that `which` picks.
+    /// Disconnects the replicas that match `which`.
     pub fn close_where(&mut self, mut which: impl FnMut(&Replica) -> bool) {
         for replica in self.by_session.values_mut() {
             if which(replica) {
@@ -261,7 +264,7 @@ impl Replicas {
     }
 }
 
-/// A replica that was cut off, for the log.
+/// A disconnected replica and the reason, for logging.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Cut {
     pub address: Address,

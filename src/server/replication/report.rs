@@ -1,4 +1,4 @@
-//! What is told of replication: INFO's sections Replication and Vedette, and ROLE.
+//! Replication status: the Replication and Vedette sections of INFO, and ROLE.
 
 use super::upstream::LinkPhase;
 use super::{Replication, Role, Settings};
@@ -59,7 +59,7 @@ impl Replication {
             out.field("master_sync_last_io_seconds_ago", last_io.map_or(0, |at| now.since(at).as_secs()));
         }
         if !up {
-            // Before the first sync Redis 7 says -1: it was never up.
+            // Redis 7 reports -1 if the link has never been up.
             let since = down_since.filter(|_| self.synced);
             out.field(
                 "master_link_down_since_seconds",
@@ -93,7 +93,7 @@ impl Replication {
             Some((replid, upto)) => {
                 out.field("master_replid2", replid);
                 out.field("master_repl_offset", self.stream.offset());
-                // The first byte that is not theirs, counted from 1.
+                // The first offset that does not belong to `master_replid2`, counted from 1.
                 out.field("second_repl_offset", upto + 1);
             }
             None => {
@@ -183,7 +183,7 @@ impl Replication {
         }
     }
 
-    /// Since the last byte of a master; -1: there never was one.
+    /// Milliseconds since data was last received from a master, or -1 if never.
     pub fn silence_ms(&self, now: Instant) -> i64 {
         self.master_heard_at.map_or(-1, |at| now.since(at).as_millis() as i64)
     }
@@ -212,7 +212,7 @@ impl Replication {
                     LinkPhase::Sync { .. } => "sync",
                     LinkPhase::Up => "connected",
                 };
-                // Of a master that it does not hear, as Redis says it.
+                // As in Redis, the offset is -1 while the link is down.
                 let offset = if upstream.is_up() { offset } else { -1 };
                 role_of_replica(&upstream.master.host, upstream.master.port, state, offset, out);
             }

@@ -1,4 +1,4 @@
-//! Becoming master, replica, or awaiting; and what each change ends.
+//! Role transitions between master, replica and awaiting, and the cleanup that each requires.
 
 use super::recovery::Recovery;
 use super::replica::Replica;
@@ -10,12 +10,12 @@ use crate::session::{Class, Session};
 use crate::stdx::Rng;
 use crate::stdx::time::{Duration, Now};
 
-/// Clients of a fenced master wait for its successor no longer than this.
+/// Maximum time for which clients of a fenced master stay connected while waiting for the new master.
 const FAREWELL_MAX: Duration = Duration::from_secs(1);
-/// After a demotion clients may still come because a sentinel had not heard of it.
+/// For this long after a demotion, clients may still be sent here by a sentinel with stale information.
 const STRAYS_FOR: Duration = Duration::from_secs(1);
 
-/// By then sentinels name the other servers as replicas, and no longer the one that was promoted.
+/// Time after a promotion by which sentinels list the other servers as replicas instead of this one.
 const READERS_STAY: Duration = Duration::from_millis(500);
 
 /// A random uuid, version 4.
@@ -36,8 +36,8 @@ impl Server {
         }
     }
 
-    /// This server becomes (or stays) master. Its history gets a name of its own when it was
-    /// somebody's replica, the old name stays valid up to here.
+    /// Makes this server a master if it is not one. It takes a new replication ID, and the old one stays
+    /// valid up to the current offset.
     pub(in crate::server) fn become_master(&mut self) {
         let was_master = matches!(self.replication.role, Role::Master);
         if was_master {
@@ -52,7 +52,8 @@ impl Server {
         if self.replication.stream.is_active() {
             self.replication.stream.fork(replid);
         }
-        // They go on from where they are, under the new name. Who only introduced itself may stay.
+        // Replicas reconnect and resync partially under the new ID. Connections still in the handshake can
+        // stay.
         self.replication.replicas.close_where(Replica::is_attached);
         self.replication.freshness.clear();
         self.replication.refresh_gate();
@@ -60,21 +61,21 @@ impl Server {
         self.log(Level::Warning, format!("this server is master now, from offset {offset} on"));
     }
 
-    /// Follows `master`, also when it follows it already.
+    /// Starts replicating from `master`, reconnecting if it is already the master.
     pub(in crate::server) fn become_replica(&mut self, now: Now, master: Address, stock: bool) {
         let supervised = self.replication.supervision.is_supervised();
         self.leave_master_role(now, supervised);
-        // Whoever has not taken the end of the old stream by now gets it from the new master.
+        // Replicas that have not read the end of the old stream by now will get it from the new master.
         self.replication.replicas.close_where(|replica| replica.is_closed);
         self.stop_following();
-        // Data that no history was kept of is not a sync of anything.
+        // Data without a replication stream does not count as synced.
         if !self.replication.stream.is_active() {
             self.replication.synced = false;
         }
         self.hub.role = "replica";
         self.replication.recovery.follow(now.mono, &master, self.replication.supervision.epoch);
         let mut upstream = Upstream::new(master.clone(), stock, now.mono);
-        // A stream that goes on in the middle says no SELECT.
+        // A partial resync does not repeat the SELECT.
         upstream.select(self.replication.restored_db);
         self.replication.role = Role::Replica(Box::new(upstream));
         let generation = self.replication.generation;
@@ -82,7 +83,7 @@ impl Server {
         self.log(Level::Warning, format!("this server follows {master}"));
     }
 
-    /// Holds still: follows nobody, acknowledges nothing.
+    /// Enters the awaiting role: replicates from no master and acknowledges no writes.
     pub(in crate::server) fn become_awaiting(&mut self, now: Now) {
         self.leave_master_role(now, true);
         self.stop_following();
@@ -102,30 +103,31 @@ impl Server {
         }
     }
 
-    /// Ends what only a master may do. Clients of a supervised master are cut off: they ask their
-    /// sentinel again, and what waits at the gate never leaves.
+    /// Stops all master-only activity. Clients of a supervised master are disconnected so that they ask a
+    /// sentinel again, and replies held at the gate are discarded.
     fn leave_master_role(&mut self, now: Now, cut_off_clients: bool) {
         if !matches!(self.replication.role, Role::Master) {
             return;
         }
         self.end_exec_for_replicas();
-        // What was executed stands in the stream before anything else does.
+        // Executed writes must reach the stream before it ends.
         self.replication.flush(now);
         self.unblock_all(cut_off_clients);
         self.resume_held_writes(cut_off_clients);
         self.abandon_image();
-        // A planned switchover waits until the standby has all that this master said it has.
+        // A planned switchover waits until the standby has reached the offset that this master reported.
         self.replication.replicas.finish();
         if cut_off_clients {
             self.replication.silence();
             self.disconnect_clients(now);
-            // Until somebody else is named they come back here.
+            // Clients reconnect here until a new master is announced.
             self.replication.supervision.is_sought = true;
         }
     }
 
-    /// Who came to read from a replica and is with the master now would stay for good: he is cut off once, and asks again.
-    /// As Redis Sentinel has it, but not before there is a replica to go to, and not whoever writes meanwhile.
+    /// After a promotion, disconnects clients that connected to read from a replica, so that they do not stay
+    /// on the master forever. Redis Sentinel does the same, but this waits until a replica is available and
+    /// spares clients that have since written.
     pub(in crate::server) fn send_readers_away(&mut self, now: Now) {
         let Some(promoted_at) = self.replication.supervision.promoted_at else { return };
         let is_master = matches!(self.replication.role, Role::Master);
@@ -142,7 +144,8 @@ impl Server {
         }
     }
 
-    /// In a planned switchover, where writes are held back, they stay until it is known who is master.
+    /// Disconnects ordinary clients. In a planned switchover, where writes are paused, they stay until the
+    /// new master is known.
     pub(in crate::server) fn disconnect_clients(&mut self, now: Now) {
         let supervisors = &self.replication.supervision.supervisors;
         let until = now.mono + FAREWELL_MAX;
@@ -155,7 +158,7 @@ impl Server {
         });
     }
 
-    /// A request for data while it is being decided who is master.
+    /// Whether the command accesses data and so must wait while the new master is being chosen.
     pub(in crate::server) fn waits_for_a_master(&self, session: &Session, argv: &[&[u8]]) -> bool {
         if session.class == Class::Replica || self.replication.supervision.supervisors.contains(&session.id) {
             return false;
@@ -164,7 +167,8 @@ impl Server {
         (flags | self.transactions.flags(session.id)) & (READONLY | WRITE | MAY_REPLICATE) != 0
     }
 
-    /// It came on the word of a sentinel that did not know yet of the new master, and would hear READONLY for ever.
+    /// Whether the client was probably sent here by a sentinel that did not yet know the new master. It would
+    /// get READONLY errors forever.
     pub(in crate::server) fn is_stray(&self, session: &Session) -> bool {
         let demoted_at = self.replication.supervision.demoted_at;
         demoted_at.is_some_and(|at| session.created <= at + STRAYS_FOR)

@@ -1,6 +1,5 @@
-//! The one stream of writes: who it belongs to (replication ids), how long it is (offset), and its
-//! newest bytes. A master makes its bytes; a replica repeats its master's, unchanged, so offsets
-//! mean the same on every node of a chain.
+//! The replication stream: its replication IDs, offset and backlog. A master produces the bytes and a replica
+//! forwards them unchanged, so offsets are comparable along a replication chain.
 
 use super::backlog::Backlog;
 use crate::model::{Offset, ReplId};
@@ -8,32 +7,32 @@ use crate::resp::encode;
 use crate::server::transit::Transit;
 use bytes::{Bytes, BytesMut};
 
-/// Pieces for the replicas lie one after the other in blocks of this size. A block for each would be half empty,
-/// which counts when a replica that is syncing has the stream of some seconds waiting for it.
+/// Batches for replicas are packed into shared blocks of this size. One allocation per batch would be half
+/// empty, which matters when seconds of stream are buffered for a syncing replica.
 const BLOCK_BYTES: usize = 64 * 1024;
 
-/// What a replica that knows `replid` and wants the bytes after its first `offset` gets.
+/// The outcome of a PSYNC request.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Resume {
-    /// These bytes, then the live stream.
+    /// Partial resync: these bytes, then the live stream.
     Continue(Vec<u8>),
-    /// The whole data set.
+    /// Full resync.
     Full,
 }
 
 #[derive(Debug)]
 pub struct Stream {
     replid: ReplId,
-    /// The history before the last promotion, valid for the first `second_offset` bytes.
+    /// The replication ID before the last promotion, and the offset up to which it is valid.
     replid2: Option<(ReplId, Offset)>,
-    /// Bytes ever produced.
+    /// The replication offset: total bytes produced.
     offset: Offset,
-    /// Where the newest write ended: words between servers stand behind it.
+    /// Offset at the end of the last write. Only control commands follow it.
     wrote: Offset,
-    /// `None` until somebody may ask for the stream: a lone server pays nothing for it.
+    /// `None` until replication is first needed, so that a standalone server has no overhead.
     backlog: Option<Backlog>,
     backlog_bytes: usize,
-    /// The database that a reader of the stream has selected; `None`: unknown, say it again.
+    /// The database last selected in the stream. `None` forces a new SELECT.
     selected: Option<usize>,
     /// Produced, not yet taken by [`Stream::take_fresh`].
     fresh: Vec<u8>,
@@ -73,7 +72,7 @@ impl Stream {
         self.wrote
     }
 
-    /// What was repeated last held a write.
+    /// Records that the bytes appended last contained a write.
     pub fn has_written(&mut self) {
         self.wrote = self.offset;
     }
@@ -98,7 +97,7 @@ impl Stream {
         }
     }
 
-    /// The database that a reader of the stream has selected; `None`: it will be told.
+    /// The database last selected in the stream. `None` if the next write emits a SELECT.
     pub fn selected(&self) -> Option<usize> {
         self.selected
     }
@@ -107,8 +106,8 @@ impl Stream {
         self.backlog.is_some()
     }
 
-    /// Begins to keep the stream. A history that went unrecorded until now is named anew, or a
-    /// replica of an earlier time could go on as if nothing was missing.
+    /// Starts recording the stream under a new replication ID. With the old ID, a former replica could resync
+    /// partially and miss the unrecorded writes.
     pub fn activate(&mut self, fresh_id: impl FnOnce() -> ReplId) {
         if self.backlog.is_none() {
             self.replid = fresh_id();
@@ -122,7 +121,7 @@ impl Stream {
         self.selected = None;
     }
 
-    /// A write, made here. Nothing is recorded while nobody may ask for it.
+    /// Appends a local write. Does nothing while the stream is inactive.
     pub fn command(&mut self, db: usize, argv: &[impl AsRef<[u8]>]) {
         if self.backlog.is_none() {
             return;
@@ -137,7 +136,7 @@ impl Stream {
         self.has_written();
     }
 
-    /// A word between servers (PING, REPLCONF GETACK): belongs to no database.
+    /// Appends a control command (PING, REPLCONF GETACK), which needs no SELECT.
     pub fn control(&mut self, argv: &[&[u8]]) {
         if self.backlog.is_none() {
             return;
@@ -147,7 +146,7 @@ impl Stream {
         self.record(from);
     }
 
-    /// Bytes of our own master, unchanged.
+    /// Appends bytes from this server's master unchanged.
     pub fn repeat(&mut self, bytes: &[u8]) {
         let from = self.fresh.len();
         self.fresh.extend_from_slice(bytes);
@@ -168,7 +167,7 @@ impl Stream {
             return self.transit.carry(std::mem::take(&mut self.fresh));
         }
         if self.block.capacity() < self.fresh.len() {
-            // Where nobody holds anything of the old block any more, it is the new one.
+            // Reuses the old block if no slice of it is still referenced.
             self.block.reserve(BLOCK_BYTES);
         }
         self.block.extend_from_slice(&self.fresh);
@@ -176,12 +175,12 @@ impl Stream {
         self.block.split().freeze()
     }
 
-    /// Memory of long runs of writes that replicas have not taken yet, made by a script for example.
+    /// Memory held by large batches, for example from a script, that replicas have not yet read.
     pub fn transit_bytes(&self) -> usize {
         self.transit.bytes() + self.fresh.capacity()
     }
 
-    /// Nobody is there to be given it.
+    /// Discards the current batch when there are no replicas.
     pub fn drop_fresh(&mut self) {
         self.fresh.clear();
         self.fresh.shrink_to(BLOCK_BYTES);
@@ -191,7 +190,8 @@ impl Stream {
         !self.fresh.is_empty()
     }
 
-    /// An image is about to be taken: whoever loads it has selected nothing.
+    /// Forces a SELECT before the next write, because a replica that loads a snapshot has no database
+    /// selected.
     pub fn forget_selected(&mut self) {
         self.selected = None;
     }
@@ -207,22 +207,22 @@ impl Stream {
         }
     }
 
-    /// This node becomes the master of a history of its own; what it holds belongs to both.
+    /// Switches to a new replication ID on promotion. The old ID stays valid up to the current offset.
     pub fn fork(&mut self, replid: ReplId) {
         let old = std::mem::replace(&mut self.replid, replid);
         self.replid2 = Some((old, self.offset));
-        // Written bytes end where the old master's ended: it may have been inside another database.
+        // The old master's stream may have left a different database selected.
         self.selected = None;
     }
 
-    /// Our master was promoted: same bytes, new name (PSYNC answered `+CONTINUE <other id>`).
+    /// Takes the master's new replication ID after `+CONTINUE <other id>`.
     pub fn rename(&mut self, replid: ReplId) {
         if self.replid != replid {
             self.fork(replid);
         }
     }
 
-    /// A whole data set was taken over: its history and position are ours now.
+    /// Takes the replication ID and offset of a newly loaded data set.
     pub fn adopt(&mut self, replid: ReplId, offset: Offset) {
         self.replid = replid;
         self.replid2 = None;
@@ -231,7 +231,7 @@ impl Stream {
         self.begin_backlog();
     }
 
-    /// Nobody is expected to ask for it: its bytes are given back, and what follows is unrecorded.
+    /// Frees the backlog and stops recording, under a new replication ID.
     pub fn forget(&mut self, replid: ReplId) {
         self.replid = replid;
         self.replid2 = None;
@@ -265,7 +265,7 @@ mod tests {
         assert_eq!(stream.offset(), text.len() as u64);
     }
 
-    /// With a vector for each piece, a replica that was syncing cost its master twice the bytes that waited for it.
+    /// With one allocation per batch, a syncing replica would cost twice the memory of its buffered bytes.
     #[test]
     fn pieces_lie_side_by_side() {
         let mut stream = active();

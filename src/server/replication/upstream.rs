@@ -1,6 +1,6 @@
-//! The master that this server follows: who it is, how the link to it stands, and why a link has to be given
-//! up. Every order to follow makes a new one, and whoever asks in the name of an earlier order is told that it
-//! is over ([`LinkFault::Stale`]). Has never heard of what the stream says.
+//! The master that this server follows: its address, the link state, and link errors. Each REPLICAOF or
+//! FOLLOW creates a new `Upstream`, and calls from an older link fail with [`LinkFault::Stale`]. Does not
+//! interpret the stream.
 
 use super::{Replication, Role};
 use crate::model::Address;
@@ -11,13 +11,13 @@ use crate::store::NoDatabase;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-/// How the link stands.
+/// State of the link to the master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkPhase {
     Down,
     Connecting,
     Handshake,
-    /// Reading or loading a whole data set.
+    /// Receiving or loading a snapshot.
     Sync {
         received: u64,
         total: Option<u64>,
@@ -28,31 +28,31 @@ pub enum LinkPhase {
 #[derive(Debug)]
 pub struct Upstream {
     pub master: Address,
-    /// The supervisor vouches for a master that cannot show an epoch.
+    /// The sentinel declared the master a stock server, which cannot report an epoch.
     pub stock: bool,
     pub phase: LinkPhase,
     pub down_since: Option<Instant>,
     pub last_io: Option<Instant>,
-    /// The master said that it follows nobody and is none: it is asked to list us next.
+    /// The master replied NOMASTERLINK, so the next attempt only asks it to list this server.
     pub(super) stranded: bool,
-    /// This attempt only shows ourselves, for a moment.
+    /// The current attempt only announces this server, briefly.
     pub(super) shows: bool,
-    /// Why the link was down last, and when that was told.
+    /// The last link error that was logged, and when.
     pub(super) told: Option<(String, Instant)>,
-    /// Whose eyes the master's commands are run with: its selected database.
+    /// The session in which the master's commands run. It holds the selected database.
     pub(super) session: Session,
-    /// Knows how much of a command that is not whole yet was looked at.
+    /// Keeps the parse state of an incomplete command.
     pub(super) parser: Parser,
 }
 
-/// Why the link has to be given up.
+/// The reason for closing the link.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LinkFault {
-    #[error("this link's order was replaced by a newer one")]
+    #[error("this link was superseded by a newer one")]
     Stale,
     #[error("the master's stream is malformed: {0}")]
     Protocol(String),
-    #[error("the master sent '{0}', which this server does not have: following it would silently lose data")]
+    #[error("the master sent '{0}', which this server does not support: continuing would silently lose data")]
     UnknownCommand(String),
     #[error("the master has more databases than this server: {0}")]
     NoDatabase(#[from] NoDatabase),
@@ -64,7 +64,7 @@ pub enum LinkFault {
 
 impl Upstream {
     pub fn new(master: Address, stock: bool, now: Instant) -> Self {
-        // Whom SLOWLOG and MONITOR name. A host name is not looked up for that.
+        // The peer address shown by SLOWLOG and MONITOR. Host names are not resolved for this.
         let ip = master.host.parse().unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
         let peer = SocketAddr::new(ip, master.port);
         let nowhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));

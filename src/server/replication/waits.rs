@@ -1,4 +1,4 @@
-//! WAIT: sessions that stand still until enough replicas have what they wrote.
+//! WAIT: clients blocked until enough replicas have acknowledged their writes.
 
 use crate::model::Offset;
 use crate::session::SessionId;
@@ -9,7 +9,7 @@ struct Wait {
     session: SessionId,
     offset: Offset,
     needed: usize,
-    /// `None`: for ever.
+    /// `None` means no timeout.
     deadline: Option<Instant>,
 }
 
@@ -21,14 +21,14 @@ impl Waits {
         self.0.push(Wait { session, offset, needed, deadline });
     }
 
-    /// Whether there was one.
+    /// Removes the session's wait. Returns whether it had one.
     pub fn forget(&mut self, session: SessionId) -> bool {
         let before = self.0.len();
         self.0.retain(|wait| wait.session != session);
         self.0.len() < before
     }
 
-    /// Lets a wait end at the next look; whether there was one.
+    /// Makes the session's wait time out at the next check. Returns whether it had one.
     pub fn expire(&mut self, session: SessionId) -> bool {
         let wait = self.0.iter_mut().find(|wait| wait.session == session);
         wait.map(|wait| wait.deadline = Some(Instant::ZERO)).is_some()
@@ -46,8 +46,8 @@ impl Waits {
         self.0.iter().filter_map(|wait| wait.deadline).min()
     }
 
-    /// Those that are over, each with how many replicas have its writes. `count`: replicas that
-    /// acknowledged at least an offset.
+    /// Removes finished waits and returns each with its replica count. `count` gives the number of replicas
+    /// that have acknowledged an offset.
     pub fn take_done(&mut self, now: Instant, count: impl Fn(Offset) -> usize) -> Vec<(SessionId, usize)> {
         let mut done = Vec::new();
         self.0.retain(|wait| {
@@ -61,7 +61,7 @@ impl Waits {
         done
     }
 
-    /// All of them: the history they wait on is over.
+    /// Removes all waits, for when this server stops being a master.
     pub fn take_all(&mut self) -> Vec<SessionId> {
         self.0.drain(..).map(|wait| wait.session).collect()
     }

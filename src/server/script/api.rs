@@ -1,4 +1,4 @@
-//! The `redis` table of scripts. What needs the server is asked through the [`Link`].
+//! The `redis` table of scripts. Functions that need the server reach it through the [`Link`].
 
 use super::convert;
 use super::exchange::{self, NOT_RUNNING};
@@ -42,7 +42,7 @@ pub fn table(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Table> {
     redis.raw_set("set_repl", set_repl(lua, link)?)?;
     redis.raw_set("acl_check_cmd", acl_check_cmd(lua, link)?)?;
     redis.raw_set("replicate_commands", lua.create_function(|_, ()| Ok(true))?)?;
-    // The debugger that would stop there is not supported.
+    // The Lua debugger is not supported, so these do nothing.
     redis.raw_set("breakpoint", lua.create_function(|_, ()| Ok(false))?)?;
     redis.raw_set("debug", lua.create_function(|_, _: MultiValue| Ok(()))?)?;
     Ok(redis)
@@ -87,7 +87,7 @@ fn single(lua: &Lua, field: &'static str) -> mlua::Result<Function> {
         };
         let text = match (field, text.split_first()) {
             ("ok", _) => text,
-            // With a first word it has its code already, with or without a dash before it.
+            // Text that contains a space already starts with an error code, with or without a leading dash.
             (_, first) => {
                 let text = if let Some((b'-', rest)) = first { rest } else { text.as_slice() };
                 if text.contains(&b' ') { text.to_vec() } else { [b"ERR ", text].concat() }
@@ -102,7 +102,7 @@ fn sha1hex(lua: &Lua, args: MultiValue) -> Raised {
     if args.len() != 1 {
         return fail(lua, "ERR wrong number of arguments");
     }
-    // What is neither a string nor a number counts as empty.
+    // Any value other than a string or a number is hashed as the empty string.
     let text = match args.front() {
         Some(value @ (Value::String(_) | Value::Number(_) | Value::Integer(_))) => {
             lua.coerce_string(value.clone())?.map(|text| text.as_bytes().to_vec()).unwrap_or_default()
@@ -191,10 +191,10 @@ fn acl_check_cmd(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Function> {
     })
 }
 
-/// Makes a table of whatever was raised, and notes in it where.
+/// The Lua error handler: converts the raised value to a table and records its source and line.
 pub fn error_handler(lua: &Lua) -> mlua::Result<Function> {
     lua.create_function(|lua, error: Value| {
-        // Functions of C have no line: whoever called them has.
+        // C functions have no line number, so use the nearest caller that has one.
         let place = (1..=3).find_map(|level| {
             lua.inspect_stack(level, |frame| {
                 let source = frame.source().source.map(|name| name.into_owned());

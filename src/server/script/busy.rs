@@ -1,6 +1,6 @@
-//! A script that takes longer than `busy-reply-threshold`: it is left standing, everybody else is told
-//! BUSY, and every tick lets it go on for a slice. Data stand as the script left them, so nothing that
-//! looks at all of them begins meanwhile; what it did so far has gone nowhere.
+//! Scripts that exceed `busy-reply-threshold`. The script is suspended, other clients get BUSY, and each tick
+//! resumes it for one slice. Its partial writes are in the data set but not yet propagated, so no operation
+//! that reads the whole data set may start meanwhile.
 
 use super::link::Answer;
 use super::machine::Outcome;
@@ -16,7 +16,7 @@ use crate::session::{Session, SessionId};
 use crate::stdx::time::{Duration, Now};
 use bytes::Bytes;
 
-/// How long others wait for the engine at most while a script goes on.
+/// Maximum time a resumed script holds the engine.
 const SLICE: Duration = Duration::from_millis(2);
 
 impl Server {
@@ -25,16 +25,17 @@ impl Server {
         self.log(
             Level::Warning,
             format!(
-                "script {} has run for {ms} ms and goes on; others are told BUSY until it ends (SCRIPT KILL ends one that has not written)",
+                "script {} is still running after {ms} ms; other clients get BUSY until it ends (SCRIPT \
+                 KILL stops it if it has not written)",
                 run.name
             ),
         );
         self.scripting.standing = Some(run);
     }
 
-    /// What sentinels say to a master, and ask it, while a script stands: its lease ends by their judgement
-    /// (it answers BUSY to PING, and they give it down-after), never because the word could not be given.
-    /// FOLLOW waits: it would put other data under the script.
+    /// Whether this is a sentinel request that is served while a script is suspended. The write lease must
+    /// end only by the sentinels' decision (PING gets BUSY, and down-after applies), never because a renewal
+    /// was blocked. FOLLOW is excluded, because it would replace the data under the script.
     pub(in crate::server) fn is_supervision(&self, session: &Session, name: &str, argv: &[&[u8]]) -> bool {
         match name {
             "vedette" => argv.get(1).is_some_and(|word| !word.eq_ignore_ascii_case(b"follow")),
@@ -43,7 +44,7 @@ impl Server {
         }
     }
 
-    /// Why a request is not answered now.
+    /// The BUSY error, unless the request is allowed while a script is running.
     pub(in crate::server) fn refuses_while_busy(
         &self,
         name: &str,
@@ -95,7 +96,7 @@ impl Server {
         Ok(())
     }
 
-    /// Whether a script stands; it has gone on for a slice.
+    /// Resumes the suspended script for one slice. Returns whether a script is still suspended.
     pub(in crate::server) fn go_on_with_script(&mut self, now: Now) -> bool {
         let Some(mut run) = self.scripting.standing.take() else { return false };
         let answer = if run.doomed { Answer::Die } else { Answer::Yes };
@@ -111,7 +112,8 @@ impl Server {
         stands
     }
 
-    /// Whether another one of the same transaction stands now.
+    /// Completes a script that was suspended. Returns whether a later script of the same transaction is now
+    /// suspended.
     fn end_standing(&mut self, now: Now, mut run: Run, outcome: Outcome) -> bool {
         let (caller, protocol) = (run.caller, run.protocol);
         let mut wrote = run.wrote;
@@ -136,7 +138,7 @@ impl Server {
         false
     }
 
-    /// What is queued behind the script runs, whether its client is still there or not.
+    /// Runs the commands queued after the script, even if the client has disconnected.
     fn finish_transaction(&mut self, now: Now, caller: SessionId, rest: Rest, out: &mut Writer<'_>) {
         if let Some(mut session) = self.hub.take(caller) {
             self.exec_queue(&mut session, now, rest, 0, out);
@@ -151,7 +153,7 @@ impl Server {
         }
     }
 
-    /// The process is to end: a script that changed nothing ends first, one that did is waited for.
+    /// On shutdown, kills a script that has not written. A script that has written must finish first.
     pub(in crate::server) fn script_is_to_end(&mut self) {
         if let Some(run) = &mut self.scripting.standing
             && !run.wrote

@@ -1,5 +1,5 @@
-//! A command that a script calls: what stands between it and its execution, in Redis' words, and where
-//! its effects wait until the script ends.
+//! Commands called by scripts: the admission checks, with Redis's error texts, and the buffer that holds
+//! their effects until the script ends.
 
 use super::api;
 use super::link::Answer;
@@ -18,7 +18,7 @@ use crate::session::acl::selector::Denied;
 use crate::stdx::time::{Instant, Now};
 use std::borrow::Cow;
 
-/// A command for replicas and the log that waits for the end of its script.
+/// A command for replicas and the AOF, buffered until its script ends.
 #[derive(Debug)]
 pub struct Captured {
     db: usize,
@@ -32,7 +32,7 @@ impl Captured {
     }
 }
 
-/// Where commands go while one that a script called runs.
+/// Collects propagated commands while a command called by a script runs.
 #[derive(Debug)]
 pub struct Capture {
     pub effects: Vec<Captured>,
@@ -40,7 +40,7 @@ pub struct Capture {
 }
 
 impl Server {
-    /// Why a script does not even begin.
+    /// The error that prevents a script from starting, if any.
     pub(super) fn refuses_script(&self, now: Now, obeys: bool, call: &Call) -> Option<CommandError> {
         let flags = call.flags;
         if obeys {
@@ -74,7 +74,8 @@ impl Server {
         if flags.allow_oom || flags.no_writes { None } else { self.refuse_for_memory() }
     }
 
-    /// The reply is written behind what `reply` holds; an error is why the command was not begun.
+    /// Runs one command for a script and appends its reply to `reply`. An error means that the command was
+    /// rejected or its reply was too large.
     pub(super) fn script_call(
         &mut self,
         run: &mut Run,
@@ -128,7 +129,7 @@ impl Server {
         self.call(run.now, &mut run.speaker, id, &argv, &mut out);
         self.note_call(run.now, &run.speaker, id, clock().since(began), &argv);
         self.propagation.in_exec = in_exec;
-        // The caller may cache what came of it, whether the script declared the key or not.
+        // The caller may cache the result even if the script did not declare the key.
         if spec.has(READONLY) && self.hub.tracking.remembers(run.caller) {
             let keys = keys::positions(&spec, &argv);
             self.hub.keys_were_read(run.caller, keys.into_iter().map(|at| argv[at]));
@@ -137,10 +138,10 @@ impl Server {
         if let Some(capture) = self.propagation.capture.take() {
             run.effects = capture.effects;
         }
-        if is_cut { Err("ERR the reply is larger than a script may hold".into()) } else { Ok(()) }
+        if is_cut { Err("ERR the reply exceeds the memory limit for scripts".into()) } else { Ok(()) }
     }
 
-    /// As if a client had been refused.
+    /// Counts a rejected script command like a rejected client command.
     pub(super) fn count_refusal(&mut self, argv: &[&[u8]], text: &str) {
         self.stats.error(text);
         if let Some(id) = argv.first().and_then(|name| self.table.find(name)) {
@@ -148,9 +149,10 @@ impl Server {
         }
     }
 
-    /// The state of the server against a command of a script. Once it has written, it goes on.
+    /// Checks a script's command against the server state. Once the script has written, it is allowed to
+    /// continue.
     fn refuses_in_script(&self, run: &Run, flags: crate::resp::spec::Flags) -> Option<CommandError> {
-        // The flag `allow-stale` lets a script begin; what it calls must be of use without fresh data.
+        // `allow-stale` lets the script start, but each command must itself be allowed on stale data.
         if !run.obeys && flags & STALE == 0 && self.replication.refuse_read().is_some() {
             return Some("ERR Can not execute the command on a stale replica".into());
         }
@@ -190,7 +192,7 @@ impl Server {
         })
     }
 
-    /// `redis.acl_check_cmd`: asked, not noted.
+    /// `redis.acl_check_cmd`: checks permissions without writing to the ACL log.
     pub(super) fn script_may(&mut self, run: &mut Run, argv: &[Vec<u8>]) -> Answer {
         let mut argv: Argv<'_> = argv.iter().map(Vec::as_slice).collect();
         let is_there = self.renames.translate(&mut argv);
@@ -205,7 +207,7 @@ impl Server {
         if allowed { Answer::Yes } else { Answer::No }
     }
 
-    /// What a script did goes out in one piece.
+    /// Propagates a script's effects atomically.
     pub(super) fn release_effects(&mut self, effects: Vec<Captured>) {
         let Some(last) = effects.last() else { return };
         let db = last.db;
@@ -232,7 +234,7 @@ fn refused(text: &str) -> Answer {
     Answer::Refused(text.to_owned())
 }
 
-/// XREAD and XREADGROUP with BLOCK, before their streams.
+/// Whether an XREAD or XREADGROUP request has BLOCK before STREAMS.
 fn blocks(argv: &[&[u8]]) -> bool {
     argv.iter()
         .take_while(|word| !word.eq_ignore_ascii_case(b"streams"))

@@ -1,11 +1,11 @@
-//! `math.random` and `math.randomseed` as Redis has them: one sequence for all scripts, the same after
-//! every start. It serves repeatability, never secrecy.
+//! `math.random` and `math.randomseed` as in Redis: one sequence shared by all scripts, identical after every
+//! start. It is reproducible and not cryptographically secure.
 
 use mlua::{Lua, Table, Value};
 use std::cell::Cell;
 use std::rc::Rc;
 
-/// The 48 bits of POSIX `lrand48` before any seed.
+/// Initial 48-bit state of POSIX `lrand48`.
 pub const START: u64 = 0x1234_ABCD_330E;
 
 fn next(state: &Cell<u64>) -> f64 {
@@ -15,7 +15,7 @@ fn next(state: &Cell<u64>) -> f64 {
     ((value >> 17) % MAX) as f64 / MAX as f64
 }
 
-/// Replaces the two functions in `math`; gives where the sequence stands.
+/// Replaces the two functions in `math` and returns the generator state.
 pub fn install(lua: &Lua, math: &Table) -> mlua::Result<Rc<Cell<u64>>> {
     let state = Rc::new(Cell::new(START));
     let kept = state.clone();

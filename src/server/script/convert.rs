@@ -1,7 +1,8 @@
-//! From Lua's values to replies, by Redis' rules for either protocol. The way back is `exchange`'s.
+//! Converts Lua values to replies, following Redis's rules for RESP2 and RESP3. `exchange` does the reverse.
 //!
-//! Tables are walked on Lua's own stack: the binding has room for some thousand values at a time, and a reply may
-//! have millions. The rule of `native` holds here too: what raises an error owns nothing.
+//! Tables are traversed on the Lua stack, because `mlua` can hold only a few thousand values at a time and a
+//! reply may have millions. As in `native`, a function that can raise a Lua error must own nothing that needs
+//! dropping.
 
 use super::libraries::native::text_at;
 use super::native::text_of;
@@ -11,9 +12,9 @@ use mlua::ffi::*;
 use mlua::{Lua, MultiValue, Table, Value};
 use std::ffi::c_int;
 
-/// Tables nested deeper than this are not answered. A table may hold itself.
+/// Maximum table nesting in a reply. Needed because a table may contain itself.
 const DEPTH_MAX: usize = 1000;
-/// What one level of a table takes of Lua's stack, at most.
+/// Maximum Lua stack slots used per nesting level.
 const SLOTS: c_int = 6;
 
 /// An error as scripts see it; `text` begins with its code.
@@ -24,11 +25,11 @@ pub fn error(lua: &Lua, text: &[u8]) -> mlua::Result<Table> {
     Ok(table)
 }
 
-/// What a script returned, as a reply. `script` is the protocol it chose with `redis.setresp`.
+/// Writes a script's return value as a reply. `script` is the protocol it chose with `redis.setresp`.
 pub fn to_reply(lua: &Lua, value: &Value, script: Protocol, out: &mut Writer<'_>) {
     let mark = out.len();
-    // SAFETY: the value is on top of the stack; the closure and all that it calls own nothing while Lua may raise an
-    // error, which is want of memory.
+    // SAFETY: the value is on top of the stack. The closure and its callees own nothing at any point where
+    // Lua may raise an out-of-memory error.
     let written = unsafe {
         lua.exec_raw::<()>(value, |state| {
             write(state, script, out, 0);
@@ -41,7 +42,7 @@ pub fn to_reply(lua: &Lua, value: &Value, script: Protocol, out: &mut Writer<'_>
     }
 }
 
-/// The value on top of the stack, which stays there.
+/// Writes the value on top of the stack without popping it.
 unsafe fn write(state: *mut lua_State, script: Protocol, out: &mut Writer<'_>, depth: usize) {
     // SAFETY: there is room for what one level needs, and nothing here changes the value.
     unsafe {
@@ -60,19 +61,19 @@ unsafe fn write(state: *mut lua_State, script: Protocol, out: &mut Writer<'_>, d
     }
 }
 
-/// As a C compiler converts on x86: what does not fit is the least number.
+/// Converts like a C cast on x86: out-of-range values become `i64::MIN`.
 fn whole(value: f64) -> i64 {
     const LIMIT: f64 = 9_223_372_036_854_775_808.0;
     if (-LIMIT..LIMIT).contains(&value) { value as i64 } else { i64::MIN }
 }
 
-/// The string on top of the stack, as long as it is there.
+/// The string on top of the stack. The slice is valid while the string stays there.
 unsafe fn text<'a>(state: *mut lua_State) -> Option<&'a [u8]> {
-    // SAFETY: as the caller says.
+    // SAFETY: the caller keeps the value on the stack.
     unsafe { text_at(state, -1) }
 }
 
-/// Lays the field of the table on top of the stack above it.
+/// Pushes a field of the table on top of the stack.
 unsafe fn push_field(state: *mut lua_State, name: &[u8]) {
     // SAFETY: stack work only.
     unsafe {
@@ -81,7 +82,8 @@ unsafe fn push_field(state: *mut lua_State, name: &[u8]) {
     }
 }
 
-/// The table on top of the stack, which stays there. One of the fields that Redis gives a meaning says what it is.
+/// Writes the table on top of the stack without popping it. Redis's special fields (`err`, `ok`, `map`, ...)
+/// select the reply type.
 unsafe fn write_table(state: *mut lua_State, script: Protocol, out: &mut Writer<'_>, depth: usize) {
     // SAFETY: each field is taken off the stack before the next one is looked at.
     unsafe {
@@ -123,7 +125,7 @@ unsafe fn write_table(state: *mut lua_State, script: Protocol, out: &mut Writer<
     }
 }
 
-/// Keys with their values, or the keys alone, of the table on top of the stack.
+/// Writes the table on top of the stack as a map, or its keys as a set.
 unsafe fn write_pairs(
     state: *mut lua_State,
     is_map: bool,
@@ -131,7 +133,7 @@ unsafe fn write_pairs(
     out: &mut Writer<'_>,
     depth: usize,
 ) {
-    // SAFETY: nobody changes the table between the two walks, and keys are written as copies.
+    // SAFETY: the table does not change between the two traversals, and keys are written from copies.
     unsafe {
         let mut count = 0;
         lua_pushnil(state);
@@ -157,7 +159,7 @@ unsafe fn write_pairs(
     }
 }
 
-/// What stands from 1 on up to the first gap.
+/// Writes the elements from index 1 up to the first nil.
 unsafe fn write_list(state: *mut lua_State, script: Protocol, out: &mut Writer<'_>, depth: usize) {
     // SAFETY: stack work only.
     unsafe {
@@ -187,7 +189,7 @@ fn write_line(kind: u8, text: &[u8], out: &mut Writer<'_>) {
     out.raw(b"\r\n");
 }
 
-/// Whether the table on top of the stack is text with a format.
+/// Writes the table on top of the stack if it is a verbatim string, and returns whether it was.
 unsafe fn write_verbatim(state: *mut lua_State, out: &mut Writer<'_>) -> bool {
     // SAFETY: both strings are on the stack until they are written.
     unsafe {
@@ -213,8 +215,8 @@ unsafe fn write_verbatim(state: *mut lua_State, out: &mut Writer<'_>) -> bool {
     }
 }
 
-/// The words of a `redis.call`: strings as they are, numbers with all their digits. `None` if one is
-/// neither.
+/// Converts the arguments of `redis.call`: strings unchanged, numbers at full precision. Returns `None` for
+/// any other type.
 pub fn words(args: &MultiValue) -> Option<Vec<Vec<u8>>> {
     args.iter()
         .map(|value| match value {
@@ -273,7 +275,7 @@ mod tests {
         }
     }
 
-    /// Found by a reviewer: the binding has room for 8000 values, and the rest was missing without a word.
+    /// `mlua` can hold only 8000 values; longer replies must not be silently truncated.
     #[test]
     fn a_reply_of_any_length_is_whole() {
         let lua = Lua::new();

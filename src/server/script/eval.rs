@@ -1,4 +1,4 @@
-//! EVAL, EVALSHA, their read-only sisters, and SCRIPT.
+//! EVAL, EVALSHA, their read-only variants, and SCRIPT.
 
 use super::machine::Machine;
 use super::run::{Call, Kind};
@@ -17,9 +17,9 @@ use mlua::{Function, MultiValue, RegistryKey};
 
 type Done = Result<(), CommandError>;
 
-/// A script of the cache, compiled.
+/// A compiled script in the cache.
 pub struct Program {
-    /// In Lua's registry, which has room for any number; the binding holds some thousand functions at a time.
+    /// Kept in the Lua registry, which is unbounded. `mlua` can hold only a few thousand functions at a time.
     function: RegistryKey,
     pub flags: shebang::Flags,
     pub text_bytes: usize,
@@ -28,7 +28,7 @@ pub struct Program {
 const NO_SCRIPT_TEXT: &str = "NOSCRIPT No matching script. Please use EVAL.";
 
 impl Machine {
-    /// The cached script of this digest, or the text compiled and cached.
+    /// Returns the cached script with this digest, or compiles and caches `text`.
     fn program(
         &mut self,
         digest: &str,
@@ -68,13 +68,13 @@ impl Server {
             .map_err(|error| CommandError::Text(format!("ERR {}", native::text_of(&error))))?;
         let call =
             Call { kind: Kind::Eval, name: digest, function, args: MultiValue::new(), flags, read_only };
-        let machine = self.scripting.machine.take().ok_or("ERR a script runs already")?;
+        let machine = self.scripting.machine.take().ok_or("ERR a script is already running")?;
         self.run_script(session, now, machine, call, out)
     }
 }
 
 impl Server {
-    /// Of a command; a script or function that promises to write nothing is taken at its word.
+    /// The command's flags, without `MAY_REPLICATE` if the script or function declares `no-writes`.
     pub(in crate::server) fn flags_of_request(&self, spec: &CommandSpec, argv: &[&[u8]]) -> CommandFlags {
         let word = argv.get(1).copied().unwrap_or_default();
         let said = match spec.name {
@@ -94,10 +94,10 @@ impl Server {
     }
 }
 
-/// Some of the words of a request.
+/// A slice of a request's arguments.
 pub type Words<'a> = &'a [&'a [u8]];
 
-/// `numkeys key ... arg ...` from the third word on.
+/// Splits `numkeys key ... arg ...`, starting at the third argument.
 pub fn split_keys<'a>(argv: &'a [&'a [u8]]) -> Result<(Words<'a>, Words<'a>), CommandError> {
     let count = parse_i64(argv[2]).ok_or(CommandError::NotInteger)?;
     if count > argv.len() as i64 - 3 {
@@ -168,7 +168,7 @@ fn script(s: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], out: &mut Wri
             }
         }
         b"flush" => {
-            // Either way it is done at once: what is dropped is small beside a data set.
+            // Both modes flush synchronously, because the cache is small compared with a data set.
             let how = argv
                 .get(2)
                 .is_none_or(|how| how.eq_ignore_ascii_case(b"sync") || how.eq_ignore_ascii_case(b"async"));
@@ -182,7 +182,8 @@ fn script(s: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], out: &mut Wri
         b"kill" => s.kill_script(Kind::Eval, out)?,
         b"debug" if argv.len() != 3 => return arity("debug"),
         b"debug" => {
-            return Err("ERR SCRIPT DEBUG is not supported; scripts can be debugged on a redis-server of one's own, with redis-cli --ldb".into());
+            return Err("ERR SCRIPT DEBUG is not supported; debug scripts on a separate redis-server with \
+                 redis-cli --ldb".into());
         }
         b"help" if argv.len() == 2 => help(out, SCRIPT),
         _ => return Err(unknown_subcommand("script", argv).into()),
@@ -195,7 +196,7 @@ impl Scripting {
         self.machine.as_ref().is_some_and(|machine| machine.programs.contains_key(digest))
     }
 
-    /// Cached scripts, what their texts take, and what Lua takes.
+    /// Number of cached scripts, bytes of their source, and bytes used by Lua.
     pub fn sizes(&self) -> (usize, usize, usize) {
         self.machine.as_ref().map_or((0, 0, 0), |machine| {
             let texts = machine.programs.values().map(|program| program.text_bytes).sum();
@@ -204,7 +205,7 @@ impl Scripting {
     }
 }
 
-/// What all commands of scripts and functions share.
+/// Builds a command table entry for a scripting or function command.
 pub(in crate::server) const fn row(
     name: &'static str,
     arity: Arity,
@@ -224,5 +225,5 @@ pub const COMMANDS: &[ServerCommand] = &[
     row("evalsha", AtLeast(3), STALE | MAY_REPLICATE, evalsha, "Runs a cached script."),
     row("eval_ro", AtLeast(3), STALE | READONLY, eval_ro, "Runs a script that may not write."),
     row("evalsha_ro", AtLeast(3), STALE | READONLY, evalsha_ro, "Runs a cached script that may not write."),
-    row("script", AtLeast(2), 0, script, "The cache of scripts, and the end of one that runs."),
+    row("script", AtLeast(2), 0, script, "Manages the script cache, or kills the running script."),
 ];

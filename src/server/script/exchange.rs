@@ -1,8 +1,8 @@
-//! `redis.call` and `redis.pcall` as C functions: the words are read off Lua's stack, and the reply is laid onto it value
-//! by value. Through the binding each value would cost as much as the command that made it.
+//! `redis.call` and `redis.pcall` as C functions that read arguments from the Lua stack and push the reply
+//! directly. Through `mlua`, each value would cost as much as the command that produced it.
 //!
-//! The rule of `native` holds here too: what raises an error owns nothing. So words and reply stay in the [`Link`] while
-//! Lua's memory may run out.
+//! As in `native`, a function that can raise a Lua error must own nothing that needs dropping. The arguments
+//! and the reply therefore stay in the [`Link`] while Lua may run out of memory.
 
 use super::link::{Answer, Ask, Link};
 use super::native::closure;
@@ -13,7 +13,7 @@ use mlua::{Function, LightUserData, Lua};
 use std::ffi::c_int;
 use std::rc::Rc;
 
-/// What a call takes to the server and brings back.
+/// The arguments and the reply of one `redis.call`.
 #[derive(Debug, Default)]
 pub struct Exchange {
     pub words: Words,
@@ -31,17 +31,18 @@ impl Exchange {
 
 const NO_WORDS: &str = "ERR Please specify at least one argument for this redis lib call";
 const NO_WORD: &str = "ERR Lua redis lib command arguments must be strings or integers";
-/// The error of a function that is called where no script runs.
+/// The error for a call made outside a running script.
 pub const NOT_RUNNING: &str = "ERR redis.call/pcall can only be called inside a script invocation";
 
-/// `raises`: errors are raised, and not returned. The link must live as long as the state.
+/// Creates `redis.call` if `raises` is set, otherwise `redis.pcall`, which returns errors. The link must live
+/// as long as the Lua state.
 pub fn function(lua: &Lua, link: &Rc<Link>, raises: bool) -> mlua::Result<Function> {
     closure(lua, call, (LightUserData(Rc::as_ptr(link).cast_mut().cast()), raises))
 }
 
 unsafe extern "C-unwind" fn call(state: *mut lua_State) -> c_int {
-    // SAFETY: upvalue 1 is the link, which lives as long as the state. Nobody changes the reply in it before the next
-    // call: no code of a script runs while values are made.
+    // SAFETY: upvalue 1 is the link, which lives as long as the state. Its reply does not change before the
+    // next call, because no script code runs while the values are built.
     unsafe {
         let link = &*lua_touserdata(state, lua_upvalueindex(1)).cast::<Link>();
         ask(state, link);
@@ -56,7 +57,7 @@ unsafe extern "C-unwind" fn call(state: *mut lua_State) -> c_int {
     }
 }
 
-/// Raises nothing, so it may own what it needs.
+/// Sends the command to the server. It raises no Lua error, so it may own values.
 unsafe fn ask(state: *mut lua_State, link: &Link) {
     let mut exchange = link.take_exchange();
     exchange.words.clear();
@@ -69,7 +70,7 @@ unsafe fn ask(state: *mut lua_State, link: &Link) {
         }
         None => match link.ask(Ask::Call(exchange)) {
             Some(Answer::Called(exchange)) => exchange,
-            // It is to die, and answers nothing more.
+            // The script is being killed, so there is no reply.
             Some(_) => Exchange::default(),
             None => {
                 let mut exchange = Exchange::default();
@@ -81,7 +82,7 @@ unsafe fn ask(state: *mut lua_State, link: &Link) {
     link.put_exchange(exchange);
 }
 
-/// Strings as they are, numbers with all their digits.
+/// Reads the arguments: strings unchanged, numbers at full precision.
 unsafe fn read(state: *mut lua_State, words: &mut Words) -> Result<(), &'static str> {
     // SAFETY: a string at an index of the stack lives as long as it stays there, and is read without a change.
     unsafe {
@@ -123,8 +124,8 @@ fn bulk<'a>(reply: &mut &'a [u8], length: i64) -> &'a [u8] {
     bulk
 }
 
-/// One value of a reply, complete and well-formed because we wrote it ourselves, by Redis' rules for either protocol.
-/// Nothing: nil.
+/// Pushes one value of a reply, following Redis's rules for RESP2 and RESP3. The server wrote the reply, so
+/// it is complete and well-formed. An empty reply becomes nil.
 unsafe fn push(state: *mut lua_State, reply: &mut &[u8]) {
     // SAFETY: there is room for what one level of a reply needs; Lua copies all that it is given. Slices own nothing.
     unsafe {
@@ -207,7 +208,7 @@ unsafe fn push(state: *mut lua_State, reply: &mut &[u8]) {
     }
 }
 
-/// A table of one field, whose value is to come.
+/// Pushes a new table and a field name. The caller pushes the value.
 unsafe fn field(state: *mut lua_State, name: &[u8]) {
     // SAFETY: stack work only.
     unsafe {
@@ -216,7 +217,7 @@ unsafe fn field(state: *mut lua_State, name: &[u8]) {
     }
 }
 
-/// A reply as a value of Lua.
+/// Converts a reply to a Lua value.
 #[cfg(test)]
 pub fn value(lua: &Lua, reply: &[u8]) -> mlua::Value {
     // SAFETY: what is pushed is what is returned.

@@ -1,15 +1,15 @@
-//! How code inside a script asks the server for something: it leaves the script's stack with a
-//! question and comes back with the answer. Lua, what its functions hold and the hook know no more of
-//! the server than this.
+//! The channel from a script to the server: the script's coroutine yields a request and is resumed with the
+//! response. It is the only access that Lua, its native functions and the instruction hook have to the
+//! server.
 
 use super::exchange::Exchange;
 use corosensei::Yielder;
 use std::cell::{Cell, UnsafeCell};
 
-/// What a running script asks for.
+/// A request from a running script.
 #[derive(Debug)]
 pub enum Ask {
-    /// `redis.call`: run these words; answered by `Called`.
+    /// `redis.call`: run this command. The response is `Called`.
     Call(Exchange),
     /// `redis.acl_check_cmd`; answered by `Yes`, `No` or `Refused`.
     Permitted { argv: Vec<Vec<u8>> },
@@ -19,37 +19,37 @@ pub enum Ask {
     Protocol { version: u8 },
     /// `redis.set_repl`, with bits of `redis.REPL_*`.
     Replicate { targets: u8 },
-    /// It has run for a while and would go on.
+    /// The instruction hook fired. The server may resume, suspend or kill the script.
     Breath,
 }
 
-/// The answer.
+/// The server's response to a `ScriptRequest`.
 #[derive(Debug)]
 pub enum Answer {
-    /// With the command's reply, as the protocol of the script shapes it.
+    /// The command's reply, in the script's protocol.
     Called(Exchange),
     /// The text of an error, with its code.
     Refused(String),
     Yes,
     No,
-    /// It ends here, whatever it wants.
+    /// Kill the script.
     Die,
 }
 
 pub type Voice = Yielder<Answer, Ask>;
 
-/// Shared by everything that stands inside one Lua state.
+/// Shared by all native functions of one Lua state.
 #[derive(Debug, Default)]
 pub struct Link {
     voice: Cell<Option<*const Voice>>,
-    /// It was told to die: every further instruction fails, so that no `pcall` survives it.
+    /// The script was killed. Every further instruction fails, so that `pcall` cannot keep it running.
     dying: Cell<bool>,
-    /// Of the last call; its room is used again.
+    /// Buffers of the last call, reused by the next one.
     exchange: UnsafeCell<Exchange>,
 }
 
 impl Link {
-    /// For as long as `run` lasts, questions go out through `voice`.
+    /// Sends requests through `yielder` for the duration of `run`.
     pub fn during<T>(&self, voice: &Voice, run: impl FnOnce() -> T) -> T {
         self.dying.set(false);
         self.voice.set(Some(std::ptr::from_ref(voice)));
@@ -58,8 +58,8 @@ impl Link {
         result
     }
 
-    /// Leaves the stack with `ask` until the answer is there; `None` where no script runs (a library
-    /// is being loaded).
+    /// Suspends the script until the server responds to `ask`. Returns `None` if no script is running, as
+    /// while a library loads.
     pub fn ask(&self, ask: Ask) -> Option<Answer> {
         let voice = self.voice.get()?;
         // SAFETY: set only by `during`, which holds the reference and takes the pointer back before it
@@ -72,7 +72,8 @@ impl Link {
     }
 
     pub fn take_exchange(&self) -> Exchange {
-        // SAFETY: no reference into it outlives the call that it was made for, and one thread at a time is here.
+        // SAFETY: no reference into the exchange outlives the call it was created for, and only one thread
+        // runs here at a time.
         std::mem::take(unsafe { &mut *self.exchange.get() })
     }
 
@@ -81,9 +82,9 @@ impl Link {
         unsafe { *self.exchange.get() = exchange };
     }
 
-    /// The last reply. Not to be held when the next call begins.
+    /// The last reply. The caller must drop the reference before the next call begins.
     pub(super) unsafe fn reply(&self) -> &[u8] {
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         unsafe { &(*self.exchange.get()).reply }
     }
 

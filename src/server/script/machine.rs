@@ -1,8 +1,8 @@
-//! A Lua state and the stack that its scripts stand on. A running script is a value: it is resumed with
-//! an answer and comes back with its next question or its result, so that the engine can leave a long
-//! one alone for a while, and no script ever holds a reference into the server.
+//! A Lua state and the coroutine stack that its scripts run on. A running script is resumed with a response
+//! and yields its next request or its result. The engine can therefore suspend a long script, and no script
+//! holds a reference into the server.
 //!
-//! Has never heard of a key, a session or a clock.
+//! This module does not depend on keys, sessions or clocks.
 
 use super::link::{Answer, Ask};
 use super::sandbox::World;
@@ -11,7 +11,7 @@ use corosensei::{Coroutine, CoroutineResult};
 use mlua::{Function, MultiValue, Table, Value};
 use std::collections::BTreeMap;
 
-/// As much as a main thread has; pages that were never touched cost nothing.
+/// The same size as a main thread's stack. Untouched pages use no memory.
 const STACK_BYTES: usize = 8 << 20;
 
 type Running = Coroutine<Answer, Ask, Outcome, DefaultStack>;
@@ -22,14 +22,14 @@ pub enum Outcome {
     Failed(Failure),
 }
 
-/// An error that nobody in the script caught.
+/// An error that the script did not catch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// Begins with its code.
+    /// The message, starting with its error code.
     pub text: String,
     /// Chunk and line, as `@user_script:1`.
     pub place: Option<String>,
-    /// It was counted when the command that failed was called.
+    /// The error was already counted in the stats when the failing command ran.
     pub is_counted: bool,
 }
 
@@ -47,10 +47,9 @@ pub struct Machine {
     pub programs: BTreeMap<Box<str>, super::eval::Program>,
 }
 
-// SAFETY: the engine's lock lets one thread at a time reach a machine. Nothing in it belongs to a
-// thread: Lua keeps no thread-local state, `mlua` is built without locks and keeps none either, and a
-// stack that is left in the middle of a script holds frames of Lua, of `mlua` and of this folder only,
-// none of which looks at its thread.
+// SAFETY: the engine lock admits one thread at a time, and nothing in a machine is tied to a thread. Lua
+// keeps no thread-local state, and neither does `mlua`, which is built without locks. A suspended stack holds
+// only frames of Lua, `mlua` and the scripting code, none of which depends on its thread.
 unsafe impl Send for Machine {}
 
 impl Machine {
@@ -67,10 +66,10 @@ impl Machine {
         &self.world
     }
 
-    /// Text to a function; the error is the parser's. Bytecode is text of a bad kind.
+    /// Compiles source text, or returns the parser's error. Bytecode is rejected.
     pub fn compile(&self, name: &str, text: &[u8]) -> Result<Function, String> {
         let lua = &self.world.lua;
-        // The parser of Lua 5.1 does not hold the chunk's name against the collector (CVE-2025-49844).
+        // The Lua 5.1 parser does not protect the chunk name from garbage collection (CVE-2025-49844).
         lua.gc_stop();
         let function = lua.load(text).set_name(name).set_mode(mlua::chunk::ChunkMode::Text).into_function();
         lua.gc_restart();
@@ -84,14 +83,14 @@ impl Machine {
         self.running.is_some()
     }
 
-    /// Begins a script, and runs it up to its first question.
+    /// Starts a script and runs it until its first request.
     pub fn start(&mut self, function: Function, args: MultiValue) -> Result<Step, String> {
         debug_assert!(self.running.is_none());
         super::native::reset_hook(&self.world.lua).map_err(|error| super::native::text_of(&error))?;
         let stack = match self.stack.take() {
             Some(stack) => stack,
             None => DefaultStack::new(STACK_BYTES)
-                .map_err(|error| format!("ERR no memory for the stack of a script: {error}"))?,
+                .map_err(|error| format!("ERR cannot allocate the stack for a script: {error}"))?,
         };
         let (guard, handler) = (self.world.guard.clone(), self.world.handler.clone());
         let link = self.world.link.clone();
@@ -102,11 +101,11 @@ impl Machine {
         Ok(self.resume(Answer::Yes))
     }
 
-    /// Goes on with the answer to the last question.
+    /// Resumes the script with the response to its last request.
     pub fn resume(&mut self, answer: Answer) -> Step {
         let Some(mut running) = self.running.take() else {
             return Step::Ends(Outcome::Failed(Failure {
-                text: "ERR no script runs".to_owned(),
+                text: "ERR no script is running".to_owned(),
                 place: None,
                 is_counted: false,
             }));
@@ -123,11 +122,12 @@ impl Machine {
         }
     }
 
-    /// A script that filled the memory must not leave its garbage to the next: Lua 5.1 does not
-    /// collect when memory runs out.
+    /// Collects garbage after a script that used a lot of memory. Lua 5.1 does not collect when an allocation
+    /// fails, so the next script would run out.
     pub fn tidy(&self) {
         if self.used_bytes() > super::sandbox::MEMORY_BYTES_MAX / 4 {
-            // Twice: what has a finalizer goes in the second round. An error of a finalizer is no concern here.
+            // Collect twice, because objects with finalizers are freed in the second cycle. Finalizer errors
+            // are ignored.
             let _ = self.world.lua.gc_collect();
             let _ = self.world.lua.gc_collect();
         }
@@ -140,12 +140,12 @@ impl Machine {
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        // The frames of a script in the middle cannot be unwound, and the process ends.
+        // A suspended script's frames cannot be unwound. Leaking them is safe because the process is exiting.
         std::mem::forget(self.running.take());
     }
 }
 
-/// Of an error as a table: `redis.call` made it.
+/// Whether an error table came from `redis.call`, and so is already counted in the stats.
 pub fn is_counted(error: &Table) -> bool {
     matches!(error.raw_get("ignore_error_stats_update"), Ok(Value::Boolean(true)))
 }
@@ -174,7 +174,7 @@ fn outcome(result: mlua::Result<MultiValue>) -> Outcome {
             let place = source.zip(line).map(|(source, line)| format!("{}:{line}", source.to_string_lossy()));
             Failure { text, place, is_counted: is_counted(&table) }
         }
-        // Out of memory: the handler is not asked.
+        // Out of memory: Lua does not call the error handler.
         Value::String(text) => {
             Failure { text: format!("ERR {}", text.to_string_lossy()), place: None, is_counted: false }
         }

@@ -1,6 +1,6 @@
-//! What commands are when scripts are concerned, by name: which cannot be called from one, and which
-//! are answered while one stands in the way. As Redis 7.0 has it, and our own; what blocks may be called, as of 7.2,
-//! and waits for nothing.
+//! Scripting-related command flags: which commands a script may not call, and which are served while a script
+//! is busy. They follow Redis 7.0, extended for Vedette's own commands. As in Redis 7.2, scripts may call
+//! blocking commands, which then do not block.
 
 use crate::resp::spec::{ALLOW_BUSY, Flags, MAY_REPLICATE, NO_SCRIPT};
 
@@ -49,7 +49,7 @@ const NOT_FROM_SCRIPTS: &[&str] = &[
     "watch",
 ];
 
-/// SCRIPT and FUNCTION let in only what Redis lets in: KILL, and STATS of functions.
+/// As in Redis, only SCRIPT KILL, FUNCTION KILL and FUNCTION STATS of those two containers are allowed.
 const WHILE_BUSY: &[&str] = &[
     "auth", "discard", "function", "hello", "multi", "quit", "replconf", "reset", "script", "shutdown",
     "unwatch", "watch",
@@ -69,7 +69,7 @@ pub fn flags_of(name: &str) -> Flags {
     flags
 }
 
-/// Whether a request is answered although a script stands in the way.
+/// Whether a request is served while a script is busy.
 pub fn is_answered_while_busy(name: &str, flags: Flags, argv: &[&[u8]]) -> bool {
     let word = |words: &[&str]| {
         argv.get(1).is_some_and(|given| words.iter().any(|word| given.eq_ignore_ascii_case(word.as_bytes())))
@@ -77,7 +77,7 @@ pub fn is_answered_while_busy(name: &str, flags: Flags, argv: &[&[u8]]) -> bool 
     match name {
         "script" => word(&["kill"]),
         "function" => word(&["kill", "stats"]),
-        // Half of what a script does is in no snapshot.
+        // A snapshot must not contain a script's partial writes.
         "shutdown" => argv.iter().skip(1).any(|given| given.eq_ignore_ascii_case(b"nosave")),
         _ => flags & ALLOW_BUSY != 0,
     }

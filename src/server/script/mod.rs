@@ -1,11 +1,11 @@
-//! Scripts: EVAL and its family, and the engine that functions stand on too.
+//! Scripting: the EVAL commands, and the engine that functions also use.
 //!
-//! A script is a value that is resumed (`machine`): it asks for commands one at a time (`calls`), and
-//! breathes now and then; one that takes longer than `busy-reply-threshold` is left standing between two
-//! breaths so that others are told BUSY (`busy`). What it did goes to replicas and the log as its
-//! effects, in one piece, when it ends.
+//! A script is a resumable coroutine (`machine`). It requests commands one at a time (`calls`) and yields
+//! periodically from an instruction hook. One that exceeds `busy-reply-threshold` is suspended at such a
+//! yield, so that other clients can get BUSY (`busy`). Its effects are propagated to replicas and the AOF
+//! atomically when it ends.
 //!
-//! To run one: [`Server::run_script`] with a [`Call`].
+//! The entry point is [`Server::run_script`] with a [`Call`].
 
 mod api;
 mod busy;
@@ -43,19 +43,19 @@ use crate::stdx::time::{Duration, Instant};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-/// All that the server keeps of scripts.
+/// The server's scripting state.
 pub struct Scripting {
     /// Built when it is first needed.
     machine: Option<Box<Machine>>,
-    /// The script that has begun and not ended, while it is not in the engine's hands.
+    /// The busy script, while it is suspended.
     standing: Option<Box<Run>>,
-    /// Speaks for the script to the commands that it calls; a client that nobody is.
+    /// The internal session that runs a script's commands. It has no connection.
     speaker: Option<Box<Session>>,
-    /// Real time; without it a breath counts as a millisecond.
+    /// Real-time clock. Without one, each instruction-hook yield counts as 1 ms.
     clock: Option<fn() -> Instant>,
     /// The last script called a command that reads.
     pub has_read: bool,
-    /// Where `math.random` stood when the cache was flushed.
+    /// State of `math.random` when the cache was last flushed.
     chance: u64,
 }
 
@@ -83,7 +83,7 @@ fn nobody() -> Box<Session> {
 }
 
 impl Scripting {
-    /// A script stands in the middle, and everybody else is told BUSY.
+    /// Whether a script is suspended, so that other clients get BUSY.
     pub fn is_busy(&self) -> bool {
         self.standing.is_some()
     }
@@ -92,45 +92,45 @@ impl Scripting {
         self.clock
     }
 
-    /// Of the script that stands in the middle: whose it is, its name, and since when it runs.
+    /// Kind, name and elapsed time of the suspended script.
     pub fn standing(&self) -> Option<(Kind, &str, Duration)> {
         let run = self.standing.as_deref()?;
         let breaths = Duration::from_millis(u64::from(run.breaths));
         Some((run.kind, &run.name, self.clock.map_or(breaths, |clock| clock().since(run.began))))
     }
 
-    /// The transaction goes on when the script ends.
+    /// Stores the remainder of the transaction, which resumes when the script ends.
     pub fn leave_rest(&mut self, rest: Rest) {
         if let Some(run) = &mut self.standing {
             run.rest = Some(rest);
         }
     }
 
-    /// Drops all cached scripts. The sequence of `math.random` goes on, as in Redis.
+    /// Drops all cached scripts. The `math.random` sequence continues, as in Redis.
     fn forget_machine(&mut self) {
         if let Some(machine) = self.machine.take() {
             self.chance = machine.world().chance.get();
         }
     }
 
-    /// The machine of EVAL.
+    /// The machine for EVAL, created on first use.
     fn machine(&mut self) -> Result<&mut Machine, CommandError> {
         if self.machine.is_none() {
             let world = sandbox::build(|_, _| Ok(())).map_err(|error| {
-                CommandError::Text(format!("ERR scripts cannot run here: {}", native::text_of(&error)))
+                CommandError::Text(format!("ERR cannot initialize Lua for scripts: {}", native::text_of(&error)))
             })?;
             world.chance.set(self.chance);
             let machine = Machine::new(world).map_err(|error| {
-                CommandError::Text(format!("ERR no memory for the stack of scripts: {error}"))
+                CommandError::Text(format!("ERR cannot allocate the stack for scripts: {error}"))
             })?;
             self.machine = Some(Box::new(machine));
         }
-        self.machine.as_deref_mut().ok_or_else(|| "ERR scripts cannot run here".into())
+        self.machine.as_deref_mut().ok_or_else(|| "ERR cannot initialize Lua for scripts".into())
     }
 }
 
 impl Server {
-    /// Where scripts learn how long they have run.
+    /// Sets the clock that measures script run time.
     pub fn set_script_clock(&mut self, clock: fn() -> Instant) {
         self.scripting.clock = Some(clock);
     }

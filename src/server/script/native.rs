@@ -1,9 +1,9 @@
-//! What has to be a C function of Lua 5.1: `patches` does what the patches of Redis' own Lua do, laid around the
-//! stock functions, `faces` keeps tables from being changed, and `breath` lets a long script breathe. Here is what
-//! they are made with, and how errors of Rust become errors of Lua.
+//! Code that must be written as Lua 5.1 C functions: wrappers that reproduce Redis's patches to the stock
+//! functions, read-only proxy tables, and the instruction hook. This module has their shared helpers and
+//! converts Rust errors to Lua errors.
 //!
-//! Everything here and below obeys one rule: an error of Lua jumps over the frames below it, so no value that
-//! must be dropped may live in a function that can raise one.
+//! One rule applies here and in the submodules: a Lua error skips frames with `longjmp`, so a function that
+//! can raise one must hold no value that needs dropping.
 
 mod breath;
 mod entry;
@@ -19,8 +19,8 @@ use mlua::{Function, Lua, MultiValue, Value};
 pub use patches::patch;
 use std::ffi::{CStr, c_int};
 
-/// A function of Rust that may raise any value as its error, as `redis.call` raises a table. The
-/// error's place is that of the caller.
+/// Wraps a Rust function that may raise any Lua value as its error, as `redis.call` raises a table. The
+/// error's location is the caller's.
 pub fn raising<F>(lua: &Lua, run: F) -> mlua::Result<Function>
 where
     F: Fn(&Lua, MultiValue) -> mlua::Result<Result<MultiValue, Value>> + 'static,
@@ -32,7 +32,7 @@ where
     })
 }
 
-/// What a Rust error has to say to a script.
+/// The message that a script sees for a Rust error.
 pub fn text_of(error: &mlua::Error) -> String {
     match error {
         mlua::Error::CallbackError { cause, .. } => text_of(cause),
@@ -41,7 +41,7 @@ pub fn text_of(error: &mlua::Error) -> String {
     }
 }
 
-/// A function of a library, whose Rust errors become texts with the place of the caller.
+/// Wraps a library function so that its Rust errors become strings prefixed with the caller's location.
 pub fn placed(lua: &Lua, function: Function) -> mlua::Result<Function> {
     failing(lua, move |_, args| function.call(args).map_err(|error| Failure::Message(text_of(&error))))
 }
@@ -61,10 +61,11 @@ pub(super) fn closure(
     }
 }
 
-/// The stock function of upvalue 1, in this very frame: its errors name the right place.
+/// Calls the stock function in upvalue 1 within the current frame, so that its errors report the right
+/// location.
 unsafe fn stock(state: *mut lua_State) -> c_int {
-    // SAFETY: upvalue 1 is a C function that reads no upvalues of its own, which all of Lua's base,
-    // table and string functions are that are wrapped here.
+    // SAFETY: upvalue 1 is a C function that reads no upvalues of its own. That holds for all the base, table
+    // and string functions wrapped here.
     unsafe {
         match lua_tocfunction(state, lua_upvalueindex(1)) {
             Some(function) => function(state),
@@ -73,7 +74,7 @@ unsafe fn stock(state: *mut lua_State) -> c_int {
     }
 }
 
-/// Raises `text` behind the place of the caller.
+/// Raises `text`, prefixed with the caller's location.
 unsafe fn fail(state: *mut lua_State, text: &CStr) -> c_int {
     // SAFETY: stack work only.
     unsafe {

@@ -1,4 +1,4 @@
-//! One script from its first instruction to its reply.
+//! Runs one script, from its first instruction to its reply.
 
 use super::calls::Captured;
 use super::link::{Answer, Ask};
@@ -12,61 +12,61 @@ use crate::session::{Session, SessionId};
 use crate::stdx::time::{Duration, Instant, Now};
 use mlua::{Function, MultiValue};
 
-/// Of the room that a reply took, for the next one.
+/// Reply buffer capacity retained between calls.
 const REPLY_BYTES_KEPT: usize = 16 << 10;
 
-/// Whose machine a script stands on, and what people call it.
+/// Whether a script is an EVAL script or a function. Each kind has its own machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Eval,
     Function,
 }
 
-/// A script that is to run.
+/// A script ready to run.
 pub struct Call {
     pub kind: Kind,
-    /// The digest of an EVAL, the name of a function: errors name it.
+    /// The script's digest or the function's name, used in errors.
     pub name: String,
     pub function: Function,
     pub args: MultiValue,
     pub flags: Flags,
-    /// Asked for with a command that promises not to write.
+    /// Invoked with a read-only command such as `EVAL_RO`.
     pub read_only: bool,
 }
 
-/// A script that has begun.
+/// State of a running script.
 pub struct Run {
     pub kind: Kind,
     pub name: String,
     pub caller: SessionId,
-    /// Of the caller: the shape of the reply.
+    /// The caller's protocol, used for the reply.
     pub protocol: Protocol,
-    /// Its beginning. No time passes for the keys inside.
+    /// Start time. Keys see this time for the whole script.
     pub now: Now,
     pub began: Instant,
     pub breaths: u32,
     pub read_only: bool,
     pub allow_oom: bool,
-    /// The caller is the log or a master: what they did is not judged again.
+    /// The call comes from the AOF or the master, so admission checks are skipped.
     pub obeys: bool,
-    /// It changed data, or began to.
+    /// The script has called a write command.
     pub wrote: bool,
-    /// SCRIPT KILL was said.
+    /// The script is to be killed at its next yield.
     pub doomed: bool,
-    /// Whom effects go to: bits of `redis.set_repl`.
+    /// Propagation targets: the bits of `redis.set_repl`.
     pub targets: u8,
     pub effects: Vec<Captured>,
-    /// It cannot be left: the log or a master's stream waits for it.
+    /// The script cannot be suspended, because the AOF or the replication stream is waiting for it.
     pub in_one_go: bool,
-    /// Of the transaction that it is part of.
+    /// The remainder of the enclosing transaction, if any.
     pub rest: Option<Rest>,
     pub speaker: Box<Session>,
     pub machine: Box<Machine>,
 }
 
 impl Server {
-    /// Runs a script on `machine` and writes its reply, or leaves it standing with its caller blocked.
-    /// `back` puts the machine back where it came from.
+    /// Runs a script on `machine` and writes its reply, or suspends it and blocks its caller. The machine is
+    /// returned to its owner when the script ends.
     pub(in crate::server) fn run_script(
         &mut self,
         session: &mut Session,
@@ -82,7 +82,7 @@ impl Server {
         }
         let Some(mut speaker) = self.scripting.speaker.take() else {
             self.put_machine_back(call.kind, machine);
-            return Err("ERR a script runs already".into());
+            return Err("ERR a script is already running".into());
         };
         self.scripting.has_read = false;
         speaker.id = session.id;
@@ -124,7 +124,7 @@ impl Server {
             Some(outcome) => self.finish_script(*run, outcome, out),
             None => {
                 self.block(session);
-                // Nobody looks again when it ends.
+                // Client tracking is not updated again when the script ends, so assume that it reads.
                 self.scripting.has_read = true;
                 self.leave_standing(run);
             }
@@ -132,8 +132,8 @@ impl Server {
         Ok(())
     }
 
-    /// Answers what the script asks until it ends (`Some`) or is to be left alone for a while. It has
-    /// until `slice_end`, or the whole threshold when it just began.
+    /// Serves the script's requests until it ends (`Some`) or must be suspended (`None`). It may run until
+    /// `slice_end`, or for the whole busy threshold if it has just started.
     pub(super) fn drive(
         &mut self,
         run: &mut Run,
@@ -187,7 +187,7 @@ impl Server {
         }
     }
 
-    /// What time it is for a script that breathes.
+    /// The current time, estimated from the yield count if there is no clock.
     pub(super) fn script_time(&self, run: &Run) -> Instant {
         match self.scripting.clock {
             Some(clock) => clock(),
@@ -214,7 +214,7 @@ impl Server {
         self.log(level, format!("script: {}", String::from_utf8_lossy(message)));
     }
 
-    /// The reply, the effects, and everything back in its place.
+    /// Writes the reply, propagates the effects, and returns the machine and the script session.
     pub(super) fn finish_script(&mut self, run: Run, outcome: Outcome, out: &mut Writer<'_>) {
         let Run { kind, name, effects, speaker, machine, .. } = run;
         match outcome {

@@ -1,5 +1,5 @@
-//! The world that scripts see: Lua's base without what reaches out of it, Redis' own functions, and
-//! nothing that one script could change for the next.
+//! The script sandbox: Lua's base library without access to the outside, plus the Redis API. No script can
+//! change the environment of the next.
 
 use super::link::Link;
 use super::native::{self, Faces};
@@ -8,10 +8,10 @@ use mlua::{Lua, LuaOptions, StdLib, Table, Value};
 use std::cell::Cell;
 use std::rc::Rc;
 
-/// What Lua may take of memory, beyond which scripts fail with "not enough memory".
+/// Memory limit for Lua. Beyond it, scripts fail with "not enough memory".
 pub const MEMORY_BYTES_MAX: usize = 512 << 20;
 
-/// Of Lua's base; all else does not exist.
+/// The allowed globals from Lua's standard library. All others are removed.
 const BASE: &[&str] = &[
     "assert",
     "collectgarbage",
@@ -43,23 +43,23 @@ const BASE: &[&str] = &[
 
 const LIBRARIES: [&str; 4] = ["bit", "cjson", "cmsgpack", "struct"];
 
-/// One Lua state, closed.
+/// A sandboxed Lua state.
 pub struct World {
     pub lua: Lua,
-    /// What a script's names are looked up in, behind its face: KEYS and ARGV are put here.
+    /// The real globals table behind the read-only proxy. KEYS and ARGV are set here.
     pub globals: Table,
     /// Calls a script and catches its error.
     pub guard: mlua::Function,
-    /// Notes where an error was raised.
+    /// Records where an error was raised.
     pub handler: mlua::Function,
     pub link: Rc<Link>,
-    /// Where its `math.random` stands.
+    /// State of `math.random`.
     pub chance: Rc<Cell<u64>>,
 }
 
-/// Builds a world. `more` adds to the `redis` table what only one kind of script has.
+/// Builds a sandbox. `more` adds the entries of the `redis` table that only one kind of script has.
 pub fn build(more: impl FnOnce(&Lua, &Table) -> mlua::Result<()>) -> mlua::Result<World> {
-    // Rust code that panics inside is a bug of ours and must not look like an error of the script.
+    // A Rust panic is a server bug and must not look like a script error.
     let options = LuaOptions::new().catch_rust_panics(false);
     let lua = Lua::new_with(StdLib::TABLE | StdLib::STRING | StdLib::MATH, options)?;
     let link = Rc::new(Link::default());
@@ -108,8 +108,7 @@ fn behind_face(lua: &Lua, faces: &Faces, value: Value) -> mlua::Result<Value> {
     }
 }
 
-/// All strings share one metatable: what one script could do to it would be done to all
-/// (CVE-2025-46818).
+/// All strings share one metatable, so a change by one script would affect all others (CVE-2025-46818).
 fn close_strings(lua: &Lua, faces: &Faces, string: &Table) -> mlua::Result<()> {
     let getmetatable: mlua::Function = lua.load("return function(s) return getmetatable(s) end").eval()?;
     let meta: Table = getmetatable.call("")?;

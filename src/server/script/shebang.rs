@@ -1,9 +1,9 @@
-//! The first line of a script, if it is `#!lua flags=...`: what the script promises and asks for.
+//! Parses a script's optional `#!lua flags=...` line.
 
-/// What a script said of itself. Without a first line of this kind it is judged command by command.
+/// The flags that a script declares. Without a shebang, each command is checked individually.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Flags {
-    /// No first line: the manners of Redis 6.
+    /// No shebang: Redis 6 behavior.
     pub compatible: bool,
     pub no_writes: bool,
     pub allow_oom: bool,
@@ -23,7 +23,7 @@ impl Flags {
         allow_cross_slot_keys: false,
     };
 
-    /// Adds a flag by its name; whether there is one.
+    /// Sets a flag by name. Returns false if the name is unknown.
     pub fn add(&mut self, name: &[u8]) -> bool {
         let flag = match name {
             b"no-writes" => &mut self.no_writes,
@@ -38,7 +38,7 @@ impl Flags {
     }
 }
 
-/// The flags, and the text without its first line's words (its line numbers stay).
+/// Returns the flags and the body without the shebang. Line numbers are preserved.
 pub fn parse(body: &[u8]) -> Result<(Flags, &[u8]), String> {
     if !body.starts_with(b"#!") {
         return Ok((Flags::COMPATIBLE, body));

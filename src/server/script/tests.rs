@@ -1,5 +1,4 @@
-//! Scripts on a server that has no socket: what they may not do, what they leave behind, and what
-//! becomes of those that take too long.
+//! Scripting tests on a server without sockets: sandbox restrictions, side effects and long-running scripts.
 
 use super::*;
 use crate::config::server::ServerConfig;
@@ -47,7 +46,7 @@ impl Bench {
         actions
     }
 
-    /// What waits for a session.
+    /// Drains a session's outbox.
     fn received(&mut self, id: SessionId) -> String {
         let mut out = Vec::new();
         self.server.hub.session(id).unwrap().outbox.clone().drain(&mut out);
@@ -87,7 +86,7 @@ fn nothing_reaches_out_of_the_sandbox_and_nothing_stays_changed() {
         ("a = 1", "readonly table"),
         ("loadstring('a = 1')()", "readonly table"),
         ("setmetatable('', {})", "bad argument #1 to 'setmetatable'"),
-        // Bytecode is text, and no good one.
+        // Bytecode is parsed as source text and fails.
         ("return loadstring(string.dump(function() return 1 end))()", "attempt to call a nil value"),
         (
             "local f = string.dump(function() return 1 end) local n = 0 return load(function() n = n + 1 if n <= #f then return f:sub(n, n) end end)()",
@@ -98,7 +97,8 @@ fn nothing_reaches_out_of_the_sandbox_and_nothing_stays_changed() {
         ("return {unpack({1}, 1, 2147483647)}", "too many results to unpack"),
         ("return {unpack({1}, 0, 9007199254740992)}", ""),
         ("return ('x'):rep(2000000000)", "not enough memory"),
-        // Of different bytes: Lua hashes a few of a long string, and compares it with all that share them.
+        // Use distinct contents: Lua hashes only a few bytes of a long string, and compares it with every
+        // string that has the same hash.
         ("local t = {} for i = 1, 1e9 do t[i] = (i .. ','):rep(200000) end", "not enough memory"),
         ("local function f() return f() + 1 end return f()", "stack overflow"),
     ] {
@@ -121,7 +121,7 @@ fn nothing_reaches_out_of_the_sandbox_and_nothing_stays_changed() {
     }
 }
 
-/// CVE-2025-49844 and CVE-2024-46981: the collector at work while the parser is, and made to be.
+/// CVE-2025-49844 and CVE-2024-46981: garbage collection forced during parsing.
 #[test]
 fn the_collector_may_be_pushed_at_any_moment() {
     let mut bench = Bench::new();
@@ -164,7 +164,7 @@ fn a_long_script_is_left_standing_and_others_are_told_busy() {
     assert!(bench.server.scripting.is_busy());
     assert_eq!(bench.send(other, &[b"SCRIPT", b"KILL"]).0, "+OK\r\n");
     bench.tick();
-    assert!(!bench.server.scripting.is_busy(), "no pcall survives it");
+    assert!(!bench.server.scripting.is_busy(), "pcall must not catch the kill");
     let end = bench.received(caller);
     assert!(end.starts_with("-ERR Script killed by user with SCRIPT KILL... script: "), "{end}");
     assert_eq!(bench.eval(other, "return 1"), ":1\r\n");
@@ -214,7 +214,7 @@ fn a_set_comes_to_a_script_in_one_order() {
     assert_eq!(bench.eval(id, "return redis.call('SORT_RO', 's', 'BY', 'nosort')"), all);
 }
 
-/// Of redis-server 7.0.15.
+/// The expected counts are those of redis-server 7.0.15.
 #[test]
 fn errors_of_scripts_are_counted_once() {
     let mut bench = Bench::new();
@@ -237,7 +237,7 @@ fn errors_of_scripts_are_counted_once() {
     assert_eq!(counts("redis.call('nosuch')"), found("1", "", true));
 }
 
-/// Found by a reviewer: the cache held 8000, and from the next on every script failed.
+/// The cache must not be limited by the 8000 references that `mlua` can hold.
 #[test]
 fn any_number_of_scripts_is_cached_and_each_is_found_again() {
     let mut bench = Bench::new();

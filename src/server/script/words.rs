@@ -1,4 +1,4 @@
-//! The words of a command in one piece, for a script may call hundreds of thousands of them.
+//! A command's arguments packed into one buffer, because a script may call hundreds of thousands of commands.
 
 use crate::resp::Argv;
 use smallvec::SmallVec;
@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 #[derive(Debug, Default)]
 pub struct Words {
     bytes: Vec<u8>,
-    /// Where each word ends.
+    /// End offset of each argument.
     ends: SmallVec<[usize; 4]>,
 }
 
@@ -33,7 +33,7 @@ impl Words {
         self.ends.iter().map(word).collect()
     }
 
-    /// Empty again. What an ordinary command needs is kept for the next.
+    /// Clears the arguments, keeping enough capacity for a typical command.
     pub fn clear(&mut self) {
         self.bytes.clear();
         self.bytes.shrink_to(4096);

@@ -1,9 +1,9 @@
-//! A master that lives by the word of its replicas calls for a lease before that word runs out, so that
-//! no lease has to be renewed for it while all is well.
+//! Lease requests. A master whose write lease rests on replica acknowledgements asks a sentinel for a lease
+//! before they expire, so a healthy group needs no sentinel renewals.
 //!
-//! The call is a push message to the connection that spoke the last LEASE with CALL: what LEASE would
-//! answer now, so the grant that comes back has a fresh stamp to echo. Promise: it is repeated, at most ten
-//! times a second, until somebody vouches for longer. Has never heard of who decides on leases.
+//! The request is a push message to the connection that sent the last `LEASE ... CALL`. It carries the
+//! current LEASE reply, so that the grant has a fresh timestamp to echo. It is repeated, at most 10 times per
+//! second, until the lease is extended.
 
 use crate::model::vouching;
 use crate::resp::{Protocol, Writer};
@@ -12,7 +12,7 @@ use crate::session::Class;
 use crate::stdx::time::Instant;
 use bytes::Bytes;
 
-/// The first word of the push message.
+/// The first element of the push message.
 pub const CALL: &str = "vedette-lease-wanted";
 
 /// The push message of a master that begins a clean shutdown.
@@ -36,7 +36,7 @@ impl Server {
         }
     }
 
-    /// Looked after whenever the vouching is, ten times a second.
+    /// Requests a lease if the current one is about to expire. Runs 10 times per second.
     pub(in crate::server) fn call_for_lease(&mut self, now: Instant) {
         let replication = &self.replication;
         let Some(lessor) = replication.supervision.lessor else { return };
@@ -54,7 +54,8 @@ impl Server {
         outbox.push(Bytes::from(bytes), self.hub.settings.output_bytes_max(Class::Normal));
     }
 
-    /// Stamp, epoch, who vouches (0 nobody, 1 somebody, 2 the replicas too), version of the set.
+    /// Writes the timestamp, the epoch, the lease state (0: none, 1: held, 2: backed by replicas) and the
+    /// sync set version.
     pub(in crate::server) fn write_vouching(&self, now: Instant, out: &mut Writer<'_>) {
         let replication = &self.replication;
         let supervision = &replication.supervision;

@@ -1,8 +1,9 @@
-//! VEDETTE LEASE, FENCE, PROMOTE, FOLLOW, SUPPLY, NOSWITCHOVER, RELEASE: docs/protocol.md, word for word.
+//! Handlers for the orders that sentinels send: VEDETTE LEASE, FENCE, PROMOTE, FOLLOW, SUPPLY, NOSWITCHOVER
+//! and RELEASE, as specified in `docs/protocol.md`.
 //!
-//! An order that changes what should outlive the process goes out as an action, is carried out when it
-//! was kept, and answered after that. Only silencing a fenced master does not wait for a disk. A disk that takes nothing
-//! stops no order: see docs/decisions.md, "A server obeys though its disk is full".
+//! An order that changes persistent state is first written to the state file, then executed, then answered.
+//! Only fencing a master takes effect before the write. If the write fails, for example on a full disk, an
+//! already supervised server still executes the order, so that a failover is not blocked.
 
 use super::identity::is_valid_name;
 pub use super::orders::Orders;
@@ -22,7 +23,7 @@ use bytes::Bytes;
 
 type Done = Result<(), CommandError>;
 
-/// The longest a lease may be: one that nobody could wait out protects nothing.
+/// Maximum lease duration. A failover may have to wait for the lease to expire.
 const TTL_MAX: Duration = Duration::from_secs(60);
 /// Delay before a failed write of the group id is repeated. Each failure is logged.
 const GROUP_ID_RETRY: Duration = Duration::from_secs(10);
@@ -34,9 +35,9 @@ fn refused(refusal: Refusal) -> CommandError {
 
 type Words<'a, 'b> = &'a [&'b [u8]];
 
-/// Takes a trailing `<name> <value>` off a command of at least four words.
+/// Splits a trailing `<name> <value>` off a command of at least four arguments.
 fn split_option<'a, 'b>(argv: Words<'a, 'b>, name: &[u8]) -> (Words<'a, 'b>, Option<&'b str>) {
-    // The word before the port of FOLLOW is a host, whatever it says.
+    // The argument before the port of FOLLOW is always a host, even if it looks like an option.
     let fixed_words = if argv[1].eq_ignore_ascii_case(b"FOLLOW") { 6 } else { 4 };
     match argv {
         [rest @ .., keyword, value] if rest.len() >= fixed_words && keyword.eq_ignore_ascii_case(name) => {
@@ -48,7 +49,7 @@ fn split_option<'a, 'b>(argv: Words<'a, 'b>, name: &[u8]) -> (Words<'a, 'b>, Opt
 
 fn parse_down_after(word: &str) -> Result<Duration, CommandError> {
     let ms =
-        word.parse().ok().filter(|ms| *ms > 0).ok_or("ERR DOWNAFTER is a positive number of milliseconds")?;
+        word.parse().ok().filter(|ms| *ms > 0).ok_or("ERR DOWNAFTER must be a positive number of milliseconds")?;
     Ok(Duration::from_millis(ms))
 }
 
@@ -80,15 +81,15 @@ fn vedette(
     }
     let (argv, group_id) = split_option(argv, b"GROUPID");
     let group_id =
-        group_id.map(|id| GroupId::parse(id).ok_or("ERR a group id is 32 hex digits")).transpose()?;
+        group_id.map(|id| GroupId::parse(id).ok_or("ERR group id must be 32 hex digits")).transpose()?;
     let (argv, down_after) = split_option(argv, b"DOWNAFTER");
     let down_after = down_after.map(parse_down_after).transpose()?;
     let (group, epoch) = (word(2)?.to_owned(), number(3)?);
     if epoch > EPOCH_MAX {
-        return Err(CommandError::Text(format!("ERR an epoch is at most {EPOCH_MAX}")));
+        return Err(CommandError::Text(format!("ERR epoch must be at most {EPOCH_MAX}")));
     }
     if !is_valid_name(&group) {
-        return Err("ERR a group's name is 1 to 128 printable characters without spaces".into());
+        return Err("ERR group name must be 1 to 128 printable characters without spaces".into());
     }
     let is_drill = argv[1].eq_ignore_ascii_case(b"DRILL");
     let supervision = &server.replication.supervision;
@@ -119,9 +120,9 @@ fn vedette(
             let members = members
                 .ok()
                 .filter(|members| members.iter().all(|member| Address::is_valid_host(&member.host)))
-                .ok_or("ERR the set is a list of host:port, separated by commas")?;
+                .ok_or("ERR the sync set must be a comma-separated list of host:port")?;
             if members.len() > MEMBERS_MAX {
-                return Err("ERR the set has too many members".into());
+                return Err("ERR the sync set has too many members".into());
             }
             let ttl = Duration::from_millis(number(4)?).min(TTL_MAX);
             let quorum = usize::try_from(number(6)?).unwrap_or(usize::MAX);
@@ -164,7 +165,8 @@ fn vedette(
         }
         _ => {
             return Err(
-                "ERR unknown subcommand of VEDETTE; it has LEASE, FENCE, PROMOTE, FOLLOW, SUPPLY, DRILL, NOSWITCHOVER, RELEASE"
+                "ERR unknown subcommand of VEDETTE; expected LEASE, FENCE, PROMOTE, FOLLOW, SUPPLY, DRILL, \
+                 NOSWITCHOVER or RELEASE"
                     .into(),
             );
         }
@@ -219,7 +221,7 @@ impl Server {
             return Ok(());
         }
         if matches!(asked.order, Order::Fence) && matches!(self.replication.role, Role::Master) {
-            // Nothing is acknowledged from this moment on, whatever the disk says.
+            // Stop acknowledging writes immediately, without waiting for the disk.
             self.become_awaiting(now);
         }
         let (told, peers) = (asked.order.told(), self.peers_after(&asked.order));
@@ -230,7 +232,7 @@ impl Server {
         Ok(())
     }
 
-    /// Asks the shell to write the state file. Returns the ticket under which it reports the result.
+    /// Asks the daemon to write the state file. Returns the ticket under which it reports the result.
     fn write_record(&mut self, record: Record, group_id: Option<GroupId>) -> u64 {
         let ticket = self.replication.orders.new_ticket();
         self.actions.push(match group_id {
@@ -240,13 +242,13 @@ impl Server {
         ticket
     }
 
-    /// Whether the state file would change; an error when the order may not be carried out.
+    /// Whether the order changes the state file. Fails if the order must be refused.
     fn must_keep(&self, asked: &Pending) -> Result<bool, CommandError> {
         let supervision = &self.replication.supervision;
         supervision.check(&asked.group, asked.epoch).map_err(refused)?;
         if let Order::Lease { .. } = asked.order {
-            // A server that never had a supervisor takes the one that comes; any other master
-            // must have been told to be one in the reign that the lease is for, or continue it.
+            // An unsupervised master accepts the first sentinel that contacts it. Any other server must
+            // already be a master, of the lease's epoch or an earlier one.
             let is_master = matches!(self.replication.role, Role::Master);
             return if is_master {
                 Ok(asked.epoch > supervision.epoch)
@@ -280,7 +282,7 @@ impl Server {
         Ok(())
     }
 
-    /// The record of an order was kept, or could not be.
+    /// Handles the result of a state file write, then executes and answers the pending order.
     pub(in crate::server) fn order_kept(&mut self, now: Now, ticket: u64, result: Result<(), String>) {
         if self.release_stored(ticket, &result) {
             return;
@@ -288,26 +290,27 @@ impl Server {
         let Some(asked) = self.replication.orders.pending.remove(&ticket) else {
             self.retry_group_id_if(result.is_err(), now);
             if let Err(why) = result {
-                self.log(Level::Error, format!("cannot keep what it was told: {why}"));
+                self.log(Level::Error, format!("cannot write the state file: {why}"));
             }
             return;
         };
         self.replication.supervision.is_forgetful = result.is_err();
         let is_first = self.replication.supervision.epoch == 0;
         let reply = match result {
-            // After a restart it would not know that it belongs to a fleet.
+            // Without a state file, a restarted server would not know that it is supervised.
             Err(why) if is_first => {
-                self.log(Level::Error, format!("cannot keep what it was told: {why}"));
-                Err(CommandError::Text(format!("ERR cannot keep what it was told: {why}")))
+                self.log(Level::Error, format!("cannot write the state file: {why}"));
+                Err(CommandError::Text(format!("ERR cannot write the state file: {why}")))
             }
             result => {
                 if let Err(why) = &result {
                     let text = format!(
-                        "cannot keep what it was told: {why}; the order is carried out, and forgotten by a restart"
+                        "cannot write the state file: {why}; the order is executed, but will not survive a \
+                         restart"
                     );
                     self.log(Level::Error, text);
                 }
-                // While it was on its way to the disk a newer order may have overtaken it.
+                // A newer order may have superseded this one during the write.
                 self.must_keep(&asked).map(|_| {
                     self.adopt_group_id(&asked);
                     self.carry_out_order(now, &asked);
@@ -355,7 +358,7 @@ impl Server {
         match &asked.order {
             Order::Lease { grant, on_call } => {
                 let first = supervision.epoch == 0;
-                // Both came with the same release.
+                // Both features were added in the same release.
                 supervision.leader_can_switch_over = asked.down_after.is_some();
                 if !same {
                     self.enter_master(group, epoch);
@@ -363,8 +366,8 @@ impl Server {
                 self.replication.supervision.renew(now.mono, grant.clone());
                 self.know_peers(now);
                 if first {
-                    // Until now it acknowledged without any vouching; the first supervisor to come
-                    // has nothing to wait for, so clients need not notice the change.
+                    // Until now this server acknowledged writes without a lease. The first sentinel has no
+                    // earlier lease to wait for, so the lease starts at once and clients see no pause.
                     self.replication.supervision.lease_until = now.mono + grant.ttl;
                 }
                 self.replication.supervision.lessor = on_call.then_some(asked.session);
@@ -399,7 +402,7 @@ impl Server {
                 if let Some(fork) = fork {
                     self.keep_divergent(fork);
                 }
-                // The role ends under the old reign's rules, the link begins under the new one's.
+                // Leave the current role under the old epoch, and start the link under the new one.
                 self.become_awaiting(now);
                 self.replication.supervision.enter(group, epoch, Told::Replica);
                 self.replication.supervision.know(vec![master.clone()]);
@@ -421,12 +424,12 @@ impl Server {
         }
     }
 
-    /// Who counts for WAIT; while nobody does yet, who follows.
+    /// The sync set, or the attached replicas while the sync set is empty.
     fn peers_of_master(&self) -> Vec<Address> {
         let replication = &self.replication;
         match replication.supervision.set.is_empty() {
             true => {
-                // A tool that fetches a snapshot names no port, and cannot be asked later.
+                // A tool that fetches a snapshot announces no port, so it cannot be contacted later.
                 let attached = replication.replicas.attached().map(|replica| &replica.address);
                 attached.filter(|address| address.port != 0).take(MEMBERS_MAX).cloned().collect()
             }
@@ -434,13 +437,14 @@ impl Server {
         }
     }
 
-    /// Who counts for WAIT is written down, for sentinels that forgot everything; no lease waits for the disk.
+    /// Persists the sync set for sentinels that have lost their state. The lease does not wait for this
+    /// write.
     fn know_peers(&mut self, now: Now) {
         let peers = self.peers_of_master();
         let history = Some(self.replication.stream.replid().clone());
         let supervision = &mut self.replication.supervision;
         let orders = &self.replication.orders;
-        // Behind an order that is on its way to the disk it would be the older record: the next lease brings it again.
+        // Written after a pending order, this record would overwrite a newer one. The next lease retries.
         let is_known = supervision.peers == peers && supervision.history == history;
         let id_is_due = orders.group_id_write_at.is_some_and(|at| at <= now.mono);
         if (is_known && !id_is_due) || !orders.pending.is_empty() {
@@ -453,7 +457,7 @@ impl Server {
         self.write_record(record, group_id);
     }
 
-    /// The reign of this master begins; nobody vouches for it yet.
+    /// Starts this server's epoch as master, with no write lease yet.
     fn enter_master(&mut self, group: &str, epoch: Epoch) {
         let fresh_id = crate::model::ReplId::random(&mut self.rng);
         self.replication.supervision.enter(group, epoch, Told::Master);
@@ -492,19 +496,19 @@ impl Server {
         bytes
     }
 
-    /// At the start: what the state file said. The epoch holds; the role has to be told again.
+    /// Restores the state file at startup. The epoch is kept, but a sentinel must assign the role again.
     pub fn restore_supervision(&mut self, now: Now, record: Record) {
         self.become_awaiting(now);
         self.replication.supervision.restore(record);
         self.replication.silence();
     }
 
-    /// At the start: the group id from the state file.
+    /// Restores the group id from the state file at startup.
     pub(crate) fn restore_group_id(&mut self, group_id: Option<GroupId>) {
         self.replication.supervision.group_id = group_id;
     }
 
-    /// Under supervision, or once was.
+    /// Whether this server is supervised, even if no sentinel is connected now.
     pub fn is_supervised(&self) -> bool {
         self.replication.supervision.is_supervised()
     }
@@ -517,7 +521,7 @@ pub const COMMANDS: &[ServerCommand] = &[ServerCommand {
         flags: ADMIN | STALE | NO_MULTI | SUPERVISOR,
         keys: NO_KEYS,
         category: "@dangerous",
-        summary: "What sentinels say to the servers they supervise.",
+        summary: "Commands that sentinels send to the servers they supervise.",
     },
     handler: vedette,
 }];

@@ -1,8 +1,8 @@
-//! VEDETTE DRILL: the harm that a failover drill does to a master, from inside.
+//! VEDETTE DRILL: injects a fault into a master for a failover drill.
 //!
-//! `VEDETTE DRILL group epoch CRASH` ends the process as SIGKILL does; `... HANG milliseconds` stops the
-//! engine as a stuck one stands. Taken only by a master of that group in that epoch, and only as far
-//! as `enable-drill-command` allows (by default from this machine).
+//! `VEDETTE DRILL group epoch CRASH` ends the process as SIGKILL would, and `... HANG milliseconds` blocks
+//! the engine. Only the master of that group and epoch accepts it, subject to `enable-drill-command` (local
+//! connections by default).
 
 use crate::commands::CommandError;
 use crate::model::Epoch;
@@ -11,7 +11,7 @@ use crate::server::{Action, Level, Server};
 use crate::session::Session;
 use crate::stdx::time::Duration;
 
-/// Longer than any down-after worth practising; a master must not be lost to a slip of the finger.
+/// Longer than any realistic down-after, yet short enough that a typo does not hang a master indefinitely.
 const HANG_MAX_MS: u64 = 120_000;
 
 pub(super) fn drill(
@@ -27,7 +27,8 @@ pub(super) fn drill(
         _ => false,
     };
     if !allowed {
-        return Err("ERR drills are not allowed on this server from there; set enable-drill-command to yes (from anywhere) or local (from this machine) and restart it".into());
+        return Err("ERR drills are not allowed from this connection; set enable-drill-command to yes (any client) \
+             or local (loopback clients) and restart the server".into());
     }
     let supervision = &server.replication.supervision;
     let reigns = matches!(server.replication.role, Role::Master)
@@ -47,7 +48,7 @@ pub(super) fn drill(
         }
         _ => return Err("ERR expected CRASH or HANG <milliseconds>".into()),
     };
-    server.log(Level::Warning, format!("a failover drill begins here: {}", words.join(" ")));
+    server.log(Level::Warning, format!("failover drill started: {}", words.join(" ")));
     server.actions.push(action);
     Ok(())
 }

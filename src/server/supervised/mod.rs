@@ -1,8 +1,9 @@
-//! Under supervision: the epoch, the role a sentinel gave, and for how long this master is vouched
-//! for (promises P3 and P4). The words are on docs/protocol.md, their handlers in [`commands`].
+//! Supervision state of a data server: its epoch, the role assigned by the sentinels, and its write lease.
+//! These enforce guarantees P3 (a master without a lease acknowledges no writes) and P4 (no data is taken
+//! from an older epoch). The protocol is specified in `docs/protocol.md` and handled in [`commands`].
 //!
-//! Knows no socket and no file: what must outlive the process leaves as [`Record`] in an action,
-//! and the answer goes out after it was kept.
+//! This module does no I/O: persistent state leaves as a [`Record`] in an action, and the reply is sent after
+//! it is written.
 
 mod call;
 pub mod commands;
@@ -27,7 +28,7 @@ use std::collections::BTreeSet;
 /// The sentinels' own default. It applies until a sentinel sends `DOWNAFTER`, which older ones never do.
 const DOWN_AFTER_DEFAULT: Duration = Duration::from_secs(5);
 
-/// Who vouches now.
+/// The current source of the write lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VouchedBy {
     Lease,
@@ -43,38 +44,39 @@ pub struct Supervision {
     pub(crate) group_id: Option<GroupId>,
     /// The epoch of the last SUPPLY. It has an effect only while the server is fenced at that epoch.
     supply_epoch: Option<Epoch>,
-    /// 0: never supervised.
+    /// 0 if the server is not supervised.
     pub epoch: Epoch,
     pub told: Option<Told>,
-    /// What it was told last before it started, until it is told anything.
+    /// The role recorded before the restart. Cleared by the first role assignment.
     pub told_before: Option<Told>,
-    /// The record of the last order could not be written.
+    /// The last write of the state file failed.
     pub is_forgetful: bool,
-    /// Other servers of the group: whom it was told to follow, or who counts for its WAIT.
+    /// Other servers of the group: the master for a replica, the sync set for a master.
     pub peers: Vec<Address>,
-    /// Whoever was that before, latest first.
+    /// Former peers, most recent first.
     pub known: Vec<Address>,
-    /// What its data set was called when it last reigned.
+    /// The replication ID from when this server was last master.
     pub history: Option<ReplId>,
-    /// Clients may still come because it was the master: it started with a record, or was demoted.
+    /// Clients may still take this server for the master: it started with a state file, or was demoted.
     pub is_sought: bool,
-    /// When it was last told to follow while clients came because it was the master.
+    /// When it was last made a replica while `is_sought` was set.
     pub demoted_at: Option<Instant>,
-    /// When it was promoted, while clients are here that came to read from a replica.
+    /// When it was promoted. Cleared once the clients that read from it as a replica are disconnected.
     pub promoted_at: Option<Instant>,
-    /// The lease ends then.
+    /// Expiry of the lease granted by a sentinel.
     pub lease_until: Instant,
-    /// What the last LEASE said.
+    /// The TTL of the last LEASE.
     pub ttl: Duration,
-    /// How many members of the set vouch together. 0: they do not (mode `available`, or no replica).
+    /// Number of sync set members whose acknowledgements extend the lease. 0 disables this (mode `available`,
+    /// or no replica).
     pub quorum: usize,
     pub set: Vec<Address>,
     pub set_version: u64,
-    /// A set was taken at this epoch.
+    /// A sync set has been received in this epoch.
     pub has_set: bool,
-    /// Who gave the last lease and wants to be called when one is needed.
+    /// The session that granted the last lease, if it accepts lease requests.
     pub lessor: Option<SessionId>,
-    /// Sessions that spoke VEDETTE: a change of role does not cut them off.
+    /// Sessions that have sent VEDETTE commands. Role changes do not disconnect them.
     pub supervisors: BTreeSet<SessionId>,
     /// The group's down-after: the limit for held writes and for a silent replication link.
     pub(crate) down_after: Duration,
@@ -83,7 +85,7 @@ pub struct Supervision {
     pub(crate) last_order_at: Instant,
 }
 
-/// Why an order is not carried out.
+/// The reason for refusing an order.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     #[error("STALEEPOCH {0}")]
@@ -153,7 +155,7 @@ impl Supervision {
         self.supply_epoch.is_some_and(|epoch| self.is_fenced_at(epoch))
     }
 
-    /// What the state file said at the start: the epoch holds, the role does not.
+    /// Restores the state file at startup. The epoch is kept, but the role is not.
     pub fn restore(&mut self, record: Record) {
         self.node = record.node;
         self.group = record.group;
@@ -166,7 +168,7 @@ impl Supervision {
         self.is_sought = true;
     }
 
-    /// Of this group, and not of a reign that is over.
+    /// Checks that an order is for this group and not from an older epoch.
     pub fn check(&self, group: &str, epoch: Epoch) -> Result<(), Refusal> {
         if epoch < self.epoch || epoch == 0 {
             Err(Refusal::Stale(self.epoch))
@@ -177,9 +179,8 @@ impl Supervision {
         }
     }
 
-    /// Whether being told `told` at `epoch` is new and may be done; `Ok(false)`: it is so already.
-    /// One epoch gives a server one role: a late repeat of the freeze that came before it, or a
-    /// second promotion, changes nothing.
+    /// Checks an assignment of `role` at `epoch`. Returns `Ok(false)` if it is already in effect. A server
+    /// gets one role per epoch, so a delayed FENCE or a repeated PROMOTE changes nothing.
     pub fn check_order(&self, group: &str, epoch: Epoch, told: Told) -> Result<bool, Refusal> {
         self.check(group, epoch)?;
         if epoch > self.epoch {
@@ -188,14 +189,14 @@ impl Supervision {
         match (self.told, told) {
             (None | Some(Told::Still), _) => Ok(self.told != Some(told)),
             (Some(Told::Master), Told::Master) => Ok(false),
-            // Another address may be meant: it is followed anew.
+            // The order may name a different master, so it is executed again.
             (Some(Told::Replica), Told::Replica) => Ok(true),
             (Some(_), Told::Still) => Err(Refusal::Stale(self.epoch)),
             (Some(_), _) => Err(Refusal::Taken(self.epoch)),
         }
     }
 
-    /// The role and the reign begin; what vouched for an earlier one is void.
+    /// Enters a role and epoch. If either changes, the previous lease and sync set are discarded.
     pub fn enter(&mut self, group: &str, epoch: Epoch, told: Told) {
         if epoch > self.epoch || self.told != Some(told) {
             self.lease_until = Instant::ZERO;
@@ -214,7 +215,7 @@ impl Supervision {
         }
     }
 
-    /// What a record would say after [`Supervision::enter`].
+    /// The record to persist for the state after [`Supervision::enter`].
     pub fn record_of(&self, group: &str, epoch: Epoch, told: Told, peers: Option<Vec<Address>>) -> Record {
         let (node, group) = (self.node.clone(), group.to_owned());
         let (old, known) = (self.peers.clone(), self.known.clone());
@@ -226,14 +227,14 @@ impl Supervision {
         }
     }
 
-    /// What it said of others in the last record holds.
+    /// Replaces the peers and moves the former ones to `known`.
     pub fn know(&mut self, peers: Vec<Address>) {
         let record = self.record_of("", 0, Told::Still, Some(peers));
         (self.peers, self.known) = (record.peers, record.known);
     }
 
-    /// Takes a LEASE of this reign: `echo` is a stamp we gave, so a grant that waited in a socket
-    /// grants from then and not from now.
+    /// Applies a LEASE of the current epoch. The lease runs from the echoed timestamp, which this server
+    /// issued, so network delay cannot extend it.
     pub fn renew(&mut self, now: Instant, grant: Grant) {
         let echo = Instant::from_millis(grant.echo_ms);
         if grant.echo_ms > 0 && echo <= now {
@@ -248,13 +249,13 @@ impl Supervision {
         }
     }
 
-    /// Until when this master may acknowledge writes, given until when members of the set certainly
-    /// followed (latest first).
+    /// The time until which this master may acknowledge writes. `fresh` holds, latest first, when each sync
+    /// set member was last known to be following.
     pub fn vouched_until(&self, fresh: &[Instant]) -> Instant {
         self.lease_until.max(self.by_replicas(fresh))
     }
 
-    /// The same by the word of its replicas alone.
+    /// The lease expiry based on replica acknowledgements alone.
     pub fn by_replicas(&self, fresh: &[Instant]) -> Instant {
         self.quorum
             .checked_sub(1)
@@ -308,7 +309,7 @@ mod tests {
         assert_eq!(state.vouched_by(Instant::from_millis(10_399), &[]), VouchedBy::Lease);
         assert_eq!(state.vouched_by(Instant::from_millis(10_400), &[]), VouchedBy::Nobody);
         state.renew(Instant::from_millis(10_000), grant(50_000, 1, 0));
-        assert_eq!(state.lease_until, Instant::from_millis(10_400), "a stamp of the future is a lie");
+        assert_eq!(state.lease_until, Instant::from_millis(10_400), "a future timestamp is ignored");
         state.renew(Instant::from_millis(10_000), grant(0, 1, 0));
         assert_eq!(state.lease_until, Instant::from_millis(10_400), "the first LEASE has nothing to echo");
     }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 #[derive(Clone, Debug)]
 pub(super) enum Order {
-    /// `on_call`: the granter takes calls, so the master need not be asked what it needs.
+    /// `on_call`: the sentinel accepts lease requests, so it need not poll the master.
     Lease {
         grant: Grant,
         on_call: bool,
@@ -34,7 +34,7 @@ impl Order {
         }
     }
 
-    /// Who else belongs to the group, as far as it says.
+    /// The other servers of the group that the order names.
     pub(super) fn peers(&self) -> Option<Vec<Address>> {
         match self {
             Order::Follow { master, .. } => Some(vec![master.clone()]),
@@ -55,7 +55,7 @@ pub(super) struct Pending {
     pub(super) down_after: Option<Duration>,
 }
 
-/// Orders on their way to the disk, by ticket.
+/// Orders waiting for the state file write, by ticket.
 #[derive(Debug, Default)]
 pub struct Orders {
     pub(super) pending: BTreeMap<u64, Pending>,
@@ -65,8 +65,8 @@ pub struct Orders {
 }
 
 impl Orders {
-    /// The number under which the shell reports the next change of the state file. That change supersedes a delayed write
-    /// of the group id.
+    /// Allocates the ticket under which the daemon reports the next change of the state file. That change
+    /// supersedes a delayed write of the group id.
     pub(super) fn new_ticket(&mut self) -> u64 {
         self.next_ticket += 1;
         self.group_id_write_at = None;
@@ -83,8 +83,8 @@ impl Orders {
         std::mem::take(&mut self.pending).into_values().map(|pending| pending.session).collect()
     }
 
-    /// The files must hold the latest epoch in the end, so an order does not overtake a newer one
-    /// that is on its way to the disk.
+    /// Refuses an order that conflicts with a pending one, so that the state file ends up with the latest
+    /// epoch.
     pub(super) fn check(&self, epoch: Epoch, told: Told) -> Result<(), Refusal> {
         match self.pending.values().max_by_key(|pending| pending.epoch) {
             Some(newest) if newest.epoch > epoch => Err(Refusal::Stale(newest.epoch)),

@@ -5,7 +5,7 @@ use crate::server::Server;
 use crate::session::Session;
 
 impl Server {
-    /// None of these commands changes the data set, so the pause keeps its promise.
+    /// Whether a sentinel's command is exempt from the pause. None of these commands changes the data set.
     pub(in crate::server) fn sentinel_passes_pause(
         &self,
         session: &Session,

@@ -1,13 +1,13 @@
-//! What of the supervisor's word must outlive the process: `vedette.state`, as text.
+//! The supervision state that survives a restart, and its text format in the state file.
 
 use crate::model::{Address, Epoch, GroupId, ReplId};
 
-/// The role it was last told.
+/// The role that a sentinel last assigned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Told {
     Master,
     Replica,
-    /// Fenced: to hold still.
+    /// Fenced: neither accepts writes nor replicates.
     Still,
 }
 
@@ -27,19 +27,19 @@ pub struct Record {
     pub group: String,
     pub epoch: Epoch,
     pub told: Told,
-    /// Other servers of the group: whom it was told to follow, or who counted for its WAIT.
+    /// Other servers of the group: the master for a replica, the sync set for a master.
     pub peers: Vec<Address>,
-    /// Whoever was that before, latest first.
+    /// Former peers, most recent first.
     pub known: Vec<Address>,
-    /// Of a master: what its data set was called. A snapshot that is loaded after a restart may be of an earlier one.
+    /// A master's replication ID. A snapshot loaded after a restart may have an older one.
     pub history: Option<ReplId>,
 }
 
-/// As many old acquaintances are worth asking.
+/// Maximum number of former peers to remember.
 const KNOWN_MAX: usize = 16;
 
 impl Record {
-    /// The same with other peers.
+    /// Replaces the peers and moves the former ones to `known`.
     pub fn with_peers(mut self, peers: Vec<Address>) -> Self {
         let before = std::mem::replace(&mut self.peers, peers);
         let old = std::mem::take(&mut self.known);
@@ -81,7 +81,7 @@ impl Record {
         )
     }
 
-    /// `None` unless it is whole: a torn file must not pass for an older reign.
+    /// Returns `None` for an incomplete file, which must not be mistaken for an older epoch.
     pub fn decode(text: &str) -> Option<Record> {
         Record::decode_with_id(text).map(|(record, _)| record)
     }
@@ -103,7 +103,7 @@ impl Record {
             "still" => Told::Still,
             _ => return None,
         };
-        // Versions before it did not write it.
+        // Older versions did not write these fields.
         let mut addresses = |name: &str| match field(name) {
             Some(list) => list.split(',').filter(|text| !text.is_empty()).map(str::parse).collect(),
             None => Ok(Vec::new()),
@@ -114,7 +114,7 @@ impl Record {
     }
 }
 
-/// As they are written here and in INFO.
+/// Formats addresses as a comma-separated list, for the state file and INFO.
 pub fn list(peers: &[Address]) -> String {
     peers.iter().map(Address::to_string).collect::<Vec<_>>().join(",")
 }

@@ -34,7 +34,8 @@ pub(crate) struct Releases {
 }
 
 impl Releases {
-    /// Refuses an order that was sent before the release, which would supervise the server again with nobody to renew its lease.
+    /// Refuses an order that was sent before the release. It would make the server supervised again, with no
+    /// sentinel to renew its lease.
     pub(super) fn check(
         &self,
         now: Instant,
@@ -117,7 +118,8 @@ impl Server {
         match (&self.replication.role, supervision.told_before) {
             (Role::Master, _) | (Role::Awaiting, Some(Told::Master)) => None,
             (Role::Replica(upstream), _) => Some(upstream.master.clone()),
-            // Fenced: only a former master has a history of its own, and a former replica's peer is its master.
+            // Fenced: only a former master has a recorded replication ID, and a former replica's peer is its
+            // master.
             (Role::Awaiting, _) if supervision.history.is_some() => None,
             (Role::Awaiting, _) if !supervision.peers.is_empty() => supervision.peers.first().cloned(),
             (Role::Awaiting, _) => self.config.replicaof.clone(),

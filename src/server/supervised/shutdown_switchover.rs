@@ -8,9 +8,9 @@ use crate::stdx::time::{Duration, Instant};
 const REQUEST: &[u8] = b">1\r\n$25\r\nvedette-switchover-wanted\r\n";
 /// When a whole group is stopped, its replicas and sentinels are gone by then, and no switchover is left half done.
 const REQUEST_DELAY: Duration = Duration::from_millis(250);
-/// The request is repeated, so that a new leader hears it too.
+/// The request is repeated, so that a newly elected leader receives it too.
 const REQUEST_PERIOD: Duration = Duration::from_millis(100);
-/// A leader that is at work sends several orders a second. This also leaves time for one election.
+/// An active leader sends several orders per second. This also leaves time for one election.
 const LEADER_SILENCE_MAX: Duration = Duration::from_secs(2);
 /// Sentinels name their connections like this, also those that have sent no order yet.
 const SENTINEL_NAME_PREFIX: &str = "sentinel-";
@@ -59,7 +59,7 @@ impl Server {
         })
     }
 
-    /// Repeats the request when it is due. Returns whether the shutdown has to wait on.
+    /// Repeats the request when it is due. Returns whether the shutdown must keep waiting.
     pub(in crate::server) fn await_switchover(&mut self, now: Instant, wait: &mut SwitchoverWait) -> bool {
         if matches!(self.replication.role, Role::Replica(_)) {
             self.log(Level::Info, "another server is master now; shutting down");

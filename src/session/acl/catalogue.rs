@@ -1,14 +1,14 @@
-//! Which categories a command is in, and whether it reads or writes its keys: Redis 7's commands, so
-//! that rules written for it are understood whole, and those of sentinels and supervision. One row a
-//! command or subcommand, in the order of names.
+//! The ACL categories and key access of each command. The table covers all Redis 7 commands, so that existing
+//! rules parse, plus the sentinel and supervision commands. It has one row per command or subcommand, sorted
+//! by name.
 //!
-//! Whatever changes the fleet is `admin dangerous`. A subcommand with both kinds of verbs is classified by the
-//! verbs that change something, and each read-only verb has a row of its own (`sentinel|drill|status`), so that
-//! a new verb is restricted until somebody decides otherwise.
+//! Anything that changes the fleet is `admin dangerous`. A subcommand with both read-only and mutating verbs
+//! is classified as mutating, and each read-only verb has its own row (`sentinel|drill|status`), so that new
+//! verbs are restricted by default.
 
 use std::sync::OnceLock;
 
-/// What a command needs of a key.
+/// The access that a command needs to a key.
 pub type Access = u8;
 const N: Access = 0;
 pub const R: Access = 1;
@@ -41,13 +41,13 @@ pub const CATEGORIES: [&str; 21] = [
 
 pub struct Entry {
     pub name: &'static str,
-    /// Bits, in the order of [`CATEGORIES`].
+    /// Bit set, in the order of [`CATEGORIES`].
     pub categories: u32,
-    /// Of the first key, and of those after it.
+    /// Access to the first key, and to the remaining keys.
     pub access: [Access; 2],
 }
 
-/// All, sorted by name.
+/// All entries, sorted by name.
 pub fn entries() -> &'static [Entry] {
     static ENTRIES: OnceLock<Vec<Entry>> = OnceLock::new();
     ENTRIES.get_or_init(|| {
@@ -65,31 +65,31 @@ pub fn category(name: &str) -> Option<u32> {
     CATEGORIES.iter().position(|known| known.eq_ignore_ascii_case(name)).map(|at| 1 << at)
 }
 
-/// The place of a command, or of a subcommand written `config|get`, in lower case.
+/// The index of a command, or of a subcommand such as `config|get`. `name` must be in lower case.
 pub fn find(name: &str) -> Option<usize> {
     entries().binary_search_by(|entry| entry.name.cmp(name)).ok()
 }
 
-/// The places of a container's subcommands.
+/// The indexes of a container command's subcommands.
 pub fn subcommands(index: usize) -> impl Iterator<Item = usize> {
     let name = entries()[index].name;
     let of = move |entry: &Entry| entry.name.strip_prefix(name).is_some_and(|rest| rest.starts_with('|'));
     entries().iter().enumerate().filter(move |(_, entry)| of(entry)).map(|(at, _)| at)
 }
 
-/// What a request needs of its first key, and of those after it.
+/// The access that a request needs to its first key, and to the remaining keys.
 pub fn access(index: Option<usize>, argv: &[&[u8]]) -> [Access; 2] {
     let Some(index) = index else { return [RW; 2] };
     let entry = &entries()[index];
     match entry.name {
-        // Only with GET does it tell what was there.
+        // SET reads the old value only with the GET option.
         "set" if !argv.iter().skip(3).any(|word| word.eq_ignore_ascii_case(b"get")) => [W; 2],
         "bitfield" if only_reads_bits(argv) => [R; 2],
         _ => entry.access,
     }
 }
 
-/// Words of BITFIELD that are not understood may be a write.
+/// Unrecognized BITFIELD arguments are treated as writes.
 fn only_reads_bits(argv: &[&[u8]]) -> bool {
     let mut rest = argv.get(2..).unwrap_or_default();
     loop {
@@ -116,7 +116,7 @@ pub fn of_request(argv: &[&[u8]]) -> Option<usize> {
     Some(index)
 }
 
-/// Whether the row with this name is in `@admin`. An unknown name counts as one that is.
+/// Whether the row with this name is in `@admin`. Unknown names count as `@admin`.
 pub(crate) fn is_admin(name: &str) -> bool {
     find(name).zip(category("admin")).is_none_or(|(index, admin)| entries()[index].categories & admin != 0)
 }

@@ -1,4 +1,4 @@
-//! ACL: looking at users and changing them.
+//! The ACL command and its subcommands.
 
 use super::catalogue;
 use super::{Denied, Order, Selector};
@@ -92,7 +92,7 @@ fn acl(hub: &mut Hub, session: &mut Session, now: Now, argv: &[&[u8]], out: &mut
             }
             let save = subcommand == b"save";
             let text = save.then(|| hub.auth.acl.text());
-            // The shell answers when the file was read or written.
+            // The daemon replies after reading or writing the file.
             hub.auth.acl.order = Some(text.map_or(Order::Load, |text| Order::Save { text }));
         }
         b"help" => help(out, crate::session::help::ACL),
@@ -168,9 +168,9 @@ fn genpass(hub: &Hub, bits: Option<&[u8]>, out: &mut Writer<'_>) -> Done {
     };
     let digits = (bits as usize).div_ceil(4);
     let mut bytes = vec![0; digits.div_ceil(2)];
-    let fill = hub.settings.port.entropy.ok_or("ERR no entropy is at hand for a password")?;
+    let fill = hub.settings.port.entropy.ok_or("ERR no random source is available to generate a password")?;
     if !fill(&mut bytes) {
-        return Err("ERR the system gives no entropy for a password".into());
+        return Err("ERR cannot read random bytes from the system to generate a password".into());
     }
     let mut hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     hex.truncate(digits);
@@ -183,13 +183,13 @@ fn dry_run(hub: &Hub, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
     let user = user.ok_or_else(|| error(format!("User '{}' not found", text(argv[0]))))?;
     let argv = &argv[1..];
     let name = text(argv[0]).to_ascii_lowercase();
-    // Who may connect may do these, whatever his rules are.
+    // Commands that need no authentication are allowed regardless of ACL rules.
     if handshake::COMMANDS.iter().any(|row| row.spec.name == name && row.spec.has(NO_AUTH)) {
         out.ok();
         return Ok(());
     }
     let known = hub.settings.port.knows.is_none_or(|knows| knows(&name));
-    // A container takes the word after it for a subcommand, whatever it is.
+    // The first argument of a container command is always its subcommand.
     let mistaken = |index: usize| {
         let is_subcommand = catalogue::entries()[index].name.contains('|');
         argv.len() > 1 && !is_subcommand && catalogue::subcommands(index).next().is_some()
@@ -265,7 +265,7 @@ pub const COMMANDS: &[SessionCommand] = &[SessionCommand {
         flags: ADMIN | LOADING | STALE | NO_MULTI,
         keys: NO_KEYS,
         category: "@admin",
-        summary: "Looks at users and changes them.",
+        summary: "Inspects and modifies ACL users.",
     },
     handler: acl,
 }];

@@ -1,5 +1,4 @@
-//! A session's request before its user's rules: the one question that is asked before every command,
-//! quick where the user may do everything.
+//! The ACL check that runs before every command, with a fast path for unrestricted users.
 
 use super::catalogue;
 use super::log::{Entry, Reason};
@@ -8,7 +7,7 @@ use crate::session::{Close, Hub, Session, SessionId};
 use crate::stdx::time::{Now, Wall};
 
 impl Denied {
-    /// In the words of Redis 7.0.
+    /// The error text, as in Redis 7.0.
     pub fn refusal(&self, argv: &[&[u8]]) -> String {
         match self {
             Denied::Command => {
@@ -26,8 +25,8 @@ impl Denied {
 }
 
 impl Hub {
-    /// Why the session's user may not do this, in Redis' words; noted in ACL LOG. `keys` gives the
-    /// positions of keys in `argv`, and is asked only where rules have to be looked at.
+    /// Returns the Redis error if the session's user may not run this command, and records it in ACL LOG.
+    /// `keys` gives the key positions in `argv` and is called only for restricted users.
     pub fn refuses(
         &mut self,
         session: &mut Session,
@@ -37,13 +36,14 @@ impl Hub {
     ) -> Option<String> {
         let denied = self.denies(session, now, argv, keys)?;
         let Some(denied) = denied else {
-            // It was deleted: its connections are being closed.
+            // The user was deleted, and its connections are being closed.
             return Some("NOPERM the user of this connection does not exist any more".to_owned());
         };
         Some(denied.refusal(argv))
     }
 
-    /// The same, as what of the request is denied; `Some(None)`: there is no such user any more.
+    /// Like `refuses`, but returns the denied part of the request. `Some(None)` means the user no longer
+    /// exists.
     pub fn denies(
         &mut self,
         session: &mut Session,
@@ -69,8 +69,8 @@ impl Hub {
         Some(Some(denied))
     }
 
-    /// SORT with BY or GET reads keys that others' data names: that is for those who may read all keys. To be
-    /// asked of what runs, not of what is queued.
+    /// SORT with a BY or GET pattern reads keys whose names come from data, so it needs read access to all
+    /// keys. Checked at execution, not when the command is queued.
     pub fn refuses_sort(
         &self,
         session: &Session,
@@ -86,7 +86,7 @@ impl Hub {
         (!may).then(|| format!("ERR {option} option of SORT denied due to insufficient ACL permissions."))
     }
 
-    /// A line of ACL LOG.
+    /// Records a denial in ACL LOG.
     pub fn note_denial(&mut self, session: &Session, now: Now, reason: Reason, object: Vec<u8>) {
         let context = match session {
             _ if session.in_script => "lua",
@@ -97,7 +97,7 @@ impl Hub {
         self.note(session.user.clone(), now.wall, reason, context, object, client);
     }
 
-    /// A login that failed, under the name that was tried.
+    /// Records a failed authentication in ACL LOG, under the attempted user name.
     pub fn note_failed_login(&mut self, session: &Session, now: Now, user: &[u8], object: &[u8]) {
         let name = String::from_utf8_lossy(&user[..user.len().min(128)]).into_owned();
         let client = crate::session::client::line(session, now.mono).trim_end().to_owned();
@@ -118,8 +118,8 @@ impl Hub {
         self.auth.acl.log.note(entry);
     }
 
-    /// After rules changed: sessions that listen to what their user may not hear any more are closed,
-    /// and those whose user is gone.
+    /// After an ACL change, closes sessions whose user was deleted or whose subscriptions are no longer
+    /// allowed.
     pub fn drop_forbidden_listeners(&mut self, running: &mut Session) {
         let forbidden = |session: &Session| match self.auth.acl.user(&session.user) {
             None => true,
@@ -141,7 +141,7 @@ impl Hub {
         self.close_where(|session| doomed.contains(&session.id));
     }
 
-    /// The shell has read or written the ACL file: the reply of the one who asked.
+    /// Completes ACL LOAD or ACL SAVE after the daemon's file I/O. Returns the result for the client.
     pub fn acl_file_done(
         &mut self,
         order: &super::Order,
@@ -159,12 +159,12 @@ impl Hub {
                 Ok(())
             }
             (super::Order::Save { .. }, Ok(_)) => Ok(()),
-            (_, Err(why)) => Err(format!("ERR the ACL file: {why}")),
+            (_, Err(why)) => Err(format!("ERR cannot access the ACL file: {why}")),
         }
     }
 }
 
-/// As the rules name it: command or subcommand.
+/// The command or subcommand name as used in ACL rules.
 fn name_of(argv: &[&[u8]]) -> String {
     match catalogue::of_request(argv) {
         Some(index) => catalogue::entries()[index].name.to_owned(),

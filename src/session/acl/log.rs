@@ -1,10 +1,10 @@
-//! ACL LOG: what was refused, newest first; the same refusal again only counts.
+//! ACL LOG: denied requests, newest first. Repeats increment a counter.
 
 use super::selector::Denied;
 use crate::stdx::time::{Duration, Wall};
 use std::collections::VecDeque;
 
-/// The same refusal within this is counted with the first.
+/// Identical denials within this interval share one entry.
 const SAME_WITHIN: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub struct Entry {
 pub struct Log {
     pub entries: VecDeque<Entry>,
     pub entries_max: usize,
-    /// How often each was the reason, also of what is not kept: auth, command, key, channel.
+    /// Total denials by reason (auth, command, key, channel), including those no longer in the log.
     pub denied: [(&'static str, u64); 4],
 }
 

@@ -1,9 +1,9 @@
-//! Users and what they may do, as Redis' ACL: the rules, their texts and their errors.
+//! Redis-compatible ACL: users, rules, their text format and their errors.
 //!
-//! The port's [`Auth`](super::Auth) holds one [`Acl`]; every request of a session is judged by its
-//! user's rules before it runs. Promises: passwords are kept as hashes and compared in constant time;
-//! a change counts for the next request of every session; nothing here is longer than its bounds.
-//! Has never heard of files: what is to be read or written is an [`Order`] for the shell.
+//! Each port's [`Auth`](super::Auth) holds one [`Acl`], and every request is checked against its user's rules
+//! before it runs. Passwords are stored as hashes and compared in constant time. A change applies to the next
+//! request of every session. The user table and the log are bounded. File I/O is left to the daemon,
+//! requested with an [`Order`].
 
 pub mod catalogue;
 pub mod command;
@@ -18,10 +18,10 @@ pub use selector::{Denied, Selector};
 use std::collections::BTreeMap;
 pub use user::User;
 
-/// As messages call a rule that nobody has just typed.
+/// The term that error messages use for a rule read from a file.
 const RULE_OF_FILE: &str = "rule";
 
-/// What is wrong with a rule, in Redis' words.
+/// An invalid ACL rule. The messages match Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RuleError {
     #[error("Syntax error")]
@@ -46,7 +46,7 @@ pub enum RuleError {
     BadHash,
 }
 
-/// What the shell is to do with the ACL file, for the session that waits.
+/// An ACL file operation for the daemon to perform while the session waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Order {
     Load,
@@ -61,9 +61,9 @@ pub struct Acl {
     pub has_file: bool,
     /// New users may use every channel (`acl-pubsub-default`).
     pub channels_open: bool,
-    /// Asked for by the request that runs.
+    /// The file operation requested by the current command.
     pub order: Option<Order>,
-    /// Changes whenever anybody's rules do.
+    /// Incremented on every change to any user.
     version: u64,
 }
 
@@ -82,7 +82,7 @@ impl Default for Acl {
 }
 
 impl Acl {
-    /// The default user alone; whether new ones may use every channel.
+    /// Creates an ACL with only the default user. `open` gives new users access to all channels.
     pub fn beginning_with_channels(open: bool) -> Self {
         Acl { channels_open: open, ..Acl::default() }
     }
@@ -95,12 +95,12 @@ impl Acl {
         self.users.get(name)
     }
 
-    /// In the order of their names.
+    /// All users, sorted by name.
     pub fn users(&self) -> impl Iterator<Item = &User> {
         self.users.values()
     }
 
-    /// The user that connections begin as: needs a password unless it has none to give.
+    /// Whether new connections must authenticate: true unless the default user is enabled and has `nopass`.
     pub fn default_needs_password(&self) -> bool {
         !self.users.get("default").is_some_and(|user| user.enabled && user.no_password)
     }
@@ -110,7 +110,7 @@ impl Acl {
         self.users.entry("default".to_owned()).or_insert_with(User::default_user).set_password(password);
     }
 
-    /// ACL SETUSER: all rules or none.
+    /// ACL SETUSER. Applies all rules or none.
     pub fn set_user(&mut self, name: &str, rules: &[Vec<u8>]) -> Result<(), String> {
         check_name(name)?;
         let known = self.users.get(name);
@@ -125,14 +125,14 @@ impl Acl {
         Ok(())
     }
 
-    /// Whether there was such a user. The default one stays.
+    /// Deletes a user and returns whether it existed. The default user cannot be deleted.
     pub fn delete(&mut self, name: &str) -> bool {
         self.version += 1;
         name != "default" && self.users.remove(name).is_some()
     }
 
-    /// Users written as `name rules...` (sentinel.yaml, the directive `user`), added to what is there.
-    /// Each must be new in this text but `default`.
+    /// Adds or replaces users given as `name rules...` (from `sentinel.yaml` or the `user` directive). Each
+    /// name may appear only once in `lines`.
     pub fn define<'a>(&mut self, lines: impl IntoIterator<Item = &'a str>) -> Result<(), String> {
         let mut seen: Vec<String> = Vec::new();
         for line in lines {
@@ -155,8 +155,8 @@ impl Acl {
         Ok(())
     }
 
-    /// The whole of an ACL file in the place of all users; on a mistake nothing changes and every
-    /// mistake is named with its line.
+    /// Replaces all users with those of an ACL file. On error nothing changes, and every error is reported
+    /// with its line number.
     pub fn load(&mut self, text: &str, file: &str) -> Result<(), String> {
         let mut fresh = Acl::beginning_with_channels(self.channels_open);
         let mut errors = Vec::new();
@@ -191,7 +191,7 @@ impl Acl {
         Ok(())
     }
 
-    /// As ACL SAVE writes it.
+    /// The ACL file contents, as written by ACL SAVE.
     pub fn text(&self) -> String {
         self.users.values().map(|user| user.text() + "\n").collect()
     }
@@ -207,9 +207,9 @@ fn check_name(name: &str) -> Result<(), String> {
 fn apply_all(user: &mut User, rules: &[Vec<u8>], what: &str) -> Result<(), String> {
     for (index, rule) in merge(rules)?.iter().enumerate() {
         user.apply(rule).map_err(|error| match error {
-            // It may be a password whose mark was forgotten, and what is in a file is repeated in a log.
+            // Do not quote the rule: it may be a password with a missing `>`, and errors in files are logged.
             RuleError::Syntax if what == RULE_OF_FILE => {
-                format!("its {}. rule is none: {error}; a password begins with >", index + 1)
+                format!("rule {} is not valid: {error}; a password begins with >", index + 1)
             }
             error => format!("Error in {what} '{}': {error}", shown(rule)),
         })?;
@@ -217,7 +217,7 @@ fn apply_all(user: &mut User, rules: &[Vec<u8>], what: &str) -> Result<(), Strin
     Ok(())
 }
 
-/// A rule as it may be repeated to people: passwords are not.
+/// Formats a rule for error messages, with passwords redacted.
 fn shown(rule: &[u8]) -> String {
     match rule {
         [mark @ (b'>' | b'<'), ..] => format!("{}(redacted)", char::from(*mark)),
@@ -225,7 +225,7 @@ fn shown(rule: &[u8]) -> String {
     }
 }
 
-/// Selectors may be written with spaces: `(+get ~a)` may come as two words.
+/// Joins selectors that were split at spaces: `(+get ~a)` may arrive as two arguments.
 fn merge(rules: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, String> {
     let mut merged: Vec<Vec<u8>> = Vec::new();
     let mut open: Option<Vec<u8>> = None;

@@ -1,5 +1,5 @@
-//! One set of rules: which commands, on which keys, over which channels. A user has one of its own
-//! and may have more; a request needs one that allows all of it.
+//! An ACL selector: a set of allowed commands, keys and channels. A user has a root selector and may have
+//! more. A request must be fully allowed by a single selector.
 
 use super::RuleError;
 use super::catalogue::{self, Access, R, W};
@@ -21,17 +21,17 @@ pub struct Selector {
     all_keys: bool,
     channels: Vec<Vec<u8>>,
     all_channels: bool,
-    /// Begins with all commands rather than none.
+    /// The base is `+@all` rather than `-@all`.
     all_commands: bool,
-    /// What was said since, as `+get` or `-@dangerous`; none without effect.
+    /// Rules applied on top of the base, such as `+get` or `-@dangerous`. Rules without effect are omitted.
     rules: Vec<String>,
-    /// What the two above come to.
+    /// Bitmap of allowed commands, computed from the two fields above.
     allowed: [u64; WORDS],
     /// `+select|0`: a command of which only these first arguments are allowed.
     first_arguments: BTreeMap<usize, Vec<Vec<u8>>>,
 }
 
-/// What of a request is not allowed: the position of the word for keys and channels.
+/// The denied part of a request. Keys and channels carry their argument index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Denied {
     Command,
@@ -40,14 +40,14 @@ pub enum Denied {
 }
 
 impl Selector {
-    /// Everything.
+    /// A selector that allows everything.
     pub fn unlimited() -> Self {
         let mut selector = Selector { all_keys: true, all_channels: true, ..Selector::default() };
         selector.set_all_commands(true);
         selector
     }
 
-    /// Nothing but every channel.
+    /// A selector that allows all channels and nothing else.
     pub fn with_channels() -> Self {
         Selector { all_channels: true, ..Selector::default() }
     }
@@ -171,7 +171,7 @@ impl Selector {
         Ok(())
     }
 
-    /// Adds a rule behind those that it does not make void, and nothing that changes nothing.
+    /// Appends a command rule, dropping earlier rules that it overrides. A rule without effect is not stored.
     fn say(&mut self, adds: bool, name: &str) {
         self.rules.retain(|rule| {
             let known = &rule[1..];
@@ -215,7 +215,7 @@ impl Selector {
     }
 
     fn allows_command(&self, index: Option<usize>, argv: &[&[u8]]) -> bool {
-        // A command of our own that no category names is for those who may do everything.
+        // A command missing from the catalogue requires `+@all`.
         let Some(index) = index else { return self.all_commands };
         if self.allowed[index / 64] & (1 << (index % 64)) != 0 {
             return true;
@@ -236,14 +236,14 @@ impl Selector {
         self.all_keys || self.keys.iter().any(|known| known.access & R != 0 && known.pattern == b"*")
     }
 
-    /// `is_pattern`: of PSUBSCRIBE, where the pattern itself must be among ours.
+    /// With `is_pattern` (PSUBSCRIBE), the pattern must equal an allowed pattern exactly.
     pub fn allows_channel(&self, channel: &[u8], is_pattern: bool) -> bool {
         let fits =
             |known: &Vec<u8>| if is_pattern { known == channel } else { glob::matches(known, channel) };
         self.all_channels || self.channels.iter().any(fits)
     }
 
-    /// The first thing of the request that these rules do not allow.
+    /// The first part of the request that this selector denies.
     pub fn denies(&self, index: Option<usize>, argv: &[&[u8]], keys: &[usize]) -> Option<Denied> {
         if !self.allows_command(index, argv) {
             return Some(Denied::Command);
@@ -297,7 +297,7 @@ impl Selector {
         self.channels.iter().map(one).collect::<Vec<_>>().join(" ")
     }
 
-    /// As ACL LIST and an ACL file write it.
+    /// The selector in the format of ACL LIST and ACL files.
     pub fn text(&self) -> String {
         let mut parts = vec![self.keys_text()];
         if !self.all_channels {
@@ -309,7 +309,7 @@ impl Selector {
     }
 }
 
-/// What an ACL file can hold.
+/// Rejects patterns that an ACL file cannot represent.
 fn printable(pattern: &[u8]) -> Result<(), RuleError> {
     let bad = |byte: &u8| byte.is_ascii_whitespace() || *byte == 0;
     if pattern.iter().any(bad) || std::str::from_utf8(pattern).is_err() {
@@ -318,7 +318,7 @@ fn printable(pattern: &[u8]) -> Result<(), RuleError> {
     Ok(())
 }
 
-/// BY and GET of SORT read keys that others' data names: the option that does so first.
+/// The first BY or GET option of SORT that reads keys through a pattern.
 pub fn names_keys_by_pattern(argv: &[&[u8]]) -> Option<&'static str> {
     let mut at = 2;
     while at + 1 < argv.len() {

@@ -1,4 +1,4 @@
-//! Rules as people write them, judged and read back.
+//! Tests of ACL rule parsing, evaluation and formatting.
 
 use super::*;
 
@@ -8,7 +8,7 @@ fn user(rules: &str) -> User {
     acl.user("u").unwrap().clone()
 }
 
-/// `None`: allowed. Keys are all words behind the first.
+/// Checks a command line against the user's rules. `None` means allowed.
 fn denied(user: &User, line: &str) -> Option<Denied> {
     let argv: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
     let keys: Vec<usize> = match argv[0] {

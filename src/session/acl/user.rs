@@ -1,4 +1,4 @@
-//! A user: whether it may log in, with what, and its rules. Passwords are kept as SHA-256 only.
+//! An ACL user: its enabled flag, passwords and selectors. Passwords are stored only as SHA-256 hashes.
 
 use super::RuleError;
 use super::selector::{Denied, Selector};
@@ -11,16 +11,16 @@ pub struct User {
     pub enabled: bool,
     pub no_password: bool,
     passwords: Vec<[u8; 32]>,
-    /// Said either way; kept and shown, for we take no payloads on trust.
+    /// The `sanitize-payload` flag. It is only stored and displayed, because payloads are always validated.
     sanitize: Option<bool>,
-    /// Rules begin with every channel.
+    /// New selectors start with access to all channels.
     channels_open: bool,
     root: Selector,
     selectors: Vec<Selector>,
 }
 
 impl User {
-    /// Off, without a password, allowed nothing.
+    /// Creates a disabled user with no passwords and no permissions.
     pub fn new(name: &str) -> Self {
         User {
             name: name.to_owned(),
@@ -34,7 +34,8 @@ impl User {
         }
     }
 
-    /// What `reset` and further selectors begin with from now on; a fresh one does at once.
+    /// Sets the default channel access for `reset` and new selectors. With `is_fresh`, also resets the root
+    /// selector.
     pub fn begin_with_channels(&mut self, open: bool, is_fresh: bool) {
         self.channels_open = open;
         if is_fresh {
@@ -46,19 +47,19 @@ impl User {
         if self.channels_open { Selector::with_channels() } else { Selector::default() }
     }
 
-    /// As every connection begins where nothing is configured.
+    /// The default user when nothing is configured: enabled, `nopass`, unrestricted.
     pub fn default_user() -> Self {
         User { enabled: true, no_password: true, root: Selector::unlimited(), ..User::new("default") }
     }
 
-    /// `requirepass`: this password alone, or none at all.
+    /// Applies `requirepass`: replaces all passwords with this one, or sets `nopass`.
     pub fn set_password(&mut self, password: Option<&[u8]>) {
         self.passwords.clear();
         self.no_password = password.is_none();
         self.passwords.extend(password.map(hash));
     }
 
-    /// In time that depends on neither the password nor which of them fits.
+    /// Checks a password in constant time, regardless of which stored password matches.
     pub fn accepts(&self, password: &[u8]) -> bool {
         let given = hash(password);
         let fits = self.passwords.iter().fold(Choice::from(0), |found, known| found | known.ct_eq(&given));
@@ -69,7 +70,7 @@ impl User {
         self.root.is_unlimited() || self.selectors.iter().any(Selector::is_unlimited)
     }
 
-    /// One rule of ACL SETUSER.
+    /// Applies one ACL SETUSER rule.
     pub fn apply(&mut self, rule: &[u8]) -> Result<(), RuleError> {
         let is = |name: &str| rule.eq_ignore_ascii_case(name.as_bytes());
         if is("on") {
@@ -125,7 +126,7 @@ impl User {
         Ok(())
     }
 
-    /// What of the request it may not do; the denial of the rules that came nearest.
+    /// `None` if any selector allows the request. Otherwise the denial of the selector that came closest.
     pub fn denies(&self, index: Option<usize>, argv: &[&[u8]], keys: &[usize]) -> Option<Denied> {
         let mut nearest = self.root.denies(index, argv, keys)?;
         for selector in &self.selectors {
@@ -134,7 +135,7 @@ impl User {
         Some(nearest)
     }
 
-    /// Whether rules that allow the request allow every key to be read as well.
+    /// Whether a selector that allows the request also has read access to all keys.
     pub fn allows_with_all_keys(&self, index: Option<usize>, argv: &[&[u8]], keys: &[usize]) -> bool {
         std::iter::once(&self.root)
             .chain(&self.selectors)
@@ -167,7 +168,7 @@ impl User {
         self.passwords.iter().map(|hash| hash.iter().map(|byte| format!("{byte:02x}")).collect())
     }
 
-    /// As ACL LIST and an ACL file write it.
+    /// The user in the format of ACL LIST and ACL files.
     pub fn text(&self) -> String {
         let mut text = format!("user {} {}", self.name, self.flags().join(" "));
         for hash in self.hashes() {
@@ -201,7 +202,7 @@ fn read_hash(hex: &[u8]) -> Result<[u8; 32], RuleError> {
     Ok(hash)
 }
 
-// Hashes of weak passwords are as good as the passwords.
+// Omits the hashes, because those of weak passwords can be cracked.
 impl std::fmt::Debug for User {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "User({}, {} passwords)", self.name, self.passwords.len())

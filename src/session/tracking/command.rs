@@ -14,7 +14,7 @@ fn is(word: &[u8], name: &str) -> bool {
     word.eq_ignore_ascii_case(name.as_bytes())
 }
 
-/// `words` begin with ON or OFF.
+/// CLIENT TRACKING. `args` starts with ON or OFF.
 pub fn tracking(hub: &mut Hub, session: &mut Session, words: &[&[u8]], out: &mut Writer<'_>) -> Done {
     let (mut mode, mut redirect, mut prefixes) = (Mode::default(), None, Vec::new());
     let mut rest = &words[1..];

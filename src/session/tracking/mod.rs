@@ -1,8 +1,8 @@
-//! Which sessions cache which keys (CLIENT TRACKING), and the pushes that tell them that a key changed.
+//! Client-side caching (CLIENT TRACKING): which sessions cache which keys, and their invalidation messages.
 //!
-//! Promises: a session that read a key is told of its next change, once; the table holds at most
-//! `keys_max` keys (who cached one that is let go is told as if it had changed); a session that is gone
-//! leaves nothing behind for long. Has never heard of a value, a database or a socket.
+//! A session that read a key is notified once of its next change. The table holds at most `keys_max` keys,
+//! and evicting one invalidates it. Entries of closed sessions are removed lazily. Does not depend on values,
+//! databases or sockets.
 
 pub mod command;
 
@@ -14,12 +14,12 @@ use std::sync::Arc;
 
 type Key = Box<[u8]>;
 
-/// `tracking-table-max-keys` where nobody says otherwise.
+/// Default of `tracking-table-max-keys`.
 pub const KEYS_MAX: usize = 1_000_000;
-/// Where sessions without RESP3 have their messages sent.
+/// The channel for invalidation messages to RESP2 clients.
 pub const CHANNEL: &[u8] = b"__redis__:invalidate";
 
-/// How a session tracks.
+/// The options of CLIENT TRACKING.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Mode {
     pub broadcast: bool,
@@ -36,7 +36,7 @@ struct Tracker {
     /// The session that gets its messages.
     redirect: Option<(SessionId, Arc<Outbox>)>,
     is_broken: bool,
-    /// CLIENT CACHING was said for the next command.
+    /// CLIENT CACHING was sent for the next command.
     caching: bool,
     prefixes: BTreeSet<Key>,
 }
@@ -47,10 +47,10 @@ pub struct Tracking {
     trackers: BTreeMap<SessionId, Tracker>,
     table: BTreeMap<Key, Vec<SessionId>>,
     items: usize,
-    /// The last key that was let go for want of room: the next one is behind it.
+    /// The last evicted key. Eviction continues after it.
     hand: Key,
     prefixes: BTreeMap<Key, BTreeSet<SessionId>>,
-    /// Keys that changed since the last broadcast, and who changed them.
+    /// Keys changed since the last broadcast, and the session that changed each.
     changed: BTreeMap<Key, Option<SessionId>>,
 }
 
@@ -82,7 +82,7 @@ impl Tracking {
         self.table.len()
     }
 
-    /// Pairs of a key and a session that caches it.
+    /// Number of (key, session) pairs in the table.
     pub fn items(&self) -> usize {
         self.items
     }
@@ -117,8 +117,8 @@ impl Tracking {
         }
     }
 
-    /// The session tracks no more. Its ids in the table are dropped when their keys change, or there
-    /// are too many of them.
+    /// Disables tracking for a session. Its table entries are removed lazily, when the key changes or stale
+    /// IDs accumulate.
     pub fn forget(&mut self, id: SessionId) {
         let Some(tracker) = self.trackers.remove(&id) else { return };
         for prefix in tracker.prefixes {
@@ -149,7 +149,7 @@ impl Tracking {
         }
     }
 
-    /// Whether what this session reads now is to be remembered.
+    /// Whether the keys that this session reads now must be tracked.
     pub fn remembers(&self, id: SessionId) -> bool {
         self.trackers.get(&id).is_some_and(|tracker| {
             let mode = tracker.mode;
@@ -165,7 +165,7 @@ impl Tracking {
         if sessions.contains(&id) {
             return;
         }
-        // Some of them are gone: no more than twice as many as there are stay.
+        // Prune stale IDs once the list exceeds twice the number of tracking sessions.
         if sessions.len() > 2 * self.trackers.len() {
             let before = sessions.len();
             sessions.retain(|id| self.trackers.contains_key(id));
@@ -175,7 +175,7 @@ impl Tracking {
         self.items += 1;
     }
 
-    /// What CLIENT LIST says: flags, and who gets the messages.
+    /// The tracking flags and redirect ID for CLIENT LIST.
     pub fn shown(&self, id: SessionId) -> (&'static str, i64) {
         match self.trackers.get(&id) {
             None => ("", -1),
@@ -192,7 +192,7 @@ impl Tracking {
     }
 }
 
-/// One array of keys.
+/// Encodes `keys` as a RESP array.
 fn keys_bytes(keys: &[&[u8]]) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut writer = Writer::new(&mut bytes, Protocol::Resp2);
@@ -202,7 +202,7 @@ fn keys_bytes(keys: &[&[u8]]) -> Vec<u8> {
 }
 
 impl Hub {
-    /// The session that runs read these keys.
+    /// Records that the running session read these keys.
     pub fn keys_were_read<'a>(&mut self, id: SessionId, keys: impl Iterator<Item = &'a [u8]>) {
         for key in keys {
             self.tracking.remember(id, key);
@@ -210,7 +210,7 @@ impl Hub {
         self.limit_tracking(usize::MAX);
     }
 
-    /// Lets keys go until as many are left as are allowed, at most `count` of them.
+    /// Evicts at most `count` keys to bring the table within `keys_max`.
     pub fn limit_tracking(&mut self, count: usize) {
         let max = if self.tracking.keys_max == 0 { usize::MAX } else { self.tracking.keys_max };
         for _ in 0..count {
@@ -225,7 +225,7 @@ impl Hub {
         }
     }
 
-    /// A key changed, by the session that runs at this moment if there is one.
+    /// Invalidates `key`. The change is attributed to the running session, if any.
     pub fn key_changed(&mut self, key: &[u8]) {
         let by = self.running.map(|(id, ..)| id);
         if !self.tracking.prefixes.is_empty()
@@ -249,7 +249,7 @@ impl Hub {
         }
     }
 
-    /// Every key may have changed.
+    /// Invalidates all keys.
     pub fn all_keys_changed(&mut self) {
         self.tracking.table = BTreeMap::new();
         self.tracking.changed = BTreeMap::new();
@@ -261,7 +261,7 @@ impl Hub {
         }
     }
 
-    /// Tells those that follow prefixes what changed since the last time.
+    /// Sends the accumulated changes to BCAST clients.
     pub fn broadcast_changes(&mut self) {
         if self.tracking.changed.is_empty() {
             return;
@@ -295,7 +295,7 @@ impl Hub {
         }
     }
 
-    /// `what` is the last part of the message, already RESP.
+    /// `payload` is the last element of the message, already RESP-encoded.
     fn push_invalidation(&mut self, id: SessionId, what: &[u8]) {
         let bytes_max = self.settings.output_bytes_max(super::Class::PubSub);
         let Some(tracker) = self.tracking.trackers.get_mut(&id) else { return };
@@ -303,7 +303,7 @@ impl Hub {
             None => (tracker.outbox.clone(), tracker.protocol, false),
             Some((target, outbox)) => {
                 let facts = match (self.sessions.get(target), self.running) {
-                    // One that has said QUIT hears nothing any more, though its connection is still there.
+                    // A client that sent QUIT receives nothing more, even if its connection is still open.
                     (Some(Some(session)), _) if session.has_left() => None,
                     (Some(Some(session)), _) => Some((session.protocol, session.is_subscribed())),
                     (Some(None), Some((running, protocol, listens))) if running == *target => {

@@ -1,8 +1,8 @@
-//! Every change of a key, its value or its time.
+//! All changes to keys, values and expiry times.
 //!
-//! Promises: a running snapshot writes first what is about to change or to go and passes over what
-//! comes, and there is no other way to a value; keys with a time are counted, and no
-//! segment takes its earliest time for later than it is. Has never heard of why anything changes.
+//! Values can only be modified through this module, so a running snapshot always writes an entry before it
+//! changes and skips new entries. The count of keys with an expiry stays exact, and each segment's earliest
+//! expiry stays a lower bound.
 
 use super::{Keyspace, Place};
 use crate::store::access::{self, Tracking};
@@ -11,7 +11,7 @@ use crate::store::seed::HashSeed;
 use crate::store::value::Value;
 
 impl Keyspace {
-    /// One entry changes or goes: a running snapshot takes that one first.
+    /// Lets a running snapshot write an entry before it is changed or removed.
     #[inline]
     fn before_change(&mut self, place: Place) {
         if let (Some(snapshot), Some(bucket)) = (&mut self.snapshot, place.spot.bucket) {
@@ -26,7 +26,7 @@ impl Keyspace {
         self.dbs[place.db].table.at_mut(place.spot).map(|entry| &mut entry.value)
     }
 
-    /// The same, with what collections are made and grown by.
+    /// Like `value_mut`, but also returns the seed that collections need to grow.
     #[inline]
     pub fn value_and_seed_mut(&mut self, place: Place) -> Option<(&mut Value, &HashSeed)> {
         self.before_change(place);
@@ -45,7 +45,7 @@ impl Keyspace {
         }
     }
 
-    /// Puts a key where [`Keyspace::locate`] found none; where it is now.
+    /// Inserts a key that [`Keyspace::locate`] did not find and returns its place.
     pub fn insert_at(&mut self, place: Place, key: &[u8], value: Value, expire_at_ms: Option<u64>) -> Place {
         debug_assert!(!place.is_found());
         let expire_at_ms = expire_at_ms.unwrap_or(NEVER);
@@ -66,7 +66,7 @@ impl Keyspace {
         Place { db: place.db, spot }
     }
 
-    /// Inserts or replaces a key, its value and its time.
+    /// Inserts or replaces a key with its value and expiry.
     pub fn insert(
         &mut self,
         db: usize,
@@ -104,7 +104,7 @@ impl Keyspace {
         }
     }
 
-    /// Whether a time was changed or taken away.
+    /// Sets or removes the expiry and returns whether it changed.
     #[inline]
     pub fn set_expire(&mut self, place: Place, expire_at_ms: Option<u64>) -> bool {
         let may_differ = expire_at_ms.is_some() || self.dbs[place.db].expires > 0;
@@ -130,7 +130,7 @@ impl Keyspace {
         true
     }
 
-    /// Removes a key; its value and time.
+    /// Removes a key and returns its value and expiry.
     pub fn remove_at(&mut self, place: Place) -> Option<(Value, Option<u64>)> {
         if !place.is_found() {
             return None;

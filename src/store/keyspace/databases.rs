@@ -1,14 +1,13 @@
-//! Whole databases: which there are and which hold anything; emptied, swapped, or replaced by another
-//! keyspace's.
+//! Operations on whole databases: listing, flushing, swapping and replacing.
 //!
-//! Promise: a running snapshot keeps what it still needs of them, so its image stays right; the rest is
-//! garbage, for whoever has the time to free it.
+//! A running snapshot keeps the tables that it still needs, so it stays consistent. Other tables are queued
+//! for lazy freeing.
 
 use super::{DbTable, Keyspace};
 use crate::store::garbage::{Content, Garbage};
 use crate::store::table::Table;
 
-/// Something is of a database that is not here.
+/// A database index is out of range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "there is no database {wanted} here, only 0 to {last}; give this server `databases {enough}` or more in its \
@@ -18,29 +17,29 @@ use crate::store::table::Table;
 )]
 pub struct NoDatabase {
     pub wanted: u64,
-    /// As many as there are.
+    /// The number of databases.
     pub databases: usize,
 }
 
 impl Keyspace {
-    /// How many there are, for as long as it lives.
+    /// The number of databases, which never changes.
     pub fn databases(&self) -> usize {
         self.dbs.len()
     }
 
-    /// The database of this number, if there is one.
+    /// Validates a database index.
     pub fn database(&self, number: u64) -> Result<usize, NoDatabase> {
         let databases = self.databases();
         let found = usize::try_from(number).ok().filter(|&db| db < databases);
         found.ok_or(NoDatabase { wanted: number, databases })
     }
 
-    /// Those that hold keys, in rising order.
+    /// The non-empty databases in ascending order.
     pub fn occupied(&self) -> impl Iterator<Item = usize> {
         self.opened.iter().copied().filter(move |&db| self.len(db) > 0)
     }
 
-    /// The first one from `from` on that may hold keys: for walks that change what they meet.
+    /// The first database at or after `from` that may hold keys. For scans that modify the keyspace.
     pub(in crate::store) fn next_opened(&self, from: usize) -> Option<usize> {
         self.opened.range(from..).next().copied()
     }
@@ -54,8 +53,8 @@ impl Keyspace {
         self.occupied().map(|db| self.len(db)).sum()
     }
 
-    /// Empties a database; how many keys it had. A running snapshot keeps what it still needs of
-    /// it, so its image stays right; the rest is garbage.
+    /// Empties a database and returns the number of keys removed. A running snapshot keeps the old table;
+    /// otherwise it is queued for lazy freeing.
     pub fn clear(&mut self, db: usize) -> usize {
         if !self.opened.remove(&db) {
             return 0;
@@ -85,7 +84,7 @@ impl Keyspace {
         }
     }
 
-    /// What came after the begin of a snapshot is no part of it.
+    /// Excludes a database from the running snapshot, because its contents are newer than the snapshot.
     fn mark_written(&mut self, db: usize) {
         let table = &mut self.dbs[db].table;
         for segment in 0..table.segment_count() {
@@ -97,7 +96,8 @@ impl Keyspace {
         self.dbs.swap(a, b);
         let (was_a, was_b) = (self.opened.remove(&a), self.opened.remove(&b));
         self.opened.extend(was_a.then_some(b).into_iter().chain(was_b.then_some(a)));
-        // The walk must not pass over one that moved behind it; what is written it skips anyway.
+        // Restart the scan so it cannot miss a database that moved before the cursor. Written segments are
+        // skipped anyway.
         if let Some(snapshot) = &mut self.snapshot {
             (snapshot.db, snapshot.segment) = (0, 0);
         }
@@ -117,7 +117,7 @@ impl Keyspace {
         for (db, old) in old.into_iter().enumerate() {
             self.discard(old.image_db, old.table);
             self.dbs[db].image_db = db;
-            // Marks of another keyspace's snapshots mean nothing here.
+            // Snapshot generations from the other keyspace are not valid here.
             self.mark_written(db);
         }
         if !self.lazy.resynced {

@@ -1,17 +1,17 @@
-//! The walk that removes keys past their time, though nobody asks for them.
+//! Active expiry: an incremental scan that removes expired keys.
 //!
-//! Promise: it looks into no segment in which nothing can have ended yet, and at no database that is as new.
-//! How often it goes on, and what is told of the keys that went, is the server's business.
+//! It skips unused databases and segments in which nothing can have expired. The server schedules the scan
+//! and propagates the deletions.
 
 use super::Keyspace;
 use crate::store::entry::{Entry, NEVER};
 
-/// A key that went because its time was over, with its database.
+/// The database and name of an expired key.
 pub type Expired = (usize, Box<[u8]>);
 
 impl Keyspace {
-    /// Removes keys past their time, looking at no more than about `budget` entries, and goes on
-    /// next time where it stopped. Also whether that was before the end.
+    /// Removes expired keys, examining about `budget` entries at most and resuming where the last call
+    /// stopped. Also returns whether the budget ran out.
     pub fn expire_some(&mut self, now_ms: u64, budget: usize) -> (Vec<Expired>, bool) {
         let mut gone = Vec::new();
         let mut left = budget;
@@ -23,7 +23,7 @@ impl Keyspace {
             }
             let table = &self.dbs[db].table;
             if segment >= table.segment_count() || self.dbs[db].expires == 0 {
-                // Behind the last one comes the first.
+                // Wrap around to the first database.
                 let next = self.next_opened(db + 1).or_else(|| self.next_opened(0));
                 (db, segment) = (next.unwrap_or(0), 0);
                 continue;

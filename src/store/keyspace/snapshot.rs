@@ -1,13 +1,12 @@
-//! A snapshot of the whole keyspace, from its begin to its end: one at a time, slice by slice between
-//! changes. How a segment is written, and what of it already was, [`crate::store::snapshot`] knows; what a
-//! change lets it write first stands in `change`.
+//! Lifecycle of a keyspace snapshot. One snapshot runs at a time, in slices between commands.
+//! [`crate::store::snapshot`] writes segments and tracks their progress.
 
 use super::Keyspace;
 use crate::store::garbage::{Content, Garbage};
 use crate::store::snapshot::{SliceSize, Snapshot, SnapshotSink};
 
 impl Keyspace {
-    /// Begins a snapshot of this moment; false when one is running (share it or wait).
+    /// Starts a point-in-time snapshot. Returns false if one is already running.
     pub fn begin_snapshot(&mut self, sink: Box<dyn SnapshotSink>) -> bool {
         if self.snapshot.is_some() {
             return false;
@@ -27,12 +26,12 @@ impl Keyspace {
         self.snapshot.is_some()
     }
 
-    /// Entries that the running snapshot has.
+    /// Number of entries that the running snapshot has written.
     pub fn snapshot_written(&self) -> usize {
         self.snapshot.as_ref().map_or(0, |snapshot| snapshot.written)
     }
 
-    /// Writes one more slice; whether all is written. True when none is running.
+    /// Writes the next slice. Returns true if the snapshot is complete or none is running.
     pub fn step_snapshot(&mut self, size: SliceSize) -> bool {
         let Some(snapshot) = &mut self.snapshot else { return true };
         let mut slice = snapshot.begin_slice(size);
@@ -41,7 +40,7 @@ impl Keyspace {
                 (snapshot.db, snapshot.segment) = (number, 0);
             }
             let db = &mut self.dbs[number];
-            // Segments that come up meanwhile stand behind, and say what of them is written.
+            // Segments created during the snapshot are appended and track which of their entries are written.
             if snapshot.segment >= db.table.segment_count() {
                 (snapshot.db, snapshot.segment) = (snapshot.db + 1, 0);
             } else if snapshot.write(db.image_db, db.table.segment_mut(snapshot.segment), &mut slice) {

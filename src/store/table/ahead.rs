@@ -1,29 +1,30 @@
-//! Reading ahead. A lookup waits for memory five or six times, one wait after the other, and between two
-//! commands lies too much for the processor to begin the next lookup meanwhile. The ways to several keys,
-//! walked in step, are waited for together; the commands then find everything near.
+//! Batched prefetching. A lookup has 5 or 6 dependent cache misses, and two commands are too far apart for
+//! the CPU to overlap their lookups. Advancing several lookups in lockstep overlaps the misses, so the
+//! commands then hit the cache.
 //!
-//! Nothing is decided here: what is read may be of another key of the same hash bits, and is not believed unchecked.
+//! Results are only hints: an entry may belong to another key with the same hash bits, so callers must verify
+//! it.
 
 use super::{Keyed, SegmentMark, Spot, Table};
 use crate::stdx::prefetch::prefetch;
 
-/// Ways that are walked together: about as many as a processor can wait for.
+/// Number of concurrent lookups, about as many cache misses as a CPU can have outstanding.
 pub const AHEAD_MAX: usize = 16;
 
 const CANDIDATES_MAX: usize = 2 * AHEAD_MAX;
 
-/// A table with fewer entries is near all the time.
+/// Smaller tables stay in the CPU cache.
 const ENTRIES_MIN: usize = 4096;
 
 impl<T: Keyed, M: SegmentMark> Table<T, M> {
-    /// Whether it is large enough for that to be worth its instructions.
+    /// Whether the table is large enough to benefit from prefetching.
     #[inline]
     pub fn is_far(&self) -> bool {
         self.len >= ENTRIES_MIN
     }
 
-    /// Hands to `look` what stands under these keys, and now and then another entry too, each with the number of the
-    /// key and where it stands; of the keys beyond [`AHEAD_MAX`] none.
+    /// Calls `look` with the key's number, position and entry for each candidate match, including occasional
+    /// false positives. Keys beyond [`AHEAD_MAX`] are ignored.
     #[inline]
     pub fn look_ahead<'t, 'k>(
         &'t self,
@@ -45,11 +46,12 @@ impl<T: Keyed, M: SegmentMark> Table<T, M> {
             segment.index.prefetch(hash);
             segment.entries.prefetch();
         }
-        // All that may be meant: the first is the wrong one for one key in twenty, which would then wait alone, twice.
+        // Collect all candidates. For 1 key in 20 the first is wrong, and that key would otherwise take two
+        // serial cache misses.
         let (mut found, mut count) = ([None; CANDIDATES_MAX], 0);
         for (way, &(_, hash, _, segment)) in ways.iter().enumerate() {
             segment.index.find(hash, |at| {
-                // To one hash in 128 the empty slots look like its own.
+                // For 1 hash in 128, empty slots match the tag.
                 if let (Some(entry), Some(free)) = (segment.get(at), found.get_mut(count)) {
                     *free = Some((way as u16, at as u16, entry));
                     count += 1;
@@ -58,7 +60,7 @@ impl<T: Keyed, M: SegmentMark> Table<T, M> {
             });
         }
         let found = found[..count].iter().flatten();
-        // In a loop of its own: a page that has to be looked up holds up all but the next hundred instructions.
+        // Use a separate loop, because a TLB miss stalls everything beyond roughly the next 100 instructions.
         found.clone().for_each(|(_, _, entry)| prefetch(*entry));
         for &(way, at, entry) in found {
             let (number, hash, segment, _) = ways[usize::from(way)];
@@ -66,8 +68,8 @@ impl<T: Keyed, M: SegmentMark> Table<T, M> {
         }
     }
 
-    /// As [`Table::locate`], without a search if the key stands where [`Table::look_ahead`] saw it. That may be
-    /// another key's spot by now, or have been one from the begin.
+    /// Like [`Table::locate`], but skips the search if the hint from [`Table::look_ahead`] is correct. The
+    /// hint may be stale or a false positive.
     #[inline(always)]
     pub fn locate_near(&self, key: &[u8], seen: Option<Spot>) -> Spot {
         let holds = |spot: &Spot| {

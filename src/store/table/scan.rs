@@ -1,24 +1,26 @@
-//! A walk over the table in pages, each of which begins where a number says that clients keep.
+//! Cursor-based scan of the table.
 //!
-//! Entries have a place in hash order that never changes, however segments part; a page ends at a place
-//! with as few leading bits as will do, and the cursor is these bits reversed, as in Redis. So it is about
-//! as large as the table is long, and whoever keeps it as a double (node-redis, Lua) or as an `int` has all of it.
+//! An entry's position in hash order never changes, even when segments split. A page ends at a position with
+//! as few leading bits as possible, and the cursor is those bits reversed, as in Redis. Cursors therefore
+//! stay about as large as the table's length, so clients that store them as a double (node-redis, Lua) or an
+//! `int` lose no precision.
 
 use super::{Keyed, PREFIX_BITS, PREFIX_MASK, SegmentMark, Table};
 
-/// A cursor has no more bits: Lua writes a number with 14 digits. Entries whose places differ only behind
-/// them come in one page; with a secret seed there are none.
+/// Maximum cursor width, because Lua formats numbers with 14 digits. Entries whose positions differ only in
+/// later bits are returned in one page, which a secret seed rules out in practice.
 const CURSOR_BITS: u32 = 46;
 
-/// A page may have so many entries more than asked for: among some places in a row there is one with few bits.
+/// Extra entries allowed per page, so that it can end at a position with few leading bits.
 const PAGE_EXCESS_MAX: usize = 3;
 
-/// The bits of a place, the first one lowest. Turns a cursor into its place too; beyond the last place is 0.
+/// Converts between a position and a cursor by reversing the bits. The end of the table maps to 0.
 fn reversed(place: u64) -> u64 {
     place.reverse_bits() >> (u64::BITS - PREFIX_BITS)
 }
 
-/// The place behind `last`, and not behind `next` where they can be told apart, that has the fewest leading bits.
+/// Returns the position with the fewest leading bits that is after `last` and, if cursor precision allows,
+/// not after `next`.
 fn boundary(last: u64, next: u64) -> u64 {
     let coarsest = (last ^ next).checked_ilog2().unwrap_or(0);
     let finest = PREFIX_BITS - CURSOR_BITS;
@@ -26,8 +28,8 @@ fn boundary(last: u64, next: u64) -> u64 {
 }
 
 impl<T: Keyed, M: SegmentMark> Table<T, M> {
-    /// Visits `count` entries or a few more in hash order from `cursor` on; the cursor of the next page. Zero
-    /// begins; zero returned ends.
+    /// Visits `count` entries or a few more in hash order and returns the next cursor. A scan starts and ends
+    /// with cursor 0.
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&T)) -> u64 {
         let mut from = reversed(cursor);
         let mut left = count.max(1);
@@ -70,7 +72,7 @@ mod tests {
         SmallBytes::new(format!("key:{n}").as_bytes())
     }
 
-    /// As a client has it that keeps the cursor as a double and writes it with 14 digits.
+    /// Simulates a client that stores the cursor as a double and formats it with 14 digits.
     fn through_a_double(cursor: u64) -> u64 {
         let digits = format!("{:.13e}", cursor as f64);
         digits.parse::<f64>().unwrap() as u64
@@ -83,7 +85,7 @@ mod tests {
         fn all_that_stays_is_returned_while_the_table_grows_and_shrinks(
             seed in any::<u64>(),
             staying in 0..3000u32,
-            // Of each: how many others come (or, below zero, go) before the next page.
+            // Number of other keys to insert (or remove, if negative) before each page.
             tides in prop::collection::vec(-4000..4000i32, 1..40),
             count in 1..200usize,
         ) {
@@ -105,7 +107,7 @@ mod tests {
                 if cursor == 0 {
                     break;
                 }
-                // Ebb and flow end, for a scan of a table that grows for ever need not.
+                // The changes must stop, because a scan of an ever-growing table need not terminate.
                 let tide = tides.next().unwrap_or(0);
                 for _ in 0..tide.unsigned_abs() {
                     if tide > 0 {

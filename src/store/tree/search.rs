@@ -1,16 +1,18 @@
-//! The way to a member's place, for those who change the tree. Scores are counted, not bisected: a node is seldom in the
-//! cache, and reads that do not depend on each other wait together. Only among equal scores are members compared.
+//! Position search for inserts and removals. Scores are counted linearly instead of bisected, because nodes
+//! are rarely cached and independent loads overlap their cache misses. Members are only compared when scores
+//! are equal.
 
 use super::{Branch, FANOUT_MAX, Scored};
 use crate::stdx::prefetch::prefetch_all;
 
-/// A leaf is searched by the last of every so many, then among those.
+/// A leaf search first checks the last entry of each block of this size, then searches within one block.
 const STRIDE: usize = 8;
 
-/// The least score of each branch behind the first; infinite where there is none.
+/// The lowest score of each branch after the first. Unused slots are infinite.
 pub(super) type Fences = [f64; FANOUT_MAX];
 
-/// Branches, and what parts them once more side by side: four cache lines say which way to go.
+/// An inner node. The separator scores are duplicated in one array, so choosing a branch reads only 4 cache
+/// lines.
 #[derive(Clone, Debug)]
 pub(super) struct Inner {
     pub(super) branches: Vec<Branch>,
@@ -24,7 +26,7 @@ impl Inner {
         inner
     }
 
-    /// To be called whenever a branch has come or gone.
+    /// Must be called after a branch is added or removed.
     pub(super) fn set_fences(&mut self) {
         self.fences.fill(f64::INFINITY);
         for (fence, branch) in self.fences.iter_mut().zip(self.branches.iter().skip(1)) {
@@ -43,8 +45,8 @@ impl Inner {
     }
 }
 
-/// How many entries stand before this member. A change moves all that stands behind the place, so the whole leaf is
-/// asked for at once: both steps of the search and the move wait for memory together.
+/// Number of entries before this member. A change shifts all later entries, so the whole leaf is prefetched
+/// to overlap the cache misses of the search and the shift.
 pub(super) fn place_in_leaf(entries: &[Scored], score: f64, member: &[u8]) -> usize {
     prefetch_all(entries);
     let passed = STRIDE * entries.chunks_exact(STRIDE).filter(|run| run[STRIDE - 1].score < score).count();

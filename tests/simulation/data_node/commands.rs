@@ -89,7 +89,7 @@ impl DataNode {
         self.hold.down_after_us = down_after_ms.map_or(self.hold.down_after_us, |ms| ms * 1000);
         // Who was never under a fleet would forget that it is; any other obeys from memory, until it restarts.
         if self.disk_full && self.epoch == 0 {
-            return Reply::Error("ERR cannot keep what it was told: No space left on device".into());
+            return Reply::Error("ERR cannot write the state file: No space left on device".into());
         }
         match self.disk_full {
             true if self.kept.is_none() => self.kept = Some((self.group.clone(), self.epoch, self.told)),

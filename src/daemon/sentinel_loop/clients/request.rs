@@ -1,7 +1,7 @@
-//! One request of one client: refused, answered at once from what is known, or left to wait for somebody.
+//! Handles one client request: rejects it, answers it from local state, or makes the client wait.
 //!
-//! Promise: what clients ask on every new connection is answered without making anything. Has never heard of
-//! sockets, or of the requests before and after.
+//! The discovery commands that clients send on every new connection are answered without building a status
+//! snapshot. Does not depend on sockets or on other requests.
 
 use super::{PUBSUB_BYTES_MAX, Source, Wish};
 use crate::resp::Writer;
@@ -14,7 +14,7 @@ use crate::stdx::time::Now;
 
 /// What a client waits for.
 pub(super) enum Waiting {
-    /// The leader's answer, or a file. RESET answers with a number.
+    /// The leader's reply, or ACL file I/O. `count` is the integer reply of SENTINEL RESET.
     Answer { count: Option<i64> },
     /// The leader's answer to one of several commands. The rest follows only if it succeeds.
     Sequence { rest: std::vec::IntoIter<Command>, log_level: Option<String> },
@@ -39,7 +39,7 @@ impl Request<'_> {
     ) -> Option<Waiting> {
         self.session.last_interaction = self.now.mono;
         let mut reply = Writer::new(out, self.session.protocol);
-        // PUBLISH is the sentinel's own: it takes hello messages only.
+        // The sentinel has its own PUBLISH, which accepts only hello messages.
         let own = argv[0].eq_ignore_ascii_case(b"PUBLISH");
         let row = session::find(argv[0]).filter(|_| !own);
         if !self.session.authenticated && !row.is_some_and(|row| row.spec.has(NO_AUTH)) {
@@ -126,7 +126,7 @@ impl Request<'_> {
             Outcome::Explain { group } => {
                 match source.explain_json(&group) {
                     Some(json) => reply.bulk(&json),
-                    // The group was there a moment ago, so nothing else is left.
+                    // The group existed a moment ago, so this sentinel must have been removed.
                     None => reply.error(REMOVED),
                 }
                 None

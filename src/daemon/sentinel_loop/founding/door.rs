@@ -1,4 +1,4 @@
-//! What clients are told while there is no fleet: that the process lives, and that it knows no master.
+//! Serves clients during bootstrap: answers PING and reports that no master is known.
 
 use crate::net::stream::Stream;
 use crate::resp::decode::{Limits, Parser};
@@ -8,13 +8,13 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// Clients at a time; more are closed at once.
+/// Maximum concurrent clients. Further connections are closed immediately.
 const CLIENTS_MAX: usize = 256;
-/// One that says nothing for this long is cut off, so that nobody keeps the places.
+/// Idle clients are closed so that they cannot hold all the slots.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 pub(super) struct Door {
-    /// Cut off when there is a fleet: whoever was here has to ask again then.
+    /// Dropped when bootstrap completes, so these clients must reconnect.
     clients: JoinSet<()>,
     refusal: Arc<str>,
 }
@@ -22,8 +22,8 @@ pub(super) struct Door {
 impl Door {
     pub(super) fn new(expect: usize) -> Self {
         let refusal = format!(
-            "-ERR this sentinel knows no master yet: its fleet is founded when {expect} sentinels see each other \
-             (bootstrap-expect); its log says who is missing\r\n"
+            "-ERR this sentinel knows no master yet: bootstrap completes when {expect} sentinels see each \
+             other (bootstrap-expect); its log lists the missing ones\r\n"
         );
         Door { clients: JoinSet::new(), refusal: refusal.into() }
     }
@@ -35,7 +35,7 @@ impl Door {
         }
         let refusal = self.refusal.clone();
         self.clients.spawn(async move {
-            // However it ends, it ends.
+            // An I/O error only ends this connection.
             let _ = serve(stream, &refusal).await;
         });
     }
@@ -82,7 +82,7 @@ async fn serve(mut stream: Stream, refusal: &str) -> std::io::Result<()> {
     }
 }
 
-/// And whether the client goes.
+/// Returns the reply and whether to close the connection.
 fn answer<'a>(words: &[&[u8]], refusal: &'a str) -> (&'a str, bool) {
     let is =
         |at: usize, name: &str| words.get(at).is_some_and(|word| word.eq_ignore_ascii_case(name.as_bytes()));

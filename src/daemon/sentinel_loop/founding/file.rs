@@ -1,5 +1,5 @@
-//! `founding.json`: what a founder must not forget, in the sentinel's directory, which is locked while
-//! the fleet is not founded yet.
+//! `founding.json`, the durable bootstrap state in the sentinel's directory. The directory is locked during
+//! bootstrap.
 
 use super::Fatal;
 use crate::disk::{atomic_file, raft_log};
@@ -11,7 +11,8 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 const BYTES_MAX: u64 = 1 << 16;
-/// Not written: commit 0395119 refuses unknown keys, so a file without `version` has this one.
+/// Never written to the file, because commit 0395119 rejects unknown keys. A file without `version` has this
+/// version.
 const VERSION: u64 = 1;
 
 pub(super) struct Directory {
@@ -27,8 +28,8 @@ impl Directory {
         let lock = File::open(dir).map_err(|e| failed("open", e))?;
         flock(&lock, FlockOperation::NonBlockingLockExclusive).map_err(|error| match error {
             rustix::io::Errno::WOULDBLOCK => format!(
-                "{} is in use by another process: a sentinel with this directory runs already; stop it, or give \
-                 this one a directory of its own",
+                "{} is in use by another process: a sentinel is already running with this directory; stop \
+                 it, or give this sentinel its own directory",
                 dir.display()
             ),
             error => failed("lock", error.into()),
@@ -36,7 +37,7 @@ impl Directory {
         Ok(Directory { path: dir.to_owned(), _lock: lock })
     }
 
-    /// A log is there, so this sentinel is one of some fleet already.
+    /// Whether a Raft log exists, which means that this sentinel already belongs to a fleet.
     pub(super) fn holds_a_log(&self) -> bool {
         raft_log::exists(&self.path)
     }
@@ -45,11 +46,11 @@ impl Directory {
         let path = self.path.join(FILE);
         let text = serde_json::to_vec_pretty(kept).unwrap_or_default();
         atomic_file::replace(&path, &text)
-            .map_err(|error| format!("{} cannot be written: {error}; check the disk's space", path.display()))
+            .map_err(|error| format!("{} cannot be written: {error}; check the free disk space", path.display()))
     }
 }
 
-/// `None` if this sentinel never was to found a fleet.
+/// Returns `None` if this sentinel has never started a bootstrap.
 pub(in super::super) fn read(dir: &Path) -> Result<Option<Kept>, Fatal> {
     let path = dir.join(FILE);
     let bytes = atomic_file::read(&path, BYTES_MAX)
@@ -63,8 +64,9 @@ pub(in super::super) fn read(dir: &Path) -> Result<Option<Kept>, Fatal> {
     }
     serde_json::from_slice(&bytes).map(Some).map_err(|error| {
         Fatal::Failed(format!(
-            "{} is damaged ({error}). It says with whom this sentinel founds its fleet. If the fleet stands already, move \
-             the directory away and let this sentinel join it with --join; if not, copy the list of `promised` from another founder",
+            "{} is damaged ({error}). It lists the sentinels that this one bootstraps with. If the fleet \
+             already exists, move the directory away and start this sentinel with --join; if not, copy the \
+             `promised` list from another bootstrapping sentinel",
             path.display()
         ))
     })

@@ -1,5 +1,5 @@
-//! The hello channel of one master, while the fleet is not founded: our line goes out each second, and
-//! every line of others comes in. Afterwards nobody listens there.
+//! Peer discovery on one master's hello channel. Publishes this sentinel's hello every second and receives
+//! those of the others. The channel is not used once the peers are known.
 
 use crate::model::Address;
 use crate::net::client::{Client, Trouble};
@@ -27,15 +27,15 @@ pub(super) struct Master {
 
 #[derive(Debug)]
 pub(super) enum Heard {
-    /// The address of this machine that leads to the master.
+    /// The local IP address of the connection to the master.
     From(IpAddr),
-    /// A sentinel is said to be there.
+    /// Another sentinel announced this address.
     At(Address),
-    /// The channel works, or why it does not; told when it changes.
+    /// The channel's state changed. `error` is `None` if it works.
     State { group: String, trouble: Option<String> },
 }
 
-/// For as long as somebody takes what is heard. Nothing is said before `own` is known.
+/// Runs until the event receiver is dropped. Publishes nothing until `own` is known.
 pub(super) async fn greet(master: Master, own: watch::Receiver<Option<Founder>>, heard: mpsc::Sender<Heard>) {
     let mut told = None;
     loop {
@@ -51,7 +51,7 @@ pub(super) async fn greet(master: Master, own: watch::Receiver<Option<Founder>>,
     }
 }
 
-/// `Ok` when nobody listens to us any more.
+/// Returns `Ok` when the event receiver is dropped.
 async fn talk(
     master: &Master,
     own: &watch::Receiver<Option<Founder>>,

@@ -9,7 +9,7 @@ use crate::net::peer_link::{self, PeerIdentity, PeerWay, Secret};
 use crate::sentinel::members::{JoinRequest, JoinVerdict};
 use std::path::Path;
 
-/// The id under which this directory was admitted, if it belongs to no founder.
+/// The ID under which this directory joined, unless it took part in the bootstrap.
 pub(super) fn stored_id(dir: &Path) -> Result<Option<NodeId>, Fatal> {
     if file::read(dir)?.is_none_or(|kept| kept.founded) || !raft_log::exists(dir) {
         return Ok(None);

@@ -1,9 +1,9 @@
-//! The time before there is a fleet (`--bootstrap-expect`): the founding core in the middle, the hello
-//! channel, the questions to other sentinels and the clients' door around it.
+//! The bootstrap phase (`--bootstrap-expect`): connects the bootstrap state machine to the hello channel, to
+//! other sentinels and to clients.
 //!
-//! It ends with an id and the voters, which from then on stand in `founding.json`; the sentinel then starts
-//! as one whose `peers` were written by hand, and never comes here again. Questions of others are answered by
-//! [`statement`] for as long as it lives.
+//! It yields a node ID and the voters, which are stored in `founding.json`. From then on the sentinel starts
+//! as if its `peers` were configured. A running sentinel answers the bootstrap queries of others with
+//! [`statement`].
 
 mod door;
 mod file;
@@ -39,10 +39,10 @@ use tokio::task::JoinSet;
 
 const TICK: Duration = Duration::from_millis(100);
 const QUEUE: usize = 256;
-/// Questions of others that may be under way at once.
+/// Maximum concurrent queries from other sentinels.
 const ASKERS_MAX: usize = 32;
 
-/// What reaches it while it waits.
+/// The connections, signals and systemd notifier used during bootstrap.
 pub(super) struct Doors<'a> {
     pub clients: &'a mut mpsc::Receiver<Newcomer>,
     pub peers: &'a mut mpsc::Receiver<Stream>,
@@ -50,7 +50,8 @@ pub(super) struct Doors<'a> {
     pub notifier: &'a mut Notifier,
 }
 
-/// Fills in `id` and `peers` as soon as the fleet is founded. `false`: the process was asked to end before.
+/// Waits for bootstrap to complete and fills in `id` and `peers`. Returns false if shutdown is requested
+/// first.
 pub(super) async fn found(
     config: &mut SentinelConfig,
     material: &Material,
@@ -69,8 +70,9 @@ pub(super) async fn found(
         Some(kept) => kept,
         None if directory.holds_a_log() => {
             return Err(Fatal::Failed(format!(
-                "{} holds the log of a sentinel whose fleet stands, so there is nothing to found: start it with \
-                 its --id, and with --peers or --join, in place of --bootstrap-expect",
+                "{} holds the log of a sentinel whose fleet already exists, so there is nothing to \
+                 bootstrap: start it with its --id, and with --peers or --join, instead of \
+                 --bootstrap-expect",
                 config.dir.display()
             )));
         }
@@ -87,7 +89,7 @@ pub(super) async fn found(
         match phase.run(doors).await? {
             Outcome::Founded(kept) => kept,
             Outcome::Joins { id, member, own } => {
-                info!(logger, "a fleet exists: this sentinel joins it"; "id" => id, "member" => %member);
+                info!(logger, "found an existing fleet; joining it"; "id" => id, "member" => %member);
                 late::configure(config, id, Some(own.host));
                 config.join = vec![member];
                 return Ok(true);
@@ -96,7 +98,7 @@ pub(super) async fn found(
         }
     };
     take_voters(config, &kept)?;
-    // It may have moved since: then this file knows better than the founding.
+    // The sentinel may have moved since bootstrap, so the current configuration takes precedence.
     let previous = config.own_peer().map(|own| own.address.host.clone());
     let now = (search::current_host(config, previous).await, port(config));
     if let Some(own) = config.peers.iter_mut().find(|peer| peer.id == config.id) {
@@ -105,7 +107,8 @@ pub(super) async fn found(
     Ok(true)
 }
 
-/// Fills in `id` and `peers` of a `bootstrap-expect` sentinel from its directory, without waiting for anybody.
+/// Fills in `id` and `peers` of a `bootstrap-expect` sentinel from its directory, without contacting other
+/// sentinels.
 pub(super) fn recall(config: &mut SentinelConfig) -> Result<(), Fatal> {
     if !config.founds() {
         return Ok(());
@@ -121,7 +124,7 @@ pub(super) fn recall(config: &mut SentinelConfig) -> Result<(), Fatal> {
 fn take_voters(config: &mut SentinelConfig, kept: &Kept) -> Result<(), Fatal> {
     let Some((id, voters)) = kept.voters() else {
         return Err(Fatal::Failed(format!(
-            "{}: its founding does not name this sentinel",
+            "{}: founding.json does not list this sentinel",
             config.dir.display()
         )));
     };
@@ -130,7 +133,7 @@ fn take_voters(config: &mut SentinelConfig, kept: &Kept) -> Result<(), Fatal> {
     Ok(())
 }
 
-/// What a sentinel of a fleet that stands says to those who would found one.
+/// The reply of a sentinel in an existing fleet to a bootstrap query.
 pub(super) fn statement(core: &Sentinel) -> Vec<u8> {
     let config = core.config();
     let kept = file::read(&config.dir).ok().flatten().filter(|kept| kept.founded);
@@ -157,7 +160,7 @@ fn dice() -> Result<u64, Fatal> {
     getrandom::u64().map_err(|error| Fatal::Failed(format!("the system has no entropy: {error}")))
 }
 
-/// Where others are told that this sentinel is; `None`: that shows on the way to a master.
+/// The configured host to announce. If `None`, the local address of the connection to a master is used.
 fn configured_host(config: &SentinelConfig) -> Option<String> {
     config.announce_ip.clone().or_else(|| config.bind.only().map(str::to_owned))
 }
@@ -187,7 +190,7 @@ enum News {
         address: Address,
         answer: Result<Statement, String>,
     },
-    /// Somebody asked us, who is there.
+    /// The sentinel at this address queried this one.
     Asked {
         address: Address,
     },
@@ -203,7 +206,7 @@ struct Phase {
     secret: peer_link::Secret,
     identity: PeerIdentity,
     core: Option<Founding>,
-    /// What is said to whoever asks; behind what is on disk, never before it.
+    /// The reply to bootstrap queries. It is updated only after the state is on disk.
     said: watch::Sender<Vec<u8>>,
     own: watch::Sender<Option<Founder>>,
     heard: mpsc::Receiver<Heard>,
@@ -245,7 +248,7 @@ impl Phase {
             address: None,
             log_version: LOG_VERSION,
         };
-        info!(logger, "no fleet yet: it is founded when {} sentinels of these masters see each other", expect;
+        info!(logger, "bootstrapping: waiting until {} sentinels of these masters see each other", expect;
             "run_id" => &kept.run_id);
         Ok(Phase {
             expect,
@@ -271,7 +274,7 @@ impl Phase {
         let Doors { clients, peers, shutdown, notifier } = doors;
         let mut door = Door::new(self.expect);
         let mut tick = tokio::time::interval(TICK);
-        notifier.ready("waiting for the sentinels that found the fleet");
+        notifier.ready("bootstrapping: waiting for the other sentinels");
         if let Some(host) = configured_host(&self.config) {
             self.begin(Address::new(host, port(&self.config)));
         }
@@ -289,7 +292,7 @@ impl Phase {
                 Some(news) = self.news.recv() => match news {
                     News::Answered { address, answer } => self.input(Input::Answered { address, answer })?,
                     News::IdAssigned { id, member } => {
-                        // A founder that has promised has its id from the founding.
+                        // A sentinel that has made a bootstrap promise gets its ID from that bootstrap.
                         if let Some(own) = self.identity.address.clone().filter(|_| self.kept.promised.is_empty()) {
                             return Ok(Outcome::Joins { id, member, own });
                         }
@@ -320,7 +323,7 @@ impl Phase {
             Heard::From(_) => Ok(()),
             Heard::At(address) => self.input(Input::Hello { address }),
             Heard::State { group, trouble: None } => {
-                info!(self.logger, "greets and listens at the master of {}", group);
+                info!(self.logger, "looking for other sentinels at the master of {}", group);
                 Ok(())
             }
             Heard::State { trouble: Some(trouble), .. } => {
@@ -341,7 +344,7 @@ impl Phase {
                     self.kept = kept;
                 }
                 Action::Tell(sentence) => warn!(self.logger, "{}", sentence),
-                Action::Founded => info!(self.logger, "the fleet is founded"; "sentinels" => self.expect),
+                Action::Founded => info!(self.logger, "bootstrap complete"; "sentinels" => self.expect),
                 Action::Ask(address) => self.ask(address),
             }
         }
@@ -374,7 +377,8 @@ impl Phase {
         });
     }
 
-    /// A peer that came to us: one like us gets its answer, a member of a fleet has to wait.
+    /// Answers the query of another bootstrapping sentinel. A fleet member is refused until bootstrap
+    /// completes.
     fn take_question(&mut self, stream: Stream) {
         let Ok(place) = Arc::clone(&self.askers).try_acquire_owned() else { return };
         if self.core.is_none() || (self.way.tls.is_some() && !stream.is_tls()) {

@@ -1,5 +1,5 @@
-//! A fleet founded with `bootstrap-expect` has no peer lists. When its sentinels come back at new addresses, they find
-//! each other on the masters' hello channel again, as they did at the founding.
+//! A fleet bootstrapped with `bootstrap-expect` has no peer lists. When its sentinels restart at new
+//! addresses, they find each other on the masters' hello channel, as they did during bootstrap.
 
 use super::configured_host;
 use super::greeter::{self, Heard, Master};

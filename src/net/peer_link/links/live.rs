@@ -1,4 +1,4 @@
-//! The life of one link: whether its peer is let in, what goes over it, and when it ends.
+//! The lifecycle of one peer link: admission, traffic and closing.
 
 use super::{LinkEvent, Live, Shared};
 use crate::model::NodeId;
@@ -12,11 +12,11 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 
-/// A sign of life is sent where nothing else was for this long, and a link on which nothing was heard for `SILENCE` is
-/// closed.
+/// A keepalive is sent after this long without other output. A link that receives nothing for `IDLE_TIMEOUT`
+/// is closed.
 const LIFE: Duration = Duration::from_millis(250);
 const SILENCE: Duration = Duration::from_secs(2);
-/// Heard within this, a link is alive beyond doubt.
+/// A link that received data within this time counts as active when a duplicate connects.
 const ALIVE: Duration = Duration::from_secs(1);
 const WRITE_BATCH: usize = 256 * 1024;
 
@@ -25,13 +25,13 @@ impl Shared {
         if question::asks(peer) {
             return Ok(());
         }
-        // One that is not known here may be known to the fleet: what is known here may be behind.
+        // The local member list may be out of date, so an unknown peer of the same fleet is accepted.
         let ours = self.identity.lock().cluster.clone();
         let known = self.peers.lock().contains_key(&peer.id);
         let of_our_fleet = !ours.is_empty() && ours == peer.cluster;
         let joining = self.joins.load(Ordering::Relaxed) && ours.is_empty();
         if !(known || of_our_fleet || joining) {
-            // It may have been removed, which is worth another word.
+            // Run the daemon's check first, so that a removed peer gets the more specific refusal.
             (self.check)(peer)?;
             return Err(Refusal::UnknownPeer);
         }
@@ -41,7 +41,7 @@ impl Shared {
             .get(&peer.id)
             .is_some_and(|link| link.peer.run_id != peer.run_id && link.heard.lock().elapsed() < ALIVE);
         if rival {
-            // Best effort: it tries again within a second.
+            // Best effort: the peer retries within 1 s.
             let _ = self.events.try_send(LinkEvent::Duplicate { id: peer.id });
             return Err(Refusal::Duplicate);
         }
@@ -51,25 +51,25 @@ impl Shared {
     pub(super) async fn failed(&self, id: NodeId, whom: String, error: &HandshakeError) {
         let text = error.to_string();
         let fatal = error.fatal();
-        // Strangers all count as one: a scan of the port is one line, not thousands.
+        // All inbound failures share ID 0, so a port scan produces one log line instead of thousands.
         let known = self.told.lock().insert(id, text.clone());
         if fatal.is_some() || known.as_deref() != Some(&text) {
             let _ = self.events.send(LinkEvent::Failed { whom, error: text, fatal }).await;
         }
     }
 
-    /// The peer is none any more: its link ends, and `Down` is told.
+    /// Closes the link to a removed peer and emits `Down`.
     pub(super) async fn end(self: Arc<Self>, id: NodeId) {
         let _order = self.order.lock().await;
         let live = self.live.lock().remove(&id);
         if let Some(live) = live {
             live.close.notify_one();
-            let why = "it is no member any more".to_owned();
+            let why = "it is no longer a member".to_owned();
             let _ = self.events.send(LinkEvent::Down { id, why }).await;
         }
     }
 
-    /// Carries a link until it ends.
+    /// Runs a link until it closes.
     pub(super) async fn carry(&self, connection: PeerConnection) {
         let PeerConnection { peer, mut reader, mut writer } = connection;
         let id = peer.id;
@@ -104,9 +104,10 @@ impl Shared {
                         *heard.lock() = Instant::now();
                         let Some(message) = message else { continue };
                         if self.events.send(LinkEvent::Message { from: id, message }).await.is_err() {
-                            return "this process is ending".to_owned();
+                            return "this process is shutting down".to_owned();
                         }
-                        // Counted anew: waiting for our own core is not the peer's silence.
+                        // Restart the timer: time spent waiting for the local core must not count against the
+                        // peer.
                         *heard.lock() = Instant::now();
                     }
                     Err(FrameError::Io(error)) if error.kind() == std::io::ErrorKind::UnexpectedEof => {
@@ -136,12 +137,13 @@ impl Shared {
             loop {
                 let last = *heard.lock();
                 if last.elapsed() >= SILENCE {
-                    return format!("nothing was heard for {} seconds", SILENCE.as_secs());
+                    return format!("nothing was received for {} seconds", SILENCE.as_secs());
                 }
                 tokio::time::sleep_until(last + SILENCE).await;
             }
         };
-        // In this order: after a pause of this process what has arrived counts before the silence does.
+        // Reading comes first, so that data that arrived during a process pause is seen before the idle
+        // timeout.
         let why = tokio::select! {
             biased;
             why = reading => why,

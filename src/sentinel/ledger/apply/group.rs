@@ -1,4 +1,4 @@
-//! Applying a decision about one group: what it changes there, and what is told of it.
+//! Applies decisions about one group and emits their events.
 
 use crate::model::event::EventKind;
 use crate::model::{Address, Epoch};
@@ -36,7 +36,8 @@ impl Group {
             }
             Decision::Forget { replica, since_ms, .. } => self.forget_gone(replica, *since_ms, scribe),
             Decision::Identity { epoch, run_id, history, bundled, before, .. } => {
-                // A published master may begin a new history while the rest is still being re-pointed.
+                // A published master may change its replication ID while replicas are still being
+                // reconfigured.
                 if self.failover.as_ref().is_none_or(Failover::switched) && self.epoch == *epoch {
                     match before {
                         _ if self.history.as_ref() == Some(history) => {}
@@ -256,7 +257,7 @@ impl Group {
             }
             // Only the incident records read these.
             Decision::Evidence { .. } | Decision::Copies { .. } => {}
-            // The ledger's own.
+            // Applied by `Ledger`, not by the group.
             Decision::Returned { .. }
             | Decision::Lead { .. }
             | Decision::FeatureLevel { .. }
@@ -348,7 +349,7 @@ impl Group {
         }
     }
 
-    /// An old master is back with what nobody else has.
+    /// Emits an event if an old master returned with writes that no other server has.
     pub(super) fn returned(
         &self,
         instance: &Address,

@@ -1,28 +1,29 @@
-//! FLUSHALL on a server with save points, as Redis has it: a snapshot of what is left takes the place of the old
-//! one at once, so that no crash brings back what was thrown away. Who flushed is answered when it is on the disk;
-//! everybody else is served meanwhile.
+//! FLUSHALL on a server with save points. As in Redis, a new snapshot replaces the old one immediately, so
+//! that a crash cannot restore flushed data. The flushing client gets its reply once the snapshot is on disk.
+//! Other clients are served meanwhile.
 
 use crate::server::Server;
 use crate::session::{ReplyMode, Session, SessionId};
 use crate::stdx::time::Now;
 use bytes::Bytes;
 
-/// Flushes that the disk does not know of.
+/// Flushes that are not yet persisted.
 #[derive(Debug, Default)]
 pub struct Flushed {
     /// A snapshot is due for them.
     is_due: bool,
-    /// Who is answered when it is there.
+    /// Sessions to reply to once that snapshot is on disk.
     pub(super) waiting: Vec<SessionId>,
 }
 
 impl Server {
-    /// The unit that just ran emptied all databases.
+    /// Called after a command has emptied all databases.
     pub(in crate::server) fn all_was_flushed(&mut self) {
         self.admin.snapshot.flushed.is_due |= !self.loading && !self.config.save.is_empty();
     }
 
-    /// Whether the reply of this session's FLUSHALL is kept back. Not when the append-only file has it already.
+    /// Blocks the session until the flush is persisted, and returns whether it did. Not needed when the AOF
+    /// records the flush.
     pub(in crate::server) fn answers_flush_later(&mut self, session: &mut Session) -> bool {
         let flushed = &mut self.admin.snapshot.flushed;
         let later = flushed.is_due && !self.aof.is_on() && session.reply_mode == ReplyMode::On;
@@ -33,7 +34,7 @@ impl Server {
         later
     }
 
-    /// Begins the snapshot that is due after a flush, in place of one that is under way.
+    /// Starts the snapshot that is due after a flush, replacing one in progress.
     pub(in crate::server) fn save_after_flush(&mut self, now: Now) {
         let is_halfway = self.propagation.in_exec || self.scripting.is_busy();
         if !self.admin.snapshot.flushed.is_due || is_halfway {
@@ -44,7 +45,7 @@ impl Server {
             false => Vec::new(),
         };
         if self.admin.snapshot.is_running() {
-            // It is being put under its name; the turn in which that ends comes here again.
+            // The old snapshot is being renamed into place. This runs again when that completes.
             return;
         }
         self.admin.snapshot.flushed.is_due = false;
@@ -54,13 +55,14 @@ impl Server {
             }
             return;
         }
-        // A full sync may take as long as its slowest reader: nobody waits for that.
+        // A full sync can take as long as its slowest replica, so reply without waiting for it.
         self.admin.snapshot.scheduled = true;
         let flushers = std::mem::take(&mut self.admin.snapshot.flushed.waiting);
         self.answer_flushers(flushers);
     }
 
-    /// The data is gone from memory whatever the disk said: that stands in the log and in INFO.
+    /// Replies OK even if the snapshot failed, because the data is gone from memory. The failure appears in
+    /// the log and in INFO.
     pub(super) fn answer_flushers(&mut self, flushers: Vec<SessionId>) {
         for id in flushers {
             let hold = self.hold();
@@ -105,7 +107,7 @@ mod tests {
             (String::from_utf8(out).unwrap(), turn.stop)
         }
 
-        /// What a disk is asked for until the end of a snapshot, or for a while.
+        /// Collects snapshot actions until a snapshot ends, for at most 100 ticks.
         fn orders(&mut self) -> Vec<&'static str> {
             let (mut orders, mut actions) = (Vec::new(), self.server.take_actions());
             for _ in 0..100 {
@@ -147,7 +149,7 @@ mod tests {
         assert_eq!(bench.server.stats.dirty, 0);
         assert_eq!(bench.orders(), [""; 0], "one is enough");
         assert!(bench.send(&[b"FLUSHALL", b"now"]).0.starts_with("-ERR syntax"));
-        // A disk that fails holds nobody back.
+        // A disk failure must not leave the client blocked.
         assert_eq!(bench.send(&[b"FLUSHALL"]), HELD_BACK);
         bench.orders();
         assert_eq!(bench.snapshot_ends(Err("no space left on device".into())), "+OK\r\n");
@@ -161,7 +163,7 @@ mod tests {
         assert_eq!(bench.send(&[b"FLUSHALL"]), HELD_BACK);
         assert_eq!(bench.orders(), ["begin", "begin", "end"]);
         assert_eq!(bench.snapshot_ends(Ok(())), "+OK\r\n");
-        // This one is walked to its end, and is being put under its name.
+        // This snapshot is fully serialized and is being renamed into place.
         bench.send(&[b"SET", b"a", b"1"]);
         bench.send(&[b"BGSAVE"]);
         assert_eq!(bench.orders(), ["begin", "end"]);

@@ -45,7 +45,7 @@ pub fn table(lua: &Lua) -> mlua::Result<Table> {
     Ok(table)
 }
 
-/// An argument modulo 2^32; what is no number is zero to the arithmetic and refused after it.
+/// An argument modulo 2^32. Non-numeric values are rejected.
 fn bits(arguments: &Arguments<'_>, position: usize) -> Result<u32, Failure> {
     match arguments.number_or_none(position)? {
         Some(number) => Ok((number + WRAP).to_bits() as u32),

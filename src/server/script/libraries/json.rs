@@ -1,5 +1,5 @@
-//! `cjson`: JSON, as lua-cjson 2.1.0 with the settings that Redis compiles in. The settings belong to
-//! the table they are set through: `cjson.new()` makes another one with its own.
+//! `cjson`, compatible with lua-cjson 2.1.0 as configured in Redis. Settings are per table: `cjson.new()`
+//! creates a table with its own settings.
 
 use super::json_decode;
 use super::json_encode;
@@ -8,7 +8,7 @@ use mlua::{Lua, MultiValue, Table, Value};
 use parking_lot::Mutex;
 use std::sync::Arc;
 
-/// What to do with numbers that JSON does not have.
+/// How to encode NaN and infinity, which JSON cannot represent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Invalid {
     Refuse,
@@ -20,7 +20,7 @@ pub enum Invalid {
 pub struct Settings {
     /// Whether an excessively sparse array is written as an object rather than refused.
     pub sparse_convert: bool,
-    /// How many times longer than its entries an array may be; 0: as long as it likes.
+    /// Maximum ratio of an array's length to its number of entries; 0 means unlimited.
     pub sparse_ratio: i32,
     /// Up to this index no array is excessively sparse.
     pub sparse_safe: i32,
@@ -75,7 +75,7 @@ pub fn table(lua: &Lua) -> mlua::Result<Table> {
         let of = settings.clone();
         let made = function(lua, move |_, arguments| {
             let mut settings = of.lock();
-            // Options before a refused one are kept, as they are in C.
+            // Options that precede a rejected one stay applied, as in the C library.
             read(&mut settings, arguments).map(MultiValue::from_vec)
         })?;
         table.raw_set(name, made)
@@ -170,7 +170,7 @@ fn whole(
     most: i32,
 ) -> Result<Value, Failure> {
     if !arguments.is_nil(position) {
-        // Cut to C's `int`; the complaint names the first argument whichever it was.
+        // Truncate to a C `int`. As in the C library, the error always names argument 1.
         let value = arguments.integer(position)? as i32;
         if !(least..=most).contains(&value) {
             return argument(1, format!("expected integer between {least} and {most}"));

@@ -1,6 +1,6 @@
-//! JSON read into Lua values: a null as the null pointer, an array with indices from 1. As liberal as
-//! the C library (which ends a text at its first zero byte), with its complaints. Without recursion:
-//! what is open stands in a list.
+//! Decodes JSON into Lua values: null becomes the null pointer and arrays are indexed from 1. It accepts the
+//! same input as the C library (which stops at the first NUL byte) and returns the same errors. Open tables
+//! are kept on an explicit stack instead of using recursion.
 
 use super::STACK_SLOTS;
 use super::json::Settings;
@@ -27,7 +27,7 @@ enum Token {
 }
 
 impl Token {
-    /// As complaints call it.
+    /// The token's name in error messages.
     fn name(&self) -> &'static str {
         match self {
             Token::ObjectBegin => "T_OBJ_BEGIN",
@@ -46,7 +46,7 @@ impl Token {
     }
 }
 
-/// A table whose contents are being read: where it stands, and its entries so far.
+/// A table being decoded: its position in the builder and its entry count so far.
 struct Open {
     place: Place,
     entries: usize,
@@ -70,7 +70,7 @@ struct Reader<'a> {
     settings: &'a Settings,
     text: &'a [u8],
     at: usize,
-    /// Where the last token began, or was found wrong.
+    /// Offset where the last token started, or where its error was found.
     begun: usize,
     buffer: Vec<u8>,
     recipe: Recipe,
@@ -79,7 +79,7 @@ struct Reader<'a> {
 impl Reader<'_> {
     fn document(&mut self) -> Result<(), Failure> {
         let mut open: Vec<Open> = Vec::new();
-        // Of the C library's stack: the argument, then what each open table holds there.
+        // Stack slots that the C library would use: the argument, plus those of each open table.
         let mut slots = 1;
         let mut token = self.next();
         loop {
@@ -112,7 +112,7 @@ impl Reader<'_> {
                 }
                 other => return self.complain("value", &other),
             }
-            // A value is complete, which may complete what it belongs to.
+            // A completed value may also complete its enclosing tables.
             loop {
                 let Some(top) = open.last_mut() else { return Ok(()) };
                 top.entries += 1;
@@ -139,7 +139,7 @@ impl Reader<'_> {
         }
     }
 
-    /// The byte `ahead` of here; the text ends with a zero, as C has it.
+    /// The byte at offset `ahead` from the current position; 0 past the end, as in a C string.
     fn byte(&self, ahead: usize) -> u8 {
         self.text.get(self.at + ahead).copied().unwrap_or(0)
     }
@@ -160,7 +160,7 @@ impl Reader<'_> {
         message(format!("Found too many nested data structures ({depth}) at character {}", self.at))
     }
 
-    /// Takes the key that `token` is, with its colon.
+    /// Consumes `token` as an object key, and the colon after it.
     fn key(&mut self, token: &Token) -> Result<(), Failure> {
         if *token != Token::String {
             return self.complain("object key string", token);
@@ -219,7 +219,7 @@ impl Reader<'_> {
         self.wrong("invalid token")
     }
 
-    /// Whether C reads as a number what JSON does not have.
+    /// Whether the input is a number that C accepts but JSON does not.
     fn is_invalid_number(&self) -> bool {
         if self.byte(0) == b'+' {
             return true;
@@ -280,7 +280,7 @@ impl Reader<'_> {
         Token::String
     }
 
-    /// Takes `\uXXXX`, or the two of a surrogate pair.
+    /// Consumes `\uXXXX`, or two such escapes for a surrogate pair.
     fn unicode_escape(&mut self) -> bool {
         let Some(high) = self.hexadecimal(2) else { return false };
         let (code, length) = if (0xd800..0xdc00).contains(&high) {

@@ -1,6 +1,7 @@
-//! Lua values written as JSON: tables with whole keys from 1 as arrays, others (the empty one too) as
-//! objects, in the order that Lua tells. On Lua's own stack, for the binding takes longer for each value than writing it
-//! does; and without recursion: what is open stands in a list.
+//! Encodes Lua values as JSON. Tables with integer keys from 1 become arrays. Other tables, including empty
+//! ones, become objects in Lua's iteration order. Values are read from the Lua stack, because going through
+//! `mlua` costs more than encoding them. Open tables are kept on an explicit stack instead of using
+//! recursion.
 
 use super::json::{Invalid, Settings};
 use super::native::{Failure, message, text_at};
@@ -10,7 +11,7 @@ use mlua::ffi::*;
 use mlua::{Lua, Value};
 use std::ffi::c_int;
 
-/// A table that is being written. It stands on the stack, an object with its last key above it.
+/// A table being encoded. It is on the Lua stack; an object also has its last key above it.
 enum Open {
     Array { index: i32, length: i32 },
     Object { is_first: bool },
@@ -19,8 +20,8 @@ enum Open {
 pub fn encode(settings: &Settings, lua: &Lua, value: Value) -> Result<Vec<u8>, Failure> {
     let mut writer = Writer { settings, out: Vec::new(), open: Vec::new() };
     let mut result = Ok(());
-    // SAFETY: the value is on top of the stack. While Lua may raise an error (want of memory) nothing is owned inside: what
-    // is written belongs to this function, and a failure is made only when Lua is asked nothing more.
+    // SAFETY: the value is on top of the stack. The closure owns nothing while Lua may raise an out-of-memory
+    // error: this function owns the output, and a failure is created only after the last Lua call.
     unsafe {
         lua.exec_raw::<()>(value, |state| {
             result = writer.document(state);
@@ -37,11 +38,11 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    /// The value on top of the stack, which it takes.
+    /// Encodes and pops the value on top of the stack.
     unsafe fn document(&mut self, state: *mut lua_State) -> Result<(), Failure> {
-        // Slots of the C library's stack: the argument, then what each open table holds there.
+        // Stack slots that the C library would use: the argument, plus those of each open table.
         let mut slots = 1;
-        // SAFETY: each table makes room for itself, and a key is never made text where it stands.
+        // SAFETY: stack space is reserved for each table, and keys are never converted to strings in place.
         unsafe {
             loop {
                 if lua_type(state, -1) == LUA_TTABLE {
@@ -75,7 +76,7 @@ impl Writer<'_> {
         }
     }
 
-    /// Lays the next value onto the stack; false when all is written.
+    /// Pushes the next value. Returns false when everything has been encoded.
     unsafe fn next(&mut self, state: *mut lua_State, slots: &mut usize) -> Result<bool, Failure> {
         // SAFETY: the innermost open table is on top, an object with its last key above it.
         unsafe {
@@ -112,11 +113,11 @@ impl Writer<'_> {
         }
     }
 
-    /// The length of the array that the table on top of the stack is, or -1 (0 if empty) if it is an object.
+    /// Array length of the table on top of the stack: 0 if it is empty, -1 if it is an object.
     unsafe fn array_length(&self, state: *mut lua_State) -> Result<i32, Failure> {
         let mut largest: i32 = 0;
         let mut items: i32 = 0;
-        // SAFETY: the walk leaves the table as it was on top.
+        // SAFETY: the traversal leaves the table unchanged on top of the stack.
         unsafe {
             lua_pushnil(state);
             while lua_next(state, -2) != 0 {
@@ -127,7 +128,7 @@ impl Writer<'_> {
                     return Ok(-1);
                 }
                 if key > f64::from(largest) {
-                    // As C casts it: what does not fit becomes the smallest.
+                    // As with a C cast, out-of-range values become `i32::MIN`.
                     largest = if key <= f64::from(i32::MAX) { key as i32 } else { i32::MIN };
                 }
                 items = items.wrapping_add(1);
@@ -145,7 +146,7 @@ impl Writer<'_> {
         Ok(-1)
     }
 
-    /// What is no table, at an index of the stack.
+    /// Encodes the non-table value at a stack index.
     unsafe fn scalar(
         &mut self,
         state: *mut lua_State,
@@ -169,7 +170,7 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// The key below the value on top of the stack.
+    /// Encodes the key that is below the value on top of the stack.
     unsafe fn key(&mut self, state: *mut lua_State) -> Result<(), Failure> {
         const REFUSAL: &str = "table key must be a number or string";
         // SAFETY: as above.

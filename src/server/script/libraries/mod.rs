@@ -1,7 +1,6 @@
-//! The libraries that scripts find beside Lua's own, as Redis 7.0 brings them: `cjson`, `cmsgpack`,
-//! `struct` and `bit`. Each answers byte for byte as the C library of that name, error texts
-//! included, and none can be made to overrun a buffer, the stack or the memory: what is built is
-//! bounded, and nothing recurses deeper than a constant. They know nothing of the server.
+//! The extra Lua libraries of Redis 7.0: `cjson`, `cmsgpack`, `struct` and `bit`. Each matches the C library
+//! of that name byte for byte, including error texts. Output size and recursion depth are bounded, so no
+//! input can overflow a buffer or the stack, or exhaust memory. They do not depend on the server.
 
 mod bits;
 mod json;
@@ -17,7 +16,7 @@ mod tests;
 
 use mlua::Lua;
 
-/// The largest text a library builds: as much as a value may hold.
+/// Maximum output size of a library, equal to the maximum size of a value.
 const OUTPUT_BYTES_MAX: usize = 512 * 1024 * 1024;
 
 /// The slots that Lua gives one C function (`LUAI_MAXCSTACK`): the depth limits of the C libraries,

@@ -1,5 +1,5 @@
-//! `cmsgpack`: MessagePack, as lua-cmsgpack 0.4.0. A whole number goes as an integer, a table whose
-//! keys are 1 to n as an array, tables below the sixteenth level as nil.
+//! `cmsgpack`, compatible with lua-cmsgpack 0.4.0. Integral numbers are encoded as integers, tables with keys
+//! 1 to n as arrays, and tables nested deeper than 16 levels as nil.
 
 use super::OUTPUT_BYTES_MAX;
 use super::msgpack_decode;
@@ -28,8 +28,8 @@ fn pack(lua: &Lua, arguments: &Arguments<'_>) -> Result<Vec<u8>, Failure> {
     }
     let (mut out, mut fits) = (Vec::new(), true);
     let values = MultiValue::from_vec(arguments.values().to_vec());
-    // SAFETY: the values are the whole stack. What is written belongs to this function, so an error of Lua, which is want
-    // of memory, jumps over nothing that is owned.
+    // SAFETY: the values are the whole stack. This function owns the output, so a Lua out-of-memory error
+    // skips no destructor.
     unsafe {
         lua.exec_raw::<()>(values, |state| {
             for index in 1..=lua_gettop(state) {
@@ -43,9 +43,10 @@ fn pack(lua: &Lua, arguments: &Arguments<'_>) -> Result<Vec<u8>, Failure> {
     if fits { Ok(out) } else { message("result is too large") }
 }
 
-/// The value on top of the stack, which stays there; false when it is too much. Recurses to [`NESTING_MAX`] and no deeper.
+/// Encodes the value on top of the stack without popping it. Returns false if the output is too large.
+/// Recursion is limited to [`NESTING_MAX`] levels.
 unsafe fn put(state: *mut lua_State, out: &mut Vec<u8>, level: usize) -> bool {
-    // SAFETY: the value is read where it stands.
+    // SAFETY: the value is read in place.
     unsafe {
         match lua_type(state, -1) {
             LUA_TSTRING => put_bytes(out, text_at(state, -1).unwrap_or_default()),
@@ -121,8 +122,8 @@ fn put_count(out: &mut Vec<u8>, count: usize, small: u8, large: u8) {
 }
 
 unsafe fn put_table(state: *mut lua_State, out: &mut Vec<u8>, level: usize) -> bool {
-    // SAFETY: there is room for a key, its value and a copy; keys are written as copies, so that the walk finds them as
-    // they were.
+    // SAFETY: there is room for a key, its value and a copy. Keys are encoded from copies, so that the
+    // traversal sees them unchanged.
     unsafe {
         luaL_checkstack(state, 4, c"in function mp_encode_lua_table".as_ptr());
         let (count, is_array) = survey(state);
@@ -160,7 +161,7 @@ unsafe fn survey(state: *mut lua_State) -> (usize, bool) {
     let mut count: usize = 0;
     let mut largest: usize = 0;
     let mut whole = true;
-    // SAFETY: the walk leaves the table as it was on top.
+    // SAFETY: the traversal leaves the table unchanged on top of the stack.
     unsafe {
         lua_pushnil(state);
         while lua_next(state, -2) != 0 {

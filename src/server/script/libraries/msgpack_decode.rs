@@ -1,5 +1,5 @@
-//! MessagePack read into Lua values, without recursion: what is open stands in a list, whose length
-//! is bounded as the stack of the C library is, with the same complaints.
+//! Decodes MessagePack into Lua values. Open tables are kept on an explicit stack instead of using recursion,
+//! with the same depth limit and errors as the C library.
 
 use super::STACK_SLOTS;
 use super::native::{Arguments, Failure, message};
@@ -7,7 +7,7 @@ use super::recipe::Recipe;
 use mlua::{Lua, MultiValue, Value};
 
 pub fn unpack(lua: &Lua, arguments: &Arguments<'_>) -> Result<MultiValue, Failure> {
-    // Further arguments stand on the stack beside the results.
+    // In the C library, extra arguments occupy stack slots alongside the results.
     unpack_some(lua, arguments, 0, 0, arguments.len())
 }
 
@@ -65,7 +65,7 @@ fn unpack_some(
 
 struct Reader<'a> {
     rest: &'a [u8],
-    /// What the C library would hold on the stack.
+    /// Stack slots that the C library would be using.
     slots: usize,
     recipe: Recipe,
 }
@@ -74,13 +74,13 @@ struct Reader<'a> {
 struct Open {
     left: usize,
     is_array: bool,
-    /// Of a map: the value of a key comes next.
+    /// For a map: a key has been read and its value comes next.
     has_key: bool,
-    /// Lua refuses that key, which the C library finds out when it has the value.
+    /// The error for a key that Lua rejects. The C library reports it only after reading the value.
     key_fault: Option<&'static str>,
 }
 
-/// What one mark begins.
+/// The item that a type marker introduces.
 enum Found<'a> {
     Nil,
     Boolean(bool),
@@ -91,7 +91,7 @@ enum Found<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// One whole value. Slots are given back by the caller's count.
+    /// Decodes one complete value. It restores `slots`; the caller counts the result's slot.
     fn value(&mut self) -> Result<(), Failure> {
         let base = self.slots;
         let mut open: Vec<Open> = Vec::new();
@@ -120,7 +120,7 @@ impl<'a> Reader<'a> {
                     is_complete = false;
                 }
             }
-            // What is complete may complete what it belongs to.
+            // A completed value may also complete its enclosing tables.
             loop {
                 let Some(top) = open.last_mut() else {
                     self.slots = base;
@@ -138,7 +138,7 @@ impl<'a> Reader<'a> {
                     self.slots -= 1;
                 }
                 if top.left > 0 {
-                    // The C library puts an element's index down before it reads the element.
+                    // The C library pushes an element's index before it reads the element.
                     self.slots += usize::from(top.is_array);
                     break;
                 }
@@ -186,7 +186,7 @@ impl<'a> Reader<'a> {
             0xcc => integer(self.unsigned(1)? as i64),
             0xcd => integer(self.unsigned(2)? as i64),
             0xce => integer(self.unsigned(4)? as i64),
-            // Above the signed range they come out negative, there as here.
+            // Values above `i64::MAX` become negative, as in the C library.
             0xcf | 0xd3 => integer(self.unsigned(8)? as i64),
             0xd0 => integer(i64::from(self.unsigned(1)? as i8)),
             0xd1 => integer(i64::from(self.unsigned(2)? as i16)),
@@ -224,14 +224,14 @@ impl<'a> Reader<'a> {
         Ok(bytes)
     }
 
-    /// The big-endian number behind the mark, both taken.
+    /// Consumes the marker and the big-endian number after it.
     fn unsigned(&mut self, bytes: usize) -> Result<u64, Failure> {
         let number = self.length(bytes)? as u64;
         self.take(1 + bytes)?;
         Ok(number)
     }
 
-    /// The big-endian number behind the mark, left where it is.
+    /// Peeks at the big-endian number after the marker.
     fn length(&self, bytes: usize) -> Result<usize, Failure> {
         let found = self.peek(1 + bytes)?.get(1..).unwrap_or_default();
         Ok(found.iter().fold(0, |number, byte| (number << 8) | usize::from(*byte)))

@@ -1,28 +1,27 @@
-//! Functions for scripts that fail as functions written in C fail: with a Lua string that begins with
-//! the place in the script, which `pcall` returns and a script may compare.
+//! Wraps Rust functions so that they fail like Lua C functions: with a string that starts with the script
+//! location, which `pcall` returns and a script may compare.
 //!
-//! An error that a Rust function returns reaches a script as a userdata of the binding, without the
-//! place, and wrapping the function in Lua would name the wrapper's place instead of the script's (a
-//! tail call leaves no frame to point at). So one C function stands between: it calls the Rust
-//! function, which tells how it ended by its first result, and raises what is to be raised. It knows
-//! nothing of what the functions do.
+//! An error returned by a Rust function reaches the script as `mlua` userdata, without a location. A Lua
+//! wrapper would report its own location instead of the script's, because a tail call leaves no frame. So one
+//! generic C trampoline calls the Rust function, reads the outcome from its first result, and raises the
+//! error.
 
 use mlua::ffi;
 use mlua::{Function, IntoLuaMulti, Lua, LuaString, MultiValue, Value};
 use std::ffi::c_int;
 
-/// How a function of a library fails.
+/// The ways a library function can fail.
 #[derive(Debug)]
 pub enum Failure {
-    /// `bad argument #position to 'name' (message)`, as `luaL_argerror` says it.
+    /// `bad argument #position to 'name' (message)`, formatted like `luaL_argerror`.
     Argument { position: usize, message: String },
-    /// The message behind the place, as `luaL_error` says it.
+    /// The message prefixed with the script location, like `luaL_error`.
     Message(String),
-    /// The message alone, as the virtual machine says it of a C function.
+    /// The message without a location, as the VM reports errors inside a C function.
     Bare(String),
     /// Any value, raised as it is.
     Value(Value),
-    /// Lua itself: out of memory, or of the places where the binding holds values.
+    /// Lua ran out of memory, or `mlua` ran out of reference slots.
     Lua(mlua::Error),
 }
 
@@ -56,7 +55,7 @@ pub fn function<R: IntoLuaMulti>(
     })
 }
 
-/// The same for one that takes its arguments as they are.
+/// Like `function`, but passes the raw arguments.
 pub fn failing(
     lua: &Lua,
     run: impl Fn(&Lua, MultiValue) -> Result<MultiValue, Failure> + 'static,
@@ -83,8 +82,8 @@ pub fn failing(
     unsafe { lua.exec_raw(inner, |state| ffi::lua_pushcclosure(state, call, 1)) }
 }
 
-/// The C function between: upvalue 1 is the Rust function. Its frame holds nothing to be dropped, so
-/// an error may unwind over it by a long jump.
+/// The C trampoline; upvalue 1 is the Rust function. Its frame holds nothing that needs dropping, so an error
+/// may `longjmp` over it.
 unsafe extern "C-unwind" fn call(state: *mut ffi::lua_State) -> c_int {
     // SAFETY: `state` is the running one; a C function has 20 free slots above its arguments, of which
     // this uses two and what the results take, which `lua_call` makes room for. Indices are of values
@@ -114,10 +113,12 @@ unsafe extern "C-unwind" fn call(state: *mut ffi::lua_State) -> c_int {
     }
 }
 
-/// The string at an index of the stack, for as long as it is there. A number is none: reading it as text would change it.
+/// The string at a stack index, valid while it stays there. Returns `None` for a number, because reading it
+/// as a string would convert it in place.
 ///
 /// # Safety
-/// `state` is a living Lua state, `index` is acceptable to it, and the value stays there while the answer is used.
+/// `state` is a live Lua state, `index` is an acceptable index, and the value stays on the stack while the
+/// result is used.
 pub unsafe fn text_at<'a>(state: *mut ffi::lua_State, index: c_int) -> Option<&'a [u8]> {
     // SAFETY: the caller keeps the value where it is.
     unsafe {
@@ -130,7 +131,7 @@ pub unsafe fn text_at<'a>(state: *mut ffi::lua_State, index: c_int) -> Option<&'
     }
 }
 
-/// What a function was called with, read by the rules of Lua's auxiliary library.
+/// A function's arguments, read by the rules of Lua's auxiliary library.
 pub struct Arguments<'a> {
     lua: &'a Lua,
     values: Vec<Value>,
@@ -145,7 +146,7 @@ impl Arguments<'_> {
         self.values.is_empty()
     }
 
-    /// By position from 1.
+    /// The argument at a 1-based position.
     pub fn get(&self, position: usize) -> Option<&Value> {
         self.values.get(position.checked_sub(1)?)
     }
@@ -185,7 +186,7 @@ impl Arguments<'_> {
         })
     }
 
-    /// A number cut to an integer as C cuts it.
+    /// A number truncated to an integer, as in C.
     pub fn integer(&self, position: usize) -> Result<i64, Failure> {
         Ok(to_signed(self.number(position)?))
     }
@@ -208,7 +209,7 @@ pub fn type_name(value: &Value) -> &'static str {
     }
 }
 
-/// A double cut to 64 bits by the processor: what does not fit becomes the smallest.
+/// Converts a double to 64 bits as x86-64 does: out-of-range values become `i64::MIN`.
 pub fn to_signed(number: f64) -> i64 {
     if (-9_223_372_036_854_775_808.0..9_223_372_036_854_775_808.0).contains(&number) {
         number as i64

@@ -1,15 +1,16 @@
-//! Values that a library has read out of a text, written down first and then made on Lua's own stack at once. Through the
-//! binding each string, table and entry is a protected call or two, which cost more than all the reading.
+//! Records decoded values and then builds them on the Lua stack in one pass. Through `mlua`, each string,
+//! table and entry would need one or two protected calls, which cost more than the decoding.
 //!
-//! Promises: tables grow entry by entry as in the C libraries, so that `next` tells their keys in the same order; what
-//! Lua's memory cannot hold is refused here already. Has never heard of a format.
+//! Invariants: tables grow entry by entry as in the C libraries, so that `next` returns keys in the same
+//! order. Input that cannot fit in Lua's memory limit is rejected while recording. This module does not
+//! depend on the input format.
 
 use super::native::Failure;
 use mlua::ffi::*;
 use mlua::{Lua, MultiValue, Value};
 use std::ffi::c_int;
 
-/// Each entry of a table takes Lua 16 bytes at least, of the memory that scripts may have.
+/// Each table entry uses at least 16 bytes of the scripts' memory limit.
 const STEPS_MAX: usize = crate::server::script::sandbox::MEMORY_BYTES_MAX / 16;
 
 #[derive(Clone, Copy, Debug)]
@@ -19,11 +20,11 @@ enum Step {
     Null,
     Boolean(bool),
     Number(f64),
-    /// So many of the bytes that come next.
+    /// A string made of the next this many bytes of `texts`.
     Text(usize),
-    /// The values of 1 to so many follow.
+    /// An array; this many values follow.
     List(c_int),
-    /// So many pairs follow.
+    /// A map; this many pairs follow.
     Map(c_int),
 }
 
@@ -33,7 +34,7 @@ pub struct Recipe {
     texts: Vec<u8>,
 }
 
-/// Where a table stands whose length is not known yet.
+/// Position of a table whose length is not known yet.
 #[derive(Clone, Copy, Debug)]
 pub struct Place(usize);
 
@@ -67,17 +68,17 @@ impl Recipe {
         self.put(Step::Text(text.len())).map(drop)
     }
 
-    /// Its values follow.
+    /// Starts an array. Its values follow.
     pub fn list(&mut self) -> Result<Place, Failure> {
         self.put(Step::List(0))
     }
 
-    /// Its keys follow, each with its value.
+    /// Starts a map. Its keys and values follow alternately.
     pub fn map(&mut self) -> Result<Place, Failure> {
         self.put(Step::Map(0))
     }
 
-    /// All of the table's entries were given.
+    /// Sets a table's entry count.
     pub fn close(&mut self, place: Place, entries: usize) {
         let entries = c_int::try_from(entries).unwrap_or(c_int::MAX);
         if let Some(Step::List(count) | Step::Map(count)) = self.steps.get_mut(place.0) {
@@ -85,7 +86,7 @@ impl Recipe {
         }
     }
 
-    /// The values that stand side by side, in their order.
+    /// Builds all top-level values, in order.
     pub fn make(&self, lua: &Lua) -> mlua::Result<MultiValue> {
         // SAFETY: what is pushed is what is returned. The closure owns nothing that Lua's errors could jump over.
         unsafe {
@@ -98,13 +99,13 @@ impl Recipe {
         }
     }
 
-    /// The only one.
+    /// Builds the single top-level value.
     pub fn make_one(&self, lua: &Lua) -> mlua::Result<Value> {
         Ok(self.make(lua)?.pop_front().unwrap_or(Value::Nil))
     }
 }
 
-/// Calls itself for each level of a table, which the libraries bound.
+/// Recurses once per nesting level. The decoders limit the depth.
 unsafe fn push(state: *mut lua_State, steps: &mut &[Step], texts: &mut &[u8]) {
     // SAFETY: there is room for a table, a key and a value of it; Lua copies all that it is given.
     unsafe {

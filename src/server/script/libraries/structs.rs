@@ -1,6 +1,6 @@
-//! `struct`: values to and from the bytes of C structures, as Roberto Ierusalimschy's library 0.2
-//! that Redis brings, with its limits (integers of at most 32 bytes) and its answers where C leaves
-//! them to the machine (x86-64).
+//! `struct`: packs and unpacks C structures, compatible with Roberto Ierusalimschy's library 0.2 as bundled
+//! with Redis. It has the same limits (integers of at most 32 bytes) and follows x86-64 where C leaves
+//! behavior to the platform.
 
 use super::native::{Arguments, Failure, argument, function, message, to_signed};
 use super::{OUTPUT_BYTES_MAX, STACK_SLOTS};
@@ -17,7 +17,7 @@ pub fn table(lua: &Lua) -> mlua::Result<Table> {
     Ok(table)
 }
 
-/// A format under its reading.
+/// Parser state of a format string.
 struct Format<'a> {
     rest: &'a [u8],
     big: bool,
@@ -28,7 +28,7 @@ struct Format<'a> {
 struct Item {
     option: u8,
     size: usize,
-    /// Zero bytes that go before it.
+    /// Number of zero bytes before the item.
     padding: usize,
 }
 
@@ -69,7 +69,7 @@ impl<'a> Format<'a> {
         Ok(Some(Item { option, size, padding }))
     }
 
-    /// Digits that follow, within C's `int`.
+    /// Parses the following digits, which must fit in a C `int`.
     fn number(&mut self, default: i64) -> Result<i64, Failure> {
         if !self.rest.first().is_some_and(u8::is_ascii_digit) {
             return Ok(default);
@@ -87,7 +87,7 @@ impl<'a> Format<'a> {
         Ok(number)
     }
 
-    /// An option that is about the format itself.
+    /// Applies an option that controls endianness or alignment.
     fn control(&mut self, option: u8) -> Result<(), Failure> {
         match option {
             b' ' => {}
@@ -100,7 +100,8 @@ impl<'a> Format<'a> {
                     _ => return message(format!("alignment {alignment} is not a power of 2")),
                 }
             }
-            // A byte above 127 is shown as it is; messages are text, so it is shown as its character.
+            // The C library prints a byte above 127 raw. Messages here are UTF-8, so it is shown as a
+            // character.
             other => return argument(1, format!("invalid format option '{}'", char::from(other))),
         }
         Ok(())
@@ -155,7 +156,7 @@ fn pack(arguments: &Arguments<'_>) -> Result<Vec<u8>, Failure> {
                 let text = text.as_bytes();
                 let size = if item.size == 0 { text.len() } else { item.size };
                 let Some(part) = text.get(..size) else {
-                    // The C library has counted on before it complains.
+                    // The C library increments the argument index before it reports this error.
                     return argument(position + 1, "string too short");
                 };
                 out.extend_from_slice(part);
@@ -179,13 +180,13 @@ fn number(arguments: &Arguments<'_>, position: usize) -> Result<f64, Failure> {
     }
 }
 
-/// Behind the arguments the C library has put a nil, which is what it finds for the first one missing.
+/// The C library pushes a nil after the arguments, so the first missing argument is reported as nil.
 fn expected(arguments: &Arguments<'_>, wanted: &str, position: usize) -> String {
     let absent = if position == arguments.len() + 1 { "nil" } else { "no value" };
     arguments.expected(wanted, position, absent)
 }
 
-/// As C casts a double to an unsigned long, by way of the signed one below zero.
+/// Casts a double to an unsigned long as C does. Negative values go through the signed type.
 fn to_unsigned(number: f64) -> u64 {
     const TOP: f64 = 9_223_372_036_854_775_808.0;
     if number >= TOP { (to_signed(number - TOP) as u64) ^ (1 << 63) } else { to_signed(number) as u64 }

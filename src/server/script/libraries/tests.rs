@@ -1,9 +1,9 @@
-//! Snippets whose answers were recorded from redis-server 7.0.15 (`recorded.txt`: a line of Lua, then
-//! what it showed). `redis-server` itself is asked about generated ones in tests/differential.
+//! Replays snippets whose results were recorded from redis-server 7.0.15. `recorded.txt` alternates a line of
+//! Lua and its output. The differential tests compare generated snippets against a live `redis-server`.
 
 use mlua::{Lua, LuaOptions, StdLib};
 
-/// Shows any value as one line: what `recorded.txt` was written with, too.
+/// Formats any value as one line. `recorded.txt` was produced with the same code.
 const SHOW: &str = include_str!("show.lua");
 
 fn shown(lua: &Lua, snippet: &str) -> String {

@@ -1,7 +1,7 @@
-//! The hook by which a running script breathes: every so many instructions it asks its [`Link`] whether it may
-//! go on.
+//! The instruction hook: at a fixed instruction interval, a running script asks its [`Link`] whether it may
+//! continue.
 //!
-//! Promise: one that is to end gets no further, whatever it catches. Who wants it to end the link knows.
+//! Invariant: a killed script makes no further progress, even if it catches the error.
 
 use crate::server::script::link::{Answer, Ask, Link};
 use mlua::Lua;
@@ -9,20 +9,20 @@ use mlua::ffi::*;
 use std::ffi::{c_int, c_void};
 use std::rc::Rc;
 
-/// Instructions between two breaths.
+/// Instructions between two hook calls.
 const BREATH_INSTRUCTIONS: c_int = 100_000;
 
-/// Where the registry keeps the link.
+/// The address of this static is the link's registry key.
 static LINK_KEY: u8 = 0;
 
 fn link_key() -> *mut c_void {
     (&raw const LINK_KEY).cast_mut().cast()
 }
 
-/// Lets every script of this state breathe through `link`, which must live as long as the state.
+/// Installs the hook for all scripts of this state. `link` must live as long as the state.
 pub fn set_hook(lua: &Lua, link: &Rc<Link>) -> mlua::Result<()> {
     let link = Rc::as_ptr(link);
-    // SAFETY: stack work only. Coroutines of scripts inherit the hook from whoever creates them.
+    // SAFETY: stack operations only. A script's coroutines inherit the hook from their creator.
     unsafe {
         lua.exec_raw::<()>((), |state| {
             lua_pushlightuserdata(state, link_key());
@@ -33,7 +33,8 @@ pub fn set_hook(lua: &Lua, link: &Rc<Link>) -> mlua::Result<()> {
     }
 }
 
-/// The hook may have been left at every instruction by a script that was ended.
+/// Restores the hook interval, which a killed script leaves at one instruction, and restarts the garbage
+/// collector.
 pub fn reset_hook(lua: &Lua) -> mlua::Result<()> {
     // SAFETY: nothing but the call.
     unsafe {
@@ -65,7 +66,7 @@ unsafe extern "C-unwind" fn hook(state: *mut lua_State, _: *mut lua_Debug) {
     }
 }
 
-/// Apart, so that what is dropped is dropped before anything is raised.
+/// A separate function, so that its temporaries are dropped before the hook raises an error.
 fn must_die(link: &Link) -> bool {
     link.is_dying() || matches!(link.ask(Ask::Breath), Some(Answer::Die))
 }

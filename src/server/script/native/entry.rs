@@ -1,17 +1,19 @@
-//! How a script is entered: its words as tables of Lua, and the call that catches its error.
+//! Script entry: passes arguments as Lua tables, and makes the protected call that catches errors.
 
 use super::closure;
 use mlua::ffi::*;
 use mlua::{Function, Lua, Table};
 use std::ffi::{CStr, c_int};
 
-/// `xpcall` with arguments, which Lua 5.1 does not have: the handler, the function, and what it is called with.
+/// `xpcall` with arguments, which Lua 5.1 lacks. It takes the handler, the function and the function's
+/// arguments.
 pub fn guard(lua: &Lua) -> mlua::Result<Function> {
     closure(lua, guarded, ())
 }
 
 unsafe extern "C-unwind" fn guarded(state: *mut lua_State) -> c_int {
-    // SAFETY: the handler stays at the bottom until the call is over; what the call leaves stands above it.
+    // SAFETY: the handler stays at the bottom of the stack until the call returns, and the results are above
+    // it.
     unsafe {
         let fine = lua_pcall(state, lua_gettop(state) - 2, LUA_MULTRET, 1) == LUA_OK;
         lua_pushboolean(state, fine.into());
@@ -20,13 +22,13 @@ unsafe extern "C-unwind" fn guarded(state: *mut lua_State) -> c_int {
     }
 }
 
-/// Words of a request as a table.
+/// Builds a Lua array from request arguments.
 pub fn list(lua: &Lua, words: &[&[u8]]) -> mlua::Result<Table> {
     // SAFETY: what is pushed is what is returned.
     unsafe { lua.exec_raw((), |state| push_list(state, words)) }
 }
 
-/// The same as fields of `table`.
+/// Builds two such arrays and stores them as fields of `table`.
 pub fn set_lists(lua: &Lua, table: &Table, lists: [(&CStr, &[&[u8]]); 2]) -> mlua::Result<()> {
     // SAFETY: the table is at index 1, and each field is complete before the next.
     unsafe {
@@ -42,7 +44,7 @@ pub fn set_lists(lua: &Lua, table: &Table, lists: [(&CStr, &[&[u8]]); 2]) -> mlu
 }
 
 unsafe fn push_list(state: *mut lua_State, words: &[&[u8]]) {
-    // SAFETY: Lua copies each word; one slot is enough for them all.
+    // SAFETY: Lua copies each argument, and one stack slot is enough for all of them.
     unsafe {
         lua_createtable(state, c_int::try_from(words.len()).unwrap_or(0), 0);
         for (index, word) in (1..).zip(words) {

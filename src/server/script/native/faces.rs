@@ -1,7 +1,7 @@
-//! Tables that belong to all scripts: each may be read through its face, and no script can change one for the
-//! next. Stock functions that would go around a face, or find it empty, are made aware of faces.
+//! Read-only proxies for the tables that all scripts share, so that no script can change them for the next.
+//! Stock functions that would bypass a proxy, or see it as empty, are wrapped to handle it.
 //!
-//! Has never heard of what the tables hold; only that a global which is not there is an error.
+//! This module does not depend on the tables' contents, except that reading an undefined global is an error.
 
 use super::{closure, fail, stock};
 use mlua::ffi::*;
@@ -10,8 +10,8 @@ use std::ffi::{CStr, c_int};
 
 const READONLY: &CStr = c"Attempt to modify a readonly table";
 
-/// The tables that scripts may read and not change: each is an empty face that reads through to the
-/// real one. `faces` maps a face to its real table, `metas` to what `getmetatable` shows of it.
+/// Registry of read-only proxies: empty tables that forward reads to a real table. `faces` maps a proxy to
+/// its real table, and `metas` maps it to the value that `getmetatable` returns.
 pub struct Faces {
     pub faces: Table,
     pub metas: Table,
@@ -22,7 +22,7 @@ impl Faces {
         Ok(Faces { faces: lua.create_table()?, metas: lua.create_table()? })
     }
 
-    /// A face before `real`.
+    /// Creates a read-only proxy for `real`.
     pub fn face(&self, lua: &Lua, real: &Table) -> mlua::Result<Table> {
         let face = lua.create_table()?;
         let meta = lua.create_table()?;
@@ -34,7 +34,7 @@ impl Faces {
         Ok(face)
     }
 
-    /// The stock functions that could change a face, or would show it empty, made aware of faces.
+    /// Wraps the stock functions that could modify a proxy or would see it as empty.
     pub fn guard(&self, lua: &Lua, base: &Table) -> mlua::Result<()> {
         let table: Table = base.raw_get("table")?;
         for (home, name) in [(base, "rawset"), (base, "setmetatable")] {
@@ -63,9 +63,9 @@ impl Faces {
     }
 }
 
-/// Whether argument 1 is a face; then its real table is on the stack.
+/// Whether argument 1 is a proxy. If so, pushes its real table.
 unsafe fn is_face(state: *mut lua_State) -> bool {
-    // SAFETY: upvalue 2 is the table of faces in every function that calls this.
+    // SAFETY: in every caller, upvalue 2 is the table of proxies.
     unsafe {
         if lua_type(state, 1) != LUA_TTABLE {
             return false;
@@ -129,7 +129,7 @@ unsafe extern "C-unwind" fn pairs_of(state: *mut lua_State) -> c_int {
             lua_pushnil(state);
             return 3;
         }
-        // The stock `pairs` keeps `next` as its own upvalue: what it does is done here.
+        // The stock `pairs` needs its own upvalue for `next`, so it is reimplemented here.
         luaL_checktype(state, 1, LUA_TTABLE);
         lua_pushvalue(state, lua_upvalueindex(3));
         lua_pushvalue(state, 1);
@@ -139,7 +139,7 @@ unsafe extern "C-unwind" fn pairs_of(state: *mut lua_State) -> c_int {
 }
 
 unsafe extern "C-unwind" fn meta_of(state: *mut lua_State) -> c_int {
-    // SAFETY: stack work only; upvalue 3 maps faces to what is shown.
+    // SAFETY: stack operations only. Upvalue 3 maps proxies to their visible metatables.
     unsafe {
         if is_face(state) {
             lua_pushvalue(state, 1);
@@ -150,13 +150,13 @@ unsafe extern "C-unwind" fn meta_of(state: *mut lua_State) -> c_int {
     }
 }
 
-/// `__newindex` of a face.
+/// `__newindex` of a proxy.
 unsafe extern "C-unwind" fn refuse_change(state: *mut lua_State) -> c_int {
     // SAFETY: stack work only.
     unsafe { fail(state, READONLY) }
 }
 
-/// `__index` of the real globals: there is no such name.
+/// `__index` of the real globals: raises an error for an undefined name.
 unsafe extern "C-unwind" fn nonexistent(state: *mut lua_State) -> c_int {
     // SAFETY: argument 2 is the key that was looked for.
     unsafe {

@@ -1,14 +1,14 @@
-//! The stock functions that Redis patched in its own Lua, with the same done from outside.
+//! Wrappers that reproduce Redis's patches to the stock Lua functions.
 //!
-//! Promises: no script loads bytecode, ends the process by what it hands to one of these, or leaves the garbage
-//! collector changed for those that follow.
+//! Invariants: a script cannot load bytecode, crash the process through these functions, or change the
+//! garbage collector's settings for later scripts.
 
 use super::{closure, fail, stock};
 use mlua::ffi::*;
 use mlua::{Function, Lua, Table};
 use std::ffi::{CStr, c_int};
 
-/// Replaces stock functions by those that Redis' Lua has.
+/// Replaces stock functions with versions that behave like Redis's.
 pub fn patch(lua: &Lua, base: &Table) -> mlua::Result<()> {
     let all: [(&str, lua_CFunction); 4] =
         [("pcall", pcall), ("unpack", unpack), ("loadstring", loadstring), ("load", load)];
@@ -24,12 +24,12 @@ pub fn patch(lua: &Lua, base: &Table) -> mlua::Result<()> {
     base.raw_set("collectgarbage", closure(lua, collectgarbage, ())?)
 }
 
-/// Repetitions that a pattern may hold.
+/// Maximum number of quantifiers in a pattern.
 const REPETITIONS_MAX: usize = 10_000;
 
-/// The stock matcher calls itself for each repetition in a pattern, and nothing ends that before the thread's stack does:
-/// one line of a script would end the server, as it ends redis-server 7.0. Upvalue 2: argument 4 may say that the pattern
-/// is plain text.
+/// The stock matcher recurses for each quantifier without a limit, so a one-line script could overflow the
+/// stack and crash the server, as it crashes redis-server 7.0. Upvalue 2 is true if argument 4 can request a
+/// plain-text match.
 unsafe extern "C-unwind" fn matching(state: *mut lua_State) -> c_int {
     // SAFETY: a string at an index of the stack lives as long as it stays there.
     unsafe {
@@ -49,7 +49,7 @@ unsafe extern "C-unwind" fn matching(state: *mut lua_State) -> c_int {
     }
 }
 
-/// A caught error that is a table with `err` is shown as its text, as scripts of old expect it.
+/// Returns a caught error table's `err` field as a string, which older scripts expect.
 unsafe extern "C-unwind" fn pcall(state: *mut lua_State) -> c_int {
     // SAFETY: the stock function leaves `count` results on top, of which the first tells the outcome.
     unsafe {
@@ -67,7 +67,7 @@ unsafe extern "C-unwind" fn pcall(state: *mut lua_State) -> c_int {
     }
 }
 
-/// Its length is computed without overflow (CVE-2025-46817).
+/// `unpack` with an overflow-safe length calculation (CVE-2025-46817).
 unsafe extern "C-unwind" fn unpack(state: *mut lua_State) -> c_int {
     // SAFETY: stack work only.
     unsafe {
@@ -86,14 +86,14 @@ unsafe extern "C-unwind" fn unpack(state: *mut lua_State) -> c_int {
     }
 }
 
-/// Whatever a C function of Lua can put on its stack.
+/// Maximum number of stack slots of a Lua C function.
 const LUAI_MAXCSTACK: i32 = 8000;
 
-/// No bytecode, and no garbage collection while the parser works: the name of the chunk is not held by
-/// anything then (CVE-2025-49844).
+/// Rejects bytecode, and stops garbage collection during parsing, when nothing anchors the chunk name
+/// (CVE-2025-49844).
 unsafe extern "C-unwind" fn loadstring(state: *mut lua_State) -> c_int {
-    // SAFETY: stack work only; the collector is started again by every script's begin, should the stock
-    // function raise an error.
+    // SAFETY: stack operations only. If the stock function raises an error, the collector is restarted when
+    // the next script starts.
     unsafe {
         let mut length = 0;
         let bytes = luaL_checklstring(state, 1, &raw mut length);
@@ -105,7 +105,7 @@ unsafe extern "C-unwind" fn loadstring(state: *mut lua_State) -> c_int {
             luaL_checklstring(state, 2, std::ptr::null_mut());
         }
         if length > 0 && *bytes == 0x1b {
-            // With a space before it, bytecode is text, and no good one.
+            // With a leading space, bytecode is parsed as source text and fails.
             lua_pushstring(state, c" ".as_ptr());
             lua_pushvalue(state, 1);
             lua_concat(state, 2);
@@ -118,7 +118,7 @@ unsafe extern "C-unwind" fn loadstring(state: *mut lua_State) -> c_int {
     }
 }
 
-/// The stock function, with a reader of ours around the script's. Upvalue 1 is the stock function.
+/// Calls the stock `load` (upvalue 1) with the script's reader wrapped in `reader`.
 unsafe extern "C-unwind" fn load(state: *mut lua_State) -> c_int {
     // SAFETY: stack work only.
     unsafe {
@@ -127,8 +127,8 @@ unsafe extern "C-unwind" fn load(state: *mut lua_State) -> c_int {
             lua_settop(state, 1);
             lua_pushstring(state, c"=(load)".as_ptr());
         } else {
-            // As the parser takes it, up to the first zero: so the string that it uses stands here, and stays
-            // (CVE-2025-49844).
+            // Truncate the name at its first NUL as the parser does, so that the exact string it uses stays
+            // anchored on the stack (CVE-2025-49844).
             let name = luaL_checklstring(state, 2, std::ptr::null_mut());
             lua_settop(state, 2);
             lua_pushstring(state, name);
@@ -142,8 +142,8 @@ unsafe extern "C-unwind" fn load(state: *mut lua_State) -> c_int {
     }
 }
 
-/// Hands on what the script's reader (upvalue 1) gives. What begins as bytecode comes behind a space, and is text then, and
-/// no good one. Upvalue 2: false before the first piece, a piece that is to come next, or true.
+/// Forwards pieces from the script's reader (upvalue 1). Bytecode is prefixed with a space, so that it is
+/// parsed as source text and fails. Upvalue 2 is false before the first piece, then a deferred piece or true.
 unsafe extern "C-unwind" fn reader(state: *mut lua_State) -> c_int {
     // SAFETY: stack work only; the string is on the stack while its first byte is read.
     unsafe {
@@ -171,7 +171,7 @@ unsafe extern "C-unwind" fn reader(state: *mut lua_State) -> c_int {
     }
 }
 
-/// What a script may ask of the collector. It is never left stopped or made lazy for those that follow.
+/// A restricted `collectgarbage`: a script cannot stop or slow the collector for later scripts.
 unsafe extern "C-unwind" fn collectgarbage(state: *mut lua_State) -> c_int {
     // SAFETY: stack work only.
     unsafe {
