@@ -5,7 +5,7 @@ use super::Letter;
 use super::problems::Problem;
 use super::words::{self, facts, fit, plain};
 use crate::model::event::{Event, EventKind};
-use crate::model::problem::Turn;
+use crate::model::problem::ProblemTransition;
 use crate::model::problem_id::{ProblemId, Scope};
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
@@ -44,9 +44,9 @@ pub(super) fn body_at(letter: &Letter<'_>, further_ends: &BTreeSet<ProblemId>, n
     let event = letter.event;
     let ended = State::Ended { since_ms: None, at_ms: event.at_ms };
     let (kind, state) = match event.kind.turn() {
-        Turn::Begins => (event.kind, State::Firing { since_ms: event.at_ms, for_ms: LIFETIME_MS }),
-        Turn::Ends(begun) => (begun, ended),
-        Turn::Moment => (event.kind, State::Firing { since_ms: event.at_ms, for_ms: MOMENT_MS }),
+        ProblemTransition::Begins => (event.kind, State::Firing { since_ms: event.at_ms, for_ms: LIFETIME_MS }),
+        ProblemTransition::Ends(begun) => (begun, ended),
+        ProblemTransition::Moment => (event.kind, State::Firing { since_ms: event.at_ms, for_ms: MOMENT_MS }),
     };
     let mut alerts = vec![alert(&ProblemId::new(kind, event), state, event, letter.cluster, now)];
     let always: Vec<_> = event.kind.also_ends().iter().map(|kind| ProblemId::new(*kind, event)).collect();

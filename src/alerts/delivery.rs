@@ -18,7 +18,7 @@ use crate::alerts::{HttpRequest, Target, Vendor};
 use crate::model::event::Event;
 use crate::model::problem_id::{OpenProblems, ProblemId};
 use crate::model::status::WebhookStatus;
-use crate::model::webhook::{Office, Progress};
+use crate::model::webhook::{WebhookAssignment, Progress};
 use crate::stdx::Rng;
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeMap;
@@ -37,7 +37,7 @@ pub enum Input {
     /// An agreed event, in the order of ids, replayed ones too.
     Event(Event),
     /// Deliveries of this webhook are ours; said again when an operator changed something.
-    Own { webhook: String, office: Office },
+    Own { webhook: String, office: WebhookAssignment },
     /// They are another node's.
     Disown { webhook: String },
     /// The content of its secret file, when it has changed: signs what is sent from now on.

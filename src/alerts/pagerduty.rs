@@ -5,7 +5,7 @@
 use super::Letter;
 use super::words::{self, facts, fit, plain};
 use crate::model::event::EventKind;
-use crate::model::problem::Turn;
+use crate::model::problem::ProblemTransition;
 use crate::model::problem_id::{ProblemId, Scope};
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
@@ -63,8 +63,8 @@ pub(super) fn resolve_body(letter: &Letter<'_>, id: &ProblemId) -> Result<Vec<u8
 /// The problem that the event's own request resolves.
 pub(super) fn resolved(letter: &Letter<'_>) -> Option<ProblemId> {
     let kind = match letter.event.kind.turn() {
-        Turn::Ends(begun) => begun,
-        Turn::Begins | Turn::Moment => *letter.event.kind.also_ends().first()?,
+        ProblemTransition::Ends(begun) => begun,
+        ProblemTransition::Begins | ProblemTransition::Moment => *letter.event.kind.also_ends().first()?,
     };
     Some(ProblemId::new(kind, letter.event))
 }
@@ -73,7 +73,7 @@ fn opened(letter: &Letter<'_>) -> Option<ProblemId> {
     let kind = match letter.event.kind {
         // A failover that cannot be done keeps the dead master's alert open.
         EventKind::AbortNoGoodReplica | EventKind::AbortReplicaTimeout => EventKind::ODown,
-        kind if kind.turn() == Turn::Begins => kind,
+        kind if kind.turn() == ProblemTransition::Begins => kind,
         _ => return None,
     };
     Some(ProblemId::new(kind, letter.event))

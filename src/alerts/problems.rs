@@ -6,7 +6,7 @@
 
 use crate::config::webhook::Filter;
 use crate::model::event::{Event, EventKind};
-use crate::model::problem::Turn;
+use crate::model::problem::ProblemTransition;
 use crate::model::problem_id::{OpenProblems, ProblemId, Scope};
 use crate::stdx::time::Wall;
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,17 +40,17 @@ impl Problems {
         self.last_event = event.id;
         let mut ended = Vec::new();
         match event.kind.turn() {
-            Turn::Begins => {
+            ProblemTransition::Begins => {
                 let problem = Problem { opened_by: event.clone(), ended_ms: None };
                 self.known.insert(ProblemId::new(event.kind, event), problem);
             }
-            Turn::Ends(kind) => {
+            ProblemTransition::Ends(kind) => {
                 if let Some(problem) = self.known.get_mut(&ProblemId::new(kind, event)) {
                     problem.ended_ms.get_or_insert(event.at_ms);
                 }
             }
-            Turn::Moment if event.kind.also_ends().is_empty() => {}
-            Turn::Moment => {
+            ProblemTransition::Moment if event.kind.also_ends().is_empty() => {}
+            ProblemTransition::Moment => {
                 for (id, problem) in &mut self.known {
                     if problem.ended_ms.is_none() && makes_obsolete(event, id) {
                         problem.ended_ms = Some(event.at_ms);
@@ -107,8 +107,8 @@ impl Problems {
         filter: &Filter,
     ) -> BTreeSet<ProblemId> {
         let own = match event.kind.turn() {
-            Turn::Ends(kind) => Some(ProblemId::new(kind, event)),
-            Turn::Begins | Turn::Moment => None,
+            ProblemTransition::Ends(kind) => Some(ProblemId::new(kind, event)),
+            ProblemTransition::Begins | ProblemTransition::Moment => None,
         };
         let ended = || ended.iter().filter(|id| filter.covers(id));
         let mut ends: BTreeSet<ProblemId> = ended().chain(&own).filter_map(ProblemId::legacy).collect();

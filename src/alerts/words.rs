@@ -2,7 +2,7 @@
 //! vendor counts more, and those that count characters count less.
 
 use crate::model::event::{Event, EventKind, Severity};
-use crate::model::problem::Turn;
+use crate::model::problem::ProblemTransition;
 use crate::model::problem_id::ProblemId;
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
@@ -23,18 +23,18 @@ pub(super) enum Tone {
 
 pub(super) fn tone(event: &Event) -> Tone {
     match event.kind.turn() {
-        Turn::Begins => Tone::Bad,
-        Turn::Ends(_) => Tone::Good,
-        Turn::Moment if !event.kind.also_ends().is_empty() => Tone::Good,
-        Turn::Moment if is_bad(event.kind) => Tone::Bad,
-        Turn::Moment => Tone::Plain,
+        ProblemTransition::Begins => Tone::Bad,
+        ProblemTransition::Ends(_) => Tone::Good,
+        ProblemTransition::Moment if !event.kind.also_ends().is_empty() => Tone::Good,
+        ProblemTransition::Moment if is_bad(event.kind) => Tone::Bad,
+        ProblemTransition::Moment => Tone::Plain,
     }
 }
 
 /// A problem or an alarm, by its kind alone.
 pub(super) fn is_bad(kind: EventKind) -> bool {
-    kind.turn() == Turn::Begins
-        || (kind.turn() == Turn::Moment && kind.also_ends().is_empty() && kind.alarms())
+    kind.turn() == ProblemTransition::Begins
+        || (kind.turn() == ProblemTransition::Moment && kind.also_ends().is_empty() && kind.alarms())
 }
 
 /// One line: the group, what happened, to whom.

@@ -74,7 +74,7 @@ fn surroundings(config: &sentinel::SentinelConfig, text: &str, shown: &str) -> R
     let complaints = placed(text, complaints);
     complaints.iter().for_each(|complaint| eprintln!("{shown}: {complaint}"));
     let mut wrong = !complaints.is_empty();
-    if !wrong && let Some(why) = crate::daemon::sentinel_loop::unfit_material(config) {
+    if !wrong && let Some(why) = crate::daemon::sentinel_loop::check_tls_and_cluster_secret(config) {
         eprintln!("{shown}: {why}");
         wrong = true;
     }

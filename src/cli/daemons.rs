@@ -109,7 +109,7 @@ impl FleetOptions {
 /// A file of Redis, not of ours; its name says so, or its text, whatever it is called.
 pub(super) fn is_conf(file: &Path, text: &str) -> bool {
     let named = |wanted: &str| file.extension().is_some_and(|extension| extension == wanted);
-    named("conf") || (!named("yaml") && !named("yml") && sentinel_conf::is_one(text))
+    named("conf") || (!named("yaml") && !named("yml") && sentinel_conf::is_sentinel_conf(text))
 }
 
 /// The configuration and what a sentinel.conf had that was left out; complaints name the file.

@@ -5,7 +5,7 @@ use super::client::Client;
 use super::render::{indent, table};
 use super::width::fitted;
 use super::{Failure, SentinelOptions, print, print_json};
-use crate::model::incident::{Incident, Outcome, Receipt, Step};
+use crate::model::incident::{Incident, Outcome, LossReport, Step};
 use crate::stdx::calendar;
 use crate::stdx::time::Wall;
 
@@ -72,7 +72,7 @@ fn outcome(outcome: Outcome) -> &'static str {
 }
 
 /// The worst of the verdict, in a few words: the rest is in the story.
-fn lost(receipt: &Receipt) -> String {
+fn lost(receipt: &LossReport) -> String {
     if receipt.risk.is_some() {
         return "acknowledged writes may be lost".to_owned();
     }
@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn a_risk_is_never_cut_off() {
-        let mut receipt = Receipt { divergent_bytes: Some(0), waits_kept: Some(true), ..Receipt::default() };
+        let mut receipt = LossReport { divergent_bytes: Some(0), waits_kept: Some(true), ..LossReport::default() };
         receipt.settle();
         assert_eq!(lost(&receipt), "none");
         receipt.divergent_bytes = Some(140);

@@ -14,7 +14,7 @@ use super::transport::TlsOptions;
 use super::{Failure, lock_child};
 use crate::daemon::lock::{Access, Auth, Keeper, NotHeld, Place, State};
 use crate::model::Address;
-use crate::net::dial::Ways;
+use crate::net::dial::Dialer;
 use crate::net::link::Route;
 use crate::redlock::{Plan, Wait};
 use std::ffi::OsString;
@@ -143,7 +143,7 @@ impl LockOptions {
             (servers, _) => servers.iter().cloned().map(Place::Server).collect(),
         };
         let mut access = Access::open(places);
-        let route = Route { ways: Ways::plain(), tls: self.tls.connector()?.map(Arc::new) };
+        let route = Route { ways: Dialer::plain(), tls: self.tls.connector()?.map(Arc::new) };
         access.data_auth = login(self.password_file.as_deref(), self.user.as_deref())?;
         access.sentinel_auth = login(self.sentinel_password_file.as_deref(), self.sentinel_user.as_deref())?;
         access.data_route = route.clone();

@@ -8,7 +8,7 @@ use crate::daemon::sentinel_loop;
 use std::net::ToSocketAddrs;
 
 pub(super) fn complaints(config: &SentinelConfig) -> Vec<ConfigError> {
-    let mut found = sentinel_loop::wrong_users(config);
+    let mut found = sentinel_loop::check_users(config);
     let http = config.http.as_ref().map(|http| Bind::from(http.host.as_str()));
     for (key, bind) in [("bind", Some(&config.bind)), ("http", http.as_ref())] {
         let names = bind.into_iter().flat_map(Bind::names);

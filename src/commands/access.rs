@@ -1,10 +1,10 @@
 //! Key access for command handlers. Lazy expiry, hit and miss counts and idle times are handled only here.
 
 use super::effects::Note;
-use super::{CommandError, Unit};
-use crate::store::{Entry, Hash, List, Place, Seen, Set, Str, Stream, Value, ZSet};
+use super::{CommandError, CommandContext};
+use crate::store::{Entry, Hash, List, Place, PlaceHint, Set, Str, Stream, Value, ZSet};
 
-impl Unit<'_> {
+impl CommandContext<'_> {
     pub fn now_ms(&self) -> u64 {
         self.now.wall.as_millis()
     }
@@ -35,7 +35,7 @@ impl Unit<'_> {
     /// Like `place`, for a prefetched key. Inlined for loops over many keys: returning a `Place` through
     /// memory costs as much as the lookup.
     #[inline(always)]
-    pub fn place_near(&mut self, key: &[u8], seen: Seen) -> Place {
+    pub fn place_near(&mut self, key: &[u8], seen: PlaceHint) -> Place {
         self.for_writer(self.keyspace.locate_near(self.db, key, seen), key)
     }
 
@@ -192,7 +192,7 @@ impl Unit<'_> {
 /// Generates the accessors for one value type: read by key, modify at a place, and get or create.
 macro_rules! typed_access {
     ($kind:ty, $variant:ident, $read:ident, $at:ident, $change:ident, $make:ident, $make_at:ident, $new:expr) => {
-        impl Unit<'_> {
+        impl CommandContext<'_> {
             #[inline]
             pub fn $read(&mut self, key: &[u8]) -> Result<Option<&$kind>, CommandError> {
                 match self.read(key) {

@@ -4,28 +4,28 @@ use super::{CommandError, long_double};
 use crate::stdx::number::{parse_f64, parse_i64, read_f64};
 use crate::store::Keyspace;
 
-pub fn is(word: &[u8], option: &str) -> bool {
-    word.eq_ignore_ascii_case(option.as_bytes())
+pub fn is(arg: &[u8], option: &str) -> bool {
+    arg.eq_ignore_ascii_case(option.as_bytes())
 }
 
-pub fn int(word: &[u8]) -> Result<i64, CommandError> {
-    parse_i64(word).ok_or(CommandError::NotInteger)
+pub fn int(arg: &[u8]) -> Result<i64, CommandError> {
+    parse_i64(arg).ok_or(CommandError::NotInteger)
 }
 
-pub fn float(word: &[u8]) -> Result<f64, CommandError> {
-    parse_f64(word).ok_or(CommandError::NotFloat)
+pub fn float(arg: &[u8]) -> Result<f64, CommandError> {
+    parse_f64(arg).ok_or(CommandError::NotFloat)
 }
 
 /// Checks that the argument is a valid `long double`, which has more precision and range than a double.
 /// Equivalent to Redis' `getLongDoubleFromObject`.
-pub fn summand(word: &[u8]) -> Result<(), CommandError> {
-    let is_number = read_f64(word).is_some() && long_double::is_in_range(word);
+pub fn check_long_double(arg: &[u8]) -> Result<(), CommandError> {
+    let is_number = read_f64(arg).is_some() && long_double::is_in_range(arg);
     if is_number { Ok(()) } else { Err(CommandError::NotFloat) }
 }
 
 /// Redis' `getIntFromObjectOrReply`.
-pub fn int32(word: &[u8]) -> Result<i64, CommandError> {
-    let value = int(word)?;
+pub fn int32(arg: &[u8]) -> Result<i64, CommandError> {
+    let value = int(arg)?;
     if i32::try_from(value).is_err() {
         return Err("ERR value is out of range, value must between -2147483648 and 2147483647".into());
     }
@@ -33,8 +33,8 @@ pub fn int32(word: &[u8]) -> Result<i64, CommandError> {
 }
 
 /// Parses the index of an existing database.
-pub fn db(word: &[u8], keyspace: &Keyspace) -> Result<usize, CommandError> {
-    db_at(int32(word)?, keyspace)
+pub fn db(arg: &[u8], keyspace: &Keyspace) -> Result<usize, CommandError> {
+    db_at(int32(arg)?, keyspace)
 }
 
 /// Validates an already parsed database index.
@@ -44,15 +44,15 @@ pub fn db_at(index: i64, keyspace: &Keyspace) -> Result<usize, CommandError> {
 }
 
 /// Parses an integer of at least `least`. Returns `error` if it is smaller or not an integer.
-pub fn at_least(word: &[u8], least: i64, error: &'static str) -> Result<usize, CommandError> {
-    let value = parse_i64(word).filter(|&value| value >= least).ok_or(error)?;
+pub fn at_least(arg: &[u8], least: i64, error: &'static str) -> Result<usize, CommandError> {
+    let value = parse_i64(arg).filter(|&value| value >= least).ok_or(error)?;
     Ok(usize::try_from(value).unwrap_or(usize::MAX))
 }
 
 pub const NOT_POSITIVE: &str = "ERR value is out of range, must be positive";
 
-pub fn count(word: &[u8]) -> Result<usize, CommandError> {
-    at_least(word, 0, NOT_POSITIVE)
+pub fn count(arg: &[u8]) -> Result<usize, CommandError> {
+    at_least(arg, 0, NOT_POSITIVE)
 }
 
 /// Resolves an inclusive index range as in LRANGE, GETRANGE and ZRANGE. Negative indexes count from the end.
@@ -65,8 +65,8 @@ pub fn span(start: i64, stop: i64, len: usize) -> std::ops::Range<usize> {
 }
 
 /// Copies arguments for propagation.
-pub fn owned(words: &[&[u8]]) -> Vec<Vec<u8>> {
-    words.iter().map(|word| word.to_vec()).collect()
+pub fn owned(args: &[&[u8]]) -> Vec<Vec<u8>> {
+    args.iter().map(|arg| arg.to_vec()).collect()
 }
 
 /// MATCH, COUNT (and TYPE, for SCAN) of the SCAN family.
@@ -78,9 +78,9 @@ pub struct ScanOptions<'a> {
 }
 
 impl<'a> ScanOptions<'a> {
-    pub fn parse(words: &[&'a [u8]], with_type: bool) -> Result<Self, CommandError> {
+    pub fn parse(args: &[&'a [u8]], with_type: bool) -> Result<Self, CommandError> {
         let mut options = ScanOptions { count: 10, ..Default::default() };
-        for pair in words.chunks(2) {
+        for pair in args.chunks(2) {
             let &[name, value] = pair else { return Err(CommandError::Syntax) };
             if is(name, "count") {
                 let count = int(value)?;
@@ -105,14 +105,14 @@ impl<'a> ScanOptions<'a> {
 }
 
 /// Parses a SCAN cursor like C's `strtoul`: an empty string is 0 and a negative number wraps.
-pub fn cursor(word: &[u8]) -> Result<u64, CommandError> {
-    let digits = |word: &[u8]| -> Option<u64> {
-        if word.iter().any(|byte| !byte.is_ascii_digit()) {
+pub fn cursor(arg: &[u8]) -> Result<u64, CommandError> {
+    let digits = |arg: &[u8]| -> Option<u64> {
+        if arg.iter().any(|byte| !byte.is_ascii_digit()) {
             return None;
         }
-        if word.is_empty() { Some(0) } else { std::str::from_utf8(word).ok()?.parse().ok() }
+        if arg.is_empty() { Some(0) } else { std::str::from_utf8(arg).ok()?.parse().ok() }
     };
-    match word {
+    match arg {
         [b'-', rest @ ..] if !rest.is_empty() => digits(rest).map(u64::wrapping_neg),
         [b'+', rest @ ..] if !rest.is_empty() => digits(rest),
         rest => digits(rest),
@@ -121,8 +121,8 @@ pub fn cursor(word: &[u8]) -> Result<u64, CommandError> {
 }
 
 /// Parses the count of a random sampling command. A negative count allows repeats.
-pub fn sample_count(word: &[u8]) -> Result<i64, CommandError> {
-    let count = int(word)?;
+pub fn sample_count(arg: &[u8]) -> Result<i64, CommandError> {
+    let count = int(arg)?;
     if count == i64::MIN {
         return Err(
             "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807"

@@ -2,7 +2,7 @@
 
 use super::args::{int, is};
 use super::bitmap::{bytes_to_change, offset};
-use super::{CommandError, DataCommand, Done, Unit, row};
+use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, READONLY, WRITE};
 use crate::stdx::bits;
@@ -15,8 +15,8 @@ struct Kind {
 }
 
 impl Kind {
-    fn parse(word: &[u8]) -> Result<Kind, CommandError> {
-        let (is_signed, digits) = match word {
+    fn parse(arg: &[u8]) -> Result<Kind, CommandError> {
+        let (is_signed, digits) = match arg {
             [b'i', rest @ ..] => (true, rest),
             [b'u', rest @ ..] => (false, rest),
             _ => (false, &b""[..]),
@@ -30,7 +30,7 @@ impl Kind {
 
     /// Reproduces a Redis quirk. Redis computes the distance from a signed value to the maximum in 64 bits.
     /// For very negative values this overflows, and the value saturates to the maximum.
-    fn as_redis_takes(self, value: i64, overflow: Overflow) -> i128 {
+    fn with_redis_overflow(self, value: i64, overflow: Overflow) -> i128 {
         let (value, (_, most)) = (i128::from(value), self.limits());
         let overflows = self.width < 64 && most - value > i128::from(i64::MAX);
         if overflows && matches!(overflow, Overflow::Saturate) { most } else { value }
@@ -87,13 +87,13 @@ struct Step {
     overflow: Overflow,
 }
 
-fn parse(unit: &Unit<'_>, words: &[&[u8]]) -> Result<Vec<Step>, CommandError> {
+fn parse(ctx: &CommandContext<'_>, args: &[&[u8]]) -> Result<Vec<Step>, CommandError> {
     let (mut steps, mut overflow, mut at) = (Vec::new(), Overflow::Wrap, 0);
-    while at < words.len() {
-        let left = words.len() - at - 1;
-        let word = words[at];
-        if is(word, "overflow") && left >= 1 {
-            overflow = match words[at + 1].to_ascii_lowercase().as_slice() {
+    while at < args.len() {
+        let left = args.len() - at - 1;
+        let arg = args[at];
+        if is(arg, "overflow") && left >= 1 {
+            overflow = match args[at + 1].to_ascii_lowercase().as_slice() {
                 b"wrap" => Overflow::Wrap,
                 b"sat" => Overflow::Saturate,
                 b"fail" => Overflow::Fail,
@@ -102,17 +102,17 @@ fn parse(unit: &Unit<'_>, words: &[&[u8]]) -> Result<Vec<Step>, CommandError> {
             at += 2;
             continue;
         }
-        let is_get = is(word, "get") && left >= 2;
-        let is_set = is(word, "set") && left >= 3;
-        if !(is_get || is_set || is(word, "incrby") && left >= 3) {
+        let is_get = is(arg, "get") && left >= 2;
+        let is_set = is(arg, "set") && left >= 3;
+        if !(is_get || is_set || is(arg, "incrby") && left >= 3) {
             return Err(CommandError::Syntax);
         }
-        let kind = Kind::parse(words[at + 1])?;
-        let offset = offset(unit, words[at + 2], Some(kind.width))?;
+        let kind = Kind::parse(args[at + 1])?;
+        let offset = offset(ctx, args[at + 2], Some(kind.width))?;
         let change = match (is_get, is_set) {
             (true, _) => Change::None,
-            (_, true) => Change::Set(int(words[at + 3])?),
-            _ => Change::Add(int(words[at + 3])?),
+            (_, true) => Change::Set(int(args[at + 3])?),
+            _ => Change::Add(int(args[at + 3])?),
         };
         steps.push(Step { kind, offset, change, overflow });
         at += if is_get { 3 } else { 4 };
@@ -127,7 +127,7 @@ fn run(step: &Step, bytes: &mut [u8]) -> (Option<i64>, bool) {
     let wanted = match change {
         Change::None => return (Some(old), false),
         // For an unsigned field, a negative value is treated as a large positive one.
-        Change::Set(value) if kind.is_signed => kind.as_redis_takes(value, overflow),
+        Change::Set(value) if kind.is_signed => kind.with_redis_overflow(value, overflow),
         Change::Set(value) => i128::from(value as u64),
         Change::Add(value) => i128::from(old) + i128::from(value),
     };
@@ -136,13 +136,13 @@ fn run(step: &Step, bytes: &mut [u8]) -> (Option<i64>, bool) {
     (Some(if matches!(change, Change::Set(_)) { old } else { new }), old != new)
 }
 
-fn bitfield_generic(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, read_only: bool) -> Done {
-    let steps = parse(unit, &argv[2..])?;
+fn bitfield_generic(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, read_only: bool) -> CommandResult {
+    let steps = parse(ctx, &argv[2..])?;
     let writes = steps.iter().filter(|step| !matches!(step.change, Change::None));
     let last = writes.map(|step| step.offset + u64::from(step.kind.width) - 1).max();
     let Some(last) = last else {
         let mut scratch = itoa::Buffer::new();
-        let bytes = unit.read_str(argv[1])?.map_or(&b""[..], |string| string.bytes(&mut scratch));
+        let bytes = ctx.read_str(argv[1])?.map_or(&b""[..], |string| string.bytes(&mut scratch));
         reply.array(steps.len());
         steps.iter().for_each(|step| reply.integer(step.kind.read(bytes, step.offset)));
         return Ok(());
@@ -150,7 +150,7 @@ fn bitfield_generic(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>,
     if read_only {
         return Err("ERR BITFIELD_RO only supports the GET subcommand".into());
     }
-    let (bytes, is_longer) = bytes_to_change(unit, argv[1], last)?;
+    let (bytes, is_longer) = bytes_to_change(ctx, argv[1], last)?;
     reply.array(steps.len());
     let mut changes = 0;
     for step in &steps {
@@ -161,16 +161,16 @@ fn bitfield_generic(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>,
             None => reply.null(),
         }
     }
-    unit.effects.dirty += changes.max(u64::from(is_longer));
+    ctx.effects.dirty += changes.max(u64::from(is_longer));
     Ok(())
 }
 
-fn bitfield(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    bitfield_generic(unit, argv, reply, false)
+fn bitfield(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    bitfield_generic(ctx, argv, reply, false)
 }
 
-fn bitfield_ro(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    bitfield_generic(unit, argv, reply, true)
+fn bitfield_ro(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    bitfield_generic(ctx, argv, reply, true)
 }
 
 const B: &str = "@bitmap";
@@ -193,9 +193,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_does_not_fit_wraps_saturates_or_fails() {
-        let kind = |word: &str| Kind::parse(word.as_bytes()).unwrap();
-        for (word, value, wrapped, saturated) in [
+    fn overflow_wraps_saturates_or_fails() {
+        let kind = |arg: &str| Kind::parse(arg.as_bytes()).unwrap();
+        for (arg, value, wrapped, saturated) in [
             ("u8", 256, 0, 255),
             ("u8", -1, 255, 0),
             ("i8", 128, -128, 127),
@@ -204,12 +204,12 @@ mod tests {
             ("u63", 1 << 63, 0, i64::MAX),
             ("i1", 1, -1, 0),
         ] {
-            assert_eq!(kind(word).fit(value, Overflow::Wrap), Some(wrapped), "{word} {value}");
-            assert_eq!(kind(word).fit(value, Overflow::Saturate), Some(saturated), "{word} {value}");
-            assert_eq!(kind(word).fit(value, Overflow::Fail), None);
+            assert_eq!(kind(arg).fit(value, Overflow::Wrap), Some(wrapped), "{arg} {value}");
+            assert_eq!(kind(arg).fit(value, Overflow::Saturate), Some(saturated), "{arg} {value}");
+            assert_eq!(kind(arg).fit(value, Overflow::Fail), None);
         }
-        for word in ["u64", "i65", "i0", "x8", "u", "i-1", "8"] {
-            assert!(Kind::parse(word.as_bytes()).is_err(), "{word}");
+        for arg in ["u64", "i65", "i0", "x8", "u", "i-1", "8"] {
+            assert!(Kind::parse(arg.as_bytes()).is_err(), "{arg}");
         }
     }
 }

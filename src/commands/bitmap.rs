@@ -1,7 +1,7 @@
 //! Bitmap commands: SETBIT, GETBIT, BITCOUNT, BITPOS and BITOP.
 
 use super::args::{int, is};
-use super::{CommandError, DataCommand, Done, Unit, row};
+use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, Keys, READONLY, WRITE};
 use crate::stdx::bits;
@@ -15,14 +15,14 @@ const BAD_OFFSET: &str = "ERR bit offset is not an integer or out of range";
 const SPARE_BYTES_MAX: usize = 1 << 20;
 
 /// Parses a bit offset. If `width` is given, a `#` prefix multiplies the offset by it.
-pub(super) fn offset(unit: &Unit<'_>, word: &[u8], width: Option<u32>) -> Result<u64, CommandError> {
-    let (number, scale) = match (word, width) {
+pub(super) fn offset(ctx: &CommandContext<'_>, arg: &[u8], width: Option<u32>) -> Result<u64, CommandError> {
+    let (number, scale) = match (arg, width) {
         ([b'#', rest @ ..], Some(width)) => (rest, i64::from(width)),
-        _ => (word, 1),
+        _ => (arg, 1),
     };
     let offset = parse_i64(number).and_then(|number| number.checked_mul(scale)).ok_or(BAD_OFFSET)?;
     let offset = u64::try_from(offset).map_err(|_| CommandError::from(BAD_OFFSET))?;
-    if offset / 8 >= unit.string_bytes_max as u64 {
+    if offset / 8 >= ctx.string_bytes_max as u64 {
         return Err(BAD_OFFSET.into());
     }
     Ok(offset)
@@ -31,19 +31,19 @@ pub(super) fn offset(unit: &Unit<'_>, word: &[u8], width: Option<u32>) -> Result
 /// Returns the string's bytes for in-place modification, creating or extending the string to hold bit `last`.
 /// The flag is true if it was created or extended.
 pub(super) fn bytes_to_change<'a>(
-    unit: &'a mut Unit<'_>,
+    ctx: &'a mut CommandContext<'_>,
     key: &[u8],
     last: u64,
 ) -> Result<(&'a mut Vec<u8>, bool), CommandError> {
     let needed = usize::try_from(last / 8).unwrap_or(usize::MAX).saturating_add(1);
-    let mut place = unit.place(key);
-    let is_new = unit.str_at(place)?.is_none();
+    let mut place = ctx.place(key);
+    let is_new = ctx.str_at(place)?.is_none();
     if is_new {
-        place = unit.keyspace.insert_at(place, key, Value::Str(Str::grown(vec![0; needed])), None);
-        unit.note_new(unit.db, key);
+        place = ctx.keyspace.insert_at(place, key, Value::Str(Str::grown(vec![0; needed])), None);
+        ctx.note_new(ctx.db, key);
     }
     // Inserted above if it was not there.
-    let string = unit.change_str(place)?.ok_or(CommandError::NoSuchKey)?;
+    let string = ctx.change_str(place)?.ok_or(CommandError::NoSuchKey)?;
     let bytes = string.make_raw();
     let grows = bytes.len() < needed;
     if grows {
@@ -55,35 +55,35 @@ pub(super) fn bytes_to_change<'a>(
     Ok((bytes, is_new || grows))
 }
 
-fn setbit(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let offset = offset(unit, argv[2], None)?;
+fn setbit(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let offset = offset(ctx, argv[2], None)?;
     let on = match argv[3] {
         b"0" => false,
         b"1" => true,
         _ => return Err("ERR bit is not an integer or out of range".into()),
     };
-    let (bytes, is_longer) = bytes_to_change(unit, argv[1], offset)?;
+    let (bytes, is_longer) = bytes_to_change(ctx, argv[1], offset)?;
     let was = bits::get(bytes, offset);
     bits::set(bytes, offset, on);
-    unit.effects.dirty += u64::from(is_longer || was != on);
+    ctx.effects.dirty += u64::from(is_longer || was != on);
     reply.integer(i64::from(was));
     Ok(())
 }
 
-fn getbit(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let offset = offset(unit, argv[2], None)?;
-    let string = unit.read_str(argv[1])?;
+fn getbit(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let offset = offset(ctx, argv[2], None)?;
+    let string = ctx.read_str(argv[1])?;
     let on = string.is_some_and(|string| bits::get(string.bytes(&mut itoa::Buffer::new()), offset));
     reply.integer(i64::from(on));
     Ok(())
 }
 
 /// Parses BYTE or BIT into the number of bits per range unit.
-fn unit_bits(word: Option<&&[u8]>) -> Result<i64, CommandError> {
-    match word {
+fn unit_bits(arg: Option<&&[u8]>) -> Result<i64, CommandError> {
+    match arg {
         None => Ok(8),
-        Some(word) if is(word, "byte") => Ok(8),
-        Some(word) if is(word, "bit") => Ok(1),
+        Some(arg) if is(arg, "byte") => Ok(8),
+        Some(arg) if is(arg, "bit") => Ok(1),
         Some(_) => Err(CommandError::Syntax),
     }
 }
@@ -96,8 +96,8 @@ fn span(start: i64, stop: i64, step: i64, bytes: usize) -> Range<u64> {
     if start > stop { 0..0 } else { (start * step) as u64..((stop + 1) * step) as u64 }
 }
 
-fn bitcount(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let Some(string) = unit.read_str(argv[1])? else {
+fn bitcount(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let Some(string) = ctx.read_str(argv[1])? else {
         reply.integer(0);
         return Ok(());
     };
@@ -120,13 +120,13 @@ fn bitcount(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done
     Ok(())
 }
 
-fn bitpos(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn bitpos(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let bit = match int(argv[2])? {
         0 => false,
         1 => true,
         _ => return Err("ERR The bit argument must be 1 or 0.".into()),
     };
-    let Some(string) = unit.read_str(argv[1])? else {
+    let Some(string) = ctx.read_str(argv[1])? else {
         // A missing key is treated as an infinite run of zeros.
         reply.integer(if bit { -1 } else { 0 });
         return Ok(());
@@ -162,8 +162,8 @@ enum Operation {
 }
 
 impl Operation {
-    fn parse(word: &[u8]) -> Result<Operation, CommandError> {
-        match word.to_ascii_lowercase().as_slice() {
+    fn parse(arg: &[u8]) -> Result<Operation, CommandError> {
+        match arg.to_ascii_lowercase().as_slice() {
             b"and" => Ok(Operation::And),
             b"or" => Ok(Operation::Or),
             b"xor" => Ok(Operation::Xor),
@@ -188,35 +188,35 @@ impl Operation {
     }
 }
 
-fn bitop(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn bitop(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let (operation, target, keys) = (Operation::parse(argv[1])?, argv[2], &argv[3..]);
     if operation == Operation::Not && keys.len() != 1 {
         return Err("ERR BITOP NOT must be called with a single source key.".into());
     }
     let mut len = 0;
     for key in keys {
-        let place = unit.place(key);
-        unit.count_read(key, place.is_found());
-        len = len.max(unit.str_at(place)?.map_or(0, Str::len));
+        let place = ctx.place(key);
+        ctx.count_read(key, place.is_found());
+        len = len.max(ctx.str_at(place)?.map_or(0, Str::len));
     }
     if len == 0 {
-        unit.effects.dirty += u64::from(unit.delete(target));
+        ctx.effects.dirty += u64::from(ctx.delete(target));
         reply.integer(0);
         return Ok(());
     }
     let mut result = Vec::with_capacity(len + 1);
     result.resize(len, 0);
     for (index, key) in keys.iter().enumerate() {
-        let place = unit.keyspace.locate(unit.db, key);
+        let place = ctx.keyspace.locate(ctx.db, key);
         let mut scratch = itoa::Buffer::new();
-        let bytes = unit.str_at(place)?.map_or(&b""[..], |string| string.bytes(&mut scratch));
+        let bytes = ctx.str_at(place)?.map_or(&b""[..], |string| string.bytes(&mut scratch));
         match index {
             0 if operation != Operation::Not => result[..bytes.len()].copy_from_slice(bytes),
             _ => operation.join(&mut result, bytes),
         }
     }
-    unit.store(target, Value::Str(Str::grown(result)), None);
-    unit.effects.dirty += 1;
+    ctx.store(target, Value::Str(Str::grown(result)), None);
+    ctx.effects.dirty += 1;
     reply.integer(len as i64);
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Key expiry commands.
 
 use super::args::{int, owned};
-use super::{CommandError, DataCommand, Done, Unit, row};
+use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, FAST, KEY_1, READONLY, WRITE};
 
@@ -14,17 +14,17 @@ struct Conditions {
 }
 
 impl Conditions {
-    fn parse(words: &[&[u8]]) -> Result<Conditions, CommandError> {
+    fn parse(args: &[&[u8]]) -> Result<Conditions, CommandError> {
         let mut c = Conditions::default();
-        for word in words {
-            match word.to_ascii_lowercase().as_slice() {
+        for arg in args {
+            match arg.to_ascii_lowercase().as_slice() {
                 b"nx" => c.if_none = true,
                 b"xx" => c.if_some = true,
                 b"gt" => c.if_greater = true,
                 b"lt" => c.if_less = true,
                 _ => {
-                    let word = String::from_utf8_lossy(word);
-                    return Err(CommandError::Text(format!("ERR Unsupported option {word}")));
+                    let arg = String::from_utf8_lossy(arg);
+                    return Err(CommandError::Text(format!("ERR Unsupported option {arg}")));
                 }
             }
         }
@@ -48,21 +48,21 @@ impl Conditions {
 }
 
 fn expire_generic(
-    unit: &mut Unit<'_>,
+    ctx: &mut CommandContext<'_>,
     argv: &[&[u8]],
     reply: &mut Writer<'_>,
     seconds: bool,
     absolute: bool,
-) -> Done {
+) -> CommandResult {
     let conditions = Conditions::parse(&argv[3..])?;
     let name = String::from_utf8_lossy(argv[0]).to_ascii_lowercase();
     let invalid = || CommandError::Text(format!("ERR invalid expire time in '{name}' command"));
     let value = int(argv[2])?;
     let value = if seconds { value.checked_mul(1000).ok_or_else(invalid)? } else { value };
-    let base = if absolute { 0 } else { unit.now_ms() as i64 };
+    let base = if absolute { 0 } else { ctx.now_ms() as i64 };
     let at_ms = value.checked_add(base).ok_or_else(invalid)?;
-    let place = unit.place(argv[1]);
-    let Some(entry) = unit.keyspace.at(place) else {
+    let place = ctx.place(argv[1]);
+    let Some(entry) = ctx.keyspace.at(place) else {
         reply.integer(0);
         return Ok(());
     };
@@ -71,72 +71,72 @@ fn expire_generic(
         return Ok(());
     }
     // A replica waits for the master's DEL.
-    if at_ms <= unit.now_ms() as i64 && !unit.keep_expired {
-        unit.keyspace.remove_at(place);
-        unit.effects.rewrite(owned(&[b"DEL", argv[1]]));
+    if at_ms <= ctx.now_ms() as i64 && !ctx.keep_expired {
+        ctx.keyspace.remove_at(place);
+        ctx.effects.rewrite(owned(&[b"DEL", argv[1]]));
     } else {
-        unit.keyspace.set_expire(place, Some(at_ms.max(0) as u64));
-        unit.effects.rewrite(owned(&[b"PEXPIREAT", argv[1], at_ms.to_string().as_bytes()]));
+        ctx.keyspace.set_expire(place, Some(at_ms.max(0) as u64));
+        ctx.effects.rewrite(owned(&[b"PEXPIREAT", argv[1], at_ms.to_string().as_bytes()]));
     }
-    unit.effects.dirty += 1;
+    ctx.effects.dirty += 1;
     reply.integer(1);
     Ok(())
 }
 
-fn expire(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    expire_generic(unit, argv, reply, true, false)
+fn expire(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    expire_generic(ctx, argv, reply, true, false)
 }
 
-fn pexpire(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    expire_generic(unit, argv, reply, false, false)
+fn pexpire(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    expire_generic(ctx, argv, reply, false, false)
 }
 
-fn expireat(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    expire_generic(unit, argv, reply, true, true)
+fn expireat(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    expire_generic(ctx, argv, reply, true, true)
 }
 
-fn pexpireat(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    expire_generic(unit, argv, reply, false, true)
+fn pexpireat(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    expire_generic(ctx, argv, reply, false, true)
 }
 
 /// Replies -2 for a missing key, -1 for a key without an expiry, and otherwise `show` applied to the expiry
 /// time.
-fn time_of(unit: &mut Unit<'_>, key: &[u8], reply: &mut Writer<'_>, show: impl Fn(u64) -> u64) {
-    let place = unit.peek(key);
-    unit.count_read(key, place.is_some());
-    let answer = match place.and_then(|place| unit.keyspace.at(place)) {
+fn time_of(ctx: &mut CommandContext<'_>, key: &[u8], reply: &mut Writer<'_>, show: impl Fn(u64) -> u64) {
+    let place = ctx.peek(key);
+    ctx.count_read(key, place.is_some());
+    let answer = match place.and_then(|place| ctx.keyspace.at(place)) {
         None => -2,
         Some(entry) => entry.expire_at_ms().map_or(-1, |at_ms| show(at_ms) as i64),
     };
     reply.integer(answer);
 }
 
-fn ttl(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let now_ms = unit.now_ms();
-    time_of(unit, argv[1], reply, |at_ms| (at_ms.saturating_sub(now_ms).saturating_add(500)) / 1000);
+fn ttl(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let now_ms = ctx.now_ms();
+    time_of(ctx, argv[1], reply, |at_ms| (at_ms.saturating_sub(now_ms).saturating_add(500)) / 1000);
     Ok(())
 }
 
-fn pttl(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let now_ms = unit.now_ms();
-    time_of(unit, argv[1], reply, |at_ms| at_ms.saturating_sub(now_ms));
+fn pttl(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let now_ms = ctx.now_ms();
+    time_of(ctx, argv[1], reply, |at_ms| at_ms.saturating_sub(now_ms));
     Ok(())
 }
 
-fn expiretime(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    time_of(unit, argv[1], reply, |at_ms| at_ms.saturating_add(500) / 1000);
+fn expiretime(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    time_of(ctx, argv[1], reply, |at_ms| at_ms.saturating_add(500) / 1000);
     Ok(())
 }
 
-fn pexpiretime(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    time_of(unit, argv[1], reply, |at_ms| at_ms);
+fn pexpiretime(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    time_of(ctx, argv[1], reply, |at_ms| at_ms);
     Ok(())
 }
 
-fn persist(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let place = unit.place(argv[1]);
-    let changed = unit.keyspace.set_expire(place, None);
-    unit.effects.dirty += u64::from(changed);
+fn persist(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let place = ctx.place(argv[1]);
+    let changed = ctx.keyspace.set_expire(place, None);
+    ctx.effects.dirty += u64::from(changed);
     reply.integer(i64::from(changed));
     Ok(())
 }
@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn conditions_treat_no_time_as_never() {
+    fn conditions_treat_no_expiry_as_infinite() {
         let greater = Conditions::parse(&[b"GT"]).unwrap_or_default();
         assert!(!greater.allow(None, 5) && greater.allow(Some(4), 5) && !greater.allow(Some(5), 5));
         let less = Conditions::parse(&[b"lt"]).unwrap_or_default();

@@ -1,50 +1,50 @@
 //! Commands that work on keys of any type: existence, deletion, renaming, copying and moving.
 
 use super::args::{db, db_at, int32, is};
-use super::{CommandError, DataCommand, Done, Unit, row};
+use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, KEY_1_2, KEYS_ALL, NO_KEYS, READONLY, WRITE};
 use crate::store::{Entry, Value};
 
 const SAME_OBJECT: &str = "ERR source and destination objects are the same";
 
-fn del(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let deleted = argv[1..].iter().filter(|key| unit.delete(key)).count();
-    unit.effects.dirty += deleted as u64;
+fn del(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let deleted = argv[1..].iter().filter(|key| ctx.delete(key)).count();
+    ctx.effects.dirty += deleted as u64;
     reply.integer(deleted as i64);
     Ok(())
 }
 
-fn unlink(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let deleted = argv[1..].iter().filter(|key| unit.unlink(key)).count();
-    unit.effects.dirty += deleted as u64;
+fn unlink(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let deleted = argv[1..].iter().filter(|key| ctx.unlink(key)).count();
+    ctx.effects.dirty += deleted as u64;
     reply.integer(deleted as i64);
     Ok(())
 }
 
-fn exists(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn exists(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let mut found = 0;
     for key in &argv[1..] {
         // EXISTS does not count as an access, so the idle time is not reset.
-        let is_there = unit.peek(key).is_some();
-        unit.count_read(key, is_there);
+        let is_there = ctx.peek(key).is_some();
+        ctx.count_read(key, is_there);
         found += i64::from(is_there);
     }
     reply.integer(found);
     Ok(())
 }
 
-fn touch(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let found = argv[1..].iter().filter(|key| unit.read(key).is_some()).count();
+fn touch(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let found = argv[1..].iter().filter(|key| ctx.read(key).is_some()).count();
     reply.integer(found as i64);
     Ok(())
 }
 
-fn type_of(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let place = unit.peek(argv[1]);
-    unit.count_read(argv[1], place.is_some());
+fn type_of(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let place = ctx.peek(argv[1]);
+    ctx.count_read(argv[1], place.is_some());
     let name = match place {
-        Some(place) => unit.value_at(place).map_or("none", Value::type_name),
+        Some(place) => ctx.value_at(place).map_or("none", Value::type_name),
         None => "none",
     };
     reply.simple(name);
@@ -54,21 +54,21 @@ fn type_of(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done 
 /// Maximum number of keys that RANDOMKEY scans after random sampling found only expired keys.
 const SEARCHED_MAX: usize = 10_000;
 
-fn randomkey(unit: &mut Unit<'_>, _argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn randomkey(ctx: &mut CommandContext<'_>, _argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let mut expired = None;
     for _ in 0..100 {
-        let Some(entry) = unit.keyspace.random(unit.db, unit.rng) else { break };
+        let Some(entry) = ctx.keyspace.random(ctx.db, ctx.rng) else { break };
         let key = entry.key().to_vec();
-        if unit.peek(&key).is_some() {
+        if ctx.peek(&key).is_some() {
             reply.bulk(&key);
             return Ok(());
         }
-        expired = Some(key).filter(|_| unit.keep_expired);
+        expired = Some(key).filter(|_| ctx.keep_expired);
     }
     // Almost all keys have expired, so take any live one. The scan is bounded to keep large databases
     // responsive.
-    let now_ms = unit.now_ms();
-    let live = unit.keyspace.iter(unit.db).take(SEARCHED_MAX).find(|entry| !entry.is_expired(now_ms));
+    let now_ms = ctx.now_ms();
+    let live = ctx.keyspace.iter(ctx.db).take(SEARCHED_MAX).find(|entry| !entry.is_expired(now_ms));
     // As in Redis, a replica returns an expired key that its master has not deleted yet rather than nil.
     match live.map(|entry| entry.key()).or(expired.as_deref()) {
         Some(key) => reply.bulk(key),
@@ -77,111 +77,111 @@ fn randomkey(unit: &mut Unit<'_>, _argv: &[&[u8]], reply: &mut Writer<'_>) -> Do
     Ok(())
 }
 
-fn rename_to(unit: &mut Unit<'_>, argv: &[&[u8]], only_if_absent: bool) -> Result<bool, CommandError> {
+fn rename_to(ctx: &mut CommandContext<'_>, argv: &[&[u8]], only_if_absent: bool) -> Result<bool, CommandError> {
     let (from, to) = (argv[1], argv[2]);
-    if !unit.exists(from) {
+    if !ctx.exists(from) {
         return Err(CommandError::NoSuchKey);
     }
     if from == to {
         return Ok(!only_if_absent);
     }
-    if only_if_absent && unit.exists(to) {
+    if only_if_absent && ctx.exists(to) {
         return Ok(false);
     }
-    let place = unit.place_again(from);
-    let access = unit.keyspace.at(place).map(Entry::access);
-    if let Some((value, expire_at_ms)) = unit.keyspace.remove_at(place) {
-        let replaces = unit.exists(to);
-        unit.store(to, value, expire_at_ms);
-        unit.keyspace.keep_access(unit.db, to, access);
+    let place = ctx.place_again(from);
+    let access = ctx.keyspace.at(place).map(Entry::access);
+    if let Some((value, expire_at_ms)) = ctx.keyspace.remove_at(place) {
+        let replaces = ctx.exists(to);
+        ctx.store(to, value, expire_at_ms);
+        ctx.keyspace.keep_access(ctx.db, to, access);
         // Redis deletes the destination and creates it again, which emits a `new` event.
         if replaces {
-            unit.note_new(unit.db, to);
+            ctx.note_new(ctx.db, to);
         }
-        unit.effects.dirty += 1;
+        ctx.effects.dirty += 1;
     }
     Ok(true)
 }
 
-fn rename(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    rename_to(unit, argv, false)?;
+fn rename(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    rename_to(ctx, argv, false)?;
     reply.ok();
     Ok(())
 }
 
-fn renamenx(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let renamed = rename_to(unit, argv, true)?;
+fn renamenx(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let renamed = rename_to(ctx, argv, true)?;
     reply.integer(i64::from(renamed));
     Ok(())
 }
 
-fn copy(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let (mut to_db, mut replace) = (unit.db, false);
+fn copy(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let (mut to_db, mut replace) = (ctx.db, false);
     let mut at = 3;
     while at < argv.len() {
         if is(argv[at], "replace") {
             replace = true;
         } else if is(argv[at], "db") && at + 1 < argv.len() {
-            to_db = db(argv[at + 1], unit.keyspace)?;
+            to_db = db(argv[at + 1], ctx.keyspace)?;
             at += 1;
         } else {
             return Err(CommandError::Syntax);
         }
         at += 1;
     }
-    if to_db == unit.db && argv[1] == argv[2] {
+    if to_db == ctx.db && argv[1] == argv[2] {
         return Err(SAME_OBJECT.into());
     }
-    let place = unit.source(argv[1]);
-    let Some(source) = unit.keyspace.at(place) else {
+    let place = ctx.source(argv[1]);
+    let Some(source) = ctx.keyspace.at(place) else {
         reply.integer(0);
         return Ok(());
     };
     let (value, expire_at_ms) = (source.value().clone(), source.expire_at_ms());
-    let target = unit.place_in(to_db, argv[2]);
+    let target = ctx.place_in(to_db, argv[2]);
     if target.is_found() && !replace {
         reply.integer(0);
         return Ok(());
     }
-    unit.note_new(to_db, argv[2]);
-    unit.keyspace.insert(to_db, argv[2], value, expire_at_ms);
-    unit.effects.dirty += 1;
+    ctx.note_new(to_db, argv[2]);
+    ctx.keyspace.insert(to_db, argv[2], value, expire_at_ms);
+    ctx.effects.dirty += 1;
     reply.integer(1);
     Ok(())
 }
 
-fn move_key(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let to_db = db(argv[2], unit.keyspace)?;
-    if to_db == unit.db {
+fn move_key(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let to_db = db(argv[2], ctx.keyspace)?;
+    if to_db == ctx.db {
         return Err(SAME_OBJECT.into());
     }
-    let moved = unit.exists(argv[1]) && !unit.place_in(to_db, argv[1]).is_found();
+    let moved = ctx.exists(argv[1]) && !ctx.place_in(to_db, argv[1]).is_found();
     if moved {
-        let place = unit.place_again(argv[1]);
-        let access = unit.keyspace.at(place).map(Entry::access);
-        if let Some((value, expire_at_ms)) = unit.keyspace.remove_at(place) {
-            unit.keyspace.insert(to_db, argv[1], value, expire_at_ms);
-            unit.keyspace.keep_access(to_db, argv[1], access);
-            unit.note_new(to_db, argv[1]);
-            unit.effects.dirty += 1;
+        let place = ctx.place_again(argv[1]);
+        let access = ctx.keyspace.at(place).map(Entry::access);
+        if let Some((value, expire_at_ms)) = ctx.keyspace.remove_at(place) {
+            ctx.keyspace.insert(to_db, argv[1], value, expire_at_ms);
+            ctx.keyspace.keep_access(to_db, argv[1], access);
+            ctx.note_new(to_db, argv[1]);
+            ctx.effects.dirty += 1;
         }
     }
     reply.integer(i64::from(moved));
     Ok(())
 }
 
-fn dbsize(unit: &mut Unit<'_>, _argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    reply.integer(unit.keyspace.len(unit.db) as i64);
+fn dbsize(ctx: &mut CommandContext<'_>, _argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    reply.integer(ctx.keyspace.len(ctx.db) as i64);
     Ok(())
 }
 
-fn swapdb(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn swapdb(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let first = int32(argv[1]).map_err(|_| CommandError::from("ERR invalid first DB index"))?;
     let second = int32(argv[2]).map_err(|_| CommandError::from("ERR invalid second DB index"))?;
-    let (first, second) = (db_at(first, unit.keyspace)?, db_at(second, unit.keyspace)?);
-    unit.keyspace.swap_dbs(first, second);
-    unit.effects.dirty += 1;
-    unit.effects.replaced.extend([first, second]);
+    let (first, second) = (db_at(first, ctx.keyspace)?, db_at(second, ctx.keyspace)?);
+    ctx.keyspace.swap_dbs(first, second);
+    ctx.effects.dirty += 1;
+    ctx.effects.replaced.extend([first, second]);
     reply.ok();
     Ok(())
 }
@@ -213,7 +213,7 @@ mod tests {
     use crate::store::Keyspace;
 
     #[test]
-    fn randomkey_gives_an_expired_key_only_where_nothing_else_is_left() {
+    fn randomkey_returns_expired_key_only_as_last_resort() {
         let (mut rng, mut effects) = (Rng::with_seed(1), Effects::default());
         for (keep_expired, lives, want) in
             [(true, true, "$4\r\nlive\r\n"), (false, true, "$4\r\nlive\r\n"), (true, false, "$3\r\nold\r\n")]
@@ -231,7 +231,7 @@ mod tests {
             };
             for _ in 0..100 {
                 let mut reply = Vec::new();
-                let mut unit = Unit {
+                let mut ctx = CommandContext {
                     now: Now::at_millis(1_000_000),
                     keyspace: &mut keyspace,
                     db: 0,
@@ -243,7 +243,7 @@ mod tests {
                     string_bytes_max: usize::MAX,
                     in_script: false,
                 };
-                randomkey(&mut unit, &[b"RANDOMKEY"], &mut Writer::new(&mut reply, Protocol::Resp2)).unwrap();
+                randomkey(&mut ctx, &[b"RANDOMKEY"], &mut Writer::new(&mut reply, Protocol::Resp2)).unwrap();
                 assert_eq!(String::from_utf8(reply).unwrap(), want);
             }
         }

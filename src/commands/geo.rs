@@ -1,7 +1,7 @@
 //! GEOADD, GEOPOS, GEOHASH and GEODIST. Positions are stored as sorted set scores.
 
 use super::args::{float, is};
-use super::{CommandError, DataCommand, Done, Unit, row};
+use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
 use crate::resp::spec::{Arity, DENYOOM, KEY_1, READONLY, WRITE};
 use crate::resp::{Protocol, Writer};
 use crate::stdx::geohash::{self, Point};
@@ -20,8 +20,8 @@ pub(super) fn point(longitude: &[u8], latitude: &[u8]) -> Result<Point, CommandE
 }
 
 /// Parses a distance unit into its length in metres.
-pub(super) fn unit_m(word: &[u8]) -> Result<f64, CommandError> {
-    match word.to_ascii_lowercase().as_slice() {
+pub(super) fn unit_m(arg: &[u8]) -> Result<f64, CommandError> {
+    match arg.to_ascii_lowercase().as_slice() {
         b"m" => Ok(1.0),
         b"km" => Ok(1000.0),
         b"ft" => Ok(0.3048),
@@ -30,7 +30,7 @@ pub(super) fn unit_m(word: &[u8]) -> Result<f64, CommandError> {
     }
 }
 
-pub(super) fn place_of(zset: &ZSet, member: &[u8]) -> Option<Point> {
+pub(super) fn position_of(zset: &ZSet, member: &[u8]) -> Option<Point> {
     zset.score(member).map(geohash::decode)
 }
 
@@ -56,31 +56,31 @@ pub(super) fn reply_point(reply: &mut Writer<'_>, point: Point) {
 }
 
 /// Executed and propagated as a ZADD.
-fn geoadd(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let is_option = |word: &&&[u8]| ["nx", "xx", "ch"].iter().any(|name| is(word, name));
+fn geoadd(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let is_option = |arg: &&&[u8]| ["nx", "xx", "ch"].iter().any(|name| is(arg, name));
     let options = argv[2..].iter().take_while(is_option).count();
-    let given = |name| argv[2..2 + options].iter().any(|word| is(word, name));
+    let given = |name| argv[2..2 + options].iter().any(|arg| is(arg, name));
     let triples = &argv[2 + options..];
     if !triples.len().is_multiple_of(3) || given("nx") && given("xx") {
         return Err(CommandError::Syntax);
     }
     let mut command: Vec<Vec<u8>> = vec![b"ZADD".to_vec()];
-    command.extend(argv[1..2 + options].iter().map(|word| word.to_vec()));
+    command.extend(argv[1..2 + options].iter().map(|arg| arg.to_vec()));
     for triple in triples.chunks_exact(3) {
         let place = point(triple[0], triple[1])?;
         command.extend([geohash::encode(place).to_string().into_bytes(), triple[2].to_vec()]);
     }
-    let words: Vec<&[u8]> = command.iter().map(Vec::as_slice).collect();
-    super::zsets::zadd(unit, &words, reply)?;
-    unit.effects.rewrite(command);
+    let args: Vec<&[u8]> = command.iter().map(Vec::as_slice).collect();
+    super::zsets::zadd(ctx, &args, reply)?;
+    ctx.effects.rewrite(command);
     Ok(())
 }
 
-fn geopos(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let zset = unit.read_zset(argv[1])?;
+fn geopos(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let zset = ctx.read_zset(argv[1])?;
     reply.array(argv.len() - 2);
     for member in &argv[2..] {
-        match zset.and_then(|zset| place_of(zset, member)) {
+        match zset.and_then(|zset| position_of(zset, member)) {
             Some(point) => reply_point(reply, point),
             None => reply.null_array(),
         }
@@ -88,11 +88,11 @@ fn geopos(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     Ok(())
 }
 
-fn geohash_text(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let zset = unit.read_zset(argv[1])?;
+fn geohash_text(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let zset = ctx.read_zset(argv[1])?;
     reply.array(argv.len() - 2);
     for member in &argv[2..] {
-        match zset.and_then(|zset| place_of(zset, member)) {
+        match zset.and_then(|zset| position_of(zset, member)) {
             Some(point) => reply.bulk(&geohash::text(point)),
             None => reply.null(),
         }
@@ -100,14 +100,14 @@ fn geohash_text(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> 
     Ok(())
 }
 
-fn geodist(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn geodist(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let metres = match &argv[4..] {
         [] => 1.0,
-        [word] => unit_m(word)?,
+        [arg] => unit_m(arg)?,
         _ => return Err(CommandError::Syntax),
     };
-    let zset = unit.read_zset(argv[1])?;
-    match zset.and_then(|zset| Some((place_of(zset, argv[2])?, place_of(zset, argv[3])?))) {
+    let zset = ctx.read_zset(argv[1])?;
+    match zset.and_then(|zset| Some((position_of(zset, argv[2])?, position_of(zset, argv[3])?))) {
         Some((from, to)) => reply_distance(reply, geohash::distance_m(from, to) / metres),
         None => reply.null(),
     }

@@ -1,8 +1,8 @@
 //! GEOSEARCH, GEOSEARCHSTORE and the older GEORADIUS commands.
 
 use super::args::{int, is};
-use super::geo::{place_of, point, reply_distance, reply_point, unit_m};
-use super::{CommandError, DataCommand, Done, Unit, row};
+use super::geo::{position_of, point, reply_distance, reply_point, unit_m};
+use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, KEY_1, KEY_1_2, READONLY, WRITE};
 use crate::stdx::geohash::{self, Point, Search, Shape};
@@ -55,8 +55,8 @@ struct Found {
     distance_m: f64,
 }
 
-fn number(word: &[u8], error: &'static str) -> Result<f64, CommandError> {
-    parse_f64(word).ok_or(error.into())
+fn number(arg: &[u8], error: &'static str) -> Result<f64, CommandError> {
+    parse_f64(arg).ok_or(error.into())
 }
 
 fn circle(radius: &[u8], unit: &[u8]) -> Result<(Shape, f64), CommandError> {
@@ -79,7 +79,7 @@ fn rectangle(width: &[u8], height: &[u8], unit: &[u8]) -> Result<(Shape, f64), C
 fn member_center(zset: Option<&ZSet>, member: &[u8]) -> Result<Option<Point>, CommandError> {
     match zset {
         None => Ok(None),
-        Some(zset) => match place_of(zset, member) {
+        Some(zset) => match position_of(zset, member) {
             Some(point) => Ok(Some(point)),
             None => Err("ERR could not decode requested zset member".into()),
         },
@@ -136,26 +136,26 @@ impl<'a> Query<'a> {
         &mut self,
         form: Form,
         may_store: bool,
-        words: &[&'a [u8]],
+        args: &[&'a [u8]],
         zset: Option<&ZSet>,
     ) -> Result<(), CommandError> {
         let is_search = matches!(form, Form::Search | Form::SearchStore);
         let (mut by_member, mut by_point, mut at) = (false, false, 0);
-        while at < words.len() {
-            let (word, rest) = (words[at], &words[at + 1..]);
-            if is(word, "withdist") {
+        while at < args.len() {
+            let (arg, rest) = (args[at], &args[at + 1..]);
+            if is(arg, "withdist") {
                 self.with_distance = true;
-            } else if is(word, "withhash") {
+            } else if is(arg, "withhash") {
                 self.with_hash = true;
-            } else if is(word, "withcoord") {
+            } else if is(arg, "withcoord") {
                 self.with_point = true;
-            } else if is(word, "any") {
+            } else if is(arg, "any") {
                 self.any = true;
-            } else if is(word, "asc") {
+            } else if is(arg, "asc") {
                 self.order = Order::Nearest;
-            } else if is(word, "desc") {
+            } else if is(arg, "desc") {
                 self.order = Order::Farthest;
-            } else if is(word, "count") && !rest.is_empty() {
+            } else if is(arg, "count") && !rest.is_empty() {
                 let count = int(rest[0])?;
                 if count <= 0 {
                     return Err("ERR COUNT must be > 0".into());
@@ -164,35 +164,35 @@ impl<'a> Query<'a> {
                 at += 1;
             } else if !is_search
                 && may_store
-                && (is(word, "store") || is(word, "storedist"))
+                && (is(arg, "store") || is(arg, "storedist"))
                 && !rest.is_empty()
             {
                 self.store = Some(rest[0]);
-                self.store_distance = is(word, "storedist");
+                self.store_distance = is(arg, "storedist");
                 at += 1;
-            } else if is_search && is(word, "frommember") && !rest.is_empty() && !by_point {
+            } else if is_search && is(arg, "frommember") && !rest.is_empty() && !by_point {
                 self.center = member_center(zset, rest[0])?;
                 by_member = true;
                 at += 1;
-            } else if is_search && is(word, "fromlonlat") && rest.len() >= 2 && !by_member {
+            } else if is_search && is(arg, "fromlonlat") && rest.len() >= 2 && !by_member {
                 self.center = Some(point(rest[0], rest[1])?);
                 by_point = true;
                 at += 2;
             } else if is_search
-                && is(word, "byradius")
+                && is(arg, "byradius")
                 && rest.len() >= 2
                 && !matches!(self.shape, Some((Shape::Box { .. }, _)))
             {
                 self.shape = Some(circle(rest[0], rest[1])?);
                 at += 2;
             } else if is_search
-                && is(word, "bybox")
+                && is(arg, "bybox")
                 && rest.len() >= 3
                 && !matches!(self.shape, Some((Shape::Circle { .. }, _)))
             {
                 self.shape = Some(rectangle(rest[0], rest[1], rest[2])?);
                 at += 3;
-            } else if form == Form::SearchStore && is(word, "storedist") {
+            } else if form == Form::SearchStore && is(arg, "storedist") {
                 self.store_distance = true;
             } else {
                 return Err(CommandError::Syntax);
@@ -300,7 +300,7 @@ impl<'a> Query<'a> {
     }
 }
 
-fn search(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, form: Form, may_store: bool) -> Done {
+fn search(unit: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, form: Form, may_store: bool) -> CommandResult {
     let key = if form == Form::SearchStore { argv[2] } else { argv[1] };
     let (query, found, unit_m) = {
         let zset = if may_store {
@@ -336,27 +336,27 @@ fn search(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, form: For
     Ok(())
 }
 
-fn georadius(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn georadius(unit: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     search(unit, argv, reply, Form::Radius, true)
 }
 
-fn georadius_ro(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn georadius_ro(unit: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     search(unit, argv, reply, Form::Radius, false)
 }
 
-fn georadiusbymember(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn georadiusbymember(unit: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     search(unit, argv, reply, Form::RadiusByMember, true)
 }
 
-fn georadiusbymember_ro(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn georadiusbymember_ro(unit: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     search(unit, argv, reply, Form::RadiusByMember, false)
 }
 
-fn geosearch(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn geosearch(unit: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     search(unit, argv, reply, Form::Search, false)
 }
 
-fn geosearchstore(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn geosearchstore(unit: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     search(unit, argv, reply, Form::SearchStore, true)
 }
 

@@ -1,62 +1,62 @@
 //! Hash commands.
 
-use super::args::{check_doubled, float, int, is, owned, sample_count, summand};
-use super::{CommandError, DataCommand, Done, Unit, long_double, row};
+use super::args::{check_doubled, float, int, is, owned, sample_count, check_long_double};
+use super::{CommandError, DataCommand, CommandResult, CommandContext, long_double, row};
 use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, READONLY, WRITE};
 use crate::resp::{Protocol, Writer};
 use crate::stdx::number::parse_i64;
-use crate::store::{Hash, Word};
+use crate::store::{Hash, ElementBytes};
 
-fn set_fields(unit: &mut Unit<'_>, argv: &[&[u8]], name: &str) -> Result<usize, CommandError> {
+fn set_fields(ctx: &mut CommandContext<'_>, argv: &[&[u8]], name: &str) -> Result<usize, CommandError> {
     if !argv.len().is_multiple_of(2) {
         return Err(CommandError::Arity(name.into()));
     }
-    let (hash, seed) = unit.make_hash(argv[1])?;
-    let longest = argv[2..].iter().map(|word| word.len()).max().unwrap_or(0);
+    let (hash, seed) = ctx.make_hash(argv[1])?;
+    let longest = argv[2..].iter().map(|arg| arg.len()).max().unwrap_or(0);
     hash.grow_for(seed, longest);
     let created = argv[2..].chunks_exact(2).filter(|pair| hash.set(seed, pair[0], pair[1])).count();
-    unit.effects.dirty += (argv.len() as u64 - 2) / 2;
+    ctx.effects.dirty += (argv.len() as u64 - 2) / 2;
     Ok(created)
 }
 
-fn hset(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let created = set_fields(unit, argv, "hset")?;
+fn hset(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let created = set_fields(ctx, argv, "hset")?;
     reply.integer(created as i64);
     Ok(())
 }
 
-fn hmset(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    set_fields(unit, argv, "hmset")?;
+fn hmset(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    set_fields(ctx, argv, "hmset")?;
     reply.ok();
     Ok(())
 }
 
-fn hsetnx(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let (hash, seed) = unit.make_hash(argv[1])?;
+fn hsetnx(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let (hash, seed) = ctx.make_hash(argv[1])?;
     let is_new = hash.get(argv[2]).is_none();
     if is_new {
         hash.set(seed, argv[2], argv[3]);
-        unit.effects.dirty += 1;
+        ctx.effects.dirty += 1;
     }
     reply.integer(i64::from(is_new));
     Ok(())
 }
 
-fn reply_field(reply: &mut Writer<'_>, value: Option<Word<'_>>) {
+fn reply_field(reply: &mut Writer<'_>, value: Option<ElementBytes<'_>>) {
     match value {
         Some(value) => reply.bulk(&value),
         None => reply.null(),
     }
 }
 
-fn hget(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let value = unit.read_hash(argv[1])?.and_then(|hash| hash.get(argv[2]));
+fn hget(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let value = ctx.read_hash(argv[1])?.and_then(|hash| hash.get(argv[2]));
     reply_field(reply, value);
     Ok(())
 }
 
-fn hmget(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let hash = unit.read_hash(argv[1])?;
+fn hmget(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let hash = ctx.read_hash(argv[1])?;
     reply.array(argv.len() - 2);
     for name in &argv[2..] {
         reply_field(reply, hash.and_then(|hash| hash.get(name)));
@@ -64,8 +64,8 @@ fn hmget(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     Ok(())
 }
 
-fn hgetall(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    match unit.read_hash(argv[1])? {
+fn hgetall(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    match ctx.read_hash(argv[1])? {
         None => reply.map(0),
         Some(hash) => {
             reply.map(hash.len());
@@ -78,91 +78,91 @@ fn hgetall(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done 
     Ok(())
 }
 
-fn hkeys(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let hash = unit.read_hash(argv[1])?;
+fn hkeys(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let hash = ctx.read_hash(argv[1])?;
     reply.array(hash.map_or(0, Hash::len));
     hash.into_iter().flat_map(Hash::iter).for_each(|(name, _)| reply.bulk(&name));
     Ok(())
 }
 
-fn hvals(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let hash = unit.read_hash(argv[1])?;
+fn hvals(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let hash = ctx.read_hash(argv[1])?;
     reply.array(hash.map_or(0, Hash::len));
     hash.into_iter().flat_map(Hash::iter).for_each(|(_, value)| reply.bulk(&value));
     Ok(())
 }
 
-fn hdel(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let place = unit.place(argv[1]);
-    let removed = match unit.change_hash(place)? {
+fn hdel(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let place = ctx.place(argv[1]);
+    let removed = match ctx.change_hash(place)? {
         None => 0,
         Some(hash) => argv[2..].iter().filter(|name| hash.remove(name)).count(),
     };
-    unit.delete_if_empty(place);
-    unit.effects.dirty += removed as u64;
+    ctx.delete_if_empty(place);
+    ctx.effects.dirty += removed as u64;
     reply.integer(removed as i64);
     Ok(())
 }
 
-fn hlen(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let len = unit.read_hash(argv[1])?.map_or(0, Hash::len);
+fn hlen(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let len = ctx.read_hash(argv[1])?.map_or(0, Hash::len);
     reply.integer(len as i64);
     Ok(())
 }
 
-fn hexists(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let found = unit.read_hash(argv[1])?.is_some_and(|hash| hash.get(argv[2]).is_some());
+fn hexists(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let found = ctx.read_hash(argv[1])?.is_some_and(|hash| hash.get(argv[2]).is_some());
     reply.integer(i64::from(found));
     Ok(())
 }
 
-fn hstrlen(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let value = unit.read_hash(argv[1])?.and_then(|hash| hash.get(argv[2]));
+fn hstrlen(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let value = ctx.read_hash(argv[1])?.and_then(|hash| hash.get(argv[2]));
     reply.integer(value.map_or(0, |value| value.len()) as i64);
     Ok(())
 }
 
-fn hincrby(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn hincrby(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let increment = int(argv[3])?;
-    let place = unit.place(argv[1]);
-    let value = match unit.hash_at(place)?.and_then(|hash| hash.get(argv[2])) {
+    let place = ctx.place(argv[1]);
+    let value = match ctx.hash_at(place)?.and_then(|hash| hash.get(argv[2])) {
         Some(value) => parse_i64(&value).ok_or("ERR hash value is not an integer")?,
         None => 0,
     };
     let sum = value.checked_add(increment).ok_or("ERR increment or decrement would overflow")?;
-    let (hash, seed) = unit.make_hash_at(place, argv[1])?;
+    let (hash, seed) = ctx.make_hash_at(place, argv[1])?;
     hash.set(seed, argv[2], itoa::Buffer::new().format(sum).as_bytes());
-    unit.effects.dirty += 1;
+    ctx.effects.dirty += 1;
     reply.integer(sum);
     Ok(())
 }
 
-fn hincrbyfloat(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    summand(argv[3])?;
+fn hincrbyfloat(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    check_long_double(argv[3])?;
     if float(argv[3]).is_ok_and(f64::is_infinite) {
         return Err("ERR value is NaN or Infinity".into());
     }
-    let place = unit.place(argv[1]);
-    let value = match unit.hash_at(place)?.and_then(|hash| hash.get(argv[2])) {
+    let place = ctx.place(argv[1]);
+    let value = match ctx.hash_at(place)?.and_then(|hash| hash.get(argv[2])) {
         Some(value) => {
-            summand(&value).map_err(|_| CommandError::from("ERR hash value is not a float"))?;
+            check_long_double(&value).map_err(|_| CommandError::from("ERR hash value is not a float"))?;
             value.to_vec()
         }
         None => b"0".to_vec(),
     };
     let sum = long_double::add(&value, argv[3]).ok_or("ERR increment would produce NaN or Infinity")?;
-    let (hash, seed) = unit.make_hash_at(place, argv[1])?;
+    let (hash, seed) = ctx.make_hash_at(place, argv[1])?;
     hash.set(seed, argv[2], sum.as_bytes());
-    unit.effects.dirty += 1;
-    unit.effects.rewrite(owned(&[b"HSET", argv[1], argv[2], sum.as_bytes()]));
+    ctx.effects.dirty += 1;
+    ctx.effects.rewrite(owned(&[b"HSET", argv[1], argv[2], sum.as_bytes()]));
     reply.bulk(sum.as_bytes());
     Ok(())
 }
 
-fn hrandfield(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn hrandfield(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let Some(wanted) = argv.get(2) else {
-        let mut rng = unit.rng.fork();
-        match unit.read_hash(argv[1])?.and_then(|hash| hash.random(&mut rng)) {
+        let mut rng = ctx.rng.fork();
+        match ctx.read_hash(argv[1])?.and_then(|hash| hash.random(&mut rng)) {
             Some((name, _)) => reply.bulk(&name),
             None => reply.null(),
         }
@@ -171,20 +171,20 @@ fn hrandfield(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Do
     let wanted = sample_count(wanted)?;
     let with_values = match &argv[3..] {
         [] => false,
-        [word] if is(word, "withvalues") => true,
+        [arg] if is(arg, "withvalues") => true,
         _ => return Err(CommandError::Syntax),
     };
     if with_values {
         check_doubled(wanted)?;
     }
-    let mut rng = unit.rng.fork();
-    let Some(hash) = unit.read_hash(argv[1])? else {
+    let mut rng = ctx.rng.fork();
+    let Some(hash) = ctx.read_hash(argv[1])? else {
         reply.array(0);
         return Ok(());
     };
     let nested = with_values && reply.protocol() == Protocol::Resp3;
     let width = if with_values && !nested { 2 } else { 1 };
-    let put = |reply: &mut Writer<'_>, (name, value): (Word<'_>, Word<'_>)| {
+    let put = |reply: &mut Writer<'_>, (name, value): (ElementBytes<'_>, ElementBytes<'_>)| {
         if nested {
             reply.array(2);
         }
@@ -205,7 +205,7 @@ fn hrandfield(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Do
         }
         return Ok(());
     }
-    let chosen: Vec<(Word<'_>, Word<'_>)> = if wanted as usize >= hash.len() {
+    let chosen: Vec<(ElementBytes<'_>, ElementBytes<'_>)> = if wanted as usize >= hash.len() {
         hash.iter().collect()
     } else {
         let pair = || hash.random(&mut rng);

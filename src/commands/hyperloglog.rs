@@ -1,13 +1,13 @@
 //! HyperLogLog commands. The encoding is in `store::hyperloglog`. Other commands see the value as a string.
 
 use super::args::{is, owned};
-use super::{CommandError, DataCommand, Done, Unit, row};
+use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
 use crate::resp::Writer;
 use crate::resp::spec::{ADMIN, Arity, DENYOOM, FAST, KEY_1, KEYS_ALL, Keys, MAY_REPLICATE, READONLY, WRITE};
 use crate::store::hyperloglog::{self as hll, Corrupt, Registers, Run};
 use crate::store::{Place, Str, Value};
 
-const NOT_ONE: &str = "WRONGTYPE Key is not a valid HyperLogLog string value.";
+const INVALID_HLL: &str = "WRONGTYPE Key is not a valid HyperLogLog string value.";
 
 impl From<Corrupt> for CommandError {
     fn from(_: Corrupt) -> Self {
@@ -16,22 +16,22 @@ impl From<Corrupt> for CommandError {
 }
 
 fn check(string: &Str) -> Result<&Str, CommandError> {
-    if hll::is_one(string.bytes(&mut itoa::Buffer::new())) { Ok(string) } else { Err(NOT_ONE.into()) }
+    if hll::has_valid_header(string.bytes(&mut itoa::Buffer::new())) { Ok(string) } else { Err(INVALID_HLL.into()) }
 }
 
 /// Returns a copy of the HyperLogLog at `place`, if any.
-fn copy_at(unit: &Unit<'_>, place: Place) -> Result<Option<Vec<u8>>, CommandError> {
-    unit.str_at(place)?.map(|string| Ok(check(string)?.to_vec())).transpose()
+fn copy_at(ctx: &CommandContext<'_>, place: Place) -> Result<Option<Vec<u8>>, CommandError> {
+    ctx.str_at(place)?.map(|string| Ok(check(string)?.to_vec())).transpose()
 }
 
 /// Replaces the value and keeps the key's expiry.
-fn put(unit: &mut Unit<'_>, place: Place, key: &[u8], bytes: Vec<u8>) {
+fn put(ctx: &mut CommandContext<'_>, place: Place, key: &[u8], bytes: Vec<u8>) {
     let value = Value::Str(Str::grown(bytes));
-    match unit.keyspace.value_mut(place) {
+    match ctx.keyspace.value_mut(place) {
         Some(old) => *old = value,
         None => {
-            unit.keyspace.insert_at(place, key, value, None);
-            unit.note_new(unit.db, key);
+            ctx.keyspace.insert_at(place, key, value, None);
+            ctx.note_new(ctx.db, key);
         }
     }
 }
@@ -43,45 +43,45 @@ fn add_all(bytes: &mut Vec<u8>, elements: &[&[u8]], sparse_max: usize) -> Result
         changed |= hll::add(bytes, element, sparse_max)?;
     }
     if changed {
-        hll::forget_cached(bytes);
+        hll::invalidate_cache(bytes);
     }
     Ok(changed)
 }
 
-fn pfadd(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let sparse_max = unit.keyspace.limits().hll_sparse_bytes as usize;
-    let place = unit.place(argv[1]);
+fn pfadd(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let sparse_max = ctx.keyspace.limits().hll_sparse_bytes as usize;
+    let place = ctx.place(argv[1]);
     let is_new = !place.is_found();
-    let is_dense = match unit.str_at(place)? {
+    let is_dense = match ctx.str_at(place)? {
         None => false,
         Some(string) => hll::is_dense(check(string)?.bytes(&mut itoa::Buffer::new())),
     };
     let changed = if is_dense {
         // The dense encoding cannot be corrupt, so an update cannot fail halfway and is safe in place.
-        match unit.change_str(place)? {
+        match ctx.change_str(place)? {
             Some(string) => add_all(string.make_raw(), &argv[2..], sparse_max)?,
             None => false,
         }
     } else {
-        let mut bytes = copy_at(unit, place)?.unwrap_or_else(hll::empty);
+        let mut bytes = copy_at(ctx, place)?.unwrap_or_else(hll::empty);
         let changed = add_all(&mut bytes, &argv[2..], sparse_max)?;
         if is_new {
             // As in Redis, a new HyperLogLog has no cached cardinality.
-            hll::forget_cached(&mut bytes);
+            hll::invalidate_cache(&mut bytes);
         }
         if changed || is_new {
-            put(unit, place, argv[1], bytes);
+            put(ctx, place, argv[1], bytes);
         }
         changed || is_new
     };
-    unit.effects.dirty += u64::from(changed);
+    ctx.effects.dirty += u64::from(changed);
     reply.integer(i64::from(changed));
     Ok(())
 }
 
-fn pfcount(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let [_, key] = argv else { return pfcount_union(unit, argv, reply) };
-    let Some(string) = unit.read_str(key)? else {
+fn pfcount(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let [_, key] = argv else { return pfcount_union(ctx, argv, reply) };
+    let Some(string) = ctx.read_str(key)? else {
         reply.integer(0);
         return Ok(());
     };
@@ -94,22 +94,22 @@ fn pfcount(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done 
     let count = hll::count(bytes)?;
     reply.integer(count as i64);
     // Cache the cardinality in the value. A replica does so only on its master's command.
-    if !unit.keep_expired || unit.obeys {
+    if !ctx.keep_expired || ctx.obeys {
         let (at, patch) = hll::cache_bytes(count);
-        let place = unit.keyspace.locate(unit.db, key);
-        if let Some(string) = unit.change_str(place)? {
+        let place = ctx.keyspace.locate(ctx.db, key);
+        if let Some(string) = ctx.change_str(place)? {
             string.make_raw()[at..at + patch.len()].copy_from_slice(&patch);
         }
-        unit.effects.dirty += 1;
-        unit.effects.rewrite(owned(&[b"SETRANGE", key, at.to_string().as_bytes(), &patch]));
+        ctx.effects.dirty += 1;
+        ctx.effects.rewrite(owned(&[b"SETRANGE", key, at.to_string().as_bytes(), &patch]));
     }
     Ok(())
 }
 
-fn pfcount_union(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn pfcount_union(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let mut registers = Registers::default();
     for key in &argv[1..] {
-        if let Some(string) = unit.read_str(key)? {
+        if let Some(string) = ctx.read_str(key)? {
             registers.merge(check(string)?.bytes(&mut itoa::Buffer::new()))?;
         }
     }
@@ -117,37 +117,37 @@ fn pfcount_union(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) ->
     Ok(())
 }
 
-fn pfmerge(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let sparse_max = unit.keyspace.limits().hll_sparse_bytes as usize;
+fn pfmerge(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let sparse_max = ctx.keyspace.limits().hll_sparse_bytes as usize;
     let (mut registers, mut any_dense) = (Registers::default(), false);
     for key in &argv[1..] {
-        let place = unit.place(key);
-        unit.count_read(key, place.is_found());
-        if let Some(string) = unit.str_at(place)? {
+        let place = ctx.place(key);
+        ctx.count_read(key, place.is_found());
+        if let Some(string) = ctx.str_at(place)? {
             let mut scratch = itoa::Buffer::new();
             let bytes = check(string)?.bytes(&mut scratch);
             any_dense |= hll::is_dense(bytes);
             registers.merge(bytes)?;
         }
     }
-    let place = unit.place(argv[1]);
-    let mut bytes = copy_at(unit, place)?.unwrap_or_else(hll::empty);
+    let place = ctx.place(argv[1]);
+    let mut bytes = copy_at(ctx, place)?.unwrap_or_else(hll::empty);
     if any_dense {
         hll::make_dense(&mut bytes)?;
     }
     for (index, value) in registers.iter().enumerate().filter(|(_, value)| *value > 0) {
         hll::raise(&mut bytes, index, value, sparse_max)?;
     }
-    hll::forget_cached(&mut bytes);
-    put(unit, place, argv[1], bytes);
-    unit.effects.dirty += 1;
+    hll::invalidate_cache(&mut bytes);
+    put(ctx, place, argv[1], bytes);
+    ctx.effects.dirty += 1;
     reply.ok();
     Ok(())
 }
 
-fn pfdebug(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let place = unit.place(argv[2]);
-    let Some(mut bytes) = copy_at(unit, place)? else {
+fn pfdebug(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let place = ctx.place(argv[2]);
+    let Some(mut bytes) = copy_at(ctx, place)? else {
         return Err("ERR The specified key does not exist".into());
     };
     let known = ["getreg", "decode", "encoding", "todense"].iter().any(|name| is(argv[1], name));
@@ -178,15 +178,15 @@ fn pfdebug(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done 
             reply.integer(i64::from(changed));
         }
         if changed {
-            put(unit, place, argv[2], bytes);
-            unit.effects.dirty += 1;
+            put(ctx, place, argv[2], bytes);
+            ctx.effects.dirty += 1;
         }
     }
     Ok(())
 }
 
 /// Checks that both encodings give the same count and that the error is within bounds.
-fn pfselftest(_: &mut Unit<'_>, _: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn pfselftest(_: &mut CommandContext<'_>, _: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let (mut sparse, mut dense) = (hll::empty(), hll::empty());
     hll::make_dense(&mut dense)?;
     for n in 1..=20_000u64 {

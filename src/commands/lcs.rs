@@ -1,7 +1,7 @@
 //! LCS: the longest common subsequence of two strings.
 
 use super::args::{int, is};
-use super::{CommandError, DataCommand, Done, Unit, row};
+use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, KEY_1_2, READONLY};
 use crate::store::{Str, Value};
@@ -12,30 +12,30 @@ const TABLE_BYTES_MAX: usize = 512 << 20;
 #[derive(Default)]
 struct Options {
     wants_length: bool,
-    wants_places: bool,
+    wants_indexes: bool,
     with_length: bool,
     length_min: u64,
 }
 
 impl Options {
-    fn parse(words: &[&[u8]]) -> Result<Options, CommandError> {
+    fn parse(args: &[&[u8]]) -> Result<Options, CommandError> {
         let (mut options, mut at) = (Options::default(), 0);
-        while at < words.len() {
-            if is(words[at], "idx") {
-                options.wants_places = true;
-            } else if is(words[at], "len") {
+        while at < args.len() {
+            if is(args[at], "idx") {
+                options.wants_indexes = true;
+            } else if is(args[at], "len") {
                 options.wants_length = true;
-            } else if is(words[at], "withmatchlen") {
+            } else if is(args[at], "withmatchlen") {
                 options.with_length = true;
-            } else if is(words[at], "minmatchlen") && at + 1 < words.len() {
-                options.length_min = int(words[at + 1])?.max(0) as u64;
+            } else if is(args[at], "minmatchlen") && at + 1 < args.len() {
+                options.length_min = int(args[at + 1])?.max(0) as u64;
                 at += 1;
             } else {
                 return Err(CommandError::Syntax);
             }
             at += 1;
         }
-        if options.wants_places && options.wants_length {
+        if options.wants_indexes && options.wants_length {
             return Err("ERR If you want both the length and indexes, please just use IDX.".into());
         }
         Ok(options)
@@ -102,10 +102,10 @@ fn matches(a: &[u8], b: &[u8], lengths: &Lengths) -> Vec<Match> {
     found
 }
 
-fn lcs(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn lcs(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let mut texts = Vec::with_capacity(2);
     for key in &argv[1..3] {
-        texts.push(match unit.read(key) {
+        texts.push(match ctx.read(key) {
             None => Some(Vec::new()),
             Some(Value::Str(string)) => Some(Str::to_vec(string)),
             Some(_) => None,
@@ -115,14 +115,14 @@ fn lcs(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
         return Err("ERR The specified keys must contain string values".into());
     };
     let options = Options::parse(&argv[3..])?;
-    let lengths = Lengths::new(a, b, unit.string_bytes_max.min(TABLE_BYTES_MAX))?;
+    let lengths = Lengths::new(a, b, ctx.string_bytes_max.min(TABLE_BYTES_MAX))?;
     let total = lengths.at(a.len(), b.len());
     if options.wants_length {
         reply.integer(i64::from(total));
         return Ok(());
     }
     let mut found = matches(a, b, &lengths);
-    if !options.wants_places {
+    if !options.wants_indexes {
         let text: Vec<u8> = found.iter().rev().flat_map(|m| &a[m.in_a..m.in_a + m.len]).copied().collect();
         reply.bulk(&text);
         return Ok(());

@@ -1,11 +1,11 @@
 //! List commands that access elements by index or by value.
 
 use super::args::{int, is};
-use super::{CommandError, DataCommand, Done, Unit, row};
+use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, KEY_1, READONLY, WRITE};
 use crate::stdx::number::parse_i64;
-use crate::store::Word;
+use crate::store::ElementBytes;
 
 /// Resolves an index. Negative indexes count from the end.
 fn resolve(index: i64, len: usize) -> Option<usize> {
@@ -13,8 +13,8 @@ fn resolve(index: i64, len: usize) -> Option<usize> {
     usize::try_from(index).ok().filter(|&index| index < len)
 }
 
-fn lindex(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let item = match unit.read_list(argv[1])? {
+fn lindex(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let item = match ctx.read_list(argv[1])? {
         None => None,
         Some(list) => resolve(int(argv[2])?, list.len()).and_then(|index| list.get(index)),
     };
@@ -25,19 +25,19 @@ fn lindex(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     Ok(())
 }
 
-fn lset(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let place = unit.place(argv[1]);
-    let len = unit.list_at(place)?.ok_or(CommandError::NoSuchKey)?.len();
+fn lset(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let place = ctx.place(argv[1]);
+    let len = ctx.list_at(place)?.ok_or(CommandError::NoSuchKey)?.len();
     let index = resolve(int(argv[2])?, len).ok_or(CommandError::IndexOutOfRange)?;
-    if let Some(list) = unit.change_list(place)? {
+    if let Some(list) = ctx.change_list(place)? {
         list.set(index, argv[3]);
     }
-    unit.effects.dirty += 1;
+    ctx.effects.dirty += 1;
     reply.ok();
     Ok(())
 }
 
-fn linsert(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn linsert(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let after = if is(argv[2], "after") {
         1
     } else if is(argv[2], "before") {
@@ -45,8 +45,8 @@ fn linsert(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done 
     } else {
         return Err(CommandError::Syntax);
     };
-    let place = unit.place(argv[1]);
-    let Some(list) = unit.list_at(place)? else {
+    let place = ctx.place(argv[1]);
+    let Some(list) = ctx.list_at(place)? else {
         reply.integer(0);
         return Ok(());
     };
@@ -55,29 +55,29 @@ fn linsert(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done 
         reply.integer(-1);
         return Ok(());
     };
-    if let Some(list) = unit.change_list(place)? {
+    if let Some(list) = ctx.change_list(place)? {
         list.insert(pivot + after, argv[4]);
     }
-    unit.effects.dirty += 1;
+    ctx.effects.dirty += 1;
     reply.integer(len as i64 + 1);
     Ok(())
 }
 
-fn lrem(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn lrem(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let count = int(argv[2])?;
     let limit = if count == 0 { usize::MAX } else { count.unsigned_abs() as usize };
-    let place = unit.place(argv[1]);
-    let removed = unit.change_list(place)?.map_or(0, |list| list.remove_equal(argv[3], limit, count < 0));
-    unit.delete_if_empty(place);
-    unit.effects.dirty += removed as u64;
+    let place = ctx.place(argv[1]);
+    let removed = ctx.change_list(place)?.map_or(0, |list| list.remove_equal(argv[3], limit, count < 0));
+    ctx.delete_if_empty(place);
+    ctx.effects.dirty += removed as u64;
     reply.integer(removed as i64);
     Ok(())
 }
 
-fn lpos(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn lpos(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let (mut rank, mut count, mut max_len) = (1i64, None, 0usize);
-    let not_negative = |word: &[u8], error: &'static str| -> Result<usize, CommandError> {
-        let value = parse_i64(word).filter(|&value| value >= 0).ok_or(error)?;
+    let not_negative = |arg: &[u8], error: &'static str| -> Result<usize, CommandError> {
+        let value = parse_i64(arg).filter(|&value| value >= 0).ok_or(error)?;
         Ok(value as usize)
     };
     for pair in argv[3..].chunks(2) {
@@ -99,7 +99,7 @@ fn lpos(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
             return Err(CommandError::Syntax);
         }
     }
-    let Some(list) = unit.read_list(argv[1])? else {
+    let Some(list) = ctx.read_list(argv[1])? else {
         match count {
             Some(_) => reply.array(0),
             None => reply.null(),
@@ -114,7 +114,7 @@ fn lpos(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
         Some(count) => count,
     };
     let looked_at = if max_len == 0 { usize::MAX } else { max_len };
-    let hit = |(index, item): (usize, Word<'_>)| (item.as_slice() == argv[2]).then_some(index);
+    let hit = |(index, item): (usize, ElementBytes<'_>)| (item.as_slice() == argv[2]).then_some(index);
     let found: Vec<usize> = if rank > 0 {
         list.iter().enumerate().take(looked_at).filter_map(hit).skip(skip).take(wanted).collect()
     } else {

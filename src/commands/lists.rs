@@ -1,7 +1,7 @@
 //! List commands that push, pop and move. The server's blocking variants reuse [`pop`] and [`move_item`].
 
 use super::args::{at_least, count, int, is, owned, span};
-use super::{CommandError, DataCommand, Done, Unit, row};
+use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, KEY_1_2, NO_KEYS, READONLY, WRITE};
 use crate::store::{List, SmallBytes};
@@ -14,10 +14,10 @@ pub enum Side {
 }
 
 impl Side {
-    pub fn parse(word: &[u8]) -> Result<Side, CommandError> {
-        if is(word, "left") {
+    pub fn parse(arg: &[u8]) -> Result<Side, CommandError> {
+        if is(arg, "left") {
             Ok(Side::Left)
-        } else if is(word, "right") {
+        } else if is(arg, "right") {
             Ok(Side::Right)
         } else {
             Err(CommandError::Syntax)
@@ -41,98 +41,98 @@ impl Side {
 
 /// Pops up to `count` items. Returns `None` if the key does not exist.
 pub fn pop(
-    unit: &mut Unit<'_>,
+    ctx: &mut CommandContext<'_>,
     key: &[u8],
     side: Side,
     count: usize,
 ) -> Result<Option<Vec<SmallBytes>>, CommandError> {
-    let place = unit.place(key);
+    let place = ctx.place(key);
     if count == 0 {
-        return Ok(unit.list_at(place)?.map(|_| Vec::new()));
+        return Ok(ctx.list_at(place)?.map(|_| Vec::new()));
     }
-    let Some(list) = unit.change_list(place)? else { return Ok(None) };
+    let Some(list) = ctx.change_list(place)? else { return Ok(None) };
     let items: Vec<SmallBytes> = (0..count.min(list.len())).filter_map(|_| side.pop(list)).collect();
-    unit.delete_if_empty(place);
-    unit.effects.dirty += items.len() as u64;
+    ctx.delete_if_empty(place);
+    ctx.effects.dirty += items.len() as u64;
     Ok(Some(items))
 }
 
 /// Moves one item to another list, or rotates the list if both keys are the same. Returns `None` if the
 /// source does not exist.
 pub fn move_item(
-    unit: &mut Unit<'_>,
+    ctx: &mut CommandContext<'_>,
     from: &[u8],
     to: &[u8],
     from_side: Side,
     to_side: Side,
 ) -> Result<Option<SmallBytes>, CommandError> {
-    let source = unit.place(from);
-    if unit.list_at(source)?.is_none() {
+    let source = ctx.place(from);
+    if ctx.list_at(source)?.is_none() {
         return Ok(None);
     }
-    let target = unit.place(to);
-    unit.list_at(target)?;
+    let target = ctx.place(to);
+    ctx.list_at(target)?;
     // Looking up the target may have removed an expired key, which invalidates the source's place.
-    let source = unit.place_again(from);
-    let Some(item) = unit.change_list(source)?.and_then(|list| from_side.pop(list)) else { return Ok(None) };
+    let source = ctx.place_again(from);
+    let Some(item) = ctx.change_list(source)?.and_then(|list| from_side.pop(list)) else { return Ok(None) };
     if from == to {
-        if let Some(list) = unit.change_list(source)? {
+        if let Some(list) = ctx.change_list(source)? {
             to_side.push(list, &item);
         }
     } else {
-        unit.delete_if_empty(source);
-        let (list, _) = unit.make_list_at(unit.place_again(to), to)?;
+        ctx.delete_if_empty(source);
+        let (list, _) = ctx.make_list_at(ctx.place_again(to), to)?;
         to_side.push(list, &item);
     }
-    unit.effects.dirty += 1;
+    ctx.effects.dirty += 1;
     Ok(Some(item))
 }
 
 fn push(
-    unit: &mut Unit<'_>,
+    ctx: &mut CommandContext<'_>,
     argv: &[&[u8]],
     reply: &mut Writer<'_>,
     side: Side,
     only_existing: bool,
-) -> Done {
-    let place = unit.place(argv[1]);
-    if only_existing && unit.list_at(place)?.is_none() {
+) -> CommandResult {
+    let place = ctx.place(argv[1]);
+    if only_existing && ctx.list_at(place)?.is_none() {
         reply.integer(0);
         return Ok(());
     }
-    let (list, _) = unit.make_list_at(place, argv[1])?;
+    let (list, _) = ctx.make_list_at(place, argv[1])?;
     for item in &argv[2..] {
         side.push(list, item);
     }
     let len = list.len();
-    unit.effects.dirty += argv.len() as u64 - 2;
+    ctx.effects.dirty += argv.len() as u64 - 2;
     reply.integer(len as i64);
     Ok(())
 }
 
-fn lpush(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    push(unit, argv, reply, Side::Left, false)
+fn lpush(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    push(ctx, argv, reply, Side::Left, false)
 }
 
-fn rpush(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    push(unit, argv, reply, Side::Right, false)
+fn rpush(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    push(ctx, argv, reply, Side::Right, false)
 }
 
-fn lpushx(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    push(unit, argv, reply, Side::Left, true)
+fn lpushx(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    push(ctx, argv, reply, Side::Left, true)
 }
 
-fn rpushx(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    push(unit, argv, reply, Side::Right, true)
+fn rpushx(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    push(ctx, argv, reply, Side::Right, true)
 }
 
-fn pop_command(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, side: Side) -> Done {
+fn pop_command(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, side: Side) -> CommandResult {
     if argv.len() > 3 {
         let name = String::from_utf8_lossy(argv[0]).to_ascii_lowercase();
         return Err(CommandError::Arity(name));
     }
-    let wanted = argv.get(2).map(|word| count(word)).transpose()?;
-    let items = pop(unit, argv[1], side, wanted.unwrap_or(1))?;
+    let wanted = argv.get(2).map(|arg| count(arg)).transpose()?;
+    let items = pop(ctx, argv[1], side, wanted.unwrap_or(1))?;
     match (wanted, items) {
         (None, Some(items)) => match items.first() {
             Some(item) => reply.bulk(item),
@@ -148,12 +148,12 @@ fn pop_command(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, side
     Ok(())
 }
 
-fn lpop(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    pop_command(unit, argv, reply, Side::Left)
+fn lpop(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    pop_command(ctx, argv, reply, Side::Left)
 }
 
-fn rpop(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    pop_command(unit, argv, reply, Side::Right)
+fn rpop(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    pop_command(ctx, argv, reply, Side::Right)
 }
 
 fn reply_item(reply: &mut Writer<'_>, item: Option<SmallBytes>) {
@@ -163,15 +163,15 @@ fn reply_item(reply: &mut Writer<'_>, item: Option<SmallBytes>) {
     }
 }
 
-fn lmove(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn lmove(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let (from_side, to_side) = (Side::parse(argv[3])?, Side::parse(argv[4])?);
-    let item = move_item(unit, argv[1], argv[2], from_side, to_side)?;
+    let item = move_item(ctx, argv[1], argv[2], from_side, to_side)?;
     reply_item(reply, item);
     Ok(())
 }
 
-fn rpoplpush(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let item = move_item(unit, argv[1], argv[2], Side::Right, Side::Left)?;
+fn rpoplpush(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let item = move_item(ctx, argv[1], argv[2], Side::Right, Side::Left)?;
     reply_item(reply, item);
     Ok(())
 }
@@ -186,14 +186,14 @@ pub struct MultiPop<'a, S> {
 impl<'a, S> MultiPop<'a, S> {
     /// Parses the arguments starting at `numkeys`.
     pub fn parse(
-        words: &'a [&'a [u8]],
+        args: &'a [&'a [u8]],
         parse_side: fn(&[u8]) -> Result<S, CommandError>,
     ) -> Result<Self, CommandError> {
-        let keys = at_least(words[0], 1, "ERR numkeys should be greater than 0")?;
-        let at = keys.checked_add(1).filter(|&at| at < words.len()).ok_or(CommandError::Syntax)?;
-        let side = parse_side(words[at])?;
+        let keys = at_least(args[0], 1, "ERR numkeys should be greater than 0")?;
+        let at = keys.checked_add(1).filter(|&at| at < args.len()).ok_or(CommandError::Syntax)?;
+        let side = parse_side(args[at])?;
         let mut wanted = None;
-        for pair in words[at + 1..].chunks(2) {
+        for pair in args[at + 1..].chunks(2) {
             wanted = match pair {
                 [name, count] if is(name, "count") && wanted.is_none() => {
                     Some(at_least(count, 1, "ERR count should be greater than 0")?)
@@ -201,35 +201,35 @@ impl<'a, S> MultiPop<'a, S> {
                 _ => return Err(CommandError::Syntax),
             };
         }
-        Ok(MultiPop { keys: &words[1..at], side, count: wanted.unwrap_or(1) })
+        Ok(MultiPop { keys: &args[1..at], side, count: wanted.unwrap_or(1) })
     }
 }
 
-fn lmpop(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn lmpop(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let MultiPop { keys, side, count } = MultiPop::parse(&argv[1..], Side::parse)?;
     for key in keys {
-        let Some(items) = pop(unit, key, side, count)? else { continue };
+        let Some(items) = pop(ctx, key, side, count)? else { continue };
         reply.array(2);
         reply.bulk(key);
         reply.array(items.len());
         items.iter().for_each(|item| reply.bulk(item));
         let command: &[u8] = if side == Side::Left { b"LPOP" } else { b"RPOP" };
-        unit.effects.rewrite(owned(&[command, key, items.len().to_string().as_bytes()]));
+        ctx.effects.rewrite(owned(&[command, key, items.len().to_string().as_bytes()]));
         return Ok(());
     }
     reply.null_array();
     Ok(())
 }
 
-fn llen(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let len = unit.read_list(argv[1])?.map_or(0, List::len);
+fn llen(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let len = ctx.read_list(argv[1])?.map_or(0, List::len);
     reply.integer(len as i64);
     Ok(())
 }
 
-fn lrange(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn lrange(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let (start, stop) = (int(argv[2])?, int(argv[3])?);
-    let Some(list) = unit.read_list(argv[1])? else {
+    let Some(list) = ctx.read_list(argv[1])? else {
         reply.array(0);
         return Ok(());
     };
@@ -239,17 +239,17 @@ fn lrange(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     Ok(())
 }
 
-fn ltrim(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn ltrim(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let (start, stop) = (int(argv[2])?, int(argv[3])?);
-    let place = unit.place(argv[1]);
-    if let Some(list) = unit.change_list(place)? {
+    let place = ctx.place(argv[1]);
+    if let Some(list) = ctx.change_list(place)? {
         let range = span(start, stop, list.len());
         let before = list.len();
         list.keep(range.start, range.end);
         // Counts as a change even if nothing was removed, as in Redis.
         let removed = (before - list.len()).max(1);
-        unit.effects.dirty += removed as u64;
-        unit.delete_if_empty(place);
+        ctx.effects.dirty += removed as u64;
+        ctx.delete_if_empty(place);
     }
     reply.ok();
     Ok(())

@@ -289,7 +289,7 @@ mod tests {
     use super::add;
 
     #[test]
-    fn sums_are_those_of_a_long_double() {
+    fn sums_match_long_double() {
         for (a, b, sum) in [
             ("0.1", "0.2", "0.3"),
             ("10.50", "0.1", "10.6"),

@@ -46,7 +46,7 @@ use crate::stdx::time::Now;
 pub use effects::{Effects, Propagate};
 
 /// Context for executing one command, either standalone or inside an EXEC.
-pub struct Unit<'a> {
+pub struct CommandContext<'a> {
     pub now: Now,
     pub keyspace: &'a mut crate::store::Keyspace,
     /// The selected database.
@@ -67,7 +67,7 @@ pub struct Unit<'a> {
 
 /// Executes a command and writes one reply. On error the partial reply is discarded, and the handler must not
 /// have changed any data.
-pub type Handler = fn(&mut Unit<'_>, &[&[u8]], &mut Writer<'_>) -> Result<(), CommandError>;
+pub type Handler = fn(&mut CommandContext<'_>, &[&[u8]], &mut Writer<'_>) -> Result<(), CommandError>;
 
 /// An entry in a command table.
 #[derive(Clone, Copy)]
@@ -107,7 +107,7 @@ impl From<&'static str> for CommandError {
 }
 
 /// Return type of a handler.
-pub(crate) type Done = Result<(), CommandError>;
+pub(crate) type CommandResult = Result<(), CommandError>;
 
 /// The command tables of all families.
 pub fn families() -> &'static [&'static [DataCommand]] {
@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_command_stands_in_one_row() {
+    fn command_names_are_unique_and_lowercase() {
         let mut names: Vec<&str> =
             families().iter().flat_map(|rows| rows.iter()).map(|c| c.spec.name).collect();
         let count = names.len();

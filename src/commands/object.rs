@@ -1,11 +1,11 @@
 //! OBJECT: inspects the internal representation of a key.
 
 use super::args::is;
-use super::{CommandError, DataCommand, Done, Unit, row};
+use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, Keys, READONLY};
 use crate::store::Value;
-use crate::store::access::Used;
+use crate::store::access::KeyUsage;
 
 const HELP: &[&str] = &[
     "OBJECT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
@@ -31,7 +31,7 @@ const NO_IDLE_TIMES: &str = "ERR An LFU maxmemory policy is selected, idle time 
 /// The reference count that Redis reports for shared small integers.
 const SHARED_REFERENCES: i64 = i32::MAX as i64;
 
-fn object(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn object(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let name = String::from_utf8_lossy(argv[1]).into_owned();
     let argc = if is(argv[1], "help") { 2 } else { 3 };
     if !["help", "encoding", "refcount", "idletime", "freq"].iter().any(|known| is(argv[1], known)) {
@@ -45,14 +45,14 @@ fn object(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
         HELP.iter().for_each(|line| reply.simple(line));
         return Ok(());
     }
-    let now_s = (unit.now_ms() / 1000) as u32;
-    let place = unit.peek(argv[2]);
+    let now_s = (ctx.now_ms() / 1000) as u32;
+    let place = ctx.peek(argv[2]);
     // As in Redis, a miss is counted but emits no `keymiss` event.
     match place {
-        Some(_) => unit.effects.keyspace_hits += 1,
-        None => unit.effects.keyspace_misses += 1,
+        Some(_) => ctx.effects.keyspace_hits += 1,
+        None => ctx.effects.keyspace_misses += 1,
     }
-    let Some((place, entry)) = place.and_then(|place| Some((place, unit.keyspace.at(place)?))) else {
+    let Some((place, entry)) = place.and_then(|place| Some((place, ctx.keyspace.at(place)?))) else {
         reply.null();
         return Ok(());
     };
@@ -63,12 +63,12 @@ fn object(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
             matches!(entry.value(), Value::Str(s) if s.as_int().is_some_and(|n| (0..10_000).contains(&n)));
         reply.integer(if is_shared { SHARED_REFERENCES } else { 1 });
     } else if is(argv[1], "idletime") {
-        let Some(Used::IdleS(idle_s)) = unit.keyspace.used(place, now_s) else {
+        let Some(KeyUsage::IdleS(idle_s)) = ctx.keyspace.used(place, now_s) else {
             return Err(NO_IDLE_TIMES.into());
         };
         reply.integer(i64::from(idle_s));
     } else {
-        let Some(Used::Count(count)) = unit.keyspace.used(place, now_s) else {
+        let Some(KeyUsage::Count(count)) = ctx.keyspace.used(place, now_s) else {
             return Err(NO_FREQUENCIES.into());
         };
         reply.integer(i64::from(count));

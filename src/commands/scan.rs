@@ -1,28 +1,28 @@
 //! KEYS, SCAN, HSCAN, SSCAN and ZSCAN.
 
 use super::args::{ScanOptions, cursor};
-use super::{DataCommand, Done, Unit, row};
+use super::{DataCommand, CommandResult, CommandContext, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, KEY_1, NO_KEYS, READONLY};
 use crate::stdx::glob;
 use crate::stdx::number::format_f64;
 use crate::store::SmallBytes;
 
-fn keys(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let now_ms = unit.now_ms();
-    let live = unit.keyspace.iter(unit.db).filter(|entry| !entry.is_expired(now_ms));
+fn keys(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let now_ms = ctx.now_ms();
+    let live = ctx.keyspace.iter(ctx.db).filter(|entry| !entry.is_expired(now_ms));
     let found: Vec<&[u8]> = live.map(|entry| entry.key()).filter(|key| glob::matches(argv[1], key)).collect();
     reply.array(found.len());
     found.iter().for_each(|key| reply.bulk(key));
     Ok(())
 }
 
-fn scan(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn scan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let from = cursor(argv[1])?;
     let options = ScanOptions::parse(&argv[2..], true)?;
-    let now_ms = unit.now_ms();
+    let now_ms = ctx.now_ms();
     let (mut found, mut expired): (Vec<SmallBytes>, Vec<SmallBytes>) = (Vec::new(), Vec::new());
-    let next = unit.keyspace.scan(unit.db, from, options.count, |entry| {
+    let next = ctx.keyspace.scan(ctx.db, from, options.count, |entry| {
         if entry.is_expired(now_ms) {
             expired.push(SmallBytes::new(entry.key()));
         } else if options.matches(entry.key())
@@ -32,7 +32,7 @@ fn scan(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
         }
     });
     for key in expired {
-        unit.peek(&key);
+        ctx.peek(&key);
     }
     page(reply, next, found.len());
     found.iter().for_each(|key| reply.bulk(key));
@@ -40,60 +40,60 @@ fn scan(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
 }
 
 /// Writes the header of a SCAN reply: the next cursor and the number of elements.
-fn page(reply: &mut Writer<'_>, next: u64, words: usize) {
+fn page(reply: &mut Writer<'_>, next: u64, elements: usize) {
     reply.array(2);
     reply.bulk(next.to_string().as_bytes());
-    reply.array(words);
+    reply.array(elements);
 }
 
-fn write_page(reply: &mut Writer<'_>, next: u64, words: &[Vec<u8>]) {
-    page(reply, next, words.len());
-    words.iter().for_each(|word| reply.bulk(word));
+fn write_page(reply: &mut Writer<'_>, next: u64, elements: &[Vec<u8>]) {
+    page(reply, next, elements.len());
+    elements.iter().for_each(|element| reply.bulk(element));
 }
 
-fn hscan(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn hscan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let from = cursor(argv[2])?;
-    let mut words = Vec::new();
-    let next = match unit.read_hash(argv[1])? {
+    let mut elements = Vec::new();
+    let next = match ctx.read_hash(argv[1])? {
         None => 0,
         Some(hash) => {
             let options = ScanOptions::parse(&argv[3..], false)?;
             hash.scan(from, options.count, |name, value| {
                 if options.matches(name) {
-                    words.extend([name.to_vec(), value.to_vec()]);
+                    elements.extend([name.to_vec(), value.to_vec()]);
                 }
             })
         }
     };
-    write_page(reply, next, &words);
+    write_page(reply, next, &elements);
     Ok(())
 }
 
-fn sscan(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn sscan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let from = cursor(argv[2])?;
-    let mut words = Vec::new();
-    let next = match unit.read_set(argv[1])? {
+    let mut elements = Vec::new();
+    let next = match ctx.read_set(argv[1])? {
         None => 0,
         Some(set) => {
             let options = ScanOptions::parse(&argv[3..], false)?;
             set.scan(from, options.count, |member| {
                 if options.matches(member) {
-                    words.push(member.to_vec());
+                    elements.push(member.to_vec());
                 }
             })
         }
     };
-    write_page(reply, next, &words);
+    write_page(reply, next, &elements);
     Ok(())
 }
 
 /// Redis stores integral scores up to this magnitude as integers in a listpack.
 const WHOLE_MAX: f64 = (i64::MAX / 2) as f64;
 
-fn zscan(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn zscan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let from = cursor(argv[2])?;
-    let mut words = Vec::new();
-    let next = match unit.read_zset(argv[1])? {
+    let mut elements = Vec::new();
+    let next = match ctx.read_zset(argv[1])? {
         None => 0,
         Some(zset) => {
             let options = ScanOptions::parse(&argv[3..], false)?;
@@ -105,12 +105,12 @@ fn zscan(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
             };
             zset.scan(from, options.count, |entry| {
                 if options.matches(&entry.member) {
-                    words.extend([entry.member.to_vec(), shown(entry.score).into_bytes()]);
+                    elements.extend([entry.member.to_vec(), shown(entry.score).into_bytes()]);
                 }
             })
         }
     };
-    write_page(reply, next, &words);
+    write_page(reply, next, &elements);
     Ok(())
 }
 

@@ -1,14 +1,14 @@
 //! DUMP and RESTORE: one value in Redis' serialization format.
 
 use super::args::{int, is, owned};
-use super::{CommandError, DataCommand, Done, Unit, row};
+use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
 use crate::rdb::{self, RdbError};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, KEY_1, READONLY, WRITE};
-use crate::store::access::Used;
+use crate::store::access::KeyUsage;
 
-fn dump(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    match unit.read(argv[1]) {
+fn dump(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    match ctx.read(argv[1]) {
         Some(value) => reply.bulk(&rdb::dump(value)),
         None => reply.null(),
     }
@@ -24,20 +24,20 @@ struct Options {
 }
 
 impl Options {
-    fn parse(words: &[&[u8]]) -> Result<Options, CommandError> {
+    fn parse(args: &[&[u8]]) -> Result<Options, CommandError> {
         let (mut options, mut at) = (Options::default(), 0);
-        while at < words.len() {
-            let (word, value) = (words[at], words.get(at + 1));
-            if is(word, "replace") {
+        while at < args.len() {
+            let (arg, value) = (args[at], args.get(at + 1));
+            if is(arg, "replace") {
                 options.replace = true;
-            } else if is(word, "absttl") {
+            } else if is(arg, "absttl") {
                 options.is_absolute = true;
-            } else if let Some(value) = value.filter(|_| is(word, "idletime") && options.frequency.is_none())
+            } else if let Some(value) = value.filter(|_| is(arg, "idletime") && options.frequency.is_none())
             {
                 let idle_s = u64::try_from(int(value)?);
                 options.idle_s = Some(idle_s.map_err(|_| "ERR Invalid IDLETIME value, must be >= 0")?);
                 at += 1;
-            } else if let Some(value) = value.filter(|_| is(word, "freq") && options.idle_s.is_none()) {
+            } else if let Some(value) = value.filter(|_| is(arg, "freq") && options.idle_s.is_none()) {
                 let frequency = u8::try_from(int(value)?);
                 options.frequency =
                     Some(frequency.map_err(|_| "ERR Invalid FREQ value, must be >= 0 and <= 255")?);
@@ -51,15 +51,15 @@ impl Options {
     }
 }
 
-fn restore(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn restore(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let options = Options::parse(&argv[4..])?;
-    let (key, now_ms) = (argv[1], unit.now_ms());
-    if !options.replace && unit.exists(key) {
+    let (key, now_ms) = (argv[1], ctx.now_ms());
+    if !options.replace && ctx.exists(key) {
         return Err("BUSYKEY Target key name already exists.".into());
     }
     let ttl_ms = u64::try_from(int(argv[2])?)
         .map_err(|_| CommandError::from("ERR Invalid TTL value, must be >= 0"))?;
-    let value = rdb::restore(argv[3], unit.keyspace.seed()).map_err(|error| match error {
+    let value = rdb::restore(argv[3], ctx.keyspace.seed()).map_err(|error| match error {
         RdbError::Version(_) | RdbError::Checksum { .. } => {
             CommandError::from("ERR DUMP payload version or checksum are wrong")
         }
@@ -79,25 +79,25 @@ fn restore(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done 
     };
     reply.ok();
     // Do not create a key that has already expired. A replica waits for its master's DEL instead.
-    if at_ms.is_some_and(|at_ms| at_ms <= now_ms) && !unit.keep_expired {
-        unit.effects.dirty += u64::from(unit.delete(key));
-        unit.effects.rewrite(owned(&[b"DEL", key]));
+    if at_ms.is_some_and(|at_ms| at_ms <= now_ms) && !ctx.keep_expired {
+        ctx.effects.dirty += u64::from(ctx.delete(key));
+        ctx.effects.rewrite(owned(&[b"DEL", key]));
         return Ok(());
     }
-    if unit.exists(key) {
+    if ctx.exists(key) {
         // Redis deletes the old key first, which results in a `new` event.
-        unit.note_new(unit.db, key);
+        ctx.note_new(ctx.db, key);
     }
-    unit.store(key, value, at_ms);
-    let idle_s = options.idle_s.map(|idle_s| Used::IdleS(u32::try_from(idle_s).unwrap_or(u32::MAX)));
-    for used in idle_s.into_iter().chain(options.frequency.map(Used::Count)) {
-        let place = unit.keyspace.locate(unit.db, key);
-        unit.keyspace.set_used(place, (now_ms / 1000) as u32, used);
+    ctx.store(key, value, at_ms);
+    let idle_s = options.idle_s.map(|idle_s| KeyUsage::IdleS(u32::try_from(idle_s).unwrap_or(u32::MAX)));
+    for used in idle_s.into_iter().chain(options.frequency.map(KeyUsage::Count)) {
+        let place = ctx.keyspace.locate(ctx.db, key);
+        ctx.keyspace.set_used(place, (now_ms / 1000) as u32, used);
     }
-    unit.effects.dirty += 1;
+    ctx.effects.dirty += 1;
     if let Some(at_ms) = at_ms {
         let at_ms = at_ms.to_string();
-        unit.effects.rewrite(owned(&[b"RESTORE", key, at_ms.as_bytes(), argv[3], b"REPLACE", b"ABSTTL"]));
+        ctx.effects.rewrite(owned(&[b"RESTORE", key, at_ms.as_bytes(), argv[3], b"REPLACE", b"ABSTTL"]));
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Unions, intersections and differences of sets.
 
 use super::args::{at_least, is};
-use super::{CommandError, DataCommand, Done, Unit, row};
+use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, KEYS_ALL, NO_KEYS, READONLY, WRITE};
 use crate::store::{Place, Set, SmallBytes, Value};
@@ -15,7 +15,7 @@ enum Operation {
 
 /// Computes the members of the result, up to `limit`.
 fn combine(
-    unit: &mut Unit<'_>,
+    ctx: &mut CommandContext<'_>,
     keys: &[&[u8]],
     operation: Operation,
     limit: usize,
@@ -25,23 +25,23 @@ fn combine(
     // then stay valid.
     for key in keys {
         if storing {
-            let place = unit.source(key);
-            unit.set_at(place)?;
+            let place = ctx.source(key);
+            ctx.set_at(place)?;
         } else {
-            unit.read_set(key)?;
+            ctx.read_set(key)?;
         }
     }
     let mut sets: Vec<Option<&Set>> = Vec::with_capacity(keys.len());
-    let hidden = |unit: &Unit<'_>, place: Place| {
-        !storing && unit.keyspace.at(place).is_some_and(|entry| unit.hides(entry))
+    let hidden = |ctx: &CommandContext<'_>, place: Place| {
+        !storing && ctx.keyspace.at(place).is_some_and(|entry| ctx.hides(entry))
     };
     for key in keys {
-        let place = unit.keyspace.locate(unit.db, key);
-        sets.push(if hidden(unit, place) { None } else { unit.set_at(place)? });
+        let place = ctx.keyspace.locate(ctx.db, key);
+        sets.push(if hidden(ctx, place) { None } else { ctx.set_at(place)? });
     }
     match operation {
         Operation::Union => {
-            let (mut result, seed) = (Set::default(), unit.keyspace.seed());
+            let (mut result, seed) = (Set::default(), ctx.keyspace.seed());
             sets.iter().flatten().flat_map(|set| set.iter()).for_each(|member| {
                 result.insert(seed, &member);
             });
@@ -66,75 +66,75 @@ fn combine(
     }
 }
 
-fn reply_combined(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, operation: Operation) -> Done {
-    let members = combine(unit, &argv[1..], operation, usize::MAX, false)?;
+fn reply_combined(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, operation: Operation) -> CommandResult {
+    let members = combine(ctx, &argv[1..], operation, usize::MAX, false)?;
     reply.set(members.len());
     members.iter().for_each(|member| reply.bulk(member));
     Ok(())
 }
 
-fn store_combined(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, operation: Operation) -> Done {
-    let members = combine(unit, &argv[2..], operation, usize::MAX, true)?;
+fn store_combined(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, operation: Operation) -> CommandResult {
+    let members = combine(ctx, &argv[2..], operation, usize::MAX, true)?;
     if members.is_empty() {
-        unit.effects.dirty += u64::from(unit.delete(argv[1]));
+        ctx.effects.dirty += u64::from(ctx.delete(argv[1]));
     } else {
-        let (mut set, seed) = (Set::default(), unit.keyspace.seed());
+        let (mut set, seed) = (Set::default(), ctx.keyspace.seed());
         members.iter().for_each(|member| {
             set.insert(seed, member);
         });
-        unit.store(argv[1], Value::Set(set), None);
-        unit.effects.dirty += 1;
+        ctx.store(argv[1], Value::Set(set), None);
+        ctx.effects.dirty += 1;
     }
     reply.integer(members.len() as i64);
     Ok(())
 }
 
-fn sunion(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    reply_combined(unit, argv, reply, Operation::Union)
+fn sunion(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    reply_combined(ctx, argv, reply, Operation::Union)
 }
 
-fn sinter(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    reply_combined(unit, argv, reply, Operation::Intersection)
+fn sinter(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    reply_combined(ctx, argv, reply, Operation::Intersection)
 }
 
-fn sdiff(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    reply_combined(unit, argv, reply, Operation::Difference)
+fn sdiff(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    reply_combined(ctx, argv, reply, Operation::Difference)
 }
 
-fn sunionstore(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    store_combined(unit, argv, reply, Operation::Union)
+fn sunionstore(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    store_combined(ctx, argv, reply, Operation::Union)
 }
 
-fn sinterstore(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    store_combined(unit, argv, reply, Operation::Intersection)
+fn sinterstore(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    store_combined(ctx, argv, reply, Operation::Intersection)
 }
 
-fn sdiffstore(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    store_combined(unit, argv, reply, Operation::Difference)
+fn sdiffstore(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    store_combined(ctx, argv, reply, Operation::Difference)
 }
 
 /// Splits `numkeys key ... LIMIT n`.
 pub(super) fn keys_and_limit<'k, 'a>(
-    words: &'k [&'a [u8]],
+    args: &'k [&'a [u8]],
     numkeys_error: &'static str,
 ) -> Result<(&'k [&'a [u8]], usize), CommandError> {
-    let count = at_least(words[0], 1, numkeys_error)?;
-    if count > words.len() - 1 {
+    let count = at_least(args[0], 1, numkeys_error)?;
+    if count > args.len() - 1 {
         return Err("ERR Number of keys can't be greater than number of args".into());
     }
     let mut limit = 0;
-    for pair in words[1 + count..].chunks(2) {
+    for pair in args[1 + count..].chunks(2) {
         match pair {
             [name, value] if is(name, "limit") => limit = at_least(value, 0, "ERR LIMIT can't be negative")?,
             _ => return Err(CommandError::Syntax),
         }
     }
-    Ok((&words[1..1 + count], if limit == 0 { usize::MAX } else { limit }))
+    Ok((&args[1..1 + count], if limit == 0 { usize::MAX } else { limit }))
 }
 
-fn sintercard(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn sintercard(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let (keys, limit) = keys_and_limit(&argv[1..], "ERR numkeys should be greater than 0")?;
-    let members = combine(unit, keys, Operation::Intersection, limit, false)?;
+    let members = combine(ctx, keys, Operation::Intersection, limit, false)?;
     reply.integer(members.len() as i64);
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Commands on a single set, and SMOVE.
 
 use super::args::{count, owned, sample_count};
-use super::{CommandError, DataCommand, Done, Unit, row};
+use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, KEY_1_2, READONLY, WRITE};
 use crate::stdx::Rng;
@@ -39,7 +39,7 @@ pub(super) fn draw<T>(
     Some(drawn)
 }
 
-fn some_of(set: &Set, wanted: usize, rng: &mut Rng) -> Vec<SmallBytes> {
+fn random_members(set: &Set, wanted: usize, rng: &mut Rng) -> Vec<SmallBytes> {
     draw(set.len(), wanted, || set.random(rng), SmallBytes::clone).unwrap_or_else(|| {
         let mut all: Vec<SmallBytes> = set.iter().collect();
         choose(&mut all, wanted, rng);
@@ -47,34 +47,34 @@ fn some_of(set: &Set, wanted: usize, rng: &mut Rng) -> Vec<SmallBytes> {
     })
 }
 
-fn sadd(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let (set, seed) = unit.make_set(argv[1])?;
+fn sadd(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let (set, seed) = ctx.make_set(argv[1])?;
     let added = argv[2..].iter().filter(|member| set.insert(seed, member)).count();
-    unit.effects.dirty += added as u64;
+    ctx.effects.dirty += added as u64;
     reply.integer(added as i64);
     Ok(())
 }
 
-fn srem(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let place = unit.place(argv[1]);
-    let removed = match unit.change_set(place)? {
+fn srem(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let place = ctx.place(argv[1]);
+    let removed = match ctx.change_set(place)? {
         None => 0,
         Some(set) => argv[2..].iter().filter(|member| set.remove(member)).count(),
     };
-    unit.delete_if_empty(place);
-    unit.effects.dirty += removed as u64;
+    ctx.delete_if_empty(place);
+    ctx.effects.dirty += removed as u64;
     reply.integer(removed as i64);
     Ok(())
 }
 
-fn sismember(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let found = unit.read_set(argv[1])?.is_some_and(|set| set.contains(argv[2]));
+fn sismember(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let found = ctx.read_set(argv[1])?.is_some_and(|set| set.contains(argv[2]));
     reply.integer(i64::from(found));
     Ok(())
 }
 
-fn smismember(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let set = unit.read_set(argv[1])?;
+fn smismember(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let set = ctx.read_set(argv[1])?;
     reply.array(argv.len() - 2);
     for member in &argv[2..] {
         reply.integer(i64::from(set.is_some_and(|set| set.contains(member))));
@@ -82,27 +82,27 @@ fn smismember(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Do
     Ok(())
 }
 
-fn smembers(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let set = unit.read_set(argv[1])?;
+fn smembers(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let set = ctx.read_set(argv[1])?;
     reply.set(set.map_or(0, Set::len));
     set.into_iter().flat_map(Set::iter).for_each(|member| reply.bulk(&member));
     Ok(())
 }
 
-fn scard(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let len = unit.read_set(argv[1])?.map_or(0, Set::len);
+fn scard(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let len = ctx.read_set(argv[1])?.map_or(0, Set::len);
     reply.integer(len as i64);
     Ok(())
 }
 
-fn spop(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn spop(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     if argv.len() > 3 {
         return Err(CommandError::Syntax);
     }
-    let wanted = argv.get(2).map(|word| count(word)).transpose()?;
-    let place = unit.place(argv[1]);
-    let mut rng = unit.rng.fork();
-    let Some(set) = unit.set_at(place)? else {
+    let wanted = argv.get(2).map(|arg| count(arg)).transpose()?;
+    let place = ctx.place(argv[1]);
+    let mut rng = ctx.rng.fork();
+    let Some(set) = ctx.set_at(place)? else {
         match wanted {
             Some(_) => reply.set(0),
             None => reply.null(),
@@ -112,19 +112,19 @@ fn spop(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     let chosen: Vec<SmallBytes> = match wanted {
         None => set.random(&mut rng).into_iter().collect(),
         Some(wanted) if wanted >= set.len() => set.iter().collect(),
-        Some(wanted) => some_of(set, wanted, &mut rng),
+        Some(wanted) => random_members(set, wanted, &mut rng),
     };
-    if let Some(set) = unit.change_set(place)?.filter(|_| !chosen.is_empty()) {
+    if let Some(set) = ctx.change_set(place)?.filter(|_| !chosen.is_empty()) {
         chosen.iter().for_each(|member| {
             set.remove(member);
         });
-        unit.effects.dirty += chosen.len() as u64;
-        if unit.delete_if_empty(place) {
-            unit.effects.rewrite(owned(&[b"DEL", argv[1]]));
+        ctx.effects.dirty += chosen.len() as u64;
+        if ctx.delete_if_empty(place) {
+            ctx.effects.rewrite(owned(&[b"DEL", argv[1]]));
         } else {
             let mut command = owned(&[b"SREM", argv[1]]);
             command.extend(chosen.iter().map(|member| member.to_vec()));
-            unit.effects.rewrite(command);
+            ctx.effects.rewrite(command);
         }
     }
     if wanted.is_some() {
@@ -134,20 +134,20 @@ fn spop(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     Ok(())
 }
 
-fn srandmember(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn srandmember(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     if argv.len() > 3 {
         return Err(CommandError::Syntax);
     }
-    let mut rng = unit.rng.fork();
+    let mut rng = ctx.rng.fork();
     let Some(wanted) = argv.get(2) else {
-        match unit.read_set(argv[1])?.and_then(|set| set.random(&mut rng)) {
+        match ctx.read_set(argv[1])?.and_then(|set| set.random(&mut rng)) {
             Some(member) => reply.bulk(&member),
             None => reply.null(),
         }
         return Ok(());
     };
     let wanted = sample_count(wanted)?;
-    let Some(set) = unit.read_set(argv[1])? else {
+    let Some(set) = ctx.read_set(argv[1])? else {
         reply.array(0);
         return Ok(());
     };
@@ -161,31 +161,31 @@ fn srandmember(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> D
         }
         return Ok(());
     }
-    let chosen = some_of(set, wanted as usize, &mut rng);
+    let chosen = random_members(set, wanted as usize, &mut rng);
     reply.array(chosen.len());
     chosen.iter().for_each(|member| reply.bulk(member));
     Ok(())
 }
 
-fn smove(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let place = unit.place(argv[1]);
-    let Some(set) = unit.set_at(place)? else {
+fn smove(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let place = ctx.place(argv[1]);
+    let Some(set) = ctx.set_at(place)? else {
         reply.integer(0);
         return Ok(());
     };
     let found = set.contains(argv[3]);
-    let target = unit.place(argv[2]);
-    unit.set_at(target)?;
+    let target = ctx.place(argv[2]);
+    ctx.set_at(target)?;
     if found && argv[1] != argv[2] {
-        let place = unit.place_again(argv[1]);
-        if let Some(set) = unit.change_set(place)? {
+        let place = ctx.place_again(argv[1]);
+        if let Some(set) = ctx.change_set(place)? {
             set.remove(argv[3]);
         }
-        unit.delete_if_empty(place);
-        unit.effects.dirty += 1;
-        let (set, seed) = unit.make_set_at(unit.place_again(argv[2]), argv[2])?;
+        ctx.delete_if_empty(place);
+        ctx.effects.dirty += 1;
+        let (set, seed) = ctx.make_set_at(ctx.place_again(argv[2]), argv[2])?;
         if set.insert(seed, argv[3]) {
-            unit.effects.dirty += 1;
+            ctx.effects.dirty += 1;
         }
     }
     reply.integer(i64::from(found));

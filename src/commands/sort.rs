@@ -1,7 +1,7 @@
 //! SORT: sorts the elements of a list, set or sorted set by their own value or by other keys.
 
 use super::args::{int, is, owned};
-use super::{CommandError, DataCommand, Done, Propagate, Unit, row};
+use super::{CommandError, DataCommand, CommandResult, Propagate, CommandContext, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, KEY_1, READONLY, WRITE};
 use crate::stdx::number::parse_f64;
@@ -21,26 +21,26 @@ struct Query<'a> {
 }
 
 impl<'a> Query<'a> {
-    fn parse(words: &[&'a [u8]], read_only: bool) -> Result<Query<'a>, CommandError> {
+    fn parse(args: &[&'a [u8]], read_only: bool) -> Result<Query<'a>, CommandError> {
         let (mut query, mut at) = (Query::default(), 0);
-        while at < words.len() {
-            let (word, rest) = (words[at], &words[at + 1..]);
-            if is(word, "asc") {
+        while at < args.len() {
+            let (arg, rest) = (args[at], &args[at + 1..]);
+            if is(arg, "asc") {
                 query.descending = false;
-            } else if is(word, "desc") {
+            } else if is(arg, "desc") {
                 query.descending = true;
-            } else if is(word, "alpha") {
+            } else if is(arg, "alpha") {
                 query.as_bytes = true;
-            } else if is(word, "limit") && rest.len() >= 2 {
+            } else if is(arg, "limit") && rest.len() >= 2 {
                 query.limit = Some((int(rest[0])?, int(rest[1])?));
                 at += 2;
-            } else if is(word, "store") && !read_only && !rest.is_empty() {
+            } else if is(arg, "store") && !read_only && !rest.is_empty() {
                 query.store = Some(rest[0]);
                 at += 1;
-            } else if is(word, "by") && !rest.is_empty() {
+            } else if is(arg, "by") && !rest.is_empty() {
                 query.by = Some(rest[0]);
                 at += 1;
-            } else if is(word, "get") && !rest.is_empty() {
+            } else if is(arg, "get") && !rest.is_empty() {
                 query.gets.push(rest[0]);
                 at += 1;
             } else {
@@ -102,7 +102,7 @@ fn number(bytes: &[u8]) -> Option<f64> {
 
 /// Resolves a pattern for an element: `#` is the element itself, `*` is replaced by the element to form a
 /// key, and `->` selects a hash field.
-fn lookup(unit: &mut Unit<'_>, pattern: &[u8], element: &[u8]) -> Option<SmallBytes> {
+fn lookup(ctx: &mut CommandContext<'_>, pattern: &[u8], element: &[u8]) -> Option<SmallBytes> {
     if pattern == b"#" {
         return Some(SmallBytes::new(element));
     }
@@ -114,7 +114,7 @@ fn lookup(unit: &mut Unit<'_>, pattern: &[u8], element: &[u8]) -> Option<SmallBy
         None => (after, None),
     };
     let key = [before, element, after].concat();
-    match (unit.read(&key)?, field) {
+    match (ctx.read(&key)?, field) {
         (Value::Hash(hash), Some(field)) => hash.get(field).map(|value| value.to_small()),
         (Value::Str(string), None) => Some(SmallBytes::new(string.bytes(&mut itoa::Buffer::new()))),
         _ => None,
@@ -124,7 +124,7 @@ fn lookup(unit: &mut Unit<'_>, pattern: &[u8], element: &[u8]) -> Option<SmallBy
 /// Returns the key's elements in stored order (reversed if requested) and whether the key is an unordered
 /// set. If no sorting is needed, only the requested range is read, so paging through a long list stays cheap.
 fn elements(
-    unit: &mut Unit<'_>,
+    ctx: &mut CommandContext<'_>,
     key: &[u8],
     query: &Query<'_>,
 ) -> Result<(Vec<SmallBytes>, bool), CommandError> {
@@ -135,7 +135,7 @@ fn elements(
         range if backwards => len - range.end..len - range.start,
         range => range,
     };
-    Ok(match unit.read(key) {
+    Ok(match ctx.read(key) {
         None => (Vec::new(), false),
         Some(Value::List(list)) => {
             let range = wanted(list.len());
@@ -161,10 +161,10 @@ fn elements(
     })
 }
 
-fn sorted(unit: &mut Unit<'_>, key: &[u8], query: &Query<'_>) -> Result<Vec<SmallBytes>, CommandError> {
-    let (mut found, is_set) = elements(unit, key, query)?;
+fn sorted(ctx: &mut CommandContext<'_>, key: &[u8], query: &Query<'_>) -> Result<Vec<SmallBytes>, CommandError> {
+    let (mut found, is_set) = elements(ctx, key, query)?;
     // The order of a set must be deterministic if it is stored or returned to a script.
-    let forced = query.keeps_order() && is_set && (query.store.is_some() || unit.in_script);
+    let forced = query.keeps_order() && is_set && (query.store.is_some() || ctx.in_script);
     if query.keeps_order() && !forced {
         if is_set {
             let range = query.range(found.len());
@@ -178,11 +178,11 @@ fn sorted(unit: &mut Unit<'_>, key: &[u8], query: &Query<'_>) -> Result<Vec<Smal
     for element in found {
         let weight = match (by, query.as_bytes || forced) {
             (None, true) => Weight::Itself,
-            (Some(by), true) => Weight::Bytes(lookup(unit, by, &element)),
+            (Some(by), true) => Weight::Bytes(lookup(ctx, by, &element)),
             (by, false) => {
                 let text = match by {
                     None => Some(element.clone()),
-                    Some(by) => lookup(unit, by, &element),
+                    Some(by) => lookup(ctx, by, &element),
                 };
                 let value = text.map_or(Some(0.0), |text| number(&text));
                 Weight::Number(value.ok_or("ERR One or more scores can't be converted into double")?)
@@ -198,15 +198,15 @@ fn sorted(unit: &mut Unit<'_>, key: &[u8], query: &Query<'_>) -> Result<Vec<Smal
     Ok(items.drain(range).map(|item| item.element).collect())
 }
 
-fn sort_generic(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, read_only: bool) -> Done {
+fn sort_generic(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, read_only: bool) -> CommandResult {
     let query = Query::parse(&argv[2..], read_only)?;
-    let found = sorted(unit, argv[1], &query)?;
+    let found = sorted(ctx, argv[1], &query)?;
     let mut results: Vec<Option<SmallBytes>> = Vec::with_capacity(found.len() * query.gets.len().max(1));
     for element in found {
         if query.gets.is_empty() {
             results.push(Some(element));
         } else {
-            results.extend(query.gets.iter().map(|pattern| lookup(unit, pattern, &element)));
+            results.extend(query.gets.iter().map(|pattern| lookup(ctx, pattern, &element)));
         }
     }
     let Some(target) = query.store else {
@@ -221,29 +221,29 @@ fn sort_generic(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, rea
     };
     reply.integer(results.len() as i64);
     if results.is_empty() {
-        unit.effects.dirty += u64::from(unit.delete(target));
-        unit.effects.rewrite(owned(&[b"DEL", target]));
+        ctx.effects.dirty += u64::from(ctx.delete(target));
+        ctx.effects.rewrite(owned(&[b"DEL", target]));
         return Ok(());
     }
-    unit.effects.dirty += results.len() as u64;
+    ctx.effects.dirty += results.len() as u64;
     // Propagate the result, because the BY and GET keys may expire at a different time on a replica.
-    let (mut list, mut push) = (List::new(unit.keyspace.seed()), owned(&[b"RPUSH", target]));
+    let (mut list, mut push) = (List::new(ctx.keyspace.seed()), owned(&[b"RPUSH", target]));
     for result in results {
         let item = result.unwrap_or_else(|| SmallBytes::new(b""));
         push.push(item.to_vec());
         list.push_back(&item);
     }
-    unit.store(target, Value::List(Box::new(list)), None);
-    unit.effects.propagate = Propagate::Rewritten(vec![owned(&[b"DEL", target]), push]);
+    ctx.store(target, Value::List(Box::new(list)), None);
+    ctx.effects.propagate = Propagate::Rewritten(vec![owned(&[b"DEL", target]), push]);
     Ok(())
 }
 
-fn sort(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    sort_generic(unit, argv, reply, false)
+fn sort(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    sort_generic(ctx, argv, reply, false)
 }
 
-fn sort_ro(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    sort_generic(unit, argv, reply, true)
+fn sort_ro(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    sort_generic(ctx, argv, reply, true)
 }
 
 const K: &str = "@keyspace";
@@ -258,7 +258,7 @@ mod tests {
     use super::number;
 
     #[test]
-    fn weights_are_read_as_strtod_reads_them() {
+    fn weights_parse_like_strtod() {
         for (text, value) in [
             ("", Some(0.0)),
             (" 12", Some(12.0)),

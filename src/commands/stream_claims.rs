@@ -2,7 +2,7 @@
 
 use super::args::{int, is, owned};
 use super::stream_ids::{self, no_group, parse_strict, reply_entry, reply_id, strict};
-use super::{CommandError, DataCommand, Done, Propagate, Unit, row};
+use super::{CommandError, DataCommand, CommandResult, Propagate, CommandContext, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, FAST, KEY_1, WRITE};
 use crate::stdx::number::parse_i64;
@@ -11,7 +11,7 @@ use crate::store::{Stream, StreamId};
 
 /// Builds the XCLAIM that propagates a change of owner. If the entry was deleted from the stream, the command
 /// makes the replica drop it from the pending list.
-pub fn claim_words(key: &[u8], name: &[u8], group: &Group, id: StreamId) -> Vec<Vec<u8>> {
+pub fn xclaim_args(key: &[u8], name: &[u8], group: &Group, id: StreamId) -> Vec<Vec<u8>> {
     let none = Pending { consumer: ConsumerId::MAX, delivered_at_ms: 0, deliveries: 0 };
     let pending = group.pending().get(&id).copied().unwrap_or(none);
     let [id, last] = [id, group.last_id].map(|id| id.to_string());
@@ -22,16 +22,16 @@ pub fn claim_words(key: &[u8], name: &[u8], group: &Group, id: StreamId) -> Vec<
     owned(&[head, tail].concat())
 }
 
-fn xack(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let place = unit.source(argv[1]);
-    if unit.stream_at(place)?.and_then(|stream| stream.group(argv[2])).is_none() {
+fn xack(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let place = ctx.source(argv[1]);
+    if ctx.stream_at(place)?.and_then(|stream| stream.group(argv[2])).is_none() {
         reply.integer(0);
         return Ok(());
     }
-    let ids = argv[3..].iter().map(|word| strict(word)).collect::<Result<Vec<_>, _>>()?;
-    let group = unit.change_stream(place)?.and_then(|stream| stream.group_mut(argv[2]));
+    let ids = argv[3..].iter().map(|arg| strict(arg)).collect::<Result<Vec<_>, _>>()?;
+    let group = ctx.change_stream(place)?.and_then(|stream| stream.group_mut(argv[2]));
     let done = group.map_or(0, |group| ids.into_iter().filter(|&id| group.acknowledge(id)).count());
-    unit.effects.dirty += done as u64;
+    ctx.effects.dirty += done as u64;
     reply.integer(done as i64);
     Ok(())
 }
@@ -49,42 +49,42 @@ struct Claim {
 impl Claim {
     /// As in Redis, a future or negative time is replaced by the current time, because clients compute it
     /// from their own clocks. A future time sent by the master is kept.
-    fn parse(words: &[&[u8]], now_ms: u64, obeys: bool) -> Result<Claim, CommandError> {
+    fn parse(args: &[&[u8]], now_ms: u64, from_master: bool) -> Result<Claim, CommandError> {
         let mut claim = Claim::default();
         let mut at = 0;
-        while at < words.len() {
-            let (word, value) = (words[at], words.get(at + 1));
+        while at < args.len() {
+            let (arg, value) = (args[at], args.get(at + 1));
             let number = |value: &[u8], name: &str| {
                 let error = || CommandError::Text(format!("ERR Invalid {name} option argument for XCLAIM"));
                 parse_i64(value).ok_or_else(error)
             };
             let time = |ms: i64| match u64::try_from(ms) {
-                Ok(ms) if ms <= now_ms || obeys => Some(ms),
+                Ok(ms) if ms <= now_ms || from_master => Some(ms),
                 // Redis treats -1 as "not given", which also means the current time.
                 _ => Some(now_ms),
             };
             match value {
-                _ if is(word, "force") => claim.force = true,
-                _ if is(word, "justid") => claim.just_id = true,
-                Some(value) if is(word, "idle") => {
+                _ if is(arg, "force") => claim.force = true,
+                _ if is(arg, "justid") => claim.just_id = true,
+                Some(value) if is(arg, "idle") => {
                     claim.delivered_at_ms = time((now_ms as i64).wrapping_sub(number(value, "IDLE")?));
                     at += 1;
                 }
-                Some(value) if is(word, "time") => {
+                Some(value) if is(arg, "time") => {
                     claim.delivered_at_ms = time(number(value, "TIME")?);
                     at += 1;
                 }
-                Some(value) if is(word, "retrycount") => {
+                Some(value) if is(arg, "retrycount") => {
                     claim.deliveries = u64::try_from(number(value, "RETRYCOUNT")?).ok();
                     at += 1;
                 }
-                Some(value) if is(word, "lastid") => {
+                Some(value) if is(arg, "lastid") => {
                     claim.last_id = strict(value)?;
                     at += 1;
                 }
                 _ => {
-                    let word = String::from_utf8_lossy(word);
-                    return Err(CommandError::Text(format!("ERR Unrecognized XCLAIM option '{word}'")));
+                    let arg = String::from_utf8_lossy(arg);
+                    return Err(CommandError::Text(format!("ERR Unrecognized XCLAIM option '{arg}'")));
                 }
             }
             at += 1;
@@ -94,7 +94,7 @@ impl Claim {
 }
 
 /// Returns whether the entry still exists. If it was deleted, removes it from the pending list.
-fn is_there(
+fn check_entry_exists(
     stream: &mut Stream,
     key: &[u8],
     name: &[u8],
@@ -107,7 +107,7 @@ fn is_there(
     if let Some(group) = stream.group_mut(name)
         && group.pending().contains_key(&id)
     {
-        commands.push(claim_words(key, name, group, id));
+        commands.push(xclaim_args(key, name, group, id));
         group.acknowledge(id);
     }
     false
@@ -125,27 +125,27 @@ fn reply_claimed(reply: &mut Writer<'_>, stream: &Stream, ids: &[StreamId], just
 
 /// Records the side effects of a claim. `consumer_created` needs no extra command, because the propagated
 /// XCLAIM creates the consumer on a replica.
-fn settle(unit: &mut Unit<'_>, key: &[u8], met: bool, commands: Vec<Vec<Vec<u8>>>) {
-    unit.note_met(key, met);
+fn record_claim_effects(ctx: &mut CommandContext<'_>, key: &[u8], consumer_created: bool, commands: Vec<Vec<Vec<u8>>>) {
+    ctx.note_met(key, consumer_created);
     if !commands.is_empty() {
-        unit.effects.dirty += commands.len() as u64;
-        unit.effects.propagate = Propagate::Rewritten(commands);
+        ctx.effects.dirty += commands.len() as u64;
+        ctx.effects.propagate = Propagate::Rewritten(commands);
     }
 }
 
-fn xclaim(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn xclaim(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let (key, name) = (argv[1], argv[2]);
-    let (now_ms, obeys) = (unit.now_ms(), unit.keep_expired);
-    let place = unit.source(key);
-    if unit.stream_at(place)?.and_then(|stream| stream.group(name)).is_none() {
+    let (now_ms, from_master) = (ctx.now_ms(), ctx.keep_expired);
+    let place = ctx.source(key);
+    if ctx.stream_at(place)?.and_then(|stream| stream.group(name)).is_none() {
         return Err(no_group(key, name, ""));
     }
     let min_idle_ms = parse_i64(argv[4]).ok_or("ERR Invalid min-idle-time argument for XCLAIM")?;
-    let ids: Vec<StreamId> = argv[5..].iter().map_while(|word| parse_strict(word)).collect();
-    let claim = Claim::parse(&argv[5 + ids.len()..], now_ms, obeys)?;
-    let Some(stream) = unit.change_stream(place)? else { return Ok(()) };
+    let ids: Vec<StreamId> = argv[5..].iter().map_while(|arg| parse_strict(arg)).collect();
+    let claim = Claim::parse(&argv[5 + ids.len()..], now_ms, from_master)?;
+    let Some(stream) = ctx.change_stream(place)? else { return Ok(()) };
     let mut commands = Vec::new();
-    let (mut last_id_moved, mut met) = (false, false);
+    let (mut last_id_moved, mut consumer_created) = (false, false);
     if let Some(group) = stream.group_mut(name)
         && claim.last_id > group.last_id
     {
@@ -154,7 +154,7 @@ fn xclaim(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     }
     let mut claimed = Vec::new();
     for id in ids {
-        if !is_there(stream, key, name, id, &mut commands) {
+        if !check_entry_exists(stream, key, name, id, &mut commands) {
             continue;
         }
         let Some(group) = stream.group_mut(name) else { break };
@@ -167,19 +167,19 @@ fn xclaim(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
         let deliveries = claim.deliveries.unwrap_or(again);
         let delivered_at_ms = claim.delivered_at_ms.unwrap_or(now_ms);
         let (consumer, is_new) = group.meet(argv[3], now_ms);
-        met |= is_new;
+        consumer_created |= is_new;
         group.assign(id, Pending { consumer, delivered_at_ms, deliveries });
-        commands.push(claim_words(key, name, group, id));
+        commands.push(xclaim_args(key, name, group, id));
         claimed.push(id);
     }
     if let Some(group) = stream.group(name)
         && last_id_moved
         && commands.is_empty()
     {
-        commands.push(super::stream_groups::setid_words(key, name, group));
+        commands.push(super::stream_groups::setid_args(key, name, group));
     }
     reply_claimed(reply, stream, &claimed, claim.just_id);
-    settle(unit, key, met, commands);
+    record_claim_effects(ctx, key, consumer_created, commands);
     Ok(())
 }
 
@@ -192,7 +192,7 @@ fn is_fresh(pending: &Pending, now_ms: u64, min_idle_ms: i64) -> bool {
 /// Number of pending entries that XAUTOCLAIM scans per entry it may claim.
 const ATTEMPTS_PER_CLAIM: usize = 10;
 
-fn xautoclaim(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn xautoclaim(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let (key, name) = (argv[1], argv[2]);
     let min_idle_ms = parse_i64(argv[4]).ok_or("ERR Invalid min-idle-time argument for XAUTOCLAIM")?;
     let start = stream_ids::start(argv[5])?;
@@ -210,12 +210,12 @@ fn xautoclaim(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Do
         }
         at += 1;
     }
-    let now_ms = unit.now_ms();
-    let place = unit.source(key);
-    if unit.stream_at(place)?.and_then(|stream| stream.group(name)).is_none() {
+    let now_ms = ctx.now_ms();
+    let place = ctx.source(key);
+    if ctx.stream_at(place)?.and_then(|stream| stream.group(name)).is_none() {
         return Err(no_group(key, name, ""));
     }
-    let Some(stream) = unit.change_stream(place)? else { return Ok(()) };
+    let Some(stream) = ctx.change_stream(place)? else { return Ok(()) };
     let mut commands = Vec::new();
     let Some(group) = stream.group(name) else { return Ok(()) };
     // Fetch one extra ID as the cursor for the next call.
@@ -223,13 +223,13 @@ fn xautoclaim(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Do
     let looked_at: Vec<StreamId> =
         group.pending().range(start..).map(|(id, _)| *id).take(attempts.saturating_add(1)).collect();
     let (mut claimed, mut deleted, mut next) = (Vec::new(), Vec::new(), StreamId::ZERO);
-    let mut met = false;
+    let mut consumer_created = false;
     for (at, id) in looked_at.into_iter().enumerate() {
         if at == attempts || claimed.len() + deleted.len() == count {
             next = id;
             break;
         }
-        if !is_there(stream, key, name, id, &mut commands) {
+        if !check_entry_exists(stream, key, name, id, &mut commands) {
             deleted.push(id);
             continue;
         }
@@ -240,9 +240,9 @@ fn xautoclaim(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Do
         }
         let deliveries = old.deliveries.saturating_add(u64::from(!just_id));
         let (consumer, is_new) = group.meet(argv[3], now_ms);
-        met |= is_new;
+        consumer_created |= is_new;
         group.assign(id, Pending { consumer, delivered_at_ms: now_ms, deliveries });
-        commands.push(claim_words(key, name, group, id));
+        commands.push(xclaim_args(key, name, group, id));
         claimed.push(id);
     }
     reply.array(3);
@@ -250,7 +250,7 @@ fn xautoclaim(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Do
     reply_claimed(reply, stream, &claimed, just_id);
     reply.array(deleted.len());
     deleted.iter().for_each(|&id| reply_id(reply, id));
-    settle(unit, key, met, commands);
+    record_claim_effects(ctx, key, consumer_created, commands);
     Ok(())
 }
 

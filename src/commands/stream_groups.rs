@@ -2,7 +2,7 @@
 
 use super::args::{int, is};
 use super::stream_ids::{check_subcommand, strict, subcommand_syntax};
-use super::{CommandError, DataCommand, Done, Unit, row};
+use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, Keys, WRITE};
 use crate::store::stream_group::Group;
@@ -41,7 +41,7 @@ const SUBCOMMANDS: &[(&str, Arity)] = &[
 ];
 
 /// Builds the XGROUP SETID that propagates a group's read position.
-pub fn setid_words(key: &[u8], name: &[u8], group: &Group) -> Vec<Vec<u8>> {
+pub fn setid_args(key: &[u8], name: &[u8], group: &Group) -> Vec<Vec<u8>> {
     let read = group.entries_read.map_or("-1".to_owned(), |read| read.to_string());
     let id = group.last_id.to_string();
     super::args::owned(&[b"XGROUP", b"SETID", key, name, id.as_bytes(), b"ENTRIESREAD", read.as_bytes()])
@@ -72,11 +72,11 @@ fn options(argv: &[&[u8]]) -> Result<(bool, Option<u64>), CommandError> {
 }
 
 /// `$` or an id.
-fn id(word: &[u8], stream: Option<&Stream>) -> Result<StreamId, CommandError> {
-    if word == b"$" { Ok(stream.map_or(StreamId::ZERO, Stream::last_id)) } else { strict(word) }
+fn id(arg: &[u8], stream: Option<&Stream>) -> Result<StreamId, CommandError> {
+    if arg == b"$" { Ok(stream.map_or(StreamId::ZERO, Stream::last_id)) } else { strict(arg) }
 }
 
-fn xgroup(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn xgroup(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     check_subcommand(argv, SUBCOMMANDS)?;
     if argv.len() == 2 {
         reply.array(HELP.len());
@@ -85,9 +85,9 @@ fn xgroup(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     }
     let (make, read) = options(argv)?;
     let (key, name) = (argv[2], argv[3]);
-    let now_ms = unit.now_ms();
-    let place = unit.place(key);
-    let stream = unit.stream_at(place)?;
+    let now_ms = ctx.now_ms();
+    let place = ctx.place(key);
+    let stream = ctx.stream_at(place)?;
     if stream.is_none() && !make {
         return Err(NO_KEY.into());
     }
@@ -104,28 +104,28 @@ fn xgroup(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
         if has_group {
             return Err("BUSYGROUP Consumer Group name already exists".into());
         }
-        let (stream, _) = unit.make_stream_at(place, key)?;
+        let (stream, _) = ctx.make_stream_at(place, key)?;
         stream.add_group(name, Group::new(id, read));
-        unit.effects.dirty += 1;
+        ctx.effects.dirty += 1;
         reply.ok();
         return Ok(());
     }
     if is(argv[1], "setid") && (argv.len() == 5 || argv.len() == 7) {
         let id = match argv[4] {
             b"-" | b"+" => super::stream_ids::any(argv[4], 0)?,
-            word => id(word, stream)?,
+            arg => id(arg, stream)?,
         };
-        if let Some(group) = unit.change_stream(place)?.and_then(|stream| stream.group_mut(name)) {
+        if let Some(group) = ctx.change_stream(place)?.and_then(|stream| stream.group_mut(name)) {
             (group.last_id, group.entries_read) = (id, read);
         }
-        unit.effects.dirty += 1;
+        ctx.effects.dirty += 1;
         reply.ok();
         return Ok(());
     }
     if argv.len() > 5 || needs_group != (argv.len() == 5) {
         return Err(subcommand_syntax(argv));
     }
-    let Some(stream) = unit.change_stream(place)? else { return Err(NO_KEY.into()) };
+    let Some(stream) = ctx.change_stream(place)? else { return Err(NO_KEY.into()) };
     let (answer, changed) = if is(argv[1], "destroy") {
         let gone = stream.remove_group(name);
         (usize::from(gone), gone)
@@ -139,7 +139,7 @@ fn xgroup(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
             (usize::from(made), made)
         }
     };
-    unit.effects.dirty += u64::from(changed);
+    ctx.effects.dirty += u64::from(changed);
     reply.integer(answer as i64);
     Ok(())
 }

@@ -9,14 +9,14 @@ use std::io::Write;
 
 const INVALID: &str = "ERR Invalid stream ID specified as stream command argument";
 /// Maximum length of a stream ID argument.
-const WORD_BYTES_MAX: usize = 127;
+const ID_BYTES_MAX: usize = 127;
 
 /// Parses like Redis' `string2ull`: the canonical form first, then the rules of C's `strtoull`.
-fn number(word: &[u8]) -> Option<u64> {
-    if let Some(value) = parse_i64(word) {
+fn number(arg: &[u8]) -> Option<u64> {
+    if let Some(value) = parse_i64(arg) {
         return u64::try_from(value).ok();
     }
-    let (negative, digits) = match word.trim_ascii_start() {
+    let (negative, digits) = match arg.trim_ascii_start() {
         [b'-', rest @ ..] => (true, rest),
         [b'+', rest @ ..] => (false, rest),
         rest => (false, rest),
@@ -29,38 +29,38 @@ fn number(word: &[u8]) -> Option<u64> {
 }
 
 /// Parses `ms`, `ms-seq` or `ms-*`. The sequence is `missing_seq` for `ms` and `None` for `ms-*`.
-fn parts(word: &[u8], missing_seq: u64) -> Option<(u64, Option<u64>)> {
-    if word.len() > WORD_BYTES_MAX {
+fn parts(arg: &[u8], missing_seq: u64) -> Option<(u64, Option<u64>)> {
+    if arg.len() > ID_BYTES_MAX {
         return None;
     }
-    match word.iter().position(|&byte| byte == b'-') {
-        None => Some((number(word)?, Some(missing_seq))),
-        Some(at) if &word[at + 1..] == b"*" => Some((number(&word[..at])?, None)),
-        Some(at) => Some((number(&word[..at])?, Some(number(&word[at + 1..])?))),
+    match arg.iter().position(|&byte| byte == b'-') {
+        None => Some((number(arg)?, Some(missing_seq))),
+        Some(at) if &arg[at + 1..] == b"*" => Some((number(&arg[..at])?, None)),
+        Some(at) => Some((number(&arg[..at])?, Some(number(&arg[at + 1..])?))),
     }
 }
 
 /// Parses an ID with an optional sequence. Rejects `-` and `+`.
-pub fn parse_strict(word: &[u8]) -> Option<StreamId> {
-    let (ms, seq) = parts(word, 0)?;
+pub fn parse_strict(arg: &[u8]) -> Option<StreamId> {
+    let (ms, seq) = parts(arg, 0)?;
     Some(StreamId::new(ms, seq?))
 }
 
-pub fn strict(word: &[u8]) -> Result<StreamId, CommandError> {
-    parse_strict(word).ok_or(INVALID.into())
+pub fn strict(arg: &[u8]) -> Result<StreamId, CommandError> {
+    parse_strict(arg).ok_or(INVALID.into())
 }
 
 /// Parses an XADD ID: `ms-seq`, or `ms-*` for an automatic sequence.
-pub fn partial(word: &[u8]) -> Result<(u64, Option<u64>), CommandError> {
-    parts(word, 0).ok_or(INVALID.into())
+pub fn partial(arg: &[u8]) -> Result<(u64, Option<u64>), CommandError> {
+    parts(arg, 0).ok_or(INVALID.into())
 }
 
 /// An id, `-` or `+`.
-pub fn any(word: &[u8], missing_seq: u64) -> Result<StreamId, CommandError> {
-    match word {
+pub fn any(arg: &[u8], missing_seq: u64) -> Result<StreamId, CommandError> {
+    match arg {
         b"-" => Ok(StreamId::ZERO),
         b"+" => Ok(StreamId::MAX),
-        _ => match parts(word, missing_seq) {
+        _ => match parts(arg, missing_seq) {
             Some((ms, Some(seq))) => Ok(StreamId::new(ms, seq)),
             _ => Err(INVALID.into()),
         },
@@ -68,31 +68,31 @@ pub fn any(word: &[u8], missing_seq: u64) -> Result<StreamId, CommandError> {
 }
 
 /// Strips the `(` prefix of an exclusive bound. Returns `None` if the bound is inclusive.
-fn exclusive(word: &[u8]) -> Option<&[u8]> {
-    word.strip_prefix(b"(").filter(|rest| !rest.is_empty())
+fn exclusive(arg: &[u8]) -> Option<&[u8]> {
+    arg.strip_prefix(b"(").filter(|rest| !rest.is_empty())
 }
 
-fn bound(word: &[u8], missing_seq: u64) -> Result<StreamId, CommandError> {
-    match exclusive(word) {
+fn bound(arg: &[u8], missing_seq: u64) -> Result<StreamId, CommandError> {
+    match exclusive(arg) {
         Some(b"-" | b"+") => Err(INVALID.into()),
         Some(rest) => any(rest, missing_seq),
-        None => any(word, missing_seq),
+        None => any(arg, missing_seq),
     }
 }
 
 /// Parses the start of an interval.
-pub fn start(word: &[u8]) -> Result<StreamId, CommandError> {
-    let id = bound(word, 0)?;
-    if exclusive(word).is_none() {
+pub fn start(arg: &[u8]) -> Result<StreamId, CommandError> {
+    let id = bound(arg, 0)?;
+    if exclusive(arg).is_none() {
         return Ok(id);
     }
     id.next().ok_or("ERR invalid start ID for the interval".into())
 }
 
 /// Parses the end of an interval.
-pub fn end(word: &[u8]) -> Result<StreamId, CommandError> {
-    let id = bound(word, u64::MAX)?;
-    if exclusive(word).is_none() {
+pub fn end(arg: &[u8]) -> Result<StreamId, CommandError> {
+    let id = bound(arg, u64::MAX)?;
+    if exclusive(arg).is_none() {
         return Ok(id);
     }
     id.previous().ok_or("ERR invalid end ID for the interval".into())
@@ -168,14 +168,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_ids_as_redis_reads_them() {
+    fn ids_parse_like_redis() {
         let id = |ms, seq| Ok(StreamId::new(ms, seq));
         assert_eq!(strict(b"5-7"), id(5, 7));
         assert_eq!(strict(b"5"), id(5, 0));
         assert_eq!(strict(b"05-+7"), id(5, 7));
         assert_eq!(strict(b"18446744073709551615-18446744073709551615"), Ok(StreamId::MAX));
-        for word in ["", "-", "+", "5-", "-5", "a", "5-*", "5-6-7", "18446744073709551616", "5 ", "$", ">"] {
-            assert!(strict(word.as_bytes()).is_err(), "{word}");
+        for arg in ["", "-", "+", "5-", "-5", "a", "5-*", "5-6-7", "18446744073709551616", "5 ", "$", ">"] {
+            assert!(strict(arg.as_bytes()).is_err(), "{arg}");
         }
         assert_eq!(partial(b"5-*"), Ok((5, None)));
         assert_eq!(start(b"(5-7"), id(5, 8));

@@ -2,7 +2,7 @@
 
 use super::args::{int, is};
 use super::stream_ids::{check_subcommand, limit, reply_entries, reply_entry, reply_id, subcommand_syntax};
-use super::{CommandError, DataCommand, Done, Unit, row};
+use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, Keys, READONLY};
 use crate::store::stream_group::{Consumer, Group};
@@ -166,23 +166,23 @@ fn consumers(group: &Group, now_ms: u64, reply: &mut Writer<'_>) {
 fn full_count(argv: &[&[u8]]) -> Result<Option<i64>, CommandError> {
     match argv[3..] {
         [] => Ok(None),
-        [word] if is(word, "full") => Ok(Some(10)),
-        [word, name, count] if is(word, "full") && is(name, "count") => {
+        [arg] if is(arg, "full") => Ok(Some(10)),
+        [arg, name, count] if is(arg, "full") && is(name, "count") => {
             Ok(Some(int(count)?).map(|count| if count < 0 { 10 } else { count }))
         }
         _ => Err(subcommand_syntax(argv)),
     }
 }
 
-fn xinfo(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn xinfo(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     check_subcommand(argv, SUBCOMMANDS)?;
     if argv.len() == 2 {
         reply.array(HELP.len());
         HELP.iter().for_each(|line| reply.simple(line));
         return Ok(());
     }
-    let now_ms = unit.now_ms();
-    let stream = unit.read_stream(argv[2])?.ok_or(CommandError::NoSuchKey)?;
+    let now_ms = ctx.now_ms();
+    let stream = ctx.read_stream(argv[2])?.ok_or(CommandError::NoSuchKey)?;
     if is(argv[1], "groups") {
         groups(stream, reply);
     } else if is(argv[1], "consumers") {

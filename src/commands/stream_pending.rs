@@ -2,7 +2,7 @@
 
 use super::args::{int, is};
 use super::stream_ids::{self, limit, no_group, reply_id};
-use super::{CommandError, DataCommand, Done, Unit, row};
+use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, KEY_1, READONLY};
 use crate::store::StreamId;
@@ -59,10 +59,10 @@ fn summary(group: &Group, reply: &mut Writer<'_>) {
     }
 }
 
-fn xpending(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn xpending(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let slice = Slice::parse(argv)?;
-    let now_ms = unit.now_ms();
-    let Some(group) = unit.read_stream(argv[1])?.and_then(|stream| stream.group(argv[2])) else {
+    let now_ms = ctx.now_ms();
+    let Some(group) = ctx.read_stream(argv[1])?.and_then(|stream| stream.group(argv[2])) else {
         return Err(no_group(argv[1], argv[2], ""));
     };
     let Some(slice) = slice else {

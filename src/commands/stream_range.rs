@@ -2,11 +2,11 @@
 
 use super::args::{int, is};
 use super::stream_ids::{self, limit, reply_entries};
-use super::{CommandError, DataCommand, Done, Unit, row};
+use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, KEY_1, READONLY};
 
-fn range(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, back: bool) -> Done {
+fn range(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, back: bool) -> CommandResult {
     let (from, to) = if back { (argv[3], argv[2]) } else { (argv[2], argv[3]) };
     let (start, end) = (stream_ids::start(from)?, stream_ids::end(to)?);
     let mut count = None;
@@ -16,7 +16,7 @@ fn range(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, back: bool
             _ => return Err(CommandError::Syntax),
         }
     }
-    let Some(stream) = unit.read_stream(argv[1])? else {
+    let Some(stream) = ctx.read_stream(argv[1])? else {
         reply.array(0);
         return Ok(());
     };
@@ -33,12 +33,12 @@ fn range(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, back: bool
     Ok(())
 }
 
-fn xrange(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    range(unit, argv, reply, false)
+fn xrange(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    range(ctx, argv, reply, false)
 }
 
-fn xrevrange(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    range(unit, argv, reply, true)
+fn xrevrange(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    range(ctx, argv, reply, true)
 }
 
 const X: &str = "@stream";

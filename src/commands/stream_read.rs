@@ -1,9 +1,9 @@
 //! Non-blocking XREAD and XREADGROUP. The server's blocking variants retry these handlers.
 
 use super::args::{int, is};
-use super::stream_claims::claim_words;
+use super::stream_claims::xclaim_args;
 use super::stream_ids::{self, limit, no_group, reply_entries, reply_entry, reply_id};
-use super::{CommandError, DataCommand, Done, Propagate, Unit, row};
+use super::{CommandError, DataCommand, CommandResult, Propagate, CommandContext, row};
 use crate::resp::spec::{Arity, BLOCKING, NO_KEYS, READONLY, WRITE};
 use crate::resp::{Protocol, Writer};
 use crate::stdx::number::parse_i64;
@@ -21,7 +21,7 @@ const NEW_WITHOUT_GROUP: &str =
 
 /// Parsed arguments of XREAD or XREADGROUP.
 #[derive(Clone, Copy, Debug)]
-pub struct Asked<'a> {
+pub struct ReadRequest<'a> {
     /// Milliseconds to block. 0 blocks forever and `None` does not block.
     pub block_ms: Option<u64>,
     count: i64,
@@ -37,10 +37,10 @@ fn streams_at(argv: &[&[u8]]) -> Option<usize> {
     let mut at = 1;
     while at < argv.len() {
         at += match argv[at] {
-            word if is(word, "block") || is(word, "count") => 2,
-            word if is(word, "group") => 3,
-            word if is(word, "noack") => 1,
-            word if is(word, "streams") => return Some(at + 1),
+            arg if is(arg, "block") || is(arg, "count") => 2,
+            arg if is(arg, "group") => 3,
+            arg if is(arg, "noack") => 1,
+            arg if is(arg, "streams") => return Some(at + 1),
             _ => return None,
         };
     }
@@ -53,60 +53,60 @@ pub fn key_positions(argv: &[&[u8]]) -> std::ops::Range<usize> {
     at..at + argv.len().saturating_sub(at) / 2
 }
 
-impl<'a> Asked<'a> {
+impl<'a> ReadRequest<'a> {
     pub fn parse(argv: &'a [&'a [u8]], is_group: bool) -> Result<Self, CommandError> {
-        let mut asked = Asked { block_ms: None, count: 0, group: None, noack: false, keys: &[], ids: &[] };
+        let mut request = ReadRequest { block_ms: None, count: 0, group: None, noack: false, keys: &[], ids: &[] };
         let mut at = 1;
-        while at < argv.len() && asked.keys.is_empty() {
+        while at < argv.len() && request.keys.is_empty() {
             let more = argv.len() - at - 1;
-            let word = argv[at];
-            if is(word, "block") && more > 0 {
+            let arg = argv[at];
+            if is(arg, "block") && more > 0 {
                 at += 1;
                 let ms = parse_i64(argv[at]).ok_or("ERR timeout is not an integer or out of range")?;
-                asked.block_ms = Some(u64::try_from(ms).map_err(|_| "ERR timeout is negative")?);
-            } else if is(word, "count") && more > 0 {
+                request.block_ms = Some(u64::try_from(ms).map_err(|_| "ERR timeout is negative")?);
+            } else if is(arg, "count") && more > 0 {
                 at += 1;
-                asked.count = int(argv[at])?;
-            } else if is(word, "streams") && more > 0 {
+                request.count = int(argv[at])?;
+            } else if is(arg, "streams") && more > 0 {
                 if !more.is_multiple_of(2) {
                     return Err(UNBALANCED.into());
                 }
-                (asked.keys, asked.ids) = argv[at + 1..].split_at(more / 2);
-            } else if is(word, "group") && more >= 2 {
+                (request.keys, request.ids) = argv[at + 1..].split_at(more / 2);
+            } else if is(arg, "group") && more >= 2 {
                 if !is_group {
                     return Err(CommandError::Text(format!("ERR The GROUP {ONLY_GROUP}")));
                 }
-                asked.group = Some((argv[at + 1], argv[at + 2]));
+                request.group = Some((argv[at + 1], argv[at + 2]));
                 at += 2;
-            } else if is(word, "noack") {
+            } else if is(arg, "noack") {
                 if !is_group {
                     return Err(CommandError::Text(format!("ERR The NOACK {ONLY_GROUP}")));
                 }
-                asked.noack = true;
+                request.noack = true;
             } else {
                 return Err(CommandError::Syntax);
             }
             at += 1;
         }
-        if asked.keys.is_empty() {
+        if request.keys.is_empty() {
             return Err(CommandError::Syntax);
         }
-        if is_group && asked.group.is_none() {
+        if is_group && request.group.is_none() {
             return Err("ERR Missing GROUP option for XREADGROUP".into());
         }
-        Ok(asked)
+        Ok(request)
     }
 }
 
 /// Copies the arguments for a blocked client, replacing each `$` with the stream's current last ID.
-pub fn fixed_words(argv: &[&[u8]], mut last_id: impl FnMut(&[u8]) -> StreamId) -> Vec<Box<[u8]>> {
+pub fn resolve_last_ids(argv: &[&[u8]], mut last_id: impl FnMut(&[u8]) -> StreamId) -> Vec<Box<[u8]>> {
     let keys = key_positions(argv);
     let ids = keys.end..keys.end + keys.len();
-    let fix = |(at, word): (usize, &&[u8])| {
-        if ids.contains(&at) && *word == b"$" {
+    let fix = |(at, arg): (usize, &&[u8])| {
+        if ids.contains(&at) && *arg == b"$" {
             last_id(argv[at - keys.len()]).to_string().into_bytes().into()
         } else {
-            (*word).into()
+            (*arg).into()
         }
     };
     argv.iter().enumerate().map(fix).collect()
@@ -125,7 +125,7 @@ enum From {
 fn from_of(
     stream: Option<&Stream>,
     key: &[u8],
-    word: &[u8],
+    arg: &[u8],
     group: Option<(&[u8], &[u8])>,
 ) -> Result<From, CommandError> {
     if let Some((name, _)) = group
@@ -133,14 +133,14 @@ fn from_of(
     {
         return Err(no_group(key, name, " in XREADGROUP with GROUP option"));
     }
-    match (word, group) {
+    match (arg, group) {
         (b"$", Some(_)) => Err(DOLLAR_IN_GROUP.into()),
         (b"$", None) => Ok(From::After(stream.map_or(StreamId::ZERO, Stream::last_id))),
         (b">", None) => Err(NEW_WITHOUT_GROUP.into()),
         (b">", Some(_)) => Ok(From::New),
-        (word, None) => stream_ids::strict(word).map(From::After),
+        (arg, None) => stream_ids::strict(arg).map(From::After),
         // Redis represents `>` as the maximum ID.
-        (word, Some(_)) => match stream_ids::strict(word)? {
+        (arg, Some(_)) => match stream_ids::strict(arg)? {
             StreamId::MAX => Ok(From::New),
             id => Ok(From::History(id)),
         },
@@ -159,26 +159,26 @@ fn is_served(stream: &Stream, from: From, group: Option<(&[u8], &[u8])>) -> bool
     }
 }
 
-fn read(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, is_group: bool) -> Done {
-    let asked = Asked::parse(argv, is_group)?;
-    let mut targets = Vec::with_capacity(asked.keys.len());
-    for (&key, word) in asked.keys.iter().zip(asked.ids) {
+fn read(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, is_group: bool) -> CommandResult {
+    let request = ReadRequest::parse(argv, is_group)?;
+    let mut targets = Vec::with_capacity(request.keys.len());
+    for (&key, arg) in request.keys.iter().zip(request.ids) {
         let stream = if is_group {
-            let place = unit.source(key);
-            unit.stream_at(place)?
+            let place = ctx.source(key);
+            ctx.stream_at(place)?
         } else {
-            unit.read_stream(key)?
+            ctx.read_stream(key)?
         };
-        targets.push((key, from_of(stream, key, word, asked.group)?));
+        targets.push((key, from_of(stream, key, arg, request.group)?));
     }
     // The number of streams in the reply is only known afterwards: if a key is repeated, the first read
     // consumes its new entries.
     let (mut body, mut commands, mut served) = (Vec::new(), Vec::new(), 0);
     let mut part = Writer::new(&mut body, reply.protocol());
     for (key, from) in targets {
-        let Some(place) = (if is_group { Some(unit.place(key)) } else { unit.peek(key) }) else { continue };
-        let Some(stream) = unit.stream_at(place)? else { continue };
-        if !is_served(stream, from, asked.group) {
+        let Some(place) = (if is_group { Some(ctx.place(key)) } else { ctx.peek(key) }) else { continue };
+        let Some(stream) = ctx.stream_at(place)? else { continue };
+        if !is_served(stream, from, request.group) {
             continue;
         }
         served += 1;
@@ -186,14 +186,14 @@ fn read(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, is_group: b
             part.array(2);
         }
         part.bulk(key);
-        match (from, asked.group) {
-            (From::New, Some(group)) => deliver(unit, key, group, &asked, &mut part, &mut commands)?,
+        match (from, request.group) {
+            (From::New, Some(group)) => deliver(ctx, key, group, &request, &mut part, &mut commands)?,
             (From::History(id), Some(group)) => {
-                history(unit, key, group, id, &asked, &mut part, &mut commands)?
+                history(ctx, key, group, id, &request, &mut part, &mut commands)?
             }
             (From::After(id) | From::History(id), _) => {
                 let start = id.next().unwrap_or(StreamId::ZERO);
-                reply_entries(&mut part, stream.range(start, StreamId::MAX).take(limit(asked.count)));
+                reply_entries(&mut part, stream.range(start, StreamId::MAX).take(limit(request.count)));
             }
             (From::New, None) => part.array(0),
         }
@@ -205,31 +205,31 @@ fn read(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, is_group: b
     }
     reply.raw(&body);
     if !commands.is_empty() {
-        unit.effects.dirty += commands.len() as u64;
-        unit.effects.propagate = Propagate::Rewritten(commands);
+        ctx.effects.dirty += commands.len() as u64;
+        ctx.effects.propagate = Propagate::Rewritten(commands);
     }
     Ok(())
 }
 
-fn created_words(key: &[u8], group: &[u8], consumer: &[u8]) -> Vec<Vec<u8>> {
+fn create_consumer_args(key: &[u8], group: &[u8], consumer: &[u8]) -> Vec<Vec<u8>> {
     super::args::owned(&[b"XGROUP", b"CREATECONSUMER", key, group, consumer])
 }
 
 /// Delivers new entries to a consumer.
 fn deliver(
-    unit: &mut Unit<'_>,
+    ctx: &mut CommandContext<'_>,
     key: &[u8],
     (name, consumer): (&[u8], &[u8]),
-    asked: &Asked<'_>,
+    request: &ReadRequest<'_>,
     reply: &mut Writer<'_>,
     commands: &mut Vec<Vec<Vec<u8>>>,
-) -> Done {
-    let now_ms = unit.now_ms();
-    let place = unit.place_again(key);
-    let Some(stream) = unit.change_stream(place)? else { return Ok(()) };
+) -> CommandResult {
+    let now_ms = ctx.now_ms();
+    let place = ctx.place_again(key);
+    let Some(stream) = ctx.change_stream(place)? else { return Ok(()) };
     let Some(group) = stream.group(name) else { return Ok(()) };
     let start = group.last_id.next().unwrap_or(StreamId::ZERO);
-    let entries: Vec<_> = stream.range(start, StreamId::MAX).take(limit(asked.count)).collect();
+    let entries: Vec<_> = stream.range(start, StreamId::MAX).take(limit(request.count)).collect();
     reply.array(entries.len());
     let mut read = group.entries_read;
     for entry in &entries {
@@ -247,42 +247,42 @@ fn deliver(
     let Some(group) = stream.group_mut(name) else { return Ok(()) };
     let (id, is_new) = group.meet(consumer, now_ms);
     if is_new {
-        commands.push(created_words(key, name, consumer));
+        commands.push(create_consumer_args(key, name, consumer));
     }
     group.entries_read = read;
     group.last_id = ids.last().copied().unwrap_or(group.last_id);
-    if !asked.noack {
+    if !request.noack {
         for entry in ids {
             group.assign(entry, Pending { consumer: id, delivered_at_ms: now_ms, deliveries: 1 });
-            commands.push(claim_words(key, name, group, entry));
+            commands.push(xclaim_args(key, name, group, entry));
         }
     }
-    commands.push(super::stream_groups::setid_words(key, name, group));
-    unit.note_met(key, is_new);
+    commands.push(super::stream_groups::setid_args(key, name, group));
+    ctx.note_met(key, is_new);
     Ok(())
 }
 
 /// Replies with the consumer's pending entries after `after`. A deleted entry is returned without fields.
 fn history(
-    unit: &mut Unit<'_>,
+    ctx: &mut CommandContext<'_>,
     key: &[u8],
     (name, consumer): (&[u8], &[u8]),
     after: StreamId,
-    asked: &Asked<'_>,
+    request: &ReadRequest<'_>,
     reply: &mut Writer<'_>,
     commands: &mut Vec<Vec<Vec<u8>>>,
-) -> Done {
-    let now_ms = unit.now_ms();
-    let place = unit.place_again(key);
-    let Some(stream) = unit.change_stream(place)? else { return Ok(()) };
+) -> CommandResult {
+    let now_ms = ctx.now_ms();
+    let place = ctx.place_again(key);
+    let Some(stream) = ctx.change_stream(place)? else { return Ok(()) };
     let Some(group) = stream.group_mut(name) else { return Ok(()) };
     let (consumer_id, is_new) = group.meet(consumer, now_ms);
     if is_new {
-        commands.push(created_words(key, name, consumer));
+        commands.push(create_consumer_args(key, name, consumer));
     }
     let start = after.next().unwrap_or(StreamId::ZERO);
     let pending = group.consumer(consumer_id).map(|consumer| consumer.pending.range(start..));
-    let ids: Vec<StreamId> = pending.into_iter().flatten().take(limit(asked.count)).copied().collect();
+    let ids: Vec<StreamId> = pending.into_iter().flatten().take(limit(request.count)).copied().collect();
     reply.array(ids.len());
     for id in ids {
         let Some(entry) = stream.range(id, id).next() else {
@@ -299,19 +299,19 @@ fn history(
                 Pending { delivered_at_ms: now_ms, deliveries: old.deliveries.saturating_add(1), ..old },
             );
             // Redis does not propagate this. We do, so that replicas have the same delivery counts.
-            commands.push(claim_words(key, name, group, id));
+            commands.push(xclaim_args(key, name, group, id));
         }
     }
-    unit.note_met(key, is_new);
+    ctx.note_met(key, is_new);
     Ok(())
 }
 
-pub fn xread(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    read(unit, argv, reply, false)
+pub fn xread(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    read(ctx, argv, reply, false)
 }
 
-pub fn xreadgroup(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    read(unit, argv, reply, true)
+pub fn xreadgroup(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    read(ctx, argv, reply, true)
 }
 
 const X: &str = "@stream";
@@ -342,11 +342,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_stand_behind_streams_and_a_dollar_is_fixed() {
+    fn keys_follow_streams_and_dollar_is_resolved() {
         let argv: Vec<&[u8]> =
             "XREAD COUNT 2 BLOCK 0 STREAMS a b $ 5".split(' ').map(str::as_bytes).collect();
         assert_eq!(key_positions(&argv), 6..8);
-        let fixed = fixed_words(&argv, |_| StreamId::new(7, 1));
+        let fixed = resolve_last_ids(&argv, |_| StreamId::new(7, 1));
         assert_eq!((&*fixed[8], &*fixed[9]), (&b"7-1"[..], &b"5"[..]));
         assert_eq!(key_positions(&argv[..5]), 5..5);
         let named: Vec<&[u8]> =

@@ -28,7 +28,7 @@ impl Options {
     pub fn parse(
         argv: &[&[u8]],
         is_xadd: bool,
-        obeys: bool,
+        from_master: bool,
         node_entries: usize,
     ) -> Result<Options, CommandError> {
         let mut options = Options::default();
@@ -36,10 +36,10 @@ impl Options {
         let mut at = 2;
         while at < argv.len() {
             let more = argv.len() - 1 - at;
-            let word = argv[at];
-            if is_xadd && word == b"*" {
+            let arg = argv[at];
+            if is_xadd && arg == b"*" {
                 break;
-            } else if (is(word, "maxlen") || is(word, "minid")) && more > 0 {
+            } else if (is(arg, "maxlen") || is(arg, "minid")) && more > 0 {
                 if keep.is_some() {
                     return Err(
                         "ERR syntax error, MAXLEN and MINID options at the same time are not compatible"
@@ -49,20 +49,20 @@ impl Options {
                 approximate = more >= 2 && argv[at + 1] == b"~";
                 at += usize::from(more >= 2 && matches!(argv[at + 1], b"~" | b"="));
                 at += 1;
-                keep = Some(if is(word, "maxlen") {
+                keep = Some(if is(arg, "maxlen") {
                     let len = int(argv[at])?;
                     Keep::Len(u64::try_from(len).map_err(|_| "ERR The MAXLEN argument must be >= 0.")?)
                 } else {
                     Keep::From(stream_ids::strict(argv[at])?)
                 });
-            } else if is(word, "limit") && more > 0 {
+            } else if is(arg, "limit") && more > 0 {
                 at += 1;
                 let count = int(argv[at])?;
                 limit = Some(u64::try_from(count).map_err(|_| "ERR The LIMIT argument must be >= 0.")?);
-            } else if is_xadd && is(word, "nomkstream") {
+            } else if is_xadd && is(arg, "nomkstream") {
                 options.only_existing = true;
             } else if is_xadd {
-                options.id = Some(stream_ids::partial(word)?);
+                options.id = Some(stream_ids::partial(arg)?);
                 break;
             } else {
                 return Err(CommandError::Syntax);
@@ -78,11 +78,11 @@ impl Options {
         if !is_xadd && keep.is_none() {
             return Err("ERR syntax error, XTRIM must be called with a trimming strategy".into());
         }
-        if limit.is_some() && !approximate && !obeys {
+        if limit.is_some() && !approximate && !from_master {
             return Err("ERR syntax error, LIMIT cannot be used without the special ~ option".into());
         }
         let limit = match limit {
-            _ if obeys || !approximate => 0,
+            _ if from_master || !approximate => 0,
             Some(limit) => limit,
             None => default_limit(node_entries),
         };
@@ -93,7 +93,7 @@ impl Options {
 
 /// Builds exact trim arguments for propagation, so that a replica gets the same result from an approximate
 /// trim.
-pub fn exact_words(trim: Trim, stream: &Stream) -> [Vec<u8>; 3] {
+pub fn exact_trim_args(trim: Trim, stream: &Stream) -> [Vec<u8>; 3] {
     let left = match trim.keep {
         Keep::Len(_) if trim.approximate => Keep::Len(stream.len()),
         Keep::From(_) if trim.approximate => {

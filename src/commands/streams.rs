@@ -3,8 +3,8 @@
 use super::args::{int, is, owned};
 use super::effects::Note;
 use super::stream_ids::{reply_id, strict};
-use super::stream_trim::{Options, exact_words};
-use super::{CommandError, DataCommand, Done, Unit, row};
+use super::stream_trim::{Options, exact_trim_args};
+use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, READONLY, WRITE};
 use crate::store::{Stream, StreamId};
@@ -15,11 +15,11 @@ const NOT_ABOVE: &str = "ERR The ID specified in XADD is equal or smaller than t
 
 /// Chooses the ID of a new entry.
 fn choose_id(
-    asked: Option<(u64, Option<u64>)>,
+    requested: Option<(u64, Option<u64>)>,
     last: StreamId,
     now_ms: u64,
 ) -> Result<StreamId, CommandError> {
-    let id = match asked {
+    let id = match requested {
         None if now_ms > last.ms => Some(StreamId::new(now_ms, 0)),
         None => last.next(),
         Some((ms, Some(seq))) => Some(StreamId::new(ms, seq)),
@@ -29,19 +29,19 @@ fn choose_id(
     id.filter(|&id| id > last).ok_or(NOT_ABOVE.into())
 }
 
-fn xadd(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let limits = unit.keyspace.limits().stream_node;
-    let options = Options::parse(argv, true, unit.keep_expired, limits.entries)?;
-    let words = argv.get(options.id_at + 1..).unwrap_or(&[]);
-    if words.is_empty() || !words.len().is_multiple_of(2) {
+fn xadd(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let limits = ctx.keyspace.limits().stream_node;
+    let options = Options::parse(argv, true, ctx.keep_expired, limits.entries)?;
+    let fields = argv.get(options.id_at + 1..).unwrap_or(&[]);
+    if fields.is_empty() || !fields.len().is_multiple_of(2) {
         return Err(CommandError::Arity("xadd".into()));
     }
     if options.id == Some((0, Some(0))) {
         return Err("ERR The ID specified in XADD must be greater than 0-0".into());
     }
-    let now_ms = unit.now_ms();
-    let place = unit.place(argv[1]);
-    let last = match unit.stream_at(place)? {
+    let now_ms = ctx.now_ms();
+    let place = ctx.place(argv[1]);
+    let last = match ctx.stream_at(place)? {
         Some(stream) => stream.last_id(),
         None if options.only_existing => {
             reply.null();
@@ -53,72 +53,72 @@ fn xadd(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
         return Err("ERR The stream has exhausted the last possible ID, unable to add more items".into());
     }
     let id = choose_id(options.id, last, now_ms)?;
-    if words.iter().map(|word| word.len()).sum::<usize>() > ENTRY_BYTES_MAX {
+    if fields.iter().map(|arg| arg.len()).sum::<usize>() > ENTRY_BYTES_MAX {
         return Err("ERR Elements are too large to be stored".into());
     }
-    let (stream, _) = unit.make_stream_at(place, argv[1])?;
-    stream.push(id, words, limits);
+    let (stream, _) = ctx.make_stream_at(place, argv[1])?;
+    stream.push(id, fields, limits);
     // Propagate the generated ID and the exact result of trimming.
     let mut command = owned(&[argv[0], argv[1]]);
     if let Some(trim) = options.trim {
-        let gone = stream.trim(trim);
-        command.extend(exact_words(trim, stream));
-        if gone > 0 && unit.effects.noting {
-            unit.effects.notes.push(Note::Trimmed(argv[1].into()));
+        let removed = stream.trim(trim);
+        command.extend(exact_trim_args(trim, stream));
+        if removed > 0 && ctx.effects.noting {
+            ctx.effects.notes.push(Note::Trimmed(argv[1].into()));
         }
     }
-    unit.effects.dirty += 1;
+    ctx.effects.dirty += 1;
     if options.id.is_none_or(|(_, seq)| seq.is_none()) || options.trim.is_some_and(|trim| trim.approximate) {
         command.push(id.to_string().into_bytes());
-        command.extend(owned(words));
-        unit.effects.rewrite(command);
+        command.extend(owned(fields));
+        ctx.effects.rewrite(command);
     }
     reply_id(reply, id);
     Ok(())
 }
 
-fn xtrim(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let node_entries = unit.keyspace.limits().stream_node.entries;
-    let options = Options::parse(argv, false, unit.keep_expired, node_entries)?;
-    let place = unit.place(argv[1]);
-    let (Some(stream), Some(trim)) = (unit.change_stream(place)?, options.trim) else {
+fn xtrim(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let node_entries = ctx.keyspace.limits().stream_node.entries;
+    let options = Options::parse(argv, false, ctx.keep_expired, node_entries)?;
+    let place = ctx.place(argv[1]);
+    let (Some(stream), Some(trim)) = (ctx.change_stream(place)?, options.trim) else {
         reply.integer(0);
         return Ok(());
     };
-    let gone = stream.trim(trim);
-    if gone > 0 {
+    let removed = stream.trim(trim);
+    if removed > 0 {
         let mut command = owned(&[argv[0], argv[1]]);
-        command.extend(exact_words(trim, stream));
-        unit.effects.dirty += gone;
+        command.extend(exact_trim_args(trim, stream));
+        ctx.effects.dirty += removed;
         if trim.approximate {
-            unit.effects.rewrite(command);
+            ctx.effects.rewrite(command);
         }
     }
-    reply.integer(gone as i64);
+    reply.integer(removed as i64);
     Ok(())
 }
 
-fn xdel(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let place = unit.place(argv[1]);
-    if unit.stream_at(place)?.is_none() {
+fn xdel(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let place = ctx.place(argv[1]);
+    if ctx.stream_at(place)?.is_none() {
         reply.integer(0);
         return Ok(());
     }
-    let ids = argv[2..].iter().map(|word| strict(word)).collect::<Result<Vec<_>, _>>()?;
-    let Some(stream) = unit.change_stream(place)? else { return Ok(()) };
-    let gone = ids.into_iter().filter(|&id| stream.delete(id)).count();
-    unit.effects.dirty += gone as u64;
-    reply.integer(gone as i64);
+    let ids = argv[2..].iter().map(|arg| strict(arg)).collect::<Result<Vec<_>, _>>()?;
+    let Some(stream) = ctx.change_stream(place)? else { return Ok(()) };
+    let removed = ids.into_iter().filter(|&id| stream.delete(id)).count();
+    ctx.effects.dirty += removed as u64;
+    reply.integer(removed as i64);
     Ok(())
 }
 
-fn xlen(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let len = unit.read_stream(argv[1])?.map_or(0, Stream::len);
+fn xlen(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let len = ctx.read_stream(argv[1])?.map_or(0, Stream::len);
     reply.integer(len as i64);
     Ok(())
 }
 
-fn xsetid(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn xsetid(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let id = strict(argv[2])?;
     let (mut added, mut max_deleted) = (None, StreamId::ZERO);
     for pair in argv[3..].chunks(2) {
@@ -137,8 +137,8 @@ fn xsetid(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
             return Err(CommandError::Syntax);
         }
     }
-    let place = unit.place(argv[1]);
-    let stream = unit.stream_at(place)?.ok_or(CommandError::NoSuchKey)?;
+    let place = ctx.place(argv[1]);
+    let stream = ctx.stream_at(place)?.ok_or(CommandError::NoSuchKey)?;
     let mut marks = stream.marks();
     if !stream.is_empty() {
         if stream.newest().is_some_and(|newest| id < newest.id) {
@@ -155,10 +155,10 @@ fn xsetid(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     if max_deleted != StreamId::ZERO {
         marks.max_deleted_id = max_deleted;
     }
-    if let Some(stream) = unit.change_stream(place)? {
+    if let Some(stream) = ctx.change_stream(place)? {
         stream.set_marks(marks);
     }
-    unit.effects.dirty += 1;
+    ctx.effects.dirty += 1;
     reply.ok();
     Ok(())
 }

@@ -1,49 +1,49 @@
 //! Substring commands: APPEND, STRLEN, GETRANGE and SETRANGE.
 
 use super::args::{int, span};
-use super::{CommandError, DataCommand, Done, Unit, row};
+use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, READONLY, WRITE};
 use crate::store::{Str, Value};
 
-fn check_len(unit: &Unit<'_>, len: usize) -> Done {
-    if len > unit.string_bytes_max {
+fn check_len(ctx: &CommandContext<'_>, len: usize) -> CommandResult {
+    if len > ctx.string_bytes_max {
         return Err("ERR string exceeds maximum allowed size (proto-max-bulk-len)".into());
     }
     Ok(())
 }
 
-fn append(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let place = unit.place(argv[1]);
-    let len = match unit.str_at(place)? {
+fn append(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let place = ctx.place(argv[1]);
+    let len = match ctx.str_at(place)? {
         None => {
-            unit.keyspace.insert_at(place, argv[1], Value::Str(Str::new(argv[2])), None);
-            unit.note_new(unit.db, argv[1]);
+            ctx.keyspace.insert_at(place, argv[1], Value::Str(Str::new(argv[2])), None);
+            ctx.note_new(ctx.db, argv[1]);
             argv[2].len()
         }
         Some(string) => {
             let len = string.len() + argv[2].len();
-            check_len(unit, len)?;
-            if let Some(string) = unit.change_str(place)? {
+            check_len(ctx, len)?;
+            if let Some(string) = ctx.change_str(place)? {
                 string.append(argv[2]);
             }
             len
         }
     };
-    unit.effects.dirty += 1;
+    ctx.effects.dirty += 1;
     reply.integer(len as i64);
     Ok(())
 }
 
-fn strlen(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let len = unit.read_str(argv[1])?.map_or(0, Str::len);
+fn strlen(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let len = ctx.read_str(argv[1])?.map_or(0, Str::len);
     reply.integer(len as i64);
     Ok(())
 }
 
-fn getrange(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn getrange(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let (start, stop) = (int(argv[2])?, int(argv[3])?);
-    let Some(string) = unit.read_str(argv[1])? else {
+    let Some(string) = ctx.read_str(argv[1])? else {
         reply.bulk(b"");
         return Ok(());
     };
@@ -61,18 +61,18 @@ fn getrange(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done
     Ok(())
 }
 
-fn setrange(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn setrange(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let offset =
         usize::try_from(int(argv[2])?).map_err(|_| CommandError::from("ERR offset is out of range"))?;
     let patch = argv[3];
-    let place = unit.place(argv[1]);
-    let len = unit.str_at(place)?.map(Str::len);
+    let place = ctx.place(argv[1]);
+    let len = ctx.str_at(place)?.map(Str::len);
     if patch.is_empty() {
         reply.integer(len.unwrap_or(0) as i64);
         return Ok(());
     }
     let end = offset.saturating_add(patch.len());
-    check_len(unit, end)?;
+    check_len(ctx, end)?;
     let write = |bytes: &mut Vec<u8>| {
         if bytes.len() < end {
             bytes.resize(end, 0);
@@ -81,16 +81,16 @@ fn setrange(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done
         // Spare capacity marks a string that was modified in place.
         bytes.reserve(1);
     };
-    match unit.change_str(place)? {
+    match ctx.change_str(place)? {
         Some(string) => write(string.make_raw()),
         None => {
             let mut bytes = Vec::with_capacity(end + 1);
             write(&mut bytes);
-            unit.keyspace.insert_at(place, argv[1], Value::Str(Str::grown(bytes)), None);
-            unit.note_new(unit.db, argv[1]);
+            ctx.keyspace.insert_at(place, argv[1], Value::Str(Str::grown(bytes)), None);
+            ctx.note_new(ctx.db, argv[1]);
         }
     }
-    unit.effects.dirty += 1;
+    ctx.effects.dirty += 1;
     reply.integer(len.unwrap_or(0).max(end) as i64);
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! String commands that set, get and increment values.
 
 use super::args::{int, is, owned};
-use super::{CommandError, DataCommand, Done, Unit, long_double, row};
+use super::{CommandError, DataCommand, CommandResult, CommandContext, long_double, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, KEYS_ALL, KEYS_PAIRS, READONLY, WRITE};
 use crate::store::{AHEAD_MAX, Place, Str, Value};
@@ -13,8 +13,8 @@ pub(super) fn reply_str(reply: &mut Writer<'_>, string: &Str) {
     }
 }
 
-fn get(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    match unit.read_str(argv[1])? {
+fn get(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    match ctx.read_str(argv[1])? {
         Some(string) => reply_str(reply, string),
         None => reply.null(),
     }
@@ -24,18 +24,18 @@ fn get(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
 /// Writes a string at `place`, reusing the old allocation if it fits. The expiry is replaced unless
 /// `keep_expire` is set.
 #[inline(always)]
-fn put(unit: &mut Unit<'_>, place: Place, key: &[u8], bytes: &[u8], expire: Option<u64>, keep_expire: bool) {
-    match unit.keyspace.value_mut(place) {
+fn put(ctx: &mut CommandContext<'_>, place: Place, key: &[u8], bytes: &[u8], expire: Option<u64>, keep_expire: bool) {
+    match ctx.keyspace.value_mut(place) {
         Some(Value::Str(string)) => string.assign(bytes),
         Some(other) => *other = Value::Str(Str::new(bytes)),
         None => {
-            unit.keyspace.insert_at(place, key, Value::Str(Str::new(bytes)), expire);
-            unit.note_new(unit.db, key);
+            ctx.keyspace.insert_at(place, key, Value::Str(Str::new(bytes)), expire);
+            ctx.note_new(ctx.db, key);
             return;
         }
     }
     if !keep_expire {
-        unit.keyspace.set_expire(place, expire);
+        ctx.keyspace.set_expire(place, expire);
     }
 }
 
@@ -53,8 +53,8 @@ struct TimeUnit {
 }
 
 impl TimeUnit {
-    fn parse(word: &[u8]) -> Option<TimeUnit> {
-        let (is_seconds, is_absolute) = match word.to_ascii_lowercase().as_slice() {
+    fn parse(arg: &[u8]) -> Option<TimeUnit> {
+        let (is_seconds, is_absolute) = match arg.to_ascii_lowercase().as_slice() {
             b"ex" => (true, false),
             b"px" => (false, false),
             b"exat" => (true, true),
@@ -65,9 +65,9 @@ impl TimeUnit {
     }
 
     /// Converts the argument to a Unix time in milliseconds.
-    fn at_ms(self, word: &[u8], now_ms: u64, command: &str) -> Result<u64, CommandError> {
+    fn at_ms(self, arg: &[u8], now_ms: u64, command: &str) -> Result<u64, CommandError> {
         let invalid = || CommandError::Text(format!("ERR invalid expire time in '{command}' command"));
-        let value = int(word)?;
+        let value = int(arg)?;
         if value <= 0 {
             return Err(invalid());
         }
@@ -77,11 +77,11 @@ impl TimeUnit {
     }
 }
 
-fn set(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn set(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     if argv.len() == 3 {
-        let place = unit.place(argv[1]);
-        put(unit, place, argv[1], argv[2], None, false);
-        unit.effects.dirty += 1;
+        let place = ctx.place(argv[1]);
+        put(ctx, place, argv[1], argv[2], None, false);
+        ctx.effects.dirty += 1;
         reply.ok();
         return Ok(());
     }
@@ -89,16 +89,16 @@ fn set(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     let mut time: Option<(TimeUnit, &[u8])> = None;
     let mut at = 3;
     while at < argv.len() {
-        let word = argv[at];
-        if is(word, "nx") && condition != Condition::IfPresent {
+        let arg = argv[at];
+        if is(arg, "nx") && condition != Condition::IfPresent {
             condition = Condition::IfAbsent;
-        } else if is(word, "xx") && condition != Condition::IfAbsent {
+        } else if is(arg, "xx") && condition != Condition::IfAbsent {
             condition = Condition::IfPresent;
-        } else if is(word, "get") {
+        } else if is(arg, "get") {
             wants_old = true;
-        } else if is(word, "keepttl") && time.is_none() {
+        } else if is(arg, "keepttl") && time.is_none() {
             keep_expire = true;
-        } else if let Some(time_unit) = TimeUnit::parse(word)
+        } else if let Some(time_unit) = TimeUnit::parse(arg)
             && !keep_expire
             && time.is_none_or(|(other, _)| other == time_unit)
             && let Some(&value) = argv.get(at + 1)
@@ -110,12 +110,12 @@ fn set(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
         }
         at += 1;
     }
-    let now_ms = unit.now_ms();
-    let expire = time.map(|(time_unit, word)| time_unit.at_ms(word, now_ms, "set")).transpose()?;
-    let place = unit.place(argv[1]);
+    let now_ms = ctx.now_ms();
+    let expire = time.map(|(time_unit, arg)| time_unit.at_ms(arg, now_ms, "set")).transpose()?;
+    let place = ctx.place(argv[1]);
     if wants_old {
-        unit.count_read(argv[1], place.is_found());
-        match unit.str_at(place)? {
+        ctx.count_read(argv[1], place.is_found());
+        match ctx.str_at(place)? {
             Some(string) => reply_str(reply, string),
             None => reply.null(),
         }
@@ -131,13 +131,13 @@ fn set(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
         }
         return Ok(());
     }
-    put(unit, place, argv[1], argv[2], expire, keep_expire);
-    unit.effects.dirty += 1;
+    put(ctx, place, argv[1], argv[2], expire, keep_expire);
+    ctx.effects.dirty += 1;
     if let Some(at_ms) = expire {
-        rewrite_with_time(unit, argv[1], argv[2], at_ms);
+        rewrite_with_time(ctx, argv[1], argv[2], at_ms);
     } else if wants_old {
-        let kept = argv.iter().enumerate().filter(|(at, word)| *at < 3 || !is(word, "get"));
-        unit.effects.rewrite(kept.map(|(_, word)| word.to_vec()).collect());
+        let kept = argv.iter().enumerate().filter(|(at, arg)| *at < 3 || !is(arg, "get"));
+        ctx.effects.rewrite(kept.map(|(_, arg)| arg.to_vec()).collect());
     }
     if !wants_old {
         reply.ok();
@@ -145,75 +145,75 @@ fn set(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     Ok(())
 }
 
-fn rewrite_with_time(unit: &mut Unit<'_>, key: &[u8], value: &[u8], at_ms: u64) {
-    unit.effects.rewrite(owned(&[b"SET", key, value, b"PXAT", at_ms.to_string().as_bytes()]));
+fn rewrite_with_time(ctx: &mut CommandContext<'_>, key: &[u8], value: &[u8], at_ms: u64) {
+    ctx.effects.rewrite(owned(&[b"SET", key, value, b"PXAT", at_ms.to_string().as_bytes()]));
 }
 
-fn setnx(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let place = unit.place(argv[1]);
+fn setnx(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let place = ctx.place(argv[1]);
     if place.is_found() {
         reply.integer(0);
         return Ok(());
     }
-    put(unit, place, argv[1], argv[2], None, false);
-    unit.effects.dirty += 1;
+    put(ctx, place, argv[1], argv[2], None, false);
+    ctx.effects.dirty += 1;
     reply.integer(1);
     Ok(())
 }
 
 fn set_for(
-    unit: &mut Unit<'_>,
+    ctx: &mut CommandContext<'_>,
     argv: &[&[u8]],
     reply: &mut Writer<'_>,
     is_seconds: bool,
     name: &str,
-) -> Done {
-    let at_ms = TimeUnit { is_seconds, is_absolute: false }.at_ms(argv[2], unit.now_ms(), name)?;
-    let place = unit.place(argv[1]);
-    put(unit, place, argv[1], argv[3], Some(at_ms), false);
-    unit.effects.dirty += 1;
-    rewrite_with_time(unit, argv[1], argv[3], at_ms);
+) -> CommandResult {
+    let at_ms = TimeUnit { is_seconds, is_absolute: false }.at_ms(argv[2], ctx.now_ms(), name)?;
+    let place = ctx.place(argv[1]);
+    put(ctx, place, argv[1], argv[3], Some(at_ms), false);
+    ctx.effects.dirty += 1;
+    rewrite_with_time(ctx, argv[1], argv[3], at_ms);
     reply.ok();
     Ok(())
 }
 
-fn setex(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    set_for(unit, argv, reply, true, "setex")
+fn setex(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    set_for(ctx, argv, reply, true, "setex")
 }
 
-fn psetex(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    set_for(unit, argv, reply, false, "psetex")
+fn psetex(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    set_for(ctx, argv, reply, false, "psetex")
 }
 
-fn getset(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let place = unit.place(argv[1]);
-    unit.count_read(argv[1], place.is_found());
-    match unit.str_at(place)? {
+fn getset(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let place = ctx.place(argv[1]);
+    ctx.count_read(argv[1], place.is_found());
+    match ctx.str_at(place)? {
         Some(string) => reply_str(reply, string),
         None => reply.null(),
     }
-    put(unit, place, argv[1], argv[2], None, false);
-    unit.effects.dirty += 1;
-    unit.effects.rewrite(owned(&[b"SET", argv[1], argv[2]]));
+    put(ctx, place, argv[1], argv[2], None, false);
+    ctx.effects.dirty += 1;
+    ctx.effects.rewrite(owned(&[b"SET", argv[1], argv[2]]));
     Ok(())
 }
 
-fn getdel(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let place = unit.place(argv[1]);
-    unit.count_read(argv[1], place.is_found());
-    let Some(string) = unit.str_at(place)? else {
+fn getdel(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let place = ctx.place(argv[1]);
+    ctx.count_read(argv[1], place.is_found());
+    let Some(string) = ctx.str_at(place)? else {
         reply.null();
         return Ok(());
     };
     reply_str(reply, string);
-    unit.keyspace.remove_at(place);
-    unit.effects.dirty += 1;
-    unit.effects.rewrite(owned(&[b"DEL", argv[1]]));
+    ctx.keyspace.remove_at(place);
+    ctx.effects.dirty += 1;
+    ctx.effects.rewrite(owned(&[b"DEL", argv[1]]));
     Ok(())
 }
 
-fn getex(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let now_ms = unit.now_ms();
+fn getex(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let now_ms = ctx.now_ms();
     let (mut persist, mut time): (bool, Option<(TimeUnit, &[u8])>) = (false, None);
     let mut at = 2;
     while at < argv.len() {
@@ -231,36 +231,36 @@ fn getex(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
         }
         at += 1;
     }
-    let place = unit.place(argv[1]);
-    unit.count_read(argv[1], place.is_found());
-    let Some(string) = unit.str_at(place)? else {
+    let place = ctx.place(argv[1]);
+    ctx.count_read(argv[1], place.is_found());
+    let Some(string) = ctx.str_at(place)? else {
         reply.null();
         return Ok(());
     };
-    let at_ms = time.map(|(time_unit, word)| time_unit.at_ms(word, now_ms, "getex")).transpose()?;
+    let at_ms = time.map(|(time_unit, arg)| time_unit.at_ms(arg, now_ms, "getex")).transpose()?;
     reply_str(reply, string);
     if let Some(at_ms) = at_ms {
-        unit.effects.dirty += 1;
-        if at_ms <= now_ms && !unit.keep_expired {
-            unit.keyspace.remove_at(place);
-            unit.effects.rewrite(owned(&[b"DEL", argv[1]]));
+        ctx.effects.dirty += 1;
+        if at_ms <= now_ms && !ctx.keep_expired {
+            ctx.keyspace.remove_at(place);
+            ctx.effects.rewrite(owned(&[b"DEL", argv[1]]));
         } else {
-            unit.keyspace.set_expire(place, Some(at_ms));
-            unit.effects.rewrite(owned(&[b"PEXPIREAT", argv[1], at_ms.to_string().as_bytes()]));
+            ctx.keyspace.set_expire(place, Some(at_ms));
+            ctx.effects.rewrite(owned(&[b"PEXPIREAT", argv[1], at_ms.to_string().as_bytes()]));
         }
-    } else if persist && unit.keyspace.set_expire(place, None) {
-        unit.effects.dirty += 1;
-        unit.effects.rewrite(owned(&[b"PERSIST", argv[1]]));
+    } else if persist && ctx.keyspace.set_expire(place, None) {
+        ctx.effects.dirty += 1;
+        ctx.effects.rewrite(owned(&[b"PERSIST", argv[1]]));
     }
     Ok(())
 }
 
-fn mget(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn mget(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     reply.array(argv.len() - 1);
     for some in argv[1..].chunks(AHEAD_MAX) {
-        unit.keyspace.look_ahead_strings(unit.db, some.iter().copied());
+        ctx.keyspace.look_ahead_strings(ctx.db, some.iter().copied());
         for key in some {
-            match unit.read(key) {
+            match ctx.read(key) {
                 Some(Value::Str(string)) => reply_str(reply, string),
                 _ => reply.null(),
             }
@@ -269,42 +269,42 @@ fn mget(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
     Ok(())
 }
 
-fn mset_all(unit: &mut Unit<'_>, pairs: &[&[u8]]) {
+fn mset_all(ctx: &mut CommandContext<'_>, pairs: &[&[u8]]) {
     for some in pairs.chunks(2 * AHEAD_MAX) {
-        let seen = unit.keyspace.look_ahead_strings(unit.db, some.iter().step_by(2).copied());
+        let seen = ctx.keyspace.look_ahead_strings(ctx.db, some.iter().step_by(2).copied());
         for (pair, &seen) in some.chunks_exact(2).zip(&seen) {
-            let place = unit.place_near(pair[0], seen);
-            put(unit, place, pair[0], pair[1], None, false);
+            let place = ctx.place_near(pair[0], seen);
+            put(ctx, place, pair[0], pair[1], None, false);
         }
     }
-    unit.effects.dirty += pairs.len() as u64 / 2;
+    ctx.effects.dirty += pairs.len() as u64 / 2;
 }
 
-fn mset(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn mset(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     if argv.len().is_multiple_of(2) {
         return Err(CommandError::Arity("mset".into()));
     }
-    mset_all(unit, &argv[1..]);
+    mset_all(ctx, &argv[1..]);
     reply.ok();
     Ok(())
 }
 
-fn msetnx(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn msetnx(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     if argv.len().is_multiple_of(2) {
         return Err(CommandError::Arity("msetnx".into()));
     }
-    if argv[1..].iter().step_by(2).any(|key| unit.exists(key)) {
+    if argv[1..].iter().step_by(2).any(|key| ctx.exists(key)) {
         reply.integer(0);
         return Ok(());
     }
-    mset_all(unit, &argv[1..]);
+    mset_all(ctx, &argv[1..]);
     reply.integer(1);
     Ok(())
 }
 
-fn add(unit: &mut Unit<'_>, key: &[u8], increment: i64, reply: &mut Writer<'_>) -> Done {
-    let place = unit.place(key);
-    let value = match unit.str_at(place)? {
+fn add(ctx: &mut CommandContext<'_>, key: &[u8], increment: i64, reply: &mut Writer<'_>) -> CommandResult {
+    let place = ctx.place(key);
+    let value = match ctx.str_at(place)? {
         None => 0,
         Some(string) => match string.as_int() {
             Some(value) => value,
@@ -312,51 +312,51 @@ fn add(unit: &mut Unit<'_>, key: &[u8], increment: i64, reply: &mut Writer<'_>) 
         },
     };
     let sum = value.checked_add(increment).ok_or("ERR increment or decrement would overflow")?;
-    match unit.keyspace.value_mut(place) {
+    match ctx.keyspace.value_mut(place) {
         Some(value) => *value = Value::Str(Str::int(sum)),
         None => {
-            unit.keyspace.insert_at(place, key, Value::Str(Str::int(sum)), None);
-            unit.note_new(unit.db, key);
+            ctx.keyspace.insert_at(place, key, Value::Str(Str::int(sum)), None);
+            ctx.note_new(ctx.db, key);
         }
     }
-    unit.effects.dirty += 1;
+    ctx.effects.dirty += 1;
     reply.integer(sum);
     Ok(())
 }
 
-fn incr(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    add(unit, argv[1], 1, reply)
+fn incr(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    add(ctx, argv[1], 1, reply)
 }
 
-fn decr(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    add(unit, argv[1], -1, reply)
+fn decr(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    add(ctx, argv[1], -1, reply)
 }
 
-fn incrby(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    add(unit, argv[1], int(argv[2])?, reply)
+fn incrby(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    add(ctx, argv[1], int(argv[2])?, reply)
 }
 
-fn decrby(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn decrby(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let decrement = int(argv[2])?.checked_neg().ok_or("ERR decrement would overflow")?;
-    add(unit, argv[1], decrement, reply)
+    add(ctx, argv[1], decrement, reply)
 }
 
-fn incrbyfloat(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let place = unit.place(argv[1]);
-    let value = unit.str_at(place)?.map_or_else(|| b"0".to_vec(), Str::to_vec);
-    super::args::summand(&value)?;
-    super::args::summand(argv[2])?;
+fn incrbyfloat(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let place = ctx.place(argv[1]);
+    let value = ctx.str_at(place)?.map_or_else(|| b"0".to_vec(), Str::to_vec);
+    super::args::check_long_double(&value)?;
+    super::args::check_long_double(argv[2])?;
     let sum = long_double::add(&value, argv[2]).ok_or("ERR increment would produce NaN or Infinity")?;
     let string = Value::Str(Str::text(sum.as_bytes()));
-    match unit.keyspace.value_mut(place) {
+    match ctx.keyspace.value_mut(place) {
         Some(value) => *value = string,
         None => {
-            unit.keyspace.insert_at(place, argv[1], string, None);
-            unit.note_new(unit.db, argv[1]);
+            ctx.keyspace.insert_at(place, argv[1], string, None);
+            ctx.note_new(ctx.db, argv[1]);
         }
     }
-    unit.effects.dirty += 1;
-    unit.effects.rewrite(owned(&[b"SET", argv[1], sum.as_bytes(), b"KEEPTTL"]));
+    ctx.effects.dirty += 1;
+    ctx.effects.rewrite(owned(&[b"SET", argv[1], sum.as_bytes(), b"KEEPTTL"]));
     reply.bulk(sum.as_bytes());
     Ok(())
 }

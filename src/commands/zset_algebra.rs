@@ -3,7 +3,7 @@
 use super::args::is;
 use super::zset_range::store_result;
 use super::zsets::reply_scored;
-use super::{CommandError, DataCommand, Done, Unit, row};
+use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, KEY_1, NO_KEYS, READONLY, WRITE};
 use crate::stdx::number::{parse_f64, parse_i64};
@@ -51,28 +51,28 @@ struct Query<'a> {
 impl<'a> Query<'a> {
     /// `args` starts at `numkeys`.
     fn parse(
-        unit: &mut Unit<'_>,
+        ctx: &mut CommandContext<'_>,
         name: &[u8],
         operation: Operation,
-        words: &[&'a [u8]],
+        args: &[&'a [u8]],
         storing: bool,
         counting: bool,
     ) -> Result<Self, CommandError> {
         let name = String::from_utf8_lossy(name).to_ascii_lowercase();
-        let count = parse_i64(words[0]).ok_or(CommandError::NotInteger)?;
+        let count = parse_i64(args[0]).ok_or(CommandError::NotInteger)?;
         if count < 1 {
             return Err(CommandError::Text(format!(
                 "ERR at least 1 input key is needed for '{name}' command"
             )));
         }
         let count = usize::try_from(count).unwrap_or(usize::MAX);
-        if count > words.len() - 1 {
+        if count > args.len() - 1 {
             return Err(CommandError::Syntax);
         }
         let mut query = Query {
             name,
             operation,
-            keys: words[1..=count].to_vec(),
+            keys: args[1..=count].to_vec(),
             weights: vec![1.0; count],
             aggregate: Aggregate::Sum,
             with_scores: false,
@@ -81,39 +81,39 @@ impl<'a> Query<'a> {
         };
         // Redis looks at the types of the inputs before the options.
         for key in &query.keys {
-            let place = unit.peek(key);
-            unit.count_read(key, place.is_some());
-            match place.and_then(|place| unit.value_at(place)) {
+            let place = ctx.peek(key);
+            ctx.count_read(key, place.is_some());
+            match place.and_then(|place| ctx.value_at(place)) {
                 None | Some(Value::ZSet(_) | Value::Set(_)) => {}
                 Some(_) => return Err(CommandError::WrongType),
             }
         }
-        query.options(&words[count + 1..], counting)?;
+        query.options(&args[count + 1..], counting)?;
         Ok(query)
     }
 
-    fn options(&mut self, words: &[&[u8]], counting: bool) -> Done {
+    fn options(&mut self, args: &[&[u8]], counting: bool) -> CommandResult {
         let joins = self.operation != Operation::Difference && !counting;
         let mut at = 0;
-        while at < words.len() {
-            let left = words.len() - at - 1;
-            if joins && is(words[at], "weights") && left >= self.keys.len() {
-                for (weight, word) in self.weights.iter_mut().zip(&words[at + 1..]) {
-                    *weight = parse_f64(word).ok_or("ERR weight value is not a float")?;
+        while at < args.len() {
+            let left = args.len() - at - 1;
+            if joins && is(args[at], "weights") && left >= self.keys.len() {
+                for (weight, arg) in self.weights.iter_mut().zip(&args[at + 1..]) {
+                    *weight = parse_f64(arg).ok_or("ERR weight value is not a float")?;
                 }
                 at += self.keys.len();
-            } else if joins && is(words[at], "aggregate") && left >= 1 {
-                self.aggregate = match words[at + 1].to_ascii_lowercase().as_slice() {
+            } else if joins && is(args[at], "aggregate") && left >= 1 {
+                self.aggregate = match args[at + 1].to_ascii_lowercase().as_slice() {
                     b"sum" => Aggregate::Sum,
                     b"min" => Aggregate::Min,
                     b"max" => Aggregate::Max,
                     _ => return Err(CommandError::Syntax),
                 };
                 at += 1;
-            } else if !self.storing && !counting && is(words[at], "withscores") {
+            } else if !self.storing && !counting && is(args[at], "withscores") {
                 self.with_scores = true;
-            } else if counting && is(words[at], "limit") && left >= 1 {
-                self.limit = super::args::at_least(words[at + 1], 0, "ERR LIMIT can't be negative")?;
+            } else if counting && is(args[at], "limit") && left >= 1 {
+                self.limit = super::args::at_least(args[at + 1], 0, "ERR LIMIT can't be negative")?;
                 at += 1;
             } else {
                 return Err(CommandError::Syntax);
@@ -124,16 +124,16 @@ impl<'a> Query<'a> {
     }
 
     /// Returns the inputs and their weights in query order. A missing key is `None`.
-    fn inputs<'u>(&self, unit: &'u mut Unit<'_>) -> Result<Vec<(Option<Input<'u>>, f64)>, CommandError> {
+    fn inputs<'u>(&self, ctx: &'u mut CommandContext<'_>) -> Result<Vec<(Option<Input<'u>>, f64)>, CommandError> {
         // Delete expired keys first, because a deletion invalidates the places of other keys.
         for key in &self.keys {
-            unit.place(key);
+            ctx.place(key);
         }
         let hidden: Vec<bool> =
-            self.keys.iter().map(|key| !self.storing && unit.peek(key).is_none()).collect();
-        let places: Vec<Place> = self.keys.iter().map(|key| unit.place_again(key)).collect();
-        let unit = &*unit;
-        let found = places.into_iter().zip(hidden).map(|(place, hidden)| match unit.value_at(place) {
+            self.keys.iter().map(|key| !self.storing && ctx.peek(key).is_none()).collect();
+        let places: Vec<Place> = self.keys.iter().map(|key| ctx.place_again(key)).collect();
+        let ctx = &*ctx;
+        let found = places.into_iter().zip(hidden).map(|(place, hidden)| match ctx.value_at(place) {
             Some(_) if hidden => Ok(None),
             None => Ok(None),
             Some(Value::ZSet(zset)) => Ok(Some(Input::Sorted(zset))),
@@ -144,9 +144,9 @@ impl<'a> Query<'a> {
     }
 
     /// Returns the result in sorted order.
-    fn run(&self, unit: &mut Unit<'_>) -> Result<Vec<Scored>, CommandError> {
-        let seed = unit.keyspace.seed().clone();
-        let inputs = self.inputs(unit)?;
+    fn run(&self, ctx: &mut CommandContext<'_>) -> Result<Vec<Scored>, CommandError> {
+        let seed = ctx.keyspace.seed().clone();
+        let inputs = self.inputs(ctx)?;
         let mut result = match self.operation {
             Operation::Union => return Ok(self.union(inputs, &seed)),
             Operation::Intersection => self.intersection(inputs),
@@ -242,7 +242,7 @@ impl Input<'_> {
     }
 
     /// Visits members until `visitor` returns false.
-    fn visit(self, goes_on: &mut impl FnMut(&[u8], f64) -> bool) {
+    fn visit(self, visitor: &mut impl FnMut(&[u8], f64) -> bool) {
         /// Number of members visited between checks for an early stop.
         const STRIDE: usize = 64;
         match self {
@@ -250,61 +250,61 @@ impl Input<'_> {
                 let (mut from, mut more) = (0, true);
                 while more && from < zset.len() {
                     zset.visit(from..(from + STRIDE).min(zset.len()), &mut |entry| {
-                        more = more && goes_on(&entry.member, entry.score);
+                        more = more && visitor(&entry.member, entry.score);
                     });
                     from += STRIDE;
                 }
             }
             Input::Plain(set) => {
-                let _ = set.iter().all(|member| goes_on(&member, 1.0));
+                let _ = set.iter().all(|member| visitor(&member, 1.0));
             }
         }
     }
 }
 
-fn reply_query(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, operation: Operation) -> Done {
-    let query = Query::parse(unit, argv[0], operation, &argv[1..], false, false)?;
-    let entries = query.run(unit)?;
+fn reply_query(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, operation: Operation) -> CommandResult {
+    let query = Query::parse(ctx, argv[0], operation, &argv[1..], false, false)?;
+    let entries = query.run(ctx)?;
     reply_scored(reply, &entries, query.with_scores);
     Ok(())
 }
 
-fn store_query(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, operation: Operation) -> Done {
-    let query = Query::parse(unit, argv[0], operation, &argv[2..], true, false)?;
+fn store_query(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, operation: Operation) -> CommandResult {
+    let query = Query::parse(ctx, argv[0], operation, &argv[2..], true, false)?;
     debug_assert!(query.name.ends_with("store"));
-    let entries = query.run(unit)?;
-    store_result(unit, argv[1], &entries);
+    let entries = query.run(ctx)?;
+    store_result(ctx, argv[1], &entries);
     reply.integer(entries.len() as i64);
     Ok(())
 }
 
-fn zunion(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    reply_query(unit, argv, reply, Operation::Union)
+fn zunion(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    reply_query(ctx, argv, reply, Operation::Union)
 }
 
-fn zinter(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    reply_query(unit, argv, reply, Operation::Intersection)
+fn zinter(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    reply_query(ctx, argv, reply, Operation::Intersection)
 }
 
-fn zdiff(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    reply_query(unit, argv, reply, Operation::Difference)
+fn zdiff(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    reply_query(ctx, argv, reply, Operation::Difference)
 }
 
-fn zunionstore(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    store_query(unit, argv, reply, Operation::Union)
+fn zunionstore(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    store_query(ctx, argv, reply, Operation::Union)
 }
 
-fn zinterstore(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    store_query(unit, argv, reply, Operation::Intersection)
+fn zinterstore(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    store_query(ctx, argv, reply, Operation::Intersection)
 }
 
-fn zdiffstore(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    store_query(unit, argv, reply, Operation::Difference)
+fn zdiffstore(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    store_query(ctx, argv, reply, Operation::Difference)
 }
 
-fn zintercard(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let query = Query::parse(unit, argv[0], Operation::Intersection, &argv[1..], false, true)?;
-    let entries = query.run(unit)?;
+fn zintercard(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let query = Query::parse(ctx, argv[0], Operation::Intersection, &argv[1..], false, true)?;
+    let entries = query.run(ctx)?;
     reply.integer(entries.len() as i64);
     Ok(())
 }

@@ -3,7 +3,7 @@
 
 use super::args::{int, is, owned, span};
 use super::zsets::reply_scored;
-use super::{CommandError, DataCommand, Done, Unit, row};
+use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, KEY_1_2, READONLY, WRITE};
 use crate::stdx::number::read_f64;
@@ -24,8 +24,8 @@ struct ScoreBound {
     exclusive: bool,
 }
 
-fn score_bound(word: &[u8]) -> Result<ScoreBound, CommandError> {
-    let (exclusive, number) = match word {
+fn score_bound(arg: &[u8]) -> Result<ScoreBound, CommandError> {
+    let (exclusive, number) = match arg {
         [b'(', rest @ ..] => (true, rest),
         rest => (false, rest),
     };
@@ -44,8 +44,8 @@ enum BytesBound {
     At { bytes: Vec<u8>, exclusive: bool },
 }
 
-fn bytes_bound(word: &[u8]) -> Result<BytesBound, CommandError> {
-    match word {
+fn bytes_bound(arg: &[u8]) -> Result<BytesBound, CommandError> {
+    match arg {
         b"-" => Ok(BytesBound::Lowest),
         b"+" => Ok(BytesBound::Highest),
         [b'(', rest @ ..] => Ok(BytesBound::At { bytes: rest.to_vec(), exclusive: true }),
@@ -87,39 +87,39 @@ impl BytesBound {
 }
 
 /// A range, parsed before the key is looked up.
-enum Wanted {
+enum RangeSpec {
     Ranks(i64, i64),
     Scores(ScoreBound, ScoreBound),
     Bytes(BytesBound, BytesBound),
 }
 
-impl Wanted {
-    fn parse(by: By, low: &[u8], high: &[u8]) -> Result<Wanted, CommandError> {
+impl RangeSpec {
+    fn parse(by: By, low: &[u8], high: &[u8]) -> Result<RangeSpec, CommandError> {
         Ok(match by {
-            By::Rank => Wanted::Ranks(int(low)?, int(high)?),
-            By::Score => Wanted::Scores(score_bound(low)?, score_bound(high)?),
-            By::Bytes => Wanted::Bytes(bytes_bound(low)?, bytes_bound(high)?),
+            By::Rank => RangeSpec::Ranks(int(low)?, int(high)?),
+            By::Score => RangeSpec::Scores(score_bound(low)?, score_bound(high)?),
+            By::Bytes => RangeSpec::Bytes(bytes_bound(low)?, bytes_bound(high)?),
         })
     }
 
     /// Returns the ranks in ascending score order. `reverse` only affects ranges given by rank.
     fn ranks(&self, zset: &ZSet, reverse: bool) -> Range<usize> {
         let (start, end) = match self {
-            Wanted::Ranks(start, stop) => {
+            RangeSpec::Ranks(start, stop) => {
                 let range = span(*start, *stop, zset.len());
                 if reverse && !range.is_empty() {
                     return zset.len() - range.end..zset.len() - range.start;
                 }
                 (range.start, range.end)
             }
-            Wanted::Scores(low, high) => {
+            RangeSpec::Scores(low, high) => {
                 let before =
                     |e: &Scored| if low.exclusive { e.score <= low.score } else { e.score < low.score };
                 let within =
                     |e: &Scored| if high.exclusive { e.score < high.score } else { e.score <= high.score };
                 (zset.count_while(before), zset.count_while(within))
             }
-            Wanted::Bytes(low, high) => {
+            RangeSpec::Bytes(low, high) => {
                 (zset.count_while(|e| low.is_after(&e.member)), zset.count_while(|e| high.reaches(&e.member)))
             }
         };
@@ -129,7 +129,7 @@ impl Wanted {
 
 struct Query<'a> {
     key: &'a [u8],
-    wanted: Wanted,
+    wanted: RangeSpec,
     reverse: bool,
     with_scores: bool,
     /// Offset and count. A negative offset selects nothing, and a negative count means no limit.
@@ -139,23 +139,23 @@ struct Query<'a> {
 impl<'a> Query<'a> {
     /// `args` holds the key, two bounds and the options. The legacy commands pass `by` and `reverse` and do
     /// not accept the options that set them.
-    fn parse(words: &[&'a [u8]], by: Option<By>, reverse: bool, storing: bool) -> Result<Self, CommandError> {
+    fn parse(args: &[&'a [u8]], by: Option<By>, reverse: bool, storing: bool) -> Result<Self, CommandError> {
         let is_new = by.is_none();
         let (mut by, mut reverse, mut with_scores, mut limit) =
             (by.unwrap_or(By::Rank), reverse, false, None);
         let mut at = 3;
-        while at < words.len() {
-            let word = words[at];
-            if !storing && is(word, "withscores") {
+        while at < args.len() {
+            let arg = args[at];
+            if !storing && is(arg, "withscores") {
                 with_scores = true;
-            } else if is(word, "limit") && at + 2 < words.len() {
-                limit = Some((int(words[at + 1])?, int(words[at + 2])?));
+            } else if is(arg, "limit") && at + 2 < args.len() {
+                limit = Some((int(args[at + 1])?, int(args[at + 2])?));
                 at += 2;
-            } else if is_new && by == By::Rank && is(word, "byscore") {
+            } else if is_new && by == By::Rank && is(arg, "byscore") {
                 by = By::Score;
-            } else if is_new && by == By::Rank && is(word, "bylex") {
+            } else if is_new && by == By::Rank && is(arg, "bylex") {
                 by = By::Bytes;
-            } else if is_new && is(word, "rev") {
+            } else if is_new && is(arg, "rev") {
                 reverse = true;
             } else {
                 return Err(CommandError::Syntax);
@@ -173,15 +173,15 @@ impl<'a> Query<'a> {
             return Err("ERR syntax error, WITHSCORES not supported in combination with BYLEX".into());
         }
         let swapped = reverse && by != By::Rank;
-        let (low, high) = if swapped { (words[2], words[1]) } else { (words[1], words[2]) };
-        let wanted = Wanted::parse(by, low, high)?;
-        Ok(Query { key: words[0], wanted, reverse, with_scores, limit })
+        let (low, high) = if swapped { (args[2], args[1]) } else { (args[1], args[2]) };
+        let wanted = RangeSpec::parse(by, low, high)?;
+        Ok(Query { key: args[0], wanted, reverse, with_scores, limit })
     }
 
     fn entries(&self, zset: &ZSet) -> Vec<Scored> {
         let mut range = self.wanted.ranks(zset, self.reverse);
         if let Some((offset, count)) = self.limit
-            && !matches!(self.wanted, Wanted::Ranks(..))
+            && !matches!(self.wanted, RangeSpec::Ranks(..))
         {
             let Ok(offset) = usize::try_from(offset) else { return Vec::new() };
             let offset = offset.min(range.len());
@@ -202,112 +202,112 @@ impl<'a> Query<'a> {
     }
 }
 
-fn range(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, by: Option<By>, reverse: bool) -> Done {
+fn range(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, by: Option<By>, reverse: bool) -> CommandResult {
     let query = Query::parse(&argv[1..], by, reverse, false)?;
-    let entries = unit.read_zset(query.key)?.map(|zset| query.entries(zset)).unwrap_or_default();
+    let entries = ctx.read_zset(query.key)?.map(|zset| query.entries(zset)).unwrap_or_default();
     reply_scored(reply, &entries, query.with_scores);
     Ok(())
 }
 
-fn zrange(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    range(unit, argv, reply, None, false)
+fn zrange(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    range(ctx, argv, reply, None, false)
 }
 
-fn zrevrange(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    range(unit, argv, reply, Some(By::Rank), true)
+fn zrevrange(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    range(ctx, argv, reply, Some(By::Rank), true)
 }
 
-fn zrangebyscore(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    range(unit, argv, reply, Some(By::Score), false)
+fn zrangebyscore(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    range(ctx, argv, reply, Some(By::Score), false)
 }
 
-fn zrevrangebyscore(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    range(unit, argv, reply, Some(By::Score), true)
+fn zrevrangebyscore(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    range(ctx, argv, reply, Some(By::Score), true)
 }
 
-fn zrangebylex(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    range(unit, argv, reply, Some(By::Bytes), false)
+fn zrangebylex(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    range(ctx, argv, reply, Some(By::Bytes), false)
 }
 
-fn zrevrangebylex(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    range(unit, argv, reply, Some(By::Bytes), true)
+fn zrevrangebylex(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    range(ctx, argv, reply, Some(By::Bytes), true)
 }
 
-fn zrangestore(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn zrangestore(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let query = Query::parse(&argv[2..], None, false, true)?;
-    let place = unit.source(query.key);
-    let entries = unit.zset_at(place)?.map(|zset| query.entries(zset)).unwrap_or_default();
-    store_result(unit, argv[1], &entries);
+    let place = ctx.source(query.key);
+    let entries = ctx.zset_at(place)?.map(|zset| query.entries(zset)).unwrap_or_default();
+    store_result(ctx, argv[1], &entries);
     reply.integer(entries.len() as i64);
     Ok(())
 }
 
 /// Stores a result, or deletes the key for an empty one.
-pub(super) fn store_result(unit: &mut Unit<'_>, key: &[u8], entries: &[Scored]) {
+pub(super) fn store_result(ctx: &mut CommandContext<'_>, key: &[u8], entries: &[Scored]) {
     if entries.is_empty() {
-        unit.effects.dirty += u64::from(unit.delete(key));
+        ctx.effects.dirty += u64::from(ctx.delete(key));
         return;
     }
-    let (mut zset, seed) = (ZSet::default(), unit.keyspace.seed());
+    let (mut zset, seed) = (ZSet::default(), ctx.keyspace.seed());
     for entry in entries {
         zset.insert(seed, entry.score, &entry.member);
     }
-    unit.store(key, Value::ZSet(zset), None);
-    unit.effects.dirty += 1;
+    ctx.store(key, Value::ZSet(zset), None);
+    ctx.effects.dirty += 1;
 }
 
-fn count(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, by: By) -> Done {
-    let wanted = Wanted::parse(by, argv[2], argv[3])?;
-    let count = unit.read_zset(argv[1])?.map_or(0, |zset| wanted.ranks(zset, false).len());
+fn count(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, by: By) -> CommandResult {
+    let wanted = RangeSpec::parse(by, argv[2], argv[3])?;
+    let count = ctx.read_zset(argv[1])?.map_or(0, |zset| wanted.ranks(zset, false).len());
     reply.integer(count as i64);
     Ok(())
 }
 
-fn zcount(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    count(unit, argv, reply, By::Score)
+fn zcount(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    count(ctx, argv, reply, By::Score)
 }
 
-fn zlexcount(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    count(unit, argv, reply, By::Bytes)
+fn zlexcount(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    count(ctx, argv, reply, By::Bytes)
 }
 
-fn remove_range(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, by: By) -> Done {
-    let wanted = Wanted::parse(by, argv[2], argv[3])?;
-    let place = unit.place(argv[1]);
+fn remove_range(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, by: By) -> CommandResult {
+    let wanted = RangeSpec::parse(by, argv[2], argv[3])?;
+    let place = ctx.place(argv[1]);
     let mut members = Vec::new();
-    if let Some(zset) = unit.zset_at(place)? {
+    if let Some(zset) = ctx.zset_at(place)? {
         zset.visit(wanted.ranks(zset, false), &mut |entry| members.push(entry.member.clone()));
     }
     if !members.is_empty()
-        && let Some(zset) = unit.change_zset(place)?
+        && let Some(zset) = ctx.change_zset(place)?
     {
         members.iter().for_each(|member| {
             zset.remove(member);
         });
-        unit.delete_if_empty(place);
-        unit.effects.dirty += members.len() as u64;
+        ctx.delete_if_empty(place);
+        ctx.effects.dirty += members.len() as u64;
         if by == By::Bytes {
             // If scores differ, a lexicographic range depends on the shape of the tree, so propagate the
             // members.
             let mut command = owned(&[b"ZREM", argv[1]]);
             command.extend(members.iter().map(|member| member.to_vec()));
-            unit.effects.rewrite(command);
+            ctx.effects.rewrite(command);
         }
     }
     reply.integer(members.len() as i64);
     Ok(())
 }
 
-fn zremrangebyrank(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    remove_range(unit, argv, reply, By::Rank)
+fn zremrangebyrank(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    remove_range(ctx, argv, reply, By::Rank)
 }
 
-fn zremrangebyscore(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    remove_range(unit, argv, reply, By::Score)
+fn zremrangebyscore(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    remove_range(ctx, argv, reply, By::Score)
 }
 
-fn zremrangebylex(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    remove_range(unit, argv, reply, By::Bytes)
+fn zremrangebylex(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    remove_range(ctx, argv, reply, By::Bytes)
 }
 
 const Z: &str = "@sortedset";

@@ -3,7 +3,7 @@
 
 use super::args::{check_doubled, float, is, owned, sample_count};
 use super::lists::MultiPop;
-use super::{CommandError, DataCommand, Done, Unit, row};
+use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
 use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, NO_KEYS, READONLY, WRITE};
 use crate::resp::{Protocol, Writer};
 use crate::store::tree::Scored;
@@ -19,26 +19,26 @@ pub enum End {
 
 /// Pops up to `count` members from one end. Returns `None` if the key does not exist.
 pub fn pop(
-    unit: &mut Unit<'_>,
+    ctx: &mut CommandContext<'_>,
     key: &[u8],
     end: End,
     count: usize,
 ) -> Result<Option<Vec<Scored>>, CommandError> {
-    let place = unit.place(key);
-    let Some(zset) = unit.zset_at(place)? else { return Ok(None) };
+    let place = ctx.place(key);
+    let Some(zset) = ctx.zset_at(place)? else { return Ok(None) };
     let mut popped = Vec::new();
     let count = count.min(zset.len());
     match end {
         End::Min => zset.visit(0..count, &mut |entry| popped.push(entry.clone())),
         End::Max => zset.visit_back(zset.len() - count..zset.len(), &mut |entry| popped.push(entry.clone())),
     }
-    if let Some(zset) = unit.change_zset(place)?.filter(|_| count > 0) {
+    if let Some(zset) = ctx.change_zset(place)?.filter(|_| count > 0) {
         popped.iter().for_each(|entry| {
             zset.remove(&entry.member);
         });
     }
-    unit.delete_if_empty(place);
-    unit.effects.dirty += popped.len() as u64;
+    ctx.delete_if_empty(place);
+    ctx.effects.dirty += popped.len() as u64;
     Ok(Some(popped))
 }
 
@@ -106,31 +106,31 @@ fn add_one(
     Ok(Added::Done(old, score))
 }
 
-pub(super) fn zadd(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+pub(super) fn zadd(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let (mut options, mut counts_changed, mut at) = (AddOptions::default(), false, 2);
-    while let Some(word) = argv.get(at) {
-        match word {
-            _ if is(word, "nx") => options.if_absent = true,
-            _ if is(word, "xx") => options.if_present = true,
-            _ if is(word, "gt") => options.if_greater = true,
-            _ if is(word, "lt") => options.if_less = true,
-            _ if is(word, "ch") => counts_changed = true,
-            _ if is(word, "incr") => options.increment = true,
+    while let Some(arg) = argv.get(at) {
+        match arg {
+            _ if is(arg, "nx") => options.if_absent = true,
+            _ if is(arg, "xx") => options.if_present = true,
+            _ if is(arg, "gt") => options.if_greater = true,
+            _ if is(arg, "lt") => options.if_less = true,
+            _ if is(arg, "ch") => counts_changed = true,
+            _ if is(arg, "incr") => options.increment = true,
             _ => break,
         }
         at += 1;
     }
-    add_all(unit, argv[1], &argv[at..], &options, counts_changed, reply)
+    add_all(ctx, argv[1], &argv[at..], &options, counts_changed, reply)
 }
 
 fn add_all(
-    unit: &mut Unit<'_>,
+    ctx: &mut CommandContext<'_>,
     key: &[u8],
     pairs: &[&[u8]],
     options: &AddOptions,
     counts_changed: bool,
     reply: &mut Writer<'_>,
-) -> Done {
+) -> CommandResult {
     if pairs.is_empty() || !pairs.len().is_multiple_of(2) {
         return Err(CommandError::Syntax);
     }
@@ -144,18 +144,18 @@ fn add_all(
         return Err("ERR INCR option supports a single increment-element pair".into());
     }
     let mut scores = SmallVec::<[f64; 8]>::new();
-    for word in pairs.iter().step_by(2) {
-        scores.push(float(word)?);
+    for arg in pairs.iter().step_by(2) {
+        scores.push(float(arg)?);
     }
-    let place = unit.place(key);
-    if options.if_present && unit.zset_at(place)?.is_none() {
+    let place = ctx.place(key);
+    if options.if_present && ctx.zset_at(place)?.is_none() {
         match options.increment {
             true => reply.null(),
             false => reply.integer(0),
         }
         return Ok(());
     }
-    let (zset, seed) = unit.make_zset_at(place, key)?;
+    let (zset, seed) = ctx.make_zset_at(place, key)?;
     let (mut added, mut updated, mut last) = (0, 0, None);
     for (score, member) in scores.into_iter().zip(pairs.iter().skip(1).step_by(2)) {
         last = None;
@@ -165,7 +165,7 @@ fn add_all(
             last = Some(new);
         }
     }
-    unit.effects.dirty += added + updated;
+    ctx.effects.dirty += added + updated;
     match (options.increment, last) {
         (true, Some(score)) => reply.double(score),
         (true, None) => reply.null(),
@@ -174,25 +174,25 @@ fn add_all(
     Ok(())
 }
 
-fn zincrby(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn zincrby(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let options = AddOptions { increment: true, ..Default::default() };
-    add_all(unit, argv[1], &argv[2..4], &options, false, reply)
+    add_all(ctx, argv[1], &argv[2..4], &options, false, reply)
 }
 
-fn zrem(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let place = unit.place(argv[1]);
-    let removed = match unit.change_zset(place)? {
+fn zrem(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let place = ctx.place(argv[1]);
+    let removed = match ctx.change_zset(place)? {
         None => 0,
         Some(zset) => argv[2..].iter().filter(|member| zset.remove(member).is_some()).count(),
     };
-    unit.delete_if_empty(place);
-    unit.effects.dirty += removed as u64;
+    ctx.delete_if_empty(place);
+    ctx.effects.dirty += removed as u64;
     reply.integer(removed as i64);
     Ok(())
 }
 
-fn zcard(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let len = unit.read_zset(argv[1])?.map_or(0, ZSet::len);
+fn zcard(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let len = ctx.read_zset(argv[1])?.map_or(0, ZSet::len);
     reply.integer(len as i64);
     Ok(())
 }
@@ -204,14 +204,14 @@ fn reply_score(reply: &mut Writer<'_>, score: Option<f64>) {
     }
 }
 
-fn zscore(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let score = unit.read_zset(argv[1])?.and_then(|zset| zset.score(argv[2]));
+fn zscore(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let score = ctx.read_zset(argv[1])?.and_then(|zset| zset.score(argv[2]));
     reply_score(reply, score);
     Ok(())
 }
 
-fn zmscore(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let zset = unit.read_zset(argv[1])?;
+fn zmscore(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let zset = ctx.read_zset(argv[1])?;
     reply.array(argv.len() - 2);
     for member in &argv[2..] {
         reply_score(reply, zset.and_then(|zset| zset.score(member)));
@@ -219,14 +219,14 @@ fn zmscore(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done 
     Ok(())
 }
 
-fn rank(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, from_back: bool) -> Done {
+fn rank(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, from_back: bool) -> CommandResult {
     let with_score = match &argv[3..] {
         [] => false,
-        [word] if is(word, "withscore") => true,
+        [arg] if is(arg, "withscore") => true,
         [_, _, ..] => return Err(CommandError::Arity(String::from_utf8_lossy(argv[0]).to_lowercase())),
         _ => return Err(CommandError::Syntax),
     };
-    let found = unit
+    let found = ctx
         .read_zset(argv[1])?
         .and_then(|zset| Some((zset.rank(argv[2])?, zset.score(argv[2])?, zset.len())));
     match found {
@@ -245,20 +245,20 @@ fn rank(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, from_back: 
     Ok(())
 }
 
-fn zrank(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    rank(unit, argv, reply, false)
+fn zrank(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    rank(ctx, argv, reply, false)
 }
 
-fn zrevrank(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    rank(unit, argv, reply, true)
+fn zrevrank(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    rank(ctx, argv, reply, true)
 }
 
-fn pop_command(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, end: End) -> Done {
+fn pop_command(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, end: End) -> CommandResult {
     if argv.len() > 3 {
         return Err(CommandError::Syntax);
     }
-    let wanted = argv.get(2).map(|word| super::args::count(word)).transpose()?;
-    let popped = pop(unit, argv[1], end, wanted.unwrap_or(1))?.unwrap_or_default();
+    let wanted = argv.get(2).map(|arg| super::args::count(arg)).transpose()?;
+    let popped = pop(ctx, argv[1], end, wanted.unwrap_or(1))?.unwrap_or_default();
     match popped.first() {
         // Without a count the pair is flat in RESP3 too.
         Some(entry) if wanted.is_none() => {
@@ -271,28 +271,28 @@ fn pop_command(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, end:
     Ok(())
 }
 
-fn zpopmin(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    pop_command(unit, argv, reply, End::Min)
+fn zpopmin(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    pop_command(ctx, argv, reply, End::Min)
 }
 
-fn zpopmax(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    pop_command(unit, argv, reply, End::Max)
+fn zpopmax(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    pop_command(ctx, argv, reply, End::Max)
 }
 
-pub fn parse_end(word: &[u8]) -> Result<End, CommandError> {
-    if is(word, "min") {
+pub fn parse_end(arg: &[u8]) -> Result<End, CommandError> {
+    if is(arg, "min") {
         Ok(End::Min)
-    } else if is(word, "max") {
+    } else if is(arg, "max") {
         Ok(End::Max)
     } else {
         Err(CommandError::Syntax)
     }
 }
 
-fn zmpop(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
+fn zmpop(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let MultiPop { keys, side: end, count } = MultiPop::parse(&argv[1..], parse_end)?;
     for key in keys {
-        let Some(popped) = pop(unit, key, end, count)? else { continue };
+        let Some(popped) = pop(ctx, key, end, count)? else { continue };
         reply.array(2);
         reply.bulk(key);
         reply.array(popped.len());
@@ -302,17 +302,17 @@ fn zmpop(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
             reply.double(entry.score);
         }
         let command: &[u8] = if end == End::Min { b"ZPOPMIN" } else { b"ZPOPMAX" };
-        unit.effects.rewrite(owned(&[command, key, popped.len().to_string().as_bytes()]));
+        ctx.effects.rewrite(owned(&[command, key, popped.len().to_string().as_bytes()]));
         return Ok(());
     }
     reply.null_array();
     Ok(())
 }
 
-fn zrandmember(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> Done {
-    let mut rng = unit.rng.fork();
+fn zrandmember(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    let mut rng = ctx.rng.fork();
     let Some(wanted) = argv.get(2) else {
-        match unit.read_zset(argv[1])?.and_then(|zset| zset.random(&mut rng)) {
+        match ctx.read_zset(argv[1])?.and_then(|zset| zset.random(&mut rng)) {
             Some(entry) => reply.bulk(&entry.member),
             None => reply.null(),
         }
@@ -321,13 +321,13 @@ fn zrandmember(unit: &mut Unit<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> D
     let wanted = sample_count(wanted)?;
     let with_scores = match &argv[3..] {
         [] => false,
-        [word] if is(word, "withscores") => true,
+        [arg] if is(arg, "withscores") => true,
         _ => return Err(CommandError::Syntax),
     };
     if with_scores {
         check_doubled(wanted)?;
     }
-    let Some(zset) = unit.read_zset(argv[1])? else {
+    let Some(zset) = ctx.read_zset(argv[1])? else {
         reply.array(0);
         return Ok(());
     };

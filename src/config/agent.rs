@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_shortest_file_has_three_keys_and_mistakes_are_named() {
+    fn minimal_file_parses_and_errors_name_their_key() {
         let text = "group: m\nserver: 127.0.0.1:6379\nsentinels: [\"10.0.0.1:26379\"]\n";
         let config = parse(text).unwrap();
         assert_eq!((config.lease_milliseconds, config.announced), (2000, None));

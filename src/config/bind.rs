@@ -19,14 +19,14 @@ impl Bind {
 
     /// The first invalid entry, or an empty string if the list is empty.
     pub fn fault(&self) -> Option<&str> {
-        let sound = |host: &str| !host.is_empty() && host.bytes().all(|b| b.is_ascii_graphic());
+        let is_well_formed = |host: &str| !host.is_empty() && host.bytes().all(|b| b.is_ascii_graphic());
         let none = self.0.is_empty().then_some("");
-        none.or_else(|| self.hosts().find(|host| !sound(host) || is_no_address(host)))
+        none.or_else(|| self.hosts().find(|host| !is_well_formed(host) || is_malformed_ip(host)))
     }
 
     /// The entries that are host names and need DNS resolution.
     pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.hosts().filter(|host| !is_every(host) && *host != "localhost" && host.parse::<IpAddr>().is_err())
+        self.hosts().filter(|host| !is_wildcard(host) && *host != "localhost" && host.parse::<IpAddr>().is_err())
     }
 
     /// The first address. A sentinel uses it as its own until it knows a better one.
@@ -41,13 +41,13 @@ impl Bind {
     /// The only listen address. `None` if there are several or it is a wildcard.
     pub fn only(&self) -> Option<&str> {
         let mut hosts = self.hosts();
-        hosts.next().filter(|host| !is_every(host) && hosts.next().is_none())
+        hosts.next().filter(|host| !is_wildcard(host) && hosts.next().is_none())
     }
 
     /// Whether all listen addresses are loopback, so that no remote client can connect.
     pub fn is_loopback(&self) -> bool {
-        let near = |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-        self.hosts().all(near)
+        let is_local = |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        self.hosts().all(is_local)
     }
 
     /// Whether connections to the local address `ip` are accepted.
@@ -64,18 +64,18 @@ impl Bind {
     /// The address to announce when this machine connects to a master from `local`: `local` if it is covered,
     /// otherwise the first specific listen address.
     pub fn reached_by(&self, local: IpAddr) -> String {
-        let named = self.hosts().find(|host| !is_every(host)).filter(|_| !self.covers(local));
+        let named = self.hosts().find(|host| !is_wildcard(host)).filter(|_| !self.covers(local));
         named.map_or_else(|| local.to_string(), str::to_owned)
     }
 }
 
-fn is_every(host: &str) -> bool {
+fn is_wildcard(host: &str) -> bool {
     matches!(host, "*" | "::*") || host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified())
 }
 
 /// Whether `host` looks like an IP address but is not one, such as `300.1.1.1`. It cannot be a host name
 /// either.
-fn is_no_address(host: &str) -> bool {
+fn is_malformed_ip(host: &str) -> bool {
     let is_four_numbers =
         host.split('.').count() == 4 && host.bytes().all(|b| b.is_ascii_digit() || b == b'.');
     // A `%` introduces the interface of a link-local address.
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn one_address_a_list_and_the_words_of_redis_are_read() {
+    fn parses_single_address_list_and_redis_syntax() {
         let read = |text: &str| serde_yaml::from_str::<Bind>(text).unwrap().0;
         assert_eq!(read("127.0.0.1"), ["127.0.0.1"]);
         assert_eq!(read("127.0.0.1 -::1"), ["127.0.0.1", "-::1"]);
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn what_looks_like_an_address_is_one() {
+    fn malformed_ip_addresses_are_rejected() {
         for (bind, fault) in [
             ("127.0.0.1 300.1.1.1", Some("300.1.1.1")),
             ("-1.2.3.256", Some("1.2.3.256")),
@@ -151,18 +151,18 @@ mod tests {
     }
 
     #[test]
-    fn others_are_told_an_address_where_somebody_is_heard() {
+    fn announced_address_is_a_listen_address() {
         assert_eq!(Bind::from("10.0.0.1").only(), Some("10.0.0.1"));
         assert_eq!(Bind::from("0.0.0.0").only(), None);
         assert_eq!(Bind::from("10.0.0.1 127.0.0.1").only(), None);
-        for (bind, local, told) in [
+        for (bind, local, announced) in [
             ("* -::*", "10.0.0.7", "10.0.0.7"),
             ("* -::*", "fd00::7", "fd00::7"),
             ("127.0.0.1 10.0.0.1", "10.0.0.1", "10.0.0.1"),
             ("10.0.0.1 10.0.0.2", "10.0.0.7", "10.0.0.1"),
             ("* fd00::1", "fd00::7", "fd00::1"),
         ] {
-            assert_eq!(Bind::from(bind).reached_by(ip(local)), told, "{bind}");
+            assert_eq!(Bind::from(bind).reached_by(ip(local)), announced, "{bind}");
         }
         assert!(!Bind::from("*").covers(ip("::1")) && Bind::from("::").covers(ip("::1")));
     }

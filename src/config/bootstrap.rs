@@ -34,14 +34,14 @@ pub(super) fn validate(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
         );
     }
     if config.cluster_secret_file.is_none()
-        && let Some(far) = config.masters.iter().find(|master| !master.address.is_loopback())
+        && let Some(remote) = config.masters.iter().find(|master| !master.address.is_loopback())
     {
         errors.push(ConfigError::key(
             "cluster-secret-file",
             format!(
                 "the master {} is not on loopback, so sentinels may be remote and must authenticate each \
                  other; name a file with the same secret on every sentinel",
-                far.address
+                remote.address
             ),
         ));
     }
@@ -51,29 +51,29 @@ pub(super) fn validate(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
 mod tests {
     use crate::config::sentinel::parse;
 
-    fn complaints(text: &str) -> String {
+    fn error_text(text: &str) -> String {
         let errors = parse(text).err().unwrap_or_default();
         errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
     }
 
     #[test]
-    fn it_takes_the_place_of_id_and_peers_and_of_nothing_else() {
+    fn bootstrap_expect_replaces_only_id_and_peers() {
         let masters = "masters: [{ name: m, address: \"127.0.0.1:6379\" }]\n";
         let config = parse(&format!("dir: /x\nbootstrap-expect: 3\n{masters}")).unwrap();
         assert!(config.founds() && config.id == 0);
-        for (text, words) in [
+        for (text, expected) in [
             ("bootstrap-expect: 1\n", "1 is out of range"),
             ("bootstrap-expect: 3\nid: 2\n", "remove `id`"),
             ("bootstrap-expect: 3\npeers: [{ id: 1, address: \"127.0.0.1:1\" }]\n", "one of the two"),
         ] {
-            let said = complaints(&format!("dir: /x\n{text}{masters}"));
-            assert!(said.contains(words), "{text}: {said}");
+            let output = error_text(&format!("dir: /x\n{text}{masters}"));
+            assert!(output.contains(expected), "{text}: {output}");
         }
-        assert!(complaints("dir: /x\nbootstrap-expect: 3\n").contains("discover each other through their masters"));
-        let far = masters.replace("127.0.0.1", "10.0.0.1");
-        assert!(complaints(&format!("dir: /x\nbootstrap-expect: 3\n{far}")).contains("cluster-secret-file"));
+        assert!(error_text("dir: /x\nbootstrap-expect: 3\n").contains("discover each other through their masters"));
+        let remote = masters.replace("127.0.0.1", "10.0.0.1");
+        assert!(error_text(&format!("dir: /x\nbootstrap-expect: 3\n{remote}")).contains("cluster-secret-file"));
         let quorum = masters.replace("m,", "m, quorum: 4,");
-        assert!(complaints(&format!("dir: /x\nbootstrap-expect: 3\n{quorum}")).contains("never be reached"));
+        assert!(error_text(&format!("dir: /x\nbootstrap-expect: 3\n{quorum}")).contains("never be reached"));
         let joins =
             parse(&format!("id: 4\ndir: /x\nbootstrap-expect: 3\njoin: [\"127.0.0.1:1\"]\n{masters}"));
         assert!(!joins.unwrap().founds(), "a sentinel added later joins with the same file");

@@ -41,7 +41,7 @@ pub fn cool_down_seconds() -> u64 {
 const COOL_DOWN_S_MAX: u64 = 366 * 86_400;
 pub const SLO_GAP_MS_MAX: u64 = 600_000;
 const DRILLS_MAX: usize = 64;
-const MINUTES_A_DAY: u32 = 24 * 60;
+const MINUTES_PER_DAY: u32 = 24 * 60;
 
 impl DrillConfig {
     pub fn scenario(&self) -> Option<Scenario> {
@@ -78,11 +78,11 @@ impl Window {
             (hour < 24 && minute < 60 || (hour, minute) == (24, 0)).then_some(hour * 60 + minute)
         };
         let (from, to) = (minutes(from)?, minutes(to)?);
-        (from != to && from < MINUTES_A_DAY).then_some(Window { from, to })
+        (from != to && from < MINUTES_PER_DAY).then_some(Window { from, to })
     }
 
     fn contains(self, at_ms: u64) -> bool {
-        let minute = (at_ms / 60_000 % u64::from(MINUTES_A_DAY)) as u32;
+        let minute = (at_ms / 60_000 % u64::from(MINUTES_PER_DAY)) as u32;
         if self.from < self.to {
             (self.from..self.to).contains(&minute)
         } else {
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn every_mistake_is_named_with_its_key() {
+    fn every_error_names_its_key() {
         let mut errors = Vec::new();
         check(&[drill()], &["mymaster"], &mut errors);
         assert_eq!(errors, []);

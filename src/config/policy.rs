@@ -56,21 +56,21 @@ impl Default for Policy {
 impl Policy {
     /// Validation errors as (key, message) pairs.
     pub fn complaints(&self) -> Vec<(&'static str, String)> {
-        let mut wrong = Vec::new();
+        let mut errors = Vec::new();
         if self.failovers_max > FAILOVERS_MAX {
-            wrong.push(("failovers-max", format!("give 0 (no limit) to {FAILOVERS_MAX}")));
+            errors.push(("failovers-max", format!("give 0 (no limit) to {FAILOVERS_MAX}")));
         }
         if !(WINDOW_MS_MIN..=WINDOW_MS_MAX).contains(&self.failovers_window_ms) {
-            wrong.push((
+            errors.push((
                 "failovers-window",
                 format!("give milliseconds from {WINDOW_MS_MIN} to {WINDOW_MS_MAX}"),
             ));
         }
         if self.sync_quorum.is_some_and(|n| !(1..=SYNC_QUORUM_MAX).contains(&n)) {
-            wrong.push(("sync-quorum", format!("give auto or a number from 1 to {SYNC_QUORUM_MAX}")));
+            errors.push(("sync-quorum", format!("give auto or a number from 1 to {SYNC_QUORUM_MAX}")));
         }
         if !is_forget_after(self.forget_replicas_after_ms) {
-            wrong.push((
+            errors.push((
                 "forget-replicas-after",
                 format!("give 0 (never) or milliseconds from {FORGET_AFTER_MS_MIN} to {FORGET_AFTER_MS_MAX}"),
             ));
@@ -78,25 +78,25 @@ impl Policy {
         let zones = self.prefer_zone.iter().chain(self.zones.values());
         if let Some(zone) = zones.into_iter().find(|zone| !is_zone(zone)) {
             let shown: String = zone.chars().filter(|c| !c.is_control()).take(64).collect();
-            wrong.push((
+            errors.push((
                 "zones",
                 format!("'{shown}' is not a valid zone name; use letters, digits, '.', '-' and '_' (at most 64)"),
             ));
         }
         if self.zones.len() > ZONES_MAX {
-            wrong.push(("zones", format!("no more than {ZONES_MAX} servers can be given a zone")));
+            errors.push(("zones", format!("no more than {ZONES_MAX} servers can be given a zone")));
         }
         if let Some(wanted) = &self.prefer_zone
             && !self.zones.values().any(|zone| zone == wanted)
         {
-            wrong.push((
+            errors.push((
                 "prefer-zone",
                 format!(
                     "no server is in the zone '{wanted}'; assign one with zones: {{ \"HOST:PORT\": {wanted} }}"
                 ),
             ));
         }
-        wrong
+        errors
     }
 
     /// The zone of a server, if it was given one.
@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn zones_read_back_and_strange_ones_are_refused() {
+    fn zones_round_trip_and_invalid_ones_are_rejected() {
         let mut policy =
             Policy { zones: zones_from_text("10.0.0.1:1=east,[::1]:2=west").unwrap(), ..Policy::default() };
         assert_eq!(zones_from_text(&policy.zones_text()).as_ref(), Some(&policy.zones));

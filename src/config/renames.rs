@@ -18,7 +18,7 @@ impl Renames {
     /// Adds a rename, as `rename-command OLD NEW` does. Renaming a command to itself removes the entry.
     /// Returns `None` if a name is invalid or the map is full.
     pub fn take(&mut self, old: &str, new: &str) -> Option<()> {
-        if !is_word(old) || !is_word(new) {
+        if !is_command_name(old) || !is_command_name(new) {
             return None;
         }
         self.0.remove(&old.to_ascii_uppercase());
@@ -85,7 +85,7 @@ impl Renames {
     }
 }
 
-fn is_word(text: &str) -> bool {
+fn is_command_name(text: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_graphic())
 }
 
@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_goes_out_under_the_name_that_is_known_there() {
+    fn request_uses_the_renamed_command() {
         let mut renames = Renames::default();
         renames.take_text("config GUESSME slaveof x").unwrap();
         let argv = |text: &str| text.split(' ').map(|word| word.as_bytes().to_vec()).collect::<Vec<_>>();

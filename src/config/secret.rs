@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_line_end_is_dropped_and_nothing_is_shown() {
+    fn strips_one_newline_and_redacts_debug_output() {
         let secret = Secret::from_file_text("hunter 2 \r\n").unwrap();
         assert_eq!(secret.expose(), "hunter 2 ");
         assert_eq!(format!("{secret:?}"), "Secret(redacted)");

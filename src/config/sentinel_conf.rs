@@ -60,7 +60,7 @@ struct Group {
 
 /// Parser state: the settings from the lines read so far.
 #[derive(Default)]
-struct Reading {
+struct ConfParser {
     keys: Vec<(&'static str, String)>,
     dir: Option<String>,
     bind: Option<Bind>,
@@ -77,7 +77,7 @@ struct Reading {
 
 /// Whether `text` is a sentinel.conf rather than YAML, based on its first non-comment line: `port 26379`, not
 /// `port: 26379`.
-pub fn is_one(text: &str) -> bool {
+pub fn is_sentinel_conf(text: &str) -> bool {
     let mut lines = text.lines().map(str::trim);
     let first = lines.find(|line| !line.is_empty() && !line.starts_with('#')).unwrap_or_default();
     let (word, rest) = first.split_once(char::is_whitespace).unwrap_or((first, ""));
@@ -86,10 +86,10 @@ pub fn is_one(text: &str) -> bool {
 }
 
 pub fn import(text: &str, fleet: &Fleet) -> Result<Import, Vec<ConfigError>> {
-    let mut reading = Reading::default();
+    let mut parser = ConfParser::default();
     limits::check_file_size(text).map_err(|error| vec![error])?;
     for (at, line) in text.lines().enumerate() {
-        reading.line = at + 1;
+        parser.line = at + 1;
         let line = line.trim();
         if line.is_empty() || line.starts_with('#') {
             continue;
@@ -97,20 +97,20 @@ pub fn import(text: &str, fleet: &Fleet) -> Result<Import, Vec<ConfigError>> {
         let words = split_words(line.as_bytes())
             .and_then(|words| words.into_iter().map(|word| String::from_utf8(word).ok()).collect());
         match words {
-            Some(words) => reading.directive(words),
-            None => reading.refuse("", "quotes are unbalanced, or the line is not valid UTF-8"),
+            Some(words) => parser.directive(words),
+            None => parser.refuse("", "quotes are unbalanced, or the line is not valid UTF-8"),
         }
         // Stop at once: each further line would search the list of groups.
-        if let Some(message) = limits::GROUPS.exceeded_by(reading.groups.len()) {
-            reading.refuse("sentinel monitor", &message);
-            return Err(reading.errors);
+        if let Some(message) = limits::GROUPS.exceeded_by(parser.groups.len()) {
+            parser.refuse("sentinel monitor", &message);
+            return Err(parser.errors);
         }
-        if reading.errors.len() >= limits::ERRORS_MAX {
-            reading.errors.push(limits::more_errors());
-            return Err(reading.errors);
+        if parser.errors.len() >= limits::ERRORS_MAX {
+            parser.errors.push(limits::more_errors());
+            return Err(parser.errors);
         }
     }
-    reading.finish(fleet)
+    parser.finish(fleet)
 }
 
 /// Imports and validates a sentinel.conf. Also returns the messages about skipped directives.
@@ -124,10 +124,10 @@ pub fn read(
         config.cluster_secret_file = cluster_secret_file.map(Path::to_owned);
     };
     // The user never sees the generated YAML, so its line numbers would mislead.
-    let unplaced = |errors: Vec<ConfigError>| {
+    let without_positions = |errors: Vec<ConfigError>| {
         errors.into_iter().map(|error| ConfigError { at: None, ..error }).collect::<Vec<_>>()
     };
-    let mut config = SentinelConfig::read(&import.yaml, with_secret).map_err(unplaced)?;
+    let mut config = SentinelConfig::read(&import.yaml, with_secret).map_err(without_positions)?;
     for master in &mut config.masters {
         if let Some((user, _)) = import.secrets.masters.get(&master.name) {
             master.auth_user.clone_from(user);

@@ -40,7 +40,7 @@ fn fleet() -> Fleet {
 }
 
 #[test]
-fn a_stock_file_starts_as_it_stands() {
+fn stock_file_is_accepted_unmodified() {
     let (config, left_out) = read(STOCK, &fleet(), None).unwrap();
     assert_eq!(config.users.len(), 1, "the line that Redis writes for the default user");
     assert_eq!((config.id, config.port), (2, 26379));
@@ -57,22 +57,22 @@ fn a_stock_file_starts_as_it_stands() {
     let (_, password) = &config.inline.masters["mymaster"];
     assert_eq!(password.expose(), "MySUPER--secret-0123passw0rd");
     assert!(!format!("{config:?}").contains("MySUPER"), "a password is never printed");
-    for words in ["line 5: daemonize", "sentinel known-sentinel", "sentinel myid"] {
-        assert!(left_out.iter().any(|line| line.contains(words)), "{words}: {left_out:?}");
+    for expected in ["line 5: daemonize", "sentinel known-sentinel", "sentinel myid"] {
+        assert!(left_out.iter().any(|line| line.contains(expected)), "{expected}: {left_out:?}");
     }
 }
 
 /// Redis Sentinel never forgets a replica, so a server that moved to another group is listed in both.
 #[test]
-fn a_replica_that_two_groups_name_is_left_to_the_master_that_lists_it() {
+fn replica_listed_in_two_groups_is_skipped() {
     let text = "sentinel monitor a 127.0.0.1 6379 2\nsentinel known-slave a 127.0.0.1 6380\n\
                 sentinel known-replica a 127.0.0.1 7379\nsentinel known-replica a 127.0.0.1 7380\n\
                 sentinel monitor b 127.0.0.1 7379 2\nsentinel known-replica b 127.0.0.1 7380\n";
     let (config, left_out) = read(text, &fleet(), None).unwrap();
     assert_eq!(config.masters[0].replicas, [Address::new("127.0.0.1", 6380)]);
     assert!(config.masters[1].replicas.is_empty());
-    for words in ["line 3: ", "line 4: ", "line 6: "] {
-        assert!(left_out.iter().any(|line| line.starts_with(words)), "{words}: {left_out:?}");
+    for expected in ["line 3: ", "line 4: ", "line 6: "] {
+        assert!(left_out.iter().any(|line| line.starts_with(expected)), "{expected}: {left_out:?}");
     }
 }
 
@@ -91,13 +91,13 @@ fn it_listens_where_redis_would() {
 }
 
 #[test]
-fn what_cannot_be_honoured_is_refused_by_name_and_line() {
+fn unsupported_directives_are_rejected_with_name_and_line() {
     let refused = |extra: &str| {
         let text = format!("port 26379\nsentinel monitor m 127.0.0.1 6379 2\n{extra}\n");
         let errors = read(&text, &fleet(), None).expect_err("it must be refused");
         errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
     };
-    for (extra, words) in [
+    for (extra, expected) in [
         ("user", "line 3 column 1: user: "),
         ("requirepass", "line 3 column 1: requirepass: there is no value"),
         ("sentinel rename-command m CONFIG", "line 3 column 1: sentinel rename-command: "),
@@ -114,10 +114,10 @@ fn what_cannot_be_honoured_is_refused_by_name_and_line() {
         ("sentinel down-after-milliseconds m 1", "down-after-milliseconds"),
     ] {
         let text = refused(extra);
-        assert!(text.contains(words), "{extra}: {text}");
+        assert!(text.contains(expected), "{extra}: {text}");
     }
-    let nobody = read("sentinel monitor m 127.0.0.1 6379 2\n", &Fleet::default(), None).unwrap_err();
-    assert!(nobody[0].message.contains("--peers"), "{nobody:?}");
+    let no_id_errors = read("sentinel monitor m 127.0.0.1 6379 2\n", &Fleet::default(), None).unwrap_err();
+    assert!(no_id_errors[0].message.contains("--peers"), "{no_id_errors:?}");
 }
 
 #[test]
@@ -130,7 +130,7 @@ fn the_written_yaml_holds_no_password_and_reads_back() {
 }
 
 #[test]
-fn users_and_the_login_of_the_sentinels_come_along_without_their_passwords() {
+fn users_and_sentinel_login_are_imported_without_cleartext_passwords() {
     let text = "sentinel monitor m 127.0.0.1 6379 2\nuser alice on >s3cret ~* +@all <older\nsentinel sentinel-user watcher\nsentinel sentinel-pass hunter2\nsentinel rename-command m CONFIG guessme\nsentinel master-reboot-down-after-period m 90000\n";
     let import = import(text, &fleet()).unwrap();
     assert!(
@@ -148,7 +148,7 @@ fn users_and_the_login_of_the_sentinels_come_along_without_their_passwords() {
 }
 
 #[test]
-fn sentinels_that_take_tls_only_speak_it_to_each_other() {
+fn tls_only_sentinels_use_tls_between_peers() {
     let text = "port 0\ntls-port 26379\ntls-cert-file /c\ntls-key-file /k\ntls-ca-cert-file /ca\n\
                 tls-replication yes\ndir /d\nsentinel monitor m 127.0.0.1 6379 2\n";
     assert!(read(text, &fleet(), None).unwrap().0.tls_peers);
@@ -165,7 +165,7 @@ fn sentinels_that_take_tls_only_speak_it_to_each_other() {
 }
 
 #[test]
-fn a_script_that_runs_elsewhere_than_before_is_pointed_out() {
+fn client_reconfig_script_produces_a_note() {
     let text = "sentinel monitor m 127.0.0.1 6379 2\nsentinel client-reconfig-script m /usr/bin/move-ip\n";
     let import = import(text, &fleet()).unwrap();
     assert!(import.left_out.is_empty() && import.yaml.contains("/usr/bin/move-ip"));
@@ -177,13 +177,13 @@ fn a_script_that_runs_elsewhere_than_before_is_pointed_out() {
 }
 
 #[test]
-fn a_file_is_known_by_what_it_says() {
+fn file_format_is_detected_from_content() {
     for text in [STOCK, "# x\n\nport 26379\n", "sentinel monitor m 127.0.0.1 6379 2", "PORT  1"] {
-        assert!(is_one(text), "{text}");
+        assert!(is_sentinel_conf(text), "{text}");
     }
     for text in
         ["", "# x\n", "---\nid: 1\n", "id: 1\n", "id : 1\n", "{ id: 1 }", "\"id\": 1", "id:\n  1", "id"]
     {
-        assert!(!is_one(text), "{text}");
+        assert!(!is_sentinel_conf(text), "{text}");
     }
 }

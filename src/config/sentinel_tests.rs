@@ -76,7 +76,7 @@ fn the_annotated_file_names_every_key() {
 }
 
 #[test]
-fn unreadable_text_is_refused_with_its_place() {
+fn parse_errors_report_their_position() {
     for (text, at, part) in [
         ("id: 1\nprot: 3\n", (2, 1), "unknown field `prot`"),
         ("id: 1\ndir: /x\npeers: []\nmasters:\n  - nam: x\n", (5, 5), "unknown field `nam`"),
@@ -121,14 +121,14 @@ fn unreadable_text_is_refused_with_its_place() {
 
 /// All errors are reported, without follow-on errors caused by earlier ones.
 #[test]
-fn every_mistake_is_told_at_once() {
+fn all_errors_are_reported_at_once() {
     let text = "id: one\ndir: /x\nprotected-mode: ja\ncolour: red\nhttp: 26380\npeers:\n\
                 \x20 - { id: 1, address: here }\n  - { id: x, address: \"h:1\" }\nport: 1\n\
                 masters:\n  - { name: m, address: \"h:1\", quorum: many, mode: fast }\nport: 2\n";
     let errors = parse(text).unwrap_err();
-    let mut told: Vec<(usize, &str)> =
+    let mut reported: Vec<(usize, &str)> =
         errors.iter().map(|error| (error.at.unwrap().0, error.key.as_str())).collect();
-    told.sort_unstable();
+    reported.sort_unstable();
     let wanted = [
         (1, "id"),
         (3, "protected-mode"),
@@ -140,16 +140,16 @@ fn every_mistake_is_told_at_once() {
         (11, "masters[0].quorum"),
         (12, "port"),
     ];
-    assert_eq!(told, wanted, "{errors:#?}");
+    assert_eq!(reported, wanted, "{errors:#?}");
 }
 
 /// The error for a misnamed sentinel.conf must not echo the file, which may contain passwords.
 #[test]
-fn a_file_of_another_kind_is_not_repeated() {
+fn error_for_wrong_file_type_does_not_echo_content() {
     let text = "port 26379\nsentinel monitor m 127.0.0.1 6379 2\nsentinel down-after-milliseconds m 5000\n\
                 sentinel auth-pass m hunter2\nsentinel failover-timeout m 60000\n";
-    let said = parse(text).unwrap_err()[0].to_string();
-    assert!(said.len() < 200 && !said.contains("hunter2") && said.contains("sentinel.yaml"), "{said}");
+    let message = parse(text).unwrap_err()[0].to_string();
+    assert!(message.len() < 200 && !message.contains("hunter2") && message.contains("sentinel.yaml"), "{message}");
 }
 
 #[test]
@@ -247,16 +247,16 @@ fn each_rule_names_its_key_and_remedy() {
 }
 
 #[test]
-fn doubtful_fleets_are_warned_about() {
+fn risky_fleet_settings_produce_warnings() {
     let text = MINIMAL.replace("  - { id: 3, address: \"127.0.0.1:26579\" }\n", "");
     assert!(warnings(&parse(&text).unwrap())[0].contains("odd number"));
     let text = MINIMAL.replace("dir:", "port: 7000\ndir:");
     assert!(warnings(&parse(&text).unwrap())[0].contains("port mapping"));
     // The annotated file after editing only `peers`.
     let far = MINIMAL.replace("127.0.0.1:26", "10.0.0.1:26") + "cluster-secret-file: /s\n";
-    let told = |text: &str| warnings(&parse(text).unwrap()).iter().any(|text| text.starts_with("bind: "));
-    assert!(told(&far) && !told(MINIMAL));
-    assert!(!told(&format!("{far}bind: [127.0.0.1, 10.0.0.1]\n")));
+    let reported = |text: &str| warnings(&parse(text).unwrap()).iter().any(|text| text.starts_with("bind: "));
+    assert!(reported(&far) && !reported(MINIMAL));
+    assert!(!reported(&format!("{far}bind: [127.0.0.1, 10.0.0.1]\n")));
 }
 
 #[test]

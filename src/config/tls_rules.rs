@@ -31,7 +31,7 @@ pub enum Suites {
 }
 
 /// TLS 1.2 suites as (OpenSSL name, IANA name).
-const OLDER: [(&str, &str); 6] = [
+const TLS12_SUITES: [(&str, &str); 6] = [
     ("ECDHE-ECDSA-AES256-GCM-SHA384", "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"),
     ("ECDHE-ECDSA-AES128-GCM-SHA256", "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"),
     ("ECDHE-ECDSA-CHACHA20-POLY1305", "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256"),
@@ -39,7 +39,7 @@ const OLDER: [(&str, &str); 6] = [
     ("ECDHE-RSA-AES128-GCM-SHA256", "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"),
     ("ECDHE-RSA-CHACHA20-POLY1305", "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256"),
 ];
-const NEWEST: [(&str, &str); 3] = [
+const TLS13_SUITES: [(&str, &str); 3] = [
     ("TLS_AES_256_GCM_SHA384", "TLS13_AES_256_GCM_SHA384"),
     ("TLS_AES_128_GCM_SHA256", "TLS13_AES_128_GCM_SHA256"),
     ("TLS_CHACHA20_POLY1305_SHA256", "TLS13_CHACHA20_POLY1305_SHA256"),
@@ -72,13 +72,13 @@ impl Versions {
 }
 
 /// Parses `tls-ciphers`, the TLS 1.2 suites.
-pub fn older_suites(text: &str) -> Result<Suites, String> {
-    suites(text, &OLDER)
+pub fn parse_tls12_suites(text: &str) -> Result<Suites, String> {
+    suites(text, &TLS12_SUITES)
 }
 
 /// Parses `tls-ciphersuites`, the TLS 1.3 suites.
-pub fn newest_suites(text: &str) -> Result<Suites, String> {
-    suites(text, &NEWEST)
+pub fn parse_tls13_suites(text: &str) -> Result<Suites, String> {
+    suites(text, &TLS13_SUITES)
 }
 
 /// Parses a cipher list as OpenSSL does. Unknown names are ignored because lists are written for many OpenSSL
@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn versions_are_chosen_of_those_that_are_good() {
+    fn only_supported_versions_are_accepted() {
         assert_eq!(Versions::parse(""), Ok(Versions::All));
         assert_eq!(Versions::parse("TLSv1.3 tlsv1.2"), Ok(Versions::All));
         assert_eq!(Versions::parse("TLSv1.2"), Ok(Versions::Older));
@@ -127,16 +127,16 @@ mod tests {
     #[test]
     fn lists_of_suites_are_read_as_openssl_reads_them() {
         let these = |names: &[&'static str]| Ok(Suites::These(names.to_vec()));
-        assert_eq!(older_suites(""), Ok(Suites::All));
+        assert_eq!(parse_tls12_suites(""), Ok(Suites::All));
         assert_eq!(
-            older_suites("DHE-RSA-AES256-SHA:ECDHE-RSA-AES128-GCM-SHA256"),
+            parse_tls12_suites("DHE-RSA-AES256-SHA:ECDHE-RSA-AES128-GCM-SHA256"),
             these(&["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"])
         );
-        let Ok(Suites::These(most)) = older_suites("DEFAULT:!MEDIUM:!ECDHE-RSA-AES128-GCM-SHA256") else {
+        let Ok(Suites::These(most)) = parse_tls12_suites("DEFAULT:!MEDIUM:!ECDHE-RSA-AES128-GCM-SHA256") else {
             panic!("a list");
         };
         assert_eq!(most.len(), 5);
-        assert!(older_suites("AES128-SHA").unwrap_err().contains("choose from ECDHE-ECDSA"));
-        assert_eq!(newest_suites("TLS_CHACHA20_POLY1305_SHA256"), these(&["TLS13_CHACHA20_POLY1305_SHA256"]));
+        assert!(parse_tls12_suites("AES128-SHA").unwrap_err().contains("choose from ECDHE-ECDSA"));
+        assert_eq!(parse_tls13_suites("TLS_CHACHA20_POLY1305_SHA256"), these(&["TLS13_CHACHA20_POLY1305_SHA256"]));
     }
 }

@@ -69,10 +69,10 @@ pub fn warnings(config: &SentinelConfig) -> Vec<String> {
     // A bootstrapping sentinel discovers its peers through the masters.
     let masters = config.masters.iter().map(|master| &master.address).filter(|_| config.founds());
     if config.bind.is_loopback()
-        && let Some(far) = peers.chain(masters).find(|address| !address.is_loopback())
+        && let Some(remote) = peers.chain(masters).find(|address| !address.is_loopback())
     {
         warnings.push(format!(
-            "bind: {} accepts only local connections, but {far} is remote, so no other sentinel could \
+            "bind: {} accepts only local connections, but {remote} is remote, so no other sentinel could \
              reach this one; bind to this machine's address, or to \"*\" for all addresses",
             config.bind.0.join(" ")
         ));
@@ -170,13 +170,13 @@ fn fleet(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
         ));
     }
     if config.cluster_secret_file.is_none()
-        && let Some(far) =
+        && let Some(remote) =
             config.peers.iter().map(|peer| &peer.address).chain(&config.join).find(|at| !at.is_loopback())
     {
         errors.push(ConfigError::key(
             "cluster-secret-file",
             format!(
-                "the peer {far} is not on loopback, so peers must authenticate each other; name a file \
+                "the peer {remote} is not on loopback, so peers must authenticate each other; name a file \
                  with the same secret on every sentinel"
             ),
         ));
@@ -204,9 +204,9 @@ fn masters(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
         check_master(&key, master, voters, errors);
         super::hooks::validate(&format!("{key}.hooks"), &master.hooks, errors);
         super::renames::validate(format!("{key}.rename-commands"), &master.rename_commands, errors);
-        let (told, moved) = (&master.notification_script, &master.client_reconfig_script);
-        super::hooks::validate_script(format!("{key}.notification-script"), told.as_ref(), errors);
-        super::hooks::validate_script(format!("{key}.client-reconfig-script"), moved.as_ref(), errors);
+        let (notify_script, reconfig_script) = (&master.notification_script, &master.client_reconfig_script);
+        super::hooks::validate_script(format!("{key}.notification-script"), notify_script.as_ref(), errors);
+        super::hooks::validate_script(format!("{key}.client-reconfig-script"), reconfig_script.as_ref(), errors);
     }
 }
 

@@ -6,7 +6,7 @@ use super::sentinel::defaults;
 use super::validate::{is_group_name, is_http_url};
 use super::yes_no;
 use crate::model::event::{CATALOGUE, Event, EventKind, Severity};
-use crate::model::problem::Turn;
+use crate::model::problem::ProblemTransition;
 use crate::model::problem_id::ProblemId;
 use crate::stdx::glob;
 use serde::{Deserialize, Serialize};
@@ -31,7 +31,7 @@ pub const PAIRING_FORMATS: &[&str] = &["pagerduty", "alertmanager"];
 /// Formats for chat services.
 pub const CHAT_FORMATS: &[&str] = &["slack", "teams", "discord", "telegram"];
 /// Headers that the HTTP client sets itself.
-const OWN_HEADERS: &[&str] = &["host", "content-length", "transfer-encoding", "connection"];
+const RESERVED_HEADERS: &[&str] = &["host", "content-length", "transfer-encoding", "connection"];
 const HEADERS_MAX: usize = 32;
 const HEADER_BYTES_MAX: usize = 4096;
 pub const TEMPLATE_BYTES_MAX: usize = 64 * 1024;
@@ -125,8 +125,8 @@ impl WebhookConfig {
             events: self.events.clone(),
             severity: self.severity,
             groups: self.groups.clone(),
-            pairs: PAIRING_FORMATS.contains(&self.format.as_str()),
-            chats: CHAT_FORMATS.contains(&self.format.as_str()),
+            needs_resolve: PAIRING_FORMATS.contains(&self.format.as_str()),
+            is_chat: CHAT_FORMATS.contains(&self.format.as_str()),
         }
     }
 }
@@ -139,9 +139,9 @@ pub struct Filter {
     severity: Option<Severity>,
     groups: Vec<String>,
     /// The receiver keeps alerts open, so it must get the resolving event of every alert sent to it.
-    pairs: bool,
+    needs_resolve: bool,
     /// The receiver is a chat service.
-    chats: bool,
+    is_chat: bool,
 }
 
 impl Filter {
@@ -151,15 +151,15 @@ impl Filter {
         }
         let its_group = self.includes_group(&event.group);
         // A webhook for all groups has just received the same event for another group.
-        let again = self.groups.is_empty() && event.detail("same_as").is_some();
+        let duplicate = self.groups.is_empty() && event.detail("same_as").is_some();
         let unfiltered = self.events.is_empty() && self.severity.is_none();
-        let asked_for = if self.chats && unfiltered { event.is_news() } else { self.names(event.kind) };
-        its_group && !again && (asked_for || (self.pairs && self.ends(event.kind)))
+        let asked_for = if self.is_chat && unfiltered { event.is_news() } else { self.selects(event.kind) };
+        its_group && !duplicate && (asked_for || (self.needs_resolve && self.resolves_selected(event.kind)))
     }
 
     /// Whether the receiver gets an alert for this problem.
     pub(crate) fn covers(&self, problem: &ProblemId) -> bool {
-        self.includes_group(&problem.group) && self.names(problem.kind)
+        self.includes_group(&problem.group) && self.selects(problem.kind)
     }
 
     fn includes_group(&self, group: &str) -> bool {
@@ -168,24 +168,24 @@ impl Filter {
     }
 
     /// Whether the filter selects this kind directly.
-    fn names(&self, kind: EventKind) -> bool {
+    fn selects(&self, kind: EventKind) -> bool {
         let severe = |least: Severity| kind.row().severity >= self.severity.unwrap_or(least);
         if !self.events.is_empty() {
             let named = |glob: &String| glob::matches(glob.as_bytes(), kind.name().as_bytes());
             return severe(Severity::Verbose) && self.events.iter().any(named);
         }
-        if self.pairs && self.severity.is_none() {
+        if self.needs_resolve && self.severity.is_none() {
             return kind.alarms();
         }
         severe(Severity::Warning)
     }
 
     /// Whether this kind resolves a problem that the filter selects.
-    fn ends(&self, kind: EventKind) -> bool {
+    fn resolves_selected(&self, kind: EventKind) -> bool {
         match kind.turn() {
-            Turn::Ends(begin) => self.names(begin),
+            ProblemTransition::Ends(begin) => self.selects(begin),
             _ if kind.also_ends().is_empty() => false,
-            _ => CATALOGUE.iter().any(|row| self.names(row.kind) && kind.can_end(row.kind)),
+            _ => CATALOGUE.iter().any(|row| self.selects(row.kind) && kind.can_end(row.kind)),
         }
     }
 }
@@ -271,7 +271,7 @@ pub fn check_header(name: &str, value: &str) -> Result<(), &'static str> {
         return Err("is not a valid header name");
     }
     let lower = name.to_ascii_lowercase();
-    if OWN_HEADERS.contains(&lower.as_str()) || lower.starts_with("webhook-") {
+    if RESERVED_HEADERS.contains(&lower.as_str()) || lower.starts_with("webhook-") {
         return Err("is reserved: Vedette sets this header itself");
     }
     if value.is_empty() || value.len() > HEADER_BYTES_MAX || !value.bytes().all(|b| (32..127).contains(&b)) {

@@ -39,7 +39,7 @@ fn message() -> impl Strategy<Value = Message> {
 
 proptest! {
     #[test]
-    fn messages_come_back_as_they_left(message in message()) {
+    fn messages_round_trip(message in message()) {
         let bytes = encode_message(&message).unwrap();
         prop_assert_eq!(decode_message(&bytes, 2, 1), Ok(message));
     }
@@ -50,7 +50,7 @@ proptest! {
     }
 
     #[test]
-    fn a_message_cut_short_or_bent_is_never_a_panic(message in message(), at in any::<prop::sample::Index>(), bit in 0..8u8) {
+    fn truncated_or_corrupted_message_never_panics(message in message(), at in any::<prop::sample::Index>(), bit in 0..8u8) {
         let mut bytes = encode_message(&message).unwrap();
         let at = at.index(bytes.len());
         prop_assert!(decode_message(&bytes[..at], 2, 1).is_err());
@@ -60,7 +60,7 @@ proptest! {
 }
 
 #[test]
-fn kinds_that_are_local_to_a_node_do_not_travel() {
+fn node_local_message_types_are_not_encoded() {
     let mut message = Message::default();
     for kind in [MessageType::MsgHup, MessageType::MsgPropose, MessageType::MsgReadIndex] {
         message.set_msg_type(kind);

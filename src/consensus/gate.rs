@@ -7,7 +7,7 @@
 use super::codec;
 use super::members::{self, Members};
 use super::mirror::Mirror;
-use super::start::members_fault;
+use super::start::members_error;
 use crate::model::NodeId;
 use raft::eraftpb::{EntryType, Message, MessageType};
 
@@ -57,7 +57,7 @@ impl MessageClass {
 
 /// The receiving node's state. Its membership may be out of date, so requests from unknown nodes are
 /// accepted, but responses from them are not.
-pub(super) struct Own<'a> {
+pub(super) struct LocalState<'a> {
     pub id: NodeId,
     pub term: u64,
     pub committed: u64,
@@ -65,9 +65,9 @@ pub(super) struct Own<'a> {
     pub members: &'a Members,
 }
 
-pub(super) fn inspect(message: &Message, own: &Own<'_>) -> Verdict {
-    let Own { id, term, committed, log, members } = *own;
-    let asks = matches!(
+pub(super) fn inspect(message: &Message, own: &LocalState<'_>) -> Verdict {
+    let LocalState { id, term, committed, log, members } = *own;
+    let is_request = matches!(
         message.get_msg_type(),
         MessageType::MsgAppend
             | MessageType::MsgHeartbeat
@@ -75,7 +75,7 @@ pub(super) fn inspect(message: &Message, own: &Own<'_>) -> Verdict {
             | MessageType::MsgRequestVote
             | MessageType::MsgRequestPreVote
     );
-    if message.from == id || message.from == 0 || !(asks || members.contains(message.from)) {
+    if message.from == id || message.from == 0 || !(is_request || members.contains(message.from)) {
         return Verdict::Drop("the sender is not another member");
     }
     if message.term == 0 {
@@ -84,7 +84,7 @@ pub(super) fn inspect(message: &Message, own: &Own<'_>) -> Verdict {
     let last = log.last();
     match message.get_msg_type() {
         // Replaying the log from its first entry would not give this node the initial voters.
-        MessageType::MsgAppend if message.index == 0 && log.knows_nobody() => {
+        MessageType::MsgAppend if message.index == 0 && log.has_no_voters() => {
             Verdict::Drop("a joining node must start from a snapshot")
         }
         MessageType::MsgAppend => match append(message) {
@@ -145,7 +145,7 @@ fn snapshot(message: &Message) -> Verdict {
         return Verdict::Drop("the snapshot has an invalid index or term");
     }
     let conf = metadata.get_conf_state();
-    if members_fault(&conf.voters, &conf.learners).is_some() {
+    if members_error(&conf.voters, &conf.learners).is_some() {
         return Verdict::Drop("the snapshot has an invalid set of voters");
     }
     Verdict::Pass

@@ -82,7 +82,7 @@ pub enum ChangeError {
 
 impl Change {
     /// Returns why the change is invalid for `members`, if it is. `own` is the leader that would propose it.
-    pub(super) fn fault(self, members: &Members, own: NodeId) -> Option<&'static str> {
+    pub(super) fn validation_error(self, members: &Members, own: NodeId) -> Option<&'static str> {
         let fault = match self {
             Change::AddLearner(0) => "0 is not a valid node id",
             Change::AddLearner(id) if members.contains(id) => "the node is a member already",
@@ -128,7 +128,7 @@ impl Change {
         out
     }
 
-    pub(super) fn for_crate(self) -> ConfChangeV2 {
+    pub(super) fn to_conf_change(self) -> ConfChangeV2 {
         conf_change(&self.steps())
     }
 }
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn while_one_replaces_another_both_sets_must_agree() {
+    fn joint_configuration_needs_both_majorities() {
         let members = Members { voters: set(&[1, 2, 4]), outgoing: set(&[1, 2, 3]), learners: set(&[9]) };
         assert!(members.is_majority(&set(&[1, 2])));
         assert!(!members.is_majority(&set(&[1, 4])), "1 and 4 are not a majority of the outgoing voters");
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_panic_or_loop_elsewhere_is_refused_before_it_is_proposed() {
+    fn invalid_changes_are_rejected_before_proposal() {
         let members = Members { voters: set(&[1, 2, 3]), outgoing: set(&[]), learners: set(&[4]) };
         for change in [
             Change::AddLearner(0),
@@ -208,7 +208,7 @@ mod tests {
             Change::Remove(9),
             Change::Remove(1),
         ] {
-            assert!(change.fault(&members, 1).is_some(), "{change:?}");
+            assert!(change.validation_error(&members, 1).is_some(), "{change:?}");
         }
         for change in [
             Change::AddLearner(5),
@@ -216,14 +216,14 @@ mod tests {
             Change::Replace { joins: 4, leaves: 3 },
             Change::Remove(2),
         ] {
-            assert_eq!(change.fault(&members, 1), None, "{change:?}");
+            assert_eq!(change.validation_error(&members, 1), None, "{change:?}");
         }
         let alone = Members { voters: set(&[1]), ..Members::default() };
-        assert!(Change::Remove(1).fault(&alone, 1).is_some());
+        assert!(Change::Remove(1).validation_error(&alone, 1).is_some());
     }
 
     #[test]
-    fn an_entry_reads_back_and_nonsense_is_none() {
+    fn entry_round_trips_and_malformed_entry_is_rejected() {
         let bytes = Change::Replace { joins: 4, leaves: 3 }.encode(b"why");
         let (change, data) = decode(&bytes).unwrap();
         assert_eq!((change.changes.len(), data.as_slice()), (2, b"why".as_slice()));

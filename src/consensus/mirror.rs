@@ -44,7 +44,7 @@ impl Mirror {
     }
 
     /// Whether this node has no configuration yet and is waiting to be added to a fleet.
-    pub(super) fn knows_nobody(&self) -> bool {
+    pub(super) fn has_no_voters(&self) -> bool {
         self.snapshot.voters.is_empty()
     }
 

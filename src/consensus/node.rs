@@ -28,7 +28,7 @@ const MAX_APPLIED_AT_ONCE: u64 = 1024 * 1024;
 const MAX_IN_FLIGHT: usize = 64;
 
 /// Role, term and leader, as reported with [`Action::RoleChanged`].
-type Standing = (Role, u64, Option<NodeId>);
+type RoleState = (Role, u64, Option<NodeId>);
 
 pub struct Consensus {
     node: RawNode<Mirror>,
@@ -50,11 +50,11 @@ pub struct Consensus {
     members: Members,
     /// Index of the last membership change.
     members_since: u64,
-    standing: Standing,
+    role_state: RoleState,
     /// The randomized election timeout in ticks, which overrides the crate's own. `drawn_for` is the role
     /// state it was chosen for.
     timeout: usize,
-    drawn_for: Standing,
+    drawn_for: RoleState,
     /// Ended by [`Action::Fatal`].
     ended: bool,
     dropped: u64,
@@ -120,7 +120,7 @@ impl Consensus {
             applied,
             members: Members::of_conf(&conf),
             members_since: applied,
-            standing,
+            role_state: standing,
             timeout: 0,
             drawn_for: standing,
             ended: false,
@@ -128,7 +128,7 @@ impl Consensus {
             logger: logger.clone(),
         };
         this.draw_timeout();
-        this.carry_on(&mut actions);
+        this.process_ready(&mut actions);
         Ok((this, actions))
     }
 
@@ -138,14 +138,14 @@ impl Consensus {
         }
         // Advance time first, so that earlier ticks do not count against the election timer that this message
         // resets.
-        self.pass_time(now, actions);
+        self.advance_time(now, actions);
         match input {
             Input::Tick => {}
             Input::Message { from, bytes } => self.receive(from, &bytes, actions),
             Input::Unreachable { peer } => self.node.report_unreachable(peer),
             Input::Persisted { count } => self.persisted(count, actions),
         }
-        self.carry_on(actions);
+        self.process_ready(actions);
     }
 
     /// From now on the shell does not wait for an [`Action::Persist`]. It writes them in order and reports
@@ -181,7 +181,7 @@ impl Consensus {
         let furthest = others.max_by_key(|(id, progress)| (progress.matched, **id)).map(|(id, _)| *id);
         if let Some(successor) = furthest {
             self.node.transfer_leader(successor);
-            self.carry_on(actions);
+            self.process_ready(actions);
         }
     }
 
@@ -259,7 +259,7 @@ impl Consensus {
             slog::warn!(self.logger, "requesting a snapshot from the leader to replace this node's state";
                 "why" => why, "index" => self.last_index(), "leader" => self.leader());
         }
-        self.carry_on(actions);
+        self.process_ready(actions);
     }
 
     /// Stops voting and sending, because this node is no longer a member. Committed entries stay on disk.
@@ -285,7 +285,7 @@ impl Consensus {
                 return;
             }
         };
-        let own = gate::Own {
+        let own = gate::LocalState {
             id: self.id,
             term: self.node.raft.term,
             committed: self.commit_index(),
@@ -333,7 +333,7 @@ impl Consensus {
                 actions,
             ),
         }
-        self.follow_standing();
+        self.refresh_election_timeout();
     }
 
     /// The crate assumes that a snapshot is durable before the next message, and the log before an election is won. Raft

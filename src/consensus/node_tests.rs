@@ -84,7 +84,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 /// Applies the `Persist` actions to a simulated disk.
-fn carry_out(stored: &mut Stored, actions: &mut Vec<Action>) {
+fn apply_persists(stored: &mut Stored, actions: &mut Vec<Action>) {
     for action in actions.drain(..) {
         let Action::Persist(persist) = action else { continue };
         if let Some(snapshot) = persist.snapshot {
@@ -102,7 +102,7 @@ fn carry_out(stored: &mut Stored, actions: &mut Vec<Action>) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
     #[test]
-    fn no_message_of_a_peer_makes_it_panic_or_leaves_a_disk_it_cannot_start_from(
+    fn peer_messages_never_cause_a_panic_or_an_unusable_log(
         steps in prop::collection::vec(step(), 0..60),
     ) {
         let mut stored = Stored::default();
@@ -129,7 +129,7 @@ proptest! {
                     node.handle(Now::at_millis(ms), Input::Unreachable { peer }, &mut actions);
                 }
                 Step::Restart => {
-                    carry_out(&mut stored, &mut actions);
+                    apply_persists(&mut stored, &mut actions);
                     let again = Consensus::new(settings(), stored.clone(), ms, Now::at_millis(ms));
                     if let Err(StartError::NotAMember { .. }) = again {
                         // The snapshot does not list this node, so it was removed from the fleet.
@@ -138,12 +138,12 @@ proptest! {
                     (node, actions) = again.unwrap();
                 }
             }
-            carry_out(&mut stored, &mut actions);
+            apply_persists(&mut stored, &mut actions);
         }
     }
 }
 
-fn refusal(change: impl FnOnce(&mut Settings, &mut Stored)) -> String {
+fn start_error(change: impl FnOnce(&mut Settings, &mut Stored)) -> String {
     let mut settings = settings();
     let mut stored = Stored {
         snapshot: Some(SnapshotRecord {
@@ -164,8 +164,8 @@ fn refusal(change: impl FnOnce(&mut Settings, &mut Stored)) -> String {
 }
 
 #[test]
-fn a_stored_log_that_contradicts_itself_is_refused_with_the_place() {
-    assert_eq!(refusal(|_, _| {}), "starts");
+fn inconsistent_stored_log_is_rejected_with_its_location() {
+    assert_eq!(start_error(|_, _| {}), "starts");
     type Change = fn(&mut Settings, &mut Stored);
     let cases: [(&str, Change); 9] = [
         ("entry 7 follows entry 5", |_, stored| stored.entries[1].index = 7),
@@ -178,9 +178,9 @@ fn a_stored_log_that_contradicts_itself_is_refused_with_the_place() {
         ("names voter 2 twice", |settings, _| settings.voters = vec![1, 2, 2]),
         ("two heartbeats", |settings, _| settings.election_ms_min = 60),
     ];
-    for (words, change) in cases {
-        let text = refusal(change);
-        assert!(text.contains(words), "{words:?} is not in {text:?}");
+    for (expected, change) in cases {
+        let text = start_error(change);
+        assert!(text.contains(expected), "{expected:?} is not in {text:?}");
     }
 }
 

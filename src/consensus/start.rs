@@ -37,15 +37,15 @@ fn contradiction<T>(what: String) -> Result<T, StartError> {
 /// Returns the snapshot to start from. For an empty log, it only lists the bootstrap voters.
 pub(super) fn check(settings: &Settings, stored: &Stored) -> Result<SnapshotRecord, StartError> {
     check_settings(settings)?;
-    let founded = || SnapshotRecord { voters: settings.voters.clone(), ..SnapshotRecord::default() };
-    let snapshot = stored.snapshot.clone().unwrap_or_else(founded);
+    let bootstrap_snapshot = || SnapshotRecord { voters: settings.voters.clone(), ..SnapshotRecord::default() };
+    let snapshot = stored.snapshot.clone().unwrap_or_else(bootstrap_snapshot);
     // A joining node has received nothing yet.
     let joins = snapshot.index == 0 && snapshot.voters.is_empty();
     if joins && !stored.entries.is_empty() {
         return contradiction("it has entries but no voters".to_owned());
     }
     if !joins {
-        if let Some(what) = members_fault(&snapshot.voters, &snapshot.learners) {
+        if let Some(what) = members_error(&snapshot.voters, &snapshot.learners) {
             return contradiction(format!("its snapshot {what}"));
         }
         if !snapshot.voters.contains(&settings.id) && !snapshot.learners.contains(&settings.id) {
@@ -94,8 +94,8 @@ fn check_settings(settings: &Settings) -> Result<(), StartError> {
     if settings.id == 0 {
         return settings_error("the node id is 0, which is reserved");
     }
-    let founds = !settings.voters.is_empty();
-    if let Some(what) = members_fault(&settings.voters, &[]).filter(|_| founds) {
+    let is_bootstrap = !settings.voters.is_empty();
+    if let Some(what) = members_error(&settings.voters, &[]).filter(|_| is_bootstrap) {
         return settings_error(format!("the list of peers {what}"));
     }
     let Settings { heartbeat_ms, election_ms_min: min, election_ms_max: max, .. } = *settings;
@@ -117,7 +117,7 @@ fn check_settings(settings: &Settings) -> Result<(), StartError> {
 }
 
 /// Describes what is wrong with a member set. The text has no subject, so that callers can add one.
-pub(super) fn members_fault(voters: &[NodeId], learners: &[NodeId]) -> Option<String> {
+pub(super) fn members_error(voters: &[NodeId], learners: &[NodeId]) -> Option<String> {
     if voters.is_empty() {
         return Some("names no voter".to_owned());
     }

@@ -19,7 +19,7 @@ pub(super) fn read(path: &Path) -> Result<String, String> {
 }
 
 /// Executes ACL LOAD or ACL SAVE. Blocks on disk I/O, which is acceptable because both are rare and small.
-pub(super) fn carry_out(path: Option<&Path>, order: &Order) -> Result<String, String> {
+pub(super) fn execute(path: Option<&Path>, order: &Order) -> Result<String, String> {
     let path = path.ok_or("no aclfile is configured")?;
     match order {
         Order::Load => read(path),

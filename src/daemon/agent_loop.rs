@@ -8,10 +8,10 @@ use crate::config::tls::ClientFiles;
 use crate::daemon::clock;
 use crate::daemon::shutdown::Shutdown;
 use crate::daemon::systemd::Notifier;
-use crate::daemon::tls_files::{self, Dialling};
+use crate::daemon::tls_files::{self, TlsClientFiles};
 use crate::daemon::{reload, secret_file};
 use crate::model::TlsFault;
-use crate::net::dial::Ways;
+use crate::net::dial::Dialer;
 use crate::net::link::{LinkEvent, Links, Route};
 use crate::sentinel::{Auth, LinkError};
 use crate::stdx::time::Duration;
@@ -42,7 +42,7 @@ pub fn run(config: AgentConfig, logger: Logger) -> Result<(), Fatal> {
     });
     let dialling = |files: Option<ClientFiles>| {
         files
-            .map(|files| Dialling::verifying(files, config.tls_verify_name, &logger))
+            .map(|files| TlsClientFiles::verifying(files, config.tls_verify_name, &logger))
             .transpose()
             .map_err(Fatal)
     };
@@ -55,18 +55,18 @@ pub fn run(config: AgentConfig, logger: Logger) -> Result<(), Fatal> {
     let ended = runtime.block_on(async {
         let mut shutdown = Shutdown::on_signals().map_err(|error| Fatal(format!("cannot start: {error}")))?;
         let mut notifier = Notifier::from_environment();
-        let mut lines = Links::new("agent");
-        let ways = Ways::plain();
-        let route = |dialling: &Option<Dialling>| Route {
+        let mut links = Links::new("agent");
+        let ways = Dialer::plain();
+        let route = |dialling: &Option<TlsClientFiles>| Route {
             ways: ways.clone(),
             tls: dialling.as_ref().map(|dialling| dialling.connector.clone()),
         };
-        lines.add(Whom::Server, config.server.clone(), server_auth.clone(), route(&to_server));
+        links.add(Whom::Server, config.server.clone(), server_auth.clone(), route(&to_server));
         for (index, address) in config.sentinels.iter().enumerate() {
             let whom = Whom::Sentinel(index);
-            lines.add(whom, address.clone(), sentinel_auth.clone(), route(&to_sentinels));
+            links.add(whom, address.clone(), sentinel_auth.clone(), route(&to_sentinels));
         }
-        renew(to_server.into_iter().chain(to_sentinels).collect(), &logger)?;
+        watch_certificates(to_server.into_iter().chain(to_sentinels).collect(), &logger)?;
         let plan = Plan {
             group: config.group.clone(),
             server: config.server.clone(),
@@ -85,26 +85,26 @@ pub fn run(config: AgentConfig, logger: Logger) -> Result<(), Fatal> {
             agent.handle(now, input, &mut actions);
             for action in actions {
                 match action {
-                    Action::Dial { whom, timeout } => lines.dial(&whom, timeout),
-                    Action::Hangup(whom) => lines.hangup(&whom),
+                    Action::Dial { whom, timeout } => links.dial(&whom, timeout),
+                    Action::Hangup(whom) => links.hangup(&whom),
                     Action::Send { whom, id, mut argv } => {
                         if whom == Whom::Server {
                             renames.apply(&mut argv);
                         }
-                        lines.send(&whom, id, &argv);
+                        links.send(&whom, id, &argv);
                     }
                     Action::Tell { warning: true, text } => warn!(logger, "{}", text),
                     Action::Tell { warning: false, text } => info!(logger, "{}", text),
                 }
             }
-            lines.flush();
+            links.flush();
             notifier.status(agent.standing(now));
             let wait = agent.next_wakeup().since(clock::mono());
             let wait = notifier.beat_every().map_or(wait, |every| wait.min(every));
             input = tokio::select! {
-                event = lines.next() => match event {
+                event = links.next() => match event {
                     LinkEvent::Up { whom } => Input::Up(whom),
-                    LinkEvent::Down { whom, why } => Input::Down { whom, why: trouble(why) },
+                    LinkEvent::Down { whom, why } => Input::Down { whom, why: describe_link_error(why) },
                     LinkEvent::Replied { whom, request, reply } => Input::Replied { whom, id: request, reply },
                     // The agent does not subscribe to push messages.
                     LinkEvent::Called { .. } | LinkEvent::Tried { .. } => Input::Tick,
@@ -128,7 +128,7 @@ pub fn run(config: AgentConfig, logger: Logger) -> Result<(), Fatal> {
 
 /// Describes a link error. An interrupted TLS handshake is not a refusal, because the peer may be shutting
 /// down.
-fn trouble(why: LinkError) -> Trouble {
+fn describe_link_error(why: LinkError) -> Trouble {
     let (text, refuses) = match why {
         LinkError::Refused => ("connection refused", false),
         LinkError::Reset => ("connection closed by the peer; does it require TLS?", false),
@@ -143,11 +143,11 @@ fn trouble(why: LinkError) -> Trouble {
 }
 
 /// Reloads certificates when their files change. Only new connections use the new certificates.
-fn renew(mut sides: Vec<Dialling>, logger: &Logger) -> Result<(), Fatal> {
+fn watch_certificates(mut sides: Vec<TlsClientFiles>, logger: &Logger) -> Result<(), Fatal> {
     if sides.is_empty() {
         return Ok(());
     }
-    let paths: Vec<_> = sides.iter().flat_map(Dialling::paths).collect();
+    let paths: Vec<_> = sides.iter().flat_map(TlsClientFiles::paths).collect();
     let mut due = reload::watch(move || paths.clone())
         .map_err(|error| Fatal(format!("cannot install signal handlers: {error}")))?;
     let logger = logger.clone();
@@ -155,7 +155,7 @@ fn renew(mut sides: Vec<Dialling>, logger: &Logger) -> Result<(), Fatal> {
         while due.recv().await.is_some() {
             let log = logger.clone();
             let read = move || {
-                tls_files::tell_of_reload(sides.iter_mut().map(Dialling::reload).collect(), &log);
+                tls_files::log_reload_results(sides.iter_mut().map(TlsClientFiles::reload).collect(), &log);
                 sides
             };
             match tokio::task::spawn_blocking(read).await {

@@ -62,7 +62,7 @@ mod tests {
     use std::future::poll_fn;
 
     #[tokio::test]
-    async fn it_rings_once_for_the_last_moment_that_was_named() {
+    async fn fires_once_at_the_most_recent_deadline() {
         let mut alarm = Alarm::new().expect("a timer");
         let begun = clock::mono();
         alarm.set(begun + Duration::from_millis(5));

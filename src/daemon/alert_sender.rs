@@ -22,7 +22,7 @@ use crate::daemon::webhook_client::WebhookClient;
 use crate::model::event::Event;
 use crate::model::problem_id::OpenProblems;
 use crate::model::status::WebhookStatus;
-use crate::model::webhook::{Office, Progress};
+use crate::model::webhook::{WebhookAssignment, Progress};
 use crate::sentinel::ledger::Ledger;
 use crate::stdx::Rng;
 use crate::stdx::time::{Instant, Now};
@@ -56,7 +56,7 @@ pub struct AlertSender {
     status: watch::Receiver<Vec<WebhookStatus>>,
     setups: BTreeMap<String, Setup>,
     /// `None` when no receiver keeps alerts open.
-    followed: Option<Followed>,
+    followed: Option<LedgerCursor>,
 }
 
 enum Message {
@@ -68,7 +68,7 @@ enum Message {
 
 /// The ledger state last sent to the delivery task.
 #[derive(Default)]
-struct Followed {
+struct LedgerCursor {
     /// The ledger's last event id and feature level.
     version: Option<(u64, u16)>,
     listed_at: Option<Instant>,
@@ -127,7 +127,7 @@ impl WebhookSecrets {
 struct Setup {
     config: WebhookConfig,
     template: Option<String>,
-    authority: Vec<reqwest::Certificate>,
+    ca_certificates: Vec<reqwest::Certificate>,
 }
 
 impl Setup {
@@ -139,7 +139,7 @@ impl Setup {
         let template = webhook.template_file.as_deref();
         let template =
             template.map(|path| read(webhook, "template-file", path, TEMPLATE_BYTES_MAX)).transpose()?;
-        Ok((Setup { config: webhook.clone(), template, authority: Vec::new() }, secrets))
+        Ok((Setup { config: webhook.clone(), template, ca_certificates: Vec::new() }, secrets))
     }
 
     fn build(&self, secrets: &WebhookSecrets) -> Result<(Target, WebhookClient), BadTarget> {
@@ -160,7 +160,7 @@ impl Setup {
             if valid { Ok(proxy) } else { Err("not a valid URL; percent-encode the user and the password") }
         });
         let proxy = proxy.transpose().map_err(|why| BadTarget::Proxy(target.name.clone(), why))?;
-        let client = WebhookClient::new(&target, proxy, self.authority.clone());
+        let client = WebhookClient::new(&target, proxy, self.ca_certificates.clone());
         Ok((target, client))
     }
 }
@@ -181,7 +181,7 @@ impl AlertSender {
         let mut setups = BTreeMap::new();
         for webhook in config {
             let (mut setup, secrets) = Setup::read(webhook)?;
-            setup.authority = authority(webhook)?;
+            setup.ca_certificates = read_ca_certificates(webhook)?;
             let (target, client) = setup.build(&secrets)?;
             // Not fatal: a webhook that cannot deliver must not keep the sentinel from doing failovers.
             for warning in warnings_of(&secrets, &target, &client) {
@@ -194,46 +194,46 @@ impl AlertSender {
         let (inputs, input_queue) = mpsc::unbounded_channel();
         let (progress, progress_queue) = mpsc::unbounded_channel();
         let (status_sender, status) = watch::channel(Vec::new());
-        let carrier = Carrier {
+        let carrier = DeliveryTask {
             delivery: Delivery::new(cluster, targets, rng),
             clients,
             clock,
             logger,
             progress,
             status: status_sender,
-            flights: JoinSet::new(),
-            passengers: BTreeMap::new(),
+            in_flight: JoinSet::new(),
+            webhook_by_task: BTreeMap::new(),
         };
-        let followed = carrier.delivery.tracks_problems().then(Followed::default);
+        let followed = carrier.delivery.tracks_problems().then(LedgerCursor::default);
         tokio::spawn(carrier.run(input_queue));
         Ok((AlertSender { inputs, status, setups, followed }, progress_queue))
     }
 
     /// Sets the cluster name. No alert is sent until it is known.
     pub fn named(&self, cluster: &str) {
-        self.give(Input::Named { cluster: cluster.to_owned() });
+        self.send_input(Input::Named { cluster: cluster.to_owned() });
     }
 
     /// Queues a committed event. Events must arrive in ID order.
     pub fn event(&self, event: Event) {
-        self.give(Input::Event(event));
+        self.send_input(Input::Event(event));
     }
 
     /// Makes this node responsible for delivering to `webhook`.
-    pub fn own(&self, webhook: &str, office: Office) {
-        self.give(Input::Own { webhook: webhook.to_owned(), office });
+    pub fn own(&self, webhook: &str, office: WebhookAssignment) {
+        self.send_input(Input::Own { webhook: webhook.to_owned(), office });
     }
 
     /// Stops delivering to `webhook`, which another node now owns.
     pub fn disown(&self, webhook: &str) {
-        self.give(Input::Disown { webhook: webhook.to_owned() });
+        self.send_input(Input::Disown { webhook: webhook.to_owned() });
     }
 
     /// Replaces the webhook's signing secret. `text` is the content of its secret file.
     pub fn renew(&self, webhook: &str, text: &str) -> Result<(), BadTarget> {
         Target::read_secrets(webhook, text)?;
         let secret = Secret::new(text.to_owned());
-        self.give(Input::Renew { webhook: webhook.to_owned(), secret });
+        self.send_input(Input::Renew { webhook: webhook.to_owned(), secret });
         Ok(())
     }
 
@@ -274,7 +274,7 @@ impl AlertSender {
         self.status.clone()
     }
 
-    fn give(&self, input: Input) {
+    fn send_input(&self, input: Input) {
         self.send(Message::Input(input));
     }
 
@@ -286,30 +286,30 @@ impl AlertSender {
 
 /// Merges the owner's live webhook status into the replicated status. Dead letters always come from the
 /// replicated status.
-pub fn lay_over(known: &mut [WebhookStatus], ours: &[WebhookStatus]) {
+pub fn merge_status(known: &mut [WebhookStatus], ours: &[WebhookStatus]) {
     for ours in ours {
         if let Some(known) = known.iter_mut().find(|known| known.name == ours.name) {
-            let agreed = std::mem::take(known);
+            let committed = std::mem::take(known);
             // The delivery position and the abandoned events are committed together, so keep them consistent.
-            let WebhookStatus { dead, given_up, delivered_up_to, .. } = agreed;
+            let WebhookStatus { dead, given_up, delivered_up_to, .. } = committed;
             *known = WebhookStatus { dead, given_up, delivered_up_to, ..ours.clone() };
         }
     }
 }
 
-struct Carrier<C> {
+struct DeliveryTask<C> {
     delivery: Delivery,
     clients: BTreeMap<String, Arc<WebhookClient>>,
     clock: C,
     logger: Logger,
     progress: mpsc::UnboundedSender<Progress>,
     status: watch::Sender<Vec<WebhookStatus>>,
-    flights: JoinSet<Answer>,
+    in_flight: JoinSet<Answer>,
     /// The webhook name for each request in flight.
-    passengers: BTreeMap<tokio::task::Id, String>,
+    webhook_by_task: BTreeMap<tokio::task::Id, String>,
 }
 
-impl<C: Fn() -> Now> Carrier<C> {
+impl<C: Fn() -> Now> DeliveryTask<C> {
     async fn run(mut self, mut inputs: mpsc::UnboundedReceiver<Message>) {
         let mut actions = Vec::new();
         loop {
@@ -325,19 +325,19 @@ impl<C: Fn() -> Now> Carrier<C> {
                     Some(message) => self.take(message),
                     None => return,
                 },
-                Some(landed) = self.flights.join_next_with_id() => {
-                    let (id, answer) = match landed {
-                        Ok(landed) => landed,
+                Some(finished) = self.in_flight.join_next_with_id() => {
+                    let (id, answer) = match finished {
+                        Ok(finished) => finished,
                         Err(error) => (error.id(), Answer::Failed("the request was interrupted".to_owned())),
                     };
-                    let Some(webhook) = self.passengers.remove(&id) else { continue };
+                    let Some(webhook) = self.webhook_by_task.remove(&id) else { continue };
                     Input::Answered { webhook, answer }
                 },
                 () = sleep => Input::Tick,
             };
             self.delivery.handle((self.clock)(), input, &mut actions);
             for action in actions.drain(..) {
-                self.carry_out(action);
+                self.execute(action);
             }
             self.status.send_replace(self.delivery.status());
         }
@@ -358,13 +358,13 @@ impl<C: Fn() -> Now> Carrier<C> {
         Input::Tick
     }
 
-    fn carry_out(&mut self, action: Action) {
+    fn execute(&mut self, action: Action) {
         match action {
             Action::Send { webhook, request } => {
                 let Some(client) = self.clients.get(&webhook) else { return };
                 let flight = client.clone().post(request, (self.clock)().wall);
-                let id = self.flights.spawn(flight).id();
-                self.passengers.insert(id, webhook);
+                let id = self.in_flight.spawn(flight).id();
+                self.webhook_by_task.insert(id, webhook);
             }
             Action::Progress(progress) => {
                 if progress.dead.is_empty() && progress.lost == 0 && progress.disabled.is_none() {
@@ -385,7 +385,7 @@ pub fn check(webhook: &WebhookConfig) -> Result<(), StartError> {
     let tried = Setup::read(webhook).and_then(|(setup, secrets)| Ok(setup.build(&secrets).map(drop)?));
     match tried {
         Err(StartError::File(..)) => Ok(()),
-        other => other.and_then(|()| match authority(webhook) {
+        other => other.and_then(|()| match read_ca_certificates(webhook) {
             Err(StartError::File(_, _, path, _)) if std::fs::File::open(&path).is_err() => Ok(()),
             other => other.map(drop),
         }),
@@ -396,7 +396,7 @@ pub fn check(webhook: &WebhookConfig) -> Result<(), StartError> {
 pub(crate) fn warnings(webhook: &WebhookConfig) -> Vec<String> {
     let found = || {
         let (mut setup, secrets) = Setup::read(webhook).ok()?;
-        setup.authority = authority(webhook).ok()?;
+        setup.ca_certificates = read_ca_certificates(webhook).ok()?;
         let (target, client) = setup.build(&secrets).ok()?;
         Some(warnings_of(&secrets, &target, &client))
     };
@@ -409,7 +409,7 @@ fn warnings_of(secrets: &WebhookSecrets, target: &Target, client: &WebhookClient
 }
 
 /// Loads the CA certificates of `ca-file`. An empty list means that the system CAs are used.
-fn authority(webhook: &WebhookConfig) -> Result<Vec<reqwest::Certificate>, StartError> {
+fn read_ca_certificates(webhook: &WebhookConfig) -> Result<Vec<reqwest::Certificate>, StartError> {
     let Some(path) = &webhook.ca_file else { return Ok(Vec::new()) };
     let text = read(webhook, "ca-file", path, CA_FILE_BYTES)?;
     let refuse = |why: &str| StartError::File(webhook.name.clone(), "ca-file", path.clone(), why.to_owned());
@@ -418,13 +418,13 @@ fn authority(webhook: &WebhookConfig) -> Result<Vec<reqwest::Certificate>, Start
     if certificates.is_empty() { Err(refuse("contains no PEM certificate")) } else { Ok(certificates) }
 }
 
-fn read(webhook: &WebhookConfig, key: &'static str, path: &Path, most: usize) -> Result<String, StartError> {
+fn read(webhook: &WebhookConfig, key: &'static str, path: &Path, max_bytes: usize) -> Result<String, StartError> {
     let refuse = |why: String| StartError::File(webhook.name.clone(), key, path.to_owned(), why);
     let mut bytes = Vec::new();
     let file = std::fs::File::open(path).map_err(|error| refuse(error.to_string()))?;
-    file.take(most as u64 + 1).read_to_end(&mut bytes).map_err(|error| refuse(error.to_string()))?;
-    if bytes.len() > most {
-        return Err(refuse(format!("larger than {most} bytes")));
+    file.take(max_bytes as u64 + 1).read_to_end(&mut bytes).map_err(|error| refuse(error.to_string()))?;
+    if bytes.len() > max_bytes {
+        return Err(refuse(format!("larger than {max_bytes} bytes")));
     }
     String::from_utf8(bytes).map_err(|_| refuse("not valid UTF-8".to_owned()))
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::alerts::reach::Host;
-use crate::daemon::guarded_http::Door;
+use crate::daemon::guarded_http::GuardedClient;
 use crate::model::event::EventKind;
 use crate::stdx::time::{Instant, Wall};
 use axum::Router;
@@ -45,8 +45,8 @@ pub(super) fn webhook(name: &str, url: &str) -> WebhookConfig {
     WebhookConfig::new(name, url)
 }
 
-pub(super) fn from(from: u64) -> Office {
-    Office { from, ..Office::default() }
+pub(super) fn from(from: u64) -> WebhookAssignment {
+    WebhookAssignment { from, ..WebhookAssignment::default() }
 }
 
 pub(super) fn start(config: &[WebhookConfig]) -> (AlertSender, mpsc::UnboundedReceiver<Progress>) {
@@ -81,7 +81,7 @@ fn text<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
 }
 
 #[tokio::test]
-async fn a_receiver_that_stumbles_gets_the_same_event_again_signed_each_time() {
+async fn failed_delivery_is_retried_and_signed_each_time() {
     let broken = || StatusCode::INTERNAL_SERVER_ERROR.into_response();
     let (url, mut requests) = receiver(vec![broken()]).await;
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -121,18 +121,18 @@ async fn a_redirect_is_not_followed_and_no_error_shows_the_url() {
     sender.event(event(1));
     soon(requests.recv()).await;
     let mut status = sender.status();
-    let told = soon(async {
+    let last_error = soon(async {
         status.wait_for(|all| all.first().is_some_and(|webhook| webhook.last_error.is_some())).await.ok()
     });
-    let told = told.await[0].last_error.clone().unwrap();
-    assert_eq!(told, "the receiver answered 307; redirects are not followed");
+    let last_error = last_error.await[0].last_error.clone().unwrap();
+    assert_eq!(last_error, "the receiver answered 307; redirects are not followed");
     soon(requests.recv()).await;
     assert_eq!(soon(progress.recv()).await.up_to, 1, "the second try is answered 200");
     assert!(never.try_recv().is_err(), "the redirect target got no request");
 }
 
 #[tokio::test]
-async fn a_receiver_that_never_answers_delays_nobody_and_an_endless_answer_is_an_answer() {
+async fn hung_receiver_or_endless_body_does_not_block_delivery() {
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let silent_url = format!("http://{}/", silent.local_addr().unwrap());
     let drops = std::iter::repeat_with(|| Ok::<_, std::io::Error>(Bytes::from_static(&[b'x'; 1024])));
@@ -156,36 +156,36 @@ async fn a_receiver_that_never_answers_delays_nobody_and_an_endless_answer_is_an
 }
 
 #[tokio::test]
-async fn nothing_listening_is_said_without_the_secrets_of_the_url() {
+async fn connection_refused_error_omits_url_secrets() {
     let closed = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
     let url = format!("http://user:hunter2@localhost:{}/hunter2?hunter2", closed.port());
     let (sender, _progress) = start(&[webhook("ops", &url)]);
     sender.own("ops", from(1));
     sender.event(event(1));
     let mut status = sender.status();
-    let told = soon(async {
+    let last_error = soon(async {
         status.wait_for(|all| all.first().is_some_and(|webhook| webhook.last_error.is_some())).await.ok()
     });
-    let told = told.await[0].last_error.clone().unwrap();
-    assert!(told.starts_with("cannot connect: Connection refused"), "{told}");
-    assert!(!told.contains("hunter2"));
+    let last_error = last_error.await[0].last_error.clone().unwrap();
+    assert!(last_error.starts_with("cannot connect: Connection refused"), "{last_error}");
+    assert!(!last_error.contains("hunter2"));
 }
 
 #[tokio::test]
-async fn a_name_that_leads_inside_is_not_connected_to() {
-    let resolver = Door { host: Host::Name("hook.example".into()), allow_private: false };
+async fn name_resolving_to_private_address_is_refused() {
+    let resolver = GuardedClient { host: Host::Name("hook.example".into()), allow_private: false };
     let refused = resolver.resolve("localhost".parse().unwrap()).await.err().unwrap().to_string();
     assert!(refused.contains("allow-private: yes"), "{refused}");
-    let resolver = Door { host: Host::Name("hook.example".into()), allow_private: true };
+    let resolver = GuardedClient { host: Host::Name("hook.example".into()), allow_private: true };
     assert!(resolver.resolve("localhost".parse().unwrap()).await.is_ok());
 }
 
 #[tokio::test]
 async fn a_name_that_resolves_to_a_private_address_is_not_passed_to_a_proxy() {
-    let door = |allow_private| Door { host: Host::Name("localhost".into()), allow_private };
-    let refused = door(false).check_before_proxy().await.unwrap_err();
+    let resolver = |allow_private| GuardedClient { host: Host::Name("localhost".into()), allow_private };
+    let refused = resolver(false).check_before_proxy().await.unwrap_err();
     assert!(refused.contains("allow-private: yes"), "{refused}");
-    assert_eq!(door(true).check_before_proxy().await, Ok(()));
+    assert_eq!(resolver(true).check_before_proxy().await, Ok(()));
 }
 
 #[tokio::test]
@@ -199,11 +199,11 @@ async fn a_missing_secret_file_is_named() {
 }
 
 #[test]
-fn the_owner_knows_better_than_the_log() {
+fn owner_status_overrides_replicated_status() {
     let status =
         |name: &str, pending| WebhookStatus { name: name.into(), pending, ..WebhookStatus::default() };
     let mut known = vec![status("a", 0), WebhookStatus { given_up: 3, ..status("b", 0) }];
-    lay_over(&mut known, &[status("b", 5), status("c", 1)]);
+    merge_status(&mut known, &[status("b", 5), status("c", 1)]);
     assert_eq!(known[1].given_up, 3, "given_up comes from the replicated status");
     let seen: Vec<(&str, u64)> = known.iter().map(|w| (w.name.as_str(), w.pending)).collect();
     assert_eq!(seen, [("a", 0), ("b", 5)]);

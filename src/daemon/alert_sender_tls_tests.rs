@@ -78,7 +78,7 @@ fn private(port: u16, authority: &Authority) -> WebhookConfig {
 }
 
 #[tokio::test]
-async fn a_certificate_of_a_private_authority_is_trusted_where_that_is_named() {
+async fn private_ca_is_trusted_with_ca_file() {
     let authority = Authority::new("ours");
     let (port, mut requests) = receiver(acceptor("localhost", 2090, Some(&authority))).await;
     let (sender, mut progress) = start(&[private(port, &authority)]);
@@ -117,7 +117,7 @@ async fn https_is_tunnelled_through_the_proxy_and_only_the_proxy_sees_its_passwo
 }
 
 #[tokio::test]
-async fn each_broken_certificate_is_refused_and_named_without_the_secrets_of_the_url() {
+async fn invalid_certificates_are_reported_without_url_secrets() {
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
     for (acceptor, reason) in [
         (acceptor("localhost", 2002, Some(&ours)), "has expired"),
@@ -130,18 +130,18 @@ async fn each_broken_certificate_is_refused_and_named_without_the_secrets_of_the
         sender.own("ops", from(1));
         sender.event(event(1));
         let mut status = sender.status();
-        let told = soon(async {
+        let last_error = soon(async {
             status.wait_for(|all| all.first().is_some_and(|hook| hook.last_error.is_some())).await.ok()
         });
-        let told = told.await[0].last_error.clone().unwrap();
-        assert!(told.contains(reason), "{told}");
-        assert!(!told.contains("hunter2"), "{told}");
+        let last_error = last_error.await[0].last_error.clone().unwrap();
+        assert!(last_error.contains(reason), "{last_error}");
+        assert!(!last_error.contains("hunter2"), "{last_error}");
         assert!(requests.try_recv().is_err(), "no request was sent");
     }
 }
 
 #[tokio::test]
-async fn without_a_named_authority_only_the_systems_are_trusted() {
+async fn only_system_cas_are_trusted_without_ca_file() {
     let authority = Authority::new("ours");
     let (port, _requests) = receiver(acceptor("localhost", 2090, Some(&authority))).await;
     let mut config = private(port, &authority);
@@ -150,9 +150,9 @@ async fn without_a_named_authority_only_the_systems_are_trusted() {
     sender.own("ops", from(1));
     sender.event(event(1));
     let mut status = sender.status();
-    let told = soon(async {
+    let last_error = soon(async {
         status.wait_for(|all| all.first().is_some_and(|hook| hook.last_error.is_some())).await.ok()
     });
-    let told = told.await[0].last_error.clone().unwrap();
-    assert!(told.contains("certificate"), "{told}");
+    let last_error = last_error.await[0].last_error.clone().unwrap();
+    assert!(last_error.contains("certificate"), "{last_error}");
 }

@@ -4,12 +4,12 @@
 //! enabling the AOF does not empty the server.
 
 use super::clock;
-use super::loading::{Counted, not_loaded};
+use super::loading::{ProgressReader, load_error};
 use super::server_loop::ServerError;
 use crate::config::server::ServerConfig;
 use crate::disk::aof::manifest::Manifest;
 use crate::disk::aof::{BaseKind, Folder, Log, ManifestError};
-use crate::rdb::{ImageWriter, Loaded, Manner, Position, RdbError};
+use crate::rdb::{RdbWriter, Loaded, RdbWriteOptions, Position, RdbError};
 use crate::server::Server;
 use crate::server::aof::replay::{End, Replay, ReplayFault};
 use crate::server::loading::Progress;
@@ -20,7 +20,7 @@ use std::io::{BufReader, Read, Seek, SeekFrom};
 use std::path::Path;
 
 /// Bytes replayed per acquisition of the engine lock: about 1 ms of work.
-const PIECE_BYTES: usize = 64 << 10;
+const REPLAY_CHUNK_BYTES: usize = 64 << 10;
 
 /// The configured AOF directory.
 pub fn folder(config: &ServerConfig) -> Folder {
@@ -93,7 +93,7 @@ pub fn open(
             info!(logger, "using the old-format append-only file as the base of a multi-part AOF"; "file" => %old.display());
             folder.take_over(&old, &config.aof.filename).map_err(unusable)?
         }
-        None => return begin(server, config, folder, snapshot, progress, logger),
+        None => return create(server, config, folder, snapshot, progress, logger),
     };
     folder.clean(&mut manifest, config.aof.keep_history).map_err(unusable)?;
     let position = read(server, &folder, &manifest, config.aof.load_truncated, progress, logger)?;
@@ -102,7 +102,7 @@ pub fn open(
 }
 
 /// Creates the first AOF.
-fn begin(
+fn create(
     server: &Mutex<Server>,
     config: &ServerConfig,
     folder: Folder,
@@ -133,7 +133,7 @@ fn begin(
     } else if !config.aof.rdb_preamble {
         folder.begin(BaseKind::Commands, |path| std::fs::write(path, b""))
     } else {
-        let empty = ImageWriter::base(Manner::default(), None, now.wall.as_millis() / 1000).finish();
+        let empty = RdbWriter::base(RdbWriteOptions::default(), None, now.wall.as_millis() / 1000).finish();
         folder.begin(BaseKind::Snapshot, |path| std::fs::write(path, empty))
     };
     let manifest = manifest.map_err(unusable)?;
@@ -142,9 +142,9 @@ fn begin(
 
 /// Loads the RDB snapshot at the start of the file. Also returns its length in bytes.
 fn load_base(server: &Mutex<Server>, path: &Path, progress: &Progress) -> Result<(Loaded, u64), ServerError> {
-    let fault = |error: RdbError| not_loaded(path, &error, "to start without it");
+    let fault = |error: RdbError| load_error(path, &error, "to start without it");
     let file = File::open(path).map_err(|error| fault(RdbError::Io(error.to_string())))?;
-    let file = BufReader::with_capacity(1 << 20, Counted { file, progress });
+    let file = BufReader::with_capacity(1 << 20, ProgressReader { file, progress });
     let seed = server.lock().hash_seed();
     crate::rdb::load_front(file, seed, None).map_err(fault)
 }
@@ -226,7 +226,7 @@ fn read_part(
     }
     file.seek(SeekFrom::Start(skipped)).map_err(unreadable)?;
     replay.begin_file(skipped);
-    let mut piece = vec![0; PIECE_BYTES];
+    let mut piece = vec![0; REPLAY_CHUNK_BYTES];
     loop {
         match file.read(&mut piece) {
             Ok(0) => return Ok(replay.end_file()),

@@ -12,7 +12,7 @@
 
 use crate::config::server::aof::Fsync;
 use crate::disk::aof::Log;
-use crate::server::aof::Told;
+use crate::server::aof::AofWriterEvent;
 use crate::server::aof::queue::{Item, Policy, Queue};
 use crate::server::{Gate, Input};
 use parking_lot::Mutex;
@@ -25,10 +25,10 @@ use std::time::{Duration, Instant};
 
 const SYNC_PERIOD: Duration = Duration::from_secs(1);
 /// Minimum interval between checks for a due fsync, to avoid busy waiting.
-const LOOK_MIN: Duration = Duration::from_millis(20);
+const SYNC_CHECK_INTERVAL_MIN: Duration = Duration::from_millis(20);
 const RETRY: Duration = Duration::from_millis(200);
 /// Long enough to wait for another thread's write, but not for a file rotation.
-const PATIENCE: Duration = Duration::from_micros(100);
+const LOCK_TIMEOUT: Duration = Duration::from_micros(100);
 /// Maximum time that shutdown waits for the disk.
 const FINISH_MAX: Duration = Duration::from_secs(10);
 
@@ -51,22 +51,22 @@ impl AofWriter {
         log: Log,
         queue: Arc<Queue>,
         gate: Arc<Gate>,
-        tell: impl Fn(Input) + Send + Sync + 'static,
+        notify: impl Fn(Input) + Send + Sync + 'static,
     ) -> std::io::Result<AofWriter> {
         let (sender, ended) = channel();
-        let pen = Pen {
-            is_void: !log.is_open(),
+        let state = WriterState {
+            discards_writes: !log.is_open(),
             log,
             pending: VecDeque::new(),
             written: 0,
             synced: 0,
             last_sync: Instant::now(),
-            in_trouble: false,
-            counts: true,
-            dozes: false,
+            write_failed: false,
+            has_base: true,
+            is_parked: false,
         };
-        let tell = Box::new(move |told| tell(Input::Log(told)));
-        let shared = Arc::new(Shared { queue, gate, tell, pen: Mutex::new(pen) });
+        let notify = Box::new(move |event| notify(Input::Log(event)));
+        let shared = Arc::new(Shared { queue, gate, notify, state: Mutex::new(state) });
         let writer = shared.clone();
         std::thread::Builder::new().name("append-log".into()).spawn(move || {
             writer.run();
@@ -99,12 +99,12 @@ impl AofWriter {
 struct Shared {
     queue: Arc<Queue>,
     gate: Arc<Gate>,
-    tell: Box<dyn Fn(Told) + Send + Sync>,
+    notify: Box<dyn Fn(AofWriterEvent) + Send + Sync>,
     /// Held from dequeuing until the write completes, which preserves the order.
-    pen: Mutex<Pen>,
+    state: Mutex<WriterState>,
 }
 
-struct Pen {
+struct WriterState {
     log: Log,
     /// Dequeued but not yet processed.
     pending: VecDeque<Item>,
@@ -112,41 +112,41 @@ struct Pen {
     written: u64,
     synced: u64,
     last_sync: Instant,
-    in_trouble: bool,
+    write_failed: bool,
     /// Writes are discarded, because an fsync failed or the AOF is closed.
-    is_void: bool,
+    discards_writes: bool,
     /// Whether written positions may be reported. False from a fresh rotation until its base is installed.
-    counts: bool,
+    has_base: bool,
     /// The writer thread has nothing to fsync and is parked until woken.
-    dozes: bool,
+    is_parked: bool,
 }
 
 impl Shared {
     fn run(&self) {
         let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
         loop {
-            let (idle, closing, in_trouble) = {
-                let mut pen = self.pen.lock();
+            let (idle, closing, write_failed) = {
+                let mut state = self.state.lock();
                 let (items, closing) = self.queue.take(&waker);
-                pen.log.set_keeps_history(self.queue.policy().keeps_history);
-                let idle = items.is_empty() && pen.pending.is_empty();
-                pen.pending.extend(items);
-                pen.drop_superseded(self);
-                pen.work(self);
-                self.queue.set_files_bytes(pen.log.bytes());
-                (idle, closing, pen.in_trouble)
+                state.log.set_keeps_history(self.queue.policy().keeps_history);
+                let idle = items.is_empty() && state.pending.is_empty();
+                state.pending.extend(items);
+                state.drop_superseded(self);
+                state.process_pending(self);
+                self.queue.set_files_bytes(state.log.bytes());
+                (idle, closing, state.write_failed)
             };
             self.sync_if_due(closing);
             if closing {
                 return;
             }
-            if in_trouble {
+            if write_failed {
                 std::thread::park_timeout(RETRY);
             } else if idle {
                 let until_sync = {
-                    let mut pen = self.pen.lock();
-                    let until_sync = pen.until_sync(self.queue.policy());
-                    pen.dozes = until_sync.is_none();
+                    let mut state = self.state.lock();
+                    let until_sync = state.until_sync(self.queue.policy());
+                    state.is_parked = until_sync.is_none();
                     until_sync
                 };
                 match until_sync {
@@ -160,18 +160,18 @@ impl Shared {
     fn write_now(&self) {
         // If the lock is held, another thread is writing (perhaps without the newest bytes) or a slow file
         // change is in progress. Leave the work to the writer thread.
-        let Some(mut pen) = self.pen.try_lock_for(PATIENCE) else { return self.queue.call() };
-        if pen.in_trouble || !pen.pending.is_empty() {
+        let Some(mut state) = self.state.try_lock_for(LOCK_TIMEOUT) else { return self.queue.call() };
+        if state.write_failed || !state.pending.is_empty() {
             return self.queue.call();
         }
         while let Some(Item::Bytes { bytes, end }) = self.queue.take_bytes() {
-            if !pen.write(self, bytes, end) {
+            if !state.write(self, bytes, end) {
                 return self.queue.call();
             }
         }
-        self.queue.set_files_bytes(pen.log.bytes());
-        if std::mem::take(&mut pen.dozes) {
-            drop(pen);
+        self.queue.set_files_bytes(state.log.bytes());
+        if std::mem::take(&mut state.is_parked) {
+            drop(state);
             self.queue.call();
         }
     }
@@ -181,7 +181,7 @@ impl Shared {
         let slow_ms = self.queue.policy().slow_ms;
         let took = began.elapsed();
         if slow_ms > 0 && took.as_millis() >= u128::from(slow_ms) {
-            (self.tell)(Told::Slow { event, took });
+            (self.notify)(AofWriterEvent::Slow { event, took });
         }
     }
 
@@ -189,11 +189,11 @@ impl Shared {
     fn sync_if_due(&self, closing: bool) {
         let policy = self.queue.policy();
         let (file, written) = {
-            let mut pen = self.pen.lock();
-            if pen.written == pen.synced || pen.is_void {
+            let mut state = self.state.lock();
+            if state.written == state.synced || state.discards_writes {
                 return;
             }
-            let second = pen.last_sync.elapsed() >= SYNC_PERIOD;
+            let second = state.last_sync.elapsed() >= SYNC_PERIOD;
             match policy.fsync {
                 _ if closing => {}
                 // No position is reported as durable during the pause. The queue wakes this thread when it
@@ -203,19 +203,19 @@ impl Shared {
                 Fsync::EverySecond if second => {}
                 Fsync::EverySecond | Fsync::Never => return,
             }
-            pen.last_sync = Instant::now();
-            (pen.log.file(), pen.written)
+            state.last_sync = Instant::now();
+            (state.log.file(), state.written)
         };
         let began = Instant::now();
         let result = file.map_or(Ok(()), |file| file.sync_data());
         if policy.fsync == Fsync::Always {
             self.note_slow("aof-fsync-always", began);
         }
-        self.pen.lock().synced(self, written, result);
+        self.state.lock().synced(self, written, result);
     }
 }
 
-impl Pen {
+impl WriterState {
     /// Drops the items before the last fresh rotation, which supersedes them.
     fn drop_superseded(&mut self, shared: &Shared) {
         let fresh = |item: &Item| matches!(item, Item::Rotate { fresh: true, .. });
@@ -227,7 +227,7 @@ impl Pen {
         }
     }
 
-    fn work(&mut self, shared: &Shared) {
+    fn process_pending(&mut self, shared: &Shared) {
         while let Some(item) = self.pending.pop_front() {
             match item {
                 Item::Bytes { bytes, end } => {
@@ -241,7 +241,7 @@ impl Pen {
                 Item::Close => {
                     self.sync(shared);
                     self.log.close();
-                    self.is_void = true;
+                    self.discards_writes = true;
                     self.recovered(shared);
                 }
             }
@@ -251,18 +251,18 @@ impl Pen {
     /// Returns false on failure and requeues the bytes at the front for a retry.
     fn write(&mut self, shared: &Shared, bytes: Vec<u8>, end: u64) -> bool {
         let began = Instant::now();
-        let result = if self.is_void { Ok(()) } else { self.log.append(&bytes) };
+        let result = if self.discards_writes { Ok(()) } else { self.log.append(&bytes) };
         shared.note_slow("aof-write", began);
         if let Err(error) = result {
-            self.in_trouble = true;
-            (shared.tell)(Told::Trouble(error.to_string()));
+            self.write_failed = true;
+            (shared.notify)(AofWriterEvent::Trouble(error.to_string()));
             self.pending.push_front(Item::Bytes { bytes, end });
             return false;
         }
         self.written = end;
         shared.queue.done(bytes);
         self.recovered(shared);
-        if self.counts && !self.is_void {
+        if self.has_base && !self.discards_writes {
             shared.gate.kernel_reached(end);
         }
         true
@@ -280,8 +280,8 @@ impl Pen {
     }
 
     fn recovered(&mut self, shared: &Shared) {
-        if std::mem::take(&mut self.in_trouble) {
-            (shared.tell)(Told::Recovered);
+        if std::mem::take(&mut self.write_failed) {
+            (shared.notify)(AofWriterEvent::Recovered);
         }
     }
 
@@ -289,23 +289,23 @@ impl Pen {
         if !fresh {
             self.sync(shared);
         }
-        if self.is_void && !fresh {
-            (shared.tell)(Told::RotateFailed("the AOF is no longer being written".into()));
+        if self.discards_writes && !fresh {
+            (shared.notify)(AofWriterEvent::RotateFailed("the AOF is no longer being written".into()));
             return;
         }
         match self.log.rotate(fresh) {
             Ok(lasts) => {
                 self.written = at;
-                self.is_void = false;
-                self.counts &= !fresh;
+                self.discards_writes = false;
+                self.has_base &= !fresh;
                 self.recovered(shared);
                 if lasts.is_err() {
                     self.synced(shared, at, lasts);
                 }
             }
             Err(error) => {
-                self.is_void |= fresh;
-                (shared.tell)(Told::RotateFailed(error.to_string()));
+                self.discards_writes |= fresh;
+                (shared.notify)(AofWriterEvent::RotateFailed(error.to_string()));
             }
         }
     }
@@ -313,23 +313,23 @@ impl Pen {
     fn take_base(&mut self, shared: &Shared) {
         let result = self.log.take_base().map_err(|error| error.to_string());
         let taken = result.is_ok();
-        (shared.tell)(Told::Rewritten(result.map(|()| self.log.bytes())));
+        (shared.notify)(AofWriterEvent::Rewritten(result.map(|()| self.log.bytes())));
         if taken {
             // The base contains all earlier writes whose durability was uncertain.
-            self.counts = true;
+            self.has_base = true;
             self.sync(shared);
         }
     }
 
     fn until_sync(&self, policy: Policy) -> Option<Duration> {
-        let waits = self.written > self.synced && !self.is_void && !policy.paused;
+        let waits = self.written > self.synced && !self.discards_writes && !policy.paused;
         (waits && policy.fsync == Fsync::EverySecond)
-            .then(|| SYNC_PERIOD.saturating_sub(self.last_sync.elapsed()).max(LOOK_MIN))
+            .then(|| SYNC_PERIOD.saturating_sub(self.last_sync.elapsed()).max(SYNC_CHECK_INTERVAL_MIN))
     }
 
     /// Fsyncs while holding the lock, before a file change.
     fn sync(&mut self, shared: &Shared) {
-        if self.is_void {
+        if self.discards_writes {
             return;
         }
         self.last_sync = Instant::now();
@@ -341,20 +341,20 @@ impl Pen {
         match result {
             Ok(()) => self.reached(shared, position),
             Err(error) => {
-                self.is_void = true;
-                (shared.tell)(Told::Poisoned(format!("fsync failed ({error})")));
+                self.discards_writes = true;
+                (shared.notify)(AofWriterEvent::Poisoned(format!("fsync failed ({error})")));
             }
         }
     }
 
     fn reached(&mut self, shared: &Shared, position: u64) {
         self.synced = position;
-        if !self.counts {
+        if !self.has_base {
             return;
         }
         shared.gate.disk_reached(position);
         if shared.queue.is_watched() {
-            (shared.tell)(Told::Synced);
+            (shared.notify)(AofWriterEvent::Synced);
         }
     }
 }

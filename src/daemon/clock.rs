@@ -22,16 +22,16 @@ pub fn wall_micros() -> u64 {
 pub fn now() -> Now {
     thread_local! {
         /// The last wall clock reading and the monotonic time at which it expires.
-        static SAID: Cell<(Wall, Instant)> = const { Cell::new((Wall(0), Instant::ZERO)) };
+        static CACHED_WALL: Cell<(Wall, Instant)> = const { Cell::new((Wall(0), Instant::ZERO)) };
     }
-    let (mono, (wall, until)) = (mono(), SAID.get());
+    let (mono, (wall, until)) = (mono(), CACHED_WALL.get());
     if mono < until {
         return Now { mono, wall };
     }
     let wall_us = wall_micros();
     let wall = Wall(wall_us / 1000);
     // 999, not 1000: both clocks truncate the current microsecond.
-    SAID.set((wall, Instant::from_micros(mono.as_micros() + 999 - wall_us % 1000)));
+    CACHED_WALL.set((wall, Instant::from_micros(mono.as_micros() + 999 - wall_us % 1000)));
     Now { mono, wall }
 }
 
@@ -40,10 +40,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_remembered_millisecond_is_the_true_one() {
+    fn cached_wall_clock_is_accurate() {
         for _ in 0..100_000 {
-            let (before_ms, said, after_ms) = (wall_micros() / 1000, now().wall, wall_micros() / 1000);
-            assert!((before_ms..=after_ms).contains(&said.as_millis()), "{before_ms} {said:?} {after_ms}");
+            let (before_ms, cached, after_ms) = (wall_micros() / 1000, now().wall, wall_micros() / 1000);
+            assert!((before_ms..=after_ms).contains(&cached.as_millis()), "{before_ms} {cached:?} {after_ms}");
         }
     }
 }

@@ -8,7 +8,7 @@ use crate::net::service::Service;
 use crate::resp::{Batch, Limits};
 use crate::server::{Gate, Input, Server};
 use crate::session::outbox::Hold;
-use crate::session::{Outbox, Passage, Refusal, SessionId, Turn};
+use crate::session::{Outbox, GateDecision, Refusal, SessionId, Turn};
 use crate::stdx::time::{Duration, Instant, Now};
 use parking_lot::Mutex;
 use slog::{Logger, error, warn};
@@ -20,8 +20,8 @@ use std::task::Waker;
 use tokio::sync::Notify;
 
 /// Minimum interval between log lines for a persistent condition.
-const ACCEPT_TOLD_PERIOD: Duration = Duration::from_secs(5);
-const SUSPECT_TOLD_PERIOD: Duration = Duration::from_millis(200);
+const ACCEPT_ERROR_LOG_INTERVAL: Duration = Duration::from_secs(5);
+const SUSPECT_LOG_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The engine as connections see it.
 pub(super) struct Engine {
@@ -35,13 +35,13 @@ pub(super) struct Engine {
     /// Seconds; 0: never.
     keepalive_s: AtomicU64,
     /// Whether a snapshot is in progress, cached by the loop so that connections can check without the lock.
-    pub(super) is_walking: AtomicBool,
+    pub(super) snapshot_in_progress: AtomicBool,
     /// Time of the last log line about an accept error.
-    told_accept: Mutex<Instant>,
+    accept_error_logged_at: Mutex<Instant>,
     /// Time of the last log line about a suspicious connection.
-    told_suspect: Mutex<Instant>,
+    suspect_logged_at: Mutex<Instant>,
     /// Wakes the loop when actions are pending or a deadline has moved earlier.
-    pub(super) stirred: Notify,
+    pub(super) wakeup: Notify,
     /// Inputs from other threads, which the loop passes to the server.
     pub(super) inbox: Mutex<Vec<Input>>,
     pub(super) logger: Logger,
@@ -56,30 +56,30 @@ impl Engine {
             bulk_bytes_max: AtomicUsize::new(0),
             request_bytes_max: AtomicUsize::new(0),
             keepalive_s: AtomicU64::new(0),
-            is_walking: AtomicBool::new(false),
-            told_accept: Mutex::new(Instant::ZERO),
-            told_suspect: Mutex::new(Instant::ZERO),
-            stirred: Notify::new(),
+            snapshot_in_progress: AtomicBool::new(false),
+            accept_error_logged_at: Mutex::new(Instant::ZERO),
+            suspect_logged_at: Mutex::new(Instant::ZERO),
+            wakeup: Notify::new(),
             inbox: Mutex::default(),
             logger,
         }
     }
 
-    pub(super) fn tell(&self, input: Input) {
+    pub(super) fn send_input(&self, input: Input) {
         self.inbox.lock().push(input);
-        self.stirred.notify_one();
+        self.wakeup.notify_one();
     }
 
     /// Runs `work` under the engine lock, and wakes the loop if that left work for it.
     #[inline]
-    fn act<T>(&self, work: impl FnOnce(&mut Server, Now) -> T) -> T {
+    fn with_server<T>(&self, work: impl FnOnce(&mut Server, Now) -> T) -> T {
         let mut server = self.server.lock();
         // Read under the lock: time never goes back from one batch to the next.
         let result = work(&mut server, clock::now());
-        let stirred = server.is_stirred();
+        let needs_wakeup = server.is_stirred();
         drop(server);
-        if stirred {
-            self.stirred.notify_one();
+        if needs_wakeup {
+            self.wakeup.notify_one();
         }
         result
     }
@@ -107,15 +107,15 @@ impl Service for Engine {
         local: SocketAddr,
         outbox: Arc<Outbox>,
     ) -> Result<(SessionId, bool), Refusal> {
-        self.act(|server, now| server.open(now, peer, local, outbox))
+        self.with_server(|server, now| server.open(now, peer, local, outbox))
     }
 
     fn open_unix(&self, path: &Arc<str>, outbox: Arc<Outbox>) -> Result<(SessionId, bool), Refusal> {
-        self.act(|server, now| server.open_unix(now, path, outbox))
+        self.with_server(|server, now| server.open_unix(now, path, outbox))
     }
 
     fn run(&self, id: SessionId, batch: &Batch, buffer: &[u8], out: &mut Vec<u8>) -> Turn {
-        self.act(|server, now| server.execute_batch(now, id, batch, buffer, &clock::mono, out))
+        self.with_server(|server, now| server.execute_batch(now, id, batch, buffer, &clock::mono, out))
     }
 
     fn look_ahead(&self, first: SessionId, inputs: &[&[u8]]) {
@@ -126,18 +126,18 @@ impl Service for Engine {
     }
 
     fn wants_lull(&self) -> bool {
-        self.is_walking.load(Relaxed)
+        self.snapshot_in_progress.load(Relaxed)
     }
 
     fn use_lull(&self) -> bool {
-        self.act(Server::walk_in_lull)
+        self.with_server(Server::walk_in_lull)
     }
 
     fn close(&self, id: SessionId) {
         self.server.lock().close(id);
     }
 
-    fn passage(&self, hold: Hold) -> Passage {
+    fn passage(&self, hold: Hold) -> GateDecision {
         self.gate.passage(hold, clock::mono)
     }
 
@@ -165,9 +165,9 @@ impl Service for Engine {
 
     fn cannot_accept(&self, error: &std::io::Error) {
         let now = clock::mono();
-        let mut told = self.told_accept.lock();
-        if now.since(*told) >= ACCEPT_TOLD_PERIOD {
-            *told = now;
+        let mut logged_at = self.accept_error_logged_at.lock();
+        if now.since(*logged_at) >= ACCEPT_ERROR_LOG_INTERVAL {
+            *logged_at = now;
             error!(
                 self.logger,
                 "cannot accept connections: {error}; if descriptors ran out, raise ulimit -n or lower maxclients"
@@ -177,10 +177,10 @@ impl Service for Engine {
 
     fn suspect(&self, peer: SocketAddr, what: &str) {
         let now = clock::mono();
-        let mut told = self.told_suspect.lock();
+        let mut logged_at = self.suspect_logged_at.lock();
         // Rate-limited so that repeated connections cannot fill the disk.
-        if now.since(*told) >= SUSPECT_TOLD_PERIOD {
-            *told = now;
+        if now.since(*logged_at) >= SUSPECT_LOG_INTERVAL {
+            *logged_at = now;
             warn!(self.logger, "closed a connection: {what}"; "peer" => %peer);
         }
     }

@@ -6,13 +6,13 @@
 
 use crate::alerts::target::Endpoint;
 use crate::config::hooks::HookConfig;
-use crate::daemon::guarded_http::{self, Door};
+use crate::daemon::guarded_http::{self, GuardedClient};
 use crate::model::Epoch;
 use crate::model::event::{Event, EventKind};
 use crate::sentinel::Verdict;
 use crate::sentinel::api::ScriptFacts;
-use crate::sentinel::errands::{Action, Done, Ending, Errands, Input, JobId, Pace, State};
-use crate::sentinel::scripts::Errand;
+use crate::sentinel::errands::{Action, Done, Ending, HookQueue, Input, JobId, ScriptTimers, State};
+use crate::sentinel::scripts::HookJob;
 use crate::stdx::time::{Duration, Instant};
 use slog::{Logger, info, warn};
 use std::os::unix::process::ExitStatusExt;
@@ -24,7 +24,7 @@ use tokio::sync::mpsc;
 
 /// A job event sent back to the sentinel loop.
 #[derive(Debug)]
-pub enum News {
+pub enum HookEvent {
     Started { job: JobId, pid: u32 },
     Ended { job: JobId, ending: Ending },
     Answered { group: String, epoch: Epoch, verdict: Verdict },
@@ -40,29 +40,29 @@ pub enum Report {
 /// Maximum bytes kept from a hook's standard output or HTTP response.
 const ANSWER_BYTES_MAX: u64 = 4096;
 /// Time to wait for remaining output after a program exits.
-const LAST_WORDS: Duration = Duration::from_millis(200);
+const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
 
-pub struct ErrandRunner {
-    errands: Errands,
-    news: mpsc::UnboundedSender<News>,
+pub struct HookRunner {
+    jobs: HookQueue,
+    events: mpsc::UnboundedSender<HookEvent>,
     logger: Logger,
 }
 
-impl ErrandRunner {
-    pub fn new(logger: Logger) -> (Self, mpsc::UnboundedReceiver<News>) {
+impl HookRunner {
+    pub fn new(logger: Logger) -> (Self, mpsc::UnboundedReceiver<HookEvent>) {
         // Fails only if a provider is already installed, which is fine.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let (news, queue) = mpsc::unbounded_channel();
-        (ErrandRunner { errands: Errands::default(), news, logger }, queue)
+        let (events, queue) = mpsc::unbounded_channel();
+        (HookRunner { jobs: HookQueue::default(), events, logger }, queue)
     }
 
     pub fn next_wakeup(&self) -> Option<Instant> {
-        self.errands.next_wakeup()
+        self.jobs.next_wakeup()
     }
 
-    pub fn handle(&mut self, now: Instant, pace: Pace, input: Input) -> Vec<Report> {
+    pub fn handle(&mut self, now: Instant, pace: ScriptTimers, input: Input) -> Vec<Report> {
         let mut actions = Vec::new();
-        self.errands.handle(now, pace, input, &mut actions);
+        self.jobs.handle(now, pace, input, &mut actions);
         let mut reports = Vec::new();
         for action in actions {
             match action {
@@ -77,18 +77,18 @@ impl ErrandRunner {
         reports
     }
 
-    fn run(&self, job: JobId, event: &Event, errand: Errand, limit: Duration) {
-        let (news, logger) = (self.news.clone(), self.logger.clone());
+    fn run(&self, job: JobId, event: &Event, errand: HookJob, limit: Duration) {
+        let (events, logger) = (self.events.clone(), self.logger.clone());
         let body = serde_json::to_vec(event).unwrap_or_default();
         info!(logger, "running"; "program" => errand.name(), "event" => event.id, "what" => event.kind.name());
         tokio::spawn(async move {
-            let started = |pid| drop(news.send(News::Started { job, pid }));
+            let started = |pid| drop(events.send(HookEvent::Started { job, pid }));
             let ending = match errand {
-                Errand::Script { argv, .. } => {
-                    let (path, words) = argv.split_first().map_or(("", &argv[..]), |(p, w)| (p.as_str(), w));
-                    ended(run_program(Path::new(path), words, &[], limit, started).await, &logger)
+                HookJob::Script { argv, .. } => {
+                    let (path, args) = argv.split_first().map_or(("", &argv[..]), |(p, w)| (p.as_str(), w));
+                    ended(run_program(Path::new(path), args, &[], limit, started).await, &logger)
                 }
-                Errand::Hook { hook, .. } => match &hook.program {
+                HookJob::Hook { hook, .. } => match &hook.program {
                     Some(path) => ended(run_program(path, &[], &body, limit, started).await, &logger),
                     None => match post(&hook, body).await {
                         Ok((200..=299, _)) => Ending::Exit(0),
@@ -99,20 +99,20 @@ impl ErrandRunner {
                 },
             };
             // The receiving loop lives as long as this runner.
-            let _ = news.send(News::Ended { job, ending });
+            let _ = events.send(HookEvent::Ended { job, ending });
         });
     }
 
     /// Runs a pre-failover hook. The result arrives as [`HookEvent::Answered`] within the hook's deadline.
     pub fn ask(&self, group: String, epoch: Epoch, hook: HookConfig, body: Vec<u8>) {
-        let (news, logger) = (self.news.clone(), self.logger.clone());
+        let (events, logger) = (self.events.clone(), self.logger.clone());
         tokio::spawn(async move {
             let verdict = match &hook.program {
                 Some(path) => match run_program(path, &[], &body, hook.deadline(), |_| {}).await {
                     Err(why) => Verdict::Failed(why),
                     Ok(Run { ending: Ending::Exit(0), .. }) => Verdict::Allow,
-                    Ok(Run { ending: Ending::Exit(status), said }) => {
-                        denied(&said, &format!("status {status}"))
+                    Ok(Run { ending: Ending::Exit(status), output }) => {
+                        denied(&output, &format!("status {status}"))
                     }
                     Ok(Run { ending: Ending::Signal(signal), .. }) => {
                         Verdict::Failed(format!("ended by signal {signal}"))
@@ -123,7 +123,7 @@ impl ErrandRunner {
                 },
                 None => match post(&hook, body).await {
                     Ok((200..=299, _)) => Verdict::Allow,
-                    Ok((status @ 400..=499, said)) => denied(&said, &format!("HTTP status {status}")),
+                    Ok((status @ 400..=499, output)) => denied(&output, &format!("HTTP status {status}")),
                     Ok((status, _)) => Verdict::Failed(format!("HTTP status {status}")),
                     Err(why) => Verdict::Failed(why),
                 },
@@ -131,23 +131,23 @@ impl ErrandRunner {
             if verdict != Verdict::Allow {
                 warn!(logger, "pre-failover hook"; "group" => &group, "epoch" => epoch, "verdict" => ?verdict);
             }
-            let _ = news.send(News::Answered { group, epoch, verdict });
+            let _ = events.send(HookEvent::Answered { group, epoch, verdict });
         });
     }
 
     /// The jobs listed by SENTINEL PENDING-SCRIPTS. `done` is the replicated record of completed jobs.
     pub fn facts(&self, now: Instant, done: &Done) -> Vec<ScriptFacts> {
-        let scripts = self.errands.jobs().map(|job| {
+        let scripts = self.jobs.jobs().map(|job| {
             let (pid, time) = match job.state {
                 State::Running { since, pid } => (Some(pid), now.since(since)),
                 State::Waiting { until } => (None, until.since(now)),
             };
-            let argv = words(&job.errand);
+            let argv = job_argv(&job.errand);
             ScriptFacts { argv, pid, time_ms: time.as_millis() as u64, retries: job.retries }
         });
         // Only the leader knows the progress of these jobs.
-        let others = self.errands.of_others(done).map(|(_, errand)| ScriptFacts {
-            argv: words(errand),
+        let others = self.jobs.of_others(done).map(|(_, errand)| ScriptFacts {
+            argv: job_argv(errand),
             pid: None,
             time_ms: 0,
             retries: 0,
@@ -156,10 +156,10 @@ impl ErrandRunner {
     }
 }
 
-fn words(errand: &Errand) -> Vec<String> {
+fn job_argv(errand: &HookJob) -> Vec<String> {
     match errand {
-        Errand::Script { argv, .. } => argv.clone(),
-        Errand::Hook { .. } => vec![errand.name().to_owned()],
+        HookJob::Script { argv, .. } => argv.clone(),
+        HookJob::Hook { .. } => vec![errand.name().to_owned()],
     }
 }
 
@@ -175,20 +175,20 @@ fn ended(run: Result<Run, String>, logger: &Logger) -> Ending {
 }
 
 /// Uses the first non-empty line of output as the reason, or `otherwise` if there is none.
-fn denied(said: &str, otherwise: &str) -> Verdict {
-    let line = said.lines().map(str::trim).find(|line| !line.is_empty());
+fn denied(output: &str, otherwise: &str) -> Verdict {
+    let line = output.lines().map(str::trim).find(|line| !line.is_empty());
     Verdict::Deny(line.unwrap_or(otherwise).to_owned())
 }
 
 struct Run {
     ending: Ending,
-    said: String,
+    output: String,
 }
 
 /// Kills the process group on drop, unless the PID has been cleared.
-struct Group(Option<rustix::process::Pid>);
+struct ProcessGroupGuard(Option<rustix::process::Pid>);
 
-impl Group {
+impl ProcessGroupGuard {
     fn kill(&mut self) {
         if let Some(pid) = self.0.take() {
             // It may have ended meanwhile.
@@ -197,7 +197,7 @@ impl Group {
     }
 }
 
-impl Drop for Group {
+impl Drop for ProcessGroupGuard {
     fn drop(&mut self) {
         self.kill();
     }
@@ -205,14 +205,14 @@ impl Drop for Group {
 
 async fn run_program(
     path: &Path,
-    words: &[String],
+    args: &[String],
     input: &[u8],
     limit: Duration,
     started: impl FnOnce(u32),
 ) -> Result<Run, String> {
     let failed = |error: std::io::Error| format!("cannot run {}: {error}", path.display());
     let mut child = Command::new(path)
-        .args(words)
+        .args(args)
         .stdin(if input.is_empty() { Stdio::null() } else { Stdio::piped() })
         .stdout(Stdio::piped())
         .process_group(0)
@@ -221,10 +221,10 @@ async fn run_program(
         .map_err(failed)?;
     let pid = child.id().unwrap_or(0);
     started(pid);
-    let mut group = Group(i32::try_from(pid).ok().and_then(rustix::process::Pid::from_raw));
+    let mut group = ProcessGroupGuard(i32::try_from(pid).ok().and_then(rustix::process::Pid::from_raw));
     let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
-    let mut said = Vec::new();
-    let talk = async {
+    let mut output = Vec::new();
+    let pipe_io = async {
         let write = async {
             if let Some(mut stdin) = stdin {
                 // A program that does not want it may close its end.
@@ -233,7 +233,7 @@ async fn run_program(
         };
         let read = async {
             if let Some(mut stdout) = stdout {
-                let _ = (&mut stdout).take(ANSWER_BYTES_MAX).read_to_end(&mut said).await;
+                let _ = (&mut stdout).take(ANSWER_BYTES_MAX).read_to_end(&mut output).await;
                 // Drain the rest: writing to a closed pipe would kill the child with SIGPIPE.
                 let _ = tokio::io::copy(&mut stdout, &mut tokio::io::sink()).await;
             }
@@ -241,17 +241,17 @@ async fn run_program(
         tokio::join!(write, read);
     };
     let work = async {
-        let mut talk = std::pin::pin!(talk);
-        let mut talks = true;
+        let mut pipe_io = std::pin::pin!(pipe_io);
+        let mut pipes_open = true;
         let status = loop {
             tokio::select! {
-                () = &mut talk, if talks => talks = false,
+                () = &mut pipe_io, if pipes_open => pipes_open = false,
                 status = child.wait() => break status,
             }
         };
-        if talks {
+        if pipes_open {
             // The child's exit ends the job, even if a descendant still holds its stdout.
-            let _ = tokio::time::timeout(LAST_WORDS, talk).await;
+            let _ = tokio::time::timeout(OUTPUT_DRAIN_TIMEOUT, pipe_io).await;
         }
         status
     };
@@ -260,22 +260,22 @@ async fn run_program(
             group.kill();
             // Reap the child. It exits promptly after SIGKILL.
             let _ = child.wait().await;
-            return Ok(Run { ending: Ending::TimedOut, said: String::new() });
+            return Ok(Run { ending: Ending::TimedOut, output: String::new() });
         }
         Ok(status) => status.map_err(failed)?,
     };
     // Leave the rest of the process group running: a script may start a daemon.
     group.0 = None;
     let ending = status.code().map_or_else(|| Ending::Signal(status.signal().unwrap_or(0)), Ending::Exit);
-    Ok(Run { ending, said: String::from_utf8_lossy(&said).into_owned() })
+    Ok(Run { ending, output: String::from_utf8_lossy(&output).into_owned() })
 }
 
 /// POSTs JSON and returns the status and the start of the response body. Errors never contain the URL.
 async fn post(hook: &HookConfig, body: Vec<u8>) -> Result<(u16, String), String> {
     let endpoint = Endpoint::parse(hook.url.as_deref().unwrap_or_default()).map_err(str::to_owned)?;
     let (limit, describe) = (hook.deadline(), |error| guarded_http::describe(&error, hook.deadline()));
-    let door = Door { host: endpoint.host().clone(), allow_private: hook.allow_private };
-    let client = door.client(&endpoint, None, &[], limit).map_err(describe)?;
+    let resolver = GuardedClient { host: endpoint.host().clone(), allow_private: hook.allow_private };
+    let client = resolver.client(&endpoint, None, &[], limit).map_err(describe)?;
     let request = client
         .post(endpoint.reveal())
         .header("content-type", "application/json")
@@ -283,14 +283,14 @@ async fn post(hook: &HookConfig, body: Vec<u8>) -> Result<(u16, String), String>
         .body(body);
     let mut response = request.send().await.map_err(describe)?;
     let status = response.status().as_u16();
-    let mut said = Vec::new();
+    let mut output = Vec::new();
     while let Ok(Some(chunk)) = response.chunk().await {
-        said.extend_from_slice(&chunk);
-        if said.len() as u64 >= ANSWER_BYTES_MAX {
+        output.extend_from_slice(&chunk);
+        if output.len() as u64 >= ANSWER_BYTES_MAX {
             break;
         }
     }
-    Ok((status, String::from_utf8_lossy(&said).into_owned()))
+    Ok((status, String::from_utf8_lossy(&output).into_owned()))
 }
 
 #[cfg(test)]

@@ -16,11 +16,11 @@ fn hook(program: Option<std::path::PathBuf>, url: Option<String>, deadline_milli
     HookConfig { program, url, deadline_milliseconds, on_error, forced, allow_private: false }
 }
 
-async fn run(path: &Path, words: &[&str], limit_ms: u64) -> Run {
-    let words: Vec<String> = words.iter().map(|&word| word.to_owned()).collect();
+async fn run(path: &Path, args: &[&str], limit_ms: u64) -> Run {
+    let args: Vec<String> = args.iter().map(|&word| word.to_owned()).collect();
     // Retry on ETXTBSY, which occurs if another thread forks while the script is open for writing.
     for _ in 0..50 {
-        match run_program(path, &words, &[], Duration::from_millis(limit_ms), |_| {}).await {
+        match run_program(path, &args, &[], Duration::from_millis(limit_ms), |_| {}).await {
             Ok(run) => return run,
             Err(why) => assert!(why.contains("busy"), "{why}"),
         }
@@ -30,12 +30,12 @@ async fn run(path: &Path, words: &[&str], limit_ms: u64) -> Run {
 }
 
 #[tokio::test]
-async fn a_program_says_how_it_ended() {
+async fn exit_status_and_output_are_reported() {
     let dir = tempfile::tempdir().unwrap();
     let path =
         script(dir.path(), "ends", "echo \"$1 and $2\"; [ \"$3\" = signal ] && kill -TERM $$; exit \"$3\"");
     let ran = run(&path, &["one word", "+sdown", "3"], 20_000).await;
-    assert_eq!((ran.ending, ran.said.trim()), (Ending::Exit(3), "one word and +sdown"));
+    assert_eq!((ran.ending, ran.output.trim()), (Ending::Exit(3), "one word and +sdown"));
     assert_eq!(run(&path, &["a", "b", "0"], 20_000).await.ending, Ending::Exit(0));
     assert_eq!(run(&path, &["a", "b", "signal"], 20_000).await.ending, Ending::Signal(15));
     let missing = run_program(Path::new("/nowhere/at-all"), &[], &[], Duration::from_secs(1), |_| {}).await;
@@ -43,16 +43,16 @@ async fn a_program_says_how_it_ended() {
 }
 
 #[tokio::test]
-async fn one_that_says_much_is_heard_to_its_end() {
+async fn large_output_is_drained_and_truncated() {
     let dir = tempfile::tempdir().unwrap();
     // More than a pipe holds.
     let path = script(dir.path(), "talks", "head -c 300000 /dev/zero | tr '\\0' x || exit 9; exit 4");
     let ran = run(&path, &[], 20_000).await;
-    assert_eq!((ran.ending, ran.said.len()), (Ending::Exit(4), ANSWER_BYTES_MAX as usize));
+    assert_eq!((ran.ending, ran.output.len()), (Ending::Exit(4), ANSWER_BYTES_MAX as usize));
 }
 
 #[tokio::test]
-async fn one_that_runs_too_long_is_killed_with_its_children_and_reaped() {
+async fn timeout_kills_process_group_and_reaps_child() {
     let dir = tempfile::tempdir().unwrap();
     let path = script(dir.path(), "sleeps", "sleep 600 & echo $! > \"$1\"; wait");
     let note = dir.path().join("child");
@@ -75,10 +75,10 @@ async fn one_that_runs_too_long_is_killed_with_its_children_and_reaped() {
 }
 
 async fn verdict_of(hook: HookConfig) -> Verdict {
-    let (runner, mut news) = ErrandRunner::new(Logger::root(slog::Discard, slog::o!()));
+    let (runner, mut events) = HookRunner::new(Logger::root(slog::Discard, slog::o!()));
     runner.ask("m".to_owned(), 7, hook, b"{\"group\":\"m\"}".to_vec());
-    match news.recv().await {
-        Some(News::Answered { group, epoch: 7, verdict }) if group == "m" => verdict,
+    match events.recv().await {
+        Some(HookEvent::Answered { group, epoch: 7, verdict }) if group == "m" => verdict,
         other => panic!("{other:?}"),
     }
 }
@@ -96,7 +96,7 @@ async fn a_program_may_refuse_and_gives_its_reason() {
 }
 
 #[tokio::test]
-async fn a_request_may_refuse_and_only_where_it_may_go() {
+async fn http_hook_can_deny_and_obeys_address_rules() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     tokio::spawn(async move {

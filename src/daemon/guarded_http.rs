@@ -20,12 +20,12 @@ const PROXY_LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A DNS resolver that enforces the address rules for one receiver.
 #[derive(Clone)]
-pub(super) struct Door {
+pub(super) struct GuardedClient {
     pub host: Host,
     pub allow_private: bool,
 }
 
-impl Door {
+impl GuardedClient {
     /// Builds the HTTP client. `authority` lists the trusted CAs; if it is empty, the system CAs are used.
     /// `limit` is the timeout of a whole request.
     pub(super) fn client(
@@ -44,7 +44,7 @@ impl Door {
         if let Some(proxy) = proxy {
             builder = builder.proxy(reqwest::Proxy::all(proxy.reveal())?);
             // The client connects to the proxy only, and a proxy is normally in a private network.
-            resolver = Door { host: proxy.host().clone(), allow_private: true };
+            resolver = GuardedClient { host: proxy.host().clone(), allow_private: true };
         }
         builder
             .redirect(reqwest::redirect::Policy::none())
@@ -70,7 +70,7 @@ impl Door {
     }
 }
 
-impl Resolve for Door {
+impl Resolve for GuardedClient {
     fn resolve(&self, name: Name) -> Resolving {
         let (host, allow_private) = (self.host.clone(), self.allow_private);
         Box::pin(async move {

@@ -69,9 +69,9 @@ impl Loader {
             (aof_start::closed(config, &engine.logger), position)
         };
         let log_bytes = log.bytes();
-        let tell = engine.clone();
+        let writer_engine = engine.clone();
         let writer =
-            AofWriter::start(log, self.queue.clone(), engine.gate.clone(), move |input| tell.tell(input))
+            AofWriter::start(log, self.queue.clone(), engine.gate.clone(), move |input| writer_engine.send_input(input))
                 .map_err(|error| ServerError(format!("cannot start the AOF writer thread: {error}")))?;
         // Cannot fail: the writer is set only here.
         let _ = engine.log.set(writer);
@@ -83,7 +83,7 @@ impl Loader {
         server.take_up_role(now, position);
         server.loading_ends(now);
         drop(server);
-        engine.stirred.notify_one();
+        engine.wakeup.notify_one();
         Ok(())
     }
 
@@ -98,7 +98,7 @@ impl Loader {
             }
         };
         progress.expect(file.metadata().map_or(0, |metadata| metadata.len()));
-        let file = BufReader::with_capacity(1 << 20, Counted { file, progress });
+        let file = BufReader::with_capacity(1 << 20, ProgressReader { file, progress });
         let now = clock::now();
         let (seed, drops_expired) = {
             let mut server = engine.server.lock();
@@ -106,7 +106,7 @@ impl Loader {
         };
         let expire_before_ms = drops_expired.then_some(now.wall.as_millis());
         let loaded = crate::rdb::load(file, seed, expire_before_ms)
-            .map_err(|error| not_loaded(path, &error, "to start empty"))?;
+            .map_err(|error| load_error(path, &error, "to start empty"))?;
         info!(logger, "data set loaded"; "keys" => loaded.keyspace.total_len(), "file" => %path.display());
         let position = loaded.position.clone();
         engine.server.lock().load(clock::now(), loaded);
@@ -115,7 +115,7 @@ impl Loader {
 }
 
 /// Describes an RDB load error with its remedy. `away` completes the advice "move it away ...".
-pub(super) fn not_loaded(path: &Path, error: &RdbError, away: &str) -> ServerError {
+pub(super) fn load_error(path: &Path, error: &RdbError, away: &str) -> ServerError {
     let path = path.display();
     ServerError(match error {
         // Nothing is wrong with the file.
@@ -130,12 +130,12 @@ pub(super) fn not_loaded(path: &Path, error: &RdbError, away: &str) -> ServerErr
 }
 
 /// A reader that reports loading progress.
-pub(super) struct Counted<'a> {
+pub(super) struct ProgressReader<'a> {
     pub file: File,
     pub progress: &'a Progress,
 }
 
-impl Read for Counted<'_> {
+impl Read for ProgressReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
         let count = self.file.read(buffer)?;
         self.progress.advance(count as u64);

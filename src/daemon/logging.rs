@@ -73,8 +73,8 @@ pub fn level_name() -> &'static str {
 }
 
 /// Parses a Redis log level name. In Redis, `debug` logs more than `verbose`.
-pub fn level_named(word: &str) -> Option<LogLevel> {
-    Some(LogLevel(match word.to_ascii_lowercase().as_str() {
+pub fn level_named(name: &str) -> Option<LogLevel> {
+    Some(LogLevel(match name.to_ascii_lowercase().as_str() {
         "debug" => Level::Trace,
         "verbose" => Level::Debug,
         "notice" => Level::Info,
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn levels_are_read_in_both_dialects() {
+    fn redis_and_slog_level_names_are_accepted() {
         assert_eq!("notice".parse(), Ok(LogLevel(Level::Info)));
         assert_eq!("WARN".parse(), Ok(LogLevel(Level::Warning)));
         assert!("loud".parse::<LogLevel>().unwrap_err().contains("choose"));

@@ -3,7 +3,7 @@
 use crate::config::server::ServerConfig;
 use crate::config::server::oom::OomConfig;
 use crate::net::listener;
-use crate::server::admin::Place;
+use crate::server::admin::ProcessInfo;
 use slog::{Logger, crit, error, warn};
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -116,19 +116,19 @@ pub(super) fn set_oom_score(config: &OomConfig, is_replica: bool) -> Result<(), 
 
 /// Disables transparent huge pages, like `disable-thp` in Redis. The kernel zeroes a huge page on first
 /// access, which can stall a command for 10 ms on a VM that has not used that memory before.
-pub(super) fn forgo_huge_pages(logger: &Logger) {
+pub(super) fn disable_huge_pages(logger: &Logger) {
     if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
         warn!(logger, "cannot disable transparent huge pages, which may increase latency ({error})");
     }
 }
 
 /// Host and process details for INFO.
-pub fn place_of(config: &ServerConfig) -> Place {
+pub fn place_of(config: &ServerConfig) -> ProcessInfo {
     let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     let shown =
         |path: std::io::Result<PathBuf>| path.map_or(String::new(), |path| path.display().to_string());
     let is_supervised = config.stock.supervised != "no" && std::env::var_os("NOTIFY_SOCKET").is_some();
-    Place {
+    ProcessInfo {
         os: format!("Linux {} {}", kernel.trim(), std::env::consts::ARCH),
         executable: shown(std::env::current_exe()),
         config_file: config.file.as_ref().map_or(String::new(), |file| shown(std::path::absolute(file))),

@@ -6,7 +6,7 @@ use crate::net::client::Client;
 use std::time::Duration;
 
 /// Whether the sentinel monitors `group`, or `None` if the query fails.
-pub(super) async fn knows(client: &mut Client, group: &str, deadline: Duration) -> Option<bool> {
+pub(super) async fn monitors_group(client: &mut Client, group: &str, deadline: Duration) -> Option<bool> {
     let reply = client.call(&["SENTINEL", "MASTER", group], deadline).await.ok()?;
     match reply.error() {
         Some(error) => error.contains("No such master").then_some(false),
@@ -28,7 +28,7 @@ pub(super) async fn master_of(
     let unknown = || format!("it reports no master for '{group}'");
     let Some([host, port]) = reply.as_array() else {
         // The reply is the same in both cases, but an operator needs to know which applies.
-        return Err(match knows(client, group, deadline).await {
+        return Err(match monitors_group(client, group, deadline).await {
             Some(false) => format!("it knows no group named '{group}'"),
             _ => format!(
                 "it reports no master for '{group}': it has lost contact with the majority of sentinels, \

@@ -16,7 +16,7 @@ static ALLOCATED: AtomicI64 = AtomicI64::new(0);
 static PEAK: AtomicI64 = AtomicI64::new(0);
 
 thread_local! {
-    static KEPT: Cell<i64> = const { Cell::new(0) };
+    static UNFLUSHED: Cell<i64> = const { Cell::new(0) };
 }
 
 /// An allocator whose use is counted.
@@ -24,7 +24,7 @@ pub struct Counting<A>(pub A);
 
 /// The allocator's size class for a request: 16-byte steps, then 4 classes per doubling.
 #[inline]
-const fn taken_bytes(bytes: usize) -> usize {
+const fn size_class_bytes(bytes: usize) -> usize {
     if bytes <= 128 {
         (bytes + 15) & !15
     } else if bytes <= PAGED_BYTES {
@@ -36,8 +36,8 @@ const fn taken_bytes(bytes: usize) -> usize {
 }
 
 #[inline]
-fn note(bytes: i64) {
-    KEPT.with(|kept| {
+fn record(bytes: i64) {
+    UNFLUSHED.with(|kept| {
         let sum = kept.get() + bytes;
         if sum.abs() < FLUSH_BYTES {
             kept.set(sum);
@@ -59,14 +59,14 @@ fn add(sum: i64) {
 /// Adds this thread's count to the total. Call it before the thread exits, or after freeing memory that other
 /// threads wait for.
 pub fn flush() {
-    KEPT.with(|kept| {
+    UNFLUSHED.with(|kept| {
         add(kept.replace(0));
     });
 }
 
 /// Bytes allocated by all threads.
 pub fn allocated_bytes() -> u64 {
-    let kept = KEPT.with(Cell::get);
+    let kept = UNFLUSHED.with(Cell::get);
     u64::try_from(ALLOCATED.load(Relaxed) + kept).unwrap_or(0)
 }
 
@@ -96,7 +96,7 @@ unsafe impl<A: GlobalAlloc> GlobalAlloc for Counting<A> {
         // SAFETY: the caller upholds the `GlobalAlloc` contract.
         let block = unsafe { self.0.alloc(layout) };
         if !block.is_null() {
-            note(taken_bytes(layout.size()) as i64);
+            record(size_class_bytes(layout.size()) as i64);
         }
         block
     }
@@ -105,7 +105,7 @@ unsafe impl<A: GlobalAlloc> GlobalAlloc for Counting<A> {
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         // SAFETY: the caller upholds the `GlobalAlloc` contract.
         unsafe { self.0.dealloc(block, layout) };
-        note(-(taken_bytes(layout.size()) as i64));
+        record(-(size_class_bytes(layout.size()) as i64));
     }
 
     #[inline]
@@ -113,7 +113,7 @@ unsafe impl<A: GlobalAlloc> GlobalAlloc for Counting<A> {
         // SAFETY: the caller upholds the `GlobalAlloc` contract.
         let block = unsafe { self.0.alloc_zeroed(layout) };
         if !block.is_null() {
-            note(taken_bytes(layout.size()) as i64);
+            record(size_class_bytes(layout.size()) as i64);
         }
         block
     }
@@ -122,7 +122,7 @@ unsafe impl<A: GlobalAlloc> GlobalAlloc for Counting<A> {
     /// memory, so move any block that fits a smaller size class.
     #[inline]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        if taken_bytes(size) < taken_bytes(layout.size()) {
+        if size_class_bytes(size) < size_class_bytes(layout.size()) {
             // SAFETY: the caller guarantees that `size` is non-zero and forms a valid layout with this
             // alignment.
             let smaller = unsafe { Layout::from_size_align_unchecked(size, layout.align()) };
@@ -140,7 +140,7 @@ unsafe impl<A: GlobalAlloc> GlobalAlloc for Counting<A> {
         // SAFETY: the caller upholds the `GlobalAlloc` contract.
         let moved = unsafe { self.0.realloc(block, layout, size) };
         if !moved.is_null() {
-            note(taken_bytes(size) as i64 - taken_bytes(layout.size()) as i64);
+            record(size_class_bytes(size) as i64 - size_class_bytes(layout.size()) as i64);
         }
         moved
     }
@@ -153,11 +153,11 @@ mod tests {
     #[test]
     fn sizes_are_those_of_the_allocator() {
         let sizes = [1, 16, 17, 100, 128, 129, 160, 161, 1000, 4096, 4097, 70_000];
-        assert_eq!(sizes.map(taken_bytes), [16, 16, 32, 112, 128, 160, 160, 192, 1024, 4096, 5120, 73_728]);
+        assert_eq!(sizes.map(size_class_bytes), [16, 16, 32, 112, 128, 160, 160, 192, 1024, 4096, 5120, 73_728]);
     }
 
     #[test]
-    fn a_block_that_shrinks_is_moved_whole() {
+    fn shrinking_realloc_preserves_contents() {
         let counting = Counting(std::alloc::System);
         let layout = Layout::from_size_align(4096, 1).unwrap();
         // SAFETY: layouts are not empty, only bytes of living blocks are touched, and each block is freed
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_allocated_and_freed_again_leaves_nothing() {
+    fn free_restores_total_and_keeps_peak() {
         let counting = Counting(std::alloc::System);
         let layout = Layout::from_size_align(1 << 20, 16).unwrap();
         let before = allocated_bytes();

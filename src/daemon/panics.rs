@@ -8,17 +8,17 @@ use slog::{Logger, crit};
 use std::time::Duration;
 
 /// Time for the log thread to write the panic message.
-const LAST_WORDS: Duration = Duration::from_millis(100);
+const LOG_FLUSH_DELAY: Duration = Duration::from_millis(100);
 
 /// Installs the panic hook. The message goes to both stderr and the log, because stderr may be discarded.
-pub fn end_the_process(logger: &Logger) {
+pub fn abort_on_panic(logger: &Logger) {
     let logger = logger.clone();
-    let tell = std::panic::take_hook();
+    let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        tell(panic);
+        default_hook(panic);
         let what = panic.to_string().replace('\n', " ");
         crit!(logger, "internal error, aborting; please report this bug: {what}");
-        std::thread::sleep(LAST_WORDS);
+        std::thread::sleep(LOG_FLUSH_DELAY);
         std::process::abort();
     }));
 }

@@ -6,7 +6,7 @@
 use super::engine::Engine;
 use crate::config::server::ServerConfig;
 use crate::net::io_threads::IoThreads;
-use crate::net::listener::{self, BindError, Greeting};
+use crate::net::listener::{self, BindError, TlsHandshaker};
 use crate::net::tls::Acceptor;
 use parking_lot::Mutex;
 use slog::{Logger, error, info, warn};
@@ -62,21 +62,21 @@ pub(super) struct Ports {
     /// The runtime for TLS handshakes, started with the first TLS port.
     tls_runtime: Mutex<Option<Handle>>,
     handshakes_max: usize,
-    open: Mutex<Vec<Open>>,
+    open: Mutex<Vec<ActiveListener>>,
 }
 
 /// Listeners that are bound but not yet accepting.
 type Bound = Vec<(Kind, Vec<TcpListener>)>;
 
 /// A listener with a running accept task.
-struct Open {
+struct ActiveListener {
     kind: Kind,
     /// The same socket as the task has.
     socket: Option<TcpListener>,
     task: AbortHandle,
 }
 
-impl Drop for Open {
+impl Drop for ActiveListener {
     fn drop(&mut self) {
         // The aborted task closes its socket only when next polled, but the port must be free immediately.
         if let Some(socket) = &self.socket {
@@ -122,7 +122,7 @@ impl Ports {
                 return;
             }
         };
-        let greeting = tls.map(|acceptor| Arc::new(Greeting::new(acceptor.clone(), self.handshakes_max)));
+        let greeting = tls.map(|acceptor| Arc::new(TlsHandshaker::new(acceptor.clone(), self.handshakes_max)));
         for listener in listeners {
             if let Ok(address) = listener.local_addr() {
                 info!(engine.logger, "ready to accept connections"; "address" => %address, "tls" => tls.is_some());
@@ -131,7 +131,7 @@ impl Ports {
             let accepting =
                 listener::accept(listener, greeting.clone(), self.threads.clone(), engine.clone());
             let task = runtime.spawn(accepting).abort_handle();
-            self.open.lock().push(Open { kind, socket, task });
+            self.open.lock().push(ActiveListener { kind, socket, task });
         }
     }
 

@@ -8,44 +8,44 @@ use tokio::sync::mpsc;
 
 /// A change is reported after 2 consecutive polls agree, so that a file is not read while it is being
 /// written.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Why {
+pub enum ReloadReason {
     Signal,
     Changed,
 }
 
 /// Size, ctime and inode of each file; `None` for a missing file. Uses ctime because an unreadable file may
 /// be fixed by changing only its owner.
-type Look = Vec<(PathBuf, Option<(u64, i64, i64, u64)>)>;
+type FileStamps = Vec<(PathBuf, Option<(u64, i64, i64, u64)>)>;
 
 /// Sends a message whenever a reload is due. `paths` is called for each poll. Needs a tokio runtime, and
 /// stops when the receiver is dropped.
 pub fn watch(
     paths: impl Fn() -> Vec<PathBuf> + Send + Sync + 'static,
-) -> std::io::Result<mpsc::Receiver<Why>> {
+) -> std::io::Result<mpsc::Receiver<ReloadReason>> {
     let mut hangup = signal(SignalKind::hangup())?;
     let (sender, receiver) = mpsc::channel(1);
     tokio::spawn(async move {
-        let mut known = look(paths()).await;
-        let mut unsettled: Option<Look> = None;
+        let mut known = stat_files(paths()).await;
+        let mut unsettled: Option<FileStamps> = None;
         loop {
             let why = tokio::select! {
                 _ = hangup.recv() => {
-                    known = look(paths()).await;
+                    known = stat_files(paths()).await;
                     unsettled = None;
-                    Some(Why::Signal)
+                    Some(ReloadReason::Signal)
                 }
-                () = tokio::time::sleep(LOOK_EVERY) => {
-                    let now = look(paths()).await;
+                () = tokio::time::sleep(POLL_INTERVAL) => {
+                    let now = stat_files(paths()).await;
                     if now == known {
                         unsettled = None;
                         None
                     } else if unsettled.as_ref() == Some(&now) {
                         known = now;
                         unsettled = None;
-                        Some(Why::Changed)
+                        Some(ReloadReason::Changed)
                     } else {
                         unsettled = Some(now);
                         None
@@ -64,7 +64,7 @@ pub fn watch(
 }
 
 /// Runs on a blocking thread so that a hung file system cannot stall the loop.
-async fn look(paths: Vec<PathBuf>) -> Look {
+async fn stat_files(paths: Vec<PathBuf>) -> FileStamps {
     let look = move || {
         let one = |path: PathBuf| {
             let meta = std::fs::metadata(&path).ok();
@@ -81,11 +81,11 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_change_is_told_once_it_has_settled() {
+    async fn change_is_reported_once_stable() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("secret");
         std::fs::write(&path, "one").unwrap();
-        let mut told = watch({
+        let mut reloads = watch({
             let paths = vec![path.clone(), dir.path().join("absent")];
             move || paths.clone()
         })
@@ -93,11 +93,11 @@ mod tests {
         // Wait for the first poll. An earlier write would not count as a change.
         tokio::time::sleep(Duration::from_millis(300)).await;
         std::fs::write(&path, "two and more").unwrap();
-        let why = tokio::time::timeout(Duration::from_secs(20), told.recv()).await.unwrap();
-        assert_eq!(why, Some(Why::Changed));
+        let why = tokio::time::timeout(Duration::from_secs(20), reloads.recv()).await.unwrap();
+        assert_eq!(why, Some(ReloadReason::Changed));
         // A permission change must trigger a reload too, because it can make an unreadable key readable.
         std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
-        let why = tokio::time::timeout(Duration::from_secs(20), told.recv()).await.unwrap();
-        assert_eq!(why, Some(Why::Changed));
+        let why = tokio::time::timeout(Duration::from_secs(20), reloads.recv()).await.unwrap();
+        assert_eq!(why, Some(ReloadReason::Changed));
     }
 }

@@ -7,7 +7,7 @@ use crate::net::replica_link::Follower;
 use crate::rdb::{Loaded, RdbError};
 use crate::server::Server;
 use crate::server::replication::apply::Applied;
-use crate::server::replication::handshake::{Fault, Membership, Terms};
+use crate::server::replication::handshake::{Fault, Membership, HandshakeParams};
 use crate::server::replication::upstream::{LinkFault, LinkPhase};
 use crate::stdx::time::{Duration, Now};
 
@@ -15,17 +15,17 @@ impl Engine {
     fn with<T>(&self, call: impl FnOnce(&mut Server, Now) -> T) -> T {
         let mut server = self.server.lock();
         let result = call(&mut server, clock::now());
-        let stirred = server.is_stirred();
+        let needs_wakeup = server.is_stirred();
         drop(server);
-        if stirred {
-            self.stirred.notify_one();
+        if needs_wakeup {
+            self.wakeup.notify_one();
         }
         result
     }
 }
 
 impl Follower for Engine {
-    fn terms(&self, generation: u64) -> Option<Terms> {
+    fn terms(&self, generation: u64) -> Option<HandshakeParams> {
         self.with(|server, _| server.link_terms(generation))
     }
 
@@ -78,7 +78,7 @@ impl Follower for Engine {
         self.with(|server, _| server.link_offset(generation).map(|_| server.link_synced()))
     }
 
-    fn hash_seed(&self) -> crate::rdb::Ground {
+    fn hash_seed(&self) -> crate::rdb::LoadOptions {
         self.with(|server, _| server.link_seed())
     }
 

@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_cannot_be_a_secret_is_named() {
+    fn invalid_secret_files_are_reported() {
         let logger = Logger::root(slog::Discard, slog::o!());
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("secret");

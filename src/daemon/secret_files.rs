@@ -40,7 +40,7 @@ impl SecretFiles {
 
     /// Rereads the files. Returns the passwords that changed, and an error for each unusable file.
     pub fn reload(&mut self, logger: &Logger) -> (NewSecrets, Vec<String>) {
-        let mut wrong = Vec::new();
+        let mut errors = Vec::new();
         let mut again = |key: &str, own: &mut Option<(PathBuf, Secret)>| {
             let (path, known) = own.as_mut()?;
             match read(key, path, logger) {
@@ -50,14 +50,14 @@ impl SecretFiles {
                     Some(secret)
                 }
                 Err(why) => {
-                    wrong.push(format!("{why}; keeping the previous password"));
+                    errors.push(format!("{why}; keeping the previous password"));
                     None
                 }
             }
         };
         let requirepass = again("requirepass-file", &mut self.requirepass);
         let masterauth = again("masterauth-file", &mut self.masterauth);
-        (NewSecrets { requirepass, masterauth }, wrong)
+        (NewSecrets { requirepass, masterauth }, errors)
     }
 
     pub fn paths(&self) -> impl Iterator<Item = PathBuf> + '_ {
@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_changed_is_new_and_a_bad_file_changes_nothing() {
+    fn reload_returns_changes_and_ignores_invalid_file() {
         let logger = Logger::root(slog::Discard, slog::o!());
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("pass");
@@ -80,10 +80,10 @@ mod tests {
         assert_eq!(config.requirepass.as_ref().map(Secret::expose), Some("one"));
         assert!(files.reload(&logger).0.is_empty());
         std::fs::write(&path, "\n").unwrap();
-        let (news, wrong) = files.reload(&logger);
-        assert!(news.is_empty() && wrong[0].contains("is empty"), "{wrong:?}");
+        let (changed, errors) = files.reload(&logger);
+        assert!(changed.is_empty() && errors[0].contains("is empty"), "{errors:?}");
         std::fs::write(&path, "two\n").unwrap();
-        let (news, wrong) = files.reload(&logger);
-        assert_eq!((news.requirepass.as_ref().map(Secret::expose), wrong.len()), (Some("two"), 0));
+        let (changed, errors) = files.reload(&logger);
+        assert_eq!((changed.requirepass.as_ref().map(Secret::expose), errors.len()), (Some("two"), 0));
     }
 }

@@ -38,33 +38,33 @@ use crate::config::sentinel::SentinelConfig;
 use crate::consensus::Role;
 use crate::daemon::alert_sender::AlertSender;
 use crate::daemon::clock;
-use crate::daemon::errand_runner::{ErrandRunner, News, Report};
+use crate::daemon::errand_runner::{HookRunner, HookEvent, Report};
 use crate::daemon::panics;
 use crate::daemon::shutdown::Shutdown;
 use crate::daemon::systemd::Notifier;
 use crate::model::status::WebhookStatus;
 use crate::model::webhook::Progress;
 use crate::model::{Address, NodeId};
-use crate::net::http::Door;
+use crate::net::http::HttpAuth;
 use crate::net::link::Links;
 use crate::net::peer_link::{self, PeerLinks};
 use crate::net::served::Served;
 use crate::net::stream::Stream;
 use crate::sentinel::{Action, Input, LinkError, Sentinel};
 use crate::stdx::time::{Duration, Instant, Now};
-use asks::Asks;
+use asks::HttpCommands;
 use clients::Clients;
-use connection::Newcomer;
+use connection::NewClient;
 use log_writer::LogWriter;
-use material::Material;
-pub use material::unfit_material;
+use material::TlsContext;
+pub use material::check_tls_and_cluster_secret;
 use secrets::Secrets;
 use slog::Logger;
-use sources::{Begun, Sources};
+use sources::{LoopInput, Sources};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
-pub use users::wrong_users;
+pub use users::check_users;
 use view::Cache;
 use voters::Voters;
 
@@ -84,13 +84,13 @@ pub enum Fatal {
 }
 
 impl Fatal {
-    fn because(error: impl std::fmt::Display) -> Self {
+    fn from_error(error: impl std::fmt::Display) -> Self {
         Fatal::Failed(error.to_string())
     }
 }
 
 /// Time allowed at exit for flushing output to peers and clients.
-const LAST_WORDS: Duration = Duration::from_millis(100);
+const EXIT_FLUSH_TIME: Duration = Duration::from_millis(100);
 
 /// Runs a sentinel until it is asked to stop (`Ok`) or cannot go on.
 pub fn run(config: SentinelConfig, logger: Logger) -> Result<(), Fatal> {
@@ -99,14 +99,14 @@ pub fn run(config: SentinelConfig, logger: Logger) -> Result<(), Fatal> {
         .build()
         .map_err(|error| Fatal::Failed(format!("cannot start: {error}")))?;
     let ended = runtime.block_on(async {
-        let shutdown = Shutdown::on_signals().map_err(Fatal::because)?;
+        let shutdown = Shutdown::on_signals().map_err(Fatal::from_error)?;
         let Some((shell, first)) = start::start(config, logger.clone(), shutdown).await? else {
             return Ok(());
         };
         // Installed after start-up, where a database panic caused by a corrupt log is converted to an error.
-        panics::end_the_process(&logger);
+        panics::abort_on_panic(&logger);
         // Spawned as a task because waking the `block_on` future costs the runtime a write syscall each time.
-        tokio::spawn(shell.run(first)).await.unwrap_or_else(|error| Err(Fatal::because(error)))
+        tokio::spawn(shell.run(first)).await.unwrap_or_else(|error| Err(Fatal::from_error(error)))
     });
     // A hung DNS lookup must not delay the exit.
     runtime.shutdown_background();
@@ -122,11 +122,11 @@ struct Shell {
     cluster: String,
     links: Links<Address>,
     peers: PeerLinks,
-    material: Material,
+    tls: TlsContext,
     fresh_secrets: mpsc::Receiver<Secrets>,
     secrets: Secrets,
     link_faults_logged: BTreeMap<Address, LinkError>,
-    door: Arc<Door>,
+    http_auth: Arc<HttpAuth>,
     voters: Voters,
     logged_join_obstacle: Option<String>,
     peer_search: Option<founding::PeerSearch>,
@@ -134,15 +134,15 @@ struct Shell {
     peer_events: mpsc::Receiver<peer_link::LinkEvent>,
     clients: Clients,
     served: Served,
-    newcomers: mpsc::Receiver<Newcomer>,
+    new_clients: mpsc::Receiver<NewClient>,
     /// Commands submitted over HTTP.
-    asks: Asks,
+    http_commands: HttpCommands,
     alerts: AlertSender,
     alert_progress: mpsc::UnboundedReceiver<Progress>,
     alert_status: watch::Receiver<Vec<WebhookStatus>>,
-    errands: ErrandRunner,
-    errand_news: mpsc::UnboundedReceiver<News>,
-    errand_reports: Vec<Report>,
+    hooks: HookRunner,
+    hook_events: mpsc::UnboundedReceiver<HookEvent>,
+    hook_reports: Vec<Report>,
     publisher: publisher::Publisher,
     cache: Cache,
     drills: drills::DrillRunner,
@@ -151,40 +151,40 @@ struct Shell {
     batch: batch::Batch,
     started: Instant,
     status_due: Instant,
-    small_due: Instant,
+    code_release_due: Instant,
     /// Grows after each release, because the duration of start-up depends on the machine and the number of
     /// groups.
-    small_every: Duration,
-    told_role: Option<(Role, u64, Option<NodeId>)>,
+    code_release_interval: Duration,
+    logged_role: Option<(Role, u64, Option<NodeId>)>,
     members_version: u64,
-    told_removed: bool,
-    told_outgrown: bool,
+    logged_removed: bool,
+    logged_snapshot_too_large: bool,
     majority_warning: majority_warning::MajorityWarning,
     limit_warnings: capacity::LimitWarnings,
-    told_unreadable: Option<String>,
-    told_unlike_file: bool,
+    logged_unreadable: Option<String>,
+    logged_config_differences: bool,
     stopping: Option<String>,
     /// Set while a leader that is stopping waits for its successor.
     transfer: Option<stopping::Transfer>,
     /// A Raft log write failed and the peers were notified. No further action is allowed.
-    last_words_said: bool,
+    disk_failure_announced: bool,
 }
 
 impl Shell {
     async fn run(mut self, first: Vec<Action>) -> Result<(), Fatal> {
-        let ended = self.work(first).await;
-        if ended.is_ok() || self.last_words_said {
-            let words = async {
+        let ended = self.run_loop(first).await;
+        if ended.is_ok() || self.disk_failure_announced {
+            let flush = async {
                 loop {
                     self.served.next().await;
                 }
             };
             // The future never completes, so the timeout is expected.
-            let _ = tokio::time::timeout(LAST_WORDS, words).await;
+            let _ = tokio::time::timeout(EXIT_FLUSH_TIME, flush).await;
         }
         match ended {
             Err(Fatal::Forgotten(why)) => {
-                let (config, way) = (self.core.config().clone(), self.material.peer_way());
+                let (config, way) = (self.core.config().clone(), self.tls.peer_way());
                 let secret = start::cluster_secret(&self.secrets)?;
                 let next = self.core.ledger().membership.next_id();
                 Err(rejoin::advise(&why, &config, &way, &secret, next).await)
@@ -193,8 +193,8 @@ impl Shell {
         }
     }
 
-    async fn work(&mut self, first: Vec<Action>) -> Result<(), Fatal> {
-        self.carry_out(clock::now(), first)?;
+    async fn run_loop(&mut self, first: Vec<Action>) -> Result<(), Fatal> {
+        self.execute(clock::now(), first)?;
         self.notifier.ready("no quorum contact yet");
         loop {
             let now = clock::now();
@@ -203,10 +203,10 @@ impl Shell {
                 self.notifier.beat(now.mono);
             }
             self.run_batch(now)?;
-            self.tend_errands(now)?;
-            self.tend_held(now)?;
+            self.poll_hooks(now)?;
+            self.release_held_clients(now)?;
             let may_exit = self.advance_stop(now)?;
-            self.look_around(now)?;
+            self.housekeeping(now)?;
             if may_exit {
                 return Ok(());
             }
@@ -215,21 +215,21 @@ impl Shell {
         }
     }
 
-    fn take_input(&mut self, begun: Begun) -> Result<(), Fatal> {
-        match begun {
-            Begun::Peer(event) => self.batch.peers.push(event),
-            Begun::PeerConnection(stream) => self.peers.accept(stream),
-            Begun::Link(event) => self.batch.links.push_back(event),
-            Begun::Client(arrived) => self.client(arrived)?,
-            Begun::Newcomer(newcomer) => self.accept(newcomer),
-            Begun::Secrets(secrets) => self.take_up(*secrets)?,
-            Begun::Webhook(progress) => self.input(clock::now(), Input::Webhook(progress))?,
-            Begun::Ask(ask) => self.ask(ask)?,
-            Begun::Drill(news) => self.input(clock::now(), *news)?,
-            Begun::Errand(news) => self.errand_news(news)?,
-            Begun::Stop(name) => self.stopping = Some(name.to_owned()),
-            Begun::Log(progress) => self.log_progress(progress)?,
-            Begun::Time => {}
+    fn take_input(&mut self, input: LoopInput) -> Result<(), Fatal> {
+        match input {
+            LoopInput::Peer(event) => self.batch.peers.push(event),
+            LoopInput::PeerConnection(stream) => self.peers.accept(stream),
+            LoopInput::Link(event) => self.batch.links.push_back(event),
+            LoopInput::Client(arrived) => self.client(arrived)?,
+            LoopInput::NewClient(newcomer) => self.accept(newcomer),
+            LoopInput::Secrets(secrets) => self.apply_secrets(*secrets)?,
+            LoopInput::Webhook(progress) => self.input(clock::now(), Input::Webhook(progress))?,
+            LoopInput::HttpCommand(ask) => self.handle_http_command(ask)?,
+            LoopInput::Drill(news) => self.input(clock::now(), *news)?,
+            LoopInput::Hook(news) => self.handle_hook_event(news)?,
+            LoopInput::Stop(name) => self.stopping = Some(name.to_owned()),
+            LoopInput::Log(progress) => self.log_progress(progress)?,
+            LoopInput::Timer => {}
         }
         Ok(())
     }
@@ -237,6 +237,6 @@ impl Shell {
     fn input(&mut self, now: Now, input: Input) -> Result<(), Fatal> {
         let mut actions = Vec::new();
         self.core.handle(now, input, &mut actions);
-        self.carry_out(now, actions)
+        self.execute(now, actions)
     }
 }

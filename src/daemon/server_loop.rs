@@ -13,29 +13,29 @@ use super::memory_meter;
 use super::panics;
 use super::pid_file::PidFile;
 use super::ports::{self, Kind, Ports};
-use super::server_material::Material;
+use super::server_material::Credentials;
 use super::shutdown::Signals;
-use super::surroundings::Outside;
+use super::surroundings::ProcessConfigApplier;
 use super::systemd::Notifier;
 use crate::config::server::ServerConfig;
-use crate::net::courtesy::Courtesy;
+use crate::net::courtesy::Yielder;
 use crate::net::io_threads::IoThreads;
 use crate::net::listener;
 use crate::net::unix;
 use crate::server::Input;
-use crate::server::gate::Proof;
+use crate::server::gate::Durability;
 use crate::stdx::time::{Duration, Instant};
-use actions::{Hands, carry_out};
+use actions::{Workers, execute};
 use parking_lot::MutexGuard;
 use slog::{Logger, error, info, warn};
-use start::{equip, open_state, start_hands};
+use start::{build_server, open_state, start_workers};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Time allowed at exit for clients to receive pending replies.
-const FAREWELL: Duration = Duration::from_millis(50);
+const EXIT_FLUSH_TIME: Duration = Duration::from_millis(50);
 /// If loading takes longer than this, connections are accepted while it continues.
-const HEARD_AFTER: std::time::Duration = std::time::Duration::from_millis(200);
+const ACCEPT_WHILE_LOADING_AFTER: std::time::Duration = std::time::Duration::from_millis(200);
 const MEMORY_PERIOD: Duration = Duration::from_millis(100);
 
 /// A fatal server error. The message says where it occurred and how to fix it.
@@ -45,7 +45,7 @@ pub struct ServerError(pub String);
 
 /// Runs until SIGTERM, SIGINT or SHUTDOWN.
 pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> {
-    panics::end_the_process(&logger);
+    panics::abort_on_panic(&logger);
     check_directory(&config)?;
     // The path is displayed and written to files, so it must not depend on the working directory.
     let absolute = std::fs::canonicalize(&config.dir).ok().filter(|path| path.to_str().is_some());
@@ -55,7 +55,7 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
     claims.take(&config).map_err(|(_, why)| ServerError(why))?;
     machine::raise_descriptor_limit(&mut config, &logger);
     if config.stock.huge_pages_disabled {
-        machine::forgo_huge_pages(&logger);
+        machine::disable_huge_pages(&logger);
     }
     let pid_file =
         config.stock.pidfile.as_ref().map(|path| PidFile::write(config.dir.join(path))).transpose();
@@ -66,7 +66,7 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
     if let Err(why) = machine::set_oom_score(&config.stock.oom, config.replicaof.is_some()) {
         warn!(logger, "oom-score-adj: {why}");
     }
-    let material = Arc::new(Material::read(&mut config, &logger).map_err(ServerError)?);
+    let credentials = Arc::new(Credentials::read(&mut config, &logger).map_err(ServerError)?);
     let refused = |error: listener::BindError| ServerError(error.to_string());
     let tls_listeners = Kind::Tls.bind(&config, &logger).map_err(refused)?;
     let unix = config
@@ -92,7 +92,7 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
     let (mut state, kept) = open_state(&config)?;
     state.load_released_role(&mut config.replicaof).map_err(ServerError)?;
     let (server, progress) =
-        equip(&config, kept, state.group_id().cloned(), [port_of(&listeners), port_of(&tls_listeners)])?;
+        build_server(&config, kept, state.group_id().cloned(), [port_of(&listeners), port_of(&tls_listeners)])?;
     let queue = server.log_queue();
     let engine = Arc::new(Engine::new(server, logger.clone()));
     engine.set_limits(&config);
@@ -106,7 +106,7 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
             "io_uring is unavailable ({error}): using separate system calls for each socket"
         );
     }
-    let hands = start_hands(&config, state, &engine, &threads, &material)?;
+    let workers = start_workers(&config, state, &engine, &threads, &credentials)?;
     let clients_max = config.clients_max;
     // Absolute, so that it stays valid if the working directory changes.
     let config_file = config.file.as_ref().and_then(|path| std::path::absolute(path).ok());
@@ -119,7 +119,7 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
         // Let a small data set finish loading before the first client is accepted.
         tokio::select! {
             result = loading.ended() => result?,
-            () = tokio::time::sleep(HEARD_AFTER) => {
+            () = tokio::time::sleep(ACCEPT_WHILE_LOADING_AFTER) => {
                 info!(logger, "still loading the data set; accepting connections and replying LOADING");
             }
             _ = signals.next(false) => return Ok(()),
@@ -127,12 +127,12 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
         let threads = Arc::new(threads);
         let ports = Ports::new(&engine, threads.clone(), clients_max);
         ports.serve(Kind::Plain, listeners, None);
-        ports.serve(Kind::Tls, tls_listeners, material.acceptor().as_ref());
-        engine.server.lock().set_surroundings(Arc::new(Outside {
+        ports.serve(Kind::Tls, tls_listeners, credentials.acceptor().as_ref());
+        engine.server.lock().set_surroundings(Arc::new(ProcessConfigApplier {
             engine: Arc::downgrade(&engine),
             claims: Arc::downgrade(&claims),
             ports,
-            material: material.clone(),
+            credentials: credentials.clone(),
             file: config_file,
         }));
         // Dropped when the loop ends, which removes the socket file.
@@ -143,10 +143,10 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
             tokio::spawn(unix::accept(listener, path.into(), threads.clone(), engine.clone()));
             _socket_file = Some(file);
         }
-        material
-            .watch(&engine, hands.aclfile.clone())
+        credentials
+            .watch(&engine, workers.aclfile.clone())
             .map_err(|error| ServerError(format!("cannot install signal handlers: {error}")))?;
-        turn(&engine, &hands, signals, loading).await
+        run_loop(&engine, &workers, signals, loading).await
     });
     // A hung file access or DNS lookup must not delay the exit.
     runtime.shutdown_background();
@@ -154,13 +154,13 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
 }
 
 /// The server loop: handles due inputs, executes the resulting actions, then sleeps.
-async fn turn(
+async fn run_loop(
     engine: &Arc<Engine>,
-    hands: &Hands,
+    workers: &Workers,
     mut signals: Signals,
     mut loading: Loading,
 ) -> Result<(), ServerError> {
-    let mut notifier = if hands.is_supervised { Notifier::from_environment() } else { Notifier::silent() };
+    let mut notifier = if workers.is_supervised { Notifier::from_environment() } else { Notifier::silent() };
     if let Err(error) = notifier.cover_long_commands(|| cpu_seconds()[0].iter().sum()) {
         warn!(
             engine.logger,
@@ -175,7 +175,7 @@ async fn turn(
     let mut memory_at = Instant::ZERO;
     let mut oom = engine.server.lock().oom_standing();
     let mut is_ending = false;
-    let mut walk: Option<Courtesy> = None;
+    let mut walk: Option<Yielder> = None;
     loop {
         let now = clock::now();
         notifier.beat(now.mono);
@@ -201,8 +201,8 @@ async fn turn(
             }
             let (wakeup, oom) = (server.next_wakeup(now), server.oom_standing());
             is_ending = server.is_ending();
-            engine.is_walking.store(server.is_walking(), Relaxed);
-            walk = (server.is_walking() && !is_ending).then(|| walk.unwrap_or_else(Courtesy::begin));
+            engine.snapshot_in_progress.store(server.is_walking(), Relaxed);
+            walk = (server.is_walking() && !is_ending).then(|| walk.unwrap_or_else(Yielder::begin));
             // Snapshot slices run back to back, so unlock fairly to let waiting threads in between them.
             MutexGuard::unlock_fair(server);
             (wakeup, oom)
@@ -213,18 +213,18 @@ async fn turn(
             warn!(engine.logger, "oom-score-adj: {why}");
         }
         engine.write_waiting();
-        if let Some(code) = carry_out(engine, hands, actions) {
+        if let Some(code) = execute(engine, workers, actions) {
             finish_log(engine);
-            tokio::time::sleep(FAREWELL).await;
+            tokio::time::sleep(EXIT_FLUSH_TIME).await;
             return if code == 0 { Ok(()) } else { Err(ServerError(format!("exited with code {code}"))) };
         }
         if let Some(courtesy) = &mut walk {
             courtesy.step_aside();
         }
         let wakeup = wakeup.map_or(memory_at, |wakeup| wakeup.min(memory_at));
-        let nap = wakeup.since(clock::mono());
+        let delay = wakeup.since(clock::mono());
         input = tokio::select! {
-            () = engine.stirred.notified() => Input::Tick,
+            () = engine.wakeup.notified() => Input::Tick,
             result = loading.ended(), if !loading.is_over() => {
                 result?;
                 notifier.ready("serving");
@@ -235,16 +235,16 @@ async fn turn(
                 extended = Instant::ZERO;
                 Input::Terminate { by_interrupt: signal == "SIGINT" }
             }
-            () = pause(nap) => Input::Tick,
+            () = pause(delay) => Input::Tick,
         };
     }
 }
 
 /// Sleeps for `delay`. Yields even if it is zero, so that other tasks can run.
-async fn pause(nap: Duration) {
-    match nap {
+async fn pause(delay: Duration) {
+    match delay {
         Duration::ZERO => tokio::task::yield_now().await,
-        nap => tokio::time::sleep(nap).await,
+        delay => tokio::time::sleep(delay).await,
     }
 }
 
@@ -253,7 +253,7 @@ fn finish_log(engine: &Engine) {
     if !engine.server.lock().is_log_on() {
         return;
     }
-    engine.gate.require(Proof::Synced);
+    engine.gate.require(Durability::Synced);
     if engine.log.get().is_some_and(|log| !log.finish()) {
         error!(
             engine.logger,

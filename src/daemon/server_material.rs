@@ -7,7 +7,7 @@ use super::acl_file;
 use super::engine::Engine;
 use super::reload;
 use super::secret_files::SecretFiles;
-use super::tls_files::{self, Dialling, Serving};
+use super::tls_files::{self, TlsClientFiles, TlsServerFiles};
 use crate::config::server::ServerConfig;
 use crate::net::tls::{Acceptor, Connector};
 use crate::server::Input;
@@ -16,7 +16,7 @@ use slog::{Logger, error, info};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-pub(super) struct Material {
+pub(super) struct Credentials {
     inner: Mutex<Inner>,
     logger: Logger,
 }
@@ -28,8 +28,8 @@ struct Inner {
 
 /// The TLS state for one configuration.
 pub(super) struct Tls {
-    serving: Option<Serving>,
-    dialling: Option<Dialling>,
+    serving: Option<TlsServerFiles>,
+    dialling: Option<TlsClientFiles>,
     /// Whether links to a master and to a MIGRATE target use TLS.
     to_master: bool,
     to_target: bool,
@@ -38,9 +38,9 @@ pub(super) struct Tls {
 impl Tls {
     fn read(config: &ServerConfig, logger: &Logger) -> Result<Self, String> {
         let serving = config.tls_server()?;
-        let serving = serving.map(|files| Serving::start(files, config.tls_auth_clients, None, logger));
+        let serving = serving.map(|files| TlsServerFiles::start(files, config.tls_auth_clients, None, logger));
         let dialling =
-            config.tls_dialling()?.map(|files| Dialling::verifying(files, config.tls.verify_name, logger));
+            config.tls_dialling()?.map(|files| TlsClientFiles::verifying(files, config.tls.verify_name, logger));
         Ok(Tls {
             serving: serving.transpose()?,
             dialling: dialling.transpose()?,
@@ -58,12 +58,12 @@ impl Tls {
     }
 }
 
-impl Material {
+impl Credentials {
     /// Reads the files and stores their passwords in `config`.
     pub(super) fn read(config: &mut ServerConfig, logger: &Logger) -> Result<Self, String> {
         let secrets = SecretFiles::read_into(config, logger)?;
         let tls = Tls::read(config, logger)?;
-        Ok(Material { inner: Mutex::new(Inner { secrets, tls }), logger: logger.clone() })
+        Ok(Credentials { inner: Mutex::new(Inner { secrets, tls }), logger: logger.clone() })
     }
 
     pub(super) fn acceptor(&self) -> Option<Arc<Acceptor>> {
@@ -103,8 +103,8 @@ impl Material {
     fn paths(&self) -> Vec<PathBuf> {
         let inner = self.inner.lock();
         let tls = &inner.tls;
-        let paths = tls.serving.iter().flat_map(Serving::paths);
-        paths.chain(tls.dialling.iter().flat_map(Dialling::paths)).chain(inner.secrets.paths()).collect()
+        let paths = tls.serving.iter().flat_map(TlsServerFiles::paths);
+        paths.chain(tls.dialling.iter().flat_map(TlsClientFiles::paths)).chain(inner.secrets.paths()).collect()
     }
 
     /// Starts watching the files. An invalid file is logged and the previous values stay in use.
@@ -115,19 +115,19 @@ impl Material {
     ) -> std::io::Result<()> {
         let watched = self.clone();
         let mut due = reload::watch(move || watched.paths())?;
-        let (engine, material) = (engine.clone(), self.clone());
+        let (engine, credentials) = (engine.clone(), self.clone());
         tokio::spawn(async move {
             while let Some(why) = due.recv().await {
-                let (engine, material) = (engine.clone(), material.clone());
+                let (engine, credentials) = (engine.clone(), credentials.clone());
                 // Reload the `aclfile` only on SIGHUP, because rules set at run time may not be in it.
-                let aclfile = aclfile.clone().filter(|_| why == reload::Why::Signal);
+                let aclfile = aclfile.clone().filter(|_| why == reload::ReloadReason::Signal);
                 let read = move || {
-                    if why == reload::Why::Signal {
-                        info!(material.logger, "reloading certificates and secrets");
+                    if why == reload::ReloadReason::Signal {
+                        info!(credentials.logger, "reloading certificates and secrets");
                     }
-                    material.read_again(&engine);
+                    credentials.reload_files(&engine);
                     if let Some(path) = aclfile {
-                        load_users(&engine, &path, &material.logger);
+                        load_users(&engine, &path, &credentials.logger);
                     }
                 };
                 if tokio::task::spawn_blocking(read).await.is_err() {
@@ -138,24 +138,24 @@ impl Material {
         Ok(())
     }
 
-    fn read_again(&self, engine: &Engine) {
+    fn reload_files(&self, engine: &Engine) {
         let mut inner = self.inner.lock();
         let log = &self.logger;
-        let (news, wrong) = inner.secrets.reload(log);
-        for why in wrong {
+        let (changed, errors) = inner.secrets.reload(log);
+        for why in errors {
             error!(log, "{why}");
         }
-        if !news.is_empty() {
-            let names = [("requirepass-file", &news.requirepass), ("masterauth-file", &news.masterauth)];
+        if !changed.is_empty() {
+            let names = [("requirepass-file", &changed.requirepass), ("masterauth-file", &changed.masterauth)];
             let new: Vec<&str> =
                 names.iter().filter(|(_, secret)| secret.is_some()).map(|(name, _)| *name).collect();
             info!(log, "new secrets loaded: {}", new.join(", "));
-            engine.tell(Input::Secrets(news));
+            engine.send_input(Input::Secrets(changed));
         }
         let tls = &mut inner.tls;
         let serving = tls.serving.iter_mut().map(|serving| serving.reload(log));
-        let results = serving.chain(tls.dialling.iter_mut().map(Dialling::reload)).collect();
-        tls_files::tell_of_reload(results, log);
+        let results = serving.chain(tls.dialling.iter_mut().map(TlsClientFiles::reload)).collect();
+        tls_files::log_reload_results(results, log);
     }
 }
 

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 /// A shutdown request. Cheap to clone; every clone sees the same request.
 #[derive(Clone, Debug)]
 pub struct Shutdown {
-    wish: watch::Receiver<Option<&'static str>>,
+    request: watch::Receiver<Option<&'static str>>,
 }
 
 impl Shutdown {
@@ -30,29 +30,29 @@ impl Shutdown {
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut hangup = signal(SignalKind::hangup())?;
-        let (sender, wish) = watch::channel(None);
+        let (sender, request) = watch::channel(None);
         tokio::spawn(async move {
-            let name = first(&mut terminate, &mut interrupt, &mut hangup, ends_with_terminal).await;
+            let name = next_signal(&mut terminate, &mut interrupt, &mut hangup, ends_with_terminal).await;
             let _ = sender.send(Some(name));
             // A closing terminal may send SIGHUP twice, which must not force an exit.
-            let again = first(&mut terminate, &mut interrupt, &mut hangup, false).await;
+            let again = next_signal(&mut terminate, &mut interrupt, &mut hangup, false).await;
             // The conventional status of a process that a signal ended.
             std::process::exit(if again == "SIGTERM" { 143 } else { 130 });
         });
-        Ok(Shutdown { wish })
+        Ok(Shutdown { request })
     }
 
     /// A `Shutdown` that the test triggers by sending a signal name.
     #[cfg(test)]
-    fn by_hand() -> (watch::Sender<Option<&'static str>>, Self) {
-        let (sender, wish) = watch::channel(None);
-        (sender, Shutdown { wish })
+    fn manual() -> (watch::Sender<Option<&'static str>>, Self) {
+        let (sender, request) = watch::channel(None);
+        (sender, Shutdown { request })
     }
 
     /// Returns the signal's name when the process was asked to stop.
     pub async fn requested(&mut self) -> &'static str {
-        let told = self.wish.wait_for(Option::is_some).await.map(|name| name.unwrap_or("stop")).ok();
-        match told {
+        let received = self.request.wait_for(Option::is_some).await.map(|name| name.unwrap_or("stop")).ok();
+        match received {
             Some(name) => name,
             // The sender is gone, so no request can arrive.
             None => std::future::pending().await,
@@ -61,7 +61,7 @@ impl Shutdown {
 
     #[cfg(test)]
     fn is_requested(&self) -> bool {
-        self.wish.borrow().is_some()
+        self.request.borrow().is_some()
     }
 }
 
@@ -101,7 +101,7 @@ fn ignores_hangup(status: &str) -> bool {
     mask.is_some_and(|mask| u64::from_str_radix(mask.trim(), 16).is_ok_and(|mask| mask & 1 != 0))
 }
 
-async fn first(
+async fn next_signal(
     terminate: &mut Signal,
     interrupt: &mut Signal,
     hangup: &mut Signal,
@@ -125,8 +125,8 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn every_clone_hears_the_wish() {
-        let (sender, mut first) = Shutdown::by_hand();
+    async fn every_clone_sees_the_request() {
+        let (sender, mut first) = Shutdown::manual();
         let mut second = first.clone();
         assert!(!first.is_requested());
         sender.send(Some("SIGTERM")).unwrap();

@@ -2,8 +2,8 @@
 //! that work. Results return to the loop as engine inputs.
 
 use crate::disk::snapshot::SnapshotFile;
-use crate::net::courtesy::{Courtesy, lower_priority};
-use crate::rdb::{Packing, Part};
+use crate::net::courtesy::{Yielder, lower_priority};
+use crate::rdb::{PartEncoder, Part};
 use crate::server::Input;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Sender, channel};
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 /// Upper limit of a throttling pause. Unless the snapshot is urgent, the thread sleeps as long as it worked:
 /// under a CPU quota, one more busy thread gets the whole process throttled for tens of milliseconds.
-const REST_MAX: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_millis(20);
 
 /// Write rate limit, close to that of a forked Redis child. A VM host charges disk I/O to the same quota, and
 /// AOF fsyncs need the same disk.
@@ -19,12 +19,12 @@ const BYTES_PER_SECOND_MAX: u64 = 125_000_000;
 
 /// The pause after writing a part. Parts grow when client writes outpace the snapshot; the pause is capped so
 /// that it does not grow with them.
-fn rest(worked: Duration, bytes: usize) -> Duration {
+fn throttle_pause(worked: Duration, bytes: usize) -> Duration {
     let paced = Duration::from_micros(bytes as u64 * 1_000_000 / BYTES_PER_SECOND_MAX);
-    paced.saturating_sub(worked).max(worked).min(REST_MAX)
+    paced.saturating_sub(worked).max(worked).min(PAUSE_MAX)
 }
 
-pub enum Order {
+pub enum SnapshotJob {
     Begin,
     /// The base of the append-only file.
     BeginBase,
@@ -40,55 +40,55 @@ pub enum Order {
 pub fn start(
     path: PathBuf,
     base: PathBuf,
-    tell: impl Fn(Input) + Send + 'static,
-) -> std::io::Result<Sender<Order>> {
+    notify: impl Fn(Input) + Send + 'static,
+) -> std::io::Result<Sender<SnapshotJob>> {
     let (orders, inbox) = channel();
     std::thread::Builder::new().name("snapshot".into()).spawn(move || {
         lower_priority();
         let mut file: Option<SnapshotFile> = None;
         let mut current = &path;
-        let mut packing = Packing::default();
-        let mut courtesy = Courtesy::begin();
+        let mut packing = PartEncoder::default();
+        let mut yielder = Yielder::begin();
         for order in inbox {
-            if matches!(order, Order::Begin | Order::BeginBase) {
-                packing = Packing::default();
-                courtesy = Courtesy::begin();
+            if matches!(order, SnapshotJob::Begin | SnapshotJob::BeginBase) {
+                packing = PartEncoder::default();
+                yielder = Yielder::begin();
             }
             let result = match order {
-                Order::Begin => {
+                SnapshotJob::Begin => {
                     current = &path;
                     SnapshotFile::create(current).map(|new| file = Some(new))
                 }
-                Order::BeginBase => {
+                SnapshotJob::BeginBase => {
                     current = &base;
                     create_base(current).map(|new| file = Some(new))
                 }
-                Order::Part { part, in_haste } => {
+                SnapshotJob::Part { part, in_haste } => {
                     let began = Instant::now();
                     let mut between = || {
                         if !in_haste {
-                            courtesy.step_aside()
+                            yielder.step_aside()
                         }
                     };
                     let bytes = packing.pack(part, &mut between);
                     let result = file.as_mut().map_or(Ok(()), |file| file.append(&bytes));
-                    tell(Input::SnapshotPartWritten);
+                    notify(Input::SnapshotPartWritten);
                     if !in_haste {
-                        std::thread::sleep(rest(began.elapsed(), bytes.len()));
+                        std::thread::sleep(throttle_pause(began.elapsed(), bytes.len()));
                     }
                     result
                 }
-                Order::End => match file.take() {
+                SnapshotJob::End => match file.take() {
                     // An earlier failure was already reported.
                     None => Ok(()),
-                    Some(file) => file.publish().map(|()| tell(Input::SnapshotEnded { result: Ok(()) })),
+                    Some(file) => file.publish().map(|()| notify(Input::SnapshotEnded { result: Ok(()) })),
                 },
             };
             if let Err(error) = result {
                 if let Some(file) = file.take() {
                     file.abandon();
                 }
-                tell(Input::SnapshotEnded { result: Err(complaint(current, &error)) });
+                notify(Input::SnapshotEnded { result: Err(write_error(current, &error)) });
             }
         }
     })?;
@@ -101,7 +101,7 @@ fn create_base(path: &Path) -> std::io::Result<SnapshotFile> {
     SnapshotFile::create(path)
 }
 
-fn complaint(path: &Path, error: &std::io::Error) -> String {
+fn write_error(path: &Path, error: &std::io::Error) -> String {
     format!("{} cannot be written ({error}); free space or give this user access", path.display())
 }
 
@@ -110,10 +110,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_rests_for_the_processor_or_for_the_disk_and_never_for_long() {
+    fn pause_limits_cpu_and_disk_use_and_is_capped() {
         let ms = Duration::from_millis;
-        assert_eq!(rest(ms(3), 1000), ms(3));
-        assert_eq!(rest(ms(1), 1_000_000), ms(7));
-        assert_eq!(rest(ms(1), 1 << 30), REST_MAX);
+        assert_eq!(throttle_pause(ms(3), 1000), ms(3));
+        assert_eq!(throttle_pause(ms(1), 1_000_000), ms(7));
+        assert_eq!(throttle_pause(ms(1), 1 << 30), PAUSE_MAX);
     }
 }

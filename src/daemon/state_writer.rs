@@ -17,13 +17,13 @@ use std::time::Duration;
 const LAST_WRITE_MAX: Duration = Duration::from_secs(1);
 
 /// A record to persist, and the ticket under which the engine waits for it.
-pub struct Order {
+pub struct StateWrite {
     pub ticket: u64,
     pub record: Record,
 }
 
 enum Job {
-    Keep(Order, Option<GroupId>),
+    Keep(StateWrite, Option<GroupId>),
     Release { ticket: u64, master: Option<Address> },
     ForgetReleasedRole,
     SetConfiguredRole(Option<Address>),
@@ -32,7 +32,7 @@ enum Job {
 impl Job {
     fn run(self, file: &mut StateFile) -> Option<Input> {
         match self {
-            Job::Keep(Order { ticket, record }, group_id) => {
+            Job::Keep(StateWrite { ticket, record }, group_id) => {
                 file.set_group_id(group_id);
                 Some(Input::Kept { ticket, result: file.keep(&record) })
             }
@@ -51,48 +51,48 @@ impl Job {
 
 /// Handle to the thread. Writes that have not started when it is dropped are discarded without a reply.
 pub struct StateWriter {
-    orders: Sender<Job>,
+    jobs: Sender<Job>,
     /// Locked during a write. `None` after the writer is dropped.
     file: Arc<Mutex<Option<StateFile>>>,
 }
 
 impl StateWriter {
-    pub fn start(file: StateFile, tell: impl Fn(Input) + Send + 'static) -> std::io::Result<StateWriter> {
+    pub fn start(file: StateFile, notify: impl Fn(Input) + Send + 'static) -> std::io::Result<StateWriter> {
         let (orders, inbox) = channel::<Job>();
         let file = Arc::new(Mutex::new(Some(file)));
-        let lent = file.clone();
+        let shared_file = file.clone();
         std::thread::Builder::new().name("state".into()).spawn(move || {
             for job in inbox {
-                let Some(outcome) = lent.lock().as_mut().map(|file| job.run(file)) else { return };
+                let Some(outcome) = shared_file.lock().as_mut().map(|file| job.run(file)) else { return };
                 if let Some(input) = outcome {
-                    tell(input);
+                    notify(input);
                 }
             }
         })?;
-        Ok(StateWriter { orders, file })
+        Ok(StateWriter { jobs: orders, file })
     }
 
     /// Queues a write without blocking. Fails if the thread has exited.
-    pub fn send(&self, order: Order) -> Result<(), SendError<()>> {
-        self.orders.send(Job::Keep(order, None)).map_err(|_| SendError(()))
+    pub fn send(&self, order: StateWrite) -> Result<(), SendError<()>> {
+        self.jobs.send(Job::Keep(order, None)).map_err(|_| SendError(()))
     }
 
     /// Like [`StateWriter::send`], for a server that has a group id.
-    pub(crate) fn send_with_group_id(&self, order: Order, group_id: GroupId) -> Result<(), SendError<()>> {
-        self.orders.send(Job::Keep(order, Some(group_id))).map_err(|_| SendError(()))
+    pub(crate) fn send_with_group_id(&self, order: StateWrite, group_id: GroupId) -> Result<(), SendError<()>> {
+        self.jobs.send(Job::Keep(order, Some(group_id))).map_err(|_| SendError(()))
     }
 
     pub(crate) fn release(&self, ticket: u64, master: Option<Address>) {
         // The thread lives as long as this sender.
-        let _ = self.orders.send(Job::Release { ticket, master });
+        let _ = self.jobs.send(Job::Release { ticket, master });
     }
 
     pub(crate) fn set_configured_role(&self, replicaof: Option<Address>) {
-        let _ = self.orders.send(Job::SetConfiguredRole(replicaof));
+        let _ = self.jobs.send(Job::SetConfiguredRole(replicaof));
     }
 
     pub(crate) fn forget_released_role(&self) {
-        let _ = self.orders.send(Job::ForgetReleasedRole);
+        let _ = self.jobs.send(Job::ForgetReleasedRole);
     }
 }
 
@@ -108,22 +108,22 @@ impl Drop for StateWriter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::supervised::Told;
+    use crate::server::supervised::AssignedRole;
 
     /// On a busy machine, a clean shutdown must not leave the lock file behind.
     #[test]
-    fn the_lock_file_goes_although_the_thread_does_not_run_again() {
+    fn drop_removes_lock_file_while_thread_is_blocked() {
         let dir = tempfile::tempdir().unwrap();
         let (file, _) = StateFile::open(dir.path(), 6379, String::new()).unwrap();
-        let ((tell, told), (_go_on, held)) = (channel(), channel::<()>());
-        let stand_still = move |_| {
-            tell.send(()).unwrap();
+        let ((notify, told), (_go_on, held)) = (channel(), channel::<()>());
+        let block = move |_| {
+            notify.send(()).unwrap();
             let _ = held.recv();
         };
-        let writer = StateWriter::start(file, stand_still).unwrap();
+        let writer = StateWriter::start(file, block).unwrap();
         let (node, group, peers, known) = ("n".into(), "g".into(), Vec::new(), Vec::new());
-        let record = Record { node, group, epoch: 1, told: Told::Master, peers, known, history: None };
-        writer.send(Order { ticket: 1, record }).unwrap();
+        let record = Record { node, group, epoch: 1, told: AssignedRole::Master, peers, known, history: None };
+        writer.send(StateWrite { ticket: 1, record }).unwrap();
         told.recv().unwrap();
         assert!(dir.path().join("vedette-6379.state.lock").exists());
         drop(writer);

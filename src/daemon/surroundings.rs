@@ -9,25 +9,25 @@ use super::engine::Engine;
 use super::logging;
 use super::machine;
 use super::ports::Ports;
-use super::server_material::Material;
+use super::server_material::Credentials;
 use crate::config::server::ServerConfig;
 use crate::disk::{atomic_file, config_files};
-use crate::server::admin::config::{Change, Edit, Surroundings};
+use crate::server::admin::config::{Change, Edit, ConfigApplier};
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-pub(super) struct Outside {
+pub(super) struct ProcessConfigApplier {
     pub(super) engine: Weak<Engine>,
     /// Weak so that the file locks are released at exit.
     pub(super) claims: Weak<Claims>,
     pub(super) ports: Ports,
-    pub(super) material: Arc<Material>,
+    pub(super) credentials: Arc<Credentials>,
     pub(super) file: Option<PathBuf>,
 }
 
-impl Surroundings for Outside {
+impl ConfigApplier for ProcessConfigApplier {
     fn adjust(&self, change: &Change<'_>) -> Result<(), (&'static str, String)> {
         let Change { old, new, is_replica } = *change;
         if let Some(claims) = self.claims.upgrade() {
@@ -36,13 +36,13 @@ impl Surroundings for Outside {
         if new.clients_max > old.clients_max {
             machine::has_descriptors_for(new).map_err(|why| ("maxclients", why))?;
         }
-        let tls = self.material.plan(old, new).map_err(|why| (tls_name(old, new), why))?;
+        let tls = self.credentials.plan(old, new).map_err(|why| (tls_name(old, new), why))?;
         let is_scored = old.stock.oom != new.stock.oom;
         if is_scored {
             machine::set_oom_score(&new.stock.oom, is_replica).map_err(|why| ("oom-score-adj", why))?;
         }
         // Reuse the listeners' acceptor. Its certificates are replaced below.
-        let acceptor = self.material.acceptor().or_else(|| tls.as_ref()?.acceptor());
+        let acceptor = self.credentials.acceptor().or_else(|| tls.as_ref()?.acceptor());
         if let Err(failed) = self.ports.change(old, new, acceptor.as_ref()) {
             if is_scored {
                 // Restoring the previous value is best effort.
@@ -51,7 +51,7 @@ impl Surroundings for Outside {
             return Err(failed);
         }
         if let Some(tls) = tls {
-            self.material.adopt(tls);
+            self.credentials.adopt(tls);
         }
         if old.loglevel != new.loglevel
             && let Some(level) = logging::level_named(&new.loglevel)
@@ -79,7 +79,7 @@ impl Surroundings for Outside {
         if new == text {
             return Ok(());
         }
-        atomic_file::replace_as_it_is(path, new.as_bytes()).map_err(|error| {
+        atomic_file::replace_preserving_metadata(path, new.as_bytes()).map_err(|error| {
             fail(&format!(
                 "{error}; this user needs write access to its directory. A file provided by systemd is a \
                  copy: edit the original instead"

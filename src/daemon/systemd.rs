@@ -74,14 +74,14 @@ impl Notifier {
     /// Reports that the service accepts connections.
     pub fn ready(&mut self, status: &str) {
         self.status = status.to_owned();
-        self.tell(&[NotifyState::Ready, NotifyState::Status(status)]);
+        self.notify(&[NotifyState::Ready, NotifyState::Status(status)]);
     }
 
     /// One line for `systemctl status`; sent only when it changed.
     pub fn status(&mut self, status: &str) {
         if self.status != status {
             self.status = status.to_owned();
-            self.tell(&[NotifyState::Status(status)]);
+            self.notify(&[NotifyState::Status(status)]);
         }
     }
 
@@ -92,7 +92,7 @@ impl Notifier {
         if self.last_beat.is_none_or(|last| now.since(last) >= every) {
             self.last_beat = Some(now);
             self.beats.fetch_add(1, Relaxed);
-            self.tell(&[NotifyState::Watchdog]);
+            self.notify(&[NotifyState::Watchdog]);
         }
     }
 
@@ -122,14 +122,14 @@ impl Notifier {
     /// Extends systemd's start or stop timeout, for example while a large data set is loaded or saved.
     pub fn takes_longer(&self, more: Duration) {
         let us = u32::try_from(more.as_micros()).unwrap_or(u32::MAX);
-        self.tell(&[NotifyState::ExtendTimeoutUsec(us)]);
+        self.notify(&[NotifyState::ExtendTimeoutUsec(us)]);
     }
 
     pub fn stopping(&mut self) {
-        self.tell(&[NotifyState::Stopping]);
+        self.notify(&[NotifyState::Stopping]);
     }
 
-    fn tell(&self, states: &[NotifyState]) {
+    fn notify(&self, states: &[NotifyState]) {
         if self.present {
             // If the notification fails, systemd's own timeouts apply.
             let _ = sd_notify::notify(states);
@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_blocked_loop_is_covered_only_while_the_process_computes_and_not_for_ever() {
+    fn blocked_loop_is_covered_only_while_busy_and_up_to_limit() {
         let (mut monitor, second) = (StallMonitor::default(), Duration::from_secs(1));
         assert!(!monitor.should_beat(second, 1, 1.0), "the loop beats by itself");
         assert!(monitor.should_beat(second, 1, 2.0));

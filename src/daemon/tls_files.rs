@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// A bundle of all public CAs fits several times.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 /// A certificate that expires within this time causes a warning at every start and reload.
-const END_NEAR_MS: u64 = 30 * 24 * 3600 * 1000;
+const EXPIRY_WARNING_MS: u64 = 30 * 24 * 3600 * 1000;
 
 /// The text of one PEM file.
 pub fn read(key: &str, path: &Path) -> Result<Vec<u8>, String> {
@@ -78,7 +78,7 @@ fn client_pems(files: &ClientFiles) -> Result<ClientPems, String> {
 }
 
 /// A TLS acceptor and the files it was loaded from.
-pub struct Serving {
+pub struct TlsServerFiles {
     pub acceptor: Arc<Acceptor>,
     files: ServerFiles,
     clients: AuthClients,
@@ -86,7 +86,7 @@ pub struct Serving {
     current: ServerPems,
 }
 
-impl Serving {
+impl TlsServerFiles {
     pub fn start(
         files: ServerFiles,
         clients: AuthClients,
@@ -94,20 +94,20 @@ impl Serving {
         logger: &Logger,
     ) -> Result<Self, String> {
         let current = server_pems(&files, clients, alpn)?;
-        let acceptor = Acceptor::new(&current).map_err(|error| named(&files.certificate, &error))?;
-        warn_of_mode(&files.key, logger);
-        warn_of_end(&files.certificate, &current.certificate, logger);
-        Ok(Serving { acceptor: Arc::new(acceptor), files, clients, alpn, current })
+        let acceptor = Acceptor::new(&current).map_err(|error| describe_error(&files.certificate, &error))?;
+        warn_if_key_readable(&files.key, logger);
+        warn_if_expiring(&files.certificate, &current.certificate, logger);
+        Ok(TlsServerFiles { acceptor: Arc::new(acceptor), files, clients, alpn, current })
     }
 
     /// Rereads the files and returns whether they changed. A change applies to new connections.
     pub fn reload(&mut self, logger: &Logger) -> Result<bool, String> {
         let pems = server_pems(&self.files, self.clients, self.alpn)?;
-        warn_of_end(&self.files.certificate, &pems.certificate, logger);
+        warn_if_expiring(&self.files.certificate, &pems.certificate, logger);
         if pems == self.current {
             return Ok(false);
         }
-        self.acceptor.replace(&pems).map_err(|error| named(&self.files.certificate, &error))?;
+        self.acceptor.replace(&pems).map_err(|error| describe_error(&self.files.certificate, &error))?;
         self.current = pems;
         Ok(true)
     }
@@ -123,13 +123,13 @@ impl Serving {
 }
 
 /// A TLS connector and the files it was loaded from.
-pub struct Dialling {
+pub struct TlsClientFiles {
     pub connector: Arc<Connector>,
     pub files: ClientFiles,
     current: ClientPems,
 }
 
-impl Dialling {
+impl TlsClientFiles {
     pub fn start(files: ClientFiles, logger: &Logger) -> Result<Self, String> {
         Self::verifying(files, VerifyName::Yes, logger)
     }
@@ -138,12 +138,12 @@ impl Dialling {
     pub(crate) fn verifying(files: ClientFiles, verify: VerifyName, logger: &Logger) -> Result<Self, String> {
         let current = client_pems(&files)?;
         let connector = Connector::verifying(&current, files.server_name.clone(), verify)
-            .map_err(|error| named(files.identity.as_ref().map_or(&files.ca, |(own, _)| own), &error))?;
+            .map_err(|error| describe_error(files.identity.as_ref().map_or(&files.ca, |(own, _)| own), &error))?;
         if let (Some((path, key)), Some((pem, _))) = (&files.identity, &current.identity) {
-            warn_of_mode(key, logger);
-            warn_of_end(path, pem, logger);
+            warn_if_key_readable(key, logger);
+            warn_if_expiring(path, pem, logger);
         }
-        Ok(Dialling { connector: Arc::new(connector), files, current })
+        Ok(TlsClientFiles { connector: Arc::new(connector), files, current })
     }
 
     pub fn reload(&mut self) -> Result<bool, String> {
@@ -152,7 +152,7 @@ impl Dialling {
             return Ok(false);
         }
         let at = self.files.identity.as_ref().map_or(&self.files.ca, |(own, _)| own);
-        self.connector.replace(&pems).map_err(|error| named(at, &error))?;
+        self.connector.replace(&pems).map_err(|error| describe_error(at, &error))?;
         self.current = pems;
         Ok(true)
     }
@@ -165,12 +165,12 @@ impl Dialling {
 
 /// Logs the results of a reload. Each error is logged once, because acceptors and connectors may share a
 /// file.
-pub fn tell_of_reload(results: Vec<Result<bool, String>>, logger: &Logger) {
+pub fn log_reload_results(results: Vec<Result<bool, String>>, logger: &Logger) {
     let mut bad: Vec<String> = Vec::new();
     let mut changed = false;
     for result in results {
         match result {
-            Ok(news) => changed |= news,
+            Ok(reloaded) => changed |= reloaded,
             Err(why) if bad.contains(&why) => {}
             Err(why) => {
                 error!(logger, "{}; keeping the previous certificates", why);
@@ -183,11 +183,11 @@ pub fn tell_of_reload(results: Vec<Result<bool, String>>, logger: &Logger) {
     }
 }
 
-fn named(path: &Path, error: &crate::net::tls::MaterialError) -> String {
+fn describe_error(path: &Path, error: &crate::net::tls::TlsContextError) -> String {
     format!("TLS with {}: {error}", path.display())
 }
 
-fn warn_of_mode(path: &Path, logger: &Logger) {
+fn warn_if_key_readable(path: &Path, logger: &Logger) {
     let mode = std::fs::metadata(path).map_or(0, |meta| meta.permissions().mode());
     if mode & 0o077 != 0 {
         warn!(
@@ -199,12 +199,12 @@ fn warn_of_mode(path: &Path, logger: &Logger) {
     }
 }
 
-fn warn_of_end(path: &Path, pem: &[u8], logger: &Logger) {
+fn warn_if_expiring(path: &Path, pem: &[u8], logger: &Logger) {
     let Some(end_ms) = dates::first_end_ms(pem) else { return };
     let left_ms = end_ms.saturating_sub(super::clock::now().wall.as_millis());
     if left_ms == 0 {
         warn!(logger, "the certificate in {} has expired; renew it", path.display());
-    } else if left_ms < END_NEAR_MS {
+    } else if left_ms < EXPIRY_WARNING_MS {
         let days = left_ms / (24 * 3600 * 1000);
         warn!(logger, "the certificate in {} expires in {days} days; renew it", path.display());
     }

@@ -2,7 +2,7 @@
 
 use crate::alerts::delivery::Answer;
 use crate::alerts::{Endpoint, HttpRequest, Target, Vendor, error_body, retry};
-use crate::daemon::guarded_http::{self, Door};
+use crate::daemon::guarded_http::{self, GuardedClient};
 use crate::stdx::time::Wall;
 use std::time::Duration;
 use tokio::sync::OnceCell;
@@ -12,9 +12,9 @@ const BODY_BYTES_READ: usize = 4096;
 
 pub(super) struct WebhookClient {
     endpoint: Endpoint,
-    door: Door,
+    resolver: GuardedClient,
     proxy: Option<Endpoint>,
-    authority: Vec<reqwest::Certificate>,
+    ca_certificates: Vec<reqwest::Certificate>,
     vendor: Vendor,
     /// Removed from error responses.
     secrets: Vec<String>,
@@ -35,9 +35,9 @@ impl WebhookClient {
         secrets.extend(tokens.map(|token| token.reveal().to_owned()).filter(|value| value.len() > 3));
         WebhookClient {
             endpoint: target.endpoint.clone(),
-            door: Door { host: target.endpoint.host().clone(), allow_private: target.allow_private },
+            resolver: GuardedClient { host: target.endpoint.host().clone(), allow_private: target.allow_private },
             proxy,
-            authority,
+            ca_certificates: authority,
             vendor: target.vendor(),
             secrets,
             http: OnceCell::new(),
@@ -49,7 +49,7 @@ impl WebhookClient {
         // A second installation is refused, which is harmless.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let built =
-            self.door.clone().client(&self.endpoint, self.proxy.as_ref(), &self.authority, TOTAL_TIMEOUT);
+            self.resolver.clone().client(&self.endpoint, self.proxy.as_ref(), &self.ca_certificates, TOTAL_TIMEOUT);
         built.map_err(|error| {
             let why = guarded_http::innermost(&error);
             format!(
@@ -76,7 +76,7 @@ impl WebhookClient {
 
     async fn send(&self, http: &reqwest::Client, request: HttpRequest) -> Result<reqwest::Response, String> {
         if self.proxy.is_some() {
-            self.door.check_before_proxy().await?;
+            self.resolver.check_before_proxy().await?;
         }
         let mut post = http.post(self.endpoint.reveal()).body(request.body);
         for (name, value) in request.headers {

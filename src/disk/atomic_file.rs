@@ -24,7 +24,7 @@ pub fn replace_with_mode(path: &Path, bytes: &[u8], mode: u32) -> Replaced {
 
 /// Like `replace`, for a user-managed file. Preserves the permissions, the group and, if this user may change
 /// it, the owner. If `path` is a symlink, its target is replaced.
-pub fn replace_as_it_is(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub fn replace_preserving_metadata(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let path = fs::canonicalize(path)?;
     let known = fs::metadata(&path)?;
     replace_with(&path, bytes, PRIVATE, |file| {
@@ -39,7 +39,7 @@ pub fn replace_as_it_is(path: &Path, bytes: &[u8]) -> io::Result<()> {
     })?
 }
 
-fn replace_with(path: &Path, bytes: &[u8], mode: u32, dress: impl Fn(&File) -> io::Result<()>) -> Replaced {
+fn replace_with(path: &Path, bytes: &[u8], mode: u32, set_metadata: impl Fn(&File) -> io::Result<()>) -> Replaced {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".new");
     let temporary = Path::new(&temporary);
@@ -47,7 +47,7 @@ fn replace_with(path: &Path, bytes: &[u8], mode: u32, dress: impl Fn(&File) -> i
     // Opened before anything changes, because the process may be out of file descriptors.
     let directory = File::open(parent.unwrap_or(Path::new(".")))?;
     let mut file = File::options().write(true).create(true).truncate(true).mode(mode).open(temporary)?;
-    let written = dress(&file).and_then(|()| file.write_all(bytes)).and_then(|()| file.sync_all());
+    let written = set_metadata(&file).and_then(|()| file.write_all(bytes)).and_then(|()| file.sync_all());
     if let Err(error) = written.and_then(|()| fs::rename(temporary, path)) {
         // The partial file may contain secrets.
         let _ = fs::remove_file(temporary);
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn holds_the_last_text_and_leaves_nothing_beside_it() {
+    fn replace_keeps_latest_contents_and_no_temporary_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("state");
         assert_eq!(read(&path, 10).unwrap(), None);
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn others_may_read_only_what_the_caller_says() {
+    fn mode_is_private_unless_given() {
         use std::os::unix::fs::PermissionsExt;
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("state");
@@ -114,14 +114,14 @@ mod tests {
     }
 
     #[test]
-    fn a_file_of_a_person_keeps_its_rights_and_its_name() {
+    fn replace_preserves_permissions_and_symlink() {
         use std::os::unix::fs::PermissionsExt;
         let dir = tempfile::tempdir().unwrap();
         let (path, name) = (dir.path().join("real.conf"), dir.path().join("name.conf"));
         fs::write(&path, "one").unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).unwrap();
         std::os::unix::fs::symlink(&path, &name).unwrap();
-        replace_as_it_is(&name, b"two").unwrap();
+        replace_preserving_metadata(&name, b"two").unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"two");
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o640);
         assert!(fs::symlink_metadata(&name).unwrap().is_symlink());

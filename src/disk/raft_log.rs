@@ -121,7 +121,7 @@ pub fn open(dir: &Path, id: NodeId) -> Result<(RaftLog, Stored, NodeIdentity), O
     if fresh {
         // Create it under a temporary name, so that a crash cannot leave a partial database.
         let unfinished = dir.join(UNFINISHED);
-        found(&unfinished, id).map_err(|error| io_error("create")(io::Error::other(error)))?;
+        create_database(&unfinished, id).map_err(|error| io_error("create")(io::Error::other(error)))?;
         std::fs::rename(&unfinished, &path).map_err(io_error("rename"))?;
         lock.sync_all().map_err(io_error("sync the directory of"))?;
     }
@@ -226,7 +226,7 @@ fn database(file: File) -> Result<Database, DatabaseError> {
 }
 
 /// Creates a database that contains only its identity.
-fn found(path: &Path, id: NodeId) -> Result<(), Detail> {
+fn create_database(path: &Path, id: NodeId) -> Result<(), Detail> {
     let mut options = OpenOptions::new();
     options.read(true).write(true).create(true).truncate(true).mode(0o600);
     let database = database(options.open(path)?)?;
@@ -249,7 +249,7 @@ fn found(path: &Path, id: NodeId) -> Result<(), Detail> {
 fn read_format(database: &Database) -> Result<u64, Detail> {
     let meta = database.begin_read()?.open_table(META)?;
     let format = meta.get("format")?.ok_or("it has no field format")?;
-    Ok(whole(format.value(), Reader::u64)?)
+    Ok(decode_exact(format.value(), Reader::u64)?)
 }
 
 fn read(database: &Database, fresh: bool) -> Result<(Stored, NodeIdentity), Detail> {
@@ -260,7 +260,7 @@ fn read(database: &Database, fresh: bool) -> Result<(Stored, NodeIdentity), Deta
         Ok(value.value().to_vec())
     };
     let identity = NodeIdentity {
-        id: whole(&field("node")?, Reader::u64)?,
+        id: decode_exact(&field("node")?, Reader::u64)?,
         uuid: String::from_utf8(field("uuid")?)?,
         cluster: match meta.get("cluster")? {
             Some(name) => Some(String::from_utf8(name.value().to_vec())?),
@@ -270,14 +270,14 @@ fn read(database: &Database, fresh: bool) -> Result<(Stored, NodeIdentity), Deta
     };
     let mut stored = Stored::default();
     if let Some(bytes) = meta.get("hard_state")? {
-        stored.hard_state = whole(bytes.value(), codec::read_hard_state)?;
+        stored.hard_state = decode_exact(bytes.value(), codec::read_hard_state)?;
     }
     if let Some(bytes) = meta.get("snapshot")? {
-        stored.snapshot = Some(whole(bytes.value(), codec::read_snapshot)?);
+        stored.snapshot = Some(decode_exact(bytes.value(), codec::read_snapshot)?);
     }
     for row in read.open_table(ENTRIES)?.iter()? {
         let (key, value) = row?;
-        let entry = whole(value.value(), codec::read_entry)?;
+        let entry = decode_exact(value.value(), codec::read_entry)?;
         if entry.index != key.value() {
             return Err(format!("entry {} is stored at index {}", entry.index, key.value()).into());
         }
@@ -286,7 +286,7 @@ fn read(database: &Database, fresh: bool) -> Result<(Stored, NodeIdentity), Deta
     Ok((stored, identity))
 }
 
-fn whole<'a, T>(
+fn decode_exact<'a, T>(
     bytes: &'a [u8],
     read: impl FnOnce(&mut Reader<'a>) -> Result<T, Malformed>,
 ) -> Result<T, Malformed> {

@@ -10,12 +10,12 @@ fn entry(index: u64, term: u64) -> LogEntry {
 
 fn commits() -> Vec<Persist> {
     let hard = |term, commit| Some(HardState { term, vote: 2, commit });
-    let founding =
+    let bootstrap =
         SnapshotRecord { index: 0, term: 0, voters: vec![1, 2, 3], learners: vec![4], state: Vec::new() };
     let snapshot =
         SnapshotRecord { index: 2, term: 1, voters: vec![1, 2, 3], learners: vec![4], state: vec![7; 9000] };
     vec![
-        Persist { snapshot: Some(founding), ..Persist::default() },
+        Persist { snapshot: Some(bootstrap), ..Persist::default() },
         Persist {
             entries: vec![entry(1, 1), entry(2, 1), entry(3, 1), entry(4, 1)],
             hard_state: hard(1, 0),
@@ -52,7 +52,7 @@ fn filled(dir: &Path) -> String {
 }
 
 #[test]
-fn what_was_committed_is_there_after_reopening_under_the_same_identity() {
+fn commits_and_identity_survive_reopening() {
     let dir = tempfile::tempdir().unwrap();
     let home = dir.path().join("deep/sentinel");
     let uuid = filled(&home);
@@ -67,7 +67,7 @@ fn what_was_committed_is_there_after_reopening_under_the_same_identity() {
 }
 
 #[test]
-fn a_second_process_and_another_node_are_refused_in_words() {
+fn second_process_and_other_node_id_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     filled(dir.path());
     let first = open(dir.path(), 3).unwrap();
@@ -79,7 +79,7 @@ fn a_second_process_and_another_node_are_refused_in_words() {
 }
 
 #[test]
-fn what_is_no_database_is_refused_and_left_as_it_is() {
+fn invalid_file_is_rejected_and_left_unchanged() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join(FILE);
     for bytes in [Vec::new(), b"x".to_vec(), b"hello ".repeat(3000), vec![0; 100_000]] {
@@ -91,7 +91,7 @@ fn what_is_no_database_is_refused_and_left_as_it_is() {
 }
 
 #[test]
-fn a_crash_while_it_was_made_leaves_nothing_in_the_way() {
+fn crash_during_creation_does_not_block_next_open() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join(UNFINISHED), b"half of").unwrap();
     filled(dir.path());
@@ -122,7 +122,7 @@ fn all_or_nothing(bytes: &[u8], what: &str) -> bool {
 }
 
 /// The file's contents after a clean stop and after a kill.
-fn images() -> [Vec<u8>; 2] {
+fn file_contents() -> [Vec<u8>; 2] {
     let dir = tempfile::tempdir().unwrap();
     filled(dir.path());
     let path = dir.path().join(FILE);
@@ -139,14 +139,14 @@ fn images() -> [Vec<u8>; 2] {
 
 #[test]
 fn a_killed_process_loses_nothing_that_was_committed() {
-    for (bytes, what) in images().iter().zip(["the file after a stop", "the file after a kill"]) {
+    for (bytes, what) in file_contents().iter().zip(["the file after a stop", "the file after a kill"]) {
         assert!(all_or_nothing(bytes, what), "{what} is refused");
     }
 }
 
 #[test]
-fn a_file_cut_anywhere_is_whole_or_refused() {
-    for bytes in images() {
+fn truncated_file_is_complete_or_rejected() {
+    for bytes in file_contents() {
         let places = (1..bytes.len()).step_by((bytes.len() / 40).max(1));
         let refused = places.filter(|&at| !all_or_nothing(&bytes[..at], &format!("cut at {at}")));
         assert!(refused.count() > 10);
@@ -155,14 +155,14 @@ fn a_file_cut_anywhere_is_whole_or_refused() {
 
 #[test]
 fn a_byte_flipped_anywhere_changes_nothing_or_is_refused() {
-    for bytes in images() {
+    for bytes in file_contents() {
         // Every header byte, then a sample of the non-zero bytes.
         let used = bytes.iter().rposition(|byte| *byte != 0).unwrap();
         let places = (0..320).chain((320..used).step_by((used / 150).max(1)));
         let refused = places.filter(|&at| at < 320 || bytes[at] != 0).filter(|&at| {
-            let mut bent = bytes.clone();
-            bent[at] ^= 0x55;
-            !all_or_nothing(&bent, &format!("byte {at} flipped"))
+            let mut corrupted = bytes.clone();
+            corrupted[at] ^= 0x55;
+            !all_or_nothing(&corrupted, &format!("byte {at} flipped"))
         });
         assert!(refused.count() > 10);
     }

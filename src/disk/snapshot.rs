@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_name_always_holds_a_whole_image() {
+    fn final_path_always_holds_a_complete_snapshot() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("dump.rdb");
         fs::write(&path, "old").unwrap();

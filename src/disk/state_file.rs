@@ -45,7 +45,7 @@ impl StateFile {
         let mut file = StateFile { path, data, claim: None, group_id: None, role };
         file.claim = claim(&file.path);
         if !file.path.exists()
-            && let Some(moved) = file.of_another_port(dir)
+            && let Some(moved) = file.find_under_another_port(dir)
         {
             std::fs::rename(&moved, &file.path)
                 .map_err(|error| format!("{} cannot be renamed: {error}", moved.display()))?;
@@ -93,7 +93,7 @@ impl StateFile {
     }
 
     /// Finds a state file with the same data files whose server is not running, if there is exactly one.
-    fn of_another_port(&self, dir: &Path) -> Option<PathBuf> {
+    fn find_under_another_port(&self, dir: &Path) -> Option<PathBuf> {
         let is_ours = |path: &PathBuf| {
             let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
             let is_one = name.starts_with("vedette-") && name.ends_with(".state");
@@ -162,7 +162,7 @@ fn read(path: &Path) -> Result<Option<Stored>, String> {
 mod tests {
     use super::*;
     use crate::model::Address;
-    use crate::server::supervised::Told;
+    use crate::server::supervised::AssignedRole;
 
     fn record(group: &str) -> Record {
         let (node, group) = ("n".to_owned(), group.to_owned());
@@ -170,7 +170,7 @@ mod tests {
             node,
             group,
             epoch: 3,
-            told: Told::Master,
+            told: AssignedRole::Master,
             peers: Vec::new(),
             known: Vec::new(),
             history: None,
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_goes_along_to_another_port() {
+    fn record_survives_a_port_change() {
         let dir = tempfile::tempdir().unwrap();
         open(dir.path(), 6379, "dump.rdb").0.keep(&record("g")).unwrap();
         assert_eq!(open(dir.path(), 7000, "dump.rdb").1, Some(record("g")));
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_record_comes_back() {
+    fn longest_record_round_trips() {
         let dir = tempfile::tempdir().unwrap();
         let long = |count: u16| (1..=count).map(|port| Address::new("h".repeat(253), port)).collect();
         let record = Record { peers: long(128), known: long(16), ..record(&"g".repeat(128)) };

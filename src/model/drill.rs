@@ -201,7 +201,7 @@ pub struct Scorecard {
 
 impl Scorecard {
     /// The scorecard of a drill that did not run to completion. It records only the reason.
-    pub fn aborted(group: &str, scenario: Scenario, id: u64, why: &str) -> Self {
+    pub fn aborted(group: &str, scenario: Scenario, id: u64, reason: &str) -> Self {
         Scorecard {
             id,
             name: String::new(),
@@ -209,7 +209,7 @@ impl Scorecard {
             scenario,
             live: false,
             verdict: Verdict::Aborted,
-            summary: format!("not run to its end: {why}"),
+            summary: format!("not run to its end: {reason}"),
             started_ms: 0,
             fault_ms: None,
             ended_ms: 0,
@@ -317,7 +317,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_stand_at_their_scenario() {
+    fn rows_are_in_enum_order() {
         for (index, row) in SCENARIOS.iter().enumerate() {
             assert_eq!(row.scenario as usize, index);
             assert_eq!(Scenario::parse(row.name), Some(row.scenario));

@@ -224,7 +224,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_stand_at_their_kind_and_names_are_unique() {
+    fn rows_are_in_enum_order_and_names_are_unique() {
         for (index, row) in CATALOGUE.iter().enumerate() {
             assert_eq!(row.kind as usize, index);
             assert_eq!(EventKind::parse(row.name), Some(row.kind));
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn subjects_read_as_redis_writes_them() {
+    fn subjects_use_redis_format() {
         let master = Address::new("10.0.0.1", 6379);
         let replica = Address::new("10.0.0.2", 6380);
         let subject = Subject::Replica { address: &replica, group: "m", master: &master };

@@ -31,7 +31,7 @@ pub struct Incident {
     pub evidence: Option<Evidence>,
     /// The state of each server's data when the new master was selected.
     pub copies: Vec<Copy>,
-    pub receipt: Receipt,
+    pub receipt: LossReport,
     /// In log order. Observations that predate the first log entry are inserted at their own time.
     pub steps: Vec<Step>,
     /// Number of steps dropped because the list was full.
@@ -180,7 +180,7 @@ pub struct Copy {
 
 /// The data loss of a failover, as far as it is known.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Receipt {
+pub struct LossReport {
     pub master_offset: Option<Offset>,
     pub master_offset_ms: Option<u64>,
     /// The old master was stopped at `master_offset` and accepted no later writes.
@@ -202,7 +202,7 @@ pub struct Receipt {
     pub verdict: String,
 }
 
-impl Receipt {
+impl LossReport {
     /// Recomputes `bytes_at_least` and `verdict` from the other fields.
     pub fn settle(&mut self) {
         if let (Some(master), Some(successor)) = (self.master_offset, self.successor_offset) {
@@ -225,10 +225,10 @@ impl Receipt {
                     Some(file) => format!("saved by that server as {file}"),
                     None => "which only the old master had".to_owned(),
                 };
-                format!("{} of unpromised writes, {kept}; {waits}", bytes_of(bytes))
+                format!("{} of unpromised writes, {kept}; {waits}", format_byte_count(bytes))
             }
             (None, Some(0)) if self.risk.is_none() => format!("none known: {waits}"),
-            (None, Some(bytes)) => format!("at least {}; {waits}", bytes_of(bytes)),
+            (None, Some(bytes)) => format!("at least {}; {waits}", format_byte_count(bytes)),
             (None, None) if self.waits_kept == Some(true) => format!("none known: {waits}"),
             (None, None) => waits,
         };
@@ -236,7 +236,7 @@ impl Receipt {
 }
 
 /// `1 byte`, `2 bytes`.
-pub fn bytes_of(count: u64) -> String {
+pub fn format_byte_count(count: u64) -> String {
     format!("{count} byte{}", if count == 1 { "" } else { "s" })
 }
 
@@ -282,8 +282,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_receipt_never_says_more_than_is_known() {
-        let mut receipt = Receipt::default();
+    fn loss_report_states_only_known_facts() {
+        let mut receipt = LossReport::default();
         receipt.settle();
         assert_eq!(receipt.verdict, "nothing was promoted");
         receipt.successor_offset = Some(900);

@@ -20,7 +20,7 @@ const ALARMS: &[EventKind] = &[
 ];
 
 /// Events sent to chats in addition to alerts.
-const NEWS: &[EventKind] = &[
+const CHAT_EVENTS: &[EventKind] = &[
     EventKind::AbortVetoed,
     EventKind::DivergentSaved,
     EventKind::DivergentWrites,
@@ -43,7 +43,7 @@ const ENDED_BY_SWITCH: &[EventKind] =
     &[EventKind::ODown, EventKind::Unreachable, EventKind::LeaseLost, EventKind::AbortNoGoodReplica];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Turn {
+pub enum ProblemTransition {
     /// This kind opens a problem of its own name.
     Begins,
     /// Resolves the problem opened by the given kind.
@@ -53,7 +53,7 @@ pub enum Turn {
 }
 
 impl EventKind {
-    pub fn turn(self) -> Turn {
+    pub fn turn(self) -> ProblemTransition {
         let (sign, rest) = self.name().split_at(1);
         let other = |sign: &str| {
             let partner =
@@ -63,9 +63,9 @@ impl EventKind {
             real.then_some(partner)
         };
         match sign {
-            "+" if other("-").is_some() => Turn::Begins,
-            "-" => other("+").map_or(Turn::Moment, Turn::Ends),
-            _ => Turn::Moment,
+            "+" if other("-").is_some() => ProblemTransition::Begins,
+            "-" => other("+").map_or(ProblemTransition::Moment, ProblemTransition::Ends),
+            _ => ProblemTransition::Moment,
         }
     }
 
@@ -82,17 +82,17 @@ impl EventKind {
     /// Whether an event of this kind can end a problem of the kind `problem`.
     pub(crate) fn can_end(self, problem: EventKind) -> bool {
         match self {
-            EventKind::MonitorEnd if problem.turn() == Turn::Begins => {
+            EventKind::MonitorEnd if problem.turn() == ProblemTransition::Begins => {
                 !matches!(problem, EventKind::FailoversHeld | EventKind::WebhookDisabled)
             }
-            EventKind::ReplicaGone => problem.per_instance() && problem.turn() == Turn::Begins,
-            kind => kind.turn() == Turn::Ends(problem) || kind.also_ends().contains(&problem),
+            EventKind::ReplicaGone => problem.per_instance() && problem.turn() == ProblemTransition::Begins,
+            kind => kind.turn() == ProblemTransition::Ends(problem) || kind.also_ends().contains(&problem),
         }
     }
 
     /// Whether paging receivers get this event: it opens or resolves a problem, or is a one-off alert.
     pub fn alarms(self) -> bool {
-        self.turn() != Turn::Moment || !self.also_ends().is_empty() || ALARMS.contains(&self)
+        self.turn() != ProblemTransition::Moment || !self.also_ends().is_empty() || ALARMS.contains(&self)
     }
 
     /// The problem concerns one instance, not the group's mastership.
@@ -127,7 +127,7 @@ impl Event {
             // Either the master answers again (-sdown) or there is another one (+switch-master).
             EventKind::ODownEnd => false,
             EventKind::LeaseBack => !self.payload.ends_with("#switched"),
-            kind => kind.alarms() || NEWS.contains(&kind),
+            kind => kind.alarms() || CHAT_EVENTS.contains(&kind),
         }
     }
 }
@@ -137,15 +137,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_begins_with_plus_ends_with_minus_and_comings_and_goings_are_no_problem() {
+    fn plus_and_minus_events_pair_up_except_for_non_problems() {
         for (begins, ends) in [
             (EventKind::SDown, EventKind::SDownEnd),
             (EventKind::ODown, EventKind::ODownEnd),
             (EventKind::Unreachable, EventKind::UnreachableEnd),
             (EventKind::LeaseLost, EventKind::LeaseBack),
         ] {
-            assert_eq!(begins.turn(), Turn::Begins);
-            assert_eq!(ends.turn(), Turn::Ends(begins));
+            assert_eq!(begins.turn(), ProblemTransition::Begins);
+            assert_eq!(ends.turn(), ProblemTransition::Ends(begins));
             assert!(begins.alarms() && ends.alarms());
         }
         for moment in [
@@ -157,7 +157,7 @@ mod tests {
             EventKind::TryFailover,
             EventKind::AbortNoGoodReplica,
         ] {
-            assert_eq!(moment.turn(), Turn::Moment, "{}", moment.name());
+            assert_eq!(moment.turn(), ProblemTransition::Moment, "{}", moment.name());
         }
         assert!(EventKind::SwitchMaster.alarms() && !EventKind::TryFailover.alarms());
     }

@@ -77,7 +77,7 @@ pub struct PeerStatus {
 impl Status {
     /// One sentence on which sentinels are missing and the effect on failovers. `None` if none is missing.
     pub fn lost_sentinels(&self) -> Option<String> {
-        let lost: Vec<&PeerStatus> = self.peers.iter().filter(|peer| self.misses(peer)).collect();
+        let lost: Vec<&PeerStatus> = self.peers.iter().filter(|peer| self.is_missing(peer)).collect();
         let (last, others) = lost.split_last()?;
         let name = |peer: &PeerStatus| format!("{} ({})", peer.id, peer.address);
         let (who, verb) = match others {
@@ -89,12 +89,12 @@ impl Status {
         };
         let voters = || self.peers.iter().filter(|peer| peer.id != self.node && !peer.learner);
         let own = usize::from(!self.peers.iter().any(|peer| peer.id == self.node && peer.learner));
-        let (all, left) = (voters().count() + own, voters().filter(|peer| !self.misses(peer)).count() + own);
+        let (all, left) = (voters().count() + own, voters().filter(|peer| !self.is_missing(peer)).count() + own);
         let needed = tally::majority(all);
         let (state, left_are) = if self.fresh { ("down", "left") } else { ("out of reach", "in touch") };
-        let choosy =
+        let strictest =
             self.groups.iter().filter(|group| group.quorum > needed).max_by_key(|group| group.quorum);
-        let of_group = choosy
+        let of_group = strictest
             .map_or(String::new(), |group| format!(" (of {}: {}, its quorum)", group.name, group.quorum));
         Some(format!(
             "{who} {verb} {state}: {left} of {all} are {left_are}, and a failover needs {needed}{of_group}."
@@ -103,7 +103,7 @@ impl Status {
 
     /// Whether `peer` is committed as down. Without a majority nothing can be committed, so this sentinel's
     /// own connection state is used instead.
-    fn misses(&self, peer: &PeerStatus) -> bool {
+    fn is_missing(&self, peer: &PeerStatus) -> bool {
         if self.fresh { peer.down } else { peer.id != self.node && !peer.connected }
     }
 }

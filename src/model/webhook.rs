@@ -5,9 +5,9 @@ use crate::model::event::Event;
 use serde::{Deserialize, Serialize};
 
 /// Dead letters kept per webhook; the oldest go first.
-pub const DEAD_MAX: usize = 100;
+pub const DEAD_LETTERS_MAX: usize = 100;
 /// Maximum stored length of a failure reason.
-pub const WHY_BYTES_MAX: usize = 256;
+pub const REASON_BYTES_MAX: usize = 256;
 
 /// An event that could not be delivered, with the reason. It can be replayed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,17 +33,17 @@ pub struct Progress {
 }
 
 /// Truncates a reason to the maximum stored length.
-pub fn shorten(why: &str) -> String {
-    let mut end = why.len().min(WHY_BYTES_MAX);
-    while !why.is_char_boundary(end) {
+pub fn shorten(reason: &str) -> String {
+    let mut end = reason.len().min(REASON_BYTES_MAX);
+    while !reason.is_char_boundary(end) {
         end -= 1;
     }
-    why[..end].to_owned()
+    reason[..end].to_owned()
 }
 
 /// The state sent to the node that delivers a webhook, on assignment and after every change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Office {
+pub struct WebhookAssignment {
     /// Events from this id on are still to be delivered.
     pub from: u64,
     /// Set if the receiver asked for no more deliveries and no operator has re-enabled the webhook.

@@ -23,7 +23,7 @@ pub struct Client {
 
 /// Why a call failed. The texts are short because callers count errors by text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Trouble {
+pub enum ClientError {
     #[error("no answer in time")]
     Late,
     #[error("connection closed")]
@@ -32,21 +32,21 @@ pub enum Trouble {
     Broken(String),
 }
 
-impl From<std::io::Error> for Trouble {
+impl From<std::io::Error> for ClientError {
     fn from(error: std::io::Error) -> Self {
         match error.kind() {
-            std::io::ErrorKind::ConnectionRefused => Trouble::Broken("connection refused".to_owned()),
-            std::io::ErrorKind::ConnectionReset | std::io::ErrorKind::BrokenPipe => Trouble::Closed,
-            kind => Trouble::Broken(kind.to_string()),
+            std::io::ErrorKind::ConnectionRefused => ClientError::Broken("connection refused".to_owned()),
+            std::io::ErrorKind::ConnectionReset | std::io::ErrorKind::BrokenPipe => ClientError::Closed,
+            kind => ClientError::Broken(kind.to_string()),
         }
     }
 }
 
-impl From<DialError> for Trouble {
+impl From<DialError> for ClientError {
     fn from(error: DialError) -> Self {
         match error {
             DialError::Io(error) => error.into(),
-            other => Trouble::Broken(other.to_string()),
+            other => ClientError::Broken(other.to_string()),
         }
     }
 }
@@ -58,49 +58,49 @@ impl Client {
         auth: Option<&Auth>,
         route: &Route,
         deadline: Duration,
-    ) -> Result<Self, Trouble> {
+    ) -> Result<Self, ClientError> {
         let dial = route.ways.dial(address, route.tls.as_deref());
-        let stream = timeout(deadline, dial).await.map_err(|_| Trouble::Late)??;
+        let stream = timeout(deadline, dial).await.map_err(|_| ClientError::Late)??;
         Self::over(stream, auth, deadline).await
     }
 
     /// Wraps an established connection, plaintext or TLS, and authenticates if `auth` is set.
-    pub async fn over(stream: Stream, auth: Option<&Auth>, deadline: Duration) -> Result<Self, Trouble> {
+    pub async fn over(stream: Stream, auth: Option<&Auth>, deadline: Duration) -> Result<Self, ClientError> {
         let mut client = Client { stream, waiting: Vec::new() };
         if let Some(auth) = auth {
             let command = auth.command.as_deref().unwrap_or("AUTH");
-            let words: Vec<&str> =
+            let args: Vec<&str> =
                 [command].into_iter().chain(auth.user.as_deref()).chain([auth.password.as_str()]).collect();
-            match client.call(&words, deadline).await? {
-                Reply::Error(_) => return Err(Trouble::Broken("the password was refused".to_owned())),
+            match client.call(&args, deadline).await? {
+                Reply::Error(_) => return Err(ClientError::Broken("the password was refused".to_owned())),
                 _ => return Ok(client),
             }
         }
         Ok(client)
     }
 
-    pub async fn call(&mut self, words: &[impl AsRef<[u8]>], deadline: Duration) -> Result<Reply, Trouble> {
-        self.send(words).await?;
+    pub async fn call(&mut self, args: &[impl AsRef<[u8]>], deadline: Duration) -> Result<Reply, ClientError> {
+        self.send(args).await?;
         self.read(deadline).await
     }
 
-    pub async fn send(&mut self, words: &[impl AsRef<[u8]>]) -> Result<(), Trouble> {
+    pub async fn send(&mut self, args: &[impl AsRef<[u8]>]) -> Result<(), ClientError> {
         let mut bytes = Vec::new();
-        encode::command(&mut bytes, words);
+        encode::command(&mut bytes, args);
         self.stream.write_all(&bytes).await?;
         // TLS may buffer written data.
         Ok(self.stream.flush().await?)
     }
 
     /// Reads the next reply. After a timeout in the middle of a reply, the next call resumes it.
-    pub async fn read(&mut self, deadline: Duration) -> Result<Reply, Trouble> {
-        timeout(deadline, self.next()).await.map_err(|_| Trouble::Late)?
+    pub async fn read(&mut self, deadline: Duration) -> Result<Reply, ClientError> {
+        timeout(deadline, self.next()).await.map_err(|_| ClientError::Late)?
     }
 
-    async fn next(&mut self) -> Result<Reply, Trouble> {
+    async fn next(&mut self) -> Result<Reply, ClientError> {
         loop {
             match reply::parse(&self.waiting, REPLY_BYTES_MAX) {
-                Err(bad) => return Err(Trouble::Broken(bad.to_string())),
+                Err(bad) => return Err(ClientError::Broken(bad.to_string())),
                 Ok(Some((reply, taken))) => {
                     self.waiting.drain(..taken);
                     return Ok(reply);
@@ -108,7 +108,7 @@ impl Client {
                 Ok(None) => {}
             }
             if self.stream.read_buf(&mut self.waiting).await? == 0 {
-                return Err(Trouble::Closed);
+                return Err(ClientError::Closed);
             }
         }
     }

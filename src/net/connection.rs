@@ -44,14 +44,14 @@ pub(super) struct Connection {
     /// A partial request, or complete requests that cannot run yet.
     input: Vec<u8>,
     /// The capacity of `input` that was last reported to the outbox.
-    told_input: usize,
+    reported_input_capacity: usize,
     out: Vec<u8>,
     /// Number of bytes of `out` that were already sent.
     written: usize,
     /// The rest of `out` is waiting only for the socket to become writable.
-    is_untaken: bool,
+    is_write_blocked: bool,
     /// The client closed its sending side while replies were pending.
-    has_said_all: bool,
+    is_half_closed: bool,
     /// `out` acknowledges writes and must not be sent until the write gate opens for this hold.
     gated: Option<Hold>,
     authenticated: bool,
@@ -60,7 +60,7 @@ pub(super) struct Connection {
     /// All output was sent and the socket was shut down. Further input is read and discarded.
     is_closed: bool,
     /// `input` holds requests that can run once the output is written.
-    goes_on: bool,
+    has_runnable_input: bool,
     /// Time by which the client must authenticate, or close after our shutdown.
     pub(super) deadline: Option<Instant>,
     /// The connection is queued for the next event loop turn.
@@ -73,7 +73,7 @@ pub(super) struct Ended;
 
 /// Buffers shared by the connections of one thread, so that an idle connection holds none.
 #[derive(Default)]
-pub(super) struct Desk {
+pub(super) struct ThreadBuffers {
     batch: Batch,
     /// Pool of read buffers. A connection keeps one only while a request is incomplete or waiting.
     inputs: Vec<Vec<u8>>,
@@ -81,11 +81,11 @@ pub(super) struct Desk {
     outs: Vec<Vec<u8>>,
     pub(super) ring: Ring,
     /// Set when any connection processed input. The thread clears it.
-    pub(super) was_asked: bool,
+    pub(super) had_requests: bool,
 }
 
-impl Desk {
-    fn take_back(&mut self, input: &mut Vec<u8>) {
+impl ThreadBuffers {
+    fn recycle_input(&mut self, input: &mut Vec<u8>) {
         let input = emptied(input);
         // Pooled buffers count as used memory, so a grown one is kept only if the pool is empty.
         let is_worth_keeping =
@@ -113,17 +113,17 @@ impl Connection {
             waker,
             parser: Parser::default(),
             input: Vec::new(),
-            told_input: 0,
+            reported_input_capacity: 0,
             out: Vec::new(),
             written: 0,
-            is_untaken: false,
-            has_said_all: false,
+            is_write_blocked: false,
+            is_half_closed: false,
             gated: None,
             authenticated,
             blocked: false,
             closing: false,
             is_closed: false,
-            goes_on: false,
+            has_runnable_input: false,
             deadline: (!authenticated).then(|| Instant::now() + AUTH_DEADLINE),
             has_turn: false,
         }
@@ -135,12 +135,12 @@ impl Connection {
 
     /// Drains the outbox, then reads and runs the client's requests. Does nothing while earlier replies wait
     /// for the write gate.
-    pub(super) fn run(&mut self, service: &impl Service, desk: &mut Desk) -> Result<(), Ended> {
+    pub(super) fn run(&mut self, service: &impl Service, buffers: &mut ThreadBuffers) -> Result<(), Ended> {
         if self.is_closed {
-            return self.read_out();
+            return self.discard_input();
         }
         if !self.out.is_empty() {
-            if !self.hears_on(service) {
+            if !self.can_run_with_unsent_replies(service) {
                 return Ok(());
             }
             if self.written > self.out.len() / 2 {
@@ -154,55 +154,55 @@ impl Connection {
             }
         }
         if self.out.capacity() == 0 {
-            self.out = desk.outs.pop().unwrap_or_default();
+            self.out = buffers.outs.pop().unwrap_or_default();
         }
         if self.outbox.has_pending() {
             self.drain_outbox()?;
         }
-        let goes_on = std::mem::take(&mut self.goes_on);
-        if !goes_on && !self.read(desk)? {
+        let goes_on = std::mem::take(&mut self.has_runnable_input);
+        if !goes_on && !self.read(buffers)? {
             return Ok(());
         }
-        desk.was_asked = true;
-        self.requests(service, &mut desk.batch)?;
+        buffers.had_requests = true;
+        self.run_requests(service, &mut buffers.batch)?;
         if self.input.is_empty() {
-            desk.take_back(&mut self.input);
+            buffers.recycle_input(&mut self.input);
         }
-        if self.told_input != self.input.capacity() {
-            self.told_input = self.input.capacity();
-            self.outbox.note_input(self.told_input);
+        if self.reported_input_capacity != self.input.capacity() {
+            self.reported_input_capacity = self.input.capacity();
+            self.outbox.note_input(self.reported_input_capacity);
         }
         Ok(())
     }
 
     /// Whether to run more requests while the client is not reading earlier replies. Not while the outbox has
     /// data: it would be appended to these replies, where no output limit counts it.
-    fn hears_on(&self, service: &impl Service) -> bool {
-        self.is_untaken
+    fn can_run_with_unsent_replies(&self, service: &impl Service) -> bool {
+        self.is_write_blocked
             && self.authenticated
-            && !self.has_said_all
+            && !self.is_half_closed
             && !self.outbox.has_pending()
             && self.out.len() - self.written < service.untaken_bytes_max()
     }
 
     /// Reads from the socket. Returns whether there may be input to process.
-    fn read(&mut self, desk: &mut Desk) -> Result<bool, Ended> {
-        if !self.listens() {
+    fn read(&mut self, buffers: &mut ThreadBuffers) -> Result<bool, Ended> {
+        if !self.wants_read() {
             return Ok(false);
         }
         if self.input.is_empty() {
-            self.input = desk.inputs.pop().unwrap_or_default();
+            self.input = buffers.inputs.pop().unwrap_or_default();
         }
         self.make_room();
         let read = self.socket.read(&mut self.input);
-        self.has_read(read)
+        self.handle_read_result(read)
     }
 
-    fn has_read(&mut self, read: io::Result<usize>) -> Result<bool, Ended> {
+    fn handle_read_result(&mut self, read: io::Result<usize>) -> Result<bool, Ended> {
         match read {
             // Send the pending replies before closing.
             Ok(0) if !self.out.is_empty() => {
-                self.has_said_all = true;
+                self.is_half_closed = true;
                 Ok(false)
             }
             Ok(0) => Err(Ended),
@@ -224,11 +224,11 @@ impl Connection {
     }
 
     /// Whether the socket is readable and more input is wanted now.
-    fn listens(&self) -> bool {
+    fn wants_read(&self) -> bool {
         // If the client has disconnected, read to EOF, so that it is not handed the element that it was
         // blocked on.
-        let is_sated = self.blocked && self.input.len() >= AHEAD_BYTES_MAX && !self.socket.is_over();
-        self.socket.is_readable() && !self.closing && !is_sated
+        let is_read_ahead_full = self.blocked && self.input.len() >= AHEAD_BYTES_MAX && !self.socket.is_over();
+        self.socket.is_readable() && !self.closing && !is_read_ahead_full
     }
 
     fn drain_outbox(&mut self) -> Result<(), Ended> {
@@ -240,13 +240,13 @@ impl Connection {
             None => {}
         }
         self.blocked &= !drained.resumed;
-        self.goes_on |= drained.resumed;
+        self.has_runnable_input |= drained.resumed;
         Ok(())
     }
 
     /// Runs all complete requests in the input buffer.
-    fn requests(&mut self, service: &impl Service, batch: &mut Batch) -> Result<(), Ended> {
-        while !self.blocked && !self.closing && !self.goes_on && !self.input.is_empty() {
+    fn run_requests(&mut self, service: &impl Service, batch: &mut Batch) -> Result<(), Ended> {
+        while !self.blocked && !self.closing && !self.has_runnable_input && !self.input.is_empty() {
             let (limits, max) = if self.authenticated {
                 (service.limits(), BATCH_REQUESTS_MAX)
             } else {
@@ -278,30 +278,30 @@ impl Connection {
         }
         match turn.stop {
             Stop::No => {}
-            Stop::Yield => self.goes_on = true,
+            Stop::Yield => self.has_runnable_input = true,
             Stop::Blocked => self.blocked = true,
             Stop::Close => self.closing = true,
         }
         // An unauthenticated client must read these replies before more of its requests run.
-        self.goes_on |= self.is_strangers_share();
+        self.has_runnable_input |= self.exceeds_unauthenticated_output_limit();
         Ok(turn.executed == batch.len())
     }
 
     fn malformed(&mut self, service: &impl Service, error: &ProtocolError) {
         self.closing = true;
-        let said = error.to_string();
+        let message = error.to_string();
         if matches!(error, ProtocolError::Http | ProtocolError::Tls) {
             // Do not reply: a forged cross-protocol request must not get a response.
-            service.suspect(self.peer, &said);
+            service.suspect(self.peer, &message);
         } else if !self.outbox.has_pending() {
             // With outbox data pending, the output so far may end in the middle of a message.
-            Writer::new(&mut self.out, Protocol::Resp2).error(&format!("ERR {said}"));
+            Writer::new(&mut self.out, Protocol::Resp2).error(&format!("ERR {message}"));
         }
     }
 
     /// Closing with unread input makes the kernel reset the connection, and the peer loses the last bytes
     /// sent to it. A replica sends acknowledgements continuously, so it would miss the end of the stream.
-    fn read_out(&mut self) -> Result<(), Ended> {
+    fn discard_input(&mut self) -> Result<(), Ended> {
         match self.socket.read(&mut Vec::with_capacity(READ_BYTES)) {
             Ok(1..) => Ok(()),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(()),
@@ -310,7 +310,7 @@ impl Connection {
     }
 
     /// Whether an unauthenticated client has exceeded its output limit.
-    fn is_strangers_share(&self) -> bool {
+    fn exceeds_unauthenticated_output_limit(&self) -> bool {
         !self.authenticated && self.out.len() - self.written > OUTPUT_BYTES_MAX_BEFORE_AUTH
     }
 
@@ -319,8 +319,8 @@ impl Connection {
         if self.is_closed {
             return self.socket.is_readable();
         }
-        (self.out.is_empty() || self.hears_on(service))
-            && (self.goes_on || self.outbox.has_pending() || self.listens())
+        (self.out.is_empty() || self.can_run_with_unsent_replies(service))
+            && (self.has_runnable_input || self.outbox.has_pending() || self.wants_read())
     }
 }
 

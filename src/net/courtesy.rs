@@ -17,14 +17,14 @@ pub fn lower_priority() {
 }
 
 /// Tracks how long one background job has spent yielding.
-pub struct Courtesy {
+pub struct Yielder {
     began: Instant,
     waited: Duration,
 }
 
-impl Courtesy {
+impl Yielder {
     pub fn begin() -> Self {
-        Courtesy { began: Instant::now(), waited: Duration::ZERO }
+        Yielder { began: Instant::now(), waited: Duration::ZERO }
     }
 
     /// Yields the core to any waiting thread. Call about every 100 µs, with no lock held.

@@ -13,7 +13,7 @@ use tokio::net::{TcpSocket, TcpStream};
 
 /// Settings shared by all outgoing connections.
 #[derive(Clone, Debug)]
-pub struct Ways {
+pub struct Dialer {
     pub names: Arc<Names>,
     /// Maps announced addresses or hosts to the ones to connect to.
     pub nat: Arc<NatMap>,
@@ -53,10 +53,10 @@ pub enum DialError {
     Tls(TlsFault),
 }
 
-impl Ways {
+impl Dialer {
     /// No NAT mapping, and the system resolver.
     pub fn plain() -> Self {
-        Ways { names: Names::of_system(Box::new(|_, _, _| {})), nat: Arc::default(), source: None }
+        Dialer { names: Names::of_system(Box::new(|_, _, _| {})), nat: Arc::default(), source: None }
     }
 
     /// Connects to `address`.
@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_is_mapped_before_its_host_is() {
+    fn address_mapping_takes_precedence_over_host_mapping() {
         let address = |text: &str| text.parse::<Address>().unwrap();
         let nat = NatMap {
             addresses: BTreeMap::from([(address("10.0.0.1:6379"), address("203.0.113.7:7001"))]),

@@ -3,8 +3,8 @@
 //! The queue is bounded, so a slow decoder applies backpressure to the master. A truncated snapshot is a
 //! decoder error. The thread exits when the link closes.
 
-use super::courtesy::{Courtesy, lower_priority};
-use crate::rdb::{self, Ground, Loaded, RdbError};
+use super::courtesy::{Yielder, lower_priority};
+use crate::rdb::{self, LoadOptions, Loaded, RdbError};
 use std::io::Read;
 use tokio::sync::{mpsc, oneshot};
 
@@ -15,23 +15,23 @@ const PIECES_MAX: usize = 64;
 type Outcome = Result<Loaded, RdbError>;
 
 /// The replication link's end of the pipe.
-pub(super) struct ImagePipe {
+pub(super) struct RdbPipe {
     /// `None` once no more chunks are accepted.
     pieces: Option<mpsc::Sender<Vec<u8>>>,
     outcome: oneshot::Receiver<Outcome>,
 }
 
-impl ImagePipe {
-    pub(super) fn start(ground: Ground) -> std::io::Result<ImagePipe> {
+impl RdbPipe {
+    pub(super) fn start(ground: LoadOptions) -> std::io::Result<RdbPipe> {
         let (pieces, inbox) = mpsc::channel(PIECES_MAX);
-        let (tell, outcome) = oneshot::channel();
+        let (result_sender, outcome) = oneshot::channel();
         std::thread::Builder::new().name("load-image".into()).spawn(move || {
             lower_priority();
-            let pieces = Pieces { inbox, piece: Vec::new(), used: 0, courtesy: Courtesy::begin() };
+            let pieces = ChunkReader { inbox, piece: Vec::new(), used: 0, yielder: Yielder::begin() };
             // The send fails only if the link is gone, and then the result is not needed.
-            let _ = tell.send(rdb::load(pieces, ground, None));
+            let _ = result_sender.send(rdb::load(pieces, ground, None));
         })?;
-        Ok(ImagePipe { pieces: Some(pieces), outcome })
+        Ok(RdbPipe { pieces: Some(pieces), outcome })
     }
 
     /// Waits while the queue is full. If the decoder has stopped, the chunk is dropped and
@@ -62,17 +62,17 @@ impl ImagePipe {
 }
 
 /// The decoder's end of the pipe.
-struct Pieces {
+struct ChunkReader {
     inbox: mpsc::Receiver<Vec<u8>>,
     piece: Vec<u8>,
     used: usize,
-    courtesy: Courtesy,
+    yielder: Yielder,
 }
 
-impl Read for Pieces {
+impl Read for ChunkReader {
     fn read(&mut self, out: &mut [u8]) -> std::io::Result<usize> {
         if self.used == self.piece.len() {
-            self.courtesy.step_aside();
+            self.yielder.step_aside();
             let Some(piece) = self.inbox.blocking_recv() else { return Ok(0) };
             (self.piece, self.used) = (piece, 0);
         }

@@ -12,14 +12,14 @@ mod carrier;
 mod login;
 mod trial;
 
-use super::dial::Ways;
+use super::dial::Dialer;
 use super::ready::Ready;
 use super::tls::{Connector, fault_of};
 use crate::model::Address;
 use crate::resp::{Reply, encode};
 use crate::sentinel::request::RequestId;
 use crate::sentinel::{Auth, LinkError};
-use carrier::{Carrier, Said};
+use carrier::{Carrier, Incoming};
 use login::{Wire, open};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
@@ -30,7 +30,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
-use trial::Trial;
+use trial::CredentialCheck;
 
 /// No reply from a healthy server to our requests is larger.
 pub const REPLY_BYTES_MAX: usize = 1 << 20;
@@ -81,7 +81,7 @@ impl<K> LinkEvent<K> {
 /// How an instance is reached.
 #[derive(Clone, Debug)]
 pub struct Route {
-    pub ways: Ways,
+    pub ways: Dialer,
     pub tls: Option<Arc<Connector>>,
 }
 
@@ -113,13 +113,13 @@ struct Dialled {
 }
 
 struct Link<K> {
-    whom: K,
+    key: K,
     address: Address,
     auth: Option<Auth>,
     route: Route,
     attempts: u64,
     state: State,
-    trial: Option<Trial>,
+    trial: Option<CredentialCheck>,
 }
 
 enum State {
@@ -166,7 +166,7 @@ impl<K: Ord + Clone> Links<K> {
         self.remove(&whom);
         self.next += 1;
         self.numbers.insert(whom.clone(), self.next);
-        let link = Link { whom, address, auth, route, attempts: 0, state: State::Down, trial: None };
+        let link = Link { key: whom, address, auth, route, attempts: 0, state: State::Down, trial: None };
         self.links.insert(self.next, link);
     }
 
@@ -187,7 +187,7 @@ impl<K: Ord + Clone> Links<K> {
         link.auth.clone_from(&auth);
         link.trial = matches!(link.state, State::Up(_)).then(|| {
             let to = (link.address.clone(), link.route.clone());
-            Trial::begin(to, auth, client_name, move |accepted| {
+            CredentialCheck::begin(to, auth, client_name, move |accepted| {
                 // The owner is gone only when the process ends.
                 let _ = on_tried.send((number, accepted));
             })
@@ -247,9 +247,9 @@ impl<K: Ord + Clone> Links<K> {
         let mut unsent = std::mem::take(&mut self.unsent);
         for number in unsent.drain(..) {
             if let Some(Link { state: State::Up(carrier), .. }) = self.links.get_mut(&number)
-                && let Err(why) = carrier.write()
+                && let Err(error) = carrier.write()
             {
-                self.down(number, why);
+                self.down(number, error);
             }
         }
         self.unsent = unsent;
@@ -275,14 +275,14 @@ impl<K: Ord + Clone> Links<K> {
                 self.dialled(dialled);
             }
             while let Poll::Ready(Some((number, accepted))) = self.tried.poll_recv(context) {
-                if let Some(Link { whom, trial: Some(_), .. }) = self.links.get(&number) {
+                if let Some(Link { key: whom, trial: Some(_), .. }) = self.links.get(&number) {
                     self.events.push_back(LinkEvent::Tried { whom: whom.clone(), accepted });
                 }
             }
             let mut woken = std::mem::take(&mut self.woken);
             let any = self.ready.poll(context, &mut woken).is_ready();
             for number in woken.drain(..) {
-                self.look_at(number);
+                self.poll_link(number);
             }
             self.woken = woken;
             if !any && self.events.is_empty() {
@@ -295,33 +295,33 @@ impl<K: Ord + Clone> Links<K> {
         let Some(link) = self.links.get_mut(&number).filter(|link| link.attempts == attempt) else { return };
         match result {
             Ok(wire) => {
-                link.state = State::Up(Box::new(Carrier::new(wire, self.ready.bell(number))));
-                self.events.push_back(LinkEvent::Up { whom: link.whom.clone() });
+                link.state = State::Up(Box::new(Carrier::new(wire, self.ready.waker_for(number))));
+                self.events.push_back(LinkEvent::Up { whom: link.key.clone() });
             }
-            Err(why) => self.down(number, why),
+            Err(error) => self.down(number, error),
         }
     }
 
-    fn look_at(&mut self, number: u64) {
-        let Some(Link { whom, state: State::Up(carrier), .. }) = self.links.get_mut(&number) else { return };
+    fn poll_link(&mut self, number: u64) {
+        let Some(Link { key: whom, state: State::Up(carrier), .. }) = self.links.get_mut(&number) else { return };
         let events = &mut self.events;
-        let tell = |said| {
-            events.push_back(match said {
-                Said::Answer(request, reply) => LinkEvent::Replied { whom: whom.clone(), request, reply },
-                Said::Unasked(message) => LinkEvent::Called { whom: whom.clone(), message },
+        let emit = |incoming| {
+            events.push_back(match incoming {
+                Incoming::Response(request, reply) => LinkEvent::Replied { whom: whom.clone(), request, reply },
+                Incoming::Push(message) => LinkEvent::Called { whom: whom.clone(), message },
             })
         };
-        let done = carrier.read(&mut self.scratch, tell).and_then(|()| carrier.write());
-        if let Err(why) = done {
-            self.down(number, why);
+        let done = carrier.read(&mut self.scratch, emit).and_then(|()| carrier.write());
+        if let Err(error) = done {
+            self.down(number, error);
         }
     }
 
-    fn down(&mut self, number: u64, why: LinkError) {
+    fn down(&mut self, number: u64, error: LinkError) {
         let Some(link) = self.links.get_mut(&number) else { return };
         link.state = State::Down;
         link.trial = None;
-        self.events.push_back(LinkEvent::Down { whom: link.whom.clone(), why });
+        self.events.push_back(LinkEvent::Down { whom: link.key.clone(), why: error });
     }
 }
 

@@ -5,10 +5,10 @@ use crate::sentinel::Rejection;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const TEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 async fn next(links: &mut Links<u8>) -> LinkEvent<u8> {
-    timeout(PATIENCE, links.next()).await.expect("an event in time")
+    timeout(TEST_TIMEOUT, links.next()).await.expect("an event in time")
 }
 
 /// One link, dialling.
@@ -25,7 +25,7 @@ async fn meanwhile<T>(links: &mut Links<u8>, server: impl Future<Output = T>) ->
 }
 
 fn route() -> Route {
-    Route { ways: Ways::plain(), tls: None }
+    Route { ways: Dialer::plain(), tls: None }
 }
 
 async fn listener() -> (TcpListener, Address) {
@@ -38,12 +38,12 @@ async fn listener() -> (TcpListener, Address) {
 async fn accept(listener: &TcpListener) -> Wire {
     let (stream, _) = listener.accept().await.unwrap();
     let mut wire = Wire { stream: stream.into(), buffer: Vec::new() };
-    assert_eq!(words(wire.read().await.unwrap()), ["CLIENT", "SETNAME", "sentinel-0123abcd-cmd"]);
+    assert_eq!(request_args(wire.read().await.unwrap()), ["CLIENT", "SETNAME", "sentinel-0123abcd-cmd"]);
     wire.stream.write_all(b"+OK\r\n").await.unwrap();
     wire
 }
 
-fn words(request: Reply) -> Vec<String> {
+fn request_args(request: Reply) -> Vec<String> {
     request.as_array().unwrap().iter().map(|word| word.as_str().unwrap().to_owned()).collect()
 }
 
@@ -54,15 +54,15 @@ fn argv(words: &[&str]) -> Vec<Vec<u8>> {
 #[tokio::test]
 async fn requests_leave_together_and_are_answered_in_order() {
     let (listener, address) = listener().await;
-    let mut links = dial(&address, None, PATIENCE);
+    let mut links = dial(&address, None, TEST_TIMEOUT);
     let (mut command, up) = meanwhile(&mut links, accept(&listener)).await;
     assert!(matches!(up, LinkEvent::Up { whom: 1 }));
 
     links.send(&1, 7, &argv(&["PING"]));
     links.send(&1, 8, &argv(&["INFO"]));
     links.flush();
-    assert_eq!(words(command.read().await.unwrap()), ["PING"]);
-    assert_eq!(words(command.read().await.unwrap()), ["INFO"]);
+    assert_eq!(request_args(command.read().await.unwrap()), ["PING"]);
+    assert_eq!(request_args(command.read().await.unwrap()), ["INFO"]);
     // The second answer is split in the middle: order and content must not suffer.
     command.stream.write_all(b"+PONG\r\n$4\r\nro").await.unwrap();
     let first = next(&mut links).await;
@@ -79,10 +79,10 @@ async fn requests_leave_together_and_are_answered_in_order() {
 }
 
 #[tokio::test]
-async fn each_way_to_fail_has_its_name() {
+async fn each_failure_maps_to_its_link_error() {
     let (probe, address) = listener().await;
     drop(probe);
-    let mut links = dial(&address, None, PATIENCE);
+    let mut links = dial(&address, None, TEST_TIMEOUT);
     assert!(matches!(next(&mut links).await, LinkEvent::Down { why: LinkError::Refused, .. }));
 
     // The server accepts but never replies: the deadline also covers the login.
@@ -92,7 +92,7 @@ async fn each_way_to_fail_has_its_name() {
     drop((links, silent));
 
     let unknown = Address::new("no-such-host.invalid", 1);
-    let mut links = dial(&unknown, None, PATIENCE);
+    let mut links = dial(&unknown, None, TEST_TIMEOUT);
     assert!(matches!(next(&mut links).await, LinkEvent::Down { why: LinkError::Unreachable, .. }));
 
     for (bytes, expected) in [
@@ -104,7 +104,7 @@ async fn each_way_to_fail_has_its_name() {
         (b"", LinkError::Reset),
     ] {
         let (listener, address) = self::listener().await;
-        let mut links = dial(&address, None, PATIENCE);
+        let mut links = dial(&address, None, TEST_TIMEOUT);
         let server = async {
             let (stream, _) = listener.accept().await.unwrap();
             let mut wire = Wire { stream: stream.into(), buffer: Vec::new() };
@@ -121,7 +121,7 @@ async fn each_way_to_fail_has_its_name() {
 #[tokio::test]
 async fn a_broken_link_is_reported_once_and_dialled_only_on_demand() {
     let (listener, address) = listener().await;
-    let mut links = dial(&address, None, PATIENCE);
+    let mut links = dial(&address, None, TEST_TIMEOUT);
     let (command, up) = meanwhile(&mut links, accept(&listener)).await;
     assert!(matches!(up, LinkEvent::Up { .. }));
     links.send(&1, 1, &argv(&["PING"]));
@@ -132,7 +132,7 @@ async fn a_broken_link_is_reported_once_and_dialled_only_on_demand() {
     links.send(&1, 2, &argv(&["PING"]));
     links.flush();
     assert!(timeout(Duration::from_millis(100), listener.accept()).await.is_err());
-    links.dial(&1, PATIENCE);
+    links.dial(&1, TEST_TIMEOUT);
     let (_second, up) = meanwhile(&mut links, accept(&listener)).await;
     assert!(matches!(up, LinkEvent::Up { .. }));
     links.hangup(&1);
@@ -141,10 +141,10 @@ async fn a_broken_link_is_reported_once_and_dialled_only_on_demand() {
 
 /// Sends more than a socket buffer holds in both directions, then removes the link.
 #[tokio::test]
-async fn a_full_socket_is_waited_for_and_a_link_taken_away_is_silent() {
+async fn large_transfers_complete_and_removed_link_emits_nothing() {
     const BYTES: usize = 900_000;
     let (listener, address) = listener().await;
-    let mut links = dial(&address, None, PATIENCE);
+    let mut links = dial(&address, None, TEST_TIMEOUT);
     let (mut wire, _) = meanwhile(&mut links, accept(&listener)).await;
     for id in 0..32 {
         links.send(&1, id, &[vec![b'x'; BYTES]]);
@@ -152,7 +152,7 @@ async fn a_full_socket_is_waited_for_and_a_link_taken_away_is_silent() {
     links.flush();
     let server = async {
         for _ in 0..32 {
-            assert_eq!(words(wire.read().await.unwrap())[0].len(), BYTES);
+            assert_eq!(request_args(wire.read().await.unwrap())[0].len(), BYTES);
         }
         let mut answer = format!("${BYTES}\r\n").into_bytes();
         answer.resize(answer.len() + BYTES, b'y');
@@ -179,9 +179,9 @@ async fn a_full_socket_is_waited_for_and_a_link_taken_away_is_silent() {
 
 /// Otherwise an old command could arrive after a newer one from the next connection.
 #[tokio::test]
-async fn a_link_given_up_is_reset_so_that_nothing_old_is_delivered_later() {
+async fn hangup_resets_the_connection() {
     let (listener, address) = listener().await;
-    let mut links = dial(&address, None, PATIENCE);
+    let mut links = dial(&address, None, TEST_TIMEOUT);
     let (mut wire, _) = meanwhile(&mut links, accept(&listener)).await;
     links.hangup(&1);
     assert!(matches!(next(&mut links).await, LinkEvent::Down { why: LinkError::Reset, .. }));
@@ -193,11 +193,11 @@ async fn a_link_given_up_is_reset_so_that_nothing_old_is_delivered_later() {
 async fn a_password_is_sent_first_and_a_refusal_is_named() {
     let (listener, address) = listener().await;
     let auth = Auth { user: Some("sentinel".into()), password: "pass".into(), command: None };
-    let mut links = dial(&address, Some(auth), PATIENCE);
+    let mut links = dial(&address, Some(auth), TEST_TIMEOUT);
     let server = async {
         let (stream, _) = listener.accept().await.unwrap();
         let mut wire = Wire { stream: stream.into(), buffer: Vec::new() };
-        assert_eq!(words(wire.read().await.unwrap()), ["AUTH", "sentinel", "pass"]);
+        assert_eq!(request_args(wire.read().await.unwrap()), ["AUTH", "sentinel", "pass"]);
         wire.stream.write_all(b"-WRONGPASS invalid username-password pair\r\n").await.unwrap();
     };
     assert!(matches!(
@@ -210,7 +210,7 @@ async fn a_password_is_sent_first_and_a_refusal_is_named() {
 #[tokio::test]
 async fn new_credentials_are_tried_beside_the_connection_that_stays() {
     let (listener, address) = listener().await;
-    let mut links = dial(&address, None, PATIENCE);
+    let mut links = dial(&address, None, TEST_TIMEOUT);
     let (mut first, up) = meanwhile(&mut links, accept(&listener)).await;
     assert!(matches!(up, LinkEvent::Up { .. }));
     let auth = Auth { user: None, password: "typo".into(), command: None };
@@ -218,11 +218,11 @@ async fn new_credentials_are_tried_beside_the_connection_that_stays() {
     let server = async {
         let (stream, _) = listener.accept().await.unwrap();
         let mut wire = Wire { stream: stream.into(), buffer: Vec::new() };
-        assert_eq!(words(wire.read().await.unwrap()), ["AUTH", "typo"]);
+        assert_eq!(request_args(wire.read().await.unwrap()), ["AUTH", "typo"]);
         wire.stream.write_all(b"-WRONGPASS invalid username-password pair\r\n").await.unwrap();
     };
     assert!(matches!(meanwhile(&mut links, server).await.1, LinkEvent::Tried { accepted: false, .. }));
     links.send(&1, 7, &argv(&["PING"]));
     links.flush();
-    assert_eq!(words(first.read().await.unwrap()), ["PING"]);
+    assert_eq!(request_args(first.read().await.unwrap()), ["PING"]);
 }

@@ -118,14 +118,14 @@ pub fn handshakes_max(clients_max: usize) -> usize {
 }
 
 /// Performs the TLS handshakes of one port, up to a concurrency limit.
-pub struct Greeting {
+pub struct TlsHandshaker {
     acceptor: Arc<Acceptor>,
-    places: Arc<Semaphore>,
+    slots: Arc<Semaphore>,
 }
 
-impl Greeting {
+impl TlsHandshaker {
     pub fn new(acceptor: Arc<Acceptor>, handshakes_max: usize) -> Self {
-        Greeting { acceptor, places: Arc::new(Semaphore::new(handshakes_max)) }
+        TlsHandshaker { acceptor, slots: Arc::new(Semaphore::new(handshakes_max)) }
     }
 
     /// Runs the handshake and then passes the connection to an I/O thread.
@@ -136,12 +136,12 @@ impl Greeting {
         threads: Arc<IoThreads>,
         service: Arc<impl Service>,
     ) {
-        let Ok(place) = self.places.clone().try_acquire_owned() else { return };
+        let Ok(place) = self.slots.clone().try_acquire_owned() else { return };
         let acceptor = self.acceptor.clone();
         tokio::spawn(async move {
-            let shaken = acceptor.handshake(stream).await;
+            let handshake = acceptor.handshake(stream).await;
             drop(place);
-            match shaken.map(tokio_rustls::server::TlsStream::into_inner) {
+            match handshake.map(tokio_rustls::server::TlsStream::into_inner) {
                 Ok((stream, tls)) => {
                     if let Ok(stream) = stream.into_std() {
                         threads.serve(Accepted::Tcp(stream, peer, Some(Box::new(tls))));
@@ -169,7 +169,7 @@ pub fn start_tls_thread() -> io::Result<Handle> {
 /// Accepts until the socket is shut down.
 pub async fn accept(
     listener: std::net::TcpListener,
-    tls: Option<Arc<Greeting>>,
+    tls: Option<Arc<TlsHandshaker>>,
     threads: Arc<IoThreads>,
     service: Arc<impl Service>,
 ) -> io::Error {
@@ -193,8 +193,8 @@ pub async fn accept(
         if let Some(idle) = service.keepalive() {
             keep_alive(&stream, idle);
         }
-        if let Some(greeting) = &tls {
-            greeting.begin(stream, peer, threads.clone(), service.clone());
+        if let Some(handshaker) = &tls {
+            handshaker.begin(stream, peer, threads.clone(), service.clone());
         } else if let Ok(stream) = stream.into_std() {
             threads.serve(Accepted::Tcp(stream, peer, None));
         }

@@ -77,7 +77,7 @@ impl Names {
             {
                 return Ok(good.clone());
             }
-            let running = entry.running.clone().unwrap_or_else(|| self.ask(host, entry));
+            let running = entry.running.clone().unwrap_or_else(|| self.start_lookup(host, entry));
             (running, entry.good.as_ref().map(|(good, _)| good.clone()))
         };
         let answered = async {
@@ -113,7 +113,7 @@ impl Names {
             .unwrap_or_default()
     }
 
-    fn ask(
+    fn start_lookup(
         self: &Arc<Self>,
         host: &str,
         entry: &mut Entry,
@@ -168,14 +168,14 @@ mod tests {
     }
 
     /// A mock resolver whose answers and timing the test controls.
-    struct Fed {
+    struct MockResolver {
         names: Arc<Names>,
         answers: mpsc::UnboundedSender<io::Result<Vec<IpAddr>>>,
         asked: Arc<AtomicUsize>,
         moves: Arc<Mutex<Vec<String>>>,
     }
 
-    fn fed() -> Fed {
+    fn fed() -> MockResolver {
         let (answers, queue) = mpsc::unbounded_channel::<io::Result<Vec<IpAddr>>>();
         let (queue, asked) = (Arc::new(AsyncMutex::new(queue)), Arc::new(AtomicUsize::new(0)));
         let moves: Arc<Mutex<Vec<String>>> = Arc::default();
@@ -187,11 +187,11 @@ mod tests {
         };
         let moved =
             move |host: &str, old: IpAddr, new: IpAddr| noted.lock().push(format!("{host} {old} {new}"));
-        Fed { names: Names::new(Box::new(lookup), Box::new(moved), Duration::ZERO), answers, asked, moves }
+        MockResolver { names: Names::new(Box::new(lookup), Box::new(moved), Duration::ZERO), answers, asked, moves }
     }
 
     #[tokio::test]
-    async fn a_resolver_that_hangs_is_asked_once_and_the_last_good_address_stands() {
+    async fn hung_resolver_is_queried_once_and_cache_is_used() {
         let fed = fed();
         fed.answers.send(Ok(vec![ip(1)])).unwrap();
         assert_eq!(fed.names.find("data").await.unwrap(), [ip(1)]);
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_failing_resolver_does_not_lose_what_is_known_and_a_move_is_told() {
+    async fn failed_lookup_keeps_cache_and_address_change_is_reported() {
         let fed = fed();
         fed.answers.send(Err(io::ErrorKind::NotFound.into())).unwrap();
         assert!(fed.names.find("data").await.is_err(), "never known");

@@ -20,7 +20,7 @@ impl<N> Default for Ready<N> {
 }
 
 struct Inner<N> {
-    woken: Vec<Arc<Bell<N>>>,
+    woken: Vec<Arc<SocketWaker<N>>>,
     task: Option<Waker>,
 }
 
@@ -31,27 +31,27 @@ impl<N> Default for Inner<N> {
 }
 
 /// The waker of one socket.
-pub(crate) struct Bell<N> {
+pub(crate) struct SocketWaker<N> {
     number: N,
-    rung: AtomicBool,
+    is_queued: AtomicBool,
     ready: Arc<Ready<N>>,
 }
 
 impl<N: Copy + Send + Sync + 'static> Ready<N> {
     /// Creates the waker for `number`. It starts out woken, so that a new socket is polled.
-    pub(crate) fn bell(self: &Arc<Self>, number: N) -> Waker {
-        let bell = Arc::new(Bell { number, rung: AtomicBool::new(false), ready: self.clone() });
-        bell.wake_by_ref();
-        Waker::from(bell)
+    pub(crate) fn waker_for(self: &Arc<Self>, number: N) -> Waker {
+        let waker = Arc::new(SocketWaker { number, is_queued: AtomicBool::new(false), ready: self.clone() });
+        waker.wake_by_ref();
+        Waker::from(waker)
     }
 
     /// Moves the numbers of all that woke to `numbers`; pending while there are none.
     pub(crate) fn poll(&self, context: &mut Context<'_>, numbers: &mut Vec<N>) -> Poll<()> {
         let mut inner = self.inner.lock();
-        for bell in inner.woken.drain(..) {
+        for waker in inner.woken.drain(..) {
             // Cleared before the socket is polled, so that a later event wakes it again.
-            bell.rung.store(false, Ordering::Release);
-            numbers.push(bell.number);
+            waker.is_queued.store(false, Ordering::Release);
+            numbers.push(waker.number);
         }
         if !inner.task.as_ref().is_some_and(|task| task.will_wake(context.waker())) {
             inner.task = Some(context.waker().clone());
@@ -60,13 +60,13 @@ impl<N: Copy + Send + Sync + 'static> Ready<N> {
     }
 }
 
-impl<N: Send + Sync> Wake for Bell<N> {
+impl<N: Send + Sync> Wake for SocketWaker<N> {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        if self.rung.swap(true, Ordering::AcqRel) {
+        if self.is_queued.swap(true, Ordering::AcqRel) {
             return;
         }
         let mut inner = self.ready.inner.lock();
@@ -85,9 +85,9 @@ mod tests {
     use std::future::poll_fn;
 
     #[tokio::test]
-    async fn each_that_rang_is_named_once() {
+    async fn each_woken_socket_is_returned_once() {
         let ready = Arc::new(Ready::default());
-        let (one, two) = (ready.bell(1), ready.bell(2));
+        let (one, two) = (ready.waker_for(1), ready.waker_for(2));
         let next = |ready: Arc<Ready<i32>>| async move {
             let mut numbers = Vec::new();
             poll_fn(|context| ready.poll(context, &mut numbers)).await;

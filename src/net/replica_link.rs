@@ -12,12 +12,12 @@ mod presence;
 mod replication_stream;
 mod wire;
 
-use super::dial::Ways;
+use super::dial::Dialer;
 use super::tls::Connector;
 use crate::model::{Address, Offset, ReplId};
 use crate::rdb::{self, Loaded};
 use crate::server::replication::apply::Applied;
-use crate::server::replication::handshake::{Fault, Membership, Terms};
+use crate::server::replication::handshake::{Fault, Membership, HandshakeParams};
 use crate::server::replication::upstream::{LinkFault, LinkPhase};
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +29,7 @@ const ACK_PERIOD: Duration = Duration::from_secs(1);
 
 /// The engine as the link sees it. `generation` identifies the replication order that a call belongs to.
 pub trait Follower: Send + Sync + 'static {
-    fn terms(&self, generation: u64) -> Option<Terms>;
+    fn terms(&self, generation: u64) -> Option<HandshakeParams>;
     /// How long the master may be silent before the link is dropped (`repl-timeout`).
     fn silence_max(&self) -> Duration;
     /// The limit once the stream flows; shorter under supervision.
@@ -48,7 +48,7 @@ pub trait Follower: Send + Sync + 'static {
     /// The offset that is synced to disk. `None` if the AOF is off.
     fn synced(&self, generation: u64) -> Result<Option<Offset>, LinkFault>;
     /// Load options, including the hash seed, for a keyspace received from another server.
-    fn hash_seed(&self) -> rdb::Ground;
+    fn hash_seed(&self) -> rdb::LoadOptions;
     /// The snapshot of a full sync cannot be decoded; [`Follower::down`] comes after it.
     fn snapshot_failed(&self, _generation: u64, _error: &rdb::RdbError) {}
     /// The backoff that remains after the master's data could not be applied.
@@ -82,7 +82,7 @@ impl ReplicaLink {
         let (orders, mut inbox) = watch::channel(None::<u64>);
         std::thread::Builder::new().name("replica-link".into()).spawn(move || {
             runtime.block_on(async {
-                let ways = Ways::plain();
+                let ways = Dialer::plain();
                 loop {
                     let order = *inbox.borrow_and_update();
                     let link = async {
@@ -115,29 +115,29 @@ impl ReplicaLink {
 struct Link<'a, F> {
     follower: Arc<F>,
     generation: u64,
-    ways: &'a Ways,
+    ways: &'a Dialer,
     tls: &'a (dyn Fn() -> Option<Arc<Connector>> + Send + Sync),
 }
 
 /// Why an attempt ended.
-enum End {
+enum AttemptEnd {
     /// The order was replaced.
     Stale,
     /// Report and retry. `synced` is set if the replication stream had started.
     Fault { why: String, synced: bool },
 }
 
-impl From<LinkFault> for End {
-    fn from(fault: LinkFault) -> End {
+impl From<LinkFault> for AttemptEnd {
+    fn from(fault: LinkFault) -> AttemptEnd {
         match fault {
-            LinkFault::Stale => End::Stale,
+            LinkFault::Stale => AttemptEnd::Stale,
             other => fault_of(other),
         }
     }
 }
 
-fn fault_of(why: impl std::fmt::Display) -> End {
-    End::Fault { why: why.to_string(), synced: false }
+fn fault_of(why: impl std::fmt::Display) -> AttemptEnd {
+    AttemptEnd::Fault { why: why.to_string(), synced: false }
 }
 
 async fn follow<F: Follower>(link: Link<'_, F>) {
@@ -152,7 +152,7 @@ async fn follow<F: Follower>(link: Link<'_, F>) {
             tokio::time::sleep(delay).await;
         }
         let Some(terms) = link.follower.terms(link.generation) else { return };
-        let End::Fault { why, synced } = link.attempt(terms).await else { return };
+        let AttemptEnd::Fault { why, synced } = link.attempt(terms).await else { return };
         if link.follower.down(link.generation, &why).is_err() {
             return;
         }
@@ -166,14 +166,14 @@ async fn follow<F: Follower>(link: Link<'_, F>) {
 
 impl<F: Follower> Link<'_, F> {
     /// Runs one connection until it ends.
-    async fn attempt(&self, terms: Terms) -> End {
+    async fn attempt(&self, terms: HandshakeParams) -> AttemptEnd {
         match self.connect(terms).await {
             Err(end) => end,
             Ok(wire) => {
                 let Err(end) = self.stream(wire).await;
                 match end {
-                    End::Fault { why, .. } => End::Fault { why, synced: true },
-                    End::Stale => End::Stale,
+                    AttemptEnd::Fault { why, .. } => AttemptEnd::Fault { why, synced: true },
+                    AttemptEnd::Stale => AttemptEnd::Stale,
                 }
             }
         }

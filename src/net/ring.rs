@@ -12,7 +12,7 @@ use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
 
 /// Bytes transferred for each socket. `None` if the operation was not attempted.
-pub(super) type Moved = [Option<Result<usize, Errno>>; TOGETHER_MAX];
+pub(super) type BatchResults = [Option<Result<usize, Errno>>; TOGETHER_MAX];
 
 /// The default ring is closed and attempts nothing.
 #[derive(Default)]
@@ -32,7 +32,7 @@ impl Ring {
     }
 
     /// Appends each socket's available data to its buffer, up to the buffer's capacity.
-    pub(super) fn receive(&mut self, sockets: &[BorrowedFd<'_>], buffers: &mut [Vec<u8>]) -> Moved {
+    pub(super) fn receive(&mut self, sockets: &[BorrowedFd<'_>], buffers: &mut [Vec<u8>]) -> BatchResults {
         let reads = sockets.iter().zip(&mut *buffers).map(|(socket, buffer)| {
             let room = buffer.spare_capacity_mut();
             let read = opcode::Recv::new(Fd(socket.as_raw_fd()), room.as_mut_ptr().cast(), length(room));
@@ -50,7 +50,7 @@ impl Ring {
     }
 
     /// Writes to each socket as many of its bytes as it accepts.
-    pub(super) fn send(&mut self, writes: &[(BorrowedFd<'_>, &[u8])]) -> Moved {
+    pub(super) fn send(&mut self, writes: &[(BorrowedFd<'_>, &[u8])]) -> BatchResults {
         let writes = writes.iter().map(|(socket, bytes)| {
             let write = opcode::Send::new(Fd(socket.as_raw_fd()), bytes.as_ptr(), length(bytes));
             write.flags((SendFlags::DONTWAIT | SendFlags::NOSIGNAL).bits() as i32).build()
@@ -63,7 +63,7 @@ impl Ring {
     ///
     /// # Safety
     /// The memory and descriptors that the operations refer to must stay valid until then.
-    unsafe fn complete(&mut self, operations: impl Iterator<Item = squeue::Entry>) -> Moved {
+    unsafe fn complete(&mut self, operations: impl Iterator<Item = squeue::Entry>) -> BatchResults {
         let mut moved = [None; TOGETHER_MAX];
         let Some(ring) = &mut self.0 else { return moved };
         let (mut queue, mut open) = (ring.submission(), 0);
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_the_kernel_refuses_is_closed_and_has_tried_nothing() {
+    fn rejected_ring_closes_without_attempting_io() {
         // The kernel rejects a ring that another thread created.
         let Some(mut ring) = std::thread::spawn(ring).join().unwrap() else { return };
         let (socket, _peer) = UnixStream::pair().unwrap();

@@ -19,7 +19,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 
 /// A client that reads nothing for this long is disconnected.
-pub const WRITE_PATIENCE: Duration = Duration::from_secs(10);
+pub const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Size of the read buffer that all connections share.
 const SCRATCH_BYTES: usize = 16 * 1024;
 
@@ -72,7 +72,7 @@ impl Served {
     pub fn add(&mut self, id: SessionId, stream: Stream, outbox: Arc<Outbox>) {
         // A failure only adds latency.
         let _ = stream.set_nodelay(true);
-        let waker = self.ready.bell(id);
+        let waker = self.ready.waker_for(id);
         outbox.attend(waker.clone());
         let connection = Connection {
             stream,
@@ -110,7 +110,7 @@ impl Served {
     /// Closes connections whose writes have been blocked for too long. Call periodically.
     pub fn cut_off_the_stuck(&mut self) {
         for connection in self.connections.values_mut() {
-            if connection.stuck_since.is_some_and(|since| since.elapsed() > WRITE_PATIENCE) {
+            if connection.stuck_since.is_some_and(|since| since.elapsed() > WRITE_TIMEOUT) {
                 connection.outbox.close(Close::Now);
             }
         }
@@ -124,7 +124,7 @@ impl Served {
             }
             while let Some(id) = self.woken.pop() {
                 let Some(connection) = self.connections.get_mut(&id) else { continue };
-                match connection.look(&mut self.scratch) {
+                match connection.poll_io(&mut self.scratch) {
                     Poll::Pending => {}
                     Poll::Ready(Ok(count)) => {
                         // There may be more.
@@ -147,7 +147,7 @@ struct Ended;
 
 impl Connection {
     /// Writes pending output, then reads.
-    fn look(&mut self, scratch: &mut [u8]) -> Poll<Result<usize, Ended>> {
+    fn poll_io(&mut self, scratch: &mut [u8]) -> Poll<Result<usize, Ended>> {
         let waker = self.waker.clone();
         let mut context = Context::from_waker(&waker);
         match self.write(&mut context) {
@@ -228,7 +228,7 @@ mod tests {
     use tokio::net::{TcpListener, TcpStream};
     use tokio::time::timeout;
 
-    const PATIENCE: Duration = Duration::from_secs(20);
+    const TEST_TIMEOUT: Duration = Duration::from_secs(20);
     const ID: SessionId = 1;
 
     async fn served() -> (Served, TcpStream, Arc<Outbox>) {
@@ -241,7 +241,7 @@ mod tests {
     }
 
     async fn next(served: &mut Served) -> Arrived {
-        timeout(PATIENCE, served.next()).await.expect("something in time")
+        timeout(TEST_TIMEOUT, served.next()).await.expect("something in time")
     }
 
     #[tokio::test]
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_goes_is_told_once() {
+    async fn disconnect_is_reported_once() {
         let (mut served, client, _outbox) = served().await;
         drop(client);
         assert_eq!(next(&mut served).await, Arrived::End { id: ID });
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_takes_nothing_is_not_read_from_and_gets_the_rest_when_he_does() {
+    async fn client_is_not_read_until_it_reads_its_replies() {
         const BYTES: usize = 16 << 20;
         let (mut served, mut client, outbox) = served().await;
         outbox.push(vec![b'x'; BYTES].into(), BYTES);

@@ -3,7 +3,7 @@
 
 use crate::resp::{Batch, Limits};
 use crate::session::outbox::Hold;
-use crate::session::{Outbox, Passage, Refusal, SessionId, Turn};
+use crate::session::{Outbox, GateDecision, Refusal, SessionId, Turn};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::Waker;
@@ -67,8 +67,8 @@ pub trait Service: Send + Sync + 'static {
     fn cannot_accept(&self, _error: &std::io::Error) {}
 
     /// Checks the write gate, immediately before replies that acknowledge writes are sent.
-    fn passage(&self, _: Hold) -> Passage {
-        Passage::Open
+    fn passage(&self, _: Hold) -> GateDecision {
+        GateDecision::Open
     }
 
     /// Writes the AOF data that [`Passage::Unwritten`] waits for, as far as currently possible.

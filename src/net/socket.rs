@@ -20,14 +20,14 @@ pub(super) const INTEREST: EventFlags =
 const OVER: EventFlags = EventFlags::RDHUP.union(EventFlags::HUP).union(EventFlags::ERR);
 
 pub(super) struct Socket {
-    wire: Wire,
+    wire: RawSocket,
     tls: Option<Box<ServerConnection>>,
     /// TLS has decrypted more than was read.
     has_plaintext: bool,
 }
 
 /// The OS socket and its last known readiness.
-struct Wire {
+struct RawSocket {
     socket: socket2::Socket,
     readable: bool,
     writable: bool,
@@ -38,19 +38,19 @@ impl Socket {
     /// If `tls` is set, its handshake must be complete.
     pub(super) fn new(socket: socket2::Socket, tls: Option<Box<ServerConnection>>) -> Self {
         let mut socket = Socket {
-            wire: Wire { socket, readable: false, writable: true, over: false },
+            wire: RawSocket { socket, readable: false, writable: true, over: false },
             tls,
             has_plaintext: false,
         };
-        socket.look_inside();
+        socket.update_tls_state();
         socket
     }
 
-    pub(super) fn heard(&mut self, news: EventFlags) {
+    pub(super) fn update_readiness(&mut self, events: EventFlags) {
         let wire = &mut self.wire;
-        wire.over |= news.intersects(OVER);
-        wire.readable |= wire.over || news.contains(EventFlags::IN);
-        wire.writable |= wire.over || news.contains(EventFlags::OUT);
+        wire.over |= events.intersects(OVER);
+        wire.readable |= wire.over || events.contains(EventFlags::IN);
+        wire.writable |= wire.over || events.contains(EventFlags::OUT);
     }
 
     /// Whether the peer has closed its sending side or disconnected. Its earlier data may still be unread.
@@ -78,7 +78,7 @@ impl Socket {
         if let Ok(count) = read {
             stream.consume(count);
         }
-        self.look_inside();
+        self.update_tls_state();
         read
     }
 
@@ -87,7 +87,7 @@ impl Socket {
         let Some(tls) = &mut self.tls else { return self.wire.write(bytes) };
         let wrote = rustls::Stream::new(&mut **tls, &mut self.wire).write(bytes);
         // rustls may also read while it writes.
-        self.look_inside();
+        self.update_tls_state();
         wrote
     }
 
@@ -103,7 +103,7 @@ impl Socket {
     }
 
     /// Whether TLS still buffers accepted bytes.
-    pub(super) fn holds_back(&self) -> bool {
+    pub(super) fn has_buffered_output(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.wants_write())
     }
 
@@ -124,7 +124,7 @@ impl Socket {
         let _ = self.wire.socket.shutdown(std::net::Shutdown::Write);
     }
 
-    fn look_inside(&mut self) {
+    fn update_tls_state(&mut self) {
         self.has_plaintext = self.tls.as_mut().is_some_and(|tls| match tls.process_new_packets() {
             Ok(state) => state.plaintext_bytes_to_read() > 0 || state.peer_has_closed(),
             // The next read reports the error.
@@ -139,7 +139,7 @@ impl AsFd for Socket {
     }
 }
 
-impl Wire {
+impl RawSocket {
     fn receive(&mut self, buffer: impl Buffer<u8>, room: usize) -> io::Result<usize> {
         if !self.readable {
             return Err(io::ErrorKind::WouldBlock.into());
@@ -155,14 +155,14 @@ impl Wire {
     }
 }
 
-impl Read for Wire {
+impl Read for RawSocket {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let room = buffer.len();
         self.receive(buffer, room)
     }
 }
 
-impl Write for Wire {
+impl Write for RawSocket {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if !self.writable {
             return Err(io::ErrorKind::WouldBlock.into());

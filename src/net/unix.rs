@@ -131,7 +131,7 @@ mod tests {
     use std::os::unix::net::UnixStream;
 
     #[test]
-    fn a_socket_is_replaced_only_when_nobody_listens_to_it() {
+    fn socket_is_replaced_only_without_a_listener() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("data.sock");
         let bound = bind(&path, Some(0o700), 16).unwrap();

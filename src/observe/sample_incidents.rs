@@ -2,7 +2,7 @@
 //! up.
 
 use crate::model::Address;
-use crate::model::incident::{Copy, Evidence, Incident, Outcome, Receipt, Step, StepKind, Witness};
+use crate::model::incident::{Copy, Evidence, Incident, Outcome, LossReport, Step, StepKind, Witness};
 use std::sync::Arc;
 
 fn host(last: u8) -> Address {
@@ -30,7 +30,7 @@ fn incident(
         earlier_attempts: 0,
         evidence: None,
         copies: Vec::new(),
-        receipt: Receipt::default(),
+        receipt: LossReport::default(),
         steps: steps
             .iter()
             .map(|(at_ms, step, instance, text)| Step {
@@ -96,14 +96,14 @@ pub(crate) fn incidents(at: u64) -> Vec<Arc<Incident>> {
     });
     let copy = |last, offset| Copy { address: host(last), at_ms: crash + 349, offset, counts: true };
     crashed.copies = vec![copy(1, 48_213_377), copy(2, 48_209_112)];
-    crashed.receipt = Receipt {
+    crashed.receipt = LossReport {
         master_offset: Some(48_213_428),
         successor_offset: Some(48_213_377),
         waits_kept: Some(true),
         returned_ms: Some(crash + 61_000),
         divergent_bytes: Some(51),
         saved_as: Some("divergent-3f0c-48213377-48213428.resp".into()),
-        ..Receipt::default()
+        ..LossReport::default()
     };
     crashed.receipt.settle();
     let asked = at - 86_000_000;
@@ -128,12 +128,12 @@ pub(crate) fn incidents(at: u64) -> Vec<Arc<Incident>> {
     manual.target = Some(host(1));
     manual.outage_ms = Some(22);
     manual.repair_ms = Some(140);
-    manual.receipt = Receipt {
+    manual.receipt = LossReport {
         master_offset: Some(40_100_200),
         master_stopped: true,
         successor_offset: Some(40_100_200),
         waits_kept: Some(true),
-        ..Receipt::default()
+        ..LossReport::default()
     };
     manual.receipt.settle();
     let silent = at - 172_800_000;

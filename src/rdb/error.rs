@@ -29,9 +29,9 @@ pub enum RdbError {
 
 /// An error inside an encoded blob, before its offset in the RDB is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Bad(pub(super) &'static str);
+pub(super) struct BlobError(pub(super) &'static str);
 
-impl Bad {
+impl BlobError {
     pub(super) fn at(self, at: u64) -> RdbError {
         RdbError::Malformed { at, what: self.0 }
     }

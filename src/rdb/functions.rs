@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_dump_is_read_back_and_a_damaged_one_refused() {
+    fn dump_round_trips_and_corruption_is_rejected() {
         let texts = [&b"#!lua name=a\nx"[..], b"#!lua name=b\ny"];
         let mut dump = dump_functions(texts.iter().copied());
         assert_eq!(restore_functions(&dump).unwrap(), texts);

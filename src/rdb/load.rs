@@ -6,7 +6,7 @@ use super::read::{Item, Reader};
 use super::source::Source;
 use super::value::{self, Decoded};
 use super::write::Position;
-use crate::store::access::Ages;
+use crate::store::access::AccessClock;
 use crate::store::{DATABASES, Hash, HashSeed, Keyspace, Limits, List, Set, Str, Value, ZSet};
 use crc_fast::CrcAlgorithm;
 use std::io::Read;
@@ -24,21 +24,21 @@ pub struct Loaded {
 
 /// Settings for the keyspace that a snapshot is loaded into.
 #[derive(Clone, Copy, Debug)]
-pub struct Ground {
+pub struct LoadOptions {
     /// Hash table seed.
     pub seed: u64,
     /// Size limits for the compact encodings.
     pub limits: Limits,
     /// LRU or LFU tracking mode and the current time.
-    pub ages: Ages,
+    pub ages: AccessClock,
     /// Number of databases on the server.
     pub databases: usize,
 }
 
 /// Default settings with the given seed.
-impl From<u64> for Ground {
+impl From<u64> for LoadOptions {
     fn from(seed: u64) -> Self {
-        Ground { seed, limits: Limits::default(), ages: Ages::default(), databases: DATABASES }
+        LoadOptions { seed, limits: Limits::default(), ages: AccessClock::default(), databases: DATABASES }
     }
 }
 
@@ -47,20 +47,20 @@ impl From<u64> for Ground {
 /// key. A replica also keeps expired keys, because only its master may delete them.
 pub fn load(
     from: impl Read,
-    ground: impl Into<Ground>,
+    options: impl Into<LoadOptions>,
     expire_before_ms: Option<u64>,
 ) -> Result<Loaded, RdbError> {
-    load_front(from, ground, expire_before_ms).map(|(loaded, _)| loaded)
+    load_front(from, options, expire_before_ms).map(|(loaded, _)| loaded)
 }
 
 /// Like `load`, for a file with more data after the snapshot. Also returns the snapshot's length in bytes.
 pub fn load_front(
     from: impl Read,
-    ground: impl Into<Ground>,
+    options: impl Into<LoadOptions>,
     expire_before_ms: Option<u64>,
 ) -> Result<(Loaded, u64), RdbError> {
     let mut reader = Reader::new(from)?;
-    let Ground { seed, limits, ages, databases } = ground.into();
+    let LoadOptions { seed, limits, ages, databases } = options.into();
     let mut keyspace = Keyspace::with_databases(seed, databases);
     keyspace.set_limits(limits);
     let mut expired = 0;

@@ -1,13 +1,13 @@
 //! LZF compression and decompression, which Redis uses for long strings. The format consists of literal runs
 //! of up to 32 bytes and back references of 3 to 264 bytes within the last 8 KiB.
 
-use super::error::Bad;
+use super::error::BlobError;
 
 /// Decompresses `packed` to `length` bytes. Allocation follows the actual output, not the declared length.
-pub(super) fn unpack(packed: &[u8], length: usize) -> Result<Vec<u8>, Bad> {
+pub(super) fn unpack(packed: &[u8], length: usize) -> Result<Vec<u8>, BlobError> {
     // A 3-byte reference yields at most 264 bytes, so valid input cannot exceed this bound.
     if length > packed.len().saturating_mul(264) {
-        return Err(Bad("declared length of compressed string is too large"));
+        return Err(BlobError("declared length of compressed string is too large"));
     }
     let mut out = Vec::with_capacity(length.min(packed.len() * 4));
     let mut rest = packed;
@@ -15,7 +15,7 @@ pub(super) fn unpack(packed: &[u8], length: usize) -> Result<Vec<u8>, Bad> {
         rest = after;
         let control = usize::from(control);
         if control < 32 {
-            let run = rest.split_at_checked(control + 1).ok_or(Bad("compressed string ends early"))?;
+            let run = rest.split_at_checked(control + 1).ok_or(BlobError("compressed string ends early"))?;
             out.extend_from_slice(run.0);
             rest = run.1;
         } else {
@@ -25,21 +25,21 @@ pub(super) fn unpack(packed: &[u8], length: usize) -> Result<Vec<u8>, Bad> {
             }
             let distance = ((control & 0x1f) << 8 | usize::from(take(&mut rest)?)) + 1;
             let from =
-                out.len().checked_sub(distance).ok_or(Bad("compressed string refers to data before its start"))?;
+                out.len().checked_sub(distance).ok_or(BlobError("compressed string refers to data before its start"))?;
             // The source and target ranges may overlap, so copy byte by byte.
             for index in from..from + count + 2 {
                 out.push(out[index]);
             }
         }
         if out.len() > length {
-            return Err(Bad("compressed string is longer than declared"));
+            return Err(BlobError("compressed string is longer than declared"));
         }
     }
-    if out.len() == length { Ok(out) } else { Err(Bad("compressed string is shorter than declared")) }
+    if out.len() == length { Ok(out) } else { Err(BlobError("compressed string is shorter than declared")) }
 }
 
-fn take(rest: &mut &[u8]) -> Result<u8, Bad> {
-    let (&byte, after) = rest.split_first().ok_or(Bad("compressed string ends early"))?;
+fn take(rest: &mut &[u8]) -> Result<u8, BlobError> {
+    let (&byte, after) = rest.split_first().ok_or(BlobError("compressed string ends early"))?;
     *rest = after;
     Ok(byte)
 }
@@ -50,43 +50,43 @@ const REFERENCE_BYTES_MAX: usize = 264;
 const DISTANCE_MAX: usize = 1 << 13;
 /// The search step grows by 1 after each run of this many bytes without a match. This detects incompressible
 /// data in a fifth of the time and costs compressible data about 0.1%.
-const PATIENCE_BYTES: usize = 64;
+const SKIP_STEP_BYTES: usize = 64;
 
 /// After this many consecutive incompressible strings, only one in `SAMPLE_INTERVAL` is tried until one
 /// compresses. Images, encrypted values and compressed data tend to come in bulk. Strings longer than
 /// `SKIPPED_BYTES_MAX` are always tried, because that is cheap relative to their length.
-const BARREN_MAX: u32 = 64;
-const SPARING: u32 = 16;
-const SPARED_BYTES_MAX: usize = 4096;
+const FAILURES_MAX: u32 = 64;
+const SAMPLE_INTERVAL: u32 = 16;
+const SKIPPED_BYTES_MAX: usize = 4096;
 
 /// Compresses strings independently, and tracks whether recent ones were compressible.
-pub(super) struct Packer {
+pub(super) struct Compressor {
     /// Last position of each 3-byte hash, counted from the start of the first string.
     table: Vec<u32>,
     /// Position of the current string on the same scale.
     base: u32,
     out: Vec<u8>,
     /// Number of consecutive strings that did not compress or were skipped.
-    barren: u32,
+    failures: u32,
 }
 
-impl Default for Packer {
+impl Default for Compressor {
     fn default() -> Self {
-        Packer { table: vec![0; 1 << TABLE_BITS], base: 1, out: Vec::new(), barren: 0 }
+        Compressor { table: vec![0; 1 << TABLE_BITS], base: 1, out: Vec::new(), failures: 0 }
     }
 }
 
-impl Packer {
+impl Compressor {
     /// Like `pack`, but also returns `None` without trying if recent strings were incompressible.
     pub(super) fn pack_if_promising(&mut self, bytes: &[u8], bytes_max: usize) -> Option<&[u8]> {
-        self.barren = self.barren.saturating_add(1);
-        if self.barren > BARREN_MAX && !self.barren.is_multiple_of(SPARING) && bytes.len() <= SPARED_BYTES_MAX
+        self.failures = self.failures.saturating_add(1);
+        if self.failures > FAILURES_MAX && !self.failures.is_multiple_of(SAMPLE_INTERVAL) && bytes.len() <= SKIPPED_BYTES_MAX
         {
             return None;
         }
         let fits = self.pack(bytes, bytes_max).is_some();
         if fits {
-            self.barren = 0;
+            self.failures = 0;
         }
         fits.then_some(&self.out)
     }
@@ -109,7 +109,7 @@ impl Packer {
             let candidate =
                 candidate.filter(|&from| at - from <= DISTANCE_MAX && bytes[from..from + 3] == [a, b, c]);
             let Some(from) = candidate else {
-                at += 1 + (at - run) / PATIENCE_BYTES;
+                at += 1 + (at - run) / SKIP_STEP_BYTES;
                 continue;
             };
             let limit = (bytes.len() - at).min(REFERENCE_BYTES_MAX);
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn lies_are_refused() {
+    fn malformed_input_is_rejected() {
         assert!(unpack(&[2, b'a'], 3).is_err());
         assert!(unpack(&[0x20, 5], 3).is_err());
         assert!(unpack(&[0, b'x'], usize::MAX).is_err());
@@ -172,15 +172,15 @@ mod tests {
     }
 
     #[test]
-    fn a_crowd_that_does_not_compress_is_sampled_until_one_does() {
-        let mut packer = Packer::default();
+    fn incompressible_strings_are_sampled_until_one_compresses() {
+        let mut packer = Compressor::default();
         let mut random = crate::stdx::Rng::with_seed(7);
         let mut noise = vec![0; 1000];
         for _ in 0..1000 {
             random.fill(&mut noise);
             assert_eq!(packer.pack_if_promising(&noise, 996), None);
         }
-        let long = vec![b'x'; SPARED_BYTES_MAX + 1];
+        let long = vec![b'x'; SKIPPED_BYTES_MAX + 1];
         assert!(packer.pack_if_promising(&long, 4000).is_some(), "a long one is always tried");
         for _ in 0..1000 {
             random.fill(&mut noise);
@@ -188,13 +188,13 @@ mod tests {
         }
         let text = [b'x'; 1000];
         let missed = (0..1000).take_while(|_| packer.pack_if_promising(&text, 996).is_none()).count();
-        assert!((1..SPARING as usize).contains(&missed), "{missed}");
+        assert!((1..SAMPLE_INTERVAL as usize).contains(&missed), "{missed}");
         assert!((0..1000).all(|_| packer.pack_if_promising(&text, 996).is_some()));
     }
 
     #[test]
-    fn what_was_packed_unpacks_whatever_was_packed_before() {
-        let mut packer = Packer::default();
+    fn round_trip_is_independent_of_earlier_strings() {
+        let mut packer = Compressor::default();
         let mut random = crate::stdx::Rng::with_seed(7);
         for round in 0..400 {
             let letters = 1 + round % 40;

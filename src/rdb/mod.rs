@@ -26,10 +26,10 @@ mod zipmap;
 pub use encode::dump;
 pub use error::RdbError;
 pub use functions::{dump_functions, restore_functions};
-pub use load::{DUMP_FOOT_BYTES, Ground, Loaded, load, load_front, restore};
+pub use load::{DUMP_FOOT_BYTES, LoadOptions, Loaded, load, load_front, restore};
 pub use read::{Entry, Item, Reader};
 pub use value::Decoded;
-pub use write::{ImageWriter, Manner, PART_BYTES, Packing, Part, Position};
+pub use write::{RdbWriter, RdbWriteOptions, PART_BYTES, PartEncoder, Part, Position};
 
 /// The RDB version that is written, that of Redis 7.0.
 pub const VERSION_WRITTEN: u16 = 10;

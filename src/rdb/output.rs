@@ -1,7 +1,7 @@
 //! Output buffer for a snapshot or DUMP. Long strings are recorded and, if enabled, compressed later, because
 //! serializing a value blocks other clients while compressing does not have to.
 
-use super::lzf::Packer;
+use super::lzf::Compressor;
 use super::primitive::put_length;
 use std::ops::{Deref, DerefMut};
 
@@ -11,7 +11,7 @@ const PACKED_BYTES_MIN: usize = 21;
 const SAVED_BYTES_MIN: usize = 4;
 const ROOM_BYTES_MAX: usize = 1 << 20;
 /// Bytes to compress between yields. Takes some tens of microseconds.
-const STRETCH_BYTES: usize = 16 << 10;
+const YIELD_INTERVAL_BYTES: usize = 16 << 10;
 
 pub(super) struct Output {
     bytes: Vec<u8>,
@@ -45,17 +45,17 @@ impl Plain {
 
     /// Compresses the long strings where that makes them shorter. Calls `between` after every few tens of
     /// microseconds of work.
-    pub(super) fn pack(self, packer: &mut Packer, between: &mut dyn FnMut()) -> Vec<u8> {
+    pub(super) fn pack(self, packer: &mut Compressor, between: &mut dyn FnMut()) -> Vec<u8> {
         if self.long.is_empty() {
             return self.bytes;
         }
         // Stays empty until a string compresses, so incompressible output is not copied.
         let mut out = Vec::new();
         let mut taken = 0;
-        let mut rested = 0;
+        let mut last_yield = 0;
         for LongString { head, begin, end } in self.long {
-            if begin - rested >= STRETCH_BYTES {
-                rested = begin;
+            if begin - last_yield >= YIELD_INTERVAL_BYTES {
+                last_yield = begin;
                 between();
             }
             let length = end - begin;
@@ -88,25 +88,25 @@ impl Output {
     }
 
     /// Returns an empty buffer with the same settings, to be appended to this one later.
-    pub(super) fn sequel(&self) -> Self {
+    pub(super) fn continuation(&self) -> Self {
         Output::new(Vec::new(), self.packs)
     }
 
-    pub(super) fn join(&mut self, sequel: Output) {
+    pub(super) fn join(&mut self, continuation: Output) {
         let by = self.bytes.len();
         let moved = |long: LongString| LongString {
             head: long.head + by,
             begin: long.begin + by,
             end: long.end + by,
         };
-        self.long.extend(sequel.long.into_iter().map(moved));
-        self.bytes.extend_from_slice(&sequel.bytes);
+        self.long.extend(continuation.long.into_iter().map(moved));
+        self.bytes.extend_from_slice(&continuation.bytes);
     }
 
     /// Compresses immediately and returns all bytes.
     pub(super) fn into_bytes(self) -> Vec<u8> {
         let plain = Plain { bytes: self.bytes, long: self.long };
-        if plain.long.is_empty() { plain.bytes } else { plain.pack(&mut Packer::default(), &mut || ()) }
+        if plain.long.is_empty() { plain.bytes } else { plain.pack(&mut Compressor::default(), &mut || ()) }
     }
 
     /// Takes the output written so far. The new buffer gets a similar capacity, to avoid repeated

@@ -1,37 +1,37 @@
 //! Decoders for Redis' compact encodings: listpack, the older ziplist, and intset. Elements are returned as
 //! strings, with integers in decimal.
 
-use super::error::Bad;
+use super::error::BlobError;
 use crate::store::listpack::back_length_bytes;
 
 /// A bounds-checked reader over a slice.
 struct Cursor<'a>(&'a [u8]);
 
 impl<'a> Cursor<'a> {
-    fn take(&mut self, count: usize) -> Result<&'a [u8], Bad> {
-        let (head, rest) = self.0.split_at_checked(count).ok_or(Bad("packed value ends early"))?;
+    fn take(&mut self, count: usize) -> Result<&'a [u8], BlobError> {
+        let (head, rest) = self.0.split_at_checked(count).ok_or(BlobError("packed value ends early"))?;
         self.0 = rest;
         Ok(head)
     }
 
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], Bad> {
-        let (head, rest) = self.0.split_first_chunk().ok_or(Bad("packed value ends early"))?;
+    fn array<const N: usize>(&mut self) -> Result<[u8; N], BlobError> {
+        let (head, rest) = self.0.split_first_chunk().ok_or(BlobError("packed value ends early"))?;
         self.0 = rest;
         Ok(*head)
     }
 
-    fn byte(&mut self) -> Result<u8, Bad> {
+    fn byte(&mut self) -> Result<u8, BlobError> {
         self.array::<1>().map(|[byte]| byte)
     }
 
-    fn i24(&mut self) -> Result<i64, Bad> {
+    fn i24(&mut self) -> Result<i64, BlobError> {
         let [a, b, c] = self.array()?;
         Ok(i64::from(i32::from_le_bytes([0, a, b, c]) >> 8))
     }
 
     /// Checks that only the 0xFF terminator remains.
-    fn finish(&mut self) -> Result<(), Bad> {
-        if self.0 == [0xff] { Ok(()) } else { Err(Bad("packed value has an invalid terminator")) }
+    fn finish(&mut self) -> Result<(), BlobError> {
+        if self.0 == [0xff] { Ok(()) } else { Err(BlobError("packed value has an invalid terminator")) }
     }
 }
 
@@ -40,11 +40,11 @@ fn decimal(value: i64) -> Vec<u8> {
 }
 
 /// Elements of a listpack.
-pub(super) fn listpack(blob: &[u8]) -> Result<Vec<Vec<u8>>, Bad> {
+pub(super) fn listpack(blob: &[u8]) -> Result<Vec<Vec<u8>>, BlobError> {
     let mut cursor = Cursor(blob);
     let announced = u32::from_le_bytes(cursor.array()?);
     if announced as usize != blob.len() {
-        return Err(Bad("listpack length does not match its size"));
+        return Err(BlobError("listpack length does not match its size"));
     }
     let count = u16::from_le_bytes(cursor.array()?);
     let mut items = Vec::new();
@@ -71,7 +71,7 @@ pub(super) fn listpack(blob: &[u8]) -> Result<Vec<Vec<u8>>, Bad> {
             0xf2 => decimal(cursor.i24()?),
             0xf3 => decimal(i64::from(i32::from_le_bytes(cursor.array()?))),
             0xf4 => decimal(i64::from_le_bytes(cursor.array()?)),
-            _ => return Err(Bad("unknown listpack element")),
+            _ => return Err(BlobError("unknown listpack element")),
         };
         cursor.take(back_length_bytes(before - cursor.0.len()))?;
         items.push(item);
@@ -79,17 +79,17 @@ pub(super) fn listpack(blob: &[u8]) -> Result<Vec<Vec<u8>>, Bad> {
     cursor.finish()?;
     // A count of 65535 means that the real count does not fit in the header.
     if count != u16::MAX && usize::from(count) != items.len() {
-        return Err(Bad("listpack count does not match its elements"));
+        return Err(BlobError("listpack count does not match its elements"));
     }
     Ok(items)
 }
 
 /// Elements of a ziplist.
-pub(super) fn ziplist(blob: &[u8]) -> Result<Vec<Vec<u8>>, Bad> {
+pub(super) fn ziplist(blob: &[u8]) -> Result<Vec<Vec<u8>>, BlobError> {
     let mut cursor = Cursor(blob);
     let announced = u32::from_le_bytes(cursor.array()?);
     if announced as usize != blob.len() {
-        return Err(Bad("ziplist length does not match its size"));
+        return Err(BlobError("ziplist length does not match its size"));
     }
     let _tail: [u8; 4] = cursor.array()?;
     let count = u16::from_le_bytes(cursor.array()?);
@@ -115,23 +115,23 @@ pub(super) fn ziplist(blob: &[u8]) -> Result<Vec<Vec<u8>>, Bad> {
             0xf0 => decimal(cursor.i24()?),
             0xfe => decimal(i64::from(cursor.byte()? as i8)),
             0xf1..=0xfd => decimal(i64::from(head & 0x0f) - 1),
-            _ => return Err(Bad("unknown ziplist element")),
+            _ => return Err(BlobError("unknown ziplist element")),
         });
     }
     cursor.finish()?;
     if count != u16::MAX && usize::from(count) != items.len() {
-        return Err(Bad("ziplist count does not match its elements"));
+        return Err(BlobError("ziplist count does not match its elements"));
     }
     Ok(items)
 }
 
 /// Members of an intset.
-pub(super) fn intset(blob: &[u8]) -> Result<Vec<Vec<u8>>, Bad> {
+pub(super) fn intset(blob: &[u8]) -> Result<Vec<Vec<u8>>, BlobError> {
     let mut cursor = Cursor(blob);
     let width = u32::from_le_bytes(cursor.array()?) as usize;
     let count = u32::from_le_bytes(cursor.array()?) as usize;
     if !matches!(width, 2 | 4 | 8) || count.checked_mul(width) != Some(cursor.0.len()) {
-        return Err(Bad("intset length does not match its size"));
+        return Err(BlobError("intset length does not match its size"));
     }
     let mut items = Vec::new();
     while !cursor.0.is_empty() {
@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_listpack_of_every_number_width_reads() {
+    fn listpack_decodes_every_integer_width() {
         let mut body = vec![5, 1]; // 5
         body.extend([0xdf, 0xff, 2]); // -1 in thirteen bits
         body.extend([0xf1, 0x18, 0xfc, 3]); // -1000
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ziplist_reads() {
+    fn ziplist_decodes() {
         let body = [0u8, 1, b'a', 3, 0xf1, 2, 0xfe, 0x80, 3, 0xc0, 0x18, 0xfc];
         let mut blob = ((body.len() + 11) as u32).to_le_bytes().to_vec();
         blob.extend([0; 4]);
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn an_intset_reads_and_its_count_is_not_believed() {
+    fn intset_decodes_and_validates_count() {
         let mut blob = vec![2, 0, 0, 0, 2, 0, 0, 0, 0xff, 0xff, 7, 0];
         assert_eq!(intset(&blob).unwrap(), [b"-1".to_vec(), b"7".to_vec()]);
         blob[4] = 200;

@@ -97,7 +97,7 @@ mod tests {
     const LONG: &str = "one and one and one and one and one and one";
 
     #[test]
-    fn strings_and_lengths_come_back() {
+    fn strings_and_lengths_round_trip() {
         for text in ["", "0", "-1", "127", "128", "-32768", "65536", "2147483648", "007", "word", LONG] {
             let mut out = Output::new(Vec::new(), true);
             out.put_string(text.as_bytes());
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn an_announced_length_costs_nothing() {
+    fn declared_length_is_not_preallocated() {
         let mut out = Vec::new();
         put_length(&mut out, u64::MAX / 2);
         out.extend_from_slice(b"short");

@@ -38,7 +38,7 @@ impl Waiting {
 
 impl Queue {
     pub(super) fn new(front: Output) -> Self {
-        Queue { back: front.sequel(), front, waiting: VecDeque::new(), waiting_bytes: 0 }
+        Queue { back: front.continuation(), front, waiting: VecDeque::new(), waiting_bytes: 0 }
     }
 
     pub(super) fn is_behind(&self) -> bool {
@@ -68,7 +68,7 @@ impl Queue {
     fn close_back(&mut self) {
         if !self.back.is_empty() {
             self.back.shrink_to_fit();
-            let closed = std::mem::replace(&mut self.back, self.front.sequel());
+            let closed = std::mem::replace(&mut self.back, self.front.continuation());
             self.push(Waiting::Bytes(closed));
         }
     }

@@ -4,7 +4,7 @@ use super::error::RdbError;
 use super::source::Source;
 use super::value::{self, Decoded};
 use super::{VERSION_READ_MAX, opcode};
-use crate::store::access::Used;
+use crate::store::access::KeyUsage;
 use std::io::Read;
 
 /// A key with its value and metadata.
@@ -15,7 +15,7 @@ pub struct Entry {
     pub value: Decoded,
     /// Unix time in milliseconds.
     pub expires_at_ms: Option<u64>,
-    pub used: Option<Used>,
+    pub used: Option<KeyUsage>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -95,8 +95,8 @@ impl<R: Read> Reader<R> {
                     let seconds = i64::from(i32::from_le_bytes(source.array()?)).max(0) as u64;
                     expires_at_ms = Some(seconds * 1000);
                 }
-                opcode::IDLE => used = Some(Used::IdleS(u32::try_from(source.length()?).unwrap_or(u32::MAX))),
-                opcode::FREQUENCY => used = Some(Used::Count(source.byte()?)),
+                opcode::IDLE => used = Some(KeyUsage::IdleS(u32::try_from(source.length()?).unwrap_or(u32::MAX))),
+                opcode::FREQUENCY => used = Some(KeyUsage::Count(source.byte()?)),
                 opcode::FUNCTION => return Ok(Item::Function(source.string()?)),
                 opcode::FUNCTION_PRE_RELEASE => {
                     return Err(source.malformed("unsupported function format of a Redis 7 release candidate"));

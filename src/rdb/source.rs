@@ -39,7 +39,7 @@ impl<R: Read> Source<R> {
 
     /// Checksum of all bytes consumed so far.
     pub(super) fn sum(&mut self) -> u64 {
-        self.settle();
+        self.update_digest();
         self.digest.finalize()
     }
 
@@ -47,13 +47,13 @@ impl<R: Read> Source<R> {
         RdbError::Malformed { at: self.offset(), what }
     }
 
-    fn settle(&mut self) {
+    fn update_digest(&mut self) {
         self.digest.update(&self.buffer[self.unsummed..self.position]);
         self.unsummed = self.position;
     }
 
     fn refill(&mut self) -> Result<(), RdbError> {
-        self.settle();
+        self.update_digest();
         self.before += self.position as u64;
         self.position = 0;
         self.unsummed = 0;

@@ -1,7 +1,7 @@
 //! RDB encoding of streams: the nodes in the store's layout, then the metadata, then the consumer groups.
 //! Writes the Redis 7.0 layout and reads all three layouts.
 
-use super::error::{Bad, RdbError};
+use super::error::{BlobError, RdbError};
 use super::kind;
 use super::output::Output;
 use super::primitive::put_length;
@@ -85,7 +85,7 @@ pub(super) fn read<R: Read>(source: &mut Source<R>, kind: u8) -> Result<Stream, 
         };
         let bytes = source.string()?;
         let loaded = stream.load_node(StreamId::from_bytes(key), &bytes);
-        loaded.map_err(|what| Bad(what).at(source.offset()))?;
+        loaded.map_err(|what| BlobError(what).at(source.offset()))?;
     }
     if source.length()? != stream.len() {
         return Err(source.malformed("stream length does not match its entries"));

@@ -65,22 +65,22 @@ fn sample() -> Keyspace {
     keyspace
 }
 
-fn image(keyspace: &mut Keyspace, position: Option<&Position>) -> Vec<u8> {
-    assert!(keyspace.begin_snapshot(Box::new(ImageWriter::new(Manner::default(), position, 0))));
+fn write_rdb(keyspace: &mut Keyspace, position: Option<&Position>) -> Vec<u8> {
+    assert!(keyspace.begin_snapshot(Box::new(RdbWriter::new(RdbWriteOptions::default(), position, 0))));
     while !keyspace.step_snapshot(SliceSize::of_entries(7)) {}
     let sink: Box<dyn std::any::Any> = keyspace.take_snapshot_sink().unwrap();
-    sink.downcast::<ImageWriter>().unwrap().finish()
+    sink.downcast::<RdbWriter>().unwrap().finish()
 }
 
 #[test]
-fn whoever_packs_a_part_may_step_aside_in_the_middle_of_it() {
-    let mut image = ImageWriter::new(Manner::default(), None, 0);
+fn compressing_a_part_yields_periodically() {
+    let mut image = RdbWriter::new(RdbWriteOptions::default(), None, 0);
     let mut value = Value::Str(Str::new(&[b'a'; 100]));
     for number in 0..1_000 {
         image.entry(0, format!("key:{number}").as_bytes(), &mut value, None, None);
     }
     let mut times = 0;
-    Packing::default().pack(image.take_part(), &mut || times += 1);
+    PartEncoder::default().pack(image.take_part(), &mut || times += 1);
     assert!(times >= 5, "{times}");
 }
 
@@ -118,23 +118,23 @@ fn content(keyspace: &Keyspace) -> Content {
 }
 
 #[test]
-fn what_was_written_comes_back_with_its_place_in_history() {
+fn round_trip_keeps_data_and_replication_position() {
     let mut keyspace = sample();
     let position = Position { replid: "ab".repeat(20), offset: 12_345, stream_db: 2 };
-    let bytes = image(&mut keyspace, Some(&position));
+    let bytes = write_rdb(&mut keyspace, Some(&position));
     let loaded = load(&bytes[..], 2, None).unwrap();
     assert_eq!(content(&loaded.keyspace), content(&keyspace));
     assert_eq!(loaded.position, Some(position));
     let later = load(&bytes[..], 2, Some(5_100)).unwrap();
     assert_eq!(later.expired, 0, "expired keys must be kept so that replicas receive a DEL");
-    let bytes = image(&mut keyspace, None);
+    let bytes = write_rdb(&mut keyspace, None);
     let later = load(&bytes[..], 2, Some(5_100)).unwrap();
     assert_eq!(later.expired as usize + later.keyspace.total_len(), keyspace.total_len());
     assert!(later.expired > 0);
 }
 
 #[test]
-fn a_dumped_value_is_restored_and_a_damaged_one_is_not() {
+fn dump_round_trips_and_corruption_is_rejected() {
     let keyspace = sample();
     for entry in keyspace.iter(0) {
         let mut payload = dump(entry.value());
@@ -146,7 +146,7 @@ fn a_dumped_value_is_restored_and_a_damaged_one_is_not() {
 }
 
 /// Disables the checksum, so that corruption reaches the decoders.
-fn unsummed(mut bytes: Vec<u8>) -> Vec<u8> {
+fn without_checksum(mut bytes: Vec<u8>) -> Vec<u8> {
     let end = bytes.len();
     bytes[end - 8..].fill(0);
     bytes
@@ -154,7 +154,7 @@ fn unsummed(mut bytes: Vec<u8>) -> Vec<u8> {
 
 #[test]
 fn every_truncation_is_an_error() {
-    let bytes = image(&mut sample(), None);
+    let bytes = write_rdb(&mut sample(), None);
     for end in (0..bytes.len()).step_by(bytes.len() / 150) {
         assert!(load(&bytes[..end], 1, None).is_err(), "{end}");
     }
@@ -167,7 +167,7 @@ proptest! {
         flips in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..20),
         cut in any::<Option<prop::sample::Index>>(),
     ) {
-        let mut bytes = unsummed(image(&mut sample(), None));
+        let mut bytes = without_checksum(write_rdb(&mut sample(), None));
         for (at, value) in flips {
             let at = at.index(bytes.len());
             bytes[at] = value;
@@ -189,19 +189,19 @@ proptest! {
 
 #[test]
 fn one_flipped_bit_is_caught_by_the_checksum() {
-    let mut bytes = image(&mut sample(), None);
+    let mut bytes = write_rdb(&mut sample(), None);
     let at = bytes.len() / 2;
     bytes[at] ^= 1;
     assert!(load(&bytes[..], 1, None).is_err());
 }
 
 #[test]
-fn a_stream_that_contradicts_itself_is_refused() {
+fn inconsistent_stream_is_rejected() {
     let mut stream = Stream::default();
     stream.push(StreamId::new(5, 0), &[b"f", b"v"], Default::default());
     let mut keyspace = Keyspace::new(1);
     keyspace.insert(0, b"s", Value::Stream(Box::new(stream)), None);
-    let bytes = unsummed(image(&mut keyspace, None));
+    let bytes = without_checksum(write_rdb(&mut keyspace, None));
     assert!(load(&bytes[..], 1, None).is_ok());
     // The count of live entries, first in the node's listpack.
     let at = bytes.windows(6).position(|w| w == [1, 1, 0, 1, 1, 1]).unwrap();
@@ -213,11 +213,11 @@ fn a_stream_that_contradicts_itself_is_refused() {
 }
 
 #[test]
-fn an_image_with_more_databases_than_there_are_is_refused_with_the_remedy() {
+fn too_many_databases_error_names_the_setting() {
     let mut keyspace = Keyspace::with_databases(1, 64);
     keyspace.insert(63, b"far", Value::Str(Str::new(b"1")), None);
-    let bytes = image(&mut keyspace, None);
-    let into = |databases| load(&bytes[..], Ground { databases, ..Ground::from(1) }, None);
+    let bytes = write_rdb(&mut keyspace, None);
+    let into = |databases| load(&bytes[..], LoadOptions { databases, ..LoadOptions::from(1) }, None);
     assert_eq!(into(64).map(|loaded| loaded.keyspace.len(63)), Ok(1));
     let fault = into(63).map(|_| ()).unwrap_err();
     assert!(fault.to_string().contains("no database 63") && fault.to_string().contains("`databases 64`"));

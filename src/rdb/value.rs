@@ -1,6 +1,6 @@
 //! Decodes one RDB value in any encoding that Redis has used.
 
-use super::error::{Bad, RdbError};
+use super::error::{BlobError, RdbError};
 use super::kind;
 use super::packed;
 use super::source::Source;
@@ -112,15 +112,15 @@ fn strings<R: Read>(source: &mut Source<R>) -> Result<Vec<Vec<u8>>, RdbError> {
 
 fn blob<R: Read, T>(
     source: &mut Source<R>,
-    decode: impl FnOnce(&[u8]) -> Result<T, Bad>,
+    decode: impl FnOnce(&[u8]) -> Result<T, BlobError>,
 ) -> Result<T, RdbError> {
     let bytes = source.string()?;
     decode(&bytes).map_err(|bad| bad.at(source.offset()))
 }
 
-fn pairs(items: Vec<Vec<u8>>) -> Result<Pairs, Bad> {
+fn pairs(items: Vec<Vec<u8>>) -> Result<Pairs, BlobError> {
     if !items.len().is_multiple_of(2) {
-        return Err(Bad("a field without its value"));
+        return Err(BlobError("a field without its value"));
     }
     let mut pairs = Vec::with_capacity(items.len() / 2);
     let mut items = items.into_iter();
@@ -130,11 +130,11 @@ fn pairs(items: Vec<Vec<u8>>) -> Result<Pairs, Bad> {
     Ok(pairs)
 }
 
-fn scored(items: Vec<Vec<u8>>) -> Result<Vec<(Vec<u8>, f64)>, Bad> {
+fn scored(items: Vec<Vec<u8>>) -> Result<Vec<(Vec<u8>, f64)>, BlobError> {
     pairs(items)?
         .into_iter()
         .map(|(member, score)| {
-            let score = crate::stdx::number::parse_f64(&score).ok_or(Bad("a score that is not a number"))?;
+            let score = crate::stdx::number::parse_f64(&score).ok_or(BlobError("a score that is not a number"))?;
             Ok((member, score))
         })
         .collect()

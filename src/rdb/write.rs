@@ -2,13 +2,13 @@
 //! drained in chunks.
 
 use super::encode::{kind_of, put_value};
-use super::lzf::Packer;
+use super::lzf::Compressor;
 use super::output::{Output, Plain};
 use super::primitive::put_length;
 use super::queue::Queue;
 use super::{VERSION_WRITTEN, opcode, stream};
 use crate::model::Offset;
-use crate::store::access::Used;
+use crate::store::access::KeyUsage;
 use crate::store::loan::Retained;
 use crate::store::{SnapshotSink, Value};
 use crc_fast::{CrcAlgorithm, Digest};
@@ -24,16 +24,16 @@ pub struct Position {
 
 /// Options for writing an RDB.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Manner {
+pub struct RdbWriteOptions {
     /// Long strings are compressed where that makes them shorter.
     pub compress: bool,
     /// Whether to end with a checksum. Otherwise the checksum is 0, which readers treat as disabled.
     pub sum: bool,
 }
 
-impl Default for Manner {
+impl Default for RdbWriteOptions {
     fn default() -> Self {
-        Manner { compress: true, sum: true }
+        RdbWriteOptions { compress: true, sum: true }
     }
 }
 
@@ -42,43 +42,43 @@ impl Default for Manner {
 #[derive(Debug)]
 pub struct Part {
     plain: Plain,
-    manner: Manner,
+    options: RdbWriteOptions,
     is_last: bool,
 }
 
 /// Compresses and checksums parts, in order, to produce the final RDB bytes.
-pub struct Packing {
-    packer: Packer,
+pub struct PartEncoder {
+    packer: Compressor,
     digest: Digest,
 }
 
-impl Default for Packing {
+impl Default for PartEncoder {
     fn default() -> Self {
-        Packing { packer: Packer::default(), digest: Digest::new(CrcAlgorithm::Crc64Redis) }
+        PartEncoder { packer: Compressor::default(), digest: Digest::new(CrcAlgorithm::Crc64Redis) }
     }
 }
 
-impl Packing {
+impl PartEncoder {
     /// Encodes the next part. The last part ends with the checksum of the whole RDB. Calls `between` every
     /// few tens of microseconds.
     pub fn pack(&mut self, part: Part, between: &mut dyn FnMut()) -> Vec<u8> {
         let mut bytes = part.plain.pack(&mut self.packer, between);
-        if part.manner.sum {
+        if part.options.sum {
             self.digest.update(&bytes);
         }
         if part.is_last {
-            let sum = if part.manner.sum { self.digest.finalize() } else { 0 };
+            let sum = if part.options.sum { self.digest.finalize() } else { 0 };
             bytes.extend_from_slice(&sum.to_le_bytes());
         }
         bytes
     }
 }
 
-pub struct ImageWriter {
+pub struct RdbWriter {
     queue: Queue,
     retained: Retained,
-    manner: Manner,
-    packing: Packing,
+    options: RdbWriteOptions,
+    packing: PartEncoder,
     db: Option<usize>,
 }
 
@@ -88,7 +88,7 @@ pub const PART_BYTES: usize = 128 * 1024;
 impl Part {
     /// A part whose bytes are written unchanged.
     pub fn of(bytes: Vec<u8>) -> Self {
-        Part { plain: Plain::of(bytes), manner: Manner { compress: false, sum: false }, is_last: false }
+        Part { plain: Plain::of(bytes), options: RdbWriteOptions { compress: false, sum: false }, is_last: false }
     }
 
     /// Allocated size in bytes.
@@ -97,20 +97,20 @@ impl Part {
     }
 }
 
-impl ImageWriter {
+impl RdbWriter {
     /// Starts an RDB with the magic string and auxiliary fields.
-    pub fn new(manner: Manner, position: Option<&Position>, created_s: u64) -> Self {
-        ImageWriter::begin(manner, position, created_s, false)
+    pub fn new(options: RdbWriteOptions, position: Option<&Position>, created_s: u64) -> Self {
+        RdbWriter::begin(options, position, created_s, false)
     }
 
     /// Like `new`, but marks the RDB as the base of an append-only file.
-    pub fn base(manner: Manner, position: Option<&Position>, created_s: u64) -> Self {
-        ImageWriter::begin(manner, position, created_s, true)
+    pub fn base(options: RdbWriteOptions, position: Option<&Position>, created_s: u64) -> Self {
+        RdbWriter::begin(options, position, created_s, true)
     }
 
-    fn begin(manner: Manner, position: Option<&Position>, created_s: u64, is_base: bool) -> Self {
+    fn begin(options: RdbWriteOptions, position: Option<&Position>, created_s: u64, is_base: bool) -> Self {
         let magic = format!("REDIS{VERSION_WRITTEN:04}").into_bytes();
-        let mut out = Output::new(magic, manner.compress);
+        let mut out = Output::new(magic, options.compress);
         let mut aux = |name: &str, value: &str| {
             out.push(opcode::AUX);
             out.put_string(name.as_bytes());
@@ -125,11 +125,11 @@ impl ImageWriter {
             aux("repl-offset", &position.offset.to_string());
         }
         aux("aof-base", if is_base { "1" } else { "0" });
-        ImageWriter {
+        RdbWriter {
             queue: Queue::new(out),
             retained: Retained::default(),
-            manner,
-            packing: Packing::default(),
+            options,
+            packing: PartEncoder::default(),
             db: None,
         }
     }
@@ -146,7 +146,7 @@ impl ImageWriter {
 
     /// Takes the output since the previous part, to be encoded elsewhere by a `PartEncoder`.
     pub fn take_part(&mut self) -> Part {
-        Part { plain: self.queue.front.take(), manner: self.manner, is_last: false }
+        Part { plain: self.queue.front.take(), options: self.options, is_last: false }
     }
 
     /// Takes the remaining output and the EOF marker.
@@ -173,7 +173,7 @@ impl ImageWriter {
     }
 }
 
-impl SnapshotSink for ImageWriter {
+impl SnapshotSink for RdbWriter {
     fn held_bytes(&self) -> usize {
         self.queue.front.len()
     }
@@ -196,7 +196,7 @@ impl SnapshotSink for ImageWriter {
         key: &[u8],
         value: &mut Value,
         expire_at_ms: Option<u64>,
-        used: Option<Used>,
+        used: Option<KeyUsage>,
     ) {
         let out = self.queue.end();
         if self.db != Some(db) {
@@ -209,11 +209,11 @@ impl SnapshotSink for ImageWriter {
             out.extend_from_slice(&at_ms.to_le_bytes());
         }
         match used {
-            Some(Used::IdleS(idle_s)) => {
+            Some(KeyUsage::IdleS(idle_s)) => {
                 out.push(opcode::IDLE);
                 put_length(out, u64::from(idle_s));
             }
-            Some(Used::Count(count)) => out.extend_from_slice(&[opcode::FREQUENCY, count]),
+            Some(KeyUsage::Count(count)) => out.extend_from_slice(&[opcode::FREQUENCY, count]),
             None => {}
         }
         out.push(kind_of(value));

@@ -14,7 +14,7 @@ pub type Argv<'b> = SmallVec<[&'b [u8]; 8]>;
 pub const BATCH_REQUESTS_MAX: usize = 1024;
 
 /// Capacity kept between batches. Enough for a typical pipeline; any excess is released.
-const WORDS_KEPT: usize = 16 * BATCH_REQUESTS_MAX;
+const ARGS_KEPT: usize = 16 * BATCH_REQUESTS_MAX;
 const UNQUOTED_BYTES_KEPT: usize = 64 * 1024;
 
 #[derive(Debug, Default)]
@@ -53,7 +53,7 @@ impl Batch {
         max: usize,
     ) -> Result<(), ProtocolError> {
         self.words.clear();
-        self.words.shrink_to(WORDS_KEPT);
+        self.words.shrink_to(ARGS_KEPT);
         self.unquoted.clear();
         self.unquoted.shrink_to(UNQUOTED_BYTES_KEPT);
         self.requests.clear();
@@ -68,9 +68,9 @@ impl Batch {
                 continue;
             }
             let Some(used) = parser.cut(&buffer[at..], limits)? else { return Ok(()) };
-            let inline = parser.inline_words();
+            let inline = parser.inline_args();
             if inline.is_empty() {
-                self.words.extend(parser.word_ranges().iter().map(|word| at + word.start..at + word.end));
+                self.words.extend(parser.arg_ranges().iter().map(|word| at + word.start..at + word.end));
             } else {
                 for word in inline {
                     let start = self.unquoted.len();
@@ -117,7 +117,7 @@ mod tests {
 
     /// Typical requests bypass the parser, which must not change the result.
     #[test]
-    fn gives_what_the_parser_alone_would_whatever_byte_is_changed_or_missing() {
+    fn matches_parser_for_any_changed_or_missing_byte() {
         let good = b"*2\r\n$3\r\nGET\r\n$10\r\n0123456789\r\n*0\r\n*01\r\n$0\r\n\r\n*1\r\n$4\r\nPING\r\n";
         let tight = |args_max, bulk_bytes_max| Limits { args_max, bulk_bytes_max, ..Limits::AFTER_AUTH };
         let cut = (0..=good.len()).map(|end| good[..end].to_vec());
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn cuts_what_is_complete_and_no_more() {
+    fn parses_only_complete_requests() {
         let buffer = b"*2\r\n$3\r\nGET\r\n$1\r\na\r\nset 'x y' 1\r\n*1\r\n$4\r\nPI";
         let (mut batch, mut parser) = (Batch::default(), Parser::default());
         batch.fill(&mut parser, buffer, &Limits::AFTER_AUTH, 10).unwrap();

@@ -36,7 +36,7 @@ impl<'w> Writer<'w> {
     pub fn bulks(&mut self, fill: impl FnOnce(&mut Bulks<'_, 'w>)) {
         let mut bulks = Bulks { writer: self, gathered: &mut [0; GATHERED_BYTES_MAX], length: 0 };
         fill(&mut bulks);
-        bulks.hand_on();
+        bulks.flush();
     }
 }
 
@@ -44,11 +44,11 @@ impl Bulks<'_, '_> {
     #[inline(always)]
     pub fn push(&mut self, bytes: &[u8]) {
         if bytes.len() > SHORT_BYTES_MAX {
-            self.hand_on();
+            self.flush();
             return self.writer.bulk(bytes);
         }
         if self.length > GATHERED_BYTES_MAX - ENCODED_BYTES_MAX {
-            self.hand_on();
+            self.flush();
         }
         let (header, begin) = (HEADERS[bytes.len()], if bytes.len() < 10 { 4 } else { 5 });
         let (room, end) = (&mut self.gathered[self.length..][..ENCODED_BYTES_MAX], begin + bytes.len());
@@ -59,7 +59,7 @@ impl Bulks<'_, '_> {
     }
 
     #[inline(always)]
-    fn hand_on(&mut self) {
+    fn flush(&mut self) {
         let gathered = &self.gathered[..std::mem::take(&mut self.length)];
         if !gathered.is_empty() && self.writer.takes_more() {
             self.writer.raw(gathered);
@@ -92,7 +92,7 @@ mod tests {
     use crate::resp::Protocol;
 
     #[test]
-    fn strings_of_every_length_are_written_as_one_by_one() {
+    fn output_matches_bulk_for_every_length() {
         let string = |number: usize| (number..).take(number % 103).map(|byte| byte as u8).collect();
         let strings: Vec<Vec<u8>> = (0..400).map(string).collect();
         let (mut together, mut singly) = (Vec::new(), Vec::new());
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reply_stops_growing_beyond_its_room() {
+    fn reply_stops_growing_at_its_limit() {
         let mut out = Vec::new();
         let mut writer = Writer::with_room(&mut out, Protocol::Resp2, 5000);
         writer.bulks(|bulks| (0..10_000).for_each(|_| bulks.push(b"item")));

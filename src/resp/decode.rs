@@ -74,7 +74,7 @@ pub enum ProtocolError {
 const HEADER_BYTES_MAX: usize = 32;
 
 /// Argument capacity that an idle connection keeps.
-const WORDS_KEPT: usize = 256;
+const ARGS_KEPT: usize = 256;
 
 /// Incremental parser that reads one request at a time from the front of a buffer. It keeps its position, so
 /// each byte is scanned once however the input is split.
@@ -101,15 +101,15 @@ impl Parser {
         if self.missing.is_none() {
             // Release the excess capacity left by a request with many arguments.
             self.words.clear();
-            self.words.shrink_to(WORDS_KEPT);
+            self.words.shrink_to(ARGS_KEPT);
             self.inline.clear();
-            self.inline.shrink_to(WORDS_KEPT);
+            self.inline.shrink_to(ARGS_KEPT);
             self.position = 0;
             match buffer.first() {
                 None => return Ok(None),
                 Some(b'*') => {}
                 Some(0x16) => return Err(ProtocolError::Tls),
-                Some(_) => return self.cut_inline(buffer, limits),
+                Some(_) => return self.parse_inline(buffer, limits),
             }
             let Some((count, next)) = header(buffer, 0, ProtocolError::ArgumentCount)? else {
                 return Ok(None);
@@ -124,9 +124,9 @@ impl Parser {
             self.position = next;
             self.missing = Some(count.max(0) as usize);
         }
-        self.cut_short_bulks(buffer, limits);
+        self.parse_short_bulks(buffer, limits);
         while let Some(missing) = self.missing.filter(|&missing| missing > 0) {
-            if !self.cut_bulk(buffer, limits)? {
+            if !self.parse_bulk(buffer, limits)? {
                 if buffer.len() > limits.request_bytes_max {
                     return Err(ProtocolError::RequestTooLong);
                 }
@@ -159,18 +159,18 @@ impl Parser {
     }
 
     /// Argument ranges of the last parsed request. Empty for an inline command.
-    pub(super) fn word_ranges(&self) -> &[Range<usize>] {
+    pub(super) fn arg_ranges(&self) -> &[Range<usize>] {
         &self.words
     }
 
     /// Arguments of the last parsed inline command. Empty for an array.
-    pub(super) fn inline_words(&self) -> &[Vec<u8>] {
+    pub(super) fn inline_args(&self) -> &[Vec<u8>] {
         &self.inline
     }
 
     /// Fast path for consecutive short bulk strings, which covers most requests completely.
     #[inline]
-    fn cut_short_bulks(&mut self, buffer: &[u8], limits: &Limits) {
+    fn parse_short_bulks(&mut self, buffer: &[u8], limits: &Limits) {
         let (mut missing, mut position) = (self.missing.unwrap_or(0), self.position);
         while missing > 0
             && let Some(word) = short_bulk(buffer, position)
@@ -182,7 +182,7 @@ impl Parser {
         (self.missing, self.position) = (Some(missing), position);
     }
 
-    fn cut_bulk(&mut self, buffer: &[u8], limits: &Limits) -> Result<bool, ProtocolError> {
+    fn parse_bulk(&mut self, buffer: &[u8], limits: &Limits) -> Result<bool, ProtocolError> {
         match buffer.get(self.position) {
             None => return Ok(false),
             Some(b'$') => {}
@@ -213,7 +213,7 @@ impl Parser {
         Ok(true)
     }
 
-    fn cut_inline(&mut self, buffer: &[u8], limits: &Limits) -> Result<Option<usize>, ProtocolError> {
+    fn parse_inline(&mut self, buffer: &[u8], limits: &Limits) -> Result<Option<usize>, ProtocolError> {
         let head = &buffer[..buffer.len().min(limits.inline_bytes_max + 2)];
         let Some(newline) = memchr::memchr(b'\n', head) else {
             return if head.len() > limits.inline_bytes_max {
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_of_many_words_leaves_no_memory_behind() {
+    fn large_request_releases_its_memory() {
         let mut many = Vec::new();
         crate::resp::encode::command(&mut many, &vec!["member"; 100_000]);
         for (request, words) in [(many, 100_000), ([&b"a ".repeat(20_000)[..], b"\r\n"].concat(), 20_000)] {
@@ -318,7 +318,7 @@ mod tests {
             assert_eq!(parser.cut(&request, &Limits::AFTER_AUTH).unwrap(), Some(request.len()));
             assert_eq!(parser.words.len().max(parser.inline.len()), words);
             assert_eq!(parser.cut(b"", &Limits::AFTER_AUTH).unwrap(), None);
-            assert!(parser.words.capacity() <= WORDS_KEPT && parser.inline.capacity() <= WORDS_KEPT);
+            assert!(parser.words.capacity() <= ARGS_KEPT && parser.inline.capacity() <= ARGS_KEPT);
         }
     }
 
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_bytes_are_refused_by_name() {
+    fn malformed_input_gives_specific_errors() {
         for (bytes, error) in [
             (&b"*x\r\n"[..], ProtocolError::ArgumentCount),
             (b"*9999999999999999999999\r\n", ProtocolError::ArgumentCount),

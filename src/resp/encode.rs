@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_reply_stays_full_whatever_is_taken_back() {
+    fn full_reply_stays_full_after_truncate() {
         let mut out = b"before".to_vec();
         let mut writer = Writer::with_room(&mut out, Protocol::Resp2, 10);
         for _ in 0..100 {

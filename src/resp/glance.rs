@@ -25,8 +25,8 @@ fn short_header(bytes: &[u8], kind: u8) -> Option<(usize, usize)> {
 #[inline(always)]
 pub(super) fn short_bulk(buffer: &[u8], at: usize) -> Option<Range<usize>> {
     let (length, header_bytes) = short_header(buffer.get(at..)?, b'$')?;
-    let word = at + header_bytes..at + header_bytes + length;
-    (buffer.get(word.end..word.end + 2)? == b"\r\n").then_some(word)
+    let arg = at + header_bytes..at + header_bytes + length;
+    (buffer.get(arg.end..arg.end + 2)? == b"\r\n").then_some(arg)
 }
 
 /// If the request at `at` is complete, short and within limits, appends its argument ranges and returns its
@@ -36,18 +36,18 @@ pub(super) fn whole_request(
     buffer: &[u8],
     at: usize,
     limits: &Limits,
-    words: &mut Vec<Range<usize>>,
+    args: &mut Vec<Range<usize>>,
 ) -> Option<usize> {
     let (count, header_bytes) =
         short_header(buffer.get(at..)?, b'*').filter(|&(count, _)| count <= limits.args_max)?;
-    let (before, mut end) = (words.len(), at + header_bytes);
+    let (before, mut end) = (args.len(), at + header_bytes);
     for _ in 0..count {
-        let Some(word) = short_bulk(buffer, end).filter(|word| word.len() <= limits.bulk_bytes_max) else {
-            words.truncate(before);
+        let Some(arg) = short_bulk(buffer, end).filter(|arg| arg.len() <= limits.bulk_bytes_max) else {
+            args.truncate(before);
             return None;
         };
-        end = word.end + 2;
-        words.push(word);
+        end = arg.end + 2;
+        args.push(arg);
     }
     Some(end)
 }
@@ -55,12 +55,12 @@ pub(super) fn whole_request(
 /// Iterates over the arguments of the first request in `buffer`, stopping at the first incomplete or long
 /// one.
 #[inline]
-pub fn first_words(buffer: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub fn first_args(buffer: &[u8]) -> impl Iterator<Item = &[u8]> {
     let (count, mut at) = short_header(buffer, b'*').unwrap_or_default();
     (0..count).map_while(move |_| {
-        let word = short_bulk(buffer, at)?;
-        at = word.end + 2;
-        Some(&buffer[word])
+        let arg = short_bulk(buffer, at)?;
+        at = arg.end + 2;
+        Some(&buffer[arg])
     })
 }
 
@@ -69,19 +69,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn gives_the_whole_words_of_the_first_request_wherever_it_is_cut() {
-        let words = [1, 0, 9, 10, 99, 100, 999, 1000, 9999].map(|length| vec![b'$'; length]);
+    fn yields_complete_args_at_any_truncation() {
+        let args = [1, 0, 9, 10, 99, 100, 999, 1000, 9999].map(|length| vec![b'$'; length]);
         let mut bytes = Vec::new();
-        crate::resp::encode::command(&mut bytes, &words);
+        crate::resp::encode::command(&mut bytes, &args);
         for end in 0..bytes.len() {
-            let seen: Vec<_> = first_words(&bytes[..end]).map(<[u8]>::to_vec).collect();
-            assert!(words[..words.len() - 1].starts_with(&seen), "cut at {end}");
+            let seen: Vec<_> = first_args(&bytes[..end]).map(<[u8]>::to_vec).collect();
+            assert!(args[..args.len() - 1].starts_with(&seen), "cut at {end}");
         }
-        assert!(first_words(&bytes.repeat(2)).eq(&words));
+        assert!(first_args(&bytes.repeat(2)).eq(&args));
     }
 
     #[test]
-    fn takes_nothing_that_the_parser_would_refuse() {
+    fn rejects_input_that_the_parser_rejects() {
         for wrong in
             ["$-1\r\nab\r\n", "$1\r\nab\r\n", "$\r\n\r\n\r\n", ":2\r\nab\r\n", "$:\r\n0123456789\r\n"]
         {

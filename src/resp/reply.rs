@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn hostile_lengths_cost_nothing() {
+    fn excessive_lengths_and_nesting_are_rejected() {
         assert!(parse(b"*1000000000\r\n", 1 << 20).is_err());
         assert!(parse(b"$99999999999\r\n", 1 << 20).is_err());
         assert!(parse("*1\r\n".repeat(100).as_bytes(), 1 << 20).is_err());

@@ -13,11 +13,11 @@ pub(super) type Item = (String, Vec<Decision>);
 impl Sentinel {
     /// Returns whether anything was proposed. A single-node fleet has already applied it on return, so more
     /// work may be due.
-    pub(super) fn propose_agenda(&mut self, now: Now, actions: &mut Vec<Action>) -> bool {
+    pub(super) fn propose_batch(&mut self, now: Now, actions: &mut Vec<Action>) -> bool {
         let (mut names, mut entries) = (Vec::new(), Vec::new());
-        for (name, decisions) in std::mem::take(&mut self.agenda) {
+        for (name, decisions) in std::mem::take(&mut self.proposal_batch) {
             // A dropped decision is derived again at the group's next check.
-            if let Ok(entry) = self.entry(now, decisions) {
+            if let Ok(entry) = self.encode_entry(now, decisions) {
                 names.push(name);
                 entries.push(entry);
             }
@@ -30,7 +30,7 @@ impl Sentinel {
         }
         let mut out = Vec::new();
         let indexes = self.consensus.propose_all(now, entries, &mut out);
-        self.carry_out(now, out, false, actions);
+        self.handle_consensus_actions(now, out, false, actions);
         for (name, index) in names.iter().zip(indexes) {
             let open = index.ok().filter(|index| *index > self.ledger.applied);
             if let (Some(index), Some(own)) = (open, self.groups.get_mut(name)) {

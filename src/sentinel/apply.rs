@@ -4,7 +4,7 @@
 use super::decision::{Decision, Entry};
 use super::ledger::{Ledger, MemberDecision};
 use super::node::{Sentinel, Timer};
-use super::propose::UNKNOWN_FATE;
+use super::propose::OUTCOME_UNKNOWN;
 use super::registry::Instance;
 use super::supervision::Supervision;
 use super::{Action, PeerMessage};
@@ -14,14 +14,14 @@ use crate::stdx::time::Now;
 use std::collections::BTreeSet;
 
 impl Sentinel {
-    pub(super) fn drive(&mut self, now: Now, input: consensus::Input, actions: &mut Vec<Action>) {
+    pub(super) fn step_consensus(&mut self, now: Now, input: consensus::Input, actions: &mut Vec<Action>) {
         let mut out = Vec::new();
         self.consensus.handle(now, input, &mut out);
-        self.carry_out(now, out, false, actions);
+        self.handle_consensus_actions(now, out, false, actions);
     }
 
     /// Forwards Raft's persist and send actions, and applies committed entries.
-    pub(super) fn carry_out(
+    pub(super) fn handle_consensus_actions(
         &mut self,
         now: Now,
         out: Vec<consensus::Action>,
@@ -39,14 +39,14 @@ impl Sentinel {
                 }
                 consensus::Action::Restore { state, .. } => self.restore(now, &state, replayed, actions),
                 consensus::Action::RoleChanged { role, .. } => self.role_changed(now, role, actions),
-                consensus::Action::Fatal { message } => self.end(message, true, actions),
+                consensus::Action::Fatal { message } => self.stop_fatally(message, true, actions),
             }
         }
         self.follow_members(actions);
         if self.consensus.snapshot_due() {
             let mut out = Vec::new();
             let result = self.consensus.compact(self.consensus.applied(), self.ledger.encode(), &mut out);
-            self.outgrown = result.err();
+            self.snapshot_too_large = result.err();
             for action in out {
                 if let consensus::Action::Persist(persist) = action {
                     actions.push(Action::Persist(persist));
@@ -55,7 +55,7 @@ impl Sentinel {
         }
     }
 
-    fn end(&mut self, message: String, rejoin: bool, actions: &mut Vec<Action>) {
+    fn stop_fatally(&mut self, message: String, rejoin: bool, actions: &mut Vec<Action>) {
         self.ended = true;
         actions.push(Action::Fatal { message, rejoin });
     }
@@ -72,7 +72,7 @@ impl Sentinel {
         let mut entry = match Entry::decode(data) {
             Ok(entry) => entry,
             Err(error) => {
-                return self.end(format!("cannot go on at log index {index}: {error}"), false, actions);
+                return self.stop_fatally(format!("cannot go on at log index {index}: {error}"), false, actions);
             }
         };
         if self.bugs.dated_by_own_clock {
@@ -85,14 +85,14 @@ impl Sentinel {
         self.commits.applied(index, now.mono);
         self.release_servers(now.mono, index, &entry.decisions, actions);
         for event in self.ledger.apply(index, &entry) {
-            self.told = event.id;
+            self.last_emitted_event = event.id;
             let exit = if replayed { None } else { self.crash_after(event.kind) };
-            self.told_of(&event);
+            self.note_emitted_event(&event);
             self.failover_replies.note(&event);
             actions.push(Action::Emit { event, replayed });
             actions.extend(exit);
         }
-        if !replayed && self.in_office() {
+        if !replayed && self.is_active_leader() {
             self.note_returned(now.mono, &entry.decisions);
         }
         let touched: BTreeSet<&str> = entry.decisions.iter().filter_map(Decision::group).collect();
@@ -102,7 +102,7 @@ impl Sentinel {
                 own.applied(index);
                 let switches = |d: &Decision| matches!(d, Decision::Switch { group: of, .. } if of == group);
                 if !replayed && entry.decisions.iter().any(switches) {
-                    own.published = Some((index, now.mono));
+                    own.recent_switch = Some((index, now.mono));
                 }
             }
         }
@@ -121,16 +121,16 @@ impl Sentinel {
                 self.check_binding(actions);
                 if !replayed {
                     self.assign_webhooks(*node == self.config.id, actions);
-                    self.assign_errands(*node == self.config.id, actions);
+                    self.assign_hook_jobs(*node == self.config.id, actions);
                 }
             }
         }
-        if !replayed && self.in_office() {
+        if !replayed && self.is_active_leader() {
             self.update_webhooks(&entry.decisions, actions);
         }
         if let Some((asked_in, asker)) = self.pending.remove(&index) {
             if asked_in != term {
-                self.answer(asker, Some(UNKNOWN_FATE), actions);
+                self.answer(asker, Some(OUTCOME_UNKNOWN), actions);
             } else if !self.releases.defer_answer(index, asker) {
                 self.answer_applied(now.mono, asker, &entry.decisions, actions);
             }
@@ -142,14 +142,14 @@ impl Sentinel {
         // `+switch-master` for a new one.
         let replayed = replayed || self.ledger.applied == 0;
         match Ledger::decode(state) {
-            Err(error) => return self.end(error.to_string(), false, actions),
+            Err(error) => return self.stop_fatally(error.to_string(), false, actions),
             Ok(ledger) => self.ledger = ledger,
         }
-        let told = self.told;
-        for event in self.ledger.events_after(told) {
+        let last_emitted = self.last_emitted_event;
+        for event in self.ledger.events_after(last_emitted) {
             actions.push(Action::Emit { event: event.clone(), replayed });
         }
-        self.told = self.ledger.last_event_id;
+        self.last_emitted_event = self.ledger.last_event_id;
         let known: BTreeSet<String> = self.ledger.groups.keys().chain(self.groups.keys()).cloned().collect();
         for group in known {
             self.sync_group(now, &group, actions);
@@ -164,7 +164,7 @@ impl Sentinel {
         let id = self.config.id;
         let Some(bound) = self.ledger.voters.get(&id).map(|voter| voter.uuid.clone()) else { return };
         if bound != self.identity.uuid {
-            self.end(
+            self.stop_fatally(
                 format!(
                     "sentinel id {id} belongs to another data directory ({bound}, ours is {}): a lost or copied \
                      directory must not vote again under the old id",
@@ -206,7 +206,7 @@ impl Sentinel {
         for address in releasing.cloned().collect::<Vec<_>>() {
             self.end_release(&address, actions);
         }
-        self.tell_credentials(name, actions);
+        self.sync_credentials(name, actions);
         let auth = self.auth_of(name);
         let Some(group) = self.ledger.group(name) else { return };
         self.groups.entry(name.to_owned()).or_insert_with(|| {

@@ -10,20 +10,20 @@ use crate::stdx::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Limit on heartbeats awaiting acknowledgement. Older ones add no information.
-const OPEN_MAX: usize = 64;
+const SENT_MAX: usize = 64;
 /// Limit on remembered leader heartbeats: more than are sent within any freshness limit.
-const HEARD_MAX: usize = 64;
+const RECEIVED_MAX: usize = 64;
 
 #[derive(Debug, Default)]
-pub struct Beat {
+pub struct HeartbeatTracker {
     sequence: u64,
-    open: VecDeque<Open>,
+    sent: VecDeque<SentHeartbeat>,
     /// As leader: send time of the newest heartbeat that a majority acknowledged.
     confirmed_at: Option<Instant>,
     /// As leader: each follower's latest timestamp, to be echoed back.
     stamps: BTreeMap<NodeId, u64>,
     /// As follower: the leader's heartbeats with their commit indexes, oldest first.
-    heard: VecDeque<Heard>,
+    received: VecDeque<ReceivedHeartbeat>,
     /// As leader: from sending a heartbeat to its confirmation by a majority.
     round_trip: Latency,
     /// As follower: the age of the leader's confirmation when a heartbeat arrives. It spans two round trips.
@@ -31,7 +31,7 @@ pub struct Beat {
 }
 
 #[derive(Debug)]
-struct Open {
+struct SentHeartbeat {
     sequence: u64,
     sent_at: Instant,
     confirmed: bool,
@@ -39,20 +39,20 @@ struct Open {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Heard {
+struct ReceivedHeartbeat {
     /// On this node's clock. A majority confirmed the leader at or after this time.
     confirmed_at: Instant,
     /// The leader's commit index.
     commit: u64,
 }
 
-impl Beat {
+impl HeartbeatTracker {
     /// Discards all state. Called when the term or role changes.
     pub fn reset(&mut self) {
-        self.open.clear();
+        self.sent.clear();
         self.confirmed_at = None;
         self.stamps.clear();
-        self.heard.clear();
+        self.received.clear();
         (self.round_trip, self.lag) = Default::default();
     }
 
@@ -63,10 +63,10 @@ impl Beat {
         if alone {
             self.confirmed_at = Some(now);
         }
-        if self.open.len() == OPEN_MAX {
-            self.open.pop_front();
+        if self.sent.len() == SENT_MAX {
+            self.sent.pop_front();
         }
-        self.open.push_back(Open {
+        self.sent.push_back(SentHeartbeat {
             sequence: self.sequence,
             sent_at: now,
             confirmed: false,
@@ -87,7 +87,7 @@ impl Beat {
     ) -> Option<Instant> {
         // Not the maximum: the clock of a sentinel that returns on a rebooted or new machine starts lower.
         self.stamps.insert(from, stamp_us);
-        let open = self.open.iter_mut().find(|open| open.sequence == sequence)?;
+        let open = self.sent.iter_mut().find(|open| open.sequence == sequence)?;
         open.from.insert(from);
         if !open.confirmed && is_majority(&open.from) {
             open.confirmed = true;
@@ -114,7 +114,7 @@ impl Beat {
 
     /// As follower, after [`Self::heard`].
     pub fn measure_lag(&mut self, now: Instant) {
-        if let Some(heard) = self.heard.back() {
+        if let Some(heard) = self.received.back() {
             self.lag.record(now, now.since(heard.confirmed_at));
         }
     }
@@ -139,11 +139,11 @@ impl Beat {
     /// The commit index was at most `commit` at `confirmed_at`. The leader notes its own too, because its disk may be
     /// slower than the majority's.
     pub fn note_commit(&mut self, confirmed_at: Instant, commit: u64) {
-        if self.heard.len() == HEARD_MAX {
+        if self.received.len() == RECEIVED_MAX {
             // Keeps the first, which may be the only one that this node has caught up with.
-            self.heard.remove(1);
+            self.received.remove(1);
         }
-        self.heard.push_back(Heard { confirmed_at, commit });
+        self.received.push_back(ReceivedHeartbeat { confirmed_at, commit });
     }
 
     pub fn confirmed_at(&self) -> Option<Instant> {
@@ -162,7 +162,7 @@ impl Beat {
     /// Whether this node has applied everything that the leader had committed at a majority-confirmed time
     /// within `limit`. `applied` is this node's applied index.
     pub fn follows(&self, now: Instant, limit: Duration, applied: u64) -> bool {
-        let caught_up = self.heard.iter().rev().find(|heard| heard.commit <= applied);
+        let caught_up = self.received.iter().rev().find(|heard| heard.commit <= applied);
         caught_up.is_some_and(|heard| now.since(heard.confirmed_at) < limit)
     }
 }
@@ -179,8 +179,8 @@ mod tests {
     }
 
     #[test]
-    fn the_stamp_of_a_rebooted_follower_replaces_its_old_one() {
-        let mut beat = Beat::default();
+    fn rebooted_follower_timestamp_replaces_old_one() {
+        let mut beat = HeartbeatTracker::default();
         for stamp_us in [9_000_000_000, 7] {
             let sequence = beat.send(Instant::ZERO, false);
             beat.acknowledged(2, sequence, stamp_us, of(3));
@@ -189,8 +189,8 @@ mod tests {
     }
 
     #[test]
-    fn a_moment_is_confirmed_by_when_its_beat_was_sent() {
-        let mut beat = Beat::default();
+    fn confirmation_uses_heartbeat_send_time() {
+        let mut beat = HeartbeatTracker::default();
         let at = Instant::from_millis;
         let first = beat.send(at(100), false);
         let second = beat.send(at(150), false);
@@ -205,8 +205,8 @@ mod tests {
     }
 
     #[test]
-    fn five_voters_need_two_others_and_one_needs_nobody() {
-        let mut beat = Beat::default();
+    fn five_voters_need_two_acks_and_one_needs_none() {
+        let mut beat = HeartbeatTracker::default();
         let sequence = beat.send(Instant::from_millis(1), false);
         beat.acknowledged(2, sequence, 1, of(5));
         beat.acknowledged(2, sequence, 1, of(5));
@@ -214,14 +214,14 @@ mod tests {
         beat.acknowledged(4, sequence, 1, of(5));
         assert!(beat.confirmed_at().is_some());
 
-        let mut alone = Beat::default();
+        let mut alone = HeartbeatTracker::default();
         alone.send(Instant::from_millis(7), true);
         assert_eq!(alone.confirmed_at(), Some(Instant::from_millis(7)));
     }
 
     #[test]
     fn a_follower_is_as_fresh_as_its_leader() {
-        let mut beat = Beat::default();
+        let mut beat = HeartbeatTracker::default();
         let at = Instant::from_millis;
         beat.heard(1_000_000, u64::MAX, 5);
         assert!(!beat.follows(at(1000), LIMIT, 5));
@@ -233,7 +233,7 @@ mod tests {
     /// A returning sentinel hears the leader at once, but must not answer from its outdated log.
     #[test]
     fn a_follower_that_is_behind_is_not_fresh() {
-        let mut beat = Beat::default();
+        let mut beat = HeartbeatTracker::default();
         let at = Instant::from_millis;
         beat.heard(1_000_000, 10, 9);
         assert!(!beat.follows(at(1001), LIMIT, 8));
@@ -246,8 +246,8 @@ mod tests {
 
     /// A heartbeat queued in the socket of a stopped process is as old as the timestamp it echoes.
     #[test]
-    fn a_late_beat_is_an_old_beat() {
-        let mut beat = Beat::default();
+    fn delayed_heartbeat_does_not_refresh_follower() {
+        let mut beat = HeartbeatTracker::default();
         beat.heard(1_000_000, 0, 1);
         assert!(!beat.follows(Instant::from_millis(9000), LIMIT, 1));
         beat.heard(0, 0, 1);

@@ -3,7 +3,7 @@
 
 /// Each flag breaks one guarantee.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Bugs {
+pub struct InjectedBugs {
     /// A failover reuses the previous epoch.
     pub epoch_reused: bool,
     /// The successor is chosen from offsets read before the freeze.

@@ -9,8 +9,8 @@ use crate::model::event::{Event, EventKind};
 
 impl Sentinel {
     /// Clears pending reports that this committed event covers.
-    pub(super) fn told_of(&mut self, event: &Event) {
-        self.heard_last_words(event);
+    pub(super) fn note_emitted_event(&mut self, event: &Event) {
+        self.clear_reported_disk_failure(event);
         let Some(instance) = event.instance.as_ref().filter(|_| event.kind == EventKind::Reboot) else {
             return;
         };
@@ -21,30 +21,30 @@ impl Sentinel {
 }
 
 impl Work<'_> {
-    pub(super) fn tell_changes(&mut self) {
+    pub(super) fn report_changes(&mut self) {
         for address in self.group.instances().cloned().collect::<Vec<_>>() {
             let is_master = address == self.group.master;
             let Some(instance) = self.registry.get(&address) else { continue };
             // A master restart is reported together with the resulting failover.
             if instance.rebooted && !is_master && instance.current().is_some() {
-                self.flag(&address, EventKind::Reboot, "");
+                self.propose_event(&address, EventKind::Reboot, "");
             }
-            self.tell_role(&address, is_master);
+            self.report_role(&address, is_master);
         }
     }
 
-    fn tell_role(&mut self, address: &Address, is_master: bool) {
+    fn report_role(&mut self, address: &Address, is_master: bool) {
         let Some(facts) = self.registry.get(address).and_then(Instance::current) else { return };
         if facts.awaiting() {
             return;
         }
-        let odd = facts.is_master() != is_master;
-        let told = self.group.odd_roles.contains(address);
-        if odd == told {
+        let mismatch = facts.is_master() != is_master;
+        let reported = self.group.odd_roles.contains(address);
+        if mismatch == reported {
             return;
         }
         let role = if facts.is_master() { "master" } else { "slave" };
-        let kind = if odd { EventKind::RoleMismatch } else { EventKind::RoleChange };
-        self.flag(address, kind, format!("new reported role is {role}"));
+        let kind = if mismatch { EventKind::RoleMismatch } else { EventKind::RoleChange };
+        self.propose_event(address, kind, format!("new reported role is {role}"));
     }
 }

@@ -5,11 +5,11 @@ mod decisions;
 mod words;
 
 use crate::model::{Address, NodeId};
-use crate::sentinel::decision::WebhookWish;
+use crate::sentinel::decision::WebhookRequest;
 use crate::sentinel::drill::DrillCommand;
 use crate::sentinel::members::PeerCommand;
 use crate::sentinel::policy::PolicyCommand;
-use crate::sentinel::wish::Wish;
+use crate::sentinel::wish::FailoverRequest;
 pub(super) use words::webhook;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub enum Command {
     },
     Failover {
         name: String,
-        wish: Wish,
+        wish: FailoverRequest,
     },
     Reset {
         pattern: String,
@@ -48,7 +48,7 @@ pub enum Command {
     /// A request for the sentinel that delivers the webhook.
     Webhook {
         name: String,
-        wish: WebhookWish,
+        wish: WebhookRequest,
     },
     Drill(DrillCommand),
     /// Adds, replaces or removes a sentinel.

@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 const WAITING_MAX: usize = 1024;
 
 #[derive(Debug, Default)]
-pub(super) struct Commits {
+pub(super) struct CommitLatency {
     waiting: BTreeMap<u64, Instant>,
     count: u64,
     total: Duration,
     latest: Duration,
 }
 
-impl Commits {
+impl CommitLatency {
     pub fn proposed(&mut self, index: u64, now: Instant) {
         if self.waiting.len() < WAITING_MAX {
             self.waiting.insert(index, now);
@@ -36,7 +36,7 @@ impl Commits {
     }
 
     /// Drops pending measurements, because proposals of an earlier term may never commit.
-    pub fn forget(&mut self) {
+    pub fn reset(&mut self) {
         self.waiting.clear();
         self.latest = Duration::ZERO;
     }

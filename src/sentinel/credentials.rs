@@ -20,7 +20,7 @@ pub struct Credentials {
     by_file: BTreeMap<String, Auth>,
     vault: Option<Vault>,
     /// The credentials last sent to each group's links.
-    told: BTreeMap<String, Option<Auth>>,
+    last_sent: BTreeMap<String, Option<Auth>>,
 }
 
 impl Credentials {
@@ -41,7 +41,7 @@ impl Sentinel {
         self.credentials.vault = cluster.map(Vault::new);
         let groups: Vec<String> = self.ledger.groups.keys().cloned().collect();
         for group in groups {
-            self.tell_credentials(&group, actions);
+            self.sync_credentials(&group, actions);
         }
     }
 
@@ -93,13 +93,13 @@ impl Sentinel {
 
     /// Drops the cached credentials of a removed group.
     pub(super) fn forget_credentials(&mut self, group: &str) {
-        self.credentials.told.remove(group);
+        self.credentials.last_sent.remove(group);
     }
 
     /// Sends a group's credentials to its links if they have changed.
-    pub(super) fn tell_credentials(&mut self, group: &str, actions: &mut Vec<Action>) {
+    pub(super) fn sync_credentials(&mut self, group: &str, actions: &mut Vec<Action>) {
         let auth = self.auth_of(group);
-        let before = self.credentials.told.insert(group.to_owned(), auth.clone());
+        let before = self.credentials.last_sent.insert(group.to_owned(), auth.clone());
         if before.unwrap_or_default() == auth {
             return;
         }

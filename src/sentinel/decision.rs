@@ -307,7 +307,7 @@ pub enum Decision {
     /// An operator's request for a webhook.
     Webhook {
         name: String,
-        wish: WebhookWish,
+        wish: WebhookRequest,
     },
     /// Drill leases and results.
     Drill(DrillDecision),
@@ -341,7 +341,7 @@ pub enum Decision {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum WebhookWish {
+pub enum WebhookRequest {
     /// Sends a test event.
     Test,
     /// Resends dead letters and, if `from` is set, delivered events from that ID on.

@@ -1,12 +1,12 @@
 //! Derives a group's `Situation` from observations and the ledger. The first match wins, most severe first.
 //! For display only: no decision depends on it.
 
-use super::facts::{Facts, Role};
+use super::facts::{InstanceInfo, Role};
 use super::lead::Work;
 use super::ledger::Phase;
 use super::objective::Verdict;
-use super::registry::{Complaint, Instance};
-use super::situation::{Lack, Situation};
+use super::registry::{PingError, Instance};
+use super::situation::{ReplicaProblem, Situation};
 use super::{refusals, subjective};
 use crate::model::Address;
 
@@ -18,17 +18,17 @@ impl Work<'_> {
         if let Some(held) = &self.group.policy.held {
             return Situation::Held(held.reason.clone());
         }
-        if let Some(said) = self.displaced() {
-            return Situation::MasterWrongRole(said);
+        if let Some(description) = self.displaced_master_reason() {
+            return Situation::MasterWrongRole(description);
         }
         let facts = self.master().and_then(Instance::current);
-        let whose = facts.and_then(|facts| facts.bundled.as_ref()).map(|bundled| &bundled.group);
-        if let Some(other) = whose.filter(|whose| !whose.is_empty() && **whose != self.group.name) {
+        let owner = facts.and_then(|facts| facts.bundled.as_ref()).map(|bundled| &bundled.group);
+        if let Some(other) = owner.filter(|owner| !owner.is_empty() && **owner != self.group.name) {
             return Situation::MasterOfOtherGroup(other.clone());
         }
         if let Some(reason) = &self.group.refused {
-            let serves = restarted && !self.group.bundled && facts.is_some_and(Facts::is_master);
-            let reason = self.refusal_now(reason);
+            let serves = restarted && !self.group.bundled && facts.is_some_and(InstanceInfo::is_master);
+            let reason = self.current_refusal_reason(reason);
             return if serves { Situation::MasterUnconfirmed(reason) } else { Situation::Refused(reason) };
         }
         let Some(master) = self.master() else { return Situation::Unknown };
@@ -42,13 +42,13 @@ impl Work<'_> {
             Verdict::Well | Verdict::Suspect => {}
         }
         match master.complaint {
-            Some(Complaint::Loading) => return Situation::MasterLoading,
-            Some(Complaint::Busy) => return Situation::MasterBusy,
-            Some(Complaint::CannotPersist) => return Situation::MasterCannotPersist,
-            Some(Complaint::AuthRefused) => return Situation::MasterRefusesUs,
-            Some(Complaint::Tls(fault)) => return Situation::MasterTls(fault),
-            Some(Complaint::Rejected(why)) => return Situation::MasterRejects(why),
-            Some(Complaint::Other | Complaint::NotMaster) | None => {}
+            Some(PingError::Loading) => return Situation::MasterLoading,
+            Some(PingError::Busy) => return Situation::MasterBusy,
+            Some(PingError::CannotPersist) => return Situation::MasterCannotPersist,
+            Some(PingError::AuthRefused) => return Situation::MasterRefusesUs,
+            Some(PingError::Tls(fault)) => return Situation::MasterTls(fault),
+            Some(PingError::Rejected(why)) => return Situation::MasterRejects(why),
+            Some(PingError::Other | PingError::NotMaster) | None => {}
         }
         if master.refuses_login() {
             return Situation::MasterRefusesUs;
@@ -65,9 +65,9 @@ impl Work<'_> {
             return if empty { Situation::MasterRestartedEmpty } else { Situation::MasterRestarted };
         }
         if let Some(facts) = facts.filter(|facts| facts.role == Role::Replica) {
-            let whose = facts.master.as_ref().map_or_else(|| "nobody".to_owned(), |other| other.to_string());
-            let said = format!("{} should be the master and is a replica of {whose}", self.group.master);
-            return Situation::MasterWrongRole(said);
+            let owner = facts.master.as_ref().map_or_else(|| "nobody".to_owned(), |other| other.to_string());
+            let description = format!("{} should be the master and is a replica of {owner}", self.group.master);
+            return Situation::MasterWrongRole(description);
         }
         if verdict == Verdict::Suspect {
             return Situation::MasterSuspect;
@@ -78,7 +78,7 @@ impl Work<'_> {
         if facts.is_none() {
             return Situation::Unknown;
         }
-        let (quorum, sentinels) = (self.group.settings.quorum, self.sentinels);
+        let (quorum, sentinels) = (self.group.settings.quorum, self.voter_count);
         if quorum > sentinels {
             return Situation::QuorumTooLarge { quorum, sentinels };
         }
@@ -95,7 +95,7 @@ impl Work<'_> {
         match self.group.settings.policy.sync_quorum {
             _ if in_sync == 0 => Situation::NoneInSync,
             Some(wanted) if wanted > in_sync => Situation::SyncQuorumShort { wanted, in_sync },
-            _ => match self.away() {
+            _ => match self.unavailable_replicas() {
                 away if away.is_empty() => Situation::Ok,
                 away => Situation::ReplicaAway(away),
             },
@@ -103,31 +103,31 @@ impl Work<'_> {
     }
 
     /// Replicas that cannot currently back up the master, except those in maintenance or replaced.
-    fn away(&self) -> Vec<(Address, Lack)> {
+    fn unavailable_replicas(&self) -> Vec<(Address, ReplicaProblem)> {
         let members = &self.group.sync_set().members;
-        let lack = |address: &Address| {
+        let problem = |address: &Address| {
             let answers = |i: &&Instance| i.up() && !subjective::suspect(i, self.group, self.now);
             let known = self.registry.get(address);
-            if let Some(lack) = known.and_then(|replica| Lack::said_by(replica.complaint?)) {
-                return Some(lack);
+            if let Some(problem) = known.and_then(|replica| ReplicaProblem::from_ping_error(replica.complaint?)) {
+                return Some(problem);
             }
             if known.is_some_and(Instance::refuses_login) {
-                return Some(Lack::RefusesUs);
+                return Some(ReplicaProblem::RefusesUs);
             }
-            let Some(replica) = known.filter(answers) else { return Some(Lack::Answer) };
+            let Some(replica) = known.filter(answers) else { return Some(ReplicaProblem::Answer) };
             match replica.current() {
-                Some(facts) if facts.apply_error().is_some() => Some(Lack::Apply),
-                Some(facts) if facts.loading => Some(Lack::Loads),
-                Some(facts) if facts.syncing => Some(Lack::Sync),
-                Some(facts) if facts.cannot_persist => Some(Lack::Disk),
-                Some(facts) if !facts.link_up || !facts.follows(&self.group.master) => Some(Lack::Stream),
-                _ => (!members.contains_key(address)).then_some(Lack::Sync),
+                Some(facts) if facts.apply_error().is_some() => Some(ReplicaProblem::Apply),
+                Some(facts) if facts.loading => Some(ReplicaProblem::Loads),
+                Some(facts) if facts.syncing => Some(ReplicaProblem::Sync),
+                Some(facts) if facts.cannot_persist => Some(ReplicaProblem::Disk),
+                Some(facts) if !facts.link_up || !facts.follows(&self.group.master) => Some(ReplicaProblem::Stream),
+                _ => (!members.contains_key(address)).then_some(ReplicaProblem::Sync),
             }
         };
         let watched = self.group.replicas.iter().filter(|address| {
             let is_alias = self.registry.get(address).is_some_and(|known| known.ownership.is_alias());
             !self.in_maintenance(address) && !is_alias && !self.group.is_replaced(address)
         });
-        watched.filter_map(|address| Some((address.clone(), lack(address)?))).collect()
+        watched.filter_map(|address| Some((address.clone(), problem(address)?))).collect()
     }
 }

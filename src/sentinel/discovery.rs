@@ -2,7 +2,7 @@
 //! awaiting a role that have contacted it.
 
 use super::decision::Decision;
-use super::facts::{Facts, Listed};
+use super::facts::{InstanceInfo, ListedReplica};
 use super::lead::Work;
 use super::registry::Instance;
 use super::servers::records;
@@ -12,14 +12,14 @@ use crate::stdx::time::Duration;
 use std::collections::BTreeSet;
 
 /// After this time the master lists the replica itself.
-const TAKEN_BACK_WITHIN: Duration = Duration::from_secs(2);
+const READD_WINDOW: Duration = Duration::from_secs(2);
 
 impl Work<'_> {
     pub(super) fn discover(&mut self) {
         // A restarted stock master that no known replica can succeed serves on, and its replicas may have restarted with
         // it at new addresses.
-        let stays = !self.group.bundled && self.restarted() && self.group.refused.is_some();
-        let master = self.master().and_then(Instance::current).filter(|_| stays || self.master_is_sound());
+        let stays = !self.group.bundled && self.master_restarted() && self.group.refused.is_some();
+        let master = self.master().and_then(Instance::current).filter(|_| stays || self.master_matches_ledger());
         let new = self.undiscovered(master.iter().flat_map(|facts| &facts.replicas));
         self.add_replicas(new);
         self.discover_waiting();
@@ -35,7 +35,7 @@ impl Work<'_> {
             return;
         }
         let unwatched = |address: &&Address| self.registry.get(address).is_none();
-        let seeds: Vec<Address> = self.own.configured.iter().filter(unwatched).cloned().collect();
+        let seeds: Vec<Address> = self.runtime.configured.iter().filter(unwatched).cloned().collect();
         for address in seeds {
             self.decisions
                 .push(Decision::AddReplica { group: self.group.name.clone(), address: address.clone() });
@@ -61,7 +61,7 @@ impl Work<'_> {
             self.group,
             self.registry,
             joining,
-            &self.own.configured,
+            &self.runtime.configured,
             self.now,
         ));
         let group = &self.group.name;
@@ -72,16 +72,16 @@ impl Work<'_> {
     /// Adds back replicas that returned while their removal was being committed. Returns whether there were
     /// any. This precedes all other decisions: without those replicas, a master that restarts empty would
     /// appear to be the only copy.
-    pub(super) fn take_back(&mut self) -> bool {
+    pub(super) fn readd_returned_replicas(&mut self) -> bool {
         if self.group.failing_over() {
             return false;
         }
         // Repeated until committed, because another proposal may have gone first.
         let (now, group) = (self.now, self.group);
-        self.own
-            .back_again
-            .retain(|address, since| !group.knows(address) && now.since(*since) < TAKEN_BACK_WITHIN);
-        let new: Vec<Decision> = (self.own.back_again.keys())
+        self.runtime
+            .replicas_to_readd
+            .retain(|address, since| !group.knows(address) && now.since(*since) < READD_WINDOW);
+        let new: Vec<Decision> = (self.runtime.replicas_to_readd.keys())
             .map(|address| Decision::AddReplica { group: group.name.clone(), address: address.clone() })
             .collect();
         let any = !new.is_empty();
@@ -92,14 +92,14 @@ impl Work<'_> {
     /// Adds servers that await a role. Returns whether any were new.
     pub(super) fn discover_waiting(&mut self) -> bool {
         let all = self.group.instances().filter_map(|address| self.registry.get(address)?.current());
-        let listed = all.flat_map(|facts: &Facts| &facts.replicas).filter(|listed| listed.awaiting);
+        let listed = all.flat_map(|facts: &InstanceInfo| &facts.replicas).filter(|listed| listed.awaiting);
         let new = self.undiscovered(listed);
         let any = !new.is_empty();
         self.add_replicas(new);
         any
     }
 
-    pub(super) fn undiscovered<'a>(&self, listed: impl Iterator<Item = &'a Listed>) -> Vec<Address> {
+    pub(super) fn undiscovered<'a>(&self, listed: impl Iterator<Item = &'a ListedReplica>) -> Vec<Address> {
         // The host name stands for the address for as long as it leads to the same process.
         let has_a_name = |address: &Address| {
             let named =

@@ -5,7 +5,7 @@
 //! reruns only the jobs that were running, awaiting a retry, or had ended in the last second when the old
 //! leader died. A script that keeps failing does not block the progress record of other jobs.
 
-use super::scripts::{Errand, Purpose};
+use super::scripts::{HookJob, Purpose};
 use crate::model::event::{Event, EventKind};
 use crate::stdx::time::{Duration, Instant};
 use std::collections::{BTreeSet, VecDeque};
@@ -24,7 +24,7 @@ pub struct JobId(pub u64);
 pub struct Job {
     pub id: JobId,
     pub event: Event,
-    pub errand: Errand,
+    pub errand: HookJob,
     pub retries: u32,
     pub state: State,
 }
@@ -50,7 +50,7 @@ pub struct Done {
 }
 
 impl Done {
-    fn has(&self, event: &Event, errand: &Errand) -> bool {
+    fn has(&self, event: &Event, errand: &HookJob) -> bool {
         event.id <= self.up_to && !self.left.contains(&(event.id, errand.purpose()))
     }
 }
@@ -69,7 +69,7 @@ pub enum Input {
     /// A committed event and the jobs that it triggers. Events arrive in ID order.
     Event {
         event: Event,
-        errands: Vec<Errand>,
+        errands: Vec<HookJob>,
     },
     /// This sentinel now runs the jobs, skipping those in `done`.
     Own {
@@ -92,7 +92,7 @@ pub enum Action {
     Run {
         job: JobId,
         event: Box<Event>,
-        errand: Box<Errand>,
+        errand: Box<HookJob>,
         limit: Duration,
     },
     /// Progress to commit, so that the next leader skips these jobs.
@@ -106,33 +106,33 @@ pub enum Action {
 
 /// Timers that SENTINEL DEBUG can change.
 #[derive(Clone, Copy, Debug)]
-pub struct Pace {
+pub struct ScriptTimers {
     pub script_max_runtime: Duration,
     pub script_retry_delay: Duration,
 }
 
 #[derive(Debug, Default)]
-pub struct Errands {
-    ours: bool,
-    kept: VecDeque<(Event, Vec<Errand>)>,
+pub struct HookQueue {
+    is_owner: bool,
+    kept: VecDeque<(Event, Vec<HookJob>)>,
     queue: VecDeque<Job>,
     newest: u64,
     next_id: u64,
     reported: Option<Done>,
 }
 
-impl Errands {
+impl HookQueue {
     pub fn jobs(&self) -> impl Iterator<Item = &Job> {
         self.queue.iter()
     }
 
     /// The jobs that another sentinel still has to run according to `done`, as this sentinel would run them.
     /// Empty while this sentinel runs the jobs.
-    pub fn of_others<'a>(&'a self, done: &'a Done) -> impl Iterator<Item = (&'a Event, &'a Errand)> {
-        self.due(done).filter(move |_| !self.ours).take(QUEUE_MAX)
+    pub fn of_others<'a>(&'a self, done: &'a Done) -> impl Iterator<Item = (&'a Event, &'a HookJob)> {
+        self.due(done).filter(move |_| !self.is_owner).take(QUEUE_MAX)
     }
 
-    fn due<'a>(&'a self, done: &'a Done) -> impl Iterator<Item = (&'a Event, &'a Errand)> {
+    fn due<'a>(&'a self, done: &'a Done) -> impl Iterator<Item = (&'a Event, &'a HookJob)> {
         let each = self.kept.iter().flat_map(|(event, errands)| errands.iter().map(move |e| (event, e)));
         each.filter(move |(event, errand)| !done.has(event, errand))
     }
@@ -146,19 +146,19 @@ impl Errands {
         waiting.min().filter(|_| running < PARALLEL_MAX)
     }
 
-    pub fn handle(&mut self, now: Instant, pace: Pace, input: Input, actions: &mut Vec<Action>) {
+    pub fn handle(&mut self, now: Instant, timers: ScriptTimers, input: Input, actions: &mut Vec<Action>) {
         match input {
             Input::Event { event, errands } => self.event(now, event, errands, actions),
             Input::Own { done } => {
-                self.ours = true;
+                self.is_owner = true;
                 self.reported = None;
                 // Skip jobs that are still running from an earlier term as leader.
-                let known = |event: &Event, errand: &Errand| {
+                let known = |event: &Event, errand: &HookJob| {
                     let same =
                         |job: &Job| job.event.id == event.id && job.errand.purpose() == errand.purpose();
                     self.queue.iter().any(same)
                 };
-                let due: Vec<(Event, Errand)> = self
+                let due: Vec<(Event, HookJob)> = self
                     .due(&done)
                     .filter(|(event, errand)| !known(event, errand))
                     .map(|(event, errand)| (event.clone(), errand.clone()))
@@ -168,7 +168,7 @@ impl Errands {
                 }
             }
             Input::Disown => {
-                self.ours = false;
+                self.is_owner = false;
                 // Running jobs may finish. The next leader decides whether to rerun them.
                 self.queue.retain(Job::running);
             }
@@ -179,19 +179,19 @@ impl Errands {
                     *known = pid;
                 }
             }
-            Input::Ended { job, ending } => self.ended(now, pace, job, ending, actions),
+            Input::Ended { job, ending } => self.ended(now, timers, job, ending, actions),
             Input::Tick => {}
         }
-        self.start(now, pace, actions);
+        self.start(now, timers, actions);
         self.report(actions);
     }
 
-    fn event(&mut self, now: Instant, event: Event, errands: Vec<Errand>, actions: &mut Vec<Action>) {
+    fn event(&mut self, now: Instant, event: Event, errands: Vec<HookJob>, actions: &mut Vec<Action>) {
         self.newest = self.newest.max(event.id);
         if errands.is_empty() {
             return;
         }
-        if self.ours {
+        if self.is_owner {
             for errand in &errands {
                 self.enqueue(now, &event, errand.clone(), actions);
             }
@@ -202,7 +202,7 @@ impl Errands {
         }
     }
 
-    fn enqueue(&mut self, now: Instant, event: &Event, errand: Errand, actions: &mut Vec<Action>) {
+    fn enqueue(&mut self, now: Instant, event: &Event, errand: HookJob, actions: &mut Vec<Action>) {
         self.next_id += 1;
         let id = JobId(self.next_id);
         let state = State::Waiting { until: now };
@@ -216,11 +216,11 @@ impl Errands {
         }
     }
 
-    fn start(&mut self, now: Instant, pace: Pace, actions: &mut Vec<Action>) {
+    fn start(&mut self, now: Instant, timers: ScriptTimers, actions: &mut Vec<Action>) {
         let mut running = self.queue.iter().filter(|job| job.running()).count();
         for job in &mut self.queue {
             let State::Waiting { until } = job.state else { continue };
-            if running >= PARALLEL_MAX || !self.ours {
+            if running >= PARALLEL_MAX || !self.is_owner {
                 return;
             }
             if until > now {
@@ -229,8 +229,8 @@ impl Errands {
             running += 1;
             job.state = State::Running { since: now, pid: 0 };
             let limit = match &job.errand {
-                Errand::Script { .. } => pace.script_max_runtime,
-                Errand::Hook { hook, .. } => hook.deadline(),
+                HookJob::Script { .. } => timers.script_max_runtime,
+                HookJob::Hook { hook, .. } => hook.deadline(),
             };
             let (event, errand) = (Box::new(job.event.clone()), Box::new(job.errand.clone()));
             actions.push(Action::Run { job: job.id, event, errand, limit });
@@ -238,9 +238,9 @@ impl Errands {
     }
 
     /// Exit status 1 and signals are retried with exponential backoff. Any other status is final.
-    fn ended(&mut self, now: Instant, pace: Pace, id: JobId, ending: Ending, actions: &mut Vec<Action>) {
+    fn ended(&mut self, now: Instant, timers: ScriptTimers, id: JobId, ending: Ending, actions: &mut Vec<Action>) {
         let Some(at) = self.queue.iter().position(|job| job.id == id) else { return };
-        if !self.ours {
+        if !self.is_owner {
             // The current leader reruns the job and reports its result.
             self.queue.remove(at);
             return;
@@ -261,7 +261,7 @@ impl Errands {
         }
         let again = (signal != 0 || exit == 1) && job.retries < RETRIES_MAX;
         if again {
-            let delay = pace.script_retry_delay * 2u32.saturating_pow(job.retries);
+            let delay = timers.script_retry_delay * 2u32.saturating_pow(job.retries);
             job.retries += 1;
             job.state = State::Waiting { until: now + delay };
             return;
@@ -274,7 +274,7 @@ impl Errands {
     }
 
     fn report(&mut self, actions: &mut Vec<Action>) {
-        if !self.ours {
+        if !self.is_owner {
             return;
         }
         let left = self.queue.iter().map(|job| (job.event.id, job.errand.purpose())).collect();

@@ -2,12 +2,12 @@
 //! as a real failover (preview, successor choice, guards, promotion rule) and has no rules of its own, so the
 //! two cannot disagree.
 
-use super::guard::holding;
+use super::guard::active_hold;
 use super::lease::{RENEWALS_PER_LEASE, with_margin};
 use super::ledger::{Group, Rule};
 use super::node::Sentinel;
 use super::policy::Guard;
-use super::prospect::{Prospect, prospect};
+use super::prospect::{FailoverPreview, preview_failover};
 use super::settings::mode_name;
 use super::successor::{self, Choice};
 use super::{loss::Loss, subjective};
@@ -19,7 +19,7 @@ use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeSet;
 
 /// Time to commit, promote and publish on a healthy network.
-const STEPS: Duration = Duration::from_millis(30);
+const FAILOVER_OVERHEAD: Duration = Duration::from_millis(30);
 
 impl Sentinel {
     /// `None`: no such group.
@@ -27,7 +27,7 @@ impl Sentinel {
         let group = self.ledger.group(name)?;
         let own = self.groups.get(name)?;
         let mono = now.mono;
-        let prospect = prospect(group, &self.registry, &own.trail, mono);
+        let prospect = preview_failover(group, &self.registry, &own.offset_history, mono);
         let blockers = self.blockers(now, group, &prospect);
         let successor = match &prospect.choice {
             Choice::Promote(address, _) => Some(address.clone()),
@@ -68,7 +68,7 @@ impl Sentinel {
         })
     }
 
-    fn blockers(&self, now: Now, group: &Group, prospect: &Prospect) -> Vec<Blocker> {
+    fn blockers(&self, now: Now, group: &Group, prospect: &FailoverPreview) -> Vec<Blocker> {
         let mut blockers = Vec::new();
         let mut block = |what: &str, reason: String| {
             blockers.push(Blocker { what: what.to_owned(), reason });
@@ -79,13 +79,13 @@ impl Sentinel {
         let members = self.consensus.members();
         let voters = members.voters.len();
         let connected = self.peers.iter().filter(|(_, peer)| peer.connected && !peer.rejected);
-        let in_touch: BTreeSet<NodeId> = connected
+        let reachable: BTreeSet<NodeId> = connected
             .map(|(id, _)| *id)
             .chain([self.id()])
             .filter(|id| members.voters.contains(id))
             .collect();
-        let usable = in_touch.len();
-        if !self.is_fresh(now.mono) || !members.is_majority(&in_touch) {
+        let usable = reachable.len();
+        if !self.is_fresh(now.mono) || !members.is_majority(&reachable) {
             let reason =
                 format!("{usable} of {voters} sentinels are reachable, and a majority must agree; {REMEDY}");
             block("majority", reason);
@@ -98,7 +98,7 @@ impl Sentinel {
             );
         }
         let fleet = self.guard.view(now.mono, &self.ledger, self.blast_radius_percent());
-        if let Some(hold) = holding(group, &fleet, now.wall.as_millis()) {
+        if let Some(hold) = active_hold(group, &fleet, now.wall.as_millis()) {
             let remedy = match hold.guard {
                 Guard::Pause => format!("; SENTINEL RESUME {} ends it", group.name),
                 Guard::BlastRadius => "; SENTINEL ACKNOWLEDGE * releases the hold".to_owned(),
@@ -112,13 +112,13 @@ impl Sentinel {
         if let Choice::Nobody(reason) = &prospect.choice {
             block("successor", reason.clone());
         }
-        if let Some(reason) = &prospect.too_much {
+        if let Some(reason) = &prospect.loss_refusal {
             block("max-loss", reason.clone());
         }
         blockers
     }
 
-    fn candidates(&self, group: &Group, prospect: &Prospect, now: Instant) -> Vec<CandidateExplanation> {
+    fn candidates(&self, group: &Group, prospect: &FailoverPreview, now: Instant) -> Vec<CandidateExplanation> {
         let chosen = match &prospect.choice {
             Choice::Promote(address, _) => Some(address),
             Choice::Nobody(_) => None,
@@ -130,11 +130,11 @@ impl Sentinel {
             let facts = self.registry.get(address).and_then(|i| i.facts.as_ref());
             let offset = holds(address);
             let behind = best.zip(offset).map(|(best, offset)| best - offset);
-            let barred = frozen.and_then(|frozen| successor::barred(group, address, frozen));
+            let barred = frozen.and_then(|frozen| successor::ineligible_reason(group, address, frozen));
             let is_chosen = chosen == Some(address);
             let mut reasons = Vec::new();
             match frozen {
-                None => reasons.push(self.out_of_reach(group, address, now)),
+                None => reasons.push(self.unreachable_reason(group, address, now)),
                 Some(frozen) => reasons.extend(successor::holds_nothing(group, frozen)),
             }
             reasons.extend(barred.clone());
@@ -166,7 +166,7 @@ impl Sentinel {
         group.replicas.iter().map(explain).collect()
     }
 
-    fn out_of_reach(&self, group: &Group, address: &Address, now: Instant) -> String {
+    fn unreachable_reason(&self, group: &Group, address: &Address, now: Instant) -> String {
         match self.registry.get(address) {
             Some(instance) if subjective::down(instance, group, now) => {
                 format!("unreachable: no answer for {} ms", instance.silence(now).as_millis())
@@ -183,11 +183,11 @@ impl Sentinel {
         let lease = Duration::from_millis(self.config.lease_milliseconds);
         // A lease from the sentinels runs from the preceding timestamp; one from the replicas runs from the
         // master's failure.
-        let word = (lease - lease / RENEWALS_PER_LEASE).max(vouching::of_replicas(lease));
-        let vouched = if group.bundled { with_margin(word) } else { Duration::ZERO };
-        let silent = settings.down_after().max(vouched) + STEPS;
+        let remaining_lease = (lease - lease / RENEWALS_PER_LEASE).max(vouching::ack_validity(lease));
+        let lease_wait = if group.bundled { with_margin(remaining_lease) } else { Duration::ZERO };
+        let silent = settings.down_after().max(lease_wait) + FAILOVER_OVERHEAD;
         let grace = settings.crash_grace();
-        let crash = if grace.is_zero() { silent } else { grace.max(vouched) + STEPS };
+        let crash = if grace.is_zero() { silent } else { grace.max(lease_wait) + FAILOVER_OVERHEAD };
         (crash.as_millis() as u64, silent.as_millis() as u64)
     }
 }

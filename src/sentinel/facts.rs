@@ -18,7 +18,7 @@ pub enum Role {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listed {
+pub struct ListedReplica {
     pub address: Address,
     pub online: bool,
     /// The server awaits a role. It has contacted this server but does not replicate from it.
@@ -26,7 +26,7 @@ pub struct Listed {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Facts {
+pub struct InstanceInfo {
     pub asked_at: Instant,
     /// Identifies the connection that answered. One connection always leads to one process.
     pub generation: u64,
@@ -49,7 +49,7 @@ pub struct Facts {
     pub priority: i64,
     /// Whether the replica is listed to clients (`replica-announced`).
     pub is_announced: bool,
-    pub replicas: Vec<Listed>,
+    pub replicas: Vec<ListedReplica>,
     /// Key count over all databases.
     pub keys: u64,
     /// The server loses its replication ID when it restarts with its data: it uses an AOF or is older than
@@ -73,7 +73,7 @@ pub struct Facts {
 /// Limit on replica lines read from one INFO.
 const LISTED_MAX: usize = 128;
 
-impl Facts {
+impl InstanceInfo {
     pub fn is_master(&self) -> bool {
         self.role == Role::Master
     }
@@ -110,7 +110,7 @@ impl Facts {
 
     /// The replication ID and offset at which this server diverged from the master, if it holds data beyond
     /// that point. Under an unknown replication ID all its data counts as divergent.
-    pub fn fork(&self, group: &Group, master: &Facts) -> Option<(ReplId, Offset)> {
+    pub fn fork(&self, group: &Group, master: &InstanceInfo) -> Option<(ReplId, Offset)> {
         let history = self.history.as_ref()?;
         let of_master = |id: &ReplId| [&master.history, &master.history2].contains(&&Some(id.clone()));
         let share = |id, offset| group.share(id, offset).or_else(|| of_master(id).then_some(offset));

@@ -10,67 +10,67 @@ mod freeze;
 mod selection;
 
 use super::decision::{AbortKind, Cause, Decision};
-use super::facts::{BundledRole, Facts};
+use super::facts::{BundledRole, InstanceInfo};
 use super::lead::Work;
 use super::ledger::{Failover, Phase};
 use super::registry::Instance;
 use super::request::Request;
-use super::successor::Frozen;
-use super::switchover::Planned;
-use super::veto::Veto;
+use super::successor::FrozenReplica;
+use super::switchover::SwitchoverAttempt;
+use super::veto::HookCall;
 use crate::model::{Address, Epoch};
 use crate::resp::Reply;
 use crate::stdx::time::{Duration, Instant};
 use external::Change;
 use std::collections::BTreeMap;
 
-const ASK_AGAIN: Duration = Duration::from_millis(100);
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
+const RESEND_INTERVAL: Duration = Duration::from_millis(100);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// This leader's in-memory state for one failover attempt.
 #[derive(Debug)]
-pub(super) struct Conduct {
+pub(super) struct FailoverAttempt {
     pub epoch: Epoch,
     phase: Phase,
     pub since: Instant,
-    pub(super) frozen: BTreeMap<Address, Frozen>,
-    asked: BTreeMap<Address, Asked>,
+    pub(super) frozen: BTreeMap<Address, FrozenReplica>,
+    sent: BTreeMap<Address, SendTimes>,
     /// The group's longest round trip when this attempt began. Fixed, so that a deadline cannot outgrow a pause of writes.
     round_trip: Duration,
-    pub planned: Planned,
-    pub veto: Veto,
+    pub switchover: SwitchoverAttempt,
+    pub hook: HookCall,
     /// The old master's replication state when it stopped taking writes.
-    pub handed_over: Option<Frozen>,
+    pub stopped_master: Option<FrozenReplica>,
     /// When a stock master was asked to pause writes.
     paused_at: Option<Instant>,
-    met_at: Option<Instant>,
+    rule_met_at: Option<Instant>,
     /// The new master, a stock server, was sent CONFIG REWRITE.
     pub role_written: bool,
 }
 
 /// When a server was sent its command in the current phase.
 #[derive(Clone, Copy, Debug)]
-struct Asked {
+struct SendTimes {
     /// Every INFO requested since then shows the command's effect, even if the command was repeated before
     /// the reply came.
     first: Instant,
     last: Instant,
 }
 
-impl Conduct {
+impl FailoverAttempt {
     fn new(failover: &Failover, now: Instant, round_trip: Duration) -> Self {
-        Conduct {
+        FailoverAttempt {
             epoch: failover.epoch,
             phase: failover.phase,
             since: now,
             frozen: BTreeMap::new(),
-            asked: BTreeMap::new(),
+            sent: BTreeMap::new(),
             round_trip,
-            planned: Planned::default(),
-            veto: Veto::default(),
-            handed_over: None,
+            switchover: SwitchoverAttempt::default(),
+            hook: HookCall::default(),
+            stopped_master: None,
             paused_at: None,
-            met_at: None,
+            rule_met_at: None,
             role_written: false,
         }
     }
@@ -81,27 +81,27 @@ impl Conduct {
     }
 
     /// The stopped old master, if any, and the frozen replicas.
-    pub fn copies(&self) -> (Option<&Frozen>, &BTreeMap<Address, Frozen>) {
-        (self.handed_over.as_ref(), &self.frozen)
+    pub fn copies(&self) -> (Option<&FrozenReplica>, &BTreeMap<Address, FrozenReplica>) {
+        (self.stopped_master.as_ref(), &self.frozen)
     }
 
     /// Records a bundled server's reply to FENCE. A late reply from an earlier failover is ignored, because
     /// the server may have resumed replication and acknowledged more writes since.
-    pub fn fenced(
+    pub fn record_fence_reply(
         &mut self,
         now: Instant,
         epoch: Epoch,
         address: &Address,
         master: &Address,
-        facts: &Facts,
+        facts: &InstanceInfo,
         reply: &Reply,
     ) {
         if epoch != self.epoch {
             return;
         }
-        let Some(frozen) = Frozen::from_fence(reply, facts, now) else { return };
+        let Some(frozen) = FrozenReplica::from_fence(reply, facts, now) else { return };
         if address == master {
-            self.handed_over = Some(frozen);
+            self.stopped_master = Some(frozen);
         } else {
             self.frozen.insert(address.clone(), frozen);
         }
@@ -109,37 +109,37 @@ impl Conduct {
 }
 
 impl Work<'_> {
-    pub(super) fn conduct(&mut self, failover: &Failover) {
-        let stale = self.own.conduct.as_ref().is_none_or(|c| c.epoch != failover.epoch);
+    pub(super) fn run_failover(&mut self, failover: &Failover) {
+        let stale = self.runtime.attempt.as_ref().is_none_or(|c| c.epoch != failover.epoch);
         if stale {
-            self.own.conduct = Some(Conduct::new(failover, self.now, self.group_round_trip()));
+            self.runtime.attempt = Some(FailoverAttempt::new(failover, self.now, self.group_round_trip()));
         }
-        let Some(mut conduct) = self.own.conduct.take() else { return };
-        if conduct.phase != failover.phase {
-            conduct.phase = failover.phase;
-            conduct.since = self.now;
-            conduct.asked.clear();
+        let Some(mut attempt) = self.runtime.attempt.take() else { return };
+        if attempt.phase != failover.phase {
+            attempt.phase = failover.phase;
+            attempt.since = self.now;
+            attempt.sent.clear();
         }
-        self.next = self.next.min(self.now + LOOK_AGAIN);
+        self.next_check = self.next_check.min(self.now + RECHECK_INTERVAL);
         match failover.phase {
-            Phase::Begun => self.freeze_and_choose(failover, &mut conduct),
-            Phase::Promoted => self.promote(failover, &mut conduct),
-            Phase::Switched => self.release(failover, &mut conduct),
+            Phase::Begun => self.freeze_and_choose(failover, &mut attempt),
+            Phase::Promoted => self.promote(failover, &mut attempt),
+            Phase::Switched => self.finish_switch(failover, &mut attempt),
         }
-        self.own.conduct = Some(conduct);
+        self.runtime.attempt = Some(attempt);
     }
 
     pub(super) fn abort(
         &mut self,
         failover: &Failover,
-        conduct: &Conduct,
+        attempt: &FailoverAttempt,
         kind: AbortKind,
         reason: impl Into<String>,
     ) {
         if !matches!(kind, AbortKind::RolledBack | AbortKind::CaughtUp) {
-            self.own.put_off(self.now);
+            self.runtime.back_off(self.now);
         }
-        if failover.cause.planned() && (conduct.paused_at.is_some() || conduct.planned.may_be_paused()) {
+        if failover.cause.planned() && (attempt.paused_at.is_some() || attempt.switchover.may_be_paused()) {
             let master = self.group.master.clone();
             self.send(&master, Request::ResumeWrites);
         }
@@ -148,7 +148,7 @@ impl Work<'_> {
             epoch: failover.epoch,
             kind,
             reason: reason.into(),
-            untouched: conduct.planned.untouched(),
+            untouched: attempt.switchover.untouched(),
         });
     }
 
@@ -157,22 +157,22 @@ impl Work<'_> {
     }
 
     /// Whether a command may be sent, or sent again, to this server now. If so, records the send time.
-    pub(super) fn due(&mut self, conduct: &mut Conduct, address: &Address) -> bool {
-        let interval = ASK_AGAIN.max(self.round_trip(address) * 2);
-        let due = conduct.asked.get(address).is_none_or(|asked| self.now.since(asked.last) >= interval);
+    pub(super) fn should_send(&mut self, attempt: &mut FailoverAttempt, address: &Address) -> bool {
+        let interval = RESEND_INTERVAL.max(self.round_trip(address) * 2);
+        let due = attempt.sent.get(address).is_none_or(|asked| self.now.since(asked.last) >= interval);
         if due {
-            conduct.asked.entry(address.clone()).or_insert(Asked { first: self.now, last: self.now }).last =
+            attempt.sent.entry(address.clone()).or_insert(SendTimes { first: self.now, last: self.now }).last =
                 self.now;
         }
         due
     }
 
-    fn freeze_and_choose(&mut self, failover: &Failover, conduct: &mut Conduct) {
+    fn freeze_and_choose(&mut self, failover: &Failover, attempt: &mut FailoverAttempt) {
         let master = self.registry.get(&self.group.master);
-        if !failover.cause.planned() && master.is_some_and(|m| self.master_is_back(m, failover, conduct)) {
+        if !failover.cause.planned() && master.is_some_and(|m| self.master_is_back(m, failover, attempt)) {
             return self.abort(
                 failover,
-                conduct,
+                attempt,
                 AbortKind::MasterBack,
                 "the master answers again as it was",
             );
@@ -181,20 +181,20 @@ impl Work<'_> {
             return;
         }
         // Writes are not paused until the hook has answered.
-        if self.hook_holds(failover, conduct, failover.cause.planned()) {
+        if self.blocked_by_hook(failover, attempt, failover.cause.planned()) {
             return;
         }
-        if failover.cause.planned() && self.switch_over(failover, conduct) {
+        if failover.cause.planned() && self.switch_over(failover, attempt) {
             return;
         }
-        if failover.cause.planned() && !self.handed_over(failover, conduct) {
+        if failover.cause.planned() && !self.await_handover(failover, attempt) {
             return;
         }
         if self.master_may_stay(failover.cause) {
-            self.ask_restarted_master(conduct);
+            self.read_restarted_master(attempt);
         }
-        self.freeze(conduct);
-        self.choose(failover, conduct);
+        self.freeze(attempt);
+        self.choose(failover, attempt);
     }
 
     /// Commits an external role change. No server is frozen, because the new master is serving clients.
@@ -219,44 +219,44 @@ impl Work<'_> {
     }
 
     /// Whether the same process answers again as master, which removes the reason for the failover.
-    fn master_is_back(&self, master: &Instance, failover: &Failover, conduct: &Conduct) -> bool {
-        let alike = master.since(conduct.since).is_some_and(|facts| {
+    fn master_is_back(&self, master: &Instance, failover: &Failover, attempt: &FailoverAttempt) -> bool {
+        let alike = master.since(attempt.since).is_some_and(|facts| {
             facts.is_master() && !facts.awaiting() && facts.run_id == self.group.run_id && !facts.loading
         });
         let cause = matches!(failover.cause, Cause::Silent | Cause::Crashed | Cause::WrongRole);
-        cause && alike && master.valid_at > conduct.since && master.complaint.is_none()
+        cause && alike && master.valid_at > attempt.since && master.complaint.is_none()
     }
 
     /// Promotes the committed successor, and commits the switch once INFO confirms it.
-    fn promote(&mut self, failover: &Failover, conduct: &mut Conduct) {
+    fn promote(&mut self, failover: &Failover, attempt: &mut FailoverAttempt) {
         let Some(address) = failover.successor.clone() else { return };
         // An old master that reappears meanwhile is fenced at once.
         let old = self.group.master.clone();
         let zombie = self.registry.get(&old).and_then(Instance::current).is_some_and(|facts| {
             facts.bundled.as_ref().is_some_and(|b| b.role == BundledRole::Master && b.epoch < failover.epoch)
         });
-        if zombie && self.due(conduct, &old) {
+        if zombie && self.should_send(attempt, &old) {
             self.send(&old, Request::Fence { group: self.group.name.clone(), epoch: failover.epoch });
-            self.ask(&old);
+            self.request_info(&old);
         }
-        let limit = conduct.timeout(self.group.settings.down_after().max(Duration::from_secs(2)), 6);
+        let limit = attempt.timeout(self.group.settings.down_after().max(Duration::from_secs(2)), 6);
         let limit = limit.min(self.group.settings.failover_timeout());
-        if self.now.since(conduct.since) > limit {
+        if self.now.since(attempt.since) > limit {
             let reason = format!("{address} did not become master within {} ms", limit.as_millis());
-            return self.abort(failover, conduct, AbortKind::ReplicaTimeout, reason);
+            return self.abort(failover, attempt, AbortKind::ReplicaTimeout, reason);
         }
         let Some(facts) = self.registry.get(&address).and_then(Instance::current) else { return };
         if facts.run_id != failover.successor_run {
             let reason = format!("{address} restarted before it was master");
-            return self.abort(failover, conduct, AbortKind::ReplicaTimeout, reason);
+            return self.abort(failover, attempt, AbortKind::ReplicaTimeout, reason);
         }
-        let told = conduct.asked.get(&address).map(|asked| asked.first);
+        let sent_at = attempt.sent.get(&address).map(|asked| asked.first);
         let epoch = self.acting_epoch(failover.epoch);
         let is_master = match &facts.bundled {
             Some(bundled) => bundled.role == BundledRole::Master && bundled.epoch == epoch,
             None => facts.is_master(),
         };
-        if is_master && told.is_some_and(|at| facts.asked_at >= at) {
+        if is_master && sent_at.is_some_and(|at| facts.asked_at >= at) {
             if let (Some(run_id), Some(history)) = (facts.run_id.clone(), facts.history.clone()) {
                 self.decisions.push(Decision::Switch {
                     group: self.group.name.clone(),
@@ -269,7 +269,7 @@ impl Work<'_> {
             return;
         }
         let bundled = facts.bundled.is_some();
-        if self.due(conduct, &address) {
+        if self.should_send(attempt, &address) {
             let request = if bundled {
                 Request::Promote { group: self.group.name.clone(), epoch }
             } else {
@@ -277,9 +277,9 @@ impl Work<'_> {
             };
             self.send(&address, request);
             if bundled {
-                self.ask_for_stamp(&address, epoch);
+                self.request_lease_timestamp(&address, epoch);
             }
-            self.ask(&address);
+            self.request_info(&address);
         }
     }
 }
@@ -289,7 +289,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_that_was_late_since_an_earlier_failover_freezes_nobody() {
+    fn late_fence_reply_from_earlier_failover_is_ignored() {
         let [master, replica] = [1, 2].map(|port| Address::new("h", port));
         let failover = Failover {
             epoch: 15,
@@ -308,14 +308,14 @@ mod tests {
             equals: BTreeMap::new(),
             stages: BTreeMap::new(),
         };
-        let mut conduct = Conduct::new(&failover, Instant::ZERO, Duration::ZERO);
-        let facts = Facts::read("run_id:aa\r\nrole:slave\r\n", Instant::ZERO, 1).unwrap();
+        let mut attempt = FailoverAttempt::new(&failover, Instant::ZERO, Duration::ZERO);
+        let facts = InstanceInfo::read("run_id:aa\r\nrole:slave\r\n", Instant::ZERO, 1).unwrap();
         let [node, none] = ["node", ""].map(|text| Reply::Bulk(text.into()));
         let offset = |offset| Reply::Integer(offset);
         let reply = Reply::Array(vec![node, none.clone(), offset(7), none, offset(0), offset(0), offset(1)]);
-        conduct.fenced(Instant::ZERO, 10, &replica, &master, &facts, &reply);
-        assert!(conduct.frozen.is_empty(), "the replica may have acknowledged more writes since");
-        conduct.fenced(Instant::ZERO, 15, &replica, &master, &facts, &reply);
-        assert_eq!(conduct.frozen[&replica].offset, 7);
+        attempt.record_fence_reply(Instant::ZERO, 10, &replica, &master, &facts, &reply);
+        assert!(attempt.frozen.is_empty(), "the replica may have acknowledged more writes since");
+        attempt.record_fence_reply(Instant::ZERO, 15, &replica, &master, &facts, &reply);
+        assert_eq!(attempt.frozen[&replica].offset, 7);
     }
 }

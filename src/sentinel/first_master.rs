@@ -8,7 +8,7 @@
 //! servers show that later decisions were lost. This module sends no commands to servers.
 
 use super::decision::Decision;
-use super::facts::{BundledRole, Facts, Role};
+use super::facts::{BundledRole, InstanceInfo, Role};
 use super::lead::Work;
 use super::ledger::Group;
 use super::registry::Instance;
@@ -17,7 +17,7 @@ use crate::model::{Address, Epoch, ReplId};
 
 /// Whether the configured master of a new group reports the replica role.
 pub(super) fn is_displaced(group: &Group, master: &Instance) -> bool {
-    let follows = |facts: &Facts| facts.role == Role::Replica && !facts.awaiting();
+    let follows = |facts: &InstanceInfo| facts.role == Role::Replica && !facts.awaiting();
     group.run_id.is_none() && master.current().is_some_and(follows)
 }
 
@@ -26,28 +26,28 @@ impl Work<'_> {
     /// was proposed.
     pub(super) fn find_master(&mut self) -> bool {
         if self.group.run_id.is_some() {
-            self.own.takes_loss = false;
+            self.runtime.data_loss_accepted = false;
             return false;
         }
-        if self.group.failover.is_some() || self.looks_around() {
+        if self.group.failover.is_some() || self.awaits_first_replies() {
             return false;
         }
         if self.discover_waiting() {
             return true;
         }
         let (group, named) = (self.group.name.clone(), &self.group.master);
-        let kin = self.group.replicas.iter().filter(|address| self.is_kin(address));
-        let most = kin.max_by_key(|address| self.reign(address));
+        let kin = self.group.replicas.iter().filter(|address| self.shares_data_with_master(address));
+        let most = kin.max_by_key(|address| self.master_rank(address));
         // A master without replicas may belong to another installation, unless the group had a master before.
         let least = usize::from(self.group.history.is_none());
-        let reigns = self.reign(named);
+        let named_rank = self.master_rank(named);
         let better =
-            |to: &&Address| self.reign(to).is_some_and(|reign| reign.1 >= least && Some(reign) > reigns);
+            |to: &&Address| self.master_rank(to).is_some_and(|reign| reign.1 >= least && Some(reign) > named_rank);
         let decision = match most.filter(better) {
             Some(to) => Decision::Relocate { group, to: to.clone() },
-            None => match self.told_to_follow() {
+            None => match self.assigned_upstream() {
                 Some(address) => Decision::AddReplica { group, address },
-                None => return self.find_last_reign(),
+                None => return self.recover_last_master(),
             },
         };
         self.decisions.push(decision);
@@ -55,10 +55,10 @@ impl Work<'_> {
     }
 
     /// If this server answers as master: its epoch, and how many servers of the group replicate from it.
-    fn reign(&self, address: &Address) -> Option<(Epoch, usize)> {
+    fn master_rank(&self, address: &Address) -> Option<(Epoch, usize)> {
         let answers = |i: &&Instance| !subjective::suspect(i, self.group, self.now);
         let master = self.registry.get(address).filter(answers).and_then(Instance::current)?;
-        if !self.is_in_office(address) || master.loading {
+        if !self.is_latest_master(address) || master.loading {
             return None;
         }
         let all = self.group.instances().filter_map(|a| self.registry.get(a).and_then(Instance::current));
@@ -68,37 +68,37 @@ impl Work<'_> {
 
     /// Whether this server shares data with the configured master. A file may list servers that have since
     /// moved to another group.
-    fn is_kin(&self, address: &Address) -> bool {
+    fn shares_data_with_master(&self, address: &Address) -> bool {
         let facts = |a: &Address| self.registry.get(a).and_then(Instance::current);
-        let told =
-            |facts: &Facts| facts.bundled.as_ref().is_some_and(|b| b.epoch > 0 && b.group == self.group.name);
-        if self.group.history.is_some() && facts(address).is_some_and(told) {
+        let assigned =
+            |facts: &InstanceInfo| facts.bundled.as_ref().is_some_and(|b| b.epoch > 0 && b.group == self.group.name);
+        if self.group.history.is_some() && facts(address).is_some_and(assigned) {
             return true;
         }
         let (Some(named), Some(other)) = (facts(&self.group.master), facts(address)) else { return false };
         let theirs = [&other.history, &other.history2];
         let shared = |id: &&Option<ReplId>| id.is_some() && theirs.contains(id);
-        let told = named.bundled.as_ref().is_some_and(|bundled| bundled.last_peers.contains(address));
-        named.follows(address) || told || [&named.history, &named.history2].iter().any(shared)
+        let assigned = named.bundled.as_ref().is_some_and(|bundled| bundled.last_peers.contains(address));
+        named.follows(address) || assigned || [&named.history, &named.history2].iter().any(shared)
     }
 
     /// The unmonitored server that a fleet of this group made the configured bundled master follow, now or
     /// before its restart.
-    fn told_to_follow(&self) -> Option<Address> {
+    fn assigned_upstream(&self) -> Option<Address> {
         let facts = self.master().and_then(Instance::current)?;
         let bundled = facts.bundled.as_ref()?;
-        let told = bundled.epoch > 0 && bundled.group == self.group.name;
+        let assigned = bundled.epoch > 0 && bundled.group == self.group.name;
         let other = match facts.awaiting() {
             true => bundled.last_peers.first().filter(|_| bundled.last_role != Some(BundledRole::Master)),
             false => facts.master.as_ref(),
         };
-        let wanted = told && !self.own.takes_loss;
+        let wanted = assigned && !self.runtime.data_loss_accepted;
         other.cloned().filter(|master| wanted && self.registry.get(master).is_none())
     }
 
     /// Whether a configured replica has not answered yet but still may.
-    pub(super) fn looks_around(&self) -> bool {
-        let limit = subjective::suspicion(self.group);
+    pub(super) fn awaits_first_replies(&self) -> bool {
+        let limit = subjective::suspect_after(self.group);
         self.group.replicas.iter().filter_map(|address| self.registry.get(address)).any(|named| {
             let awaited = named.current().is_none() && self.now.since(named.role_since) < limit;
             awaited && !subjective::suspect(named, self.group, self.now)
@@ -106,9 +106,9 @@ impl Work<'_> {
     }
 
     /// Describes the problem and the fix when the configured master reports the replica role.
-    pub(super) fn displaced(&self) -> Option<String> {
-        if self.nobody_reigns() {
-            return self.last_reign_is_unknown();
+    pub(super) fn displaced_master_reason(&self) -> Option<String> {
+        if self.has_no_master() {
+            return self.unknown_last_master_reason();
         }
         let facts = self.master().filter(|i| is_displaced(self.group, i)).and_then(Instance::current)?;
         let (name, master, quorum) = (&self.group.name, &self.group.master, self.group.settings.quorum);
@@ -126,10 +126,10 @@ impl Work<'_> {
     }
 
     /// Explains why no replica can replace a master that was never seen in that role.
-    pub(super) fn unknown_master(&self) -> Option<String> {
+    pub(super) fn unknown_master_reason(&self) -> Option<String> {
         let (name, master) = (&self.group.name, &self.group.master);
         let unknown = self.group.run_id.is_none() && !self.group.replicas.is_empty();
-        self.displaced().or_else(|| {
+        self.displaced_master_reason().or_else(|| {
             unknown.then(|| {
                 format!(
                     "{master} was never seen as the master of {name}, so what its replicas should hold is not known; \

@@ -124,13 +124,13 @@ pub const RESOLVE_HOSTNAMES: &str = "resolve-hostnames";
 pub(super) const LONGEST_LEASE: &str = " lease-milliseconds";
 
 /// Parses a percentage from 0 to 100.
-pub fn percent(word: &str) -> Option<u64> {
-    word.parse().ok().filter(|percent| *percent <= 100)
+pub fn percent(text: &str) -> Option<u64> {
+    text.parse().ok().filter(|percent| *percent <= 100)
 }
 
 /// Parses a Redis-style `yes` or `no`.
-pub fn yes_no(word: &str) -> Option<bool> {
-    match word.to_ascii_lowercase().as_str() {
+pub fn yes_no(text: &str) -> Option<bool> {
+    match text.to_ascii_lowercase().as_str() {
         "yes" => Some(true),
         "no" => Some(false),
         _ => None,
@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_timer_takes_what_it_shows_and_nothing_else() {
+    fn timers_round_trip_and_reject_invalid_values() {
         let mut fleet = FleetSettings::default();
         for timer in TIMERS {
             assert_eq!(fleet.set(&timer.name.to_lowercase(), "77"), Some(()), "{}", timer.name);

@@ -6,7 +6,7 @@
 //! committed (`ledger::Group::gone_since`), so it survives a leader change.
 
 use super::decision::Decision;
-use super::facts::Facts;
+use super::facts::InstanceInfo;
 use super::lead::Work;
 use super::registry::Instance;
 use super::subjective;
@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 
 /// Redis lists a silent replica for another minute, a bundled master for less. A replica that is still listed
 /// this soon after going down is not worth a log entry.
-const LISTED_STILL_MS: u64 = 30_000;
+const STILL_LISTED_GRACE_MS: u64 = 30_000;
 /// An older replica list proves nothing.
 const LIST_AGE_MAX: Duration = Duration::from_secs(30);
 /// How long the leader itself must have seen the replica silent. The committed time is wall-clock time, and a
@@ -34,7 +34,7 @@ impl Work<'_> {
             return false;
         };
         let committed = self.group.servers.get(replica).and_then(|record| record.node.as_deref());
-        let seen = left.facts.as_ref().filter(|_| left.ownership.is_ours()).and_then(Facts::node);
+        let seen = left.facts.as_ref().filter(|_| left.ownership.is_ours()).and_then(InstanceInfo::node);
         let Some(node) = committed.or(seen).filter(|_| !left.up() || !left.ownership.is_ours()) else {
             return false;
         };
@@ -42,20 +42,20 @@ impl Work<'_> {
         // the same node.
         let here = |other: &Address| {
             let other = self.registry.get(other).filter(|other| other.link_since >= left.valid_at);
-            other.and_then(Instance::current).and_then(Facts::node) == Some(node)
+            other.and_then(Instance::current).and_then(InstanceInfo::node) == Some(node)
         };
         self.group.instances().any(|other| other != replica && here(other))
     }
 
     /// A host name from the file may lead to the group's servers when no address does any more.
-    fn is_kept_for_good(&self, replica: &Address) -> bool {
-        !replica.is_ip() && self.own.configured.contains(replica)
+    fn is_kept_permanently(&self, replica: &Address) -> bool {
+        !replica.is_ip() && self.runtime.configured.contains(replica)
     }
 
     /// Why this address no longer belongs to the group, if so.
     fn obsolete(&self, replica: &Address) -> Option<&'static str> {
         let instance = self.registry.get(replica)?;
-        if self.group.in_open_set(replica) || self.is_kept_for_good(replica) {
+        if self.group.in_open_set(replica) || self.is_kept_permanently(replica) {
             return None;
         }
         if instance.ownership.is_alias() {
@@ -92,7 +92,7 @@ impl Work<'_> {
             && !self.master().and_then(Instance::current).is_some_and(|facts| facts.lists(replica))
     }
 
-    fn dismiss_the_obsolete(&mut self) {
+    fn remove_obsolete_replicas(&mut self) {
         let mut by_reason: BTreeMap<&str, Vec<Address>> = BTreeMap::new();
         // An address at which an old master may still serve is kept until that server has been told of the
         // new master.
@@ -103,16 +103,16 @@ impl Work<'_> {
         }
         for (reason, replicas) in by_reason {
             for replica in replicas.iter().filter(|replica| self.group.foreign.contains(*replica)) {
-                self.flag(replica, EventKind::ForeignDataEnd, "");
+                self.propose_event(replica, EventKind::ForeignDataEnd, "");
             }
             let (group, reason) = (self.group.name.clone(), reason.to_owned());
             self.decisions.push(Decision::Dismiss { group, replicas, reason });
         }
     }
 
-    pub(super) fn forget_the_gone(&mut self) {
+    pub(super) fn forget_absent_replicas(&mut self) {
         if self.group.failover.is_none() {
-            self.dismiss_the_obsolete();
+            self.remove_obsolete_replicas();
         }
         if self.group.failover.is_some() || self.group.down.is_empty() || !self.list_is_fresh() {
             return;
@@ -123,12 +123,12 @@ impl Work<'_> {
             .group
             .down
             .iter()
-            .filter(|at| self.group.replicas.contains(*at) && !self.is_kept_for_good(at))
+            .filter(|at| self.group.replicas.contains(*at) && !self.is_kept_permanently(at))
         {
             let group = self.group.name.clone();
             let listed = self.master().and_then(Instance::current).is_some_and(|facts| lists(facts, replica));
             match (self.group.gone_since.get(replica), listed || self.in_maintenance(replica)) {
-                (Some(since_ms), true) if self.wall_ms.saturating_sub(*since_ms) > LISTED_STILL_MS => {
+                (Some(since_ms), true) if self.wall_ms.saturating_sub(*since_ms) > STILL_LISTED_GRACE_MS => {
                     decisions.push(Decision::Gone { group, replica: replica.clone(), gone: false });
                 }
                 (None, false) if !self.is_listed(replica) => {
@@ -155,7 +155,7 @@ impl Work<'_> {
             !subjective::suspect(master, self.group, self.now)
                 && asked_at.is_some_and(|at| self.now.since(at) < LIST_AGE_MAX)
         });
-        well && self.master_is_sound()
+        well && self.master_matches_ledger()
     }
 
     /// Whether any monitored master lists the replica. Scans all instances, so callers test it last.
@@ -170,6 +170,6 @@ impl Work<'_> {
     }
 }
 
-fn lists(facts: &Facts, replica: &Address) -> bool {
+fn lists(facts: &InstanceInfo, replica: &Address) -> bool {
     facts.is_master() && facts.lists(replica)
 }

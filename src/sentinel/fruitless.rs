@@ -4,16 +4,16 @@
 
 use super::decision::Cause;
 use super::ledger::Group;
-use super::prospect::Prospect;
+use super::prospect::FailoverPreview;
 use super::registry::{Instance, Registry};
 use super::settings::Settings;
-use super::successor::Frozen;
+use super::successor::FrozenReplica;
 use crate::model::{Address, Offset, ReplId, RunId};
 use std::collections::BTreeMap;
 
 /// The properties of a server that affect the selection.
 #[derive(Debug, PartialEq, Eq)]
-struct Shown {
+struct CandidateState {
     run_id: RunId,
     history: Option<ReplId>,
     offset: Offset,
@@ -23,9 +23,9 @@ struct Shown {
     priority: i64,
 }
 
-impl From<&Frozen> for Shown {
-    fn from(frozen: &Frozen) -> Self {
-        Shown {
+impl From<&FrozenReplica> for CandidateState {
+    fn from(frozen: &FrozenReplica) -> Self {
+        CandidateState {
             run_id: frozen.run_id.clone(),
             history: frozen.history.clone(),
             offset: frozen.offset,
@@ -38,20 +38,20 @@ impl From<&Frozen> for Shown {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Inputs {
+pub(super) struct AttemptInputs {
     cause: Cause,
     settings: Settings,
     /// For each replica: whether it is in maintenance, and its state if reachable.
-    replicas: BTreeMap<Address, (bool, Option<Shown>)>,
+    replicas: BTreeMap<Address, (bool, Option<CandidateState>)>,
     /// A restarted master may turn out to hold the best copy.
-    master: Option<Shown>,
+    master: Option<CandidateState>,
 }
 
-impl Inputs {
+impl AttemptInputs {
     /// Whether every replica that was reachable at the start was frozen. One that was too slow may succeed
     /// next time with unchanged inputs. The same holds for a restarted master, whose reply the selection
     /// waits for.
-    pub(super) fn all_in(&self, frozen: &BTreeMap<Address, Frozen>, master_answered: bool) -> bool {
+    pub(super) fn all_answered(&self, frozen: &BTreeMap<Address, FrozenReplica>, master_answered: bool) -> bool {
         if self.cause == Cause::Restarted && self.master.is_some() && !master_answered {
             return false;
         }
@@ -60,18 +60,18 @@ impl Inputs {
     }
 }
 
-pub(super) fn inputs(cause: Cause, group: &Group, registry: &Registry, prospect: &Prospect) -> Inputs {
+pub(super) fn inputs(cause: Cause, group: &Group, registry: &Registry, prospect: &FailoverPreview) -> AttemptInputs {
     let shown = |address: &Address| {
         let reachable = prospect.reachable.contains_key(address);
-        prospect.candidates.get(address).filter(|_| reachable).map(Shown::from)
+        prospect.candidates.get(address).filter(|_| reachable).map(CandidateState::from)
     };
     let paused = |address: &Address| group.policy.instances.contains_key(address);
     let master = registry.get(&group.master).and_then(Instance::current);
-    Inputs {
+    AttemptInputs {
         cause,
         settings: group.settings.clone(),
         replicas: group.replicas.iter().map(|a| (a.clone(), (paused(a), shown(a)))).collect(),
-        master: master.and_then(Frozen::from_facts).as_ref().map(Shown::from),
+        master: master.and_then(FrozenReplica::from_facts).as_ref().map(CandidateState::from),
     }
 }
 
@@ -82,8 +82,8 @@ mod tests {
 
     /// On a slow disk all replicas can freeze too late. The attempt must then be retried.
     #[test]
-    fn an_attempt_in_which_somebody_was_late_proves_nothing() {
-        let frozen = Frozen {
+    fn attempt_with_late_server_is_inconclusive() {
+        let frozen = FrozenReplica {
             node: None,
             may_branch: false,
             apply_failed: false,
@@ -101,23 +101,23 @@ mod tests {
             heard_at: None,
         };
         let address = |port| Address::new("h", port);
-        let mut inputs = Inputs {
+        let mut inputs = AttemptInputs {
             cause: Cause::Crashed,
             settings: Settings::with_quorum(2),
             replicas: BTreeMap::from([
-                (address(1), (false, Some(Shown::from(&frozen)))),
+                (address(1), (false, Some(CandidateState::from(&frozen)))),
                 (address(2), (false, None)),
-                (address(3), (true, Some(Shown::from(&frozen)))),
+                (address(3), (true, Some(CandidateState::from(&frozen)))),
             ]),
             master: None,
         };
-        assert!(!inputs.all_in(&BTreeMap::new(), false));
-        inputs.master = Some(Shown::from(&frozen));
-        let stood_still = BTreeMap::from([(address(1), frozen)]);
-        assert!(inputs.all_in(&stood_still, false), "no other replica was eligible and reachable");
+        assert!(!inputs.all_answered(&BTreeMap::new(), false));
+        inputs.master = Some(CandidateState::from(&frozen));
+        let frozen_replicas = BTreeMap::from([(address(1), frozen)]);
+        assert!(inputs.all_answered(&frozen_replicas, false), "no other replica was eligible and reachable");
         // The restarted master was cut off just as its state was requested.
         inputs.cause = Cause::Restarted;
-        assert!(!inputs.all_in(&stood_still, false));
-        assert!(inputs.all_in(&stood_still, true));
+        assert!(!inputs.all_answered(&frozen_replicas, false));
+        assert!(inputs.all_answered(&frozen_replicas, true));
     }
 }

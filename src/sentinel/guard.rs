@@ -14,16 +14,16 @@ use super::ledger::{Group, Ledger};
 use super::node::Sentinel;
 use super::objective::Verdict;
 use super::policy::{Guard, PolicyDecision};
-use super::prospect::prospect;
+use super::prospect::preview_failover;
 use super::registry::Instance;
-use super::successor::{self, Frozen};
+use super::successor::{self, FrozenReplica};
 use crate::model::Address;
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Masters lost within this window count as one incident. It is longer than the slowest default takes from
 /// first suspicion (2 s) to the final verdict, and shorter than the gap between unrelated faults.
-pub(super) const TOGETHER: Duration = Duration::from_secs(30);
+pub(super) const BLAST_WINDOW: Duration = Duration::from_secs(30);
 /// With fewer groups, a percentage is meaningless.
 pub(super) const GROUPS_MIN: usize = 3;
 /// A fleet-wide proposal that has had no effect for this long is repeated.
@@ -47,7 +47,7 @@ pub(super) struct FleetView {
 
 /// The hold that applies to an automatic failover of this group now, if any. `wall_ms` is the current
 /// wall-clock time.
-pub(super) fn holding(group: &Group, fleet: &FleetView, wall_ms: u64) -> Option<Hold> {
+pub(super) fn active_hold(group: &Group, fleet: &FleetView, wall_ms: u64) -> Option<Hold> {
     let policy = &group.policy;
     if let Some(pause) = &policy.pause {
         let reason = format!("the group is in maintenance{}", pause.describe());
@@ -74,7 +74,7 @@ fn limited_until(group: &Group, wall_ms: u64) -> Option<u64> {
 }
 
 #[derive(Clone, Debug)]
-struct Loss {
+struct LostMaster {
     since: Instant,
     master: Address,
     /// Unhealthy at the last check.
@@ -86,7 +86,7 @@ struct Loss {
 /// The master losses that this sentinel observed across all groups.
 #[derive(Debug, Default)]
 pub(super) struct FleetGuard {
-    lost: BTreeMap<String, Loss>,
+    lost: BTreeMap<String, LostMaster>,
     pub proposed_at: Option<Instant>,
 }
 
@@ -98,14 +98,14 @@ impl FleetGuard {
         let known = self.lost.get_mut(&group.name);
         match (known, well) {
             (None, true) => {}
-            (Some(loss), true) if loss.master == group.master || now.since(loss.since) > TOGETHER => {
+            (Some(loss), true) if loss.master == group.master || now.since(loss.since) > BLAST_WINDOW => {
                 self.lost.remove(&group.name);
             }
             // The group failed over, but the loss still counts.
             (Some(loss), true) => loss.gone = false,
             (Some(loss), false) if loss.master == group.master => loss.gone = true,
             (_, false) => {
-                let loss = Loss { since: now, master: group.master.clone(), gone: true, seen };
+                let loss = LostMaster { since: now, master: group.master.clone(), gone: true, seen };
                 self.lost.insert(group.name.clone(), loss);
             }
         }
@@ -116,7 +116,7 @@ impl FleetGuard {
     }
 
     fn recent(&self, now: Instant) -> impl Iterator<Item = &String> {
-        let together = move |loss: &Loss| loss.seen && now.since(loss.since) <= TOGETHER;
+        let together = move |loss: &LostMaster| loss.seen && now.since(loss.since) <= BLAST_WINDOW;
         self.lost.iter().filter(move |(_, loss)| together(loss)).map(|(name, _)| name)
     }
 
@@ -131,7 +131,7 @@ impl FleetGuard {
             let reason = format!(
                 "{} of {total} groups lost their master within {} s, more than {percent} %",
                 lost.len(),
-                TOGETHER.as_secs()
+                BLAST_WINDOW.as_secs()
             );
             (lost, reason)
         });
@@ -164,13 +164,13 @@ impl Sentinel {
     }
 
     /// As leader, proposes setting or releasing the fleet-wide hold.
-    pub(super) fn keep_fleet_guard(
+    pub(super) fn update_fleet_guard(
         &mut self,
         now: Now,
         hold: Option<(BTreeSet<String>, String)>,
         actions: &mut Vec<Action>,
     ) {
-        if !self.in_office() || !self.guard.may_propose(now.mono) {
+        if !self.is_active_leader() || !self.guard.may_propose(now.mono) {
             return;
         }
         let percent = self.blast_radius_percent();
@@ -196,8 +196,8 @@ impl Sentinel {
 impl Work<'_> {
     /// Whether a guard holds back an automatic action now. `would` describes the action for operators.
     pub(super) fn held_back(&mut self, would: &str) -> bool {
-        let Some(hold) = holding(self.group, &self.fleet, self.wall_ms) else {
-            self.unheld = true;
+        let Some(hold) = active_hold(self.group, &self.fleet, self.wall_ms) else {
+            self.guards_passed = true;
             return false;
         };
         self.hold = Some(Hold { reason: format!("{would}; {}", hold.reason), ..hold });
@@ -207,34 +207,34 @@ impl Work<'_> {
     /// Whether the automatic failover limit is reached, so that a restarted bundled master can at most keep
     /// its role. Stock masters are exempt: they serve their data at once, and their replicas would sync from
     /// them during the wait.
-    pub(super) fn may_only_stay(&self) -> bool {
+    pub(super) fn can_only_keep_master(&self) -> bool {
         self.group.bundled && limited_until(self.group, self.wall_ms).is_some()
     }
 
     /// Whether only the failover limit blocks handling a restarted master, and the limit protects nothing:
     /// either the master would keep its role, so no client is redirected, or waiting would lose data.
-    pub(super) fn limit_is_moot(&self) -> bool {
-        let hold = holding(self.group, &self.fleet, self.wall_ms);
+    pub(super) fn can_skip_failover_limit(&self) -> bool {
+        let hold = active_hold(self.group, &self.fleet, self.wall_ms);
         if hold.is_none_or(|hold| hold.guard != Guard::AntiFlap) {
             return false;
         }
-        let master = self.master().and_then(Instance::current).and_then(Frozen::from_facts);
-        let prospect = prospect(self.group, self.registry, &self.own.trail, self.now);
-        let stays = |master: Frozen| successor::may_stay(self.group, &master, &prospect.candidates);
+        let master = self.master().and_then(Instance::current).and_then(FrozenReplica::from_facts);
+        let prospect = preview_failover(self.group, self.registry, &self.runtime.offset_history, self.now);
+        let stays = |master: FrozenReplica| successor::may_stay(self.group, &master, &prospect.candidates);
         !self.group.bundled || master.is_some_and(stays)
     }
 
     /// Proposes a new or changed hold once, and its release when it ends.
-    pub(super) fn settle_hold(&mut self, verdict: Verdict) {
+    pub(super) fn update_hold(&mut self, verdict: Verdict) {
         let group = self.group.name.clone();
-        let agreed = self.group.policy.held.as_ref();
+        let committed = self.group.policy.held.as_ref();
         match self.hold.take() {
             // The fleet-wide hold is committed first, because it gives all groups the same reason.
             Some(hold) if hold.guard == Guard::BlastRadius && self.fleet.held.is_none() => {
                 self.hold_fleet = true;
             }
             Some(Hold { guard, reason, until_ms }) => {
-                if agreed.is_none_or(|held| held.guard != guard || held.reason != reason) {
+                if committed.is_none_or(|held| held.guard != guard || held.reason != reason) {
                     let hold = PolicyDecision::Hold { group, guard, reason, until_ms };
                     self.decisions.push(Decision::Policy(hold));
                 }
@@ -242,8 +242,8 @@ impl Work<'_> {
             None => {
                 // A master that answers again may be a new process. Its INFO shows that a moment later.
                 let well = verdict == Verdict::Well && self.master().and_then(Instance::current).is_some();
-                let over = self.unheld || self.group.failing_over() || well;
-                if agreed.is_some() && over {
+                let over = self.guards_passed || self.group.failing_over() || well;
+                if committed.is_some() && over {
                     self.decisions.push(Decision::Policy(PolicyDecision::Release { group }));
                 }
             }

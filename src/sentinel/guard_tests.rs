@@ -23,7 +23,7 @@ fn lose(guard: &mut FleetGuard, ledger: &Ledger, names: &[&str], at: Instant) {
 }
 
 #[test]
-fn more_than_the_part_is_a_blast_and_exactly_the_part_is_none() {
+fn blast_guard_triggers_only_above_threshold() {
     let ledger = fleet(4);
     let mut guard = FleetGuard::default();
     let now = Instant::from_millis(1000);
@@ -42,7 +42,7 @@ fn more_than_the_part_is_a_blast_and_exactly_the_part_is_none() {
 }
 
 #[test]
-fn one_that_came_back_was_not_lost_and_one_that_failed_over_was() {
+fn failed_over_master_counts_as_lost_but_recovered_does_not() {
     let mut ledger = fleet(3);
     let mut guard = FleetGuard::default();
     let now = Instant::from_millis(1000);
@@ -56,7 +56,7 @@ fn one_that_came_back_was_not_lost_and_one_that_failed_over_was() {
 }
 
 #[test]
-fn a_sentinel_that_just_started_has_seen_nobody_go() {
+fn masters_never_seen_healthy_do_not_count_as_lost() {
     let ledger = fleet(3);
     let mut guard = FleetGuard::default();
     let now = Instant::from_millis(1000);
@@ -67,7 +67,7 @@ fn a_sentinel_that_just_started_has_seen_nobody_go() {
 }
 
 #[test]
-fn a_hold_stands_until_they_are_back() {
+fn hold_lasts_until_masters_return() {
     let mut ledger = fleet(3);
     let mut guard = FleetGuard::default();
     let now = Instant::from_millis(1000);
@@ -79,10 +79,10 @@ fn a_hold_stands_until_they_are_back() {
     // An hour later they are still gone.
     let later = now + Duration::from_secs(3600);
     assert!(!guard.cleared(later, &ledger, 50));
-    assert!(holding(&ledger.groups["g3"], &guard.view(later, &ledger, 50), 0).is_some());
+    assert!(active_hold(&ledger.groups["g3"], &guard.view(later, &ledger, 50), 0).is_some());
     let go_on = Decision::Policy(PolicyDecision::ReleaseAll { acknowledged: true });
     ledger.apply(3, &Entry { at_ms: 6, by: 1, decisions: vec![go_on] });
-    assert_eq!(holding(&ledger.groups["g3"], &guard.view(now, &ledger, 50), 0), None, "acknowledged by an operator");
+    assert_eq!(active_hold(&ledger.groups["g3"], &guard.view(now, &ledger, 50), 0), None, "acknowledged by an operator");
     guard.note(later, &ledger.groups["g1"], Verdict::Well, true);
     assert!(guard.cleared(later, &ledger, 50));
 }

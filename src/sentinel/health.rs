@@ -13,26 +13,26 @@ use crate::stdx::time::Duration;
 const LEASE_LOST_AFTER: Duration = Duration::from_secs(1);
 
 impl Work<'_> {
-    pub(super) fn tell_health(&mut self, verdict: Verdict) {
+    pub(super) fn report_health(&mut self, verdict: Verdict) {
         for address in self.group.instances().cloned().collect::<Vec<_>>() {
             let Some(instance) = self.registry.get(&address) else { continue };
             let crashed = address == self.group.master && matches!(verdict, Verdict::Crashed { .. });
             let down = crashed || subjective::down(instance, self.group, self.now);
-            let agreed = self.group.down.contains(&address);
-            if down != agreed {
+            let committed = self.group.down.contains(&address);
+            if down != committed {
                 // A crash that is no longer proven does not mean that the instance has answered.
-                if agreed && subjective::suspect(instance, self.group, self.now) {
+                if committed && subjective::suspect(instance, self.group, self.now) {
                     continue;
                 }
                 // Nor has it answered if this process has only just started or was paused.
-                if agreed && !(instance.up() && instance.ever_valid) {
+                if committed && !(instance.up() && instance.ever_valid) {
                     continue;
                 }
                 if down && self.in_maintenance(&address) {
                     continue;
                 }
                 let kind = if down { EventKind::SDown } else { EventKind::SDownEnd };
-                self.flag(&address, kind, "");
+                self.propose_event(&address, kind, "");
             }
         }
         let master = self.group.master.clone();
@@ -45,46 +45,46 @@ impl Work<'_> {
                     instance: master.clone(),
                     kind: EventKind::ODown,
                     text: format!("#quorum {votes}/{quorum}"),
-                    reason: self.master().and_then(subjective::excuse).map(str::to_owned),
+                    reason: self.master().and_then(subjective::service_refusal_reason).map(str::to_owned),
                 });
             }
-            _ if well && self.group.odown => self.flag(&master, EventKind::ODownEnd, ""),
+            _ if well && self.group.odown => self.propose_event(&master, EventKind::ODownEnd, ""),
             _ => {}
         }
         // A master that just died looks unreachable for as long as its replicas' last received byte is
         // recent.
         if verdict == Verdict::Unreachable {
-            let since = *self.own.unreachable_since.get_or_insert(self.now);
+            let since = *self.runtime.unreachable_since.get_or_insert(self.now);
             let settled = self.now.since(since) > self.group.settings.down_after() / 2;
             if settled && !self.group.unreachable {
-                self.flag(&master, EventKind::Unreachable, "");
+                self.propose_event(&master, EventKind::Unreachable, "");
             }
         } else {
-            self.own.unreachable_since = None;
+            self.runtime.unreachable_since = None;
             if well && self.group.unreachable {
-                self.flag(&master, EventKind::UnreachableEnd, "");
+                self.propose_event(&master, EventKind::UnreachableEnd, "");
             }
         }
-        self.tell_lease(&master);
+        self.report_lease(&master);
     }
 
-    fn tell_lease(&mut self, master: &Address) {
+    fn report_lease(&mut self, master: &Address) {
         if !self.group.bundled || self.group.failover.is_some() {
-            self.own.unvouched_since = None;
+            self.runtime.lease_lost_since = None;
             return;
         }
         // A first lease may need a commit of its length, a stamp, the grant, and an answer that shows it.
         let limit = LEASE_LOST_AFTER.max(self.lease_round_trip() * 8);
-        let fresh = self.own.lease.is_vouched(self.now, limit / 2);
+        let fresh = self.runtime.lease.has_lease(self.now, limit / 2);
         if fresh {
-            self.own.unvouched_since = None;
+            self.runtime.lease_lost_since = None;
             if self.group.lease_lost {
-                self.flag(master, EventKind::LeaseBack, "");
+                self.propose_event(master, EventKind::LeaseBack, "");
             }
         } else {
-            let since = *self.own.unvouched_since.get_or_insert(self.now);
+            let since = *self.runtime.lease_lost_since.get_or_insert(self.now);
             if self.now.since(since) > limit && !self.group.lease_lost {
-                self.flag(master, EventKind::LeaseLost, "");
+                self.propose_event(master, EventKind::LeaseLost, "");
             }
         }
     }

@@ -15,15 +15,15 @@ use crate::stdx::time::{Duration, Instant};
 /// If the servers' epoch overtakes ours again within this time, another fleet is raising it.
 const RIVAL_WITHIN: Duration = Duration::from_secs(20);
 /// How long the group is left to the rival fleet.
-const ASIDE: Duration = Duration::from_secs(60);
+const YIELD_TO_RIVAL_FOR: Duration = Duration::from_secs(60);
 
 /// The last time this leader raised its epoch above a server's.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Passed {
+pub(super) struct EpochRaise {
     above: Epoch,
     at: Instant,
     /// Until when the group is left to a rival fleet.
-    aside_until: Option<Instant>,
+    yield_until: Option<Instant>,
 }
 
 impl Work<'_> {
@@ -41,29 +41,29 @@ impl Work<'_> {
             return false;
         }
         let known = self.group.run_id.is_some();
-        if known && self.stands_aside(above) {
+        if known && self.yields_to_rival(above) {
             return true;
         }
-        let displaced = known && !self.reigns();
+        let displaced = known && !self.master_has_latest_epoch();
         self.decisions.push(Decision::EpochFloor { group: self.group.name.clone(), above, displaced });
         true
     }
 
-    fn stands_aside(&mut self, above: Epoch) -> bool {
+    fn yields_to_rival(&mut self, above: Epoch) -> bool {
         let now = self.now;
-        let fresh = Passed { above, at: now, aside_until: None };
-        let passed = self.own.passed.get_or_insert(fresh);
-        if passed.aside_until.is_some_and(|until| now >= until) {
+        let fresh = EpochRaise { above, at: now, yield_until: None };
+        let passed = self.runtime.last_epoch_raise.get_or_insert(fresh);
+        if passed.yield_until.is_some_and(|until| now >= until) {
             *passed = fresh;
         }
-        if passed.aside_until.is_none() && above > passed.above {
+        if passed.yield_until.is_none() && above > passed.above {
             if now.since(passed.at) < RIVAL_WITHIN {
-                passed.aside_until = Some(now + ASIDE);
+                passed.yield_until = Some(now + YIELD_TO_RIVAL_FOR);
             } else {
                 *passed = fresh;
             }
         }
-        let aside = passed.aside_until.is_some();
+        let aside = passed.yield_until.is_some();
         if aside {
             let reason = format!(
                 "another fleet of sentinels supervises this group too and has raised its epoch above ours: the group is \
@@ -76,7 +76,7 @@ impl Work<'_> {
     }
 
     /// Whether the committed master reports the master role and no other server does so in a later epoch.
-    fn reigns(&self) -> bool {
+    fn master_has_latest_epoch(&self) -> bool {
         let reign = |address: &Address| {
             let bundled = self.registry.get(address)?.current()?.bundled.as_ref()?;
             (bundled.role == BundledRole::Master).then_some(bundled.epoch)
@@ -86,11 +86,11 @@ impl Work<'_> {
     }
 
     /// Commits the group's id, and what has changed about the server behind each address.
-    pub(super) fn keep_records(&mut self) {
-        if self.level < IDENTITY_LEVEL {
+    pub(super) fn update_server_records(&mut self) {
+        if self.feature_level < IDENTITY_LEVEL {
             return;
         }
-        let master = self.master().and_then(Instance::current).filter(|_| self.master_is_sound());
+        let master = self.master().and_then(Instance::current).filter(|_| self.master_matches_ledger());
         let changed = records::changed(self.group, self.registry, master, self.now);
         let all_known = master.is_some_and(|master| {
             master.bundled.is_some() || self.undiscovered(master.replicas.iter()).is_empty()
@@ -112,7 +112,7 @@ impl Work<'_> {
 
     /// Commits the master's run id and replication ID: initially, after it confirms a new epoch, and when its
     /// replication ID changes without a restart.
-    pub(super) fn identify(&mut self) {
+    pub(super) fn record_master_identity(&mut self) {
         let Some(facts) = self.master().and_then(Instance::current) else { return };
         let (Some(run_id), Some(history)) = (&facts.run_id, &facts.history) else { return };
         if !facts.is_master() || facts.awaiting() || facts.loading {
@@ -124,7 +124,7 @@ impl Work<'_> {
         let same_process = self.group.run_id.as_ref() == Some(run_id);
         let changed = self.group.history.as_ref() != Some(history) || self.group.bundled != bundled;
         let confirmed = self.group.confirm && epoch_shown && same_process;
-        if first && self.looks_around() {
+        if first && self.awaits_first_replies() {
             return;
         }
         if first || confirmed || (same_process && changed && !self.group.confirm) {
@@ -132,9 +132,9 @@ impl Work<'_> {
             // first commit, the committed ID is recorded instead, because a server that still has it holds
             // the writes acknowledged under it. This master was confirmed and may have started several IDs
             // since, so no server had more under the committed one.
-            let agreed = self.group.history.clone();
+            let committed = self.group.history.clone();
             let before = facts.history2.clone();
-            let before = before.map(|before| agreed.filter(|_| !first).unwrap_or(before));
+            let before = before.map(|before| committed.filter(|_| !first).unwrap_or(before));
             self.decisions.push(Decision::Identity {
                 group: self.group.name.clone(),
                 epoch: self.group.epoch,

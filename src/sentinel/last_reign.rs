@@ -9,34 +9,34 @@
 
 use super::command::Command;
 use super::decision::Decision;
-use super::facts::{BundledRole, Facts, Role};
+use super::facts::{BundledRole, InstanceInfo, Role};
 use super::lead::Work;
 use super::ledger::{Ancestor, Group};
 use super::node::Sentinel;
-use super::registry::{Complaint, Instance, Registry};
+use super::registry::{PingError, Instance, Registry};
 use super::request::Request;
-use super::wish::Wish;
+use super::wish::FailoverRequest;
 use crate::model::{Address, Epoch, ReplId};
 use crate::stdx::time::Duration;
 
 /// A server awaiting a role contacts a reachable peer within 1 s of that peer's start.
-const SHOWN_WITHIN: Duration = Duration::from_millis(2500);
+const PEER_CONTACT_WAIT: Duration = Duration::from_millis(2500);
 
 /// The epochs that a group's servers report.
-struct Reigns<'a> {
+struct ReportedEpochs<'a> {
     group: &'a Group,
     registry: &'a Registry,
 }
 
-impl<'a> Reigns<'a> {
+impl<'a> ReportedEpochs<'a> {
     /// Whether the log knows no master, the servers have epochs of this group, and none is master in the
     /// latest epoch.
-    fn are_over(&self) -> bool {
+    fn has_no_master(&self) -> bool {
         let unknown = self.group.run_id.is_none() && self.group.failover.is_none();
-        unknown && self.latest() > 0 && !self.group.instances().any(|address| self.goes_on(address))
+        unknown && self.latest() > 0 && !self.group.instances().any(|address| self.is_latest_master(address))
     }
 
-    fn goes_on(&self, address: &Address) -> bool {
+    fn is_latest_master(&self, address: &Address) -> bool {
         self.current(address).is_some_and(|facts| {
             let latest = facts.bundled.as_ref().is_none_or(|bundled| bundled.epoch >= self.latest());
             facts.is_master() && !facts.awaiting() && latest
@@ -52,36 +52,36 @@ impl<'a> Reigns<'a> {
         (bundled.group == self.group.name).then_some(bundled.epoch)
     }
 
-    fn current(&self, address: &Address) -> Option<&'a Facts> {
+    fn current(&self, address: &Address) -> Option<&'a InstanceInfo> {
         self.registry.get(address).and_then(Instance::current)
     }
 }
 
 impl Work<'_> {
     /// Returns whether the group must wait or an action was taken.
-    pub(super) fn find_last_reign(&mut self) -> bool {
-        if !self.nobody_reigns() {
+    pub(super) fn recover_last_master(&mut self) -> bool {
+        if !self.has_no_master() {
             return false;
         }
         let group = self.group.name.clone();
-        let witnesses = self.witnesses();
-        if !self.own.takes_loss {
+        let witnesses = self.latest_epoch_servers();
+        if !self.runtime.data_loss_accepted {
             let unknown = |at: &&Address| !self.group.knows(at) && self.registry.get(at).is_none();
             if let Some(address) = witnesses.iter().find(unknown).cloned() {
                 self.decisions.push(Decision::AddReplica { group, address });
                 return true;
             }
         }
-        let shown_at = |address: &Address| self.registry.get(address).map(|i| i.role_since + SHOWN_WITHIN);
+        let shown_at = |address: &Address| self.registry.get(address).map(|i| i.role_since + PEER_CONTACT_WAIT);
         if let Some(until) = self.group.instances().filter_map(shown_at).max().filter(|at| *at > self.now) {
-            self.next = self.next.min(until);
+            self.next_check = self.next_check.min(until);
             return true;
         }
         let silent = |at: &&Address| !self.answers(at);
-        if !self.own.takes_loss && witnesses.iter().any(|at| silent(&at)) {
+        if !self.runtime.data_loss_accepted && witnesses.iter().any(|at| silent(&at)) {
             return false;
         }
-        let Some(last) = self.reigned_last() else { return false };
+        let Some(last) = self.last_master() else { return false };
         if last != self.group.master {
             self.decisions.push(Decision::Relocate { group, to: last });
             return true;
@@ -102,33 +102,33 @@ impl Work<'_> {
                 self.decisions.push(Decision::EpochFloor { group, above, displaced: false });
                 return true;
             }
-            self.act(&last, Request::Fence { group, epoch });
+            self.send_correction(&last, Request::Fence { group, epoch });
             return true;
         }
         // The previously configured master still has a `NotMaster` error. Wait for the next probe so that the
         // error does not count against it.
         let doubted =
-            |at: &Address| self.registry.get(at).is_some_and(|i| i.complaint == Some(Complaint::NotMaster));
+            |at: &Address| self.registry.get(at).is_some_and(|i| i.complaint == Some(PingError::NotMaster));
         if self.group.replicas.iter().any(doubted) {
             return true;
         }
-        let all: Vec<&Facts> = self.group.instances().filter_map(|at| self.current(at)).collect();
+        let all: Vec<&InstanceInfo> = self.group.instances().filter_map(|at| self.current(at)).collect();
         let (Some(run_id), Some((history, before))) = (master.run_id.clone(), newest_history(master, &all))
         else {
             return false;
         };
         let epoch = self.group.epoch;
-        self.own.takes_loss = false;
+        self.runtime.data_loss_accepted = false;
         self.decisions.push(Decision::Identity { group, epoch, run_id, history, bundled: true, before });
         true
     }
 
     /// Explains why no server can be promoted, and how to proceed.
-    pub(super) fn last_reign_is_unknown(&self) -> Option<String> {
-        if !self.nobody_reigns() {
+    pub(super) fn unknown_last_master_reason(&self) -> Option<String> {
+        if !self.has_no_master() {
             return None;
         }
-        let silent = self.witnesses().into_iter().filter(|address| !self.answers(address));
+        let silent = self.latest_epoch_servers().into_iter().filter(|address| !self.answers(address));
         let silent: Vec<String> = silent.map(|address| address.to_string()).collect();
         let name = &self.group.name;
         (!silent.is_empty()).then(|| {
@@ -140,17 +140,17 @@ impl Work<'_> {
         })
     }
 
-    fn epochs(&self) -> Reigns<'_> {
-        Reigns { group: self.group, registry: self.registry }
+    fn epochs(&self) -> ReportedEpochs<'_> {
+        ReportedEpochs { group: self.group, registry: self.registry }
     }
 
-    pub(super) fn nobody_reigns(&self) -> bool {
-        self.epochs().are_over()
+    pub(super) fn has_no_master(&self) -> bool {
+        self.epochs().has_no_master()
     }
 
     /// Whether the server answers as master and no other server has seen a later epoch.
-    pub(super) fn is_in_office(&self, address: &Address) -> bool {
-        self.epochs().goes_on(address)
+    pub(super) fn is_latest_master(&self, address: &Address) -> bool {
+        self.epochs().is_latest_master(address)
     }
 
     fn latest_epoch(&self) -> Epoch {
@@ -162,7 +162,7 @@ impl Work<'_> {
     }
 
     /// The servers of the latest epoch and the peers they name: the last master and its sync set members.
-    fn witnesses(&self) -> Vec<Address> {
+    fn latest_epoch_servers(&self) -> Vec<Address> {
         let latest = self.latest_epoch();
         let newest = |address: &&Address| self.epoch_of(address) == Some(latest);
         let mut all: Vec<Address> = self.group.instances().filter(newest).cloned().collect();
@@ -186,7 +186,7 @@ impl Work<'_> {
     }
 
     /// The master of the latest epoch or, failing that, the best replica or server awaiting a role.
-    fn reigned_last(&self) -> Option<Address> {
+    fn last_master(&self) -> Option<Address> {
         let fitness = |address: &&Address| {
             let facts = self.current(address)?;
             let bundled = facts.bundled.as_ref().filter(|_| !facts.loading)?;
@@ -198,7 +198,7 @@ impl Work<'_> {
         all.max_by_key(fitness).cloned()
     }
 
-    fn current(&self, address: &Address) -> Option<&Facts> {
+    fn current(&self, address: &Address) -> Option<&InstanceInfo> {
         self.registry.get(address).and_then(Instance::current)
     }
 }
@@ -206,33 +206,33 @@ impl Work<'_> {
 impl Sentinel {
     /// Handles FAILOVER with FORCE in a group without a known master: unreachable servers are no longer
     /// awaited. Returns whether it applied.
-    pub(super) fn takes_loss(&mut self, command: &Command) -> bool {
-        let Command::Failover { name, wish: Wish::Now(how) } = command else { return false };
+    pub(super) fn accept_data_loss(&mut self, command: &Command) -> bool {
+        let Command::Failover { name, wish: FailoverRequest::Now(how) } = command else { return false };
         let group = self.ledger.group(name).filter(|_| how.force);
-        let over = group.is_some_and(|group| Reigns { group, registry: &self.registry }.are_over());
+        let over = group.is_some_and(|group| ReportedEpochs { group, registry: &self.registry }.has_no_master());
         let own = self.groups.get_mut(name).filter(|_| over);
-        own.map(|own| own.takes_loss = true).is_some()
+        own.map(|own| own.data_loss_accepted = true).is_some()
     }
 }
 
 /// Whether the server loaded data older than its last epoch as master. That data may be several masters old,
 /// so no other server names its replication ID any more.
-fn holds_older(facts: &Facts) -> bool {
+fn loaded_stale_data(facts: &InstanceInfo) -> bool {
     let last = facts.bundled.as_ref().and_then(|bundled| bundled.last_history.as_ref());
     last.is_some() && [&facts.history, &facts.history2].iter().all(|held| held.as_ref() != last)
 }
 
 /// The replication ID to commit, with its ancestor: the last master's if no server continued from it,
 /// otherwise the latest one that no server continued from.
-fn newest_history(master: &Facts, all: &[&Facts]) -> Option<(ReplId, Option<Ancestor>)> {
+fn newest_history(master: &InstanceInfo, all: &[&InstanceInfo]) -> Option<(ReplId, Option<Ancestor>)> {
     let holders = || all.iter().copied().filter(|facts| facts.holds_data());
-    let left = |facts: &Facts| {
+    let left = |facts: &InstanceInfo| {
         let id = &facts.history;
         id.is_none()
-            || holds_older(facts)
+            || loaded_stale_data(facts)
             || holders().any(|other| other.history2 == *id && other.history != *id)
     };
-    let latest = |facts: &&Facts| (facts.bundled.as_ref().map_or(0, |bundled| bundled.epoch), facts.offset);
+    let latest = |facts: &&InstanceInfo| (facts.bundled.as_ref().map_or(0, |bundled| bundled.epoch), facts.offset);
     let newest = || holders().filter(|facts| !left(facts)).max_by_key(latest);
     let own = Some(master).filter(|master| master.holds_data() && !left(master));
     let first = own.or_else(newest).unwrap_or(master);
@@ -245,21 +245,21 @@ mod tests {
     use super::*;
     use crate::stdx::time::Instant;
 
-    fn holds(history: &str, before: &str, epoch: Epoch, offset: u64) -> Facts {
+    fn holds(history: &str, before: &str, epoch: Epoch, offset: u64) -> InstanceInfo {
         let text = format!(
             "role:slave\r\nmaster_replid:{history}\r\nmaster_replid2:{before}\r\nsecond_repl_offset:8\r\n\
              slave_repl_offset:{offset}\r\nvedette_role:awaiting\r\nvedette_synced:{}\r\nvedette_epoch:{epoch}\r\n",
             u8::from(offset > 0)
         );
-        Facts::read(&text, Instant::ZERO, 1).unwrap()
+        InstanceInfo::read(&text, Instant::ZERO, 1).unwrap()
     }
 
-    fn newest(all: &[&Facts]) -> String {
+    fn newest(all: &[&InstanceInfo]) -> String {
         newest_history(all[0], all).unwrap().0.to_string()
     }
 
     #[test]
-    fn the_history_that_nobody_went_on_from_counts() {
+    fn newest_history_is_the_one_without_successor() {
         let (old, new, none) = (holds("a", "0", 2, 9), holds("b", "a", 3, 9), holds("c", "0", 3, 0));
         assert_eq!(newest(&[&old, &new, &none]), "b", "another server continued from the master's");
         assert_eq!(newest(&[&none, &old]), "a", "the master holds nothing");

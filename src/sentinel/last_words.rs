@@ -13,7 +13,7 @@ use crate::model::event::{Event, EventKind};
 use crate::stdx::time::{Duration, Now};
 
 /// Longer than the election that follows if the failing sentinel was the leader.
-const HEARD_FOR: Duration = Duration::from_secs(10);
+const NOTICE_KEPT_FOR: Duration = Duration::from_secs(10);
 
 impl Sentinel {
     /// The disk failure notices to send when the log could not be written. Nothing may be sent after them.
@@ -24,34 +24,34 @@ impl Sentinel {
         self.peers.keys().map(message).collect()
     }
 
-    pub(super) fn take_last_words(&mut self, now: Now, of: NodeId, actions: &mut Vec<Action>) {
-        self.care.failing.insert(of, now.mono);
-        self.tell_last_words(now, actions);
+    pub(super) fn receive_disk_failure(&mut self, now: Now, of: NodeId, actions: &mut Vec<Action>) {
+        self.membership_jobs.failing.insert(of, now.mono);
+        self.report_disk_failures(now, actions);
     }
 
     /// The leader proposes the events. Followers keep the notices for a while, because there may be no leader
     /// yet.
-    pub(super) fn tell_last_words(&mut self, now: Now, actions: &mut Vec<Action>) {
-        if self.care.failing.is_empty() {
+    pub(super) fn report_disk_failures(&mut self, now: Now, actions: &mut Vec<Action>) {
+        if self.membership_jobs.failing.is_empty() {
             return;
         }
-        self.care.failing.retain(|_, at| now.mono.since(*at) < HEARD_FOR);
-        if !self.in_office() {
+        self.membership_jobs.failing.retain(|_, at| now.mono.since(*at) < NOTICE_KEPT_FOR);
+        if !self.is_active_leader() {
             return;
         }
-        let told: Vec<NodeId> = self.care.failing.keys().copied().collect();
+        let failing: Vec<NodeId> = self.membership_jobs.failing.keys().copied().collect();
         let decision = |id: &NodeId| Decision::Member(MemberDecision::Failing { id: *id });
-        let decisions: Vec<Decision> = told.iter().map(decision).collect();
+        let decisions: Vec<Decision> = failing.iter().map(decision).collect();
         if !decisions.is_empty() && self.propose(now, decisions, actions).is_ok() {
-            self.care.failing.clear();
+            self.membership_jobs.failing.clear();
         }
     }
 
     /// Drops a notice whose event is committed, so that the next leader does not repeat it.
-    pub(super) fn heard_last_words(&mut self, event: &Event) {
+    pub(super) fn clear_reported_disk_failure(&mut self, event: &Event) {
         if event.kind == EventKind::SentinelDisk {
             let of = event.payload.split(' ').next().and_then(|id| id.parse::<NodeId>().ok());
-            self.care.failing.retain(|id, _| Some(*id) != of);
+            self.membership_jobs.failing.retain(|id, _| Some(*id) != of);
         }
     }
 }

@@ -3,7 +3,7 @@
 //! check loses nothing.
 
 use super::Action;
-use super::bugs::Bugs;
+use super::bugs::InjectedBugs;
 use super::decision::Decision;
 use super::guard::{FleetView, Hold};
 use super::ledger::Group;
@@ -23,21 +23,21 @@ use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeMap;
 
 /// Check interval for a healthy group. Events and silence deadlines trigger earlier checks.
-const CALM: Duration = Duration::from_secs(1);
-const UNEASY: Duration = Duration::from_millis(100);
-const WATCHFUL: Duration = Duration::from_millis(20);
+const CHECK_INTERVAL_HEALTHY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL_DEGRADED: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL_URGENT: Duration = Duration::from_millis(20);
 /// A master that is down this much longer than down-after, with no failover running, is waiting for a server
 /// to return or for an operator. Both wake the group, so it is checked less often: hundreds of such groups
 /// must not delay those that can be repaired.
-const WATCHFUL_FOR: Duration = Duration::from_secs(10);
+const URGENT_CHECKS_FOR: Duration = Duration::from_secs(10);
 /// Time for connected sentinels to learn of a new master.
-const TOLD_WITHIN: Duration = Duration::from_millis(20);
+const SWITCH_PROPAGATION_LIMIT: Duration = Duration::from_millis(20);
 /// A proposal that is not applied within this time is repeated. Applying one twice is harmless.
 const PROPOSAL_LIMIT: Duration = Duration::from_secs(2);
 
 /// What a leader with quorum contact may rely on.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Office {
+pub(super) struct LeaderAuthority {
     pub confirmed_at: Instant,
     /// The lease length that this leader grants.
     pub lease: Duration,
@@ -51,34 +51,34 @@ pub(super) struct Work<'a> {
     /// Wall-clock time, as in log entries. Used for times that operators set.
     pub wall_ms: u64,
     /// The ledger's feature level. Decisions that need a higher one are dropped after the check.
-    pub level: u16,
+    pub feature_level: u16,
     pub fleet: FleetView,
     /// Number of voting sentinels.
-    pub sentinels: usize,
+    pub voter_count: usize,
     /// Set when a guard holds back a due action.
     pub hold: Option<Hold>,
     /// An action was due and no guard held it back.
-    pub unheld: bool,
+    pub guards_passed: bool,
     /// A fleet-wide hold must be proposed.
     pub hold_fleet: bool,
     pub group: &'a Group,
     pub registry: &'a mut Registry,
-    pub own: &'a mut Supervision,
+    pub runtime: &'a mut Supervision,
     pub peers: &'a BTreeMap<NodeId, Peer>,
-    pub office: Option<Office>,
+    pub authority: Option<LeaderAuthority>,
     /// Between the leader and a majority of the sentinels.
     pub fleet_round_trip: Duration,
-    pub bugs: Bugs,
+    pub bugs: InjectedBugs,
     /// Upper bound on the PING interval of a healthy instance.
     pub ping_period: Duration,
     /// The pre-failover hook.
     pub hook: Option<HookConfig>,
     pub decisions: Vec<Decision>,
     /// Latest time of the next check.
-    pub next: Instant,
+    pub next_check: Instant,
     next_request: &'a mut u64,
     pub actions: &'a mut Vec<Action>,
-    pub hurry: bool,
+    pub poll_info_now: bool,
 }
 
 impl Sentinel {
@@ -92,32 +92,32 @@ impl Sentinel {
         request: &Request,
         reply: &Reply,
     ) -> bool {
-        let Some(own) = self.groups.get_mut(group) else { return false };
+        let Some(runtime) = self.groups.get_mut(group) else { return false };
         let facts = self.registry.get(address).and_then(Instance::current);
         let generation = self.registry.get(address).map_or(0, |instance| instance.generation);
         match request {
             Request::Lease { .. } if self.bugs.any_stamp_counts => {
-                own.lease.believe(now, address, generation, reply);
+                runtime.lease.accept_any_reply(now, address, generation, reply);
             }
             Request::Lease { quorum, .. } => {
-                let news = own.lease.answered(now, address, generation, reply);
-                let withdrawn = own.lease.quorum_answered(address, *quorum, reply);
-                return news || (withdrawn && self.ledger.group(group).is_some_and(|g| !g.settings.safe()));
+                let changed = runtime.lease.answered(now, address, generation, reply);
+                let withdrawn = runtime.lease.quorum_answered(address, *quorum, reply);
+                return changed || (withdrawn && self.ledger.group(group).is_some_and(|g| !g.settings.safe()));
             }
             Request::Fence { epoch, .. } => {
                 let master = self.ledger.group(group).map(|group| &group.master);
-                if let (Some(conduct), Some(facts), Some(master)) = (&mut own.conduct, facts, master) {
-                    let epoch = if self.bugs.epoch_reused { conduct.epoch } else { *epoch };
-                    conduct.fenced(now, epoch, address, master, facts, reply);
+                if let (Some(attempt), Some(facts), Some(master)) = (&mut runtime.attempt, facts, master) {
+                    let epoch = if self.bugs.epoch_reused { attempt.epoch } else { *epoch };
+                    attempt.record_fence_reply(now, epoch, address, master, facts, reply);
                 }
             }
             Request::PauseWrites { .. } => {
-                if let Some(conduct) = &mut own.conduct {
-                    conduct.planned.paused(now, reply);
+                if let Some(attempt) = &mut runtime.attempt {
+                    attempt.switchover.paused(now, reply);
                 }
             }
             Request::ReadMinReplicas | Request::SetMinReplicas { .. } | Request::SetMinReplicasLag { .. } => {
-                own.min_replicas.answered(now, address, generation, reply);
+                runtime.min_replicas.answered(now, address, generation, reply);
             }
             // The effect is verified through INFO.
             _ => {}
@@ -125,64 +125,64 @@ impl Sentinel {
         true
     }
 
-    pub(super) fn look_after(&mut self, now: Now, name: &str, actions: &mut Vec<Action>) {
-        let may_act = self.in_office()
-            && (self.bugs.acts_unconfirmed || self.beat.leads(now.mono, self.leader_limit()));
-        let confirmed_at = if self.bugs.acts_unconfirmed { Some(now.mono) } else { self.beat.confirmed_at() };
-        let (lease, longest) = self.leases();
-        let office =
-            confirmed_at.filter(|_| may_act).map(|confirmed_at| Office { confirmed_at, lease, longest });
-        let office = office.map(|office| self.extend_lease(now, name, office, actions));
+    pub(super) fn check_group(&mut self, now: Now, name: &str, actions: &mut Vec<Action>) {
+        let may_act = self.is_active_leader()
+            && (self.bugs.acts_unconfirmed || self.heartbeats.leads(now.mono, self.leader_limit()));
+        let confirmed_at = if self.bugs.acts_unconfirmed { Some(now.mono) } else { self.heartbeats.confirmed_at() };
+        let (lease, longest) = self.lease_lengths();
+        let authority =
+            confirmed_at.filter(|_| may_act).map(|confirmed_at| LeaderAuthority { confirmed_at, lease, longest });
+        let authority = authority.map(|authority| self.extend_lease(now, name, authority, actions));
         let failing_over = self.ledger.groups.get(name).is_some_and(Group::failing_over);
         let hook = failing_over.then(|| self.hook_of(name, HookKind::PreFailover)).flatten().cloned();
         self.identify_servers(now.mono, name, actions);
         let level = self.ledger.feature_level();
-        let fleet_round_trip = self.beat.round_trip();
+        let fleet_round_trip = self.heartbeats.round_trip();
         let proposal_limit = self.commit_timeout(PROPOSAL_LIMIT);
-        let Some(mut own) = self.groups.remove(name) else { return };
+        let Some(mut runtime) = self.groups.remove(name) else { return };
         let Some(group) = self.ledger.groups.get(name) else { return };
-        let was_urgent = own.urgent;
-        own.published = own.published.filter(|(index, at)| {
+        let was_urgent = runtime.urgent;
+        runtime.recent_switch = runtime.recent_switch.filter(|(index, at)| {
             let connected = |id| self.peers.get(&id).is_some_and(|peer| peer.connected);
-            now.mono.since(*at) < TOLD_WITHIN.max(fleet_round_trip * 2)
+            now.mono.since(*at) < SWITCH_PROPAGATION_LIMIT.max(fleet_round_trip * 2)
                 && !self.consensus.is_known_to(*index, connected)
         });
-        if let Some(since) = self.leader_since.filter(|_| office.is_some() && !self.bugs.old_leases_forgotten)
+        if let Some(since) = self.leader_since.filter(|_| authority.is_some() && !self.bugs.old_leases_forgotten)
         {
-            own.lease.await_others(since, longest);
+            runtime.lease.cover_earlier_leases(since, longest);
         }
         let mut work = Work {
             now: now.mono,
             wall_ms: now.wall.as_millis(),
-            level,
+            feature_level: level,
             fleet: self.guard.view(now.mono, &self.ledger, self.blast_radius_percent()),
-            sentinels: self.consensus.members().voters.len(),
+            voter_count: self.consensus.members().voters.len(),
             hold: None,
-            unheld: false,
+            guards_passed: false,
             hold_fleet: false,
             group,
             registry: &mut self.registry,
-            own: &mut own,
+            runtime: &mut runtime,
             peers: &self.peers,
-            office,
+            authority,
             fleet_round_trip,
             bugs: self.bugs,
             ping_period: self.ledger.fleet.ping_period(),
             hook,
             decisions: Vec::new(),
-            next: (now.mono + CALM).down_to(CALM),
+            next_check: (now.mono + CHECK_INTERVAL_HEALTHY).down_to(CHECK_INTERVAL_HEALTHY),
             next_request: &mut self.next_request,
             actions,
-            hurry: false,
+            poll_info_now: false,
         };
-        let verdict = work.watch();
-        if office.is_some() {
-            work.lead(verdict);
+        let verdict = work.evaluate();
+        if authority.is_some() {
+            work.run_leader_steps(verdict);
         }
         let decisions = std::mem::take(&mut work.decisions);
         let hold_fleet = work.hold_fleet.then(|| work.fleet.blast.take()).flatten();
-        let hurry = work.hurry || (work.own.urgent && !was_urgent);
-        let mut next = work.next;
+        let hurry = work.poll_info_now || (work.runtime.urgent && !was_urgent);
+        let mut next = work.next_check;
         let seen = work.registry.get(&group.master).is_some_and(|master| master.ever_valid);
         self.guard.note(now.mono, group, verdict, seen);
         let master = &group.master;
@@ -197,27 +197,27 @@ impl Sentinel {
                 }
             }
         }
-        let acting = group.failover.is_some() || own.conduct.is_some() || group.confirm;
-        let patience = group.settings.down_after() + WATCHFUL_FOR;
-        let waits = !acting && own.suspected_since.is_some_and(|at| now.mono.since(at) > patience);
-        if own.urgent && !waits {
-            next = next.min(now.mono + WATCHFUL);
-        } else if own.urgent || own.uneasy {
-            next = next.min(now.mono + UNEASY);
+        let acting = group.failover.is_some() || runtime.attempt.is_some() || group.confirm;
+        let urgent_limit = group.settings.down_after() + URGENT_CHECKS_FOR;
+        let waits = !acting && runtime.suspected_since.is_some_and(|at| now.mono.since(at) > urgent_limit);
+        if runtime.urgent && !waits {
+            next = next.min(now.mono + CHECK_INTERVAL_URGENT);
+        } else if runtime.urgent || runtime.degraded {
+            next = next.min(now.mono + CHECK_INTERVAL_DEGRADED);
         }
-        if own.in_flight.is_some_and(|(_, at)| now.mono.since(at) > proposal_limit) {
-            own.in_flight = None;
+        if runtime.in_flight.is_some_and(|(_, at)| now.mono.since(at) > proposal_limit) {
+            runtime.in_flight = None;
         }
-        let free = own.in_flight.is_none() && !self.agenda.iter().any(|(of, _)| of == name);
-        self.groups.insert(name.to_owned(), own);
+        let free = runtime.in_flight.is_none() && !self.proposal_batch.iter().any(|(of, _)| of == name);
+        self.groups.insert(name.to_owned(), runtime);
         let mut decisions = decisions;
         decisions.retain(|decision| decision.feature_level() <= level);
-        self.welcome_back(now, name, &mut decisions);
+        self.record_returned_master(now, name, &mut decisions);
         let timer = Timer::Group(name.to_owned());
         self.schedule.set(&timer, next.max(now.mono + Duration::from_millis(1)));
-        self.keep_fleet_guard(now, hold_fleet, actions);
+        self.update_fleet_guard(now, hold_fleet, actions);
         if free && !decisions.is_empty() {
-            self.agenda.push((name.to_owned(), decisions));
+            self.proposal_batch.push((name.to_owned(), decisions));
         }
     }
 }
@@ -234,11 +234,11 @@ impl Work<'_> {
     }
 
     /// Sends INFO now, after any commands already sent.
-    pub(super) fn ask(&mut self, address: &Address) {
+    pub(super) fn request_info(&mut self, address: &Address) {
         self.send(address, Request::Info);
     }
 
-    pub(super) fn flag(&mut self, instance: &Address, kind: EventKind, text: impl Into<String>) {
+    pub(super) fn propose_event(&mut self, instance: &Address, kind: EventKind, text: impl Into<String>) {
         self.decisions.push(Decision::Flag {
             group: self.group.name.clone(),
             instance: instance.clone(),
@@ -269,8 +269,8 @@ impl Work<'_> {
     }
 
     /// Evaluates the group's health, for this sentinel and for its report to the leader.
-    fn watch(&mut self) -> Verdict {
-        let verdict = match objective::judge(self.group, self.registry, self.peers, self.now) {
+    fn evaluate(&mut self) -> Verdict {
+        let verdict = match objective::evaluate(self.group, self.registry, self.peers, self.now) {
             Verdict::Unreachable if self.bugs.witnesses_ignored => {
                 Verdict::Down { votes: self.group.settings.quorum }
             }
@@ -279,14 +279,14 @@ impl Work<'_> {
         };
         let suspect = |i: &Instance| subjective::suspect(i, self.group, self.now);
         let master_suspect = self.master().is_some_and(suspect);
-        let cared_for = |a: &&Address| !self.in_maintenance(a) && !self.group.is_replaced(a);
-        let watched = || self.group.instances().filter(cared_for).filter_map(|a| self.registry.get(a));
+        let is_active = |a: &&Address| !self.in_maintenance(a) && !self.group.is_replaced(a);
+        let watched = || self.group.instances().filter(is_active).filter_map(|a| self.registry.get(a));
         let any_suspect = watched().any(suspect);
-        let limit = subjective::suspicion(self.group);
+        let limit = subjective::suspect_after(self.group);
         let silences = watched().map(|instance| instance.silence(self.now));
         let longest = silences.filter(|silence| *silence <= limit).max();
         if let Some(longest) = longest {
-            self.next = self.next.min(self.now + (limit - longest) + Duration::from_millis(1));
+            self.next_check = self.next_check.min(self.now + (limit - longest) + Duration::from_millis(1));
         }
         let members = &self.group.sync_set().members;
         let unsettled = self.group.sets.len() > 1
@@ -297,16 +297,16 @@ impl Work<'_> {
                 let live = self.registry.get(a).is_some_and(|i| i.up() && !suspect(i) && may_join(i));
                 live && !members.contains_key(a)
             });
-        let restarted = self.restarted();
-        self.own.suspected_since = master_suspect.then(|| self.own.suspected_since.unwrap_or(self.now));
-        self.own.countdown.note(self.now, self.wall_ms, self.group);
-        self.own.uneasy = any_suspect || restarted;
+        let restarted = self.master_restarted();
+        self.runtime.suspected_since = master_suspect.then(|| self.runtime.suspected_since.unwrap_or(self.now));
+        self.runtime.maintenance.note(self.now, self.wall_ms, self.group);
+        self.runtime.degraded = any_suspect || restarted;
         let demoted = self.master().and_then(Instance::current).is_some_and(|facts| !facts.is_master());
         let acting = self.group.confirm || self.group.failover.is_some();
-        self.own.urgent = master_suspect || restarted || demoted || unsettled || acting;
-        self.own.situation = self.situation(verdict, restarted);
-        self.note_trail();
-        self.note_own_data();
+        self.runtime.urgent = master_suspect || restarted || demoted || unsettled || acting;
+        self.runtime.situation = self.situation(verdict, restarted);
+        self.record_master_offset();
+        self.record_known_data();
         self.sample_master();
         verdict
     }
@@ -317,24 +317,24 @@ impl Work<'_> {
         let fresh = |sample: &MasterSample| {
             sample.history == *history && facts.asked_at.since(sample.at) <= Duration::from_millis(500)
         };
-        if !self.own.master_sample.as_ref().is_some_and(fresh) {
+        if !self.runtime.master_sample.as_ref().is_some_and(fresh) {
             let (history, at, offset) = (history.clone(), facts.asked_at, facts.offset);
-            self.own.master_sample = Some(MasterSample { history, at, offset });
+            self.runtime.master_sample = Some(MasterSample { history, at, offset });
         }
     }
 
-    fn note_trail(&mut self) {
+    fn record_master_offset(&mut self) {
         let Some(facts) = self.registry.get(&self.group.master).and_then(Instance::current) else { return };
         if let Some(history) = facts.history.as_ref().filter(|h| self.group.history.as_ref() == Some(*h))
             && facts.is_master()
         {
             let wrote = facts.bundled.as_ref().and_then(|bundled| bundled.wrote);
-            self.own.trail.note(history, facts.asked_at, facts.offset, wrote);
+            self.runtime.offset_history.note(history, facts.asked_at, facts.offset, wrote);
         }
     }
 
     /// Whether the process at the master's address is not the committed one, or has no role.
-    pub(super) fn restarted(&self) -> bool {
+    pub(super) fn master_restarted(&self) -> bool {
         if self.master_is_foreign() {
             return true;
         }
@@ -346,52 +346,52 @@ impl Work<'_> {
     /// A server of another installation answers at the master's address.
     pub(super) fn master_is_foreign(&self) -> bool {
         self.master()
-            .is_some_and(|master| master.answering().is_some() && master.ownership.foreign().is_some())
+            .is_some_and(|master| master.latest_info().is_some() && master.ownership.foreign().is_some())
     }
 
     /// The order matters: record observations, then run or start a failover, then maintain the replicas.
-    fn lead(&mut self, verdict: Verdict) {
-        if self.catch_up_after_recovery() || self.take_back() || self.raise_epochs() || self.find_master() {
+    fn run_leader_steps(&mut self, verdict: Verdict) {
+        if self.catch_up_after_recovery() || self.readd_returned_replicas() || self.raise_epochs() || self.find_master() {
             if self.hold.is_some() {
-                self.settle_hold(verdict);
+                self.update_hold(verdict);
             }
             // A refused command may be the reason why the group does not get further.
-            self.tell_refusals();
+            self.report_refusals();
             return;
         }
-        self.tell_health(verdict);
-        self.end_long_scripts();
-        self.tell_changes();
-        self.tell_foreign();
-        self.tell_other_sentinels();
-        self.tell_refusals();
+        self.report_health(verdict);
+        self.kill_long_scripts();
+        self.report_changes();
+        self.report_foreign_data();
+        self.report_other_sentinels();
+        self.report_refusals();
         self.end_maintenance();
         match self.group.failover.clone() {
-            Some(failover) => self.conduct(&failover),
-            None => self.own.conduct = None,
+            Some(failover) => self.run_failover(&failover),
+            None => self.runtime.attempt = None,
         }
         // Once the switch is committed, the new master is handled normally while the replicas are still being
         // reconfigured.
         if !self.group.failing_over() {
             self.confirm_master();
-            self.thaw_master();
-            self.identify();
+            self.unfreeze_master();
+            self.record_master_identity();
             self.consider_failover(verdict);
-            self.hold_replicas(verdict);
+            self.freeze_replicas_while_limited(verdict);
             self.fence_emptied_master();
-            self.keep_schedule(verdict);
+            self.run_scheduled_switchover(verdict);
             self.switch_over_for_shutdown(verdict);
         }
         self.grant_lease();
         if !self.group.failing_over() {
-            self.keep_records();
+            self.update_server_records();
             self.discover();
-            self.keep_sync_set();
+            self.update_sync_set();
             self.manage_min_replicas();
             self.reconcile();
-            self.keep_preference(verdict);
-            self.forget_the_gone();
+            self.hand_over_to_preferred(verdict);
+            self.forget_absent_replicas();
         }
-        self.settle_hold(verdict);
+        self.update_hold(verdict);
     }
 }

@@ -28,18 +28,18 @@ use crate::stdx::time::{Duration, Instant};
 /// missed renewals.
 pub(super) const RENEWALS_PER_LEASE: u32 = 4;
 /// First element of the push message with which a master requests a lease.
-const CALL: &str = "vedette-lease-wanted";
+const LEASE_WANTED: &str = "vedette-lease-wanted";
 /// Pushed by a master before a clean shutdown.
 const STOPPING: &str = "vedette-stopping";
 /// Pushed repeatedly by a master whose shutdown waits for a switchover.
 const SWITCHOVER_WANTED: &str = "vedette-switchover-wanted";
 /// How long to wait for the reply to a LEASE before trying another path.
-pub(super) fn patience(lease: Duration) -> Duration {
+pub(super) fn reply_timeout(lease: Duration) -> Duration {
     lease * 3 / 10
 }
 
 #[derive(Debug)]
-pub(super) struct LeaseBook {
+pub(super) struct LeaseTracker {
     /// The master's latest timestamp and when it was received.
     stamp: Option<(u64, Instant)>,
     /// The server and path that the timestamp came from. A timestamp is meaningless on any other clock.
@@ -47,22 +47,22 @@ pub(super) struct LeaseBook {
     /// When this path was selected.
     pub path_since: Instant,
     /// Send time of the oldest unanswered LEASE.
-    owed_since: Option<Instant>,
+    unanswered_since: Option<Instant>,
     next_at: Instant,
     /// When all leases granted so far, by this leader or an earlier one, have expired.
     pub end: Instant,
     /// The sync set version that the master uses, and when that was learned.
-    pub taken: Option<(u64, Instant)>,
+    pub adopted_set: Option<(u64, Instant)>,
     /// From the master's last reply: whether it holds a write lease, and whether its replicas renew it.
-    vouched: bool,
-    carried: bool,
+    has_lease: bool,
+    renewed_by_replicas: bool,
     /// The `quorum` of the last LEASE that was sent.
     quorum_sent: usize,
     /// The master has confirmed that its replicas do not renew its lease.
     quorum_withdrawn: bool,
 }
 
-impl LeaseBook {
+impl LeaseTracker {
     /// When the master last answered a LEASE.
     pub fn answered_at(&self) -> Option<Instant> {
         self.stamp.map(|(_, at)| at)
@@ -70,54 +70,54 @@ impl LeaseBook {
 
     /// Notes the answer to a LEASE with this `quorum`. Returns whether it is the first to confirm a withdrawal.
     pub fn quorum_answered(&mut self, from: &Address, quorum: usize, reply: &Reply) -> bool {
-        let confirms = quorum == 0 && self.quorum_sent == 0 && self.was_told(from) && reply.error().is_none();
+        let confirms = quorum == 0 && self.quorum_sent == 0 && self.has_acknowledged(from) && reply.error().is_none();
         confirms && !std::mem::replace(&mut self.quorum_withdrawn, true)
     }
 
     /// Whether this server has answered a LEASE from this leader, so that the lease length it applies to
     /// replica acknowledgements is known.
-    pub fn was_told(&self, master: &Address) -> bool {
-        self.taken.is_some() && self.holder.as_ref().is_some_and(|(address, _)| address == master)
+    pub fn has_acknowledged(&self, master: &Address) -> bool {
+        self.adopted_set.is_some() && self.holder.as_ref().is_some_and(|(address, _)| address == master)
     }
 
     pub fn new(now: Instant) -> Self {
-        LeaseBook {
+        LeaseTracker {
             stamp: None,
             holder: None,
             path_since: now,
-            owed_since: None,
+            unanswered_since: None,
             next_at: now,
             end: now,
-            taken: None,
-            vouched: false,
-            carried: false,
+            adopted_set: None,
+            has_lease: false,
+            renewed_by_replicas: false,
             quorum_sent: 0,
             quorum_withdrawn: false,
         }
     }
 
     /// Whether the master last reported a valid lease and has not left a LEASE unanswered for `timeout`.
-    pub fn is_vouched(&self, now: Instant, patience: Duration) -> bool {
-        self.vouched && self.answers(now, patience)
+    pub fn has_lease(&self, now: Instant, timeout: Duration) -> bool {
+        self.has_lease && self.is_responsive(now, timeout)
     }
 
     /// Whether the replicas renew the master's lease, so that it needs no grant.
-    pub fn is_carried(&self, now: Instant) -> bool {
-        self.carried && self.answers(now, Duration::from_millis(500))
+    pub fn is_renewed_by_replicas(&self, now: Instant) -> bool {
+        self.renewed_by_replicas && self.is_responsive(now, Duration::from_millis(500))
     }
 
     /// Whether no LEASE has been unanswered for `timeout` or longer.
-    pub fn answers(&self, now: Instant, patience: Duration) -> bool {
-        self.owed_since.is_none_or(|at| now.since(at) < patience)
+    pub fn is_responsive(&self, now: Instant, timeout: Duration) -> bool {
+        self.unanswered_since.is_none_or(|at| now.since(at) < timeout)
     }
 
     /// Handles a master's lease request, which carries the same fields as a LEASE reply. The next grant
     /// becomes due at once.
-    fn called(&mut self, now: Instant, from: &Address, generation: u64, stamped: Stamped) -> bool {
+    fn on_lease_request(&mut self, now: Instant, from: &Address, generation: u64, stamped: LeaseReply) -> bool {
         let path = Path::Direct { generation };
         let known = self.holder.as_ref().is_some_and(|(address, by)| address == from && *by == path);
         if known {
-            self.take(now, stamped);
+            self.record_reply(now, stamped);
             self.next_at = now;
         }
         known
@@ -125,12 +125,12 @@ impl LeaseBook {
 
     /// A new leader knows only that its predecessor's grants end within `lease`.
     pub fn new_term(&mut self, now: Instant, lease: Duration) {
-        *self = LeaseBook { end: self.end.max(now + with_margin(lease)), ..LeaseBook::new(now) };
+        *self = LeaseTracker { end: self.end.max(now + with_margin(lease)), ..LeaseTracker::new(now) };
     }
 
     /// Extends `end` to cover leases of length `longest` that an earlier leader may have granted until
     /// `since`.
-    pub fn await_others(&mut self, since: Instant, longest: Duration) {
+    pub fn cover_earlier_leases(&mut self, since: Instant, longest: Duration) {
         self.end = self.end.max(since + with_margin(longest));
     }
 
@@ -141,56 +141,56 @@ impl LeaseBook {
         if self.holder.as_ref().is_none_or(|(address, by)| address != from || *by != path) {
             return false;
         }
-        let Some(stamped) = Stamped::read(reply) else { return true };
-        self.take(now, stamped)
+        let Some(stamped) = LeaseReply::read(reply) else { return true };
+        self.record_reply(now, stamped)
     }
 
     /// Injected bug: accepts a reply from any server on any path.
-    pub fn believe(&mut self, now: Instant, from: &Address, generation: u64, reply: &Reply) {
+    pub fn accept_any_reply(&mut self, now: Instant, from: &Address, generation: u64, reply: &Reply) {
         if let Some((holder, _)) = &self.holder {
-            let stamped = Stamped::read(reply).filter(|_| holder != from || generation > 0);
-            stamped.map(|stamped| self.take(now, stamped));
+            let stamped = LeaseReply::read(reply).filter(|_| holder != from || generation > 0);
+            stamped.map(|stamped| self.record_reply(now, stamped));
         }
     }
 
     /// Records a reply relayed by `peer`, whose connection to the master has this `generation`.
-    pub fn relayed(&mut self, now: Instant, from: &Address, peer: NodeId, generation: u64, stamped: Stamped) {
+    pub fn relayed(&mut self, now: Instant, from: &Address, peer: NodeId, generation: u64, stamped: LeaseReply) {
         let Some((address, Path::Via { peer: by, generation: known })) = &mut self.holder else { return };
         if address != from || *by != peer || known.is_some_and(|known| known != generation) {
             return;
         }
         *known = Some(generation);
-        self.take(now, stamped);
+        self.record_reply(now, stamped);
     }
 
-    fn take(&mut self, now: Instant, Stamped { stamp, vouched, carried, version }: Stamped) -> bool {
+    fn record_reply(&mut self, now: Instant, LeaseReply { stamp, vouched, renewed_by_replicas: carried, version }: LeaseReply) -> bool {
         let first = self.stamp.is_none();
         if first {
             self.next_at = now;
         }
-        let was_vouched = std::mem::replace(&mut self.vouched, vouched);
-        self.owed_since = None;
-        self.carried = carried;
+        let was_vouched = std::mem::replace(&mut self.has_lease, vouched);
+        self.unanswered_since = None;
+        self.renewed_by_replicas = carried;
         self.stamp = Some((stamp, now));
-        let newly_taken = self.taken.is_none_or(|(known, _)| known != version);
+        let newly_taken = self.adopted_set.is_none_or(|(known, _)| known != version);
         if newly_taken {
-            self.taken = Some((version, now));
+            self.adopted_set = Some((version, now));
         }
         first || newly_taken || vouched != was_vouched
     }
 
     /// Switches to another server or path, discarding what was learned on the previous one.
-    fn go_by(&mut self, now: Instant, holder: Address, path: Path) {
+    fn set_path(&mut self, now: Instant, holder: Address, path: Path) {
         if self.holder.as_ref().is_some_and(|(address, by)| *address == holder && *by == path) {
             return;
         }
         self.holder = Some((holder, path));
         self.path_since = now;
-        self.owed_since = None;
+        self.unanswered_since = None;
         self.stamp = None;
-        self.taken = None;
-        self.vouched = false;
-        self.carried = false;
+        self.adopted_set = None;
+        self.has_lease = false;
+        self.renewed_by_replicas = false;
         self.quorum_withdrawn = false;
         self.next_at = now;
     }
@@ -198,27 +198,27 @@ impl LeaseBook {
 
 /// A master's reply to LEASE: its clock, whether it holds a write lease, and its sync set version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Stamped {
+pub(super) struct LeaseReply {
     pub stamp: u64,
     pub vouched: bool,
     /// Never set in a relayed reply: a master that needs a relay is not treated as healthy.
-    pub carried: bool,
+    pub renewed_by_replicas: bool,
     pub version: u64,
 }
 
-impl Stamped {
+impl LeaseReply {
     /// Parses the array: timestamp, epoch, lease state, sync set version.
     pub fn read(reply: &Reply) -> Option<Self> {
-        Stamped::of(reply.as_array()?)
+        LeaseReply::of(reply.as_array()?)
     }
 
-    fn of(words: &[Reply]) -> Option<Self> {
-        let [stamp, _, vouched, version] = words else { return None };
+    fn of(fields: &[Reply]) -> Option<Self> {
+        let [stamp, _, vouched, version] = fields else { return None };
         let number = |reply: &Reply| reply.as_integer().and_then(|n| u64::try_from(n).ok());
-        Some(Stamped {
+        Some(LeaseReply {
             stamp: number(stamp)?,
             vouched: matches!(vouched.as_integer(), Some(1 | 2)),
-            carried: vouched.as_integer() == Some(2),
+            renewed_by_replicas: vouched.as_integer() == Some(2),
             version: number(version)?,
         })
     }
@@ -233,9 +233,9 @@ pub(super) fn with_margin(length: Duration) -> Duration {
 impl Work<'_> {
     /// Requests a timestamp from a replica that is being promoted, so that its first lease need not wait for
     /// one. The request grants nothing: it has no length, echo or members.
-    pub(super) fn ask_for_stamp(&mut self, standby: &Address, epoch: Epoch) {
+    pub(super) fn request_lease_timestamp(&mut self, standby: &Address, epoch: Epoch) {
         let Some(generation) = self.registry.get(standby).map(|instance| instance.generation) else { return };
-        self.own.lease.go_by(self.now, standby.clone(), Path::Direct { generation });
+        self.runtime.lease.set_path(self.now, standby.clone(), Path::Direct { generation });
         let request = Request::Lease {
             group: self.group.name.clone(),
             epoch,
@@ -277,8 +277,8 @@ impl Work<'_> {
         self.group.bundled
             && !self.group.settings.safe()
             && !self.group.sync_set().members.is_empty()
-            && !self.own.lease.quorum_withdrawn
-            && self.master_is_sound()
+            && !self.runtime.lease.quorum_withdrawn
+            && self.master_matches_ledger()
             && self.master_lists_non_member()
     }
 
@@ -288,55 +288,55 @@ impl Work<'_> {
             return;
         }
         // While a planned switchover has only paused writes, the master must be able to resume.
-        let reign_goes_on = self.own.conduct.as_ref().is_some_and(|c| c.planned.reign_goes_on());
+        let keeps_role = self.runtime.attempt.as_ref().is_some_and(|c| c.switchover.master_keeps_role());
         let planned =
             self.group.failover.as_ref().is_some_and(|f| f.cause.planned() && f.phase == Phase::Begun);
-        if self.group.failing_over() && !(planned && reign_goes_on) {
+        if self.group.failing_over() && !(planned && keeps_role) {
             return;
         }
-        let Some(office) = self.office else { return };
-        let Some(path) = self.lease_path(office.lease) else { return };
+        let Some(authority) = self.authority else { return };
+        let Some(path) = self.lease_path(authority.lease) else { return };
         let quorum = self.replica_quorum();
-        let book = &mut self.own.lease;
-        book.go_by(self.now, self.group.master.clone(), path);
+        let tracker = &mut self.runtime.lease;
+        tracker.set_path(self.now, self.group.master.clone(), path);
         let set = self.group.sync_set();
         let direct = matches!(path, Path::Direct { .. });
-        let on_call = direct && vouching::may_be_on_call(office.lease);
-        let informed = book.taken.is_some_and(|(version, _)| version == set.version);
+        let on_call = direct && vouching::allows_on_demand_lease(authority.lease);
+        let informed = tracker.adopted_set.is_some_and(|(version, _)| version == set.version);
         // A master that waits for a switchover takes frequent leases as the sign that a leader is at work.
-        let busy = self.own.uneasy || self.own.urgent || self.own.switchover_request.is_some();
-        let calm = on_call && book.carried && informed && quorum == book.quorum_sent && !busy;
-        let usual = office.lease / RENEWALS_PER_LEASE;
-        let pace = if calm { probe::calm_pace(self.group, self.ping_period) } else { usual };
-        if !calm {
+        let busy = self.runtime.degraded || self.runtime.urgent || self.runtime.switchover_request.is_some();
+        let idle = on_call && tracker.renewed_by_replicas && informed && quorum == tracker.quorum_sent && !busy;
+        let usual = authority.lease / RENEWALS_PER_LEASE;
+        let pace = if idle { probe::healthy_ping_interval(self.group, self.ping_period) } else { usual };
+        if !idle {
             // The current deadline may have been set while the master was idle.
-            book.next_at = book.next_at.min(self.now + usual);
+            tracker.next_at = tracker.next_at.min(self.now + usual);
         }
-        if book.next_at > self.now {
-            self.next = self.next.min(book.next_at);
+        if tracker.next_at > self.now {
+            self.next_check = self.next_check.min(tracker.next_at);
             return;
         }
         // Aligned across groups and with their PINGs: requests sent together cost one wakeup, and their
         // replies few.
-        book.next_at = schedule::shared(self.now, pace, &self.group.master, self.registry.len());
-        self.next = self.next.min(book.next_at);
+        tracker.next_at = schedule::aligned_deadline(self.now, pace, &self.group.master, self.registry.len());
+        self.next_check = self.next_check.min(tracker.next_at);
         // The lease is shortened by the time since a majority confirmed this leader.
         let unconfirmed = if self.bugs.lease_never_shortened {
             Duration::ZERO
         } else {
-            self.now.since(office.confirmed_at)
+            self.now.since(authority.confirmed_at)
         };
-        let length = office.lease.saturating_sub(unconfirmed);
-        if length < office.lease / 4 {
+        let length = authority.lease.saturating_sub(unconfirmed);
+        if length < authority.lease / 4 {
             return;
         }
-        let echo = book.stamp.map_or(0, |(stamp, _)| stamp);
-        if let Some((_, received)) = book.stamp {
-            book.end = book.end.max(received + with_margin(length));
+        let echo = tracker.stamp.map_or(0, |(stamp, _)| stamp);
+        if let Some((_, received)) = tracker.stamp {
+            tracker.end = tracker.end.max(received + with_margin(length));
         }
-        book.owed_since.get_or_insert(self.now);
-        book.quorum_sent = quorum;
-        book.quorum_withdrawn &= quorum == 0;
+        tracker.unanswered_since.get_or_insert(self.now);
+        tracker.quorum_sent = quorum;
+        tracker.quorum_withdrawn &= quorum == 0;
         let request = Request::Lease {
             group: self.group.name.clone(),
             epoch: self.group.epoch,
@@ -363,7 +363,7 @@ impl Work<'_> {
 
 impl Sentinel {
     /// The lease length that this leader grants, and the longest lease that may still be running.
-    pub(super) fn leases(&self) -> (Duration, Duration) {
+    pub(super) fn lease_lengths(&self) -> (Duration, Duration) {
         let own = self.config.lease_milliseconds;
         let longest = self.ledger.fleet.lease_ms.unwrap_or(own);
         (Duration::from_millis(own.min(longest)), Duration::from_millis(longest))
@@ -371,33 +371,33 @@ impl Sentinel {
 
     /// Lowers the committed lease length to the configured one, once all earlier leases have expired and
     /// every master has acknowledged a lease from this leader.
-    pub(super) fn shorter_leases(&self, now: Instant) -> Option<Decision> {
-        let (own, longest) = self.leases();
+    pub(super) fn shorten_lease_decision(&self, now: Instant) -> Option<Decision> {
+        let (own, longest) = self.lease_lengths();
         let own = own
             + self.groups.values().map(|group| group.lease_extension.reserved()).max().unwrap_or_default();
-        let told = |(name, group): (&String, &Group)| {
-            !group.bundled || self.groups.get(name).is_some_and(|own| own.lease.taken.is_some())
+        let acknowledged = |(name, group): (&String, &Group)| {
+            !group.bundled || self.groups.get(name).is_some_and(|own| own.lease.adopted_set.is_some())
         };
         let over = now >= self.leader_since? + with_margin(longest);
-        let shorter = own < longest && over && self.ledger.groups.iter().all(told);
+        let shorter = own < longest && over && self.ledger.groups.iter().all(acknowledged);
         let options = || vec![(LONGEST_LEASE.to_owned(), own.as_millis().to_string())];
         shorter.then(|| Decision::Configure { options: options() })
     }
 
     /// Handles a push message from an instance. A sentinel that does not grant the master's lease ignores
     /// lease requests.
-    pub(super) fn called(&mut self, now: Instant, from: &Address, message: &[Reply]) {
-        let Some((word, rest)) = message.split_first().and_then(|(word, rest)| Some((word.as_str()?, rest)))
+    pub(super) fn on_push_message(&mut self, now: Instant, from: &Address, message: &[Reply]) {
+        let Some((kind, rest)) = message.split_first().and_then(|(kind, rest)| Some((kind.as_str()?, rest)))
         else {
             return;
         };
         let Some(instance) = self.registry.get(from) else { return };
         let (group, generation) = (instance.group.clone(), instance.generation);
         let Some(own) = self.groups.get_mut(&group) else { return };
-        if word == STOPPING && self.ledger.group(&group).is_some_and(|group| group.master == *from) {
+        if kind == STOPPING && self.ledger.group(&group).is_some_and(|group| group.master == *from) {
             own.stopping = instance.current().and_then(|facts| facts.run_id.clone());
         }
-        if word == SWITCHOVER_WANTED
+        if kind == SWITCHOVER_WANTED
             && self.ledger.group(&group).is_some_and(|group| group.master == *from)
             && let Some(run_id) = instance.current().and_then(|facts| facts.run_id.clone())
         {
@@ -405,8 +405,8 @@ impl Sentinel {
                 Some(SwitchoverRequest::note(own.switchover_request.take(), now, run_id));
             return self.wake_group(&group, now);
         }
-        let stamped = Stamped::of(rest).filter(|_| word == CALL);
-        if stamped.is_some_and(|stamped| own.lease.called(now, from, generation, stamped)) {
+        let stamped = LeaseReply::of(rest).filter(|_| kind == LEASE_WANTED);
+        if stamped.is_some_and(|stamped| own.lease.on_lease_request(now, from, generation, stamped)) {
             self.wake_group(&group, now);
         }
     }
@@ -419,73 +419,73 @@ mod tests {
     /// If a previous master's late timestamp were echoed to the new master, it could lie far in the future on
     /// that clock.
     #[test]
-    fn a_stamp_counts_only_from_the_master_and_connection_that_were_asked() {
+    fn timestamp_from_other_master_or_connection_is_ignored() {
         let (now, old, new) = (Instant::from_millis(10), Address::new("h", 1), Address::new("h", 2));
         let answer = Reply::Array([900_000, 3, 1, 4].map(Reply::Integer).to_vec());
-        let mut book = LeaseBook::new(now);
-        book.answered(now, &old, 1, &answer);
-        assert_eq!(book.stamp, None, "no LEASE was sent yet");
-        book.holder = Some((new.clone(), Path::Direct { generation: 7 }));
-        book.answered(now, &old, 7, &answer);
-        book.answered(now, &new, 6, &answer);
+        let mut tracker = LeaseTracker::new(now);
+        tracker.answered(now, &old, 1, &answer);
+        assert_eq!(tracker.stamp, None, "no LEASE was sent yet");
+        tracker.holder = Some((new.clone(), Path::Direct { generation: 7 }));
+        tracker.answered(now, &old, 7, &answer);
+        tracker.answered(now, &new, 6, &answer);
         assert_eq!(
-            (book.stamp, book.taken),
+            (tracker.stamp, tracker.adopted_set),
             (None, None),
             "another server's clock, or another connection's answer"
         );
-        book.answered(now, &new, 7, &answer);
-        assert_eq!((book.stamp, book.taken), (Some((900_000, now)), Some((4, now))));
+        tracker.answered(now, &new, 7, &answer);
+        assert_eq!((tracker.stamp, tracker.adopted_set), (Some((900_000, now)), Some((4, now))));
     }
 
     #[test]
-    fn a_master_that_calls_is_answered_at_once_and_one_of_before_is_not_heard() {
+    fn lease_request_is_served_only_for_current_master() {
         let (at, master) = (Instant::from_millis, Address::new("h", 1));
-        let stamped = Stamped { stamp: 900_000, vouched: true, carried: false, version: 4 };
-        let mut book = LeaseBook::new(at(10));
-        book.go_by(at(10), master.clone(), Path::Direct { generation: 7 });
-        book.next_at = at(1000);
-        assert!(!book.called(at(20), &master, 6, stamped), "another connection's clock");
-        assert!(!book.called(at(20), &Address::new("h", 2), 7, stamped));
-        assert_eq!((book.stamp, book.next_at), (None, at(1000)));
-        assert!(book.called(at(20), &master, 7, stamped));
-        assert_eq!((book.stamp, book.next_at), (Some((900_000, at(20))), at(20)));
+        let stamped = LeaseReply { stamp: 900_000, vouched: true, renewed_by_replicas: false, version: 4 };
+        let mut tracker = LeaseTracker::new(at(10));
+        tracker.set_path(at(10), master.clone(), Path::Direct { generation: 7 });
+        tracker.next_at = at(1000);
+        assert!(!tracker.on_lease_request(at(20), &master, 6, stamped), "another connection's clock");
+        assert!(!tracker.on_lease_request(at(20), &Address::new("h", 2), 7, stamped));
+        assert_eq!((tracker.stamp, tracker.next_at), (None, at(1000)));
+        assert!(tracker.on_lease_request(at(20), &master, 7, stamped));
+        assert_eq!((tracker.stamp, tracker.next_at), (Some((900_000, at(20))), at(20)));
     }
 
     #[test]
-    fn silence_counts_from_the_first_question_that_is_open() {
+    fn timeout_starts_at_first_unanswered_lease() {
         let (at, master) = (Instant::from_millis, Address::new("h", 1));
-        let patience = Duration::from_millis(100);
-        let mut book = LeaseBook::new(at(0));
-        book.go_by(at(0), master, Path::Direct { generation: 1 });
-        book.take(at(10), Stamped { stamp: 1, vouched: true, carried: true, version: 1 });
-        assert!(book.is_vouched(at(5000), patience), "no LEASE is outstanding");
-        book.owed_since = Some(at(5000));
-        assert!(book.is_vouched(at(5099), patience));
-        assert!(!book.is_vouched(at(5100), patience));
+        let timeout = Duration::from_millis(100);
+        let mut tracker = LeaseTracker::new(at(0));
+        tracker.set_path(at(0), master, Path::Direct { generation: 1 });
+        tracker.record_reply(at(10), LeaseReply { stamp: 1, vouched: true, renewed_by_replicas: true, version: 1 });
+        assert!(tracker.has_lease(at(5000), timeout), "no LEASE is outstanding");
+        tracker.unanswered_since = Some(at(5000));
+        assert!(tracker.has_lease(at(5099), timeout));
+        assert!(!tracker.has_lease(at(5100), timeout));
     }
 
     #[test]
-    fn an_answer_says_who_vouches() {
-        let said = |word| Stamped::read(&Reply::Array([7, 3, word, 4].map(Reply::Integer).to_vec()));
-        let of = |word| said(word).map(|stamped| (stamped.vouched, stamped.carried));
+    fn reply_reports_lease_source() {
+        let parse = |kind| LeaseReply::read(&Reply::Array([7, 3, kind, 4].map(Reply::Integer).to_vec()));
+        let of = |kind| parse(kind).map(|stamped| (stamped.vouched, stamped.renewed_by_replicas));
         assert_eq!([0, 1, 2].map(of), [Some((false, false)), Some((true, false)), Some((true, true))]);
     }
 
     #[test]
-    fn a_relayed_stamp_counts_only_from_the_relay_that_was_asked_and_its_connection() {
+    fn timestamp_from_other_relay_or_connection_is_ignored() {
         let (now, master) = (Instant::from_millis(10), Address::new("h", 1));
-        let stamped = Stamped { stamp: 900_000, vouched: true, carried: false, version: 4 };
-        let mut book = LeaseBook::new(now);
-        book.go_by(now, master.clone(), Path::Via { peer: 2, generation: None });
-        book.answered(now, &master, 5, &Reply::Array([900_000, 3, 1, 4].map(Reply::Integer).to_vec()));
-        book.relayed(now, &master, 3, 5, stamped);
-        book.relayed(now, &Address::new("h", 2), 2, 5, stamped);
-        assert_eq!(book.stamp, None);
-        book.relayed(now, &master, 2, 5, stamped);
-        assert_eq!(book.stamp, Some((900_000, now)));
-        book.relayed(now, &master, 2, 6, Stamped { stamp: 5, ..stamped });
-        assert_eq!(book.stamp, Some((900_000, now)), "the relay's connection is another one");
-        book.go_by(now, master, Path::Direct { generation: 5 });
-        assert_eq!(book.stamp, None, "a timestamp from one path is not echoed on another");
+        let stamped = LeaseReply { stamp: 900_000, vouched: true, renewed_by_replicas: false, version: 4 };
+        let mut tracker = LeaseTracker::new(now);
+        tracker.set_path(now, master.clone(), Path::Via { peer: 2, generation: None });
+        tracker.answered(now, &master, 5, &Reply::Array([900_000, 3, 1, 4].map(Reply::Integer).to_vec()));
+        tracker.relayed(now, &master, 3, 5, stamped);
+        tracker.relayed(now, &Address::new("h", 2), 2, 5, stamped);
+        assert_eq!(tracker.stamp, None);
+        tracker.relayed(now, &master, 2, 5, stamped);
+        assert_eq!(tracker.stamp, Some((900_000, now)));
+        tracker.relayed(now, &master, 2, 6, LeaseReply { stamp: 5, ..stamped });
+        assert_eq!(tracker.stamp, Some((900_000, now)), "the relay's connection is another one");
+        tracker.set_path(now, master, Path::Direct { generation: 5 });
+        assert_eq!(tracker.stamp, None, "a timestamp from one path is not echoed on another");
     }
 }

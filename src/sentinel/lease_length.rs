@@ -7,7 +7,7 @@
 use super::Action;
 use super::decision::Decision;
 use super::fleet_settings::LONGEST_LEASE;
-use super::lead::Office;
+use super::lead::LeaderAuthority;
 use super::ledger::Group;
 use super::node::Sentinel;
 use super::subjective;
@@ -91,27 +91,27 @@ impl Sentinel {
         &mut self,
         now: Now,
         name: &str,
-        office: Office,
+        authority: LeaderAuthority,
         actions: &mut Vec<Action>,
-    ) -> Office {
-        let Some(group) = self.ledger.group(name).filter(|group| group.bundled) else { return office };
+    ) -> LeaderAuthority {
+        let Some(group) = self.ledger.group(name).filter(|group| group.bundled) else { return authority };
         let delay =
-            self.lease_round_trip(group, now.mono).map(|trip| trip + now.mono.since(office.confirmed_at));
+            self.lease_round_trip(group, now.mono).map(|trip| trip + now.mono.since(authority.confirmed_at));
         // An entry in flight may lower the limit.
         let is_settled = self.consensus.applied() == self.consensus.last_index();
-        let Some(own) = self.groups.get_mut(name) else { return office };
+        let Some(runtime) = self.groups.get_mut(name) else { return authority };
         if let Some(delay) = delay {
-            own.lease_extension.observe(now.mono, delay, office.lease);
+            runtime.lease_extension.observe(now.mono, delay, authority.lease);
         }
-        let allowed = if is_settled { office.longest.saturating_sub(office.lease) } else { Duration::ZERO };
-        own.lease_extension.update(now.mono, allowed, own.lease.answered_at());
-        let LeaseExtension { wanted, granted, .. } = own.lease_extension;
+        let allowed = if is_settled { authority.longest.saturating_sub(authority.lease) } else { Duration::ZERO };
+        runtime.lease_extension.update(now.mono, allowed, runtime.lease.answered_at());
+        let LeaseExtension { wanted, granted, .. } = runtime.lease_extension;
         if is_settled && wanted > allowed {
-            let options = vec![(LONGEST_LEASE.to_owned(), (office.lease + wanted).as_millis().to_string())];
+            let options = vec![(LONGEST_LEASE.to_owned(), (authority.lease + wanted).as_millis().to_string())];
             // If the proposal is lost, the next check repeats it.
             let _ = self.propose(now, vec![Decision::Configure { options }], actions);
         }
-        Office { lease: office.lease + granted, ..office }
+        LeaderAuthority { lease: authority.lease + granted, ..authority }
     }
 
     /// The round trip to the master, or to the sync quorum if that is longer: its acknowledgements renew the lease too, and
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn an_extension_needs_the_ledger_and_counts_until_the_master_has_a_shorter_lease() {
+    fn extension_needs_commit_and_lasts_until_shorter_lease_is_acked() {
         let (at, second) = (Instant::from_millis, Duration::from_secs(1));
         let mut extension = LeaseExtension::default();
         observe(&mut extension, 0, 1000, 400);

@@ -11,12 +11,12 @@ const STEP_MIN: Duration = Duration::from_millis(250);
 
 /// Timestamped samples of the master's offset. The sampling interval doubles whenever the buffer fills.
 #[derive(Debug, Default)]
-pub(super) struct Trail {
+pub(super) struct OffsetHistory {
     history: Option<ReplId>,
     samples: Vec<(Instant, Offset)>,
     newest: Option<(Instant, Offset)>,
     /// The offset at the end of the latest observed write, if the server reports it.
-    wrote: Option<Offset>,
+    last_write: Option<Offset>,
     step: Duration,
 }
 
@@ -29,16 +29,16 @@ pub(super) struct Loss {
     pub at_least: bool,
 }
 
-impl Trail {
+impl OffsetHistory {
     pub fn note(&mut self, history: &ReplId, at: Instant, offset: Offset, wrote: Option<Offset>) {
         if self.history.as_ref() != Some(history) {
-            *self = Trail { history: Some(history.clone()), step: STEP_MIN, ..Trail::default() };
+            *self = OffsetHistory { history: Some(history.clone()), step: STEP_MIN, ..OffsetHistory::default() };
         }
         if self.newest.is_some_and(|(newest, _)| newest >= at) {
             return;
         }
         self.newest = Some((at, offset));
-        self.wrote = wrote;
+        self.last_write = wrote;
         if self.samples.last().is_some_and(|(last, _)| at.since(*last) < self.step) {
             return;
         }
@@ -56,7 +56,7 @@ impl Trail {
     /// A lower bound on the bytes of writes that the master had beyond `offset` under the committed
     /// replication ID.
     pub fn writes_beyond(&self, group: &Group, offset: Offset) -> Option<u64> {
-        let wrote = self.wrote.filter(|_| self.history == group.history)?;
+        let wrote = self.last_write.filter(|_| self.history == group.history)?;
         Some(wrote.saturating_sub(offset))
     }
 
@@ -80,7 +80,7 @@ impl Trail {
 }
 
 /// The reason to refuse a promotion with this loss, if it exceeds a limit of the group.
-pub(super) fn too_much(group: &Group, loss: Option<Loss>) -> Option<String> {
+pub(super) fn exceeded_limit(group: &Group, loss: Option<Loss>) -> Option<String> {
     let limits = &group.settings.policy;
     let (max_bytes, max_seconds) = (limits.max_loss_bytes, limits.max_loss_seconds);
     if max_bytes.is_none() && max_seconds.is_none() {
@@ -128,43 +128,43 @@ mod tests {
     }
 
     #[test]
-    fn the_loss_is_told_in_bytes_and_in_time() {
+    fn loss_is_estimated_in_bytes_and_time() {
         let (mut group, now) = (group(), ReplId::parse("now").unwrap());
         let end = Instant::from_millis(20_000);
-        let mut trail = Trail::default();
-        assert_eq!(trail.loss(&group, 5, end), None);
+        let mut offsets = OffsetHistory::default();
+        assert_eq!(offsets.loss(&group, 5, end), None);
         for second in 1..=10 {
-            trail.note(&now, Instant::from_millis(second * 1000), second * 100, None);
+            offsets.note(&now, Instant::from_millis(second * 1000), second * 100, None);
         }
-        assert_eq!(trail.loss(&group, 1000, end), Some(Loss { bytes: 0, ms: 0, at_least: false }));
-        assert_eq!(trail.loss(&group, 750, end), Some(Loss { bytes: 250, ms: 3000, at_least: false }));
-        assert_eq!(trail.loss(&group, 20, end), Some(Loss { bytes: 980, ms: 9000, at_least: true }));
+        assert_eq!(offsets.loss(&group, 1000, end), Some(Loss { bytes: 0, ms: 0, at_least: false }));
+        assert_eq!(offsets.loss(&group, 750, end), Some(Loss { bytes: 250, ms: 3000, at_least: false }));
+        assert_eq!(offsets.loss(&group, 20, end), Some(Loss { bytes: 980, ms: 9000, at_least: true }));
         // An earlier replica offset is compared with the master's offset at that time.
         let then = Instant::from_millis(5_500);
-        assert_eq!(trail.loss(&group, 500, then), Some(Loss { bytes: 0, ms: 0, at_least: false }));
-        assert_eq!(too_much(&group, None), None, "no limit is set");
+        assert_eq!(offsets.loss(&group, 500, then), Some(Loss { bytes: 0, ms: 0, at_least: false }));
+        assert_eq!(exceeded_limit(&group, None), None, "no limit is set");
         group.settings.policy.max_loss_bytes = Some(250);
-        assert_eq!(too_much(&group, trail.loss(&group, 750, end)), None);
-        assert!(too_much(&group, trail.loss(&group, 749, end)).unwrap().contains("251 bytes"));
-        assert!(too_much(&group, None).is_some());
+        assert_eq!(exceeded_limit(&group, offsets.loss(&group, 750, end)), None);
+        assert!(exceeded_limit(&group, offsets.loss(&group, 749, end)).unwrap().contains("251 bytes"));
+        assert!(exceeded_limit(&group, None).is_some());
         group.settings.policy.max_loss_bytes = None;
         group.settings.policy.max_loss_seconds = Some(2);
-        assert!(too_much(&group, trail.loss(&group, 750, end)).unwrap().contains("3.000 s"));
-        assert_eq!(too_much(&group, trail.loss(&group, 800, end)), None);
+        assert!(exceeded_limit(&group, offsets.loss(&group, 750, end)).unwrap().contains("3.000 s"));
+        assert_eq!(exceeded_limit(&group, offsets.loss(&group, 800, end)), None);
         // The samples do not apply to another replication ID.
         group.history = ReplId::parse("next");
-        assert_eq!(trail.loss(&group, 800, end), None);
+        assert_eq!(offsets.loss(&group, 800, end), None);
     }
 
     #[test]
-    fn a_long_trail_stays_small() {
+    fn sample_count_is_bounded() {
         let now = ReplId::parse("now").unwrap();
-        let mut trail = Trail::default();
+        let mut offsets = OffsetHistory::default();
         for second in 1..=100_000 {
-            trail.note(&now, Instant::from_millis(second * 1000), second, None);
+            offsets.note(&now, Instant::from_millis(second * 1000), second, None);
         }
-        assert!(trail.samples.len() <= SAMPLES_MAX);
-        let loss = trail.loss(&group(), 1000, Instant::from_millis(200_000_000)).unwrap();
+        assert!(offsets.samples.len() <= SAMPLES_MAX);
+        let loss = offsets.loss(&group(), 1000, Instant::from_millis(200_000_000)).unwrap();
         assert!(!loss.at_least && loss.bytes == 99_000);
     }
 }

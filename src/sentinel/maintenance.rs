@@ -12,18 +12,18 @@ use std::collections::BTreeMap;
 
 /// A group's maintenance deadlines on this process's clock, by instance. The key `None` is the group itself.
 #[derive(Debug, Default)]
-pub(super) struct Countdown {
+pub(super) struct MaintenanceDeadlines {
     ends: BTreeMap<Option<Address>, (Pause, Instant)>,
 }
 
-impl Countdown {
+impl MaintenanceDeadlines {
     pub fn note(&mut self, now: Instant, wall_ms: u64, group: &Group) {
         let policy = &group.policy;
         let own = policy.pause.iter().map(|pause| (None, pause));
         let each = policy.instances.iter().map(|(address, pause)| (Some(address.clone()), pause));
-        let agreed: BTreeMap<Option<Address>, &Pause> = own.chain(each).collect();
-        self.ends.retain(|about, (known, _)| agreed.get(about).is_some_and(|pause| *pause == known));
-        for (about, pause) in agreed {
+        let committed: BTreeMap<Option<Address>, &Pause> = own.chain(each).collect();
+        self.ends.retain(|about, (known, _)| committed.get(about).is_some_and(|pause| *pause == known));
+        for (about, pause) in committed {
             let Some(until_ms) = pause.until_ms else { continue };
             let length = until_ms.saturating_sub(pause.since_ms);
             let left = until_ms.saturating_sub(wall_ms).min(length);
@@ -39,15 +39,15 @@ impl Countdown {
 impl Work<'_> {
     pub(super) fn end_maintenance(&mut self) {
         let now = self.now;
-        let over = self.own.countdown.ends.iter().filter(|(_, (_, end))| *end <= now);
+        let over = self.runtime.maintenance.ends.iter().filter(|(_, (_, end))| *end <= now);
         let over: Vec<Option<Address>> = over.map(|(about, _)| about.clone()).collect();
         for instance in over {
             let group = self.group.name.clone();
             let resume = PolicyDecision::Resume { group, instance, expired: true };
             self.decisions.push(Decision::Policy(resume));
         }
-        if let Some(next) = self.own.countdown.next().filter(|next| *next > now) {
-            self.next = self.next.min(next);
+        if let Some(next) = self.runtime.maintenance.next().filter(|next| *next > now) {
+            self.next_check = self.next_check.min(next);
         }
     }
 

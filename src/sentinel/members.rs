@@ -32,14 +32,14 @@ use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeMap;
 
 /// Minimum interval between reports of the same duplicate ID.
-const DUPLICATE_PACE: Duration = Duration::from_secs(60);
+const DUPLICATE_REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Local state for membership: the leader's job progress, join requests and duplicate ID reports.
 #[derive(Debug, Default)]
-pub(super) struct Care {
+pub(super) struct MembershipJobState {
     steady_since: Option<Instant>,
     not_before: Option<Instant>,
-    told: BTreeMap<NodeId, Instant>,
+    duplicate_reported_at: BTreeMap<NodeId, Instant>,
     /// Sentinels that announced an exit which has not been reported yet.
     pub failing: BTreeMap<NodeId, Instant>,
     /// Incremented whenever the result of [`Sentinel::reach`] may change.
@@ -59,7 +59,7 @@ impl Sentinel {
         self.recheck_peers();
         let (membership, votes) = (&self.ledger.membership, self.consensus.members());
         let own = self.config.id;
-        self.care.version += 1;
+        self.membership_jobs.version += 1;
         if membership.members.is_empty() || self.removed {
             return;
         }
@@ -85,10 +85,10 @@ impl Sentinel {
     /// removed.
     pub(super) fn follow_members(&mut self, actions: &mut Vec<Action>) {
         let members = self.consensus.members();
-        if *members == self.care.known {
+        if *members == self.membership_jobs.known {
             return;
         }
-        self.care.known = members.clone();
+        self.membership_jobs.known = members.clone();
         let (own, counted) = (self.config.id, !members.voters.is_empty());
         if counted && !members.contains(own) && self.ledger.membership.is_removed(own) {
             self.leave(actions);
@@ -99,7 +99,7 @@ impl Sentinel {
 
     /// Increases whenever the result of [`Self::reach`] may have changed.
     pub fn members_version(&self) -> u64 {
-        self.care.version
+        self.membership_jobs.version
     }
 
     /// The configured announce address, or `None` if the committed one applies.
@@ -118,8 +118,8 @@ impl Sentinel {
             return;
         }
         self.removed = true;
-        self.refuse_held(REMOVED, actions);
-        self.care.version += 1;
+        self.refuse_queued_commands(REMOVED, actions);
+        self.membership_jobs.version += 1;
         let mut out = Vec::new();
         self.consensus.leave(&mut out);
         for action in out {
@@ -142,20 +142,20 @@ impl Sentinel {
     }
 
     /// Reports that another process claims the ID of a live peer. Rate-limited.
-    pub(super) fn duplicate(&mut self, now: Now, id: NodeId, actions: &mut Vec<Action>) {
+    pub(super) fn report_duplicate_id(&mut self, now: Now, id: NodeId, actions: &mut Vec<Action>) {
         let known = self.peers.contains_key(&id) || id == self.config.id;
-        let told = self.care.told.get(&id).is_some_and(|at| now.mono.since(*at) < DUPLICATE_PACE);
-        if !known || told {
+        let recently_reported = self.membership_jobs.duplicate_reported_at.get(&id).is_some_and(|at| now.mono.since(*at) < DUPLICATE_REPORT_INTERVAL);
+        if !known || recently_reported {
             return;
         }
         let command = PeerCommand::Duplicate { id };
-        if self.in_office() {
+        if self.is_active_leader() {
             let recent = MemberDecision::Duplicate { id };
             if self.propose(now, vec![Decision::Member(recent)], actions).is_ok() {
-                self.care.told.insert(id, now.mono);
+                self.membership_jobs.duplicate_reported_at.insert(id, now.mono);
             }
         } else if let Some(to) = self.consensus.leader().filter(|to| *to != self.config.id) {
-            self.care.told.insert(id, now.mono);
+            self.membership_jobs.duplicate_reported_at.insert(id, now.mono);
             // Request ID 0 is never assigned, so the reply is ignored.
             let argv = super::Command::Peer(command).words();
             actions.push(Action::SendPeer { to, message: PeerMessage::Forward { id: 0, argv } });
@@ -163,9 +163,9 @@ impl Sentinel {
     }
 
     /// Handles a peer's report of a duplicate ID. Several peers may send the same report.
-    pub(super) fn take_duplicate(&mut self, now: Now, id: NodeId, actions: &mut Vec<Action>) {
+    pub(super) fn on_duplicate_report(&mut self, now: Now, id: NodeId, actions: &mut Vec<Action>) {
         if self.consensus.role() == Role::Leader {
-            self.duplicate(now, id, actions);
+            self.report_duplicate_id(now, id, actions);
         }
     }
 
@@ -203,7 +203,7 @@ impl Sentinel {
             let leader = leader == Some(id);
             MemberFacts { id, address, state, leader, own, connected, uuid, run_id, log_version }
         };
-        let goes = match &membership.job {
+        let leaving = match &membership.job {
             Some(Job::Remove { id }) => Some(*id),
             Some(Job::Add { replaces, .. }) => *replaces,
             None => None,
@@ -213,7 +213,7 @@ impl Sentinel {
             .iter()
             .map(|(id, member)| {
                 let state = match member.learner {
-                    _ if goes == Some(*id) => "leaving",
+                    _ if leaving == Some(*id) => "leaving",
                     true if self.ledger.admissions.non_voters.contains(id) => "non-voter",
                     true => "learner",
                     false => "voter",

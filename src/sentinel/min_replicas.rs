@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 
 /// How often to verify that the server still has the managed values.
 const READ_EVERY: Duration = Duration::from_secs(5);
-const GIVE_BACK_AGAIN: Duration = Duration::from_secs(2);
+const RESTORE_RETRY: Duration = Duration::from_secs(2);
 const READ_AGAIN: Duration = Duration::from_millis(500);
 /// Added to down-after to cover the server's whole-second clock, its 1 s cron, and the time a leader needs to
 /// notice a lost replica. A healthy master is thus never blocked before its sync set has shrunk.
@@ -37,33 +37,33 @@ pub struct MinReplicas {
 
 /// What this leader knows of the master's two settings.
 #[derive(Debug, Default)]
-pub(super) struct MinReplicasBook {
+pub(super) struct MinReplicasState {
     /// The server and connection generation that this state describes.
-    of: Option<(Address, u64)>,
-    shown: Option<MinReplicas>,
+    connection: Option<(Address, u64)>,
+    observed: Option<MinReplicas>,
     read_at: Option<Instant>,
     /// The committed value, once seen on the server. A later difference is an external change.
     verified: Option<MinReplicas>,
     /// Nothing is read or set for a while after a refusal.
     refused_at: Option<Instant>,
     /// The master pings its replicas less often than every second.
-    pings_seldom: bool,
+    slow_ping_period: bool,
     /// When each server's original values were last restored. Avoids repeating it while the commit is
     /// pending.
-    given_back: BTreeMap<Address, Instant>,
+    restored_at: BTreeMap<Address, Instant>,
 }
 
-impl MinReplicasBook {
+impl MinReplicasState {
     /// Records the reply to CONFIG GET, or an error from CONFIG GET or CONFIG SET.
     pub fn answered(&mut self, now: Instant, from: &Address, generation: u64, reply: &Reply) {
-        if self.of.as_ref() != Some(&(from.clone(), generation)) {
+        if self.connection.as_ref() != Some(&(from.clone(), generation)) {
             return;
         }
         if reply.error().is_some() {
             self.refused_at = Some(now);
         } else if let Some(shown) = read(reply) {
-            self.shown = Some(shown);
-            self.pings_seldom = value(reply, "repl-ping-replica-period").is_some_and(|seconds| seconds > 1);
+            self.observed = Some(shown);
+            self.slow_ping_period = value(reply, "repl-ping-replica-period").is_some_and(|seconds| seconds > 1);
         }
     }
 }
@@ -90,7 +90,7 @@ fn combine(wanted: usize, lag_s: u64, own: MinReplicas) -> MinReplicas {
 impl Sentinel {
     /// Restores the operator's values before a group is removed, because no sentinel would lower them
     /// afterwards. If the removal fails, management resumes.
-    pub(super) fn give_back_before(
+    pub(super) fn restore_min_replicas_on_remove(
         &mut self,
         now: Instant,
         decisions: &[Decision],
@@ -116,8 +116,8 @@ fn setting(value: MinReplicas) -> [Request; 2] {
 
 impl Work<'_> {
     pub(super) fn manage_min_replicas(&mut self) {
-        self.give_back();
-        if self.group.bundled || self.group.confirm || !self.master_is_sound() {
+        self.restore_demoted_min_replicas();
+        if self.group.bundled || self.group.confirm || !self.master_matches_ledger() {
             return;
         }
         let master = self.group.master.clone();
@@ -125,32 +125,32 @@ impl Work<'_> {
         let Some(run_id) = instance.current().and_then(|facts| facts.run_id.clone()) else { return };
         let known = self.group.managed.get(&master).cloned();
         if !self.group.settings.manage_min_replicas {
-            if known.is_some_and(|known| self.set_back(&master, known.own)) {
+            if known.is_some_and(|known| self.restore_min_replicas(&master, known.own)) {
                 self.unmanage(&master);
             }
             return;
         }
         let of = Some((master.clone(), instance.generation));
-        let book = &mut self.own.min_replicas;
-        if book.of != of {
-            let given_back = std::mem::take(&mut book.given_back);
-            *book = MinReplicasBook { of, given_back, ..MinReplicasBook::default() };
+        let state = &mut self.runtime.min_replicas;
+        if state.connection != of {
+            let given_back = std::mem::take(&mut state.restored_at);
+            *state = MinReplicasState { connection: of, restored_at: given_back, ..MinReplicasState::default() };
         }
-        if book.refused_at.is_some_and(|at| self.now.since(at) < READ_EVERY) {
+        if state.refused_at.is_some_and(|at| self.now.since(at) < READ_EVERY) {
             return;
         }
         // Without writes, only pings show a replica that its master is alive (guarantee P5: no failover of a
         // live master), and the default period of 10 s is longer than down-after.
-        if std::mem::take(&mut book.pings_seldom) {
+        if std::mem::take(&mut state.slow_ping_period) {
             self.send(&master, Request::SetPingPeriod);
         }
-        let book = &mut self.own.min_replicas;
-        let pace = if book.shown.is_some() { READ_EVERY } else { READ_AGAIN };
-        if book.read_at.is_none_or(|at| self.now.since(at) >= pace) {
-            book.read_at = Some(self.now);
+        let state = &mut self.runtime.min_replicas;
+        let pace = if state.observed.is_some() { READ_EVERY } else { READ_AGAIN };
+        if state.read_at.is_none_or(|at| self.now.since(at) >= pace) {
+            state.read_at = Some(self.now);
             self.send(&master, Request::ReadMinReplicas);
         }
-        let Some(shown) = self.own.min_replicas.shown else { return };
+        let Some(shown) = self.runtime.min_replicas.observed else { return };
         // An external CONFIG REWRITE may have saved the managed value, which then survives a restart.
         let known = known.filter(|known| known.run_id == run_id || known.value == shown);
         let (wanted, lag_s) = self.wanted_min_replicas();
@@ -158,7 +158,7 @@ impl Work<'_> {
             // Nothing to set or report yet.
             None if wanted == 0 => return,
             None => shown,
-            Some(known) if self.is_an_operators(shown, known) => shown,
+            Some(known) if self.is_operator_value(shown, known) => shown,
             Some(known) => known.own,
         };
         let value = combine(wanted, lag_s, own);
@@ -173,23 +173,23 @@ impl Work<'_> {
                 full: value.count >= self.group.sync_set().quorum,
             });
         } else if shown == value {
-            self.own.min_replicas.verified = Some(value);
+            self.runtime.min_replicas.verified = Some(value);
         } else if self.set_min_replicas(&master, value) {
             // Read back at once: OK is trusted only when the server shows the value.
-            let book = &mut self.own.min_replicas;
-            book.shown = None;
-            book.read_at = Some(self.now);
+            let state = &mut self.runtime.min_replicas;
+            state.observed = None;
+            state.read_at = Some(self.now);
             self.send(&master, Request::ReadMinReplicas);
         }
     }
 
     /// Whether the observed value is neither the committed one nor one that this fleet could have set
     /// earlier.
-    fn is_an_operators(&self, shown: MinReplicas, known: &Managed) -> bool {
+    fn is_operator_value(&self, shown: MinReplicas, known: &Managed) -> bool {
         if shown == known.value {
             return false;
         }
-        let verified = self.own.min_replicas.verified == Some(known.value);
+        let verified = self.runtime.min_replicas.verified == Some(known.value);
         let ours_at_most = self.group.sync_set().quorum.max(known.lent).max(known.own.count);
         verified || shown.count > ours_at_most
     }
@@ -215,7 +215,7 @@ impl Work<'_> {
     }
 
     /// Restores the operator's values on servers that are no longer master.
-    fn give_back(&mut self) {
+    fn restore_demoted_min_replicas(&mut self) {
         for (address, managed) in self.group.managed.clone() {
             if address == self.group.master {
                 continue;
@@ -223,20 +223,20 @@ impl Work<'_> {
             let facts = self.registry.get(&address).and_then(Instance::current);
             let forgotten = !self.group.knows(&address);
             let demoted = facts.is_some_and(|facts| facts.role == Role::Replica);
-            if forgotten || (demoted && self.set_back(&address, managed.own)) {
+            if forgotten || (demoted && self.restore_min_replicas(&address, managed.own)) {
                 self.unmanage(&address);
             }
         }
     }
 
-    fn set_back(&mut self, address: &Address, own: MinReplicas) -> bool {
-        let last = self.own.min_replicas.given_back.get(address);
-        if last.is_some_and(|at| self.now.since(*at) < GIVE_BACK_AGAIN)
+    fn restore_min_replicas(&mut self, address: &Address, own: MinReplicas) -> bool {
+        let last = self.runtime.min_replicas.restored_at.get(address);
+        if last.is_some_and(|at| self.now.since(*at) < RESTORE_RETRY)
             || !self.set_min_replicas(address, own)
         {
             return false;
         }
-        self.own.min_replicas.given_back.insert(address.clone(), self.now);
+        self.runtime.min_replicas.restored_at.insert(address.clone(), self.now);
         true
     }
 
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn an_operators_higher_value_stands_and_a_lower_one_is_raised() {
+    fn higher_operator_value_is_kept_and_lower_is_raised() {
         for (wanted, own, set) in [
             (1, pair(0, 10), pair(1, 8)),
             (1, pair(1, 5), pair(1, 5)),
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_of_another_connection_are_none() {
+    fn replies_from_other_connection_are_ignored() {
         let address = Address::new("h", 1);
         let text = |text: &str| Reply::Bulk(text.as_bytes().to_vec());
         let reply = Reply::Array(vec![
@@ -287,14 +287,14 @@ mod tests {
             text("min-replicas-to-write"),
             text("2"),
         ]);
-        let mut book = MinReplicasBook { of: Some((address.clone(), 3)), ..MinReplicasBook::default() };
-        book.answered(Instant::ZERO, &address, 2, &reply);
-        assert_eq!(book.shown, None);
-        book.answered(Instant::ZERO, &address, 3, &Reply::Array(vec![text("min-replicas-to-write")]));
-        assert_eq!((book.shown, book.refused_at), (None, None));
-        book.answered(Instant::ZERO, &address, 3, &reply);
-        assert_eq!(book.shown, Some(pair(2, 10)));
-        book.answered(Instant::ZERO, &address, 3, &Reply::Error("NOPERM".into()));
-        assert!(book.refused_at.is_some());
+        let mut state = MinReplicasState { connection: Some((address.clone(), 3)), ..MinReplicasState::default() };
+        state.answered(Instant::ZERO, &address, 2, &reply);
+        assert_eq!(state.observed, None);
+        state.answered(Instant::ZERO, &address, 3, &Reply::Array(vec![text("min-replicas-to-write")]));
+        assert_eq!((state.observed, state.refused_at), (None, None));
+        state.answered(Instant::ZERO, &address, 3, &reply);
+        assert_eq!(state.observed, Some(pair(2, 10)));
+        state.answered(Instant::ZERO, &address, 3, &Reply::Error("NOPERM".into()));
+        assert!(state.refused_at.is_some());
     }
 }

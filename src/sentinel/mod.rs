@@ -155,7 +155,7 @@ use crate::model::drill::Scorecard;
 use crate::model::event::{Event, EventKind};
 use crate::model::{Address, Epoch, NodeId, TlsFault};
 use crate::resp::Reply;
-pub use bugs::Bugs;
+pub use bugs::InjectedBugs;
 pub use command::Command;
 pub use node::{Identity, Sentinel, StartError};
 pub use peer::PeerMessage;
@@ -164,7 +164,7 @@ pub use rejection::Rejection;
 pub use request::{Request, RequestId};
 use std::collections::BTreeMap;
 pub use veto::Verdict;
-pub use wish::{Switchover, Wish};
+pub use wish::{Switchover, FailoverRequest};
 
 /// An inbound client connection, numbered by the shell.
 pub use crate::session::SessionId;
@@ -305,7 +305,7 @@ pub enum Action {
     Respond { session: SessionId, bytes: Vec<u8> },
     /// Assigns this webhook's deliveries to this node (`None`: to another node). Repeated when an operator
     /// changes the webhook.
-    Webhook { name: String, office: Option<crate::model::webhook::Office> },
+    Webhook { name: String, office: Option<crate::model::webhook::WebhookAssignment> },
     /// Assigns scripts and hooks to this node, except those in `done` (`None`: to another node).
     Errands { done: Option<errands::Done> },
     /// Ask this hook, within its deadline, whether the failover of this epoch may go on; the body is JSON.

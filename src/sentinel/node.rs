@@ -5,14 +5,14 @@ mod pause;
 mod peers;
 mod start;
 
-use super::beat::Beat;
-use super::bugs::Bugs;
+use super::beat::HeartbeatTracker;
+use super::bugs::InjectedBugs;
 use super::credentials::Credentials;
-use super::drill::Rehearsal;
+use super::drill::Preflight;
 use super::errands::Done;
 use super::guard::FleetGuard;
-use super::members::Care;
-use super::propose::held::Held;
+use super::members::MembershipJobState;
+use super::propose::held::QueuedCommand;
 use super::registry::Registry;
 use super::schedule::Schedule;
 use super::supervision::Supervision;
@@ -44,7 +44,7 @@ pub(super) enum Timer {
 
 /// The recipient of a command's reply.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Asker {
+pub(super) enum ReplyTo {
     Session(SessionId),
     Peer { id: NodeId, request: u64 },
 }
@@ -59,57 +59,57 @@ pub struct Sentinel {
     pub(super) address: Address,
     pub(super) credentials: Credentials,
     /// Set by the simulator only: no configuration and no command reaches it.
-    pub bugs: Bugs,
+    pub bugs: InjectedBugs,
     pub(super) started_at: Instant,
     pub(super) consensus: Consensus,
     pub(super) ledger: Ledger,
     /// Id of the latest event emitted since startup.
-    pub(super) told: u64,
-    pub(super) beat: Beat,
-    pub(super) next_beat: Instant,
+    pub(super) last_emitted_event: u64,
+    pub(super) heartbeats: HeartbeatTracker,
+    pub(super) next_heartbeat: Instant,
     /// As leader: when to send the next state digest.
-    pub(super) next_state: Instant,
+    pub(super) next_digest: Instant,
     /// When this node became leader, while it is.
     pub(super) leader_since: Option<Instant>,
     /// The last term in which this node proposed its `Lead` entry.
-    pub(super) office_term: u64,
+    pub(super) announced_term: u64,
     /// When this node last offered leadership to a sentinel of an older version.
-    pub(super) offered_at: Option<Instant>,
+    pub(super) leadership_offered_at: Option<Instant>,
     pub(super) peers: BTreeMap<NodeId, Peer>,
     pub(super) registry: Registry,
     pub(super) groups: BTreeMap<String, Box<Supervision>>,
     /// Decisions from this turn's group checks, to be proposed as one batch.
-    pub(super) agenda: Vec<super::agenda::Item>,
+    pub(super) proposal_batch: Vec<super::agenda::Item>,
     pub(super) schedule: Schedule<Timer>,
     pub(super) next_request: u64,
-    pub(super) pending: BTreeMap<u64, (u64, Asker)>,
+    pub(super) pending: BTreeMap<u64, (u64, ReplyTo)>,
     pub(super) forwarded: BTreeMap<u64, (SessionId, Instant)>,
     pub(super) next_forward: u64,
     pub(super) failover_replies: super::switchover::replies::FailoverReplies,
     /// Commands that wait for a leader, oldest first.
-    pub(super) held: VecDeque<Held>,
+    pub(super) queued_commands: VecDeque<QueuedCommand>,
     pub(super) unreadable: Option<String>,
     pub(super) webhooks: super::webhooks::Reports,
     /// Script and hook progress that is not committed yet.
-    pub(super) errands_done: Done,
-    pub(super) errands_told: Vec<(EventKind, String)>,
-    pub(super) next_errands: Option<Instant>,
+    pub(super) hook_progress: Done,
+    pub(super) pending_hook_events: Vec<(EventKind, String)>,
+    pub(super) next_hook_commit: Option<Instant>,
     /// The crash points set by SIMULATE-FAILURE.
     pub(super) simulated_failures: u8,
     pub(super) guard: FleetGuard,
-    pub(super) commits: super::commits::Commits,
-    pub(super) care: Care,
+    pub(super) commits: super::commits::CommitLatency,
+    pub(super) membership_jobs: MembershipJobState,
     /// Removed from the fleet: it no longer votes, monitors or answers.
     pub(super) removed: bool,
     pub(super) ended: bool,
-    pub(super) outgrown: Option<consensus::StateTooLarge>,
+    pub(super) snapshot_too_large: Option<consensus::StateTooLarge>,
     /// Time of the next peer liveness check.
-    pub(super) next_roll_call: Instant,
+    pub(super) next_peer_check: Instant,
     /// Time of the next drill check.
-    pub(super) next_drill_look: Instant,
+    pub(super) next_drill_check: Instant,
     /// The scorecard of this node's drill, until it is committed.
     pub(super) drill_card: Option<Box<Scorecard>>,
-    pub(super) rehearsal: Rehearsal,
+    pub(super) drill_preflight: Preflight,
     pub(super) releases: super::release::Releases,
 }
 
@@ -132,7 +132,7 @@ impl Sentinel {
 
     /// `floor`, or the time for a commit that queues behind another one, if that is longer.
     pub(super) fn commit_timeout(&self, floor: Duration) -> Duration {
-        let round_trip = self.beat.round_trip().max(self.beat.lag() / 2);
+        let round_trip = self.heartbeats.round_trip().max(self.heartbeats.lag() / 2);
         floor.max(self.commits.latest().max(self.consensus.write_duration() + round_trip) * 3)
     }
 
@@ -140,25 +140,25 @@ impl Sentinel {
         if self.ended || self.removed {
             return;
         }
-        self.notice_own_pause(now.mono);
+        self.detect_own_pause(now.mono);
         match input {
             Input::Tick => {}
-            Input::Persisted { count } => self.drive(now, consensus::Input::Persisted { count }, actions),
+            Input::Persisted { count } => self.step_consensus(now, consensus::Input::Persisted { count }, actions),
             Input::PeerUp { id, uuid, run_id, address, log_version } => {
                 if !self.has_removed(id) {
                     self.peers.entry(id).or_default().log_version = log_version;
                 }
                 self.peer_up(now, id, uuid, run_id, address, actions);
             }
-            Input::PeerDuplicate { id } => self.duplicate(now, id, actions),
+            Input::PeerDuplicate { id } => self.report_duplicate_id(now, id, actions),
             Input::Removed => return self.leave(actions),
             Input::PeerDown { id } => {
                 if let Some(peer) = self.peers.get_mut(&id) {
                     peer.connected = false;
                 }
-                self.drive(now, consensus::Input::Unreachable { peer: id }, actions);
+                self.step_consensus(now, consensus::Input::Unreachable { peer: id }, actions);
             }
-            Input::Peer { from, message } => self.peer_says(now, from, message, actions),
+            Input::Peer { from, message } => self.on_peer_message(now, from, message, actions),
             Input::LinkUp { instance } => self.link_up(now.mono, &instance),
             Input::LoginTried { instance, accepted } => self.login_tried(now.mono, &instance, accepted),
             Input::LinkDown { instance, why } => self.link_down(now.mono, &instance, why),
@@ -166,11 +166,11 @@ impl Sentinel {
                 self.release_answered(&instance, request, actions);
                 // Replies are very frequent and mostly routine. Any work that one triggers is scheduled for
                 // now, and runs together with that of the other replies already received.
-                return self.replied(now.mono, &instance, request, &reply, actions);
+                return self.on_reply(now.mono, &instance, request, &reply, actions);
             }
-            Input::Called { instance, message } => self.called(now.mono, &instance, &message),
-            Input::ErrandsProgress(done) => self.errands_progress(now, done),
-            Input::ErrandTold { kind, payload } => self.errand_told(now, kind, payload),
+            Input::Called { instance, message } => self.on_push_message(now.mono, &instance, &message),
+            Input::ErrandsProgress(done) => self.on_hook_progress(now, done),
+            Input::ErrandTold { kind, payload } => self.queue_hook_event(now, kind, payload),
             Input::HookAnswered { group, epoch, verdict } => {
                 self.hook_answered(now.mono, &group, epoch, verdict);
             }
@@ -179,21 +179,21 @@ impl Sentinel {
             }
             Input::Webhook(progress) => self.webhooks.take(now.mono, progress),
             Input::DrillEnded { card } => self.drill_ended(card),
-            Input::Rehearsed { group, trouble } => self.rehearsed(now, group, trouble, actions),
+            Input::Rehearsed { group, trouble } => self.on_preflight_result(now, group, trouble, actions),
         }
         if self.consensus.next_wakeup().is_some_and(|at| at <= now.mono) {
-            self.drive(now, consensus::Input::Tick, actions);
+            self.step_consensus(now, consensus::Input::Tick, actions);
         }
         if self.removed {
             return;
         }
         self.expire_releases(now.mono, actions);
-        self.keep_office(now, actions);
+        self.run_fleet_duties(now, actions);
         for _ in 0..TURNS_MAX {
             match self.schedule.pop_due(now.mono) {
-                Some(Timer::Instance(address)) => self.tend(now.mono, &address, actions),
-                Some(Timer::Group(name)) => self.look_after(now, &name, actions),
-                None if self.propose_agenda(now, actions) => {}
+                Some(Timer::Instance(address)) => self.probe_instance(now.mono, &address, actions),
+                Some(Timer::Group(name)) => self.check_group(now, &name, actions),
+                None if self.propose_batch(now, actions) => {}
                 None => break,
             }
         }
@@ -204,12 +204,12 @@ impl Sentinel {
         if self.ended || self.removed {
             return None;
         }
-        let beat = (self.consensus.role() == Role::Leader).then_some(self.next_beat);
-        let held = self.held.front().map(|held| held.until);
+        let beat = (self.consensus.role() == Role::Leader).then_some(self.next_heartbeat);
+        let held = self.queued_commands.front().map(|held| held.until);
         let answer =
             self.forwarded.values().map(|(_, at)| *at).chain(held).chain(self.releases.next_deadline()).min();
-        let webhooks = self.webhooks.due.filter(|_| self.in_office());
-        let errands = self.next_errands.filter(|_| self.in_office());
+        let webhooks = self.webhooks.due.filter(|_| self.is_active_leader());
+        let errands = self.next_hook_commit.filter(|_| self.is_active_leader());
         [self.consensus.next_wakeup(), self.schedule.next(), beat, answer, errands, webhooks]
             .into_iter()
             .flatten()
@@ -219,7 +219,7 @@ impl Sentinel {
     /// Set when the committed state no longer fits into a snapshot. Nothing is lost, but the log grows
     /// without bound.
     pub fn outgrown(&self) -> Option<consensus::StateTooLarge> {
-        self.outgrown
+        self.snapshot_too_large
     }
 
     pub fn id(&self) -> NodeId {
@@ -267,6 +267,6 @@ impl Sentinel {
     pub fn hand_over(&mut self, now: Now, actions: &mut Vec<Action>) {
         let mut out = Vec::new();
         self.consensus.hand_over(|_| true, &mut out);
-        self.carry_out(now, out, false, actions);
+        self.handle_consensus_actions(now, out, false, actions);
     }
 }

@@ -38,11 +38,11 @@ fn reports<'a>(
     instance: &'a Address,
     now: Instant,
 ) -> impl Iterator<Item = &'a View> {
-    heard(peers, group, instance, now).map(|(_, view)| view)
+    reports_by_peer(peers, group, instance, now).map(|(_, view)| view)
 }
 
 /// Fresh reports with their senders. Learners are excluded because they have no vote.
-fn heard<'a>(
+fn reports_by_peer<'a>(
     peers: &'a BTreeMap<NodeId, Peer>,
     group: &'a Group,
     instance: &'a Address,
@@ -57,19 +57,19 @@ fn heard<'a>(
 }
 
 /// The other sentinels whose fresh report says that this instance is down or refused.
-pub fn accusers(
+pub fn down_voters(
     peers: &BTreeMap<NodeId, Peer>,
     group: &Group,
     instance: &Address,
     now: Instant,
 ) -> Vec<NodeId> {
-    heard(peers, group, instance, now)
+    reports_by_peer(peers, group, instance, now)
         .filter(|(_, view)| view.sdown || view.refused_ms.is_some())
         .map(|(id, _)| id)
         .collect()
 }
 
-pub fn judge(group: &Group, registry: &Registry, peers: &BTreeMap<NodeId, Peer>, now: Instant) -> Verdict {
+pub fn evaluate(group: &Group, registry: &Registry, peers: &BTreeMap<NodeId, Peer>, now: Instant) -> Verdict {
     let Some(master) = registry.get(&group.master) else { return Verdict::Well };
     if !subjective::suspect(master, group, now) && !subjective::down(master, group, now) {
         return Verdict::Well;
@@ -105,8 +105,8 @@ pub fn judge(group: &Group, registry: &Registry, peers: &BTreeMap<NodeId, Peer>,
             .any(|v| v.link_up == Some(true) && v.streamed_ms.is_some_and(|ms| ms < down_after_ms))
     });
     // A master that answers with an error such as LOADING or BUSY is down, not unreachable.
-    let witnessed = || replicas().any(|(_, replica)| subjective::witness(replica, group, now));
-    if !subjective::declines(master) && (seen_by_others || witnessed()) {
+    let witnessed = || replicas().any(|(_, replica)| subjective::hears_master(replica, group, now));
+    if !subjective::is_refusing_service(master) && (seen_by_others || witnessed()) {
         return Verdict::Unreachable;
     }
     Verdict::Down { votes }

@@ -2,13 +2,13 @@
 
 use super::*;
 use crate::sentinel::decision::{Decision, Entry};
-use crate::sentinel::facts::Facts;
+use crate::sentinel::facts::InstanceInfo;
 use crate::sentinel::ledger::Ledger;
 use crate::sentinel::registry::Link;
 use crate::sentinel::settings::Settings;
 
 /// Group `m`, down-after 5 s, quorum 2; master h:1, replica h:2; one peer.
-struct Scene {
+struct Fixture {
     ledger: Ledger,
     registry: Registry,
     peers: BTreeMap<NodeId, Peer>,
@@ -20,7 +20,7 @@ fn ago(ms: u64) -> Instant {
     Instant::from_millis(100_000 - ms)
 }
 
-fn scene() -> Scene {
+fn fixture() -> Fixture {
     let mut ledger = Ledger::default();
     let group = "m".to_owned();
     let settings = Settings::with_quorum(2);
@@ -40,22 +40,22 @@ fn scene() -> Scene {
         instance.link = Link::Up;
         registry.insert(Address::new("h", port), instance);
     }
-    Scene { ledger, registry, peers: BTreeMap::from([(2, Peer::default())]) }
+    Fixture { ledger, registry, peers: BTreeMap::from([(2, Peer::default())]) }
 }
 
-impl Scene {
+impl Fixture {
     fn master(&mut self) -> &mut Instance {
         self.registry.get_mut(&Address::new("h", 1)).unwrap()
     }
 
-    fn replica_says(&mut self, asked_ms_ago: u64, link: &str, streamed_ms_ago: u64) {
+    fn set_replica_info(&mut self, asked_ms_ago: u64, link: &str, streamed_ms_ago: u64) {
         let text = format!("role:slave\nmaster_host:h\nmaster_port:1\nmaster_link_status:{link}\n");
         let replica = self.registry.get_mut(&Address::new("h", 2)).unwrap();
-        replica.facts = Facts::read(&text, ago(asked_ms_ago), 0);
+        replica.facts = InstanceInfo::read(&text, ago(asked_ms_ago), 0);
         replica.streamed_at = Some(ago(streamed_ms_ago));
     }
 
-    fn peer_says(&mut self, sdown: bool, refused_ms: Option<u64>) {
+    fn set_peer_view(&mut self, sdown: bool, refused_ms: Option<u64>) {
         let peer = self.peers.get_mut(&2).unwrap();
         peer.views_at = Some(ago(50));
         peer.views = vec![View {
@@ -71,48 +71,48 @@ impl Scene {
     }
 
     fn verdict(&self) -> Verdict {
-        judge(&self.ledger.groups["m"], &self.registry, &self.peers, NOW)
+        evaluate(&self.ledger.groups["m"], &self.registry, &self.peers, NOW)
     }
 }
 
 #[test]
 fn silence_needs_down_after_and_a_quorum() {
-    let mut scene = scene();
-    assert_eq!(scene.verdict(), Verdict::Well);
-    scene.replica_says(100, "down", 20_000);
-    scene.master().valid_at = ago(4000);
-    scene.peer_says(true, None);
-    assert_eq!(scene.verdict(), Verdict::Suspect);
-    scene.master().valid_at = ago(5001);
-    assert_eq!(scene.verdict(), Verdict::Down { votes: 2 });
-    scene.peer_says(false, None);
-    assert_eq!(scene.verdict(), Verdict::Suspect);
+    let mut fixture = fixture();
+    assert_eq!(fixture.verdict(), Verdict::Well);
+    fixture.set_replica_info(100, "down", 20_000);
+    fixture.master().valid_at = ago(4000);
+    fixture.set_peer_view(true, None);
+    assert_eq!(fixture.verdict(), Verdict::Suspect);
+    fixture.master().valid_at = ago(5001);
+    assert_eq!(fixture.verdict(), Verdict::Down { votes: 2 });
+    fixture.set_peer_view(false, None);
+    assert_eq!(fixture.verdict(), Verdict::Suspect);
 }
 
 #[test]
-fn a_replica_that_still_hears_the_master_is_a_witness() {
-    let mut scene = scene();
-    scene.master().valid_at = ago(9000);
-    scene.peer_says(true, None);
-    scene.replica_says(100, "up", 200);
-    assert_eq!(scene.verdict(), Verdict::Unreachable);
-    scene.replica_says(100, "up", 5001);
-    assert_eq!(scene.verdict(), Verdict::Down { votes: 2 });
+fn streaming_replica_makes_master_unreachable_not_down() {
+    let mut fixture = fixture();
+    fixture.master().valid_at = ago(9000);
+    fixture.set_peer_view(true, None);
+    fixture.set_replica_info(100, "up", 200);
+    assert_eq!(fixture.verdict(), Verdict::Unreachable);
+    fixture.set_replica_info(100, "up", 5001);
+    assert_eq!(fixture.verdict(), Verdict::Down { votes: 2 });
 }
 
 #[test]
-fn a_refusal_waits_for_the_replicas_word() {
-    let mut scene = scene();
-    scene.master().refused_since = Some(ago(400));
-    scene.peer_says(false, Some(350));
+fn crash_verdict_needs_replica_confirmation() {
+    let mut fixture = fixture();
+    fixture.master().refused_since = Some(ago(400));
+    fixture.set_peer_view(false, Some(350));
     // A replica report from before the refusal does not count.
-    scene.replica_says(500, "down", 600);
-    assert_eq!(scene.verdict(), Verdict::Suspect);
-    scene.replica_says(100, "up", 100);
-    assert_eq!(scene.verdict(), Verdict::Suspect);
-    scene.replica_says(100, "down", 600);
-    assert_eq!(scene.verdict(), Verdict::Crashed { votes: 2 });
+    fixture.set_replica_info(500, "down", 600);
+    assert_eq!(fixture.verdict(), Verdict::Suspect);
+    fixture.set_replica_info(100, "up", 100);
+    assert_eq!(fixture.verdict(), Verdict::Suspect);
+    fixture.set_replica_info(100, "down", 600);
+    assert_eq!(fixture.verdict(), Verdict::Crashed { votes: 2 });
     // One sentinel alone, or one that only just saw it, is not enough.
-    scene.peer_says(false, Some(299));
-    assert_eq!(scene.verdict(), Verdict::Suspect);
+    fixture.set_peer_view(false, Some(299));
+    assert_eq!(fixture.verdict(), Verdict::Suspect);
 }

@@ -6,7 +6,7 @@ use super::feature_level;
 use super::fleet_settings::{BLAST_RADIUS, LONGEST_LEASE, RESOLVE_HOSTNAMES};
 use super::ledger::{BASE_LEVEL, MemberDecision, groups_max};
 use super::node::{Peer, Sentinel, Timer};
-use super::propose::{UNKNOWN_FATE, respond};
+use super::propose::{OUTCOME_UNKNOWN, respond};
 use super::settings::Settings;
 use super::{Action, PeerMessage};
 use crate::consensus::Role;
@@ -23,9 +23,9 @@ const CONFIGURED_AT_ONCE: usize = 100;
 
 impl Sentinel {
     pub(super) fn role_changed(&mut self, now: Now, role: Role, actions: &mut Vec<Action>) {
-        self.commits.forget();
-        self.beat.reset();
-        self.next_beat = now.mono;
+        self.commits.reset();
+        self.heartbeats.reset();
+        self.next_heartbeat = now.mono;
         for peer in self.peers.values_mut() {
             peer.views.clear();
             peer.views_at = None;
@@ -35,71 +35,71 @@ impl Sentinel {
         let forgotten = self.bugs.old_leases_forgotten;
         let lease = if forgotten { 0 } else { self.config.lease_milliseconds };
         let lease = Duration::from_millis(lease);
-        for (name, own) in &mut self.groups {
-            own.new_term(now.mono, lease);
+        for (name, runtime) in &mut self.groups {
+            runtime.new_term(now.mono, lease);
             self.schedule.sooner(&Timer::Group(name.clone()), now.mono);
         }
         if led && role != Role::Leader {
             self.assign_webhooks(false, actions);
-            self.assign_errands(false, actions);
+            self.assign_hook_jobs(false, actions);
         }
-        for (_, (_, asker)) in std::mem::take(&mut self.pending) {
-            self.answer(asker, Some(UNKNOWN_FATE), actions);
+        for (_, (_, reply_to)) in std::mem::take(&mut self.pending) {
+            self.answer(reply_to, Some(OUTCOME_UNKNOWN), actions);
         }
         for (_, (session, _)) in std::mem::take(&mut self.forwarded) {
-            actions.push(respond(session, Some(UNKNOWN_FATE)));
+            actions.push(respond(session, Some(OUTCOME_UNKNOWN)));
         }
     }
 
     /// Whether this node is the leader, has applied all earlier terms, and has proposed its `Lead` entry.
-    pub(super) fn in_office(&self) -> bool {
-        self.consensus.leads_and_is_current() && self.office_term == self.consensus.term()
+    pub(super) fn is_active_leader(&self) -> bool {
+        self.consensus.leads_and_is_current() && self.announced_term == self.consensus.term()
     }
 
     /// Runs the leader's fleet-wide duties, and expires or forwards waiting client commands.
-    pub(super) fn keep_office(&mut self, now: Now, actions: &mut Vec<Action>) {
+    pub(super) fn run_fleet_duties(&mut self, now: Now, actions: &mut Vec<Action>) {
         if self.consensus.leads_and_is_current()
-            && self.office_term != self.consensus.term()
+            && self.announced_term != self.consensus.term()
             && !self.yields_to_older(now, actions)
         {
-            self.take_office(now, actions);
+            self.assume_leadership(now, actions);
         }
-        if self.consensus.role() == Role::Leader && self.next_beat <= now.mono {
+        if self.consensus.role() == Role::Leader && self.next_heartbeat <= now.mono {
             // Aligned with the Raft heartbeat, so that both cost one write here and one wakeup on the
             // follower.
             let half = Duration::from_millis(self.config.raft.heartbeat_milliseconds) / 2;
-            self.next_beat = self.consensus.next_heartbeat().max(now.mono + half);
+            self.next_heartbeat = self.consensus.next_heartbeat().max(now.mono + half);
             let alone = self.consensus.members().is_majority(&BTreeSet::from([self.config.id]));
-            let sequence = self.beat.send(now.mono, alone);
-            let confirmed_ms_ago = self.beat.confirmed_ms_ago(now.mono);
+            let sequence = self.heartbeats.send(now.mono, alone);
+            let confirmed_ms_ago = self.heartbeats.confirmed_ms_ago(now.mono);
             let (term, commit) = (self.consensus.term(), self.consensus.commit_index());
-            self.beat.note_commit(now.mono, commit);
+            self.heartbeats.note_commit(now.mono, commit);
             for to in self.consensus.members().ids().into_iter().filter(|id| *id != self.config.id) {
-                let echo_us = self.beat.stamp_of(to);
+                let echo_us = self.heartbeats.stamp_of(to);
                 let message = PeerMessage::Beat { term, sequence, confirmed_ms_ago, commit, echo_us };
                 actions.push(Action::SendPeer { to, message });
             }
-            self.tell_state(now.mono, actions);
+            self.send_state_digest(now.mono, actions);
         }
-        if self.in_office() {
+        if self.is_active_leader() {
             self.raise_feature_level(now, actions);
-            self.tend_admissions(now, actions);
-            self.tend_members(now, actions);
+            self.advance_admissions(now, actions);
+            self.advance_membership_job(now, actions);
             self.update_member_records(now, actions);
-            self.tell_last_words(now, actions);
-            self.tell_silence(now, actions);
+            self.report_disk_failures(now, actions);
+            self.check_peer_liveness(now, actions);
         }
         self.report_webhooks(now, actions);
-        self.look_after_drills(now, actions);
-        self.keep_errands(now, actions);
+        self.tick_drills(now, actions);
+        self.commit_hook_progress(now, actions);
         let late: Vec<u64> =
             self.forwarded.iter().filter(|(_, (_, at))| *at <= now.mono).map(|(id, _)| *id).collect();
         for id in late {
             if let Some((session, _)) = self.forwarded.remove(&id) {
-                actions.push(respond(session, Some(UNKNOWN_FATE)));
+                actions.push(respond(session, Some(OUTCOME_UNKNOWN)));
             }
         }
-        self.tend_held(now, actions);
+        self.retry_queued_commands(now, actions);
         self.answer_failovers(now.mono, actions);
     }
 
@@ -133,11 +133,11 @@ impl Sentinel {
         if older.is_empty() || !offers {
             return false;
         }
-        if self.offered_at.is_none_or(|at| now.mono.since(at) >= OFFER_AGAIN) {
-            self.offered_at = Some(now.mono);
+        if self.leadership_offered_at.is_none_or(|at| now.mono.since(at) >= OFFER_AGAIN) {
+            self.leadership_offered_at = Some(now.mono);
             let mut out = Vec::new();
             self.consensus.hand_over(|id| older.contains(&id), &mut out);
-            self.carry_out(now, out, false, actions);
+            self.handle_consensus_actions(now, out, false, actions);
         }
         true
     }
@@ -152,10 +152,10 @@ impl Sentinel {
         unlike.filter(|(_, differences)| !differences.is_empty()).collect()
     }
 
-    fn take_office(&mut self, now: Now, actions: &mut Vec<Action>) {
-        for (name, own) in &mut self.groups {
+    fn assume_leadership(&mut self, now: Now, actions: &mut Vec<Action>) {
+        for (name, runtime) in &mut self.groups {
             let open = self.ledger.group(name).and_then(|group| group.failover.as_ref());
-            own.inherited = open.map(|failover| failover.epoch);
+            runtime.inherited_failover = open.map(|failover| failover.epoch);
         }
         let mut decisions = vec![Decision::Lead {
             node: self.config.id,
@@ -166,8 +166,8 @@ impl Sentinel {
         }];
         if self.ledger.membership.members.is_empty() {
             let voters = &self.consensus.members().voters;
-            let founders = self.config.peers.iter().filter(|peer| voters.contains(&peer.id));
-            let members = founders.map(|peer| (peer.id, peer.address.clone())).collect();
+            let initial_voters = self.config.peers.iter().filter(|peer| voters.contains(&peer.id));
+            let members = initial_voters.map(|peer| (peer.id, peer.address.clone())).collect();
             decisions.push(Decision::Member(MemberDecision::Founded { members }));
         }
         let raise = self.higher_feature_level();
@@ -193,8 +193,8 @@ impl Sentinel {
             first.push((BLAST_RADIUS.to_owned(), self.config.blast_radius_percent.to_string()));
         }
         if self.ledger.fleet.resolve_hostnames.is_none() {
-            let word = if self.config.resolve_hostnames { "yes" } else { "no" };
-            first.push((RESOLVE_HOSTNAMES.to_owned(), word.to_owned()));
+            let value = if self.config.resolve_hostnames { "yes" } else { "no" };
+            first.push((RESOLVE_HOSTNAMES.to_owned(), value.to_owned()));
         }
         // A lease longer than the committed length is granted only after the new length is committed.
         if self.ledger.fleet.lease_ms.is_none_or(|agreed| agreed < self.config.lease_milliseconds) {
@@ -205,7 +205,7 @@ impl Sentinel {
         }
         let term = self.consensus.term();
         if self.propose_in_parts(now, decisions, actions) {
-            self.office_term = term;
+            self.announced_term = term;
         }
     }
 
@@ -303,11 +303,11 @@ impl Sentinel {
         peer.heard_at = Some(now.mono);
         peer.uuid = uuid;
         peer.run_id = run_id;
-        self.care.version += 1;
+        self.membership_jobs.version += 1;
         if !rejected {
             self.note_linked(id);
         }
-        if self.in_office() && !rejected {
+        if self.is_active_leader() && !rejected {
             let peer = &self.peers[&id];
             let address = peer.address.clone();
             let decision = address.and_then(|at| self.voter_decision(id, &peer.uuid, &peer.run_id, &at));

@@ -13,7 +13,7 @@ use crate::resp::Reply;
 
 /// Subscribers to the hello channel on an instance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Audience {
+pub struct HelloSubscribers {
     /// The last hello had at least one receiver.
     pub heard: bool,
     /// Subscribers of the channel; `None`: not known yet.
@@ -21,7 +21,7 @@ pub struct Audience {
 }
 
 /// Records the reply to a hello PUBLISH. Returns whether anything changed.
-pub(super) fn greeted(instance: &mut Instance, reply: &Reply) -> bool {
+pub(super) fn on_hello_reply(instance: &mut Instance, reply: &Reply) -> bool {
     let Reply::Integer(listeners) = reply else { return false };
     let before = instance.audience;
     instance.audience.heard = *listeners > 0;
@@ -32,8 +32,8 @@ pub(super) fn greeted(instance: &mut Instance, reply: &Reply) -> bool {
 }
 
 /// The answer to PUBSUB NUMSUB: the channel and its subscribers.
-pub(super) fn counted(instance: &mut Instance, reply: &Reply) -> bool {
-    let count = reply.as_array().and_then(|words| words.get(1)?.as_integer());
+pub(super) fn on_numsub_reply(instance: &mut Instance, reply: &Reply) -> bool {
+    let count = reply.as_array().and_then(|items| items.get(1)?.as_integer());
     let before = instance.audience;
     instance.audience.subscribers = count.and_then(|count| u64::try_from(count).ok());
     before != instance.audience
@@ -41,18 +41,18 @@ pub(super) fn counted(instance: &mut Instance, reply: &Reply) -> bool {
 
 impl Work<'_> {
     /// Reports other sentinels once, and again when they are gone.
-    pub(super) fn tell_other_sentinels(&mut self) {
+    pub(super) fn report_other_sentinels(&mut self) {
         let Some(subscribers) = self.master().and_then(|instance| instance.audience.subscribers) else {
             return;
         };
         let master = self.group.master.clone();
         match subscribers {
-            0 if self.group.other_sentinels => self.flag(&master, EventKind::OtherSentinelsEnd, ""),
+            0 if self.group.other_sentinels => self.propose_event(&master, EventKind::OtherSentinelsEnd, ""),
             1.. if !self.group.other_sentinels => {
                 let text = format!(
                     "#listeners {subscribers} on __sentinel__:hello: stop them, or both promote at the next failure"
                 );
-                self.flag(&master, EventKind::OtherSentinels, text);
+                self.propose_event(&master, EventKind::OtherSentinels, text);
             }
             _ => {}
         }

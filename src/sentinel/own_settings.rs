@@ -68,7 +68,7 @@ impl OwnSettings {
 }
 
 /// Validates a value as the client sent it, before encryption.
-pub fn fits(name: &str, value: &str) -> bool {
+pub fn is_valid(name: &str, value: &str) -> bool {
     match name {
         "sentinel-pass" => value.len() <= vault::BYTES_MAX,
         _ => OwnSettings::default().set(name, value).is_some(),
@@ -133,8 +133,8 @@ impl Sentinel {
 
     /// The address without overrides: the configured one, or else the one with which this sentinel was added.
     fn unannounced(&self) -> Address {
-        let told = || self.own().and_then(|own| own.found_at.clone());
-        self.config.announced().or_else(told).unwrap_or_else(|| self.address.clone())
+        let discovered = || self.own().and_then(|own| own.found_at.clone());
+        self.config.announced().or_else(discovered).unwrap_or_else(|| self.address.clone())
     }
 
     /// The committed address of a sentinel, if it has an address override.
@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_set_lies_over_the_file_and_empty_takes_it_away() {
+    fn settings_override_the_file_and_empty_values_clear_them() {
         let base = || Address::new("10.0.0.1", 26379);
         let mut own = OwnSettings::default();
         assert!(!own.announces() && own.over(base()) == base());

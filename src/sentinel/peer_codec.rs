@@ -14,19 +14,19 @@ pub const MAX_FRAME: usize = 9 * 1024 * 1024;
 pub(super) const MAX_VIEWS: usize = 65_536;
 const MAX_NAME: usize = 512;
 const MAX_HOST: usize = 253;
-const MAX_WORDS: usize = 256;
-const MAX_WORD: usize = 64 * 1024;
+const MAX_ARGS: usize = 256;
+const MAX_ARG_BYTES: usize = 64 * 1024;
 const MAX_ERROR: usize = 4096;
 /// The minimum encoded size of a view: 2 lengths, port, age and flags.
 const VIEW_HEAD: usize = 4 + 4 + 2 + 8 + 5;
 
 /// Whether a command can be forwarded. A peer closes the link on a frame that it cannot decode.
 pub(super) fn fits(argv: &[Vec<u8>]) -> bool {
-    argv.len() <= MAX_WORDS && argv.iter().all(|word| word.len() <= MAX_WORD)
+    argv.len() <= MAX_ARGS && argv.iter().all(|word| word.len() <= MAX_ARG_BYTES)
 }
 
 /// Truncates an error to the length that can be forwarded.
-pub(super) fn fitting(error: &str) -> &str {
+pub(super) fn truncate_error(error: &str) -> &str {
     &error[..error.floor_char_boundary(MAX_ERROR)]
 }
 
@@ -123,9 +123,9 @@ pub fn decode(bytes: &[u8]) -> Result<PeerMessage, Malformed> {
         }
         4 => {
             let id = reader.u64()?;
-            let count = reader.count(MAX_WORDS, 4)?;
-            let words = (0..count).map(|_| Ok(reader.bytes(MAX_WORD)?.to_vec()));
-            PeerMessage::Forward { id, argv: words.collect::<Result<_, Malformed>>()? }
+            let count = reader.count(MAX_ARGS, 4)?;
+            let args = (0..count).map(|_| Ok(reader.bytes(MAX_ARG_BYTES)?.to_vec()));
+            PeerMessage::Forward { id, argv: args.collect::<Result<_, Malformed>>()? }
         }
         5 => {
             let id = reader.u64()?;
@@ -137,9 +137,9 @@ pub fn decode(bytes: &[u8]) -> Result<PeerMessage, Malformed> {
             let group = reader.text(MAX_NAME)?.to_owned();
             let run_id = reader.text(MAX_NAME)?.to_owned();
             let generation = reader.u64()?;
-            let count = reader.count(MAX_WORDS, 4)?;
-            let words = (0..count).map(|_| Ok(reader.bytes(MAX_WORD)?.to_vec()));
-            let argv = words.collect::<Result<_, Malformed>>()?;
+            let count = reader.count(MAX_ARGS, 4)?;
+            let args = (0..count).map(|_| Ok(reader.bytes(MAX_ARG_BYTES)?.to_vec()));
+            let argv = args.collect::<Result<_, Malformed>>()?;
             PeerMessage::RelayLease { group, run_id, generation, argv }
         }
         21 => PeerMessage::Relayed {
@@ -150,7 +150,7 @@ pub fn decode(bytes: &[u8]) -> Result<PeerMessage, Malformed> {
             vouched: reader.flag()?,
             version: reader.u64()?,
         },
-        30 => PeerMessage::Join(JoinRequest::decode(reader.bytes(MAX_WORD)?).ok_or(Malformed::Meaningless)?),
+        30 => PeerMessage::Join(JoinRequest::decode(reader.bytes(MAX_ARG_BYTES)?).ok_or(Malformed::Meaningless)?),
         kind => return Err(Malformed::NewerKind(kind)),
     };
     reader.end()?;
@@ -199,7 +199,7 @@ mod tests {
     }
 
     fn message() -> impl Strategy<Value = PeerMessage> {
-        let words = prop::collection::vec(prop::collection::vec(any::<u8>(), 0..20), 0..8);
+        let args = prop::collection::vec(prop::collection::vec(any::<u8>(), 0..20), 0..8);
         prop_oneof![
             prop::collection::vec(any::<u8>(), 0..99).prop_map(PeerMessage::Raft),
             any::<[u64; 5]>().prop_map(|[term, sequence, confirmed_ms_ago, commit, echo_us]| {
@@ -213,7 +213,7 @@ mod tests {
                     views
                 }
             ),
-            (any::<u64>(), words).prop_map(|(id, argv)| PeerMessage::Forward { id, argv }),
+            (any::<u64>(), args).prop_map(|(id, argv)| PeerMessage::Forward { id, argv }),
             ("[a-z]{1,9}", "[0-9a-f]{40}", any::<u64>(), prop::collection::vec(any::<Vec<u8>>(), 0..9))
                 .prop_map(|(group, run_id, generation, argv)| PeerMessage::RelayLease {
                     group,
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_messages_are_taken_and_larger_ones_are_not_made() {
+    fn largest_messages_round_trip_and_larger_ones_are_not_built() {
         let instance = Address::new("replica-1.database.example.org", 6379);
         let view = View {
             group: "g".repeat(30),
@@ -274,20 +274,20 @@ mod tests {
         let all = PeerMessage::BeatAck { term: 1, sequence: 2, stamp_us: 3, views: vec![view; MAX_VIEWS] };
         assert_eq!(decode(&encode(&all)), Ok(all));
 
-        let words = vec![vec![b'x'; 9]; MAX_WORDS];
-        assert!(fits(&words) && !fits(&[words.clone(), words.clone()].concat()));
-        let forward = PeerMessage::Forward { id: 1, argv: words };
+        let args = vec![vec![b'x'; 9]; MAX_ARGS];
+        assert!(fits(&args) && !fits(&[args.clone(), args.clone()].concat()));
+        let forward = PeerMessage::Forward { id: 1, argv: args };
         assert_eq!(decode(&encode(&forward)), Ok(forward));
 
         // Truncation must not split a character.
         let long = format!("ERR {}", "ü".repeat(MAX_ERROR));
-        let answer = PeerMessage::Forwarded { id: 1, error: Some(fitting(&long).to_owned()) };
+        let answer = PeerMessage::Forwarded { id: 1, error: Some(truncate_error(&long).to_owned()) };
         assert_eq!(decode(&encode(&answer)), Ok(answer));
-        assert_eq!(fitting("ERR short"), "ERR short");
+        assert_eq!(truncate_error("ERR short"), "ERR short");
     }
 
     #[test]
-    fn a_count_that_could_not_fit_reserves_nothing() {
+    fn oversized_count_allocates_nothing() {
         let mut bytes = vec![3];
         bytes.put_u64(1);
         bytes.put_u64(1);

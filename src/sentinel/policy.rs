@@ -130,9 +130,9 @@ impl PolicyCommand {
     }
 
     /// Parses the output of `words`.
-    pub fn parse(words: &[&str]) -> Option<Self> {
+    pub fn parse(args: &[&str]) -> Option<Self> {
         let place = |word: &str| if word == "-" { Some(None) } else { word.parse().ok().map(Some) };
-        Some(match words {
+        Some(match args {
             ["PAUSE", name, instance, for_s, owner, reason] => PolicyCommand::Pause {
                 name: (*name).to_owned(),
                 instance: place(instance)?,
@@ -149,13 +149,13 @@ impl PolicyCommand {
     }
 
     /// Parses a client's arguments after `SENTINEL`. The error is the reply to send.
-    pub fn from_client(words: &[&str]) -> Result<Self, String> {
-        let (Some(subcommand), Some(name)) = (words.first(), words.get(1)) else {
+    pub fn from_client(args: &[&str]) -> Result<Self, String> {
+        let (Some(subcommand), Some(name)) = (args.first(), args.get(1)) else {
             return Err("ERR wrong number of arguments".to_owned());
         };
         let (mut instance, mut for_s, mut owner, mut reason) = (None, None, String::new(), String::new());
         let pause = subcommand.eq_ignore_ascii_case("PAUSE");
-        let mut rest = &words[2..];
+        let mut rest = &args[2..];
         while let Some((option, after)) = rest.split_first() {
             let value = after.first().ok_or_else(|| format!("ERR {} needs a value", printable(option)))?;
             rest = &after[1..];
@@ -181,8 +181,8 @@ impl PolicyCommand {
                 _ => return Err(format!("ERR Unknown option '{}'", printable(option))),
             }
         }
-        fits("OWNER", &owner, OWNER_BYTES_MAX)?;
-        fits("REASON", &reason, REASON_BYTES_MAX)?;
+        check_text("OWNER", &owner, OWNER_BYTES_MAX)?;
+        check_text("REASON", &reason, REASON_BYTES_MAX)?;
         let name = (*name).to_owned();
         match subcommand.to_ascii_uppercase().as_str() {
             "PAUSE" => Ok(PolicyCommand::Pause { name, instance, for_s, owner, reason }),
@@ -245,7 +245,7 @@ impl PolicyCommand {
     }
 }
 
-fn fits(what: &str, text: &str, max: usize) -> Result<(), String> {
+fn check_text(what: &str, text: &str, max: usize) -> Result<(), String> {
     if text.len() > max || text.chars().any(char::is_control) {
         return Err(format!("ERR {what} takes at most {max} bytes of printable text"));
     }
@@ -256,12 +256,12 @@ fn fits(what: &str, text: &str, max: usize) -> Result<(), String> {
 mod tests {
     use super::*;
 
-    fn said(text: &str) -> Result<PolicyCommand, String> {
+    fn parse_client(text: &str) -> Result<PolicyCommand, String> {
         PolicyCommand::from_client(&text.split(' ').collect::<Vec<_>>())
     }
 
     #[test]
-    fn what_is_said_reaches_the_leader_as_it_was_said() {
+    fn commands_round_trip() {
         for text in [
             "PAUSE m",
             "pause m for 60 owner ops reason kernel upgrade, rack 7",
@@ -270,21 +270,21 @@ mod tests {
             "resume m instance [::1]:6379",
             "acknowledge *",
         ] {
-            let command = said(text).unwrap();
-            let words = command.words();
-            let words: Vec<&str> = words.iter().map(String::as_str).collect();
-            assert_eq!(PolicyCommand::parse(&words), Some(command), "{text}");
+            let command = parse_client(text).unwrap();
+            let args = command.words();
+            let args: Vec<&str> = args.iter().map(String::as_str).collect();
+            assert_eq!(PolicyCommand::parse(&args), Some(command), "{text}");
         }
     }
 
     #[test]
-    fn mistakes_are_named() {
+    fn invalid_commands_return_errors() {
         for text in
             ["PAUSE m FOR 0", "PAUSE m FOR", "PAUSE m INSTANCE here", "RESUME m FOR 5", "ACKNOWLEDGE m x y"]
         {
-            assert!(said(text).unwrap_err().starts_with("ERR "), "{text}");
+            assert!(parse_client(text).unwrap_err().starts_with("ERR "), "{text}");
         }
         let long = format!("PAUSE m OWNER {}", "x".repeat(OWNER_BYTES_MAX + 1));
-        assert!(said(&long).unwrap_err().contains("OWNER"));
+        assert!(parse_client(&long).unwrap_err().contains("OWNER"));
     }
 }

@@ -4,8 +4,8 @@
 //! once, within failover-timeout.
 
 use super::decision::{Cause, Decision};
-use super::failover::Conduct;
-use super::guard::holding;
+use super::failover::FailoverAttempt;
+use super::guard::active_hold;
 use super::lead::Work;
 use super::ledger::Failover;
 use super::objective::Verdict;
@@ -15,22 +15,22 @@ use crate::model::{Address, Offset};
 use crate::stdx::time::Duration;
 
 /// Maximum age of replica INFO that counts as current.
-const SEEN_WITHIN: Duration = Duration::from_secs(3);
+const INFO_AGE_MAX: Duration = Duration::from_secs(3);
 
 impl Work<'_> {
     /// Records, with a promotion, the replica that would have been chosen had it not been behind.
     pub(super) fn remember_preferred(
         &mut self,
         failover: &Failover,
-        conduct: &Conduct,
+        attempt: &FailoverAttempt,
         chosen: &Address,
         best: Offset,
     ) {
         if !self.group.settings.policy.prefer_handover || failover.target.is_some() {
             return;
         }
-        let Some(target) = successor::preferred_over(self.group, &conduct.frozen, chosen) else { return };
-        let had = conduct.frozen.get(&target).and_then(|frozen| frozen.holds(self.group)).unwrap_or(0);
+        let Some(target) = successor::preferred_over(self.group, &attempt.frozen, chosen) else { return };
+        let had = attempt.frozen.get(&target).and_then(|frozen| frozen.holds(self.group)).unwrap_or(0);
         self.decisions.push(Decision::Policy(PolicyDecision::HandoverLater {
             group: self.group.name.clone(),
             epoch: failover.epoch,
@@ -40,13 +40,13 @@ impl Work<'_> {
         }));
     }
 
-    pub(super) fn keep_preference(&mut self, verdict: Verdict) {
+    pub(super) fn hand_over_to_preferred(&mut self, verdict: Verdict) {
         let Some(handover) = self.group.policy.handover.as_ref().filter(|_| self.group.failover.is_none())
         else {
-            self.own.handover_since = None;
+            self.runtime.handover_since = None;
             return;
         };
-        let since = *self.own.handover_since.get_or_insert(self.now);
+        let since = *self.runtime.handover_since.get_or_insert(self.now);
         let limit = self.group.settings.failover_timeout();
         let (group, target) = (self.group.name.clone(), handover.target.clone());
         if self.now.since(since) > limit {
@@ -54,11 +54,11 @@ impl Work<'_> {
             let ended = PolicyDecision::HandoverEnded { group, target, reason };
             return self.decisions.push(Decision::Policy(ended));
         }
-        let sound = verdict == Verdict::Well && !self.group.confirm && self.master_is_sound();
-        let held = holding(self.group, &self.fleet, self.wall_ms).is_some();
-        let earlier = self.now.earlier_by(SEEN_WITHIN);
+        let sound = verdict == Verdict::Well && !self.group.confirm && self.master_matches_ledger();
+        let held = active_hold(self.group, &self.fleet, self.wall_ms).is_some();
+        let earlier = self.now.earlier_by(INFO_AGE_MAX);
         let in_sync = self.group.sync_set().members.contains_key(&target);
-        if !sound || held || !in_sync || self.fitness(&target, earlier).is_err() {
+        if !sound || held || !in_sync || self.check_eligibility(&target, earlier).is_err() {
             return;
         }
         let begins = PolicyDecision::HandoverBegins { group: group.clone(), target: target.clone() };

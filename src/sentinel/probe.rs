@@ -14,16 +14,16 @@ use super::request::Request;
 use super::schedule;
 use crate::model::Address;
 use crate::stdx::time::{Duration, Instant};
-pub(super) use replies::reigns;
+pub(super) use replies::is_committed_master;
 pub(super) use requests::send;
 
 /// INFO interval while a master or its replicas have a problem, or a failover is running.
-const INFO_PACE_URGENT: Duration = Duration::from_millis(100);
-const INFO_PACE_UNEASY: Duration = Duration::from_secs(1);
+const INFO_INTERVAL_URGENT: Duration = Duration::from_millis(100);
+const INFO_INTERVAL_DEGRADED: Duration = Duration::from_secs(1);
 /// Retry delay for a postponed hello.
-const HELLO_LATER: Duration = Duration::from_millis(100);
+const HELLO_RETRY: Duration = Duration::from_millis(100);
 /// Retry delay for a hello that was skipped because this sentinel's state may be stale.
-const HELLO_WHEN_FRESH: Duration = Duration::from_secs(1);
+const HELLO_RETRY_STALE: Duration = Duration::from_secs(1);
 const DIAL_PACE_MIN: Duration = Duration::from_millis(50);
 pub(super) const DIAL_PACE_MAX: Duration = Duration::from_millis(500);
 const DIAL_LIMIT: Duration = Duration::from_secs(1);
@@ -41,24 +41,24 @@ fn leeway(down_after: Duration) -> Duration {
 
 /// The PING interval: min(ping-period, down-after / 5), or slightly longer for a healthy group. Silence is
 /// measured from the request (`Instance::silence`), so a hang is detected at 0.8 to 1.05 times down-after.
-fn ping_pace(down_after: Duration, period: Duration, calm: bool) -> Duration {
-    let pace = if calm { down_after / 4 } else { leeway(down_after) };
+fn ping_pace(down_after: Duration, period: Duration, healthy: bool) -> Duration {
+    let pace = if healthy { down_after / 4 } else { leeway(down_after) };
     pace.min(period).max(Duration::from_millis(10))
 }
 
 /// The PING interval of a healthy master.
-pub(super) fn calm_pace(group: &Group, period: Duration) -> Duration {
+pub(super) fn healthy_ping_interval(group: &Group, period: Duration) -> Duration {
     ping_pace(group.settings.down_after(), period, true)
 }
 
 /// A connection without a reply for this long is closed and redialled, because the peer may have vanished
 /// without closing it.
-fn patience(down_after: Duration, instance: &Instance) -> Duration {
+fn reply_timeout(down_after: Duration, instance: &Instance) -> Duration {
     (down_after / 2).clamp(Duration::from_millis(100), Duration::from_secs(5)).max(instance.round_trip() * 3)
 }
 
 fn dial_limit(down_after: Duration, instance: &Instance) -> Duration {
-    let usual = patience(down_after, instance).min(DIAL_LIMIT).max(instance.round_trip() * DIAL_ROUND_TRIPS);
+    let usual = reply_timeout(down_after, instance).min(DIAL_LIMIT).max(instance.round_trip() * DIAL_ROUND_TRIPS);
     let retries_long = instance.dial_failures % LONG_DIAL_EVERY == LONG_DIAL_EVERY - 1;
     if instance.latency.is_measured() && !retries_long { usual } else { usual.max(DIAL_LIMIT_LONG) }
 }
@@ -73,23 +73,23 @@ impl Sentinel {
     }
 
     /// Sends the probes that are due for one instance, and schedules the next.
-    pub(super) fn tend(&mut self, now: Instant, address: &Address, actions: &mut Vec<Action>) {
+    pub(super) fn probe_instance(&mut self, now: Instant, address: &Address, actions: &mut Vec<Action>) {
         let Some(instance) = self.registry.get(address) else { return };
         let Some(group) = self.ledger.group(&instance.group) else { return };
         let down_after = group.settings.down_after();
         let fleet = &self.ledger.fleet;
-        let own = self.groups.get(&instance.group);
-        let urgent = own.is_some_and(|own| own.urgent);
-        let uneasy = own.is_none_or(|own| own.uneasy);
+        let runtime = self.groups.get(&instance.group);
+        let urgent = runtime.is_some_and(|runtime| runtime.urgent);
+        let degraded = runtime.is_none_or(|runtime| runtime.degraded);
         // A failover may pause writes on the master or on a replica, and PUBLISH would hold up the link until then.
         let silent = group.failing_over();
         // Probes due soon are sent with those due now: one write here, one wakeup on the server.
-        let ping_pace = ping_pace(down_after, fleet.ping_period(), !urgent && !uneasy);
+        let ping_pace = ping_pace(down_after, fleet.ping_period(), !urgent && !degraded);
         let instances = self.registry.len();
-        let soon = |pace| schedule::shared(now, pace, address, instances);
+        let soon = |pace| schedule::aligned_deadline(now, pace, address, instances);
         let slack = if instance.next_ping <= now { ping_pace / 2 } else { Duration::ZERO };
         // Nothing is published on a server before INFO has shown whose it is.
-        let hello_due = instance.answering().is_some() && instance.next_hello <= now + slack && !silent;
+        let hello_due = instance.latest_info().is_some() && instance.next_hello <= now + slack && !silent;
         // Redis Sentinel trusts the highest epoch it hears, so a hello from a stale sentinel could point it
         // at an old master.
         let hello = (hello_due && self.is_fresh(now)).then(|| {
@@ -132,12 +132,12 @@ impl Sentinel {
                     }
                     send(instance, address, now, Request::Hello { payload }, group, next_request, actions);
                 } else if hello_due {
-                    instance.next_hello = now + HELLO_WHEN_FRESH;
+                    instance.next_hello = now + HELLO_RETRY_STALE;
                 }
                 if instance.next_info <= now + slack {
-                    let pace = match (urgent, uneasy) {
-                        (true, _) => INFO_PACE_URGENT,
-                        (false, true) => INFO_PACE_UNEASY,
+                    let pace = match (urgent, degraded) {
+                        (true, _) => INFO_INTERVAL_URGENT,
+                        (false, true) => INFO_INTERVAL_DEGRADED,
                         (false, false) => Duration::MAX,
                     };
                     instance.next_info = soon(pace.min(fleet.info_period()));
@@ -157,7 +157,7 @@ impl Sentinel {
                         send(instance, address, now, Request::Ping, group, next_request, actions);
                     }
                 }
-                let limit = patience(down_after, instance);
+                let limit = reply_timeout(down_after, instance);
                 let oldest = instance.asked.front().map(|asked| asked.at + limit);
                 match oldest {
                     Some(at) if at <= now && !instance.hanging_up => {
@@ -169,7 +169,7 @@ impl Sentinel {
                     // Already hung up, but the shell has not reported the link down yet.
                     Some(at) if at <= now => now + limit,
                     oldest => {
-                        [instance.next_info, instance.next_ping, instance.next_hello.max(now + HELLO_LATER)]
+                        [instance.next_info, instance.next_ping, instance.next_hello.max(now + HELLO_RETRY)]
                             .into_iter()
                             .chain(oldest)
                             .min()

@@ -4,9 +4,9 @@
 pub(super) mod held;
 
 use super::command::Command;
-use super::decision::{BadEntry, Decision, Entry, WebhookWish};
+use super::decision::{BadEntry, Decision, Entry, WebhookRequest};
 use super::members::PeerCommand;
-use super::node::{Asker, Sentinel};
+use super::node::{ReplyTo, Sentinel};
 use super::{Action, PeerMessage, SessionId, peer_codec};
 use crate::consensus::ProposeError;
 use crate::model::NodeId;
@@ -17,7 +17,7 @@ const NO_LEADER: &str = "ERR no sentinel leads: a majority of the fleet cannot b
     if that majority is lost for good, use `vedette recover`";
 /// The reply of a sentinel that was removed from the fleet.
 pub const REMOVED: &str = "ERR this sentinel was removed from the fleet; ask another one, and stop this one";
-pub(super) const UNKNOWN_FATE: &str =
+pub(super) const OUTCOME_UNKNOWN: &str =
     "ERR leadership changed before the command was committed; it may or may not take effect: check the \
      state, then try again";
 
@@ -35,14 +35,14 @@ pub(super) fn respond(session: SessionId, error: Option<&str>) -> Action {
 
 impl Sentinel {
     /// Encodes one log entry, adding this sentinel's evidence for the incident records.
-    pub(super) fn entry(&mut self, now: Now, mut decisions: Vec<Decision>) -> Result<Vec<u8>, String> {
+    pub(super) fn encode_entry(&mut self, now: Now, mut decisions: Vec<Decision>) -> Result<Vec<u8>, String> {
         let level = self.ledger.feature_level();
         if let Some(needed) = decisions.iter().map(Decision::feature_level).find(|needed| *needed > level) {
             return Err(format!(
                 "ERR this needs feature level {needed} and the fleet is at {level}: upgrade every sentinel"
             ));
         }
-        self.testify(now, &mut decisions);
+        self.attach_evidence(now, &mut decisions);
         let entry = Entry { at_ms: now.wall.as_millis(), by: self.config.id, decisions };
         entry.encode().map_err(|error| {
             if matches!(error, BadEntry::Unreadable { .. }) {
@@ -64,12 +64,12 @@ impl Sentinel {
         decisions: Vec<Decision>,
         actions: &mut Vec<Action>,
     ) -> Result<u64, String> {
-        let data = self.entry(now, decisions)?;
+        let data = self.encode_entry(now, decisions)?;
         let mut out = Vec::new();
         // A single-node fleet commits before `propose` returns.
         self.commits.proposed(self.consensus.last_index() + 1, now.mono);
         let result = self.consensus.propose(now, data, &mut out);
-        self.carry_out(now, out, false, actions);
+        self.handle_consensus_actions(now, out, false, actions);
         result.map_err(|error| match error {
             ProposeError::NotLeader { .. } => NO_LEADER.to_owned(),
             other => format!("ERR {other}"),
@@ -90,12 +90,12 @@ impl Sentinel {
             return;
         }
         match self.sealed(command) {
-            Ok(sealed) => self.take(now, Asker::Session(session), sealed, actions),
+            Ok(sealed) => self.submit_command(now, ReplyTo::Session(session), sealed, actions),
             Err(refusal) => actions.push(respond(session, Some(refusal))),
         }
     }
 
-    pub(super) fn take_forwarded(
+    pub(super) fn on_forwarded_command(
         &mut self,
         now: Now,
         from: NodeId,
@@ -103,33 +103,33 @@ impl Sentinel {
         argv: &[Vec<u8>],
         actions: &mut Vec<Action>,
     ) {
-        let asker = Asker::Peer { id: from, request };
+        let reply_to = ReplyTo::Peer { id: from, request };
         match Command::parse(argv) {
             None => {
-                self.answer(asker, Some("ERR the leader does not know this command; upgrade it"), actions);
+                self.answer(reply_to, Some("ERR the leader does not know this command; upgrade it"), actions);
             }
             Some(Command::Peer(PeerCommand::Failing { id })) if id == from => {
-                self.take_last_words(now, id, actions);
+                self.receive_disk_failure(now, id, actions);
             }
-            Some(Command::Peer(PeerCommand::Duplicate { id })) => self.take_duplicate(now, id, actions),
-            Some(command) => self.take(now, asker, command, actions),
+            Some(Command::Peer(PeerCommand::Duplicate { id })) => self.on_duplicate_report(now, id, actions),
+            Some(command) => self.submit_command(now, reply_to, command, actions),
         }
     }
 
-    fn decide(&mut self, now: Now, asker: Asker, command: &Command, actions: &mut Vec<Action>) {
+    fn decide(&mut self, now: Now, reply_to: ReplyTo, command: &Command, actions: &mut Vec<Action>) {
         if let Command::Peer(change) = command
             && let Some(error) = self.too_few_left(change)
         {
-            return self.answer(asker, Some(&error), actions);
+            return self.answer(reply_to, Some(&error), actions);
         }
-        if let Command::Webhook { name, wish: WebhookWish::Enable } = command {
+        if let Command::Webhook { name, wish: WebhookRequest::Enable } = command {
             self.webhooks.enabled(name);
         }
-        if self.takes_loss(command) {
-            return self.answer(asker, None, actions);
+        if self.accept_data_loss(command) {
+            return self.answer(reply_to, None, actions);
         }
         if let Command::Drill(command) = command
-            && self.rehearses_first(now, asker, command, actions)
+            && self.defer_for_preflight(now, reply_to, command, actions)
         {
             return;
         }
@@ -137,42 +137,42 @@ impl Sentinel {
             Command::Drill(command) => self.drill_decisions(now, command),
             other => {
                 let refused =
-                    self.refuses_switchover(now.mono, other).or_else(|| self.refuses_time(now, other));
+                    self.switchover_error(now.mono, other).or_else(|| self.past_schedule_error(now, other));
                 refused.map_or_else(|| other.decisions(&self.ledger), Err)
             }
         };
         let decisions = match decisions {
-            Ok(decisions) if decisions.is_empty() => return self.answer(asker, None, actions),
+            Ok(decisions) if decisions.is_empty() => return self.answer(reply_to, None, actions),
             Ok(mut decisions) => {
-                let through = match asker {
-                    Asker::Session(_) => self.config.id,
-                    Asker::Peer { id, .. } => id,
+                let through = match reply_to {
+                    ReplyTo::Session(_) => self.config.id,
+                    ReplyTo::Peer { id, .. } => id,
                 };
-                self.testify_asked(now, through, &mut decisions);
-                self.spare_copies(now.mono, &mut decisions);
-                self.give_back_before(now.mono, &decisions, actions);
+                self.attach_request_evidence(now, through, &mut decisions);
+                self.protect_replicas_from_reset(now.mono, &mut decisions);
+                self.restore_min_replicas_on_remove(now.mono, &decisions, actions);
                 decisions
             }
-            Err(error) => return self.answer(asker, Some(&error), actions),
+            Err(error) => return self.answer(reply_to, Some(&error), actions),
         };
         // A single-node fleet commits at once, so the recipient must be registered first.
         let index = self.consensus.last_index() + 1;
-        self.pending.insert(index, (self.consensus.term(), asker));
+        self.pending.insert(index, (self.consensus.term(), reply_to));
         if let Err(error) = self.propose(now, decisions, actions)
             && self.pending.remove(&index).is_some()
         {
-            self.answer(asker, Some(&error), actions);
+            self.answer(reply_to, Some(&error), actions);
         }
     }
 
-    pub(super) fn answer(&self, asker: Asker, error: Option<&str>, actions: &mut Vec<Action>) {
-        actions.push(match asker {
-            Asker::Session(session) => respond(session, error),
-            Asker::Peer { id, request } => Action::SendPeer {
+    pub(super) fn answer(&self, reply_to: ReplyTo, error: Option<&str>, actions: &mut Vec<Action>) {
+        actions.push(match reply_to {
+            ReplyTo::Session(session) => respond(session, error),
+            ReplyTo::Peer { id, request } => Action::SendPeer {
                 to: id,
                 message: PeerMessage::Forwarded {
                     id: request,
-                    error: error.map(|text| peer_codec::fitting(text).to_owned()),
+                    error: error.map(|text| peer_codec::truncate_error(text).to_owned()),
                 },
             },
         });

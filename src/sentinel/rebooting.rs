@@ -2,14 +2,14 @@
 //! before failing over. With 0, the default, loading counts as silence and down-after applies.
 
 use super::ledger::Group;
-use super::registry::{Complaint, Instance};
+use super::registry::{PingError, Instance};
 use crate::stdx::time::{Duration, Instant};
 
 impl Instance {
     /// Tracks when loading began, from the error in the last PING reply.
-    pub(super) fn note_loading(&mut self, complaint: Option<Complaint>, now: Instant) {
+    pub(super) fn note_loading(&mut self, complaint: Option<PingError>, now: Instant) {
         match complaint {
-            Some(Complaint::Loading) => {
+            Some(PingError::Loading) => {
                 self.loading_since.get_or_insert(now);
             }
             _ => self.loading_since = None,
@@ -25,9 +25,9 @@ pub fn counts_as_answer(instance: &Instance, group: &Group, now: Instant) -> boo
 }
 
 /// Whether the master is loading after a restart and its grace period is still running.
-pub fn waited_for(instance: &Instance, group: &Group, now: Instant) -> bool {
+pub fn in_reboot_grace(instance: &Instance, group: &Group, now: Instant) -> bool {
     let period = Duration::from_millis(group.settings.reboot_down_after_ms);
-    let loads = instance.up() && instance.complaint == Some(Complaint::Loading);
+    let loads = instance.up() && instance.complaint == Some(PingError::Loading);
     loads && loads_for(instance, now).is_some_and(|long| long < period)
 }
 

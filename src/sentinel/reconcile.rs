@@ -5,13 +5,13 @@
 //! its data.
 
 use super::decision::{Decision, Stage};
-use super::facts::{BundledRole, Facts};
+use super::facts::{BundledRole, InstanceInfo};
 use super::lead::Work;
 use super::ledger::{Failover, Phase};
 use super::registry::Instance;
 use super::request::Request;
 use super::subjective;
-use super::switchover::ASK_WHO_KNOWS;
+use super::switchover::PROPAGATION_POLL;
 use crate::model::Address;
 use crate::model::event::EventKind;
 use crate::stdx::time::Duration;
@@ -19,15 +19,15 @@ use crate::stdx::time::Duration;
 pub(super) const REPEAT_AFTER: Duration = Duration::from_millis(300);
 
 /// The stages that a replica has reached since the committed one. Each produces an event.
-fn passed(agreed: Option<Stage>, placed: bool, done: bool) -> impl Iterator<Item = Stage> {
+fn new_stages(committed: Option<Stage>, placed: bool, done: bool) -> impl Iterator<Item = Stage> {
     let reached = [true, placed, done];
     let all = [Stage::Sent, Stage::InProgress, Stage::Done].into_iter().zip(reached);
-    all.filter(move |(stage, reached)| placed && *reached && Some(*stage) > agreed).map(|(stage, _)| stage)
+    all.filter(move |(stage, reached)| placed && *reached && Some(*stage) > committed).map(|(stage, _)| stage)
 }
 
 impl Work<'_> {
     /// Whether the master is responsive and has the committed run id, replication ID and epoch.
-    pub(super) fn master_is_sound(&self) -> bool {
+    pub(super) fn master_matches_ledger(&self) -> bool {
         let Some(master) = self.registry.get(&self.group.master) else { return false };
         let Some(facts) = master.current() else { return false };
         let epoch = facts
@@ -57,46 +57,46 @@ impl Work<'_> {
             Some(b) if b.role == BundledRole::Master && b.epoch == self.group.epoch => {}
             Some(_) => {
                 let request = Request::Promote { group: self.group.name.clone(), epoch: self.group.epoch };
-                self.act(&master, request);
+                self.send_correction(&master, request);
             }
             // A configuration file from before the last failover made it a replica of the previous master.
-            None if !facts.is_master() && self.may_lead_again(facts) => self.promote_stock(&master),
+            None if !facts.is_master() && self.may_be_master_again(facts) => self.promote_stock(&master),
             None => {}
         }
     }
 
     fn promote_stock(&mut self, master: &Address) {
-        if self.group.policy.pause.is_none() && self.act(master, Request::ReplicaOfNoOne) {
-            self.write_role(master);
+        if self.group.policy.pause.is_none() && self.send_correction(master, Request::ReplicaOfNoOne) {
+            self.persist_role(master);
         }
     }
 
     /// Restores a stock master that was frozen after its promotion, which can happen when an abandoned
     /// connection still delivers its buffered commands. Only a fleet uses the freeze address, so undoing it
     /// is safe.
-    pub(super) fn thaw_master(&mut self) {
+    pub(super) fn unfreeze_master(&mut self) {
         let Some(facts) = self.registry.get(&self.group.master).and_then(Instance::current) else { return };
-        let stands_still = facts.bundled.is_none() && facts.follows(&Request::frozen_master());
-        if stands_still && facts.run_id == self.group.run_id {
+        let is_frozen = facts.bundled.is_none() && facts.follows(&Request::frozen_master());
+        if is_frozen && facts.run_id == self.group.run_id {
             // Also in maintenance: a switchover that was undone there must not leave the group without a master.
             let master = self.group.master.clone();
-            if self.act(&master, Request::ReplicaOfNoOne) {
-                self.write_role(&master);
+            if self.send_correction(&master, Request::ReplicaOfNoOne) {
+                self.persist_role(&master);
             }
         }
     }
 
     pub(super) fn reconcile(&mut self) {
-        if self.group.confirm || !self.master_is_sound() {
+        if self.group.confirm || !self.master_matches_ledger() {
             return;
         }
         let switched = self.group.failover.as_ref().filter(|f| f.phase == Phase::Switched);
         let mut stages = Vec::new();
-        let mut syncing = switched.map_or(0, |_| self.syncing());
+        let mut syncing = switched.map_or(0, |_| self.syncing_count());
         let mut all_done = true;
         let paused = switched.is_none() && self.group.policy.pause.is_some();
         let mut would = Vec::new();
-        let spared = self.spare_the_richer();
+        let spared = self.protect_rogue_masters();
         for address in self.group.replicas.clone() {
             let Some(replica) = self.registry.get(&address) else { continue };
             let reachable =
@@ -119,7 +119,7 @@ impl Work<'_> {
             let stuck = placed && facts.apply_error().is_some();
             let foreign = self.is_foreign(&address);
             if switched.is_some() {
-                stages.extend(passed(stage, placed, done).map(|stage| (address.clone(), stage)));
+                stages.extend(new_stages(stage, placed, done).map(|stage| (address.clone(), stage)));
                 all_done &= done || stuck || !reachable || foreign;
             }
             if placed {
@@ -129,10 +129,10 @@ impl Work<'_> {
                 let down_after_ms = facts.bundled.as_ref().and_then(|b| b.down_after_ms);
                 let outdated = down_after_ms.is_some_and(|ms| ms != self.group.settings.down_after_ms);
                 if outdated || (lacks_id && self.group.id.is_some()) {
-                    self.act(&address, self.to_follow(facts));
+                    self.send_correction(&address, self.follow_request(facts));
                 }
-                self.own.corrected.remove(&address);
-                self.settle_demoted(&address);
+                self.runtime.corrected.remove(&address);
+                self.finish_demotion(&address);
                 continue;
             }
             if self.bugs.strays_left_alone && (facts.is_master() || facts.awaiting()) {
@@ -152,8 +152,8 @@ impl Work<'_> {
             // Clients are waiting on the old master. Demote it only once every sentinel can give them the new
             // address.
             let hands_over = switched.is_some_and(|f| f.cause.planned() && f.old_master == address);
-            if hands_over && facts.bundled.is_some() && self.own.is_being_told() {
-                self.next = self.next.min(self.now + ASK_WHO_KNOWS);
+            if hands_over && facts.bundled.is_some() && self.runtime.is_switch_propagating() {
+                self.next_check = self.next_check.min(self.now + PROPAGATION_POLL);
                 continue;
             }
             // A server that acts as master is demoted at once, regardless of `parallel-syncs`.
@@ -164,14 +164,14 @@ impl Work<'_> {
             }
             let was_wrong = facts.master.clone();
             let bundled = facts.bundled.is_some();
-            let request = self.to_follow(facts);
-            if !self.act(&address, request) {
+            let request = self.follow_request(facts);
+            if !self.send_correction(&address, request) {
                 continue;
             }
             if !bundled && rogue {
-                self.own.demoted.insert(address.clone(), self.now);
+                self.runtime.demoted.insert(address.clone(), self.now);
             } else if !bundled {
-                self.write_role(&address);
+                self.persist_role(&address);
             }
             if switched.is_some() && stage.is_none() {
                 stages.push((address.clone(), Stage::Sent));
@@ -180,13 +180,13 @@ impl Work<'_> {
             let wrong = was_wrong.is_some_and(|master| master != self.group.master && master.port != 1);
             let handed_over = switched.is_some_and(|f| f.cause.planned() && f.old_master == address);
             // The command is repeated until the server follows, but the event is emitted once.
-            if !self.own.corrected.insert(address.clone()) {
+            if !self.runtime.corrected.insert(address.clone()) {
                 continue;
             }
             if rogue && !handed_over {
-                self.flag(&address, EventKind::ConvertToReplica, "");
+                self.propose_event(&address, EventKind::ConvertToReplica, "");
             } else if switched.is_none() && wrong && !rogue {
-                self.flag(&address, EventKind::FixReplicaConfig, "");
+                self.propose_event(&address, EventKind::FixReplicaConfig, "");
             }
         }
         if !would.is_empty() {
@@ -198,7 +198,7 @@ impl Work<'_> {
     }
 
     /// The command that makes this server a replica of the committed master.
-    fn to_follow(&self, facts: &Facts) -> Request {
+    fn follow_request(&self, facts: &InstanceInfo) -> Request {
         let master = self.group.master.clone();
         if facts.bundled.is_none() {
             return Request::ReplicaOf { master };
@@ -218,32 +218,32 @@ impl Work<'_> {
         if !stages.is_empty() {
             self.decisions.push(Decision::Repoint { group: group.clone(), epoch, stages });
         }
-        let timeout = self.own.conduct_age(self.now) > self.group.settings.failover_timeout();
+        let timeout = self.runtime.phase_age(self.now) > self.group.settings.failover_timeout();
         // After the failover ends, nothing would unpause the old master's clients.
-        if all_done && self.own.is_being_told() {
-            self.next = self.next.min(self.now + ASK_WHO_KNOWS);
+        if all_done && self.runtime.is_switch_propagating() {
+            self.next_check = self.next_check.min(self.now + PROPAGATION_POLL);
         } else if all_done || timeout {
             self.decisions.push(Decision::End { group, epoch, timeout: !all_done });
         }
     }
 
     /// Sends INFO unless one is outstanding.
-    pub(super) fn ask_anew(&mut self, address: &Address) {
+    pub(super) fn ensure_info_requested(&mut self, address: &Address) {
         let awaits = self.registry.get(address).is_some_and(|i| i.awaits(|r| *r == Request::Info));
         if !awaits {
-            self.ask(address);
+            self.request_info(address);
         }
     }
 
     /// Counts replicas that were repointed in this failover, committed or not, and have not finished syncing.
-    fn syncing(&self) -> usize {
-        let began = self.own.conduct.as_ref().map(|conduct| conduct.since);
-        let told = |address: &Address| self.own.acts.get(address).copied() >= began && began.is_some();
+    fn syncing_count(&self) -> usize {
+        let began = self.runtime.attempt.as_ref().map(|attempt| attempt.since);
+        let was_sent = |address: &Address| self.runtime.corrections_sent_at.get(address).copied() >= began && began.is_some();
         let done = |instance: &Instance| {
             let facts = instance.current();
             facts.is_some_and(|f| f.follows(&self.group.master) && f.link_up && !f.syncing)
         };
-        let agreed = |address: &Address| {
+        let committed = |address: &Address| {
             self.group
                 .failover
                 .as_ref()
@@ -252,24 +252,24 @@ impl Work<'_> {
         };
         let open = |address: &&Address| {
             let live = self.registry.get(address).filter(|i| !subjective::suspect(i, self.group, self.now));
-            (told(address) || agreed(address)) && live.is_some_and(|i| !done(i))
+            (was_sent(address) || committed(address)) && live.is_some_and(|i| !done(i))
         };
         self.group.replicas.iter().filter(open).count()
     }
 
     /// Sends a rate-limited corrective command followed by INFO. Returns whether it was sent.
-    pub(super) fn act(&mut self, address: &Address, request: Request) -> bool {
+    pub(super) fn send_correction(&mut self, address: &Address, request: Request) -> bool {
         let interval = REPEAT_AFTER.max(self.round_trip(address) * 2);
-        if let Some(at) = self.own.acts.get(address).map(|at| *at + interval).filter(|at| *at > self.now) {
-            self.next = self.next.min(at);
+        if let Some(at) = self.runtime.corrections_sent_at.get(address).map(|at| *at + interval).filter(|at| *at > self.now) {
+            self.next_check = self.next_check.min(at);
             return false;
         }
         if !self.send(address, request) {
             return false;
         }
-        self.own.acts.insert(address.clone(), self.now);
-        self.ask(address);
-        self.next = self.next.min(self.now + interval);
+        self.runtime.corrections_sent_at.insert(address.clone(), self.now);
+        self.request_info(address);
+        self.next_check = self.next_check.min(self.now + interval);
         true
     }
 }

@@ -6,7 +6,7 @@ mod reasons;
 
 use super::lead::Work;
 use super::ledger::Group;
-use super::registry::{Complaint, Instance};
+use super::registry::{PingError, Instance};
 use super::request::Request;
 use crate::model::Address;
 use crate::model::event::EventKind;
@@ -24,7 +24,7 @@ pub(super) struct Refusals {
     /// The last outcome at each server, by ACL right: the text of the refusal, or `None` if the command was accepted.
     outcomes: BTreeMap<Address, BTreeMap<&'static str, Option<String>>>,
     /// Servers that do not accept our login.
-    shut_out_since: BTreeMap<Address, Instant>,
+    login_refused_since: BTreeMap<Address, Instant>,
     checked_at: Option<Instant>,
 }
 
@@ -53,21 +53,21 @@ impl Refusals {
     }
 
     /// A password that is being changed may differ for a moment, so a refused login counts only after `grace`.
-    fn note_login(&mut self, address: &Address, why: Option<String>, now: Instant, grace: Duration) {
-        let Some(why) = why else {
-            if self.shut_out_since.remove(address).is_some() {
+    fn note_login(&mut self, address: &Address, reason: Option<String>, now: Instant, grace: Duration) {
+        let Some(reason) = reason else {
+            if self.login_refused_since.remove(address).is_some() {
                 self.record(address, LOGIN, None);
             }
             return;
         };
-        let since = *self.shut_out_since.entry(address.clone()).or_insert(now);
+        let since = *self.login_refused_since.entry(address.clone()).or_insert(now);
         if now.since(since) >= grace {
-            self.record(address, LOGIN, Some(format!("{} {why}", subject(LOGIN))));
+            self.record(address, LOGIN, Some(format!("{} {reason}", subject(LOGIN))));
         }
     }
 
     /// Why this server refuses SLAVEOF, if it does.
-    pub fn of_moving(&self, address: &Address) -> Option<&str> {
+    pub fn replicaof_refusal(&self, address: &Address) -> Option<&str> {
         self.outcomes.get(address)?.get("slaveof")?.as_deref()
     }
 }
@@ -83,31 +83,31 @@ pub(super) fn sentences(group: &Group, essential: bool) -> impl Iterator<Item = 
 }
 
 impl Work<'_> {
-    pub(super) fn tell_refusals(&mut self) {
+    pub(super) fn report_refusals(&mut self) {
         self.note_logins();
         self.check_refused_commands();
         let group = self.group;
-        self.own.refusals.outcomes.retain(|address, _| group.knows(address));
-        let mut news = Vec::new();
+        self.runtime.refusals.outcomes.retain(|address, _| group.knows(address));
+        let mut events = Vec::new();
         for (address, text) in &group.refusing {
             let Some(right) = reasons::right_of(text) else { continue };
-            let last = self.own.refusals.outcomes.get(address).and_then(|outcomes| outcomes.get(right));
+            let last = self.runtime.refusals.outcomes.get(address).and_then(|outcomes| outcomes.get(right));
             if !self.needs_right(address, right) || last.is_some_and(|last| last.as_ref() != Some(text)) {
-                news.push((address.clone(), EventKind::CommandObeyed, text.clone()));
+                events.push((address.clone(), EventKind::CommandObeyed, text.clone()));
             }
         }
-        for (address, outcomes) in &self.own.refusals.outcomes {
+        for (address, outcomes) in &self.runtime.refusals.outcomes {
             for (right, refusal) in outcomes {
                 let Some(text) = refusal.clone().filter(|_| self.needs_right(address, right)) else {
                     continue;
                 };
                 if !group.refusing.contains(&(address.clone(), text.clone())) {
-                    news.push((address.clone(), EventKind::CommandRefused, text));
+                    events.push((address.clone(), EventKind::CommandRefused, text));
                 }
             }
         }
-        for (address, kind, text) in news {
-            self.flag(&address, kind, text);
+        for (address, kind, text) in events {
+            self.propose_event(&address, kind, text);
         }
     }
 
@@ -123,28 +123,28 @@ impl Work<'_> {
         let grace = self.group.settings.down_after().min(LOGIN_GRACE_MAX);
         for address in self.group.instances() {
             let instance = self.registry.get(address);
-            let why = match instance.and_then(|instance| instance.complaint) {
+            let reason = match instance.and_then(|instance| instance.complaint) {
                 _ if instance.is_some_and(Instance::refuses_login) => Some(
                     "refused: it wants other credentials than ours; set auth-pass-file (and auth-user) for this group, or \
                      SENTINEL SET auth-pass"
                         .to_owned(),
                 ),
-                Some(Complaint::Rejected(why)) => Some(format!("not sent: it rejects connections: {why}")),
-                Some(Complaint::Tls(fault)) => Some(format!("not sent: there is no TLS session with it: {fault}")),
+                Some(PingError::Rejected(reason)) => Some(format!("not sent: it rejects connections: {reason}")),
+                Some(PingError::Tls(fault)) => Some(format!("not sent: there is no TLS session with it: {fault}")),
                 _ => None,
             };
             // A leader before this one may have reported it.
-            if why.is_none() && instance.is_some_and(|instance| instance.up() && instance.served) {
-                self.own.refusals.record(address, LOGIN, None);
+            if reason.is_none() && instance.is_some_and(|instance| instance.up() && instance.served) {
+                self.runtime.refusals.record(address, LOGIN, None);
             }
-            self.own.refusals.note_login(address, why, self.now, grace);
+            self.runtime.refusals.note_login(address, reason, self.now, grace);
         }
     }
 
     /// Commands that are sent regularly anyway (INFO, PUBLISH, CONFIG GET, VEDETTE) need no check.
     fn check_refused_commands(&mut self) {
         let group = self.group;
-        let checked_at = &mut self.own.refusals.checked_at;
+        let checked_at = &mut self.runtime.refusals.checked_at;
         if group.refusing.is_empty() || group.failover.is_some() {
             *checked_at = None;
             return;
@@ -159,7 +159,7 @@ impl Work<'_> {
                 continue;
             }
             match reasons::right_of(text) {
-                Some("config|rewrite") if self.has_agreed_role(address) => _ = self.write_role(address),
+                Some("config|rewrite") if self.has_committed_role(address) => _ = self.persist_role(address),
                 Some(right) => _ = reasons::check(right).is_some_and(|check| self.send(address, check)),
                 None => {}
             }
@@ -167,7 +167,7 @@ impl Work<'_> {
     }
 
     /// Its present role is the one that its configuration file should have.
-    fn has_agreed_role(&self, address: &Address) -> bool {
+    fn has_committed_role(&self, address: &Address) -> bool {
         let facts = self.registry.get(address).and_then(Instance::current);
         let master = &self.group.master;
         facts.is_some_and(|facts| if address == master { facts.is_master() } else { facts.follows(master) })
@@ -184,14 +184,14 @@ mod tests {
         let no = |text: &str| Reply::Error(text.into());
         let denied = no("NOPERM User s has no permissions to run the 'slaveof' command");
         refusals.note(&address, &Request::Freeze, &denied);
-        let said = "#command SLAVEOF not permitted: its user there needs +slaveof";
-        assert_eq!(refusals.of_moving(&address), Some(said));
+        let expected = "#command SLAVEOF not permitted: its user there needs +slaveof";
+        assert_eq!(refusals.replicaof_refusal(&address), Some(expected));
         refusals.note(&address, &Request::ReplicaOfNoOne, &no("ERR unknown command 'SLAVEOF', with args"));
-        assert!(refusals.of_moving(&address).is_some_and(|said| said.contains("rename-commands")));
+        assert!(refusals.replicaof_refusal(&address).is_some_and(|expected| expected.contains("rename-commands")));
         refusals.note(&address, &Request::Freeze, &no("LOADING Redis is loading the dataset in memory"));
-        assert!(refusals.of_moving(&address).is_some());
+        assert!(refusals.replicaof_refusal(&address).is_some());
         let check = reasons::check("slaveof").unwrap();
         refusals.note(&address, &check, &no("ERR value is not an integer or out of range"));
-        assert_eq!(refusals.of_moving(&address), None);
+        assert_eq!(refusals.replicaof_refusal(&address), None);
     }
 }

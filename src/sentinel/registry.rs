@@ -4,10 +4,10 @@
 use crate::model::status::ProbeStatus;
 use crate::model::{Address, TlsFault};
 use crate::sentinel::Rejection;
-use crate::sentinel::facts::Facts;
-use crate::sentinel::foreign::Own;
+use crate::sentinel::facts::InstanceInfo;
+use crate::sentinel::foreign::KnownData;
 use crate::sentinel::latency::Latency;
-use crate::sentinel::other_sentinels::Audience;
+use crate::sentinel::other_sentinels::HelloSubscribers;
 use crate::sentinel::request::{Request, RequestId};
 use crate::sentinel::servers::Ownership;
 use crate::stdx::time::{Duration, Instant};
@@ -26,7 +26,7 @@ pub enum Link {
 
 /// An error in reply to PING or to a connection attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Complaint {
+pub enum PingError {
     Loading,
     Busy,
     CannotPersist,
@@ -42,7 +42,7 @@ pub enum Complaint {
 }
 
 #[derive(Clone, Debug)]
-pub struct Asked {
+pub struct PendingRequest {
     pub id: RequestId,
     pub request: Request,
     pub at: Instant,
@@ -66,7 +66,7 @@ pub struct Instance {
     pub presumed_at: Instant,
     /// Time of the last reply of any kind.
     pub answered_at: Option<Instant>,
-    pub complaint: Option<Complaint>,
+    pub complaint: Option<PingError>,
     /// The link is up, but a reconnect would fail because the server no longer accepts the credentials.
     pub login_refused: bool,
     /// When the server began to report LOADING, while it does.
@@ -75,13 +75,13 @@ pub struct Instance {
     pub refused_since: Option<Instant>,
     /// This sentinel closed the link itself, so the disconnect proves nothing.
     pub hanging_up: bool,
-    pub facts: Option<Facts>,
+    pub facts: Option<InstanceInfo>,
     /// Whether the server that answers here belongs to the group.
     pub(crate) ownership: Ownership,
     /// Request id and time of the last full INFO.
     pub whole_info: Option<(u64, Instant)>,
     /// The state of this address when it last held the group's data.
-    pub own: Option<Own>,
+    pub own: Option<KnownData>,
     /// The text of the last full INFO, for SENTINEL INFO-CACHE.
     pub info: Option<Arc<str>>,
     /// When the reported role last changed.
@@ -90,12 +90,12 @@ pub struct Instance {
     pub rebooted: bool,
     /// The replica certainly received data from its master at or after this time.
     pub streamed_at: Option<Instant>,
-    pub asked: VecDeque<Asked>,
+    pub asked: VecDeque<PendingRequest>,
     pub next_ping: Instant,
     pub next_info: Instant,
     pub next_hello: Instant,
     /// Subscribers to the hello channel.
-    pub audience: Audience,
+    pub audience: HelloSubscribers,
     pub next_dial: Instant,
     pub dial_failures: u32,
     /// From a request to its reply.
@@ -107,12 +107,12 @@ pub struct Instance {
 impl Instance {
     /// Whether the server is loading its data set.
     pub fn loads(&self) -> bool {
-        self.complaint == Some(Complaint::Loading) || self.current().is_some_and(|facts| facts.loading)
+        self.complaint == Some(PingError::Loading) || self.current().is_some_and(|facts| facts.loading)
     }
 
     /// Whether the server rejects the credentials, now or at the next login.
     pub fn refuses_login(&self) -> bool {
-        self.login_refused || self.complaint == Some(Complaint::AuthRefused)
+        self.login_refused || self.complaint == Some(PingError::AuthRefused)
     }
 
     pub fn new(group: &str, now: Instant) -> Self {
@@ -144,7 +144,7 @@ impl Instance {
             next_ping: now,
             next_info: now,
             next_hello: now,
-            audience: Audience::default(),
+            audience: HelloSubscribers::default(),
             next_dial: now,
             dial_failures: 0,
             latency: Latency::default(),
@@ -173,17 +173,17 @@ impl Instance {
 
     /// The INFO received on the current connection, if the server belongs to the group. To every caller, an
     /// address taken over by a foreign server looks unresponsive.
-    pub fn current(&self) -> Option<&Facts> {
-        self.answering().filter(|_| self.ownership.is_ours())
+    pub fn current(&self) -> Option<&InstanceInfo> {
+        self.latest_info().filter(|_| self.ownership.is_ours())
     }
 
     /// The INFO received on the current connection, regardless of ownership.
-    pub(crate) fn answering(&self) -> Option<&Facts> {
+    pub(crate) fn latest_info(&self) -> Option<&InstanceInfo> {
         self.facts.as_ref().filter(|facts| self.up() && facts.generation == self.generation)
     }
 
     /// The current INFO, if it was requested at or after `moment`.
-    pub fn since(&self, moment: Instant) -> Option<&Facts> {
+    pub fn since(&self, moment: Instant) -> Option<&InstanceInfo> {
         self.current().filter(|facts| facts.asked_at >= moment)
     }
 

@@ -7,7 +7,7 @@
 
 use super::Action;
 use super::lead::Work;
-use super::lease::{Stamped, patience};
+use super::lease::{LeaseReply, reply_timeout};
 use super::node::Sentinel;
 use super::peer::PeerMessage;
 use super::probe;
@@ -42,11 +42,11 @@ impl Work<'_> {
             return None;
         }
         let direct = facts.map(|(generation, _)| Path::Direct { generation });
-        let book = &self.own.lease;
-        let Some((_, path)) = book.holder.as_ref().filter(|(holder, _)| holder == address) else {
+        let tracker = &self.runtime.lease;
+        let Some((_, path)) = tracker.holder.as_ref().filter(|(holder, _)| holder == address) else {
             return direct.or_else(|| self.next_relay(None));
         };
-        let answers = book.answers(self.now, patience(lease) + self.own.lease_extension.wanted());
+        let answers = tracker.is_responsive(self.now, reply_timeout(lease) + self.runtime.lease_extension.wanted());
         match path {
             Path::Direct { generation } => match direct {
                 Some(Path::Direct { generation: now }) if now != *generation => direct,
@@ -54,7 +54,7 @@ impl Work<'_> {
                 _ => self.next_relay(None).or(direct),
             },
             Path::Via { peer, .. } => {
-                let back = facts.is_some_and(|(_, facts)| facts.asked_at > book.path_since);
+                let back = facts.is_some_and(|(_, facts)| facts.asked_at > tracker.path_since);
                 if back {
                     direct
                 } else if answers {
@@ -104,7 +104,7 @@ impl Work<'_> {
 }
 
 /// A leader's request to relay a LEASE.
-pub(super) struct ToRelay<'a> {
+pub(super) struct RelayRequest<'a> {
     pub group: &'a str,
     pub run_id: &'a str,
     /// The relay's connection to the master. 0: not known yet.
@@ -118,25 +118,25 @@ impl Sentinel {
         &mut self,
         now: Instant,
         from: NodeId,
-        asked: ToRelay<'_>,
+        relay: RelayRequest<'_>,
         actions: &mut Vec<Action>,
     ) {
-        let is_lease = asked.argv.len() == 9
-            && asked.argv[0] == b"VEDETTE"
-            && asked.argv[1] == b"LEASE"
-            && asked.argv[2] == asked.group.as_bytes();
+        let is_lease = relay.argv.len() == 9
+            && relay.argv[0] == b"VEDETTE"
+            && relay.argv[1] == b"LEASE"
+            && relay.argv[2] == relay.group.as_bytes();
         if self.consensus.leader() != Some(from) || !is_lease {
             return;
         }
-        let Some(group) = self.ledger.group(asked.group) else { return };
-        let agreed = group.run_id.as_ref().is_some_and(|run_id| run_id.to_string() == asked.run_id);
-        let Some(instance) = self.registry.get_mut(&group.master).filter(|_| agreed) else { return };
+        let Some(group) = self.ledger.group(relay.group) else { return };
+        let same_master = group.run_id.as_ref().is_some_and(|run_id| run_id.to_string() == relay.run_id);
+        let Some(instance) = self.registry.get_mut(&group.master).filter(|_| same_master) else { return };
         let sound = instance
             .current()
             .is_some_and(|facts| facts.is_master() && !facts.awaiting() && facts.run_id == group.run_id);
-        let same = asked.generation == 0 || asked.generation == instance.generation;
+        let same = relay.generation == 0 || relay.generation == instance.generation;
         if sound && same {
-            let request = Request::RelayedLease { to: from, argv: asked.argv };
+            let request = Request::RelayedLease { to: from, argv: relay.argv };
             let master = group.master.clone();
             probe::send(instance, &master, now, request, group, &mut self.next_request, actions);
         }
@@ -151,7 +151,7 @@ impl Sentinel {
         reply: &Reply,
         actions: &mut Vec<Action>,
     ) {
-        let Some(stamped) = Stamped::read(reply) else { return };
+        let Some(stamped) = LeaseReply::read(reply) else { return };
         let generation = self.registry.get(address).map_or(0, |instance: &Instance| instance.generation);
         let message = PeerMessage::Relayed {
             group: group.to_owned(),

@@ -4,7 +4,7 @@
 //! is safe only once no failover can follow. The links stay open until the servers have answered.
 
 use super::decision::Decision;
-use super::node::{Asker, Sentinel};
+use super::node::{ReplyTo, Sentinel};
 use super::request::{Request, RequestId};
 use super::{Action, probe};
 use crate::model::Address;
@@ -26,7 +26,7 @@ struct Sent {
 pub(super) struct Releases {
     sent: BTreeMap<Address, Sent>,
     /// Clients whose SENTINEL REMOVE is answered when its servers are released, by log index.
-    askers: BTreeMap<u64, Asker>,
+    waiting_clients: BTreeMap<u64, ReplyTo>,
 }
 
 impl Releases {
@@ -40,10 +40,10 @@ impl Releases {
     }
 
     /// Takes over the answer to the command at `index` if that command released servers.
-    pub(super) fn defer_answer(&mut self, index: u64, asker: Asker) -> bool {
+    pub(super) fn defer_answer(&mut self, index: u64, reply_to: ReplyTo) -> bool {
         let defers = self.sent.values().any(|sent| sent.index == index);
         if defers {
-            self.askers.insert(index, asker);
+            self.waiting_clients.insert(index, reply_to);
         }
         defers
     }
@@ -65,7 +65,7 @@ impl Sentinel {
                 continue;
             };
             // Only their supervision keeps replicas from copying an emptied or foreign master (guarantee P4).
-            let master = self.registry.get(&group.master).and_then(|master| master.answering());
+            let master = self.registry.get(&group.master).and_then(|master| master.latest_info());
             if master.is_some_and(|facts| facts.run_id != group.run_id && !facts.awaiting()) {
                 continue;
             }
@@ -113,9 +113,9 @@ impl Sentinel {
         let Some(Sent { index, .. }) = self.releases.sent.remove(address) else { return };
         actions.push(Action::Unwatch { instance: address.clone() });
         if self.releases.sent.values().all(|sent| sent.index != index)
-            && let Some(asker) = self.releases.askers.remove(&index)
+            && let Some(reply_to) = self.releases.waiting_clients.remove(&index)
         {
-            self.answer(asker, None, actions);
+            self.answer(reply_to, None, actions);
         }
     }
 }

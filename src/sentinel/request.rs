@@ -129,7 +129,7 @@ impl Request {
             Request::Info => "info",
             Request::Hello { .. } => "publish",
             Request::CheckRight { right, .. } => right,
-            order if order.is_bundled_order() => "vedette",
+            order if order.is_vedette_command() => "vedette",
             _ => return None,
         })
     }
@@ -140,7 +140,7 @@ impl Request {
     }
 
     /// A `VEDETTE` command.
-    pub(crate) fn is_bundled_order(&self) -> bool {
+    pub(crate) fn is_vedette_command(&self) -> bool {
         matches!(
             self,
             Request::Lease { .. }
@@ -156,7 +156,7 @@ impl Request {
 
     /// The command name and arguments.
     pub fn words(&self) -> Vec<Vec<u8>> {
-        let words: Vec<String> = match self {
+        let args: Vec<String> = match self {
             Request::RelayedLease { argv, .. } => return argv.clone(),
             Request::Ping => vec!["PING".into()],
             Request::Info => vec!["INFO".into()],
@@ -168,7 +168,7 @@ impl Request {
             }
             Request::Lease { group, epoch, ttl_ms, echo, quorum, version, members, on_call } => {
                 let members: Vec<String> = members.iter().map(Address::to_string).collect();
-                let mut words = vec![
+                let mut args = vec![
                     "VEDETTE".into(),
                     "LEASE".into(),
                     group.clone(),
@@ -179,8 +179,8 @@ impl Request {
                     version.to_string(),
                     members.join(","),
                 ];
-                words.extend(on_call.then(|| "CALL".to_owned()));
-                words
+                args.extend(on_call.then(|| "CALL".to_owned()));
+                args
             }
             Request::Fence { group, epoch } => {
                 vec!["VEDETTE".into(), "FENCE".into(), group.clone(), epoch.to_string()]
@@ -199,7 +199,7 @@ impl Request {
                 vec!["VEDETTE".into(), "PROMOTE".into(), group.clone(), epoch.to_string()]
             }
             Request::Follow { group, epoch, master, stock_master, fork } => {
-                let mut words = vec![
+                let mut args = vec![
                     "VEDETTE".into(),
                     "FOLLOW".into(),
                     group.clone(),
@@ -208,12 +208,12 @@ impl Request {
                     master.port.to_string(),
                 ];
                 if *stock_master {
-                    words.push("STOCK".into());
+                    args.push("STOCK".into());
                 }
                 if let Some((history, offset)) = fork {
-                    words.extend(["FORK".into(), history.to_string(), offset.to_string()]);
+                    args.extend(["FORK".into(), history.to_string(), offset.to_string()]);
                 }
-                words
+                args
             }
             Request::Freeze => {
                 let Address { host, port } = Request::frozen_master();
@@ -237,7 +237,7 @@ impl Request {
             Request::SetPingPeriod => {
                 ["CONFIG", "SET", "repl-ping-replica-period", "1"].map(String::from).into()
             }
-            Request::CheckRight { words, .. } => words.iter().map(|word| (*word).to_owned()).collect(),
+            Request::CheckRight { words: args, .. } => args.iter().map(|word| (*word).to_owned()).collect(),
             Request::SetMinReplicas { count } => {
                 vec!["CONFIG".into(), "SET".into(), "min-replicas-to-write".into(), count.to_string()]
             }
@@ -245,6 +245,6 @@ impl Request {
                 vec!["CONFIG".into(), "SET".into(), "min-replicas-max-lag".into(), lag_s.to_string()]
             }
         };
-        words.into_iter().map(String::into_bytes).collect()
+        args.into_iter().map(String::into_bytes).collect()
     }
 }

@@ -14,21 +14,21 @@ use crate::stdx::time::Instant;
 impl Sentinel {
     /// Removes protected replicas from RESET decisions. If the master has restarted, is silent or was never
     /// seen, no replica is forgotten and its down state is not cleared.
-    pub(super) fn spare_copies(&self, now: Instant, decisions: &mut Vec<Decision>) {
+    pub(super) fn protect_replicas_from_reset(&self, now: Instant, decisions: &mut Vec<Decision>) {
         let is_reset = |decision: &Decision| matches!(decision, Decision::Reset { .. });
         if !decisions.iter().any(is_reset) {
             return;
         }
         for decision in decisions.iter_mut() {
             if let Decision::Reset { group, forget } = decision {
-                match self.has_sound_master(group, now) {
-                    true => forget.retain(|replica| !self.belongs_here(group, replica)),
+                match self.has_serving_master(group, now) {
+                    true => forget.retain(|replica| !self.answers_as_member(group, replica)),
                     false => forget.clear(),
                 }
             }
         }
         decisions.retain(|decision| match decision {
-            Decision::Flag { group, kind: EventKind::ODownEnd, .. } => self.has_sound_master(group, now),
+            Decision::Flag { group, kind: EventKind::ODownEnd, .. } => self.has_serving_master(group, now),
             _ => true,
         });
     }
@@ -40,18 +40,18 @@ impl Sentinel {
             let Decision::Reset { group, forget } = decision else { continue };
             let is_back = |replica: &&Address| {
                 !self.ledger.group(group).is_some_and(|group| group.knows(replica))
-                    && self.belongs_here(group, replica)
+                    && self.answers_as_member(group, replica)
             };
             let returned: Vec<Address> = forget.iter().filter(is_back).cloned().collect();
-            if let Some(own) = self.groups.get_mut(group) {
-                own.back_again.extend(returned.into_iter().map(|replica| (replica, now)));
+            if let Some(runtime) = self.groups.get_mut(group) {
+                runtime.replicas_to_readd.extend(returned.into_iter().map(|replica| (replica, now)));
             }
         }
     }
 
     /// Whether the server answers as a member of this group, or as a new server without a group. It would be
     /// rediscovered, but until then a master that restarts empty would appear to be the only copy.
-    fn belongs_here(&self, group: &str, replica: &Address) -> bool {
+    fn answers_as_member(&self, group: &str, replica: &Address) -> bool {
         let Some(master) = self.ledger.group(group).map(|group| &group.master) else { return false };
         self.registry.get(replica).and_then(Instance::current).is_some_and(|facts| {
             // A returning old master still reports the master role.
@@ -60,7 +60,7 @@ impl Sentinel {
         })
     }
 
-    fn has_sound_master(&self, group: &str, now: Instant) -> bool {
+    fn has_serving_master(&self, group: &str, now: Instant) -> bool {
         let Some(group) = self.ledger.group(group) else { return false };
         let Some(master) = self.registry.get(&group.master) else { return false };
         let serves = |master: &Instance| {

@@ -5,7 +5,7 @@
 //! elected master, until it is seen to be empty or no longer master.
 
 use super::decision::Decision;
-use super::facts::Facts;
+use super::facts::InstanceInfo;
 use super::guard::Hold;
 use super::lead::Work;
 use super::policy::{Guard, PolicyDecision};
@@ -19,7 +19,7 @@ const ANSWER_EXPECTED: Duration = Duration::from_millis(5);
 
 /// Whether an unelected master is ahead of the elected one.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum More {
+enum Ahead {
     Yes,
     No,
     Unknown,
@@ -28,9 +28,9 @@ enum More {
 impl Work<'_> {
     /// Returns the servers that must not be reconfigured now. Commits changes to the protected set, and sets
     /// a hold that tells the operator what to do.
-    pub(super) fn spare_the_richer(&mut self) -> BTreeSet<Address> {
+    pub(super) fn protect_rogue_masters(&mut self) -> BTreeSet<Address> {
         let mut untouched = BTreeSet::new();
-        let mut told = None;
+        let mut to_report = None;
         for address in self.group.replicas.clone() {
             let known = self.group.policy.spared.contains(&address);
             let spared = match self.registry.get(&address).and_then(Instance::current) {
@@ -38,13 +38,13 @@ impl Work<'_> {
                 Some(facts) if facts.loading => known,
                 Some(facts) if !facts.is_master() || facts.awaiting() => false,
                 Some(facts) if known => facts.keys > 0,
-                Some(facts) => match self.has_more(&address, facts) {
-                    More::Yes => true,
-                    More::No => false,
-                    More::Unknown => {
+                Some(facts) => match self.is_ahead_of_master(&address, facts) {
+                    Ahead::Yes => true,
+                    Ahead::No => false,
+                    Ahead::Unknown => {
                         let master = self.group.master.clone();
-                        self.ask_anew(&master);
-                        self.next = self.next.min(self.now + ANSWER_EXPECTED);
+                        self.ensure_info_requested(&master);
+                        self.next_check = self.next_check.min(self.now + ANSWER_EXPECTED);
                         untouched.insert(address);
                         continue;
                     }
@@ -56,12 +56,12 @@ impl Work<'_> {
             }
             if spared {
                 let repaired = self.in_maintenance(&address);
-                told = told.or_else(|| (!repaired).then(|| address.clone()));
+                to_report = to_report.or_else(|| (!repaired).then(|| address.clone()));
                 untouched.insert(address);
             }
         }
-        if let Some(address) = told {
-            self.hold_for(&address);
+        if let Some(address) = to_report {
+            self.hold_for_rogue_master(&address);
         }
         untouched
     }
@@ -69,15 +69,15 @@ impl Work<'_> {
     /// Checks a stock server that was promoted externally after it followed the committed master. A returning
     /// old master does not qualify: its epoch is over and its replication ID is known. Neither does a replica
     /// restarted from its snapshot: its replication ID is new but has no writes.
-    fn has_more(&self, address: &Address, rogue: &Facts) -> More {
-        let Some(master) = self.master().and_then(Instance::current) else { return More::No };
+    fn is_ahead_of_master(&self, address: &Address, rogue: &InstanceInfo) -> Ahead {
+        let Some(master) = self.master().and_then(Instance::current) else { return Ahead::No };
         // The master may have handed its role over with FAILOVER since it was last asked.
         let promoted_at = self.registry.get(address).map(|instance| instance.role_since);
         if !self.group.bundled && promoted_at.is_some_and(|at| master.asked_at < at) {
-            return More::Unknown;
+            return Ahead::Unknown;
         }
         if self.holds_missed_writes(rogue) {
-            return More::Yes;
+            return Ahead::Yes;
         }
         // If two servers continued the same replication ID before this fleet existed, either may be the older
         // one.
@@ -89,14 +89,14 @@ impl Work<'_> {
             && rogue.offset > rogue.offset2
             && !rogue.untouched;
         match made_by_hand && rogue.offset > master.offset {
-            false => More::No,
+            false => Ahead::No,
             // The master's INFO is older, so it may have caught up since.
-            true if master.asked_at < rogue.asked_at => More::Unknown,
-            true => More::Yes,
+            true if master.asked_at < rogue.asked_at => Ahead::Unknown,
+            true => Ahead::Yes,
         }
     }
 
-    fn hold_for(&mut self, address: &Address) {
+    fn hold_for_rogue_master(&mut self, address: &Address) {
         let (group, master) = (&self.group.name, &self.group.master);
         let reason = format!(
             "{address} was made master by somebody and has more than {master}, the elected one: demoting it would \

@@ -12,18 +12,18 @@ use crate::model::NodeId;
 use crate::sentinel::decision::LOG_VERSION;
 use crate::stdx::time::{Duration, Instant, Now};
 
-const EVERY: Duration = Duration::from_secs(10);
+const DIGEST_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Sentinel {
     /// As leader, sends the digest with a heartbeat. Skipped during membership changes, because a follower
     /// that adopts a state is unavailable meanwhile.
-    pub(super) fn tell_state(&mut self, now: Instant, actions: &mut Vec<Action>) {
+    pub(super) fn send_state_digest(&mut self, now: Instant, actions: &mut Vec<Action>) {
         let only_non_voters = self.consensus.members().learners.is_subset(&self.ledger.admissions.non_voters);
         let settled = self.ledger.membership.job.is_none() && only_non_voters;
-        if now < self.next_state || !self.in_office() || !settled {
+        if now < self.next_digest || !self.is_active_leader() || !settled {
             return;
         }
-        self.next_state = now + EVERY;
+        self.next_digest = now + DIGEST_INTERVAL;
         // Uses Raft's applied index, not the ledger's, because it also counts empty entries.
         let state = PeerMessage::State { applied: self.consensus.applied(), digest: self.ledger.digest() };
         let same = self.peers.iter().filter(|(_, peer)| peer.connected && peer.log_version == LOG_VERSION);
@@ -48,6 +48,6 @@ impl Sentinel {
         }
         let mut out = Vec::new();
         self.consensus.adopt_state("its state differs from the leader's at the same log index", &mut out);
-        self.carry_out(now, out, false, actions);
+        self.handle_consensus_actions(now, out, false, actions);
     }
 }

@@ -8,18 +8,18 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) const GRID: Duration = Duration::from_millis(25);
 /// Instances probed per batch: enough that their replies are read together, and few enough to delay a client
 /// request by less than 2 ms.
-const TOGETHER: usize = 64;
+const BATCH_SIZE: usize = 64;
 
 /// A deadline at most `pace` from now, aligned with other instances of the same interval. Many instances are
 /// spread over several slots by `key`.
-pub(super) fn shared(now: Instant, pace: Duration, key: &Address, instances: usize) -> Instant {
+pub(super) fn aligned_deadline(now: Instant, pace: Duration, key: &Address, instances: usize) -> Instant {
     if pace <= GRID * 2 {
         return now + pace;
     }
-    let moments = (instances.div_ceil(TOGETHER) as u128).min(pace.as_micros() / GRID.as_micros()).max(1);
+    let slots = (instances.div_ceil(BATCH_SIZE) as u128).min(pace.as_micros() / GRID.as_micros()).max(1);
     let bytes = key.host.bytes().chain(key.port.to_be_bytes());
     let hash = bytes.fold(0u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(u32::from(byte)));
-    let phase = GRID * (u128::from(hash) % moments) as u32;
+    let phase = GRID * (u128::from(hash) % slots) as u32;
     let at = now + pace;
     // Just after the clock's origin, no such slot exists yet.
     if at < Instant::ZERO + phase { at } else { at.earlier_by(phase).down_to(pace) + phase }

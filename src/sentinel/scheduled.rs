@@ -9,7 +9,7 @@ use super::decision::{Cause, Decision};
 use super::lead::Work;
 use super::node::Sentinel;
 use super::objective::Verdict;
-use super::wish::Wish;
+use super::wish::FailoverRequest;
 use crate::model::Address;
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::{Duration, Now, Wall};
@@ -17,12 +17,12 @@ use crate::stdx::time::{Duration, Now, Wall};
 /// A switchover that is later than this is skipped, because operators no longer expect it.
 const LATE_MAX_MS: u64 = 60_000;
 /// Maximum age of replica INFO that counts as current.
-const SEEN_WITHIN: Duration = Duration::from_secs(3);
+const INFO_AGE_MAX: Duration = Duration::from_secs(3);
 
 impl Sentinel {
     /// Rejects a past time in the reply, because a caller that gets OK does not watch for a refusal event.
-    pub(super) fn refuses_time(&self, now: Now, command: &Command) -> Option<String> {
-        let Command::Failover { name, wish: Wish::At { at_ms, .. } } = command else { return None };
+    pub(super) fn past_schedule_error(&self, now: Now, command: &Command) -> Option<String> {
+        let Command::Failover { name, wish: FailoverRequest::At { at_ms, .. } } = command else { return None };
         self.ledger.group(name)?;
         let now_ms = now.wall.as_millis();
         (now_ms.saturating_sub(*at_ms) > LATE_MAX_MS).then(|| {
@@ -33,20 +33,20 @@ impl Sentinel {
 }
 
 impl Work<'_> {
-    pub(super) fn keep_schedule(&mut self, verdict: Verdict) {
+    pub(super) fn run_scheduled_switchover(&mut self, verdict: Verdict) {
         let Some(scheduled) = &self.group.scheduled else { return };
         let now_ms = self.wall_ms;
         if now_ms < scheduled.at_ms {
             // The wall clock may jump, so the wait is recomputed at every check.
             let wait = Duration::from_millis(scheduled.at_ms - now_ms);
-            self.next = self.next.min(self.now + wait);
+            self.next_check = self.next_check.min(self.now + wait);
             return;
         }
         let late_ms = now_ms - scheduled.at_ms;
         let obstacle = if late_ms > LATE_MAX_MS {
             Some(format!("no sentinel led at that time; {} s later it is not done", late_ms / 1000))
         } else {
-            self.not_fit_for_switchover(verdict, scheduled.target.as_ref())
+            self.switchover_obstacle(verdict, scheduled.target.as_ref())
         };
         let (group, at_ms) = (self.group.name.clone(), scheduled.at_ms);
         match obstacle {
@@ -66,7 +66,7 @@ impl Work<'_> {
     }
 
     /// Why a switchover cannot start now, if so.
-    pub(super) fn not_fit_for_switchover(
+    pub(super) fn switchover_obstacle(
         &self,
         verdict: Verdict,
         target: Option<&Address>,
@@ -74,13 +74,13 @@ impl Work<'_> {
         if self.group.failover.is_some() || self.group.confirm {
             return Some("a failover was under way".to_owned());
         }
-        if verdict != Verdict::Well || !self.master_is_sound() {
-            return Some(format!("the master was not well ({})", self.own.situation.name()));
+        if verdict != Verdict::Well || !self.master_matches_ledger() {
+            return Some(format!("the master was not well ({})", self.runtime.situation.name()));
         }
-        let earlier = self.now.earlier_by(SEEN_WITHIN);
+        let earlier = self.now.earlier_by(INFO_AGE_MAX);
         let mut obstacles = Vec::new();
         for address in self.group.replicas.iter().filter(|a| target.is_none_or(|target| target == *a)) {
-            match self.fitness(address, earlier) {
+            match self.check_eligibility(address, earlier) {
                 Ok(_) => return None,
                 Err(obstacle) => obstacles.push(format!("{address} {obstacle}")),
             }

@@ -28,7 +28,7 @@ pub enum Purpose {
 
 /// A script or hook to run once for an event.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Errand {
+pub enum HookJob {
     /// The path, then the arguments of Redis Sentinel.
     Script {
         script: Script,
@@ -40,12 +40,12 @@ pub enum Errand {
     },
 }
 
-impl Errand {
+impl HookJob {
     pub fn purpose(&self) -> Purpose {
         match self {
-            Errand::Script { script: Script::Notification, .. } => Purpose::Notification,
-            Errand::Script { script: Script::ClientReconfig, .. } => Purpose::ClientReconfig,
-            Errand::Hook { .. } => Purpose::Hook,
+            HookJob::Script { script: Script::Notification, .. } => Purpose::Notification,
+            HookJob::Script { script: Script::ClientReconfig, .. } => Purpose::ClientReconfig,
+            HookJob::Hook { .. } => Purpose::Hook,
         }
     }
 
@@ -53,8 +53,8 @@ impl Errand {
     /// password.
     pub fn name(&self) -> &str {
         match self {
-            Errand::Script { argv, .. } => argv.first().map_or("", String::as_str),
-            Errand::Hook { kind, hook } => {
+            HookJob::Script { argv, .. } => argv.first().map_or("", String::as_str),
+            HookJob::Hook { kind, hook } => {
                 hook.program.as_ref().and_then(|path| path.to_str()).unwrap_or(kind.name())
             }
         }
@@ -90,45 +90,45 @@ impl Sentinel {
     }
 
     /// The scripts and hooks that this event triggers.
-    pub fn errands(&self, event: &Event) -> Vec<Errand> {
-        let mut errands = Vec::new();
+    pub fn errands(&self, event: &Event) -> Vec<HookJob> {
+        let mut jobs = Vec::new();
         if event.group.is_empty() {
-            return errands;
+            return jobs;
         }
         if let Some(group) = self.ledger.group(&event.group) {
             if event.kind.row().severity == Severity::Warning
                 && let Some(path) = self.script_of(group, Script::Notification)
             {
                 let argv = vec![path, event.kind.name().to_owned(), event.payload.clone()];
-                errands.push(Errand::Script { script: Script::Notification, argv });
+                jobs.push(HookJob::Script { script: Script::Notification, argv });
             }
             if event.kind == EventKind::SwitchMaster
                 && let Some(path) = self.script_of(group, Script::ClientReconfig)
             {
-                let argv = reconfigured(path, event);
-                errands.push(Errand::Script { script: Script::ClientReconfig, argv });
+                let argv = client_reconfig_args(path, event);
+                jobs.push(HookJob::Script { script: Script::ClientReconfig, argv });
             }
         }
         let kind = match event.kind {
             EventKind::SwitchMaster => HookKind::PostFailoverMaster,
             EventKind::FailoverEnd => HookKind::PostFailover,
             // The next attempt begins at once.
-            EventKind::AbortCaughtUp => return errands,
+            EventKind::AbortCaughtUp => return jobs,
             kind if kind.ends_attempt() => HookKind::OnFailure,
-            _ => return errands,
+            _ => return jobs,
         };
         if let Some(hook) = self.hook_of(&event.group, kind) {
-            errands.push(Errand::Hook { kind, hook: hook.clone() });
+            jobs.push(HookJob::Hook { kind, hook: hook.clone() });
         }
-        errands
+        jobs
     }
 }
 
 /// `<master-name> <role> <state> <from-ip> <from-port> <to-ip> <to-port>`. The role is always `leader` and
 /// the state always `start`, because the script runs once for the whole fleet.
-fn reconfigured(path: String, event: &Event) -> Vec<String> {
+fn client_reconfig_args(path: String, event: &Event) -> Vec<String> {
     // The payload is `name from-ip from-port to-ip to-port`.
-    let mut words = event.payload.split(' ').map(str::to_owned);
-    let name = words.next().unwrap_or_default();
-    [path, name, "leader".to_owned(), "start".to_owned()].into_iter().chain(words).collect()
+    let mut fields = event.payload.split(' ').map(str::to_owned);
+    let name = fields.next().unwrap_or_default();
+    [path, name, "leader".to_owned(), "start".to_owned()].into_iter().chain(fields).collect()
 }

@@ -89,7 +89,7 @@ impl Settings {
     /// Zero disables fast crash detection. A down-after above 60 s disables it too: as with Redis Sentinel,
     /// such a value is meant to allow restarts without a failover, or to prevent failovers entirely.
     pub fn crash_grace(&self) -> Duration {
-        let patient = self.down_after_ms > PATIENT_MS;
+        let patient = self.down_after_ms > CRASH_DETECTION_DOWN_AFTER_MAX_MS;
         if patient { Duration::ZERO } else { Duration::from_millis(self.crash_grace_ms) }
     }
 
@@ -104,8 +104,8 @@ impl Settings {
     /// Describes each setting that differs from the file. Settings that the file omits are not compared.
     pub fn unlike(&self, file: &Settings) -> Vec<String> {
         let differs = |row: &&Row| !row.secret && (row.get)(self) != (row.get)(file);
-        let said = |row: &Row| (row.name, (row.get)(self), (row.get)(file));
-        let rows = ROWS.iter().filter(differs).map(said).filter(|(_, _, file)| !file.is_empty());
+        let values = |row: &Row| (row.name, (row.get)(self), (row.get)(file));
+        let rows = ROWS.iter().filter(differs).map(values).filter(|(_, _, file)| !file.is_empty());
         rows.map(|(name, own, file)| format!("{name} is {own} (file: {file})")).collect()
     }
 
@@ -131,7 +131,7 @@ pub enum SettingError {
     Value { name: &'static str, value: String, expected: &'static str },
 }
 
-const PATIENT_MS: u64 = 60_000;
+const CRASH_DETECTION_DOWN_AFTER_MAX_MS: u64 = 60_000;
 
 /// One setting: how it is named, set and shown.
 pub struct Row {
@@ -144,7 +144,7 @@ pub struct Row {
 }
 
 /// Formats a name and value for an event payload, with secrets redacted.
-pub fn told(name: &str, value: &str) -> String {
+pub fn event_text(name: &str, value: &str) -> String {
     let secret = ROWS.iter().any(|row| row.secret && row.name.eq_ignore_ascii_case(name));
     format!("{name} {}", if secret { "******" } else { value })
 }
@@ -387,7 +387,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_row_takes_back_what_it_shows() {
+    fn every_setting_round_trips() {
         let mut settings = Settings::with_quorum(2);
         for row in ROWS.iter() {
             let shown = (row.get)(&settings);
@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_file_says_otherwise_is_named() {
+    fn differences_from_the_file_are_listed() {
         let (file, mut agreed) = (Settings::with_quorum(2), Settings::with_quorum(2));
         assert_eq!(agreed.unlike(&file), [""; 0]);
         agreed.set("down-after-milliseconds", "9000").unwrap();

@@ -39,8 +39,8 @@ impl SwitchoverRequest {
 impl Work<'_> {
     pub(super) fn switch_over_for_shutdown(&mut self, verdict: Verdict) {
         let (now, group) = (self.now, self.group);
-        self.own.switchover_request.take_if(|r| !r.is_valid(now) || group.run_id.as_ref() != Some(&r.run_id));
-        let Some(request) = &self.own.switchover_request else { return };
+        self.runtime.switchover_request.take_if(|r| !r.is_valid(now) || group.run_id.as_ref() != Some(&r.run_id));
+        let Some(request) = &self.runtime.switchover_request else { return };
         if group.failover.is_some() || group.confirm {
             return;
         }
@@ -48,13 +48,13 @@ impl Work<'_> {
         if was_rolled_back || group.policy.pause.is_some() {
             return self.decline_switchover();
         }
-        if self.not_fit_for_switchover(verdict, None).is_some() {
+        if self.switchover_obstacle(verdict, None).is_some() {
             if now.since(request.first_at) >= SUCCESSOR_WAIT {
                 return self.decline_switchover();
             }
-            return group.instances().for_each(|address| self.ask_anew(address));
+            return group.instances().for_each(|address| self.ensure_info_requested(address));
         }
-        if let Some(request) = &mut self.own.switchover_request {
+        if let Some(request) = &mut self.runtime.switchover_request {
             request.proposed_after = Some(group.last_epoch);
         }
         self.decisions.push(Decision::Begin {
@@ -68,6 +68,6 @@ impl Work<'_> {
 
     fn decline_switchover(&mut self) {
         let group = self.group;
-        self.act(&group.master, Request::NoSwitchover { group: group.name.clone(), epoch: group.epoch });
+        self.send_correction(&group.master, Request::NoSwitchover { group: group.name.clone(), epoch: group.epoch });
     }
 }

@@ -3,13 +3,13 @@
 
 use super::Rejection;
 use super::decision::Cause;
-use super::registry::Complaint;
+use super::registry::PingError;
 use crate::model::status::REPLICA_AWAY;
 use crate::model::{Address, TlsFault};
 
 /// Why a replica cannot currently back up its master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lack {
+pub enum ReplicaProblem {
     Answer,
     Stream,
     Sync,
@@ -21,29 +21,29 @@ pub enum Lack {
     Rejects(Rejection),
 }
 
-impl Lack {
-    fn words(self) -> &'static str {
+impl ReplicaProblem {
+    fn description(self) -> &'static str {
         match self {
-            Lack::Answer => "does not answer",
-            Lack::Stream => "does not stream from it",
-            Lack::Sync => "is not in sync yet",
-            Lack::Disk => "cannot save to its disk",
-            Lack::Loads => "is loading its data set",
-            Lack::Busy => "is busy with a script (SCRIPT KILL, or SHUTDOWN NOSAVE if that has written)",
-            Lack::RefusesUs => "wants other credentials than ours",
-            Lack::Apply => "cannot apply what it sends",
-            Lack::Rejects(Rejection::MaxClients) => "rejects connections (max number of clients reached)",
-            Lack::Rejects(Rejection::ProtectedMode) => "rejects connections (protected mode)",
+            ReplicaProblem::Answer => "does not answer",
+            ReplicaProblem::Stream => "does not stream from it",
+            ReplicaProblem::Sync => "is not in sync yet",
+            ReplicaProblem::Disk => "cannot save to its disk",
+            ReplicaProblem::Loads => "is loading its data set",
+            ReplicaProblem::Busy => "is busy with a script (SCRIPT KILL, or SHUTDOWN NOSAVE if that has written)",
+            ReplicaProblem::RefusesUs => "wants other credentials than ours",
+            ReplicaProblem::Apply => "cannot apply what it sends",
+            ReplicaProblem::Rejects(Rejection::MaxClients) => "rejects connections (max number of clients reached)",
+            ReplicaProblem::Rejects(Rejection::ProtectedMode) => "rejects connections (protected mode)",
         }
     }
 
     /// The problem that a PING error indicates, if it is more specific than not answering.
-    pub(super) fn said_by(complaint: Complaint) -> Option<Self> {
+    pub(super) fn from_ping_error(complaint: PingError) -> Option<Self> {
         match complaint {
-            Complaint::Loading => Some(Lack::Loads),
-            Complaint::Busy => Some(Lack::Busy),
-            Complaint::AuthRefused => Some(Lack::RefusesUs),
-            Complaint::Rejected(why) => Some(Lack::Rejects(why)),
+            PingError::Loading => Some(ReplicaProblem::Loads),
+            PingError::Busy => Some(ReplicaProblem::Busy),
+            PingError::AuthRefused => Some(ReplicaProblem::RefusesUs),
+            PingError::Rejected(why) => Some(ReplicaProblem::Rejects(why)),
             _ => None,
         }
     }
@@ -64,7 +64,7 @@ pub enum Situation {
         in_sync: usize,
     },
     /// The master is healthy and a failover is possible, but these replicas are unavailable.
-    ReplicaAway(Vec<(Address, Lack)>),
+    ReplicaAway(Vec<(Address, ReplicaProblem)>),
     /// These addresses answer with data that is not the group's.
     ForeignData(Vec<Address>),
     /// The quorum exceeds the number of sentinels.
@@ -184,7 +184,7 @@ impl Situation {
             ),
             Situation::ReplicaAway(away) => {
                 let each: Vec<String> =
-                    away.iter().map(|(address, lack)| format!("{address} {}", lack.words())).collect();
+                    away.iter().map(|(address, lack)| format!("{address} {}", lack.description())).collect();
                 format!("The master serves, but {}.", each.join(", "))
             }
             Situation::QuorumTooLarge { quorum, sentinels } => format!(
@@ -255,9 +255,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_replica_that_is_away_is_named_with_what_it_lacks() {
+    fn unavailable_replicas_are_listed_with_their_problems() {
         let at = |port| Address::new("10.0.0.1", port);
-        let away = vec![(at(1), Lack::Answer), (at(2), Lack::Stream), (at(3), Lack::Sync)];
+        let away = vec![(at(1), ReplicaProblem::Answer), (at(2), ReplicaProblem::Stream), (at(3), ReplicaProblem::Sync)];
         assert_eq!(
             Situation::ReplicaAway(away).sentence(),
             "The master serves, but 10.0.0.1:1 does not answer, 10.0.0.1:2 does not stream from it, \

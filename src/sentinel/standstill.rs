@@ -8,7 +8,7 @@
 //!
 //! `reconcile` repoints them once the master is back unchanged.
 
-use super::facts::Facts;
+use super::facts::InstanceInfo;
 use super::guard::Hold;
 use super::lead::Work;
 use super::objective::Verdict;
@@ -20,29 +20,29 @@ use super::subjective;
 use crate::model::Address;
 
 impl Work<'_> {
-    pub(super) fn hold_replicas(&mut self, verdict: Verdict) {
+    pub(super) fn freeze_replicas_while_limited(&mut self, verdict: Verdict) {
         let lost = matches!(verdict, Verdict::Down { .. } | Verdict::Crashed { .. });
         let is_limit = |hold: &Hold| hold.guard == Guard::AntiFlap;
         let limited = lost && !self.group.bundled && self.hold.as_ref().is_some_and(is_limit);
         let paused = self.group.policy.pause.is_some();
         if !limited && !paused {
-            self.own.standing.clear();
+            self.runtime.frozen_by_limit.clear();
             return;
         }
         for address in self.group.replicas.clone() {
             let heard = |replica: &&Instance| !subjective::suspect(replica, self.group, self.now);
             let replica = self.registry.get(&address).filter(heard).and_then(Instance::current);
             let Some(facts) = replica.filter(|facts| facts.bundled.is_none()) else { continue };
-            let stands = facts.follows(&Request::frozen_master());
+            let is_frozen = facts.follows(&Request::frozen_master());
             if paused || self.in_maintenance(&address) {
                 // Undo the freeze, so that the operator finds the replica as configured.
-                if stands && self.own.standing.contains(&address) {
-                    self.act(&address, Request::ReplicaOf { master: self.group.master.clone() });
+                if is_frozen && self.runtime.frozen_by_limit.contains(&address) {
+                    self.send_correction(&address, Request::ReplicaOf { master: self.group.master.clone() });
                 }
-            } else if stands {
-                self.own.standing.insert(address);
-            } else if self.may_be_stopped(&address, facts) {
-                self.act(&address, Request::Freeze);
+            } else if is_frozen {
+                self.runtime.frozen_by_limit.insert(address);
+            } else if self.may_freeze(&address, facts) {
+                self.send_correction(&address, Request::Freeze);
             }
         }
     }
@@ -61,14 +61,14 @@ impl Work<'_> {
         {
             // The lowest epoch: its replicas must go on refusing it as a master of an earlier one.
             let fence = Request::Fence { group: self.group.name.clone(), epoch: 1 };
-            self.act(&self.group.master, fence);
+            self.send_correction(&self.group.master, fence);
         }
     }
 
     /// Excludes a replica that an operator pointed elsewhere, and one that refuses SLAVEOF, where retries
     /// would only fill its log.
-    fn may_be_stopped(&self, address: &Address, facts: &Facts) -> bool {
-        let obeys = self.own.refusals.of_moving(address).is_none();
-        obeys && facts.follows(&self.group.master) && !self.is_foreign(address)
+    fn may_freeze(&self, address: &Address, facts: &InstanceInfo) -> bool {
+        let accepts_replicaof = self.runtime.refusals.replicaof_refusal(address).is_none();
+        accepts_replicaof && facts.follows(&self.group.master) && !self.is_foreign(address)
     }
 }

@@ -58,7 +58,7 @@ fn policy_status(group: &Group) -> PolicyStatus {
 
 /// A group's summary: the situation, plus apply errors, refused commands, a sync quorum above 1 and
 /// maintenance.
-fn sentence(group: &Group, registry: &Registry, situation: &Situation) -> String {
+fn group_summary(group: &Group, registry: &Registry, situation: &Situation) -> String {
     let mut text = situation.sentence();
     if let Some(why) =
         naming::withheld(group, registry).filter(|_| !matches!(situation, Situation::MasterForeign(_)))
@@ -87,8 +87,8 @@ fn sentence(group: &Group, registry: &Registry, situation: &Situation) -> String
             " The sync quorum is {quorum}: a write needs WAIT {quorum} to be sure to survive a failover."
         ));
     }
-    let said = group.policy.held.as_ref().is_some_and(|held| held.guard == Guard::Pause);
-    if let Some(pause) = group.policy.pause.as_ref().filter(|_| !said) {
+    let pause_reported = group.policy.held.as_ref().is_some_and(|held| held.guard == Guard::Pause);
+    if let Some(pause) = group.policy.pause.as_ref().filter(|_| !pause_reported) {
         text.push_str(&format!(" In maintenance{}: no automatic failover.", pause.describe()));
     }
     text
@@ -183,7 +183,7 @@ impl Sentinel {
         let own = self.groups.get(&group.name);
         let situation = own.map(|own| own.situation.clone()).unwrap_or_default();
         let master = self.instance_status(group, &group.master, None, now);
-        let lead = master.offset;
+        let master_offset = master.offset;
         GroupStatus {
             name: group.name.clone(),
             epoch: group.epoch,
@@ -192,11 +192,11 @@ impl Sentinel {
             down_after_ms: group.settings.down_after_ms,
             replicas: self
                 .distinct_replicas(group)
-                .map(|a| self.instance_status(group, a, lead, now))
+                .map(|a| self.instance_status(group, a, master_offset, now))
                 .collect(),
             master,
             situation: situation.name().to_owned(),
-            summary: sentence(group, &self.registry, &situation),
+            summary: group_summary(group, &self.registry, &situation),
             policy: policy_status(group),
             sync_set: set.members.keys().cloned().collect(),
             sync_quorum: set.quorum,
@@ -219,7 +219,7 @@ impl Sentinel {
         &self,
         group: &Group,
         address: &Address,
-        lead: Option<u64>,
+        master_offset: Option<u64>,
         now: Instant,
     ) -> InstanceStatus {
         let instance = self.registry.get(address);
@@ -230,7 +230,7 @@ impl Sentinel {
         InstanceStatus {
             address: address.clone(),
             run_id: facts.and_then(|facts| facts.run_id.as_ref()).map(RunId::to_string),
-            role: match facts.map(super::facts::Facts::is_master) {
+            role: match facts.map(super::facts::InstanceInfo::is_master) {
                 Some(true) => "master",
                 Some(false) => "slave",
                 None => "unknown",
@@ -242,7 +242,7 @@ impl Sentinel {
             odown: is_master && group.odown,
             last_reply_ms: instance.and_then(|i| i.answered_at).map(|at| ms(now.since(at))),
             offset: facts.map(|facts| facts.offset),
-            lag_bytes: lead.zip(facts).map(|(lead, facts)| lead.saturating_sub(facts.offset)),
+            lag_bytes: master_offset.zip(facts).map(|(master_offset, facts)| master_offset.saturating_sub(facts.offset)),
             link_up: facts.filter(|facts| !facts.is_master()).map(|facts| facts.link_up),
             follows: facts.and_then(|facts| facts.master.clone()),
             // A restarted replica counts again once it has caught up.
@@ -251,9 +251,9 @@ impl Sentinel {
             }),
             priority: facts.map(|facts| facts.priority),
             lease_ms: own
-                .filter(|_| is_master && group.bundled && self.in_office())
+                .filter(|_| is_master && group.bundled && self.is_active_leader())
                 .map(|own| ms(own.lease.end.since(now))),
-            by_replicas: own.is_some_and(|own| is_master && own.lease.is_carried(now)),
+            by_replicas: own.is_some_and(|own| is_master && own.lease.is_renewed_by_replicas(now)),
             paused: group.policy.instances.get(address).map(pause_status),
             zone: group.settings.policy.zone(address).map(str::to_owned),
             probe: instance.map(|i| ProbeStatus { linked: i.up(), ..i.probe }).unwrap_or_default(),
@@ -364,9 +364,9 @@ impl Sentinel {
             in_sync: set.members.keys().cloned().collect(),
             sync_quorum: set.quorum,
             lease_ms: own
-                .filter(|_| group.bundled && self.in_office())
+                .filter(|_| group.bundled && self.is_active_leader())
                 .map(|own| ms(own.lease.end.since(now))),
-            by_replicas: own.is_some_and(|own| own.lease.is_carried(now)),
+            by_replicas: own.is_some_and(|own| own.lease.is_renewed_by_replicas(now)),
             situation: own.map(|own| own.situation.name()).unwrap_or("unknown").to_owned(),
             failover_state: hidden.map(|failover| failover.phase_name().to_owned()),
             scheduled: group.scheduled.clone(),
@@ -407,7 +407,7 @@ impl Sentinel {
             info_age_ms: info_age,
             info: instance.info.clone(),
             // Like Redis, assume the expected role for an instance that cannot be queried.
-            reports_master: instance.current().map_or(is_master, super::facts::Facts::is_master),
+            reports_master: instance.current().map_or(is_master, super::facts::InstanceInfo::is_master),
             role_reported_ms: ms(now.since(instance.role_since)),
             bundled: facts.is_some_and(|facts| facts.bundled.is_some()),
             offset: facts.map(|facts| facts.offset),

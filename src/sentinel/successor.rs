@@ -1,10 +1,10 @@
 //! Chooses the successor: the frozen replica with the largest offset in the committed replication history.
 //! These are pure functions, with no I/O or clock.
 
-use super::facts::Facts;
+use super::facts::InstanceInfo;
 use super::ledger::Group;
-use super::servers::copies::Unread;
-use crate::model::incident::bytes_of;
+use super::servers::copies::UnreadReplicas;
+use crate::model::incident::format_byte_count;
 use crate::model::{Address, Offset, ReplId, RunId};
 use crate::resp::Reply;
 use crate::stdx::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 /// A replica's replication state after it was frozen.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Frozen {
+pub struct FrozenReplica {
     pub run_id: RunId,
     pub history: Option<ReplId>,
     pub offset: Offset,
@@ -38,9 +38,9 @@ pub struct Frozen {
     pub began_empty: bool,
 }
 
-impl Frozen {
+impl FrozenReplica {
     /// From the answer to FENCE: node, replid, offset, replid2, second-offset, silence-ms, synced.
-    pub fn from_fence(reply: &Reply, facts: &Facts, answered_at: Instant) -> Option<Self> {
+    pub fn from_fence(reply: &Reply, facts: &InstanceInfo, answered_at: Instant) -> Option<Self> {
         let [_, history, offset, history2, second, silence, synced] = reply.as_array()? else { return None };
         let number = |reply: &Reply| reply.as_integer().and_then(|n| u64::try_from(n).ok());
         let silence = number(silence).map(Duration::from_millis);
@@ -50,7 +50,7 @@ impl Frozen {
             true => (facts.history2.clone(), facts.offset2),
             false => (shown, number(second).unwrap_or(0).saturating_sub(1)),
         };
-        Some(Frozen {
+        Some(FrozenReplica {
             run_id: facts.run_id.clone()?,
             history,
             offset: number(offset)?,
@@ -70,8 +70,8 @@ impl Frozen {
     }
 
     /// From the INFO of a frozen stock replica, or of any replica as a preview of its frozen state.
-    pub fn from_facts(facts: &Facts) -> Option<Self> {
-        Some(Frozen {
+    pub fn from_facts(facts: &InstanceInfo) -> Option<Self> {
+        Some(FrozenReplica {
             run_id: facts.run_id.clone()?,
             history: facts.history.clone(),
             offset: facts.offset,
@@ -138,11 +138,11 @@ pub enum Choice {
 /// replica that holds less than the best one is never chosen.
 pub fn choose(
     group: &Group,
-    frozen: &BTreeMap<Address, Frozen>,
+    frozen: &BTreeMap<Address, FrozenReplica>,
     wanted: Option<&Address>,
     take_risk: bool,
 ) -> Choice {
-    let holders: Vec<(&Address, &Frozen, Offset)> =
+    let holders: Vec<(&Address, &FrozenReplica, Offset)> =
         frozen.iter().filter_map(|(a, f)| f.holds(group).map(|offset| (a, f, offset))).collect();
     let Some(best) = holders.iter().map(|(_, _, offset)| *offset).max() else {
         return Choice::Nobody("no frozen replica holds a completed sync of the agreed history".into());
@@ -151,7 +151,7 @@ pub fn choose(
         holders
             .iter()
             .filter(|(a, f, offset)| {
-                *offset >= least && (wanted == Some(*a) && f.priority != 0 || barred(group, a, f).is_none())
+                *offset >= least && (wanted == Some(*a) && f.priority != 0 || ineligible_reason(group, a, f).is_none())
             })
             .min_by_key(|(a, f, offset)| {
                 (
@@ -171,7 +171,7 @@ pub fn choose(
         }
         (Some((address, offset)), _) => Choice::Promote(address, offset),
         (None, _) => {
-            let each = |(address, frozen, offset): &(&Address, &Frozen, Offset)| match barred(
+            let each = |(address, frozen, offset): &(&Address, &FrozenReplica, Offset)| match ineligible_reason(
                 group, address, frozen,
             ) {
                 Some(why) => format!("{address} has {offset} ({why})"),
@@ -188,34 +188,34 @@ pub fn choose(
 
 /// If only an ineligible replica holds the newest writes, returns it and the eligible replica that lacks
 /// least, which is to sync from it. `None` if an eligible replica holds as much, or none is eligible.
-pub fn tail_apart(
+pub fn tail_transfer(
     group: &Group,
-    frozen: &BTreeMap<Address, Frozen>,
+    frozen: &BTreeMap<Address, FrozenReplica>,
     wanted: Option<&Address>,
 ) -> Option<(Address, Address)> {
     // An empty replica, or a member whose full sync was interrupted, holds nothing and can take it all.
-    let held = |f: &Frozen| {
+    let held = |f: &FrozenReplica| {
         f.holds(group)
             .or_else(|| (!f.synced && (f.keys == 0 || group.counts_process(&f.run_id))).then_some(0))
     };
     let best = |may: bool| {
-        let fit = |a: &Address, f: &Frozen| {
-            barred(group, a, f).is_none() == may && (!may || wanted.is_none_or(|w| w == a))
+        let fit = |a: &Address, f: &FrozenReplica| {
+            ineligible_reason(group, a, f).is_none() == may && (!may || wanted.is_none_or(|w| w == a))
         };
         let holders = frozen.iter().filter(|(a, f)| fit(a, f)).filter_map(|(a, f)| Some((held(f)?, a)));
         holders.max_by_key(|(offset, a)| (*offset, std::cmp::Reverse((*a).clone())))
     };
     let (most, source) = best(false)?;
-    let (less, heir) = best(true)?;
-    (less < most).then(|| (source.clone(), heir.clone()))
+    let (less, target) = best(true)?;
+    (less < most).then(|| (source.clone(), target.clone()))
 }
 
 /// Whether a restarted master may keep its role: it holds at least as much as every relevant replica. An
 /// empty master never may while a replica has data or is missing.
-pub fn may_stay(group: &Group, master: &Frozen, frozen: &BTreeMap<Address, Frozen>) -> bool {
+pub fn may_stay(group: &Group, master: &FrozenReplica, frozen: &BTreeMap<Address, FrozenReplica>) -> bool {
     let had = if master.synced { master.holds(group) } else { None };
     let may_miss_some = !group.settings.safe() && had.is_some_and(|offset| offset > 0);
-    if !may_miss_some && !Unread::of(group, Some(master), frozen).awaited.is_empty() {
+    if !may_miss_some && !UnreadReplicas::of(group, Some(master), frozen).awaited.is_empty() {
         return false;
     }
     !frozen.values().any(|replica| match (replica.holds(group), had) {
@@ -224,17 +224,17 @@ pub fn may_stay(group: &Group, master: &Frozen, frozen: &BTreeMap<Address, Froze
         // A non-empty replica with an unknown replication ID, other than the master's, is never wiped. A
         // stock master creates such an ID at every restart.
         (None, None) => {
-            let strange = replica.history != master.history;
+            let unrelated = replica.history != master.history;
             let only_copy =
                 replica.has_our_keys(group) && (group.bundled || master.keys == 0 || master.began_empty);
-            strange && (only_copy || (group.bundled && replica.synced && replica.offset > 0))
+            unrelated && (only_copy || (group.bundled && replica.synced && replica.offset > 0))
         }
         (None, Some(_)) => false,
     })
 }
 
 /// Why this replica is never chosen automatically, whatever it holds.
-pub fn barred(group: &Group, address: &Address, frozen: &Frozen) -> Option<String> {
+pub fn ineligible_reason(group: &Group, address: &Address, frozen: &FrozenReplica) -> Option<String> {
     if frozen.priority == 0 {
         return Some("replica-priority 0".to_owned());
     }
@@ -243,31 +243,31 @@ pub fn barred(group: &Group, address: &Address, frozen: &Frozen) -> Option<Strin
 }
 
 /// Describes the loss from a successor at `offset` when an ineligible frozen replica holds more.
-pub fn passed_over(group: &Group, frozen: &BTreeMap<Address, Frozen>, offset: Offset) -> Option<String> {
+pub fn loss_to_ineligible_replica(group: &Group, frozen: &BTreeMap<Address, FrozenReplica>, offset: Offset) -> Option<String> {
     let held = frozen.iter().filter_map(|(address, frozen)| Some((frozen.holds(group)?, address, frozen)));
     let (most, address, holder) = held.max_by_key(|(held, address, _)| (*held, *address))?;
-    let why = barred(group, address, holder).filter(|_| most > offset)?;
-    let bytes = bytes_of(most - offset);
+    let why = ineligible_reason(group, address, holder).filter(|_| most > offset)?;
+    let bytes = format_byte_count(most - offset);
     Some(format!("{address} holds {bytes} more and may not be master ({why})"))
 }
 
 /// Describes known writes that are lost because they are on another branch of the replication history than
 /// the successor.
-pub fn other_branch<'a>(
+pub fn loss_on_other_branch<'a>(
     group: &Group,
-    mut copies: impl Iterator<Item = (&'a Address, &'a Frozen)>,
-    chosen: &Frozen,
+    mut copies: impl Iterator<Item = (&'a Address, &'a FrozenReplica)>,
+    chosen: &FrozenReplica,
 ) -> Option<String> {
     let (address, copy) =
         copies.find(|(_, copy)| copy.beyond(group) > 0 && copy.history != chosen.history)?;
     Some(format!(
         "{address} holds {} that were written under a master that somebody else promoted",
-        bytes_of(copy.beyond(group))
+        format_byte_count(copy.beyond(group))
     ))
 }
 
 /// Why the replica holds none of the group's replication history, if so.
-pub fn holds_nothing(group: &Group, frozen: &Frozen) -> Option<String> {
+pub fn holds_nothing(group: &Group, frozen: &FrozenReplica) -> Option<String> {
     if !frozen.synced {
         return Some("never completed a sync".to_owned());
     }
@@ -284,7 +284,7 @@ pub fn preference(group: &Group, address: &Address, priority: i64) -> (i64, bool
 /// The replica that would have been preferred to `chosen` had it not been behind.
 pub fn preferred_over(
     group: &Group,
-    frozen: &BTreeMap<Address, Frozen>,
+    frozen: &BTreeMap<Address, FrozenReplica>,
     chosen: &Address,
 ) -> Option<Address> {
     let known = frozen.get(chosen)?;
@@ -292,7 +292,7 @@ pub fn preferred_over(
     let least = preference(group, chosen, known.priority);
     frozen
         .iter()
-        .filter(|(a, f)| f.holds(group).is_some_and(|offset| offset < had) && barred(group, a, f).is_none())
+        .filter(|(a, f)| f.holds(group).is_some_and(|offset| offset < had) && ineligible_reason(group, a, f).is_none())
         .filter(|(a, f)| preference(group, a, f.priority) < least)
         .min_by_key(|(a, f)| {
             (preference(group, a, f.priority), std::cmp::Reverse(f.holds(group)), (*a).clone())
@@ -304,11 +304,11 @@ pub fn preferred_over(
 /// followed a master that died before its replication ID was committed. A bundled server of another group
 /// would have refused the command because of the group name. A stock server that lost its master during a
 /// sync still has its keys, although it reports no offset.
-pub fn last_resort(group: &Group, frozen: &BTreeMap<Address, Frozen>) -> Option<(Address, Offset)> {
-    let whole = |f: &Frozen| f.synced && f.offset > 0;
-    let fit = |f: &Frozen| whole(f) || f.has_our_keys(group) || (!group.bundled && f.keys > 0);
-    let candidates = frozen.iter().filter(|(a, f)| fit(f) && barred(group, a, f).is_none());
-    let most = |f: &Frozen| (whole(f), f.offset, f.keys);
+pub fn last_resort(group: &Group, frozen: &BTreeMap<Address, FrozenReplica>) -> Option<(Address, Offset)> {
+    let whole = |f: &FrozenReplica| f.synced && f.offset > 0;
+    let fit = |f: &FrozenReplica| whole(f) || f.has_our_keys(group) || (!group.bundled && f.keys > 0);
+    let candidates = frozen.iter().filter(|(a, f)| fit(f) && ineligible_reason(group, a, f).is_none());
+    let most = |f: &FrozenReplica| (whole(f), f.offset, f.keys);
     let best = candidates.max_by_key(|(address, f)| (most(f), std::cmp::Reverse((*address).clone())))?;
     Some((best.0.clone(), best.1.offset))
 }

@@ -28,8 +28,8 @@ fn group() -> Group {
     group
 }
 
-fn frozen(port: u16, history: &str, offset: Offset) -> (Address, Frozen) {
-    let frozen = Frozen {
+fn frozen(port: u16, history: &str, offset: Offset) -> (Address, FrozenReplica) {
+    let frozen = FrozenReplica {
         node: None,
         may_branch: false,
         apply_failed: false,
@@ -50,7 +50,7 @@ fn frozen(port: u16, history: &str, offset: Offset) -> (Address, Frozen) {
 }
 
 #[test]
-fn the_largest_offset_of_the_agreed_history_wins() {
+fn largest_offset_in_committed_history_wins() {
     let group = group();
     let foreign = frozen(2, "other", 900);
     let mut empty = frozen(3, "now", 800);
@@ -80,7 +80,7 @@ fn priority_breaks_ties_and_zero_is_never_master() {
 }
 
 #[test]
-fn every_set_that_may_have_promised_must_be_met() {
+fn promotion_rule_covers_every_open_sync_set() {
     let set = |version, quorum, ports: &[u16]| SyncSet {
         version,
         quorum,
@@ -134,7 +134,7 @@ fn an_older_history_counts_up_to_its_earliest_branch() {
 /// A stock server that loads an AOF starts a replication ID without a predecessor, so an offset under an
 /// older ID says nothing about the writes since.
 #[test]
-fn what_a_history_shared_ends_where_the_group_began_an_unrelated_one() {
+fn unrelated_replication_id_ends_shared_history() {
     let mut ledger = Ledger::default();
     let settings = Settings::with_quorum(2);
     let monitor = Decision::Monitor { group: "m".into(), address: address(1), settings, configured: false };
@@ -146,16 +146,16 @@ fn what_a_history_shared_ends_where_the_group_began_an_unrelated_one() {
         bundled: false,
         before: before.map(|(id, up_to)| Ancestor::new(ReplId::parse(id).unwrap(), up_to)),
     };
-    let mut agree = |index, decision| {
+    let mut commit = |index, decision| {
         ledger.apply(index, &Entry { at_ms: 0, by: 1, decisions: vec![decision] });
         ledger.groups["m"].clone()
     };
-    agree(1, monitor);
+    commit(1, monitor);
     let slept = frozen(2, "first", 900).1;
-    assert_eq!(slept.holds(&agree(2, seen("second", Some(("first", 700))))), Some(700));
-    assert_eq!(slept.holds(&agree(3, seen("loaded", None))), None);
-    assert_eq!(slept.holds(&agree(4, seen("next", Some(("loaded", 50))))), None);
-    assert_eq!(frozen(3, "loaded", 80).1.holds(&agree(5, seen("next", None))), Some(50));
+    assert_eq!(slept.holds(&commit(2, seen("second", Some(("first", 700))))), Some(700));
+    assert_eq!(slept.holds(&commit(3, seen("loaded", None))), None);
+    assert_eq!(slept.holds(&commit(4, seen("next", Some(("loaded", 50))))), None);
+    assert_eq!(frozen(3, "loaded", 80).1.holds(&commit(5, seen("next", None))), Some(50));
 }
 
 #[test]
@@ -176,7 +176,7 @@ fn the_last_resort_is_the_largest_completed_copy_that_may_be_master() {
 }
 
 #[test]
-fn a_zone_breaks_what_priority_leaves_equal() {
+fn zone_breaks_priority_ties() {
     let mut group = group();
     group.settings.set("zones", "h:4=east,h:5=west").unwrap();
     group.settings.set("prefer-zone", "west").unwrap();
@@ -190,7 +190,7 @@ fn a_zone_breaks_what_priority_leaves_equal() {
 }
 
 #[test]
-fn one_that_is_preferred_and_behind_waits_for_its_turn() {
+fn lagging_preferred_replica_is_noted_but_not_chosen() {
     let group = group();
     let (mut preferred, mut never) = (frozen(4, "now", 10), frozen(5, "now", 15));
     preferred.1.priority = 1;
@@ -202,7 +202,7 @@ fn one_that_is_preferred_and_behind_waits_for_its_turn() {
 }
 
 #[test]
-fn one_in_maintenance_is_not_chosen_but_its_offset_counts() {
+fn replica_in_maintenance_is_not_chosen_but_its_offset_counts() {
     let mut group = group();
     let pause = crate::sentinel::ledger::Pause {
         owner: "ops".into(),
@@ -218,7 +218,7 @@ fn one_in_maintenance_is_not_chosen_but_its_offset_counts() {
     assert!(why.contains("h:5 has 20 (in maintenance by ops)") && why.contains("h:6 has 19"), "{why}");
     // In available mode the loss is accepted and reported.
     assert_eq!(choose(&group, &ahead, None, true), Choice::Promote(address(6), 19));
-    let lost = passed_over(&group, &ahead, 19).unwrap();
+    let lost = loss_to_ineligible_replica(&group, &ahead, 19).unwrap();
     assert_eq!(lost, "h:5 holds 1 byte more and may not be master (in maintenance by ops)");
-    assert_eq!(passed_over(&group, &equal, 20), None);
+    assert_eq!(loss_to_ineligible_replica(&group, &equal, 20), None);
 }

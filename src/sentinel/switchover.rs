@@ -14,17 +14,17 @@ mod standby;
 
 use super::command::Command;
 use super::decision::{AbortKind, Cause};
-use super::facts::Facts;
-use super::failover::Conduct;
+use super::facts::InstanceInfo;
+use super::failover::FailoverAttempt;
 use super::lead::Work;
 use super::ledger::{Failover, Rule, StandBy};
 use super::node::Sentinel;
-use super::prospect::prospect;
+use super::prospect::preview_failover;
 use super::registry::Instance;
 use super::request::Request;
 use super::situation::Situation;
 use super::subjective;
-use super::wish::Wish;
+use super::wish::FailoverRequest;
 use crate::model::{Address, Offset};
 use crate::resp::Reply;
 use crate::stdx::time::{Duration, Instant};
@@ -37,7 +37,7 @@ const PROMOTION_LIMIT: Duration = Duration::from_secs(2);
 
 /// This leader's progress in a planned switchover.
 #[derive(Debug, Default)]
-pub(super) struct Planned {
+pub(super) struct SwitchoverAttempt {
     /// This leader chose the standby, so no earlier leader acted in this epoch.
     began_here: bool,
     /// The master was lost, or a forced switchover timed out, so this continues as an unplanned failover.
@@ -53,11 +53,11 @@ pub(super) struct Planned {
     /// The stopped master's final offset, and when it was read.
     goal: Option<(Offset, Instant)>,
     fenced: bool,
-    told_at: Option<Instant>,
+    promote_sent_at: Option<Instant>,
     released: bool,
 }
 
-impl Planned {
+impl SwitchoverAttempt {
     /// Records the reply to CLIENT PAUSE.
     pub fn paused(&mut self, now: Instant, reply: &Reply) {
         if self.paused_at.is_none() {
@@ -68,7 +68,7 @@ impl Planned {
 
     /// Whether no server was sent a command whose effect outlasts the pause.
     pub fn untouched(&self) -> bool {
-        self.began_here && !self.unplanned && !self.fenced && self.told_at.is_none()
+        self.began_here && !self.unplanned && !self.fenced && self.promote_sent_at.is_none()
     }
 
     /// Whether this switchover may have paused writes.
@@ -77,8 +77,8 @@ impl Planned {
     }
 
     /// Whether the master has not been told to give up its role.
-    pub fn reign_goes_on(&self) -> bool {
-        !self.unplanned && !self.fenced && self.told_at.is_none()
+    pub fn master_keeps_role(&self) -> bool {
+        !self.unplanned && !self.fenced && self.promote_sent_at.is_none()
     }
 }
 
@@ -89,98 +89,98 @@ impl Failover {
     }
 
     /// The pause, the master's offset, the standby's offset and the fence take a round trip each.
-    fn pause_limit(&self, conduct: &Conduct) -> Duration {
+    fn pause_limit(&self, attempt: &FailoverAttempt) -> Duration {
         if self.timeout_ms == 0 {
-            conduct.timeout(PAUSE_LIMIT, 10)
+            attempt.timeout(PAUSE_LIMIT, 10)
         } else {
             Duration::from_millis(self.timeout_ms)
         }
     }
 }
 
-fn promotion_limit(conduct: &Conduct) -> Duration {
-    conduct.timeout(PROMOTION_LIMIT, 6)
+fn promotion_limit(attempt: &FailoverAttempt) -> Duration {
+    attempt.timeout(PROMOTION_LIMIT, 6)
 }
 
 /// Poll interval while waiting for all sentinels to learn of the new master.
-pub(super) const ASK_WHO_KNOWS: Duration = Duration::from_millis(1);
+pub(super) const PROPAGATION_POLL: Duration = Duration::from_millis(1);
 
 impl Work<'_> {
     /// Runs the next step of a planned switchover. Returns false if no master can take part, or if a forced
     /// switchover continues without it.
-    pub(super) fn switch_over(&mut self, failover: &Failover, conduct: &mut Conduct) -> bool {
+    pub(super) fn switch_over(&mut self, failover: &Failover, attempt: &mut FailoverAttempt) -> bool {
         let master = self.group.master.clone();
         let gone = !self.can_hand_over();
-        if conduct.planned.reign_goes_on() && self.is_paused_entirely(conduct) {
-            conduct.planned.unplanned = gone;
+        if attempt.switchover.master_keeps_role() && self.is_paused_entirely(attempt) {
+            attempt.switchover.unplanned = gone;
             self.hang_up_master();
             return !gone;
         }
         let Some(standby) = &failover.standby else {
-            conduct.planned.unplanned |= gone && (failover.cause == Cause::Forced || self.has_lost_master());
-            if conduct.planned.unplanned {
+            attempt.switchover.unplanned |= gone && (failover.cause == Cause::Forced || self.has_lost_master());
+            if attempt.switchover.unplanned {
                 return false;
             }
             // A previous leader may have fenced servers after losing the master, and that leaves no trace in
             // the log.
-            conduct.planned.began_here = self.own.inherited != Some(failover.epoch);
+            attempt.switchover.began_here = self.runtime.inherited_failover != Some(failover.epoch);
             if gone {
-                if self.now.since(conduct.since) > failover.pause_limit(conduct) {
+                if self.now.since(attempt.since) > failover.pause_limit(attempt) {
                     let reason = format!(
                         "{master} does not answer, and a quorum does not find it down; FORCE replaces it all the same"
                     );
-                    self.abort(failover, conduct, AbortKind::RolledBack, reason);
+                    self.abort(failover, attempt, AbortKind::RolledBack, reason);
                 }
                 return true;
             }
-            return self.name_standby(failover, conduct);
+            return self.choose_standby(failover, attempt);
         };
-        if let Some(taken) = self.taken_over(failover, standby, conduct) {
-            self.publish(failover, standby, conduct, taken);
+        if let Some(taken) = self.promoted_standby(failover, standby, attempt) {
+            self.commit_switch(failover, standby, attempt, taken);
             return true;
         }
-        if conduct.planned.unplanned {
+        if attempt.switchover.unplanned {
             return false;
         }
-        if let Some(at) = conduct.planned.told_at {
-            if self.now.since(at) > promotion_limit(conduct) {
-                let why = self.own.refusals.of_moving(&standby.address);
+        if let Some(at) = attempt.switchover.promote_sent_at {
+            if self.now.since(at) > promotion_limit(attempt) {
+                let why = self.runtime.refusals.replicaof_refusal(&standby.address);
                 let reason = format!(
                     "{} did not become master within {} ms{}",
                     standby.address,
-                    promotion_limit(conduct).as_millis(),
+                    promotion_limit(attempt).as_millis(),
                     why.map_or_else(String::new, |why| why.replace("#command", ":"))
                 );
-                self.abort(failover, conduct, AbortKind::ReplicaTimeout, reason);
+                self.abort(failover, attempt, AbortKind::ReplicaTimeout, reason);
             } else {
-                self.tell_standby(failover, standby, conduct);
+                self.promote_standby(failover, standby, attempt);
             }
             return true;
         }
-        let since = *conduct.planned.stopped_since.get_or_insert(self.now);
+        let since = *attempt.switchover.stopped_since.get_or_insert(self.now);
         if failover.cause == Cause::Forced {
             let stopped =
-                conduct.planned.goal.is_some() && (!self.group.bundled || conduct.handed_over.is_some());
-            let late = self.now.since(since) > failover.pause_limit(conduct);
+                attempt.switchover.goal.is_some() && (!self.group.bundled || attempt.stopped_master.is_some());
+            let late = self.now.since(since) > failover.pause_limit(attempt);
             if late || (gone && !stopped) {
-                conduct.planned.unplanned = true;
+                attempt.switchover.unplanned = true;
                 return false;
             }
         }
-        let cannot_move = |address| Some((address, self.own.refusals.of_moving(address)?));
+        let cannot_move = |address| Some((address, self.runtime.refusals.replicaof_refusal(address)?));
         if let Some((address, why)) = cannot_move(&standby.address).filter(|_| !self.group.bundled) {
             let reason = format!("at {address}: {}", why.trim_start_matches("#command "));
-            self.abort(failover, conduct, AbortKind::RolledBack, reason);
+            self.abort(failover, attempt, AbortKind::RolledBack, reason);
             return true;
         }
-        if self.now.since(since) > failover.pause_limit(conduct) {
-            let reason = self.why_late(failover, standby, conduct);
-            self.abort(failover, conduct, AbortKind::RolledBack, reason);
+        if self.now.since(since) > failover.pause_limit(attempt) {
+            let reason = self.timeout_reason(failover, standby, attempt);
+            self.abort(failover, attempt, AbortKind::RolledBack, reason);
             return true;
         }
-        self.stop_writes(failover, conduct);
-        if self.holds_all(standby, conduct) && self.silenced(failover, conduct) {
-            self.tell_standby(failover, standby, conduct);
+        self.stop_writes(failover, attempt);
+        if self.standby_caught_up(standby, attempt) && self.fence_old_master(failover, attempt) {
+            self.promote_standby(failover, standby, attempt);
         }
         true
     }
@@ -188,8 +188,8 @@ impl Work<'_> {
     /// Whether the master is reachable and has its role. A restarted bundled master has no role: it takes no
     /// writes and no replica streams from it.
     pub(super) fn can_hand_over(&self) -> bool {
-        let there = self.master().and_then(Instance::current);
-        there.is_some_and(|facts| !self.group.bundled || facts.run_id == self.group.run_id)
+        let reachable = self.master().and_then(Instance::current);
+        reachable.is_some_and(|facts| !self.group.bundled || facts.run_id == self.group.run_id)
     }
 
     /// Whether the master restarted or is objectively down. A briefly unreachable master keeps serving and
@@ -198,15 +198,15 @@ impl Work<'_> {
         self.group.odown || self.master().and_then(Instance::current).is_some()
     }
 
-    fn why_late(&self, failover: &Failover, standby: &StandBy, conduct: &Conduct) -> String {
-        let limit = failover.pause_limit(conduct).as_millis();
+    fn timeout_reason(&self, failover: &Failover, standby: &StandBy, attempt: &FailoverAttempt) -> String {
+        let limit = failover.pause_limit(attempt).as_millis();
         let master = &self.group.master;
-        if let Some(refusal) = conduct.planned.refusal.as_ref().filter(|_| conduct.handed_over.is_none()) {
+        if let Some(refusal) = attempt.switchover.refusal.as_ref().filter(|_| attempt.stopped_master.is_none()) {
             let other =
-                self.own.refusals.of_moving(master).unwrap_or_default().trim_start_matches("#command");
+                self.runtime.refusals.replicaof_refusal(master).unwrap_or_default().trim_start_matches("#command");
             return format!("{master} did not stop taking writes within {limit} ms: {refusal}{other}");
         }
-        match (conduct.planned.goal, conduct.planned.paused_at) {
+        match (attempt.switchover.goal, attempt.switchover.paused_at) {
             (Some((goal, _)), _) => {
                 let had = self.registry.get(&standby.address).and_then(Instance::current).map(|f| f.offset);
                 format!(
@@ -223,21 +223,21 @@ impl Work<'_> {
 
     /// After the switch is committed, unpauses the old master's clients, but only once every sentinel names
     /// the new master. A new stock master persists its role.
-    pub(super) fn release(&mut self, failover: &Failover, conduct: &mut Conduct) {
+    pub(super) fn finish_switch(&mut self, failover: &Failover, attempt: &mut FailoverAttempt) {
         let old = &failover.old_master;
-        if self.own.is_being_told() {
-            self.next = self.next.min(self.now + ASK_WHO_KNOWS);
-        } else if failover.cause.planned() && !conduct.planned.released {
-            conduct.planned.released =
-                conduct.planned.refusal.is_some() || self.send(old, Request::ResumeWrites);
-            if conduct.planned.released && !self.group.bundled {
-                self.own.demoted.insert(old.clone(), self.now);
-                self.ask(old);
+        if self.runtime.is_switch_propagating() {
+            self.next_check = self.next_check.min(self.now + PROPAGATION_POLL);
+        } else if failover.cause.planned() && !attempt.switchover.released {
+            attempt.switchover.released =
+                attempt.switchover.refusal.is_some() || self.send(old, Request::ResumeWrites);
+            if attempt.switchover.released && !self.group.bundled {
+                self.runtime.demoted.insert(old.clone(), self.now);
+                self.request_info(old);
             }
         }
-        if !self.group.bundled && !conduct.role_written && self.master_is_sound() {
+        if !self.group.bundled && !attempt.role_written && self.master_matches_ledger() {
             let master = self.group.master.clone();
-            conduct.role_written = self.write_role(&master);
+            attempt.role_written = self.persist_role(&master);
         }
     }
 }
@@ -245,8 +245,8 @@ impl Work<'_> {
 impl Sentinel {
     /// The error, in Redis Sentinel's format, if this leader's observations rule out a switchover. An open
     /// failover is reported elsewhere and takes precedence.
-    pub(super) fn refuses_switchover(&self, now: Instant, command: &Command) -> Option<String> {
-        let Command::Failover { name, wish: Wish::Now(how) } = command else { return None };
+    pub(super) fn switchover_error(&self, now: Instant, command: &Command) -> Option<String> {
+        let Command::Failover { name, wish: FailoverRequest::Now(how) } = command else { return None };
         let group = self.ledger.group(name).filter(|group| group.failover.is_none())?;
         if group.run_id.is_none()
             && let Some(Situation::MasterWrongRole(why)) = self.groups.get(name).map(|own| &own.situation)
@@ -268,15 +268,15 @@ impl Sentinel {
             ));
         }
         let refuse = |why: &str| Some(format!("NOGOODSLAVE No suitable replica to promote: {why}"));
-        let there: Vec<&Address> = group.replicas.iter().filter(|address| live(address).is_some()).collect();
+        let reachable: Vec<&Address> = group.replicas.iter().filter(|address| live(address).is_some()).collect();
         // A restarted master may get its role back even if all replicas are unreachable.
         let current = self.registry.get(&group.master).and_then(Instance::current);
         let restarted =
-            |facts: &Facts| facts.awaiting() || (facts.is_master() && facts.run_id != group.run_id);
-        if how.force && there.is_empty() && current.is_some_and(restarted) {
+            |facts: &InstanceInfo| facts.awaiting() || (facts.is_master() && facts.run_id != group.run_id);
+        if how.force && reachable.is_empty() && current.is_some_and(restarted) {
             return None;
         }
-        if there.is_empty() {
+        if reachable.is_empty() {
             let all: Vec<String> = group.replicas.iter().map(Address::to_string).collect();
             let name = &group.name;
             let gone = match group.run_id {
@@ -292,12 +292,12 @@ impl Sentinel {
             let facts = live(address).and_then(Instance::current);
             facts.is_some_and(|facts| facts.priority != 0)
         };
-        if !there.iter().any(|address| may(&address)) {
+        if !reachable.iter().any(|address| may(&address)) {
             return refuse("replica-priority is 0 on each that answers");
         }
         // An earlier refusal still applies if nothing has changed.
-        let trail = &self.groups.get(name)?.trail;
-        let short = || prospect(group, &self.registry, trail, now).rule != Rule::Met;
+        let offsets = &self.groups.get(name)?.offset_history;
+        let short = || preview_failover(group, &self.registry, offsets, now).rule != Rule::Met;
         let refused = group.refused.as_deref().filter(|_| group.settings.safe() && !how.force && !well);
         refused.filter(|_| short()).and_then(refuse)
     }

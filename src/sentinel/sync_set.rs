@@ -28,24 +28,24 @@ pub(super) struct Settling {
     version: u64,
     since: Option<Instant>,
     /// When the master adopted it.
-    taken_at: Option<Instant>,
+    adopted_at: Option<Instant>,
     /// The master's offset after that.
     offset: Option<Offset>,
 }
 
 impl Work<'_> {
-    pub(super) fn keep_sync_set(&mut self) {
-        if self.group.confirm || !self.master_is_sound() {
+    pub(super) fn update_sync_set(&mut self) {
+        if self.group.confirm || !self.master_matches_ledger() {
             return;
         }
         if self.group.sets.len() > 1 {
-            self.settle();
+            self.settle_sync_set();
         }
         if self.group.sets.len() >= OPEN_MAX && !self.is_stuck() {
             return;
         }
         let mut members = self.wanted_members();
-        self.drop_the_absent(&mut members);
+        self.drop_absent_members(&mut members);
         let set = self.group.sync_set();
         let quorum = self.wanted_quorum(members.len());
         if members != set.members || quorum != set.quorum {
@@ -75,7 +75,7 @@ impl Work<'_> {
     /// Removes unresponsive members early, since every promotion would have to wait for them. A member leaves
     /// before down-after if its process has ended, if another replica is admitted, or if it keeps the quorum
     /// high. The last members stay, because an empty set allows no promotion either.
-    fn drop_the_absent(&mut self, members: &mut BTreeMap<Address, RunId>) {
+    fn drop_absent_members(&mut self, members: &mut BTreeMap<Address, RunId>) {
         let suspect = |at: &&Address| {
             self.registry.get(at).is_some_and(|i| subjective::suspect(i, self.group, self.now))
         };
@@ -104,9 +104,9 @@ impl Work<'_> {
         if self.now.since(refused_at) < CONFIRM_FOR {
             let due = master.asked_at + CONFIRM_PACE;
             if due <= self.now {
-                self.ask_anew(&self.group.master);
+                self.ensure_info_requested(&self.group.master);
             }
-            self.next = self.next.min(self.now + CONFIRM_PACE);
+            self.next_check = self.next_check.min(self.now + CONFIRM_PACE);
         }
         false
     }
@@ -114,9 +114,9 @@ impl Work<'_> {
     /// Whether the newest version has been unsettled for down-after. Its members then left before it could
     /// settle, so a new version with the current replicas is needed.
     fn is_stuck(&mut self) -> bool {
-        let Some(since) = self.own.settling.since else { return false };
+        let Some(since) = self.runtime.settling.since else { return false };
         let until = since + self.group.settings.down_after();
-        self.next = self.next.min(until.max(self.now + Duration::from_millis(100)));
+        self.next_check = self.next_check.min(until.max(self.now + Duration::from_millis(100)));
         self.now >= until
     }
 
@@ -156,7 +156,7 @@ impl Work<'_> {
                     if self.has_moved(address) {
                         continue;
                     }
-                    let bad_since = &mut self.own.bad_since;
+                    let bad_since = &mut self.runtime.unhealthy_since;
                     if following && !subjective::suspect(replica, self.group, self.now) {
                         bad_since.remove(address);
                     } else {
@@ -164,12 +164,12 @@ impl Work<'_> {
                         if self.now.since(since) > down_after {
                             continue;
                         }
-                        self.next = self.next.min(since + down_after + Duration::from_millis(1));
+                        self.next_check = self.next_check.min(since + down_after + Duration::from_millis(1));
                     }
                     wanted.insert(address.clone(), member.clone());
                 }
                 None => {
-                    self.own.bad_since.remove(address);
+                    self.runtime.unhealthy_since.remove(address);
                     let (Some(facts), Some(run_id)) = (facts, run_id) else { continue };
                     let well = following && !subjective::suspect(replica, self.group, self.now);
                     if well && self.caught_up(facts.asked_at, facts.offset) {
@@ -187,7 +187,7 @@ impl Work<'_> {
         let master = self.registry.get(&self.group.master).and_then(|master| master.current());
         // A sample of the previous master does not apply.
         let sample =
-            self.own.master_sample.as_ref().filter(|s| Some(&s.history) == self.group.history.as_ref());
+            self.runtime.master_sample.as_ref().filter(|s| Some(&s.history) == self.group.history.as_ref());
         let earlier = [
             master.map(|facts| (facts.asked_at, facts.offset)),
             sample.map(|sample| (sample.at, sample.offset)),
@@ -196,29 +196,29 @@ impl Work<'_> {
         earlier.into_iter().flatten().any(|(at, had)| recent(at) && offset >= had)
     }
 
-    fn settle(&mut self) {
+    fn settle_sync_set(&mut self) {
         let set = self.group.sync_set();
         if self.bugs.sets_settle_at_once {
             let (group, version) = (self.group.name.clone(), set.version);
             return self.decisions.push(Decision::SyncSetSettled { group, version });
         }
-        if self.own.settling.version != set.version {
+        if self.runtime.settling.version != set.version {
             let since = Some(self.now);
-            self.own.settling = Settling { version: set.version, since, ..Settling::default() };
+            self.runtime.settling = Settling { version: set.version, since, ..Settling::default() };
         }
-        let taken_at = if self.group.bundled {
-            self.own.lease.taken.filter(|(version, _)| *version >= set.version).map(|(_, at)| at)
+        let adopted_at = if self.group.bundled {
+            self.runtime.lease.adopted_set.filter(|(version, _)| *version >= set.version).map(|(_, at)| at)
         } else {
             // A stock master counts every connected replica, so the new set applies at once.
-            Some(self.own.settling.taken_at.unwrap_or(self.now))
+            Some(self.runtime.settling.adopted_at.unwrap_or(self.now))
         };
-        let settling = &mut self.own.settling;
-        settling.taken_at = settling.taken_at.or(taken_at);
-        let Some(taken_at) = settling.taken_at else { return };
+        let settling = &mut self.runtime.settling;
+        settling.adopted_at = settling.adopted_at.or(adopted_at);
+        let Some(adopted_at) = settling.adopted_at else { return };
         let sample = |address: &Address| {
             self.registry
                 .get(address)
-                .and_then(|i| i.since(taken_at))
+                .and_then(|i| i.since(adopted_at))
                 .map(|facts| (facts.offset, facts.history.clone()))
         };
         if settling.offset.is_none() {

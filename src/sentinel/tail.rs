@@ -7,13 +7,13 @@
 //! master for that time, with writes paused. Clients are never sent to it.
 
 use super::decision::{AbortKind, Decision};
-use super::facts::Facts;
-use super::failover::Conduct;
+use super::facts::InstanceInfo;
+use super::failover::FailoverAttempt;
 use super::lead::Work;
 use super::ledger::{Ancestor, Failover, IDENTITY_LEVEL};
 use super::registry::Instance;
 use super::request::Request;
-use super::successor::{self, Frozen};
+use super::successor::{self, FrozenReplica};
 use crate::model::Address;
 
 /// Renewed with every request to a stock source, so it ends by itself when its leader is gone.
@@ -21,19 +21,19 @@ const SOURCE_PAUSE_MS: u64 = 2000;
 
 impl Work<'_> {
     /// Returns true if the attempt continues, or was ended for a retry. False means that it must be refused.
-    pub(super) fn fetch_tail(&mut self, failover: &Failover, conduct: &mut Conduct) -> bool {
-        let Some((source, heir)) = successor::tail_apart(self.group, &conduct.frozen, failover.wanted())
+    pub(super) fn fetch_tail(&mut self, failover: &Failover, attempt: &mut FailoverAttempt) -> bool {
+        let Some((source, target)) = successor::tail_transfer(self.group, &attempt.frozen, failover.wanted())
         else {
             return false;
         };
-        let (Some(goal), Some(known)) = (conduct.frozen.get(&source), conduct.frozen.get(&heir)) else {
+        let (Some(goal), Some(known)) = (attempt.frozen.get(&source), attempt.frozen.get(&target)) else {
             return false;
         };
         let current = |address: &Address| self.registry.get(address).and_then(Instance::current);
-        let (from, to) = (current(&source), current(&heir));
+        let (from, to) = (current(&source), current(&target));
         // A full sync that is under way may take longer: a new attempt would start it from the beginning.
         let syncing = from.is_some() && to.is_some_and(|facts| facts.syncing || facts.loading);
-        if !syncing && self.now.since(conduct.since) > self.group.settings.failover_timeout() {
+        if !syncing && self.now.since(attempt.since) > self.group.settings.failover_timeout() {
             return false;
         }
         // A server that restarted is frozen again first.
@@ -42,43 +42,43 @@ impl Work<'_> {
         let (Some(from), Some(to)) = (from, to) else { return true };
         let unknown = from.history.clone().filter(|history| from.is_master() && !self.group.has_had(history));
         if let Some((history, up_to)) = unknown.zip(goal.holds(self.group))
-            && self.level >= IDENTITY_LEVEL
+            && self.feature_level >= IDENTITY_LEVEL
         {
             let (group, branch) = (self.group.name.clone(), Ancestor::new(history, up_to));
             self.decisions.push(Decision::Branch { group, branch });
             return true;
         }
-        if Frozen::from_facts(to).and_then(|copy| copy.holds(self.group)) >= goal.holds(self.group) {
+        if FrozenReplica::from_facts(to).and_then(|copy| copy.holds(self.group)) >= goal.holds(self.group) {
             // An operator's request is not retried automatically while the master is still reachable.
             let there = self.master().is_some_and(|master| master.current().is_some());
             let next =
                 if failover.cause.planned() && there { "ask again" } else { "the failover begins anew" };
-            let reason = format!("{heir} has caught up with {source}; {next}");
-            if from.bundled.is_none() && from.is_master() && self.act(&source, Request::Freeze) {
+            let reason = format!("{target} has caught up with {source}; {next}");
+            if from.bundled.is_none() && from.is_master() && self.send_correction(&source, Request::Freeze) {
                 self.send(&source, Request::ResumeWrites);
             }
-            self.abort(failover, conduct, AbortKind::CaughtUp, reason);
+            self.abort(failover, attempt, AbortKind::CaughtUp, reason);
             return true;
         }
-        let Some(orders) = self.tail_orders(failover, &source, from, to) else { return false };
-        for (address, orders) in [source, heir].into_iter().zip(orders) {
-            if self.due(conduct, &address) {
-                for order in orders {
+        let Some(requests) = self.tail_requests(failover, &source, from, to) else { return false };
+        for (address, requests) in [source, target].into_iter().zip(requests) {
+            if self.should_send(attempt, &address) {
+                for order in requests {
                     self.send(&address, order);
                 }
-                self.ask_anew(&address);
+                self.ensure_info_requested(&address);
             }
         }
         true
     }
 
     /// What to send to the source and to the replica that is behind. `None`: the source cannot serve this replica.
-    fn tail_orders(
+    fn tail_requests(
         &self,
         failover: &Failover,
         source: &Address,
-        from: &Facts,
-        to: &Facts,
+        from: &InstanceInfo,
+        to: &InstanceInfo,
     ) -> Option<[Vec<Request>; 2]> {
         let (group, epoch) = (self.group.name.clone(), self.acting_epoch(failover.epoch));
         let pause = Request::PauseWrites { ms: SOURCE_PAUSE_MS };

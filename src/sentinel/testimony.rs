@@ -8,7 +8,7 @@ use super::objective;
 use super::probe;
 use super::registry::Instance;
 use super::subjective;
-use super::successor::Frozen;
+use super::successor::FrozenReplica;
 use crate::model::incident::{Copy, Evidence, Outcome, Witness};
 use crate::model::{Address, Epoch, NodeId, Offset};
 use crate::stdx::time::{Duration, Instant, Now};
@@ -18,12 +18,12 @@ const FRESH: Duration = Duration::from_secs(2);
 
 /// The state of a returned old master before it is resynced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Homecoming {
+pub(super) struct ReturnedMaster {
     epoch: Epoch,
     offset: Offset,
     /// Stream bytes beyond the fork, including pings and other non-write traffic. `None`: an unrelated
     /// replication ID.
-    behind: Option<u64>,
+    past_fork: Option<u64>,
 }
 
 /// Converts a monotonic time to wall-clock milliseconds.
@@ -34,29 +34,29 @@ fn wall_ms(now: Now, moment: Instant) -> u64 {
 
 impl Sentinel {
     /// Adds evidence to decisions that start or end a failover's selection, so that both commit together.
-    pub(super) fn testify(&self, now: Now, decisions: &mut Vec<Decision>) {
-        let mut said = Vec::new();
+    pub(super) fn attach_evidence(&self, now: Now, decisions: &mut Vec<Decision>) {
+        let mut evidence = Vec::new();
         for decision in decisions.iter() {
             match decision {
                 Decision::Begin { group, .. } => {
-                    let told = decisions
+                    let attached = decisions
                         .iter()
                         .any(|other| matches!(other, Decision::Evidence { group: of, .. } if of == group));
-                    if !told {
-                        said.extend(self.evidence(now, group, None));
+                    if !attached {
+                        evidence.extend(self.evidence(now, group, None));
                     }
                 }
                 Decision::Promote { group, epoch, .. }
                 | Decision::Abort { group, epoch, .. }
-                | Decision::Reconfirm { group, epoch, .. } => said.extend(self.copies(now, group, *epoch)),
+                | Decision::Reconfirm { group, epoch, .. } => evidence.extend(self.copies(now, group, *epoch)),
                 _ => {}
             }
         }
-        decisions.extend(said);
+        decisions.extend(evidence);
     }
 
     /// Adds evidence to a failover that an operator requested via the sentinel `through`.
-    pub(super) fn testify_asked(&self, now: Now, through: NodeId, decisions: &mut Vec<Decision>) {
+    pub(super) fn attach_request_evidence(&self, now: Now, through: NodeId, decisions: &mut Vec<Decision>) {
         let begun = decisions.iter().find_map(|decision| match decision {
             Decision::Begin { group, .. } => Some(group.clone()),
             _ => None,
@@ -66,29 +66,29 @@ impl Sentinel {
 
     fn evidence(&self, now: Now, name: &str, asked_at: Option<NodeId>) -> Option<Decision> {
         let group = self.ledger.group(name)?;
-        let own = self.groups.get(name)?;
+        let runtime = self.groups.get(name)?;
         let master = self.registry.get(&group.master)?;
-        let accused = subjective::suspect(master, group, now.mono);
-        let mut votes = objective::accusers(&self.peers, group, &group.master, now.mono);
-        if accused {
+        let suspect = subjective::suspect(master, group, now.mono);
+        let mut votes = objective::down_voters(&self.peers, group, &group.master, now.mono);
+        if suspect {
             votes.push(self.config.id);
             votes.sort_unstable();
         }
         let facts = master.facts.as_ref();
         // It answered as master when the switch was committed. If it died right after, it may never have been
         // probed again.
-        let enthroned_ms = group.last_switch_ms.unwrap_or(0);
-        let watched_since = enthroned_ms > wall_ms(now, self.started_at);
+        let switched_ms = group.last_switch_ms.unwrap_or(0);
+        let watched_since = switched_ms > wall_ms(now, self.started_at);
         let evidence = Evidence {
             observer: self.config.id,
             // The reply may be from an earlier period as master.
             last_answer_ms: match master.reigned_at {
-                Some(at) => Some(wall_ms(now, at).max(enthroned_ms)),
-                None => watched_since.then_some(enthroned_ms),
+                Some(at) => Some(wall_ms(now, at).max(switched_ms)),
+                None => watched_since.then_some(switched_ms),
             },
-            was_lost: accused || !probe::reigns(master, group) || subjective::declines(master),
-            complaint: subjective::excuse(master).map(str::to_owned),
-            suspected_ms: own.suspected_since.filter(|_| accused).map(|at| wall_ms(now, at)),
+            was_lost: suspect || !probe::is_committed_master(master, group) || subjective::is_refusing_service(master),
+            complaint: subjective::service_refusal_reason(master).map(str::to_owned),
+            suspected_ms: runtime.suspected_since.filter(|_| suspect).map(|at| wall_ms(now, at)),
             votes,
             needed: group.settings.quorum.max(1),
             witnesses: group.replicas.iter().map(|address| self.witness(now.mono, group, address)).collect(),
@@ -114,14 +114,14 @@ impl Sentinel {
 
     fn copies(&self, now: Now, name: &str, epoch: Epoch) -> Option<Decision> {
         let group = self.ledger.group(name)?;
-        let conduct = self.groups.get(name)?.conduct.as_ref().filter(|conduct| conduct.epoch == epoch)?;
-        let copy = |address: &Address, frozen: &Frozen| Copy {
+        let attempt = self.groups.get(name)?.attempt.as_ref().filter(|attempt| attempt.epoch == epoch)?;
+        let copy = |address: &Address, frozen: &FrozenReplica| Copy {
             address: address.clone(),
             at_ms: wall_ms(now, frozen.at),
             offset: frozen.offset,
             counts: frozen.holds(group).is_some(),
         };
-        let (master, replicas) = conduct.copies();
+        let (master, replicas) = attempt.copies();
         Some(Decision::Copies {
             group: name.to_owned(),
             epoch,
@@ -132,12 +132,12 @@ impl Sentinel {
 
     /// Records the divergent writes of an old master that answers again. They can be measured only before it
     /// is resynced.
-    pub(super) fn welcome_back(&mut self, now: Now, name: &str, decisions: &mut Vec<Decision>) {
-        if !self.in_office() {
+    pub(super) fn record_returned_master(&mut self, now: Now, name: &str, decisions: &mut Vec<Decision>) {
+        if !self.is_active_leader() {
             return;
         }
         let Some(group) = self.ledger.group(name).filter(|group| !group.failing_over()) else { return };
-        let Some(own) = self.groups.get_mut(name) else { return };
+        let Some(runtime) = self.groups.get_mut(name) else { return };
         let mut awaited = self.ledger.incidents.of(name).filter(|incident| {
             let published = !matches!(incident.outcome, Outcome::Open | Outcome::Aborted | Outcome::Kept);
             published
@@ -146,7 +146,7 @@ impl Sentinel {
         });
         // Only the latest incident: earlier divergence is in the earlier records.
         let Some(incident) = awaited.next() else {
-            own.returned.clear();
+            runtime.returned.clear();
             return;
         };
         let address = &incident.old_master;
@@ -155,17 +155,17 @@ impl Sentinel {
             return;
         }
         let shared = facts.history.as_ref().and_then(|history| group.shared_with(history));
-        let behind = shared.map(|up_to| facts.offset.saturating_sub(up_to));
-        let seen = Homecoming { epoch: incident.epoch, offset: facts.offset, behind };
-        let known = own.returned.entry(address.clone()).or_insert(seen);
+        let past_fork = shared.map(|up_to| facts.offset.saturating_sub(up_to));
+        let seen = ReturnedMaster { epoch: incident.epoch, offset: facts.offset, past_fork };
+        let known = runtime.returned.entry(address.clone()).or_insert(seen);
         // A master that kept taking writes while isolated may show more at a later check.
-        if known.epoch != seen.epoch || seen.behind > known.behind {
+        if known.epoch != seen.epoch || seen.past_fork > known.past_fork {
             *known = seen;
         }
         let report = facts.bundled.as_ref().and_then(|bundled| bundled.diverged.as_ref()).filter(|report| {
             group.ancestors.iter().any(|old| old.history == report.history && report.from <= old.up_to)
         });
-        let (divergent_bytes, saved_as) = match (report, known.behind) {
+        let (divergent_bytes, saved_as) = match (report, known.past_fork) {
             (Some(report), _) => (Some(report.bytes), Some(report.file.clone())),
             // A bundled server counts and saves its divergent writes when it is repointed, so wait for its
             // report.
@@ -174,7 +174,7 @@ impl Sentinel {
             {
                 return;
             }
-            (None, behind) => (behind, None),
+            (None, past_fork) => (past_fork, None),
         };
         decisions.push(Decision::Returned {
             group: name.to_owned(),

@@ -18,16 +18,16 @@ const TAG: usize = 16;
 pub const BYTES_MAX: usize = 512;
 
 pub struct Vault {
-    tagging: [u8; 32],
-    hiding: [u8; 32],
+    mac_key: [u8; 32],
+    cipher_key: [u8; 32],
 }
 
 impl Vault {
     pub fn new(cluster_secret: &Secret) -> Self {
         let secret = cluster_secret.expose().trim().as_bytes();
         Vault {
-            tagging: prf(secret, &[b"vedette vault: tag"]),
-            hiding: prf(secret, &[b"vedette vault: hide"]),
+            mac_key: prf(secret, &[b"vedette vault: tag"]),
+            cipher_key: prf(secret, &[b"vedette vault: hide"]),
         }
     }
 
@@ -35,7 +35,7 @@ impl Vault {
     pub fn seal(&self, group: &str, text: &str) -> String {
         let tag = self.tag(group, text.as_bytes());
         let mut bytes = tag.to_vec();
-        bytes.extend(self.hide(&tag, text.as_bytes()));
+        bytes.extend(self.apply_keystream(&tag, text.as_bytes()));
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         format!("{MARK}{hex}")
     }
@@ -44,23 +44,23 @@ impl Vault {
     pub fn open(&self, group: &str, sealed: &str) -> Option<String> {
         let bytes = unhex(sealed.strip_prefix(MARK)?)?;
         let (tag, hidden) = bytes.split_at_checked(TAG)?;
-        let text = self.hide(tag, hidden);
+        let text = self.apply_keystream(tag, hidden);
         bool::from(self.tag(group, &text).ct_eq(tag)).then(|| String::from_utf8(text).ok())?
     }
 
     fn tag(&self, group: &str, text: &[u8]) -> [u8; TAG] {
         let length = (group.len() as u64).to_le_bytes();
-        let whole = prf(&self.tagging, &[&length, group.as_bytes(), text]);
+        let whole = prf(&self.mac_key, &[&length, group.as_bytes(), text]);
         let mut tag = [0; TAG];
         tag.copy_from_slice(&whole[..TAG]);
         tag
     }
 
     /// Encrypts or decrypts by XOR with a keystream derived from the key and the tag.
-    fn hide(&self, tag: &[u8], text: &[u8]) -> Vec<u8> {
+    fn apply_keystream(&self, tag: &[u8], text: &[u8]) -> Vec<u8> {
         let mut out = Vec::with_capacity(text.len());
         for (count, piece) in text.chunks(32).enumerate() {
-            let stream = prf(&self.hiding, &[tag, &(count as u64).to_le_bytes()]);
+            let stream = prf(&self.cipher_key, &[tag, &(count as u64).to_le_bytes()]);
             out.extend(piece.iter().zip(stream).map(|(byte, mask)| byte ^ mask));
         }
         out
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sealed_opens_with_the_same_secret_for_the_same_group_only() {
+    fn decryption_requires_the_same_secret_and_group() {
         let vault = |secret: &str| Vault::new(&Secret::new(secret.to_owned()));
         let ours = vault("0123456789abcdef0123");
         let long = "x".repeat(BYTES_MAX);

@@ -4,11 +4,11 @@
 use super::Action;
 use super::decision::{AbortKind, Cause, Decision};
 use super::errands::Done;
-use super::failover::Conduct;
+use super::failover::FailoverAttempt;
 use super::lead::Work;
 use super::ledger::Failover;
 use super::node::{Sentinel, Timer};
-use super::prospect::prospect;
+use super::prospect::preview_failover;
 use super::registry::Instance;
 use crate::config::hooks::{Forced, HookConfig, OnError};
 use crate::model::event::EventKind;
@@ -28,62 +28,62 @@ pub enum Verdict {
 
 /// The state of the hook call in one failover attempt.
 #[derive(Debug, Default)]
-pub(super) struct Veto {
+pub(super) struct HookCall {
     asked_at: Option<Instant>,
     verdict: Option<Verdict>,
 }
 
 /// Grace period beyond the hook's deadline, which the shell enforces, in case the shell's report is lost.
-const SPARE: Duration = Duration::from_secs(1);
+const DEADLINE_GRACE: Duration = Duration::from_secs(1);
 const PROGRESS_PACE: Duration = Duration::from_secs(1);
 const REASON_CHARS_MAX: usize = 300;
 /// Limit on pending events about failed scripts. More would add no information.
-const TOLD_MAX: usize = 64;
+const PENDING_EVENTS_MAX: usize = 64;
 
 impl Sentinel {
     pub(super) fn hook_answered(&mut self, now: Instant, group: &str, epoch: Epoch, verdict: Verdict) {
-        let Some(own) = self.groups.get_mut(group) else { return };
-        if let Some(conduct) = own.conduct.as_mut().filter(|conduct| conduct.epoch == epoch) {
-            conduct.veto.verdict = Some(verdict);
+        let Some(runtime) = self.groups.get_mut(group) else { return };
+        if let Some(attempt) = runtime.attempt.as_mut().filter(|attempt| attempt.epoch == epoch) {
+            attempt.hook.verdict = Some(verdict);
             self.schedule.sooner(&Timer::Group(group.to_owned()), now);
         }
     }
 
-    pub(super) fn assign_errands(&mut self, ours: bool, actions: &mut Vec<Action>) {
+    pub(super) fn assign_hook_jobs(&mut self, ours: bool, actions: &mut Vec<Action>) {
         // Progress reported in an earlier term is out of date.
-        self.errands_done = self.ledger.errands_done();
-        actions.push(Action::Errands { done: ours.then(|| self.errands_done.clone()) });
+        self.hook_progress = self.ledger.errands_done();
+        actions.push(Action::Errands { done: ours.then(|| self.hook_progress.clone()) });
     }
 
-    pub(super) fn errands_progress(&mut self, now: Now, done: Done) {
-        self.errands_done = done;
-        self.next_errands.get_or_insert(now.mono + PROGRESS_PACE);
+    pub(super) fn on_hook_progress(&mut self, now: Now, done: Done) {
+        self.hook_progress = done;
+        self.next_hook_commit.get_or_insert(now.mono + PROGRESS_PACE);
     }
 
-    pub(super) fn errand_told(&mut self, now: Now, kind: EventKind, payload: String) {
-        if self.errands_told.len() < TOLD_MAX {
-            self.errands_told.push((kind, payload));
+    pub(super) fn queue_hook_event(&mut self, now: Now, kind: EventKind, payload: String) {
+        if self.pending_hook_events.len() < PENDING_EVENTS_MAX {
+            self.pending_hook_events.push((kind, payload));
         }
-        self.next_errands.get_or_insert(now.mono + PROGRESS_PACE);
+        self.next_hook_commit.get_or_insert(now.mono + PROGRESS_PACE);
     }
 
     /// Periodically commits which scripts and hooks have run, so that the next leader does not run them
     /// again.
-    pub(super) fn keep_errands(&mut self, now: Now, actions: &mut Vec<Action>) {
-        if !self.in_office() || self.next_errands.is_none_or(|at| at > now.mono) {
+    pub(super) fn commit_hook_progress(&mut self, now: Now, actions: &mut Vec<Action>) {
+        if !self.is_active_leader() || self.next_hook_commit.is_none_or(|at| at > now.mono) {
             return;
         }
-        self.next_errands = None;
-        let told = std::mem::take(&mut self.errands_told);
-        let done = self.errands_done.clone();
-        let news = done.up_to >= self.ledger.errands && done != self.ledger.errands_done();
-        if told.is_empty() && !news {
+        self.next_hook_commit = None;
+        let events = std::mem::take(&mut self.pending_hook_events);
+        let done = self.hook_progress.clone();
+        let advanced = done.up_to >= self.ledger.errands && done != self.ledger.errands_done();
+        if events.is_empty() && !advanced {
             return;
         }
-        let decision = Decision::Errands { up_to: done.up_to, left: done.left, told: told.clone() };
+        let decision = Decision::Errands { up_to: done.up_to, left: done.left, told: events.clone() };
         if self.propose(now, vec![decision], actions).is_err() {
-            self.errands_told = told;
-            self.next_errands = Some(now.mono + PROGRESS_PACE);
+            self.pending_hook_events = events;
+            self.next_hook_commit = Some(now.mono + PROGRESS_PACE);
         }
     }
 }
@@ -91,21 +91,21 @@ impl Sentinel {
 impl Work<'_> {
     /// Whether the failover must wait for its hook or was aborted by it. `waits`: nothing may proceed before
     /// the hook has answered.
-    pub(super) fn hook_holds(&mut self, failover: &Failover, conduct: &mut Conduct, waits: bool) -> bool {
+    pub(super) fn blocked_by_hook(&mut self, failover: &Failover, attempt: &mut FailoverAttempt, waits: bool) -> bool {
         let Some(hook) = self.hook.clone() else { return false };
         if failover.cause == Cause::Forced && hook.forced == Forced::Skip {
             return false;
         }
-        let asked_at = match conduct.veto.asked_at {
+        let asked_at = match attempt.hook.asked_at {
             Some(at) => at,
             None => {
-                conduct.veto.asked_at = Some(self.now);
+                attempt.hook.asked_at = Some(self.now);
                 self.ask_hook(failover, &hook);
                 self.now
             }
         };
-        let late = self.now.since(asked_at) > hook.deadline() + SPARE;
-        let verdict = match &conduct.veto.verdict {
+        let late = self.now.since(asked_at) > hook.deadline() + DEADLINE_GRACE;
+        let verdict = match &attempt.hook.verdict {
             None if late => Verdict::Failed("no answer".to_owned()),
             None => return waits,
             Some(verdict) => verdict.clone(),
@@ -117,7 +117,7 @@ impl Work<'_> {
             Verdict::Failed(why) => format!("the hook failed and on-error is deny: {why}"),
         };
         let reason: String = reason.chars().filter(|c| !c.is_control()).take(REASON_CHARS_MAX).collect();
-        self.abort(failover, conduct, AbortKind::Vetoed, reason);
+        self.abort(failover, attempt, AbortKind::Vetoed, reason);
         true
     }
 
@@ -135,7 +135,7 @@ impl Work<'_> {
             })
         };
         let replicas: Vec<_> = group.replicas.iter().map(seen).collect();
-        let rule = prospect(group, self.registry, &self.own.trail, self.now).rule;
+        let rule = preview_failover(group, self.registry, &self.runtime.offset_history, self.now).rule;
         let body = json!({
             "hook": "pre-failover",
             "group": group.name,

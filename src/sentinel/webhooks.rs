@@ -5,13 +5,13 @@ use super::Action;
 use super::decision::Decision;
 use super::node::Sentinel;
 use crate::model::status::{DeadLetterStatus, WebhookStatus};
-use crate::model::webhook::{DeadLetter, Office, Progress};
+use crate::model::webhook::{DeadLetter, WebhookAssignment, Progress};
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeMap;
 
-const PACE: Duration = Duration::from_millis(200);
+const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum number of dead letters per log entry. The rest go into later entries.
-const DEAD_AT_ONCE: usize = 32;
+const DEAD_LETTERS_PER_ENTRY: usize = 32;
 
 /// Delivery progress that has not been proposed yet.
 #[derive(Debug, Default)]
@@ -39,10 +39,10 @@ impl Reports {
         if !replayed.is_empty() {
             self.replayed.entry(webhook.clone()).or_default().extend(replayed);
         }
-        if let Some(why) = disabled {
-            self.disabled.insert(webhook, why);
+        if let Some(reason) = disabled {
+            self.disabled.insert(webhook, reason);
         }
-        self.due.get_or_insert(now + PACE);
+        self.due.get_or_insert(now + REPORT_INTERVAL);
     }
 
     /// Drops a pending "disabled" report, because the operator's ENABLE is newer.
@@ -54,15 +54,15 @@ impl Reports {
     fn next(&mut self) -> Decision {
         let mut dead = BTreeMap::new();
         let mut dropped = BTreeMap::new();
-        let mut room = DEAD_AT_ONCE;
+        let mut room = DEAD_LETTERS_PER_ENTRY;
         for (name, letters) in &mut self.dead {
             let now: Vec<DeadLetter> = letters.drain(..letters.len().min(room)).collect();
             room -= now.len();
             let all = letters.is_empty();
             let count = self.dropped.get_mut(name).map_or(0, |count| {
-                let told = if all { *count } else { now.len() as u64 };
-                *count -= told;
-                told
+                let reported = if all { *count } else { now.len() as u64 };
+                *count -= reported;
+                reported
             });
             if count > 0 {
                 dropped.insert(name.clone(), count);
@@ -126,13 +126,13 @@ impl Sentinel {
         for webhook in &self.config.webhooks {
             let asked = |d: &Decision| matches!(d, Decision::Webhook { name, .. } if *name == webhook.name);
             let wake = decisions.iter().any(asked);
-            let office = Some(Office { wake, ..self.ledger.webhook_office(&webhook.name) });
+            let office = Some(WebhookAssignment { wake, ..self.ledger.webhook_office(&webhook.name) });
             actions.push(Action::Webhook { name: webhook.name.clone(), office });
         }
     }
 
     pub(super) fn report_webhooks(&mut self, now: Now, actions: &mut Vec<Action>) {
-        if !self.in_office() || self.webhooks.due.is_none_or(|at| at > now.mono) {
+        if !self.is_active_leader() || self.webhooks.due.is_none_or(|at| at > now.mono) {
             return;
         }
         let decision = self.webhooks.next();
@@ -140,27 +140,27 @@ impl Sentinel {
             self.webhooks.put_back(decision);
         }
         let left = !self.webhooks.cursors.is_empty() || !self.webhooks.dead.is_empty();
-        self.webhooks.due = left.then(|| now.mono + PACE);
+        self.webhooks.due = left.then(|| now.mono + REPORT_INTERVAL);
     }
 
     /// The committed delivery status. The daemon adds what only the sender knows.
     pub(super) fn webhook_statuses(&self) -> Vec<WebhookStatus> {
         let status = |webhook: &crate::config::webhook::WebhookConfig| {
             let delivered_up_to = self.ledger.webhooks.get(&webhook.name).copied().unwrap_or(0);
-            let care = self.ledger.webhook_cares.get(&webhook.name);
+            let state = self.ledger.webhook_cares.get(&webhook.name);
             let filter = webhook.filter();
             let waiting = self.ledger.events_after(delivered_up_to).filter(|event| filter.wants(event));
             let replay =
-                care.map_or(0, |care| care.replay.iter().filter(|event| filter.wants(event)).count());
-            let dead = care.map(|care| care.dead.iter().map(dead_letter).collect());
+                state.map_or(0, |state| state.replay.iter().filter(|event| filter.wants(event)).count());
+            let dead = state.map(|state| state.dead.iter().map(dead_letter).collect());
             WebhookStatus {
                 name: webhook.name.clone(),
                 format: webhook.format.clone(),
                 delivered_up_to,
                 pending: (waiting.count() + replay) as u64,
-                disabled: care.and_then(|care| care.disabled.clone()),
+                disabled: state.and_then(|state| state.disabled.clone()),
                 dead: dead.unwrap_or_default(),
-                given_up: care.map_or(0, |care| care.given_up),
+                given_up: state.map_or(0, |state| state.given_up),
                 ..WebhookStatus::default()
             }
         };
@@ -170,6 +170,6 @@ impl Sentinel {
 
 fn dead_letter(letter: &DeadLetter) -> DeadLetterStatus {
     let event = &letter.event;
-    let (group, why) = (event.group.clone(), letter.why.clone());
-    DeadLetterStatus { id: event.id, at_ms: event.at_ms, kind: event.kind, group, why }
+    let (group, reason) = (event.group.clone(), letter.why.clone());
+    DeadLetterStatus { id: event.id, at_ms: event.at_ms, kind: event.kind, group, why: reason }
 }

@@ -20,7 +20,7 @@ pub struct Switchover {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Wish {
+pub enum FailoverRequest {
     Now(Switchover),
     At {
         at_ms: u64,
@@ -32,16 +32,16 @@ pub enum Wish {
     Scheduled,
 }
 
-impl Wish {
+impl FailoverRequest {
     /// Parses the arguments after the group name. The error is the reply to send.
-    pub fn parse(words: &[&[u8]]) -> Result<Self, String> {
-        match words {
-            [word] if word.eq_ignore_ascii_case(b"CANCEL") => return Ok(Wish::Cancel),
-            [word] if word.eq_ignore_ascii_case(b"SCHEDULED") => return Ok(Wish::Scheduled),
+    pub fn parse(args: &[&[u8]]) -> Result<Self, String> {
+        match args {
+            [word] if word.eq_ignore_ascii_case(b"CANCEL") => return Ok(FailoverRequest::Cancel),
+            [word] if word.eq_ignore_ascii_case(b"SCHEDULED") => return Ok(FailoverRequest::Scheduled),
             _ => {}
         }
         let (mut how, mut at) = (Switchover::default(), None);
-        let mut rest = words;
+        let mut rest = args;
         while let Some((&option, after)) = rest.split_first() {
             rest = after;
             let mut value = |missing: &str| -> Result<&str, String> {
@@ -69,7 +69,7 @@ impl Wish {
                     )
                 })?;
             } else if option.eq_ignore_ascii_case(b"AT") {
-                at = Some(moment(value("AT needs a time")?)?);
+                at = Some(parse_time_ms(value("AT needs a time")?)?);
             } else if option.eq_ignore_ascii_case(b"FORCE") {
                 how.force = true;
             } else if option.eq_ignore_ascii_case(b"COORDINATED") {
@@ -84,41 +84,41 @@ impl Wish {
             );
         }
         Ok(match at {
-            Some(at_ms) => Wish::At { at_ms, how },
-            None => Wish::Now(how),
+            Some(at_ms) => FailoverRequest::At { at_ms, how },
+            None => FailoverRequest::Now(how),
         })
     }
 
     /// Encodes the request as arguments for [`Self::parse`].
     pub fn words(&self) -> Vec<String> {
-        let mut words = Vec::new();
+        let mut args = Vec::new();
         let (how, at) = match self {
-            Wish::Cancel => return vec!["CANCEL".into()],
-            Wish::Scheduled => return vec!["SCHEDULED".into()],
-            Wish::Now(how) => (how, None),
-            Wish::At { at_ms, how } => (how, Some(at_ms)),
+            FailoverRequest::Cancel => return vec!["CANCEL".into()],
+            FailoverRequest::Scheduled => return vec!["SCHEDULED".into()],
+            FailoverRequest::Now(how) => (how, None),
+            FailoverRequest::At { at_ms, how } => (how, Some(at_ms)),
         };
         if let Some(to) = &how.to {
-            words.extend(["TO".into(), to.to_string()]);
+            args.extend(["TO".into(), to.to_string()]);
         }
         if how.timeout_ms != 0 {
-            words.extend(["TIMEOUT".into(), how.timeout_ms.to_string()]);
+            args.extend(["TIMEOUT".into(), how.timeout_ms.to_string()]);
         }
         if let Some(at_ms) = at {
-            words.extend(["AT".into(), format!("{}.{:03}", at_ms / 1000, at_ms % 1000)]);
+            args.extend(["AT".into(), format!("{}.{:03}", at_ms / 1000, at_ms % 1000)]);
         }
         if how.force {
-            words.push("FORCE".into());
+            args.push("FORCE".into());
         }
         if how.coordinated {
-            words.push("COORDINATED".into());
+            args.push("COORDINATED".into());
         }
-        words
+        args
     }
 }
 
 /// Unix seconds (a fraction of three digits is kept) or RFC 3339, as milliseconds since 1970.
-fn moment(text: &str) -> Result<u64, String> {
+fn parse_time_ms(text: &str) -> Result<u64, String> {
     let seconds = |text: &str| -> Option<u64> {
         let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
         let digits = |text: &str| text.bytes().all(|b| b.is_ascii_digit());
@@ -141,13 +141,13 @@ fn moment(text: &str) -> Result<u64, String> {
 mod tests {
     use super::*;
 
-    fn parse(text: &str) -> Result<Wish, String> {
-        let words: Vec<&[u8]> = text.split_whitespace().map(str::as_bytes).collect();
-        Wish::parse(&words)
+    fn parse(text: &str) -> Result<FailoverRequest, String> {
+        let args: Vec<&[u8]> = text.split_whitespace().map(str::as_bytes).collect();
+        FailoverRequest::parse(&args)
     }
 
     #[test]
-    fn what_is_written_reads_back() {
+    fn requests_round_trip() {
         for text in [
             "",
             "TO 10.0.0.1 6379",
@@ -159,11 +159,11 @@ mod tests {
             "CANCEL",
             "scheduled",
         ] {
-            let wish = parse(text).unwrap();
-            assert_eq!(parse(&wish.words().join(" ")), Ok(wish), "{text}");
+            let request = parse(text).unwrap();
+            assert_eq!(parse(&request.words().join(" ")), Ok(request), "{text}");
         }
         let at = |text| match parse(text) {
-            Ok(Wish::At { at_ms, .. }) => at_ms,
+            Ok(FailoverRequest::At { at_ms, .. }) => at_ms,
             other => panic!("{other:?}"),
         };
         assert_eq!(at("AT 1800000000"), 1_800_000_000_000);
@@ -171,8 +171,8 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_name_their_place() {
-        for (text, told) in [
+    fn errors_name_the_invalid_option() {
+        for (text, expected) in [
             ("TO", "TO needs"),
             ("TO 10.0.0.1", "TO needs"),
             ("TO 10.0.0.1 0", "after TO"),
@@ -187,7 +187,7 @@ mod tests {
             ("CANCEL NOW", "Unknown"),
         ] {
             let error = parse(text).unwrap_err();
-            assert!(error.contains(told), "{text}: {error}");
+            assert!(error.contains(expected), "{text}: {error}");
         }
     }
 }

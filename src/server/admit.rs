@@ -3,7 +3,7 @@
 
 use super::Server;
 use super::admin::interface;
-use super::table::{CommandId, Misfit};
+use super::table::{CommandId, LookupError};
 use crate::commands::CommandError;
 use crate::resp::spec::{DENYOOM, Flags, LOADING, NO_AUTH, STALE, WRITE};
 use crate::session::client::unknown_subcommand;
@@ -14,7 +14,7 @@ use crate::stdx::time::Now;
 const ECHO_BYTES_MAX: usize = 128;
 
 /// A request being checked for admission.
-struct Visitor<'a> {
+struct Candidate<'a> {
     server: &'a Server,
     session: &'a Session,
     now: Now,
@@ -24,10 +24,10 @@ struct Visitor<'a> {
     flags: Flags,
 }
 
-type Check = fn(&Visitor<'_>) -> Option<CommandError>;
+type Check = fn(&Candidate<'_>) -> Option<CommandError>;
 
 const CHECKS: &[Check] =
-    &[authenticated, loaded, disk_works, may_write, fresh_enough, memory_left, not_listening];
+    &[check_authenticated, check_not_busy, check_persistence, check_writable, check_not_stale, check_memory, check_subscribe_mode];
 
 impl Server {
     /// Returns the command's ID, or the error that rejects it. Queueing in MULTI happens afterwards.
@@ -38,7 +38,7 @@ impl Server {
         argv: &[&[u8]],
     ) -> Result<CommandId, CommandError> {
         let id = self.table.find(argv[0]).ok_or_else(|| unknown(argv))?;
-        self.table.takes(id, argv).map_err(|misfit| self.misfit(misfit, id, argv))?;
+        self.table.takes(id, argv).map_err(|error| self.lookup_error(error, id, argv))?;
         // Set even if the command is rejected, because ACL LOG reports it.
         session.last_command = self.table.name_of(self.table.slot(id, argv));
         let spec = &self.table.entry(id).spec;
@@ -46,10 +46,10 @@ impl Server {
         if session.multi.is_some() && spec.name == "exec" {
             flags |= self.transactions.flags(session.id);
         }
-        let (name, may_anyway) = (spec.name, spec.has(NO_AUTH));
+        let (name, skips_acl) = (spec.name, spec.has(NO_AUTH));
         if session.authenticated
-            && !may_anyway
-            && let Some(refusal) = self.forbids(session, now, id, argv)
+            && !skips_acl
+            && let Some(refusal) = self.acl_refusal(session, now, id, argv)
         {
             self.stats.calls[self.table.slot(id, argv)].rejected += 1;
             return Err(refusal);
@@ -57,8 +57,8 @@ impl Server {
         if self.config.memory.max_bytes > 0 {
             self.evict(now);
         }
-        let visitor = Visitor { server: self, session, now, name, argv, flags };
-        match CHECKS.iter().find_map(|check| check(&visitor)) {
+        let candidate = Candidate { server: self, session, now, name, argv, flags };
+        match CHECKS.iter().find_map(|check| check(&candidate)) {
             None => Ok(id),
             Some(refusal) => {
                 self.stats.calls[self.table.slot(id, argv)].rejected += 1;
@@ -70,10 +70,10 @@ impl Server {
 
 impl Server {
     #[cold]
-    fn misfit(&mut self, misfit: Misfit, id: CommandId, argv: &[&[u8]]) -> CommandError {
-        match misfit {
-            Misfit::UnknownSubcommand => unknown_subcommand(self.table.entry(id).spec.name, argv).into(),
-            Misfit::Arity(slot, name) => {
+    fn lookup_error(&mut self, error: LookupError, id: CommandId, argv: &[&[u8]]) -> CommandError {
+        match error {
+            LookupError::UnknownSubcommand => unknown_subcommand(self.table.entry(id).spec.name, argv).into(),
+            LookupError::Arity(slot, name) => {
                 self.stats.calls[slot].rejected += 1;
                 CommandError::Arity(name.to_owned())
             }
@@ -81,7 +81,7 @@ impl Server {
     }
 
     /// The MISCONF error for writes while persistence is failing.
-    pub(in crate::server) fn refuses_by_disk(&self) -> Option<CommandError> {
+    pub(in crate::server) fn disk_write_refusal(&self) -> Option<CommandError> {
         if !self.replication.is_replica()
             && let Some(refusal) = self.aof.refuse_write()
         {
@@ -101,75 +101,75 @@ impl Server {
 pub(super) fn unknown(argv: &[&[u8]]) -> CommandError {
     let name = String::from_utf8_lossy(&argv[0][..argv[0].len().min(ECHO_BYTES_MAX)]);
     let mut args = String::new();
-    for word in &argv[1..] {
+    for arg in &argv[1..] {
         if args.len() >= ECHO_BYTES_MAX {
             break;
         }
-        let word = &word[..word.len().min(ECHO_BYTES_MAX - args.len())];
-        args.push_str(&format!("'{}' ", String::from_utf8_lossy(word)));
+        let arg = &arg[..arg.len().min(ECHO_BYTES_MAX - args.len())];
+        args.push_str(&format!("'{}' ", String::from_utf8_lossy(arg)));
     }
     CommandError::Text(format!("ERR unknown command '{name}', with args beginning with: {args}"))
 }
 
-fn authenticated(visitor: &Visitor<'_>) -> Option<CommandError> {
-    (!visitor.session.authenticated && visitor.flags & NO_AUTH == 0)
+fn check_authenticated(candidate: &Candidate<'_>) -> Option<CommandError> {
+    (!candidate.session.authenticated && candidate.flags & NO_AUTH == 0)
         .then(|| "NOAUTH Authentication required.".into())
 }
 
 /// Rejects requests while the data set is loading or a long script is running.
-fn loaded(visitor: &Visitor<'_>) -> Option<CommandError> {
-    if visitor.server.scripting.is_busy() {
-        if visitor.server.is_supervision(visitor.session, visitor.name, visitor.argv) {
+fn check_not_busy(candidate: &Candidate<'_>) -> Option<CommandError> {
+    if candidate.server.scripting.is_busy() {
+        if candidate.server.is_supervision(candidate.session, candidate.name, candidate.argv) {
             return None;
         }
-        return visitor.server.refuses_while_busy(visitor.name, visitor.flags, visitor.argv);
+        return candidate.server.busy_refusal(candidate.name, candidate.flags, candidate.argv);
     }
-    (visitor.server.loading && visitor.flags & LOADING == 0)
+    (candidate.server.loading && candidate.flags & LOADING == 0)
         .then(|| "LOADING Redis is loading the dataset in memory".into())
 }
 
 /// Runs after the role check, because READONLY makes a client look for the master.
-fn fresh_enough(visitor: &Visitor<'_>) -> Option<CommandError> {
-    if visitor.flags & STALE != 0 {
+fn check_not_stale(candidate: &Candidate<'_>) -> Option<CommandError> {
+    if candidate.flags & STALE != 0 {
         return None;
     }
-    let refusal = visitor.server.replication.refuse_read()?;
+    let refusal = candidate.server.replication.refuse_read()?;
     // Some subcommands need no data although the others do: HELP, SCRIPT LOAD.
-    let word =
-        visitor.argv.get(1).map(|word| String::from_utf8_lossy(word).to_lowercase()).unwrap_or_default();
+    let arg =
+        candidate.argv.get(1).map(|arg| String::from_utf8_lossy(arg).to_lowercase()).unwrap_or_default();
     let needs_none = |name: String| interface::find(&name).is_some_and(|line| line.has_flag("stale"));
-    (!needs_none(format!("{}|{word}", visitor.name))).then_some(refusal)
+    (!needs_none(format!("{}|{arg}", candidate.name))).then_some(refusal)
 }
 
 /// Also rejects PING, as in Redis, so that sentinels notice that this master cannot write and replace it.
-fn disk_works(visitor: &Visitor<'_>) -> Option<CommandError> {
-    if visitor.flags & WRITE == 0 && visitor.name != "ping" {
+fn check_persistence(candidate: &Candidate<'_>) -> Option<CommandError> {
+    if candidate.flags & WRITE == 0 && candidate.name != "ping" {
         return None;
     }
-    visitor.server.refuses_by_disk()
+    candidate.server.disk_write_refusal()
 }
 
 /// Checks the role, the write lease and the replica count, in that order.
-fn may_write(visitor: &Visitor<'_>) -> Option<CommandError> {
-    if visitor.flags & WRITE == 0 { None } else { visitor.server.replication.refuse_write(visitor.now) }
+fn check_writable(candidate: &Candidate<'_>) -> Option<CommandError> {
+    if candidate.flags & WRITE == 0 { None } else { candidate.server.replication.refuse_write(candidate.now) }
 }
 
 /// Any command queued in MULTI uses memory, whatever its flags.
-fn memory_left(visitor: &Visitor<'_>) -> Option<CommandError> {
-    let queued = || visitor.session.multi.is_some() && !super::transaction::runs_inside(visitor.name);
-    if visitor.server.config.memory.max_bytes == 0 || (visitor.flags & DENYOOM == 0 && !queued()) {
+fn check_memory(candidate: &Candidate<'_>) -> Option<CommandError> {
+    let queued = || candidate.session.multi.is_some() && !super::transaction::bypasses_queue(candidate.name);
+    if candidate.server.config.memory.max_bytes == 0 || (candidate.flags & DENYOOM == 0 && !queued()) {
         return None;
     }
-    visitor.server.refuse_for_memory()
+    candidate.server.refuse_for_memory()
 }
 
-fn not_listening(visitor: &Visitor<'_>) -> Option<CommandError> {
-    let name = visitor.name;
-    (visitor.session.is_in_subscribe_mode() && !subscribe::may_listener_ask(name.as_bytes())).then(|| {
-        let word = visitor.argv.get(1).map(|word| String::from_utf8_lossy(word).to_lowercase());
-        let full = word.map(|word| format!("{name}|{word}"));
+fn check_subscribe_mode(candidate: &Candidate<'_>) -> Option<CommandError> {
+    let name = candidate.name;
+    (candidate.session.is_in_subscribe_mode() && !subscribe::is_allowed_while_subscribed(name.as_bytes())).then(|| {
+        let arg = candidate.argv.get(1).map(|arg| String::from_utf8_lossy(arg).to_lowercase());
+        let full = arg.map(|arg| format!("{name}|{arg}"));
         let known = full.filter(|full| interface::subcommands(name).any(|line| line.name() == full));
         let name = known.as_deref().unwrap_or(name);
-        CommandError::Text(subscribe::refusal_to_listener(name))
+        CommandError::Text(subscribe::subscribe_mode_error(name))
     })
 }

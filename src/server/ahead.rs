@@ -3,25 +3,25 @@
 
 use super::Server;
 use crate::resp::Batch;
-use crate::resp::glance::first_words;
+use crate::resp::glance::first_args;
 use crate::session::SessionId;
 use crate::store::AHEAD_MAX;
 
 /// Arguments inspected: the command name, the key, and a member that may follow its score.
-const WORDS: usize = 4;
+const PREFETCH_ARGS: usize = 4;
 
 /// Shorter pipelines run without prefetching.
 const PIPELINE_MIN: usize = 3;
 
 /// These commands prefetch all their keys at once, so prefetching the first key gains nothing.
-fn reads_ahead_itself(name: &[u8]) -> bool {
+fn prefetches_own_keys(name: &[u8]) -> bool {
     name.eq_ignore_ascii_case(b"mset") || name.eq_ignore_ascii_case(b"mget")
 }
 
 impl Server {
     /// Call before each request of a batch. Every `AHEAD_MAX` requests, it prefetches for the next ones.
     #[inline]
-    pub(in crate::server) fn look_ahead_in(&self, db: usize, batch: &Batch, next: usize, buffer: &[u8]) {
+    pub(in crate::server) fn prefetch_batch(&self, db: usize, batch: &Batch, next: usize, buffer: &[u8]) {
         let left = batch.len() - next;
         if next.is_multiple_of(AHEAD_MAX) && left >= PIPELINE_MIN {
             let word = |request, word| batch.word(next + request, word, buffer);
@@ -33,11 +33,11 @@ impl Server {
     /// arbitrary bytes. All are assumed to use the database of session `first`.
     pub fn look_ahead(&self, first: SessionId, inputs: &[&[u8]]) {
         let Some(session) = self.hub.session(first) else { return };
-        let mut requests = [[None; WORDS]; AHEAD_MAX];
+        let mut requests = [[None; PREFETCH_ARGS]; AHEAD_MAX];
         let mut count = 0;
         for input in inputs.iter().take(AHEAD_MAX) {
-            let mut words = first_words(input);
-            if words.next().is_some_and(|name| !reads_ahead_itself(name)) {
+            let mut words = first_args(input);
+            if words.next().is_some_and(|name| !prefetches_own_keys(name)) {
                 for (place, word) in requests[count][1..].iter_mut().zip(words) {
                     *place = Some(word);
                 }

@@ -18,7 +18,7 @@ use crate::stdx::time::{Duration, Now};
 use crate::store::Value;
 use bytes::Bytes;
 pub use commands::COMMANDS;
-pub use reads::INSTEAD;
+pub use reads::OVERRIDES;
 pub use waits::Blocking;
 use waits::{Wait, Waiter};
 
@@ -44,7 +44,7 @@ enum Kind {
 
 impl Kind {
     /// Whether the command can be served from `value`. A client stays blocked on a key of another type.
-    fn takes(self, value: &Value) -> bool {
+    fn accepts(self, value: &Value) -> bool {
         match self {
             Kind::Pop(_) | Kind::Move | Kind::Many("LMPOP") => matches!(value, Value::List(_)),
             Kind::ZPop(_) | Kind::Many(_) => matches!(value, Value::ZSet(_)),
@@ -54,7 +54,7 @@ impl Kind {
 }
 
 /// A blocking command as received.
-struct Asked<'a> {
+struct BlockingRequest<'a> {
     kind: Kind,
     argv: &'a [&'a [u8]],
     timeout: &'a [u8],
@@ -99,7 +99,7 @@ impl Server {
         let (db, kind, protocol) = (wait.db, wait.kind, wait.protocol);
         // Check before building the command, so that a client blocked on many keys does not make every write
         // to them expensive.
-        match self.keyspace.entry(db, key).map(|entry| kind.takes(entry.value())) {
+        match self.keyspace.entry(db, key).map(|entry| kind.accepts(entry.value())) {
             // A consumer must be notified if its stream was deleted.
             _ if matches!(kind, Kind::Read { .. }) => {}
             None => return false,
@@ -107,7 +107,7 @@ impl Server {
             Some(true) => {}
         }
         let argv = wait.argv.clone();
-        let argv = only_of(kind, &argv, key);
+        let argv = for_single_key(kind, &argv, key);
         let mut reply = Vec::new();
         let mut out = Writer::new(&mut reply, protocol);
         match self.attempt(now, db, kind, &argv, &mut out) {
@@ -121,7 +121,7 @@ impl Server {
             }
             Err(_) if kind == (Kind::Read { group: true }) => {
                 reply.clear();
-                Writer::new(&mut reply, protocol).error(self.why_group_is_gone(db, key));
+                Writer::new(&mut reply, protocol).error(self.missing_group_error(db, key));
             }
             Err(_) => return true,
         }
@@ -211,11 +211,11 @@ impl Server {
         out: &mut Writer<'_>,
     ) -> Result<bool, CommandError> {
         match kind {
-            Kind::Pop(sister) | Kind::ZPop(sister) => {
+            Kind::Pop(base_command) | Kind::ZPop(base_command) => {
                 for &key in &argv[1..argv.len() - 1] {
                     let mut reply = Vec::new();
                     let mut inner = Writer::new(&mut reply, out.protocol());
-                    if !self.run_sister(now, db, &[sister.as_bytes(), key], &mut inner)? {
+                    if !self.run_nonblocking(now, db, &[base_command.as_bytes(), key], &mut inner)? {
                         continue;
                     }
                     if matches!(kind, Kind::Pop(_)) {
@@ -234,24 +234,24 @@ impl Server {
                 Ok(false)
             }
             Kind::Read { group } => self.attempt_read(now, db, group, argv, out),
-            Kind::Many(sister) => {
-                let mut words: Argv<'_> = argv[1..].into();
-                words[0] = sister.as_bytes();
-                self.run_sister(now, db, &words, out)
+            Kind::Many(base_command) => {
+                let mut args: Argv<'_> = argv[1..].into();
+                args[0] = base_command.as_bytes();
+                self.run_nonblocking(now, db, &args, out)
             }
             Kind::Move => {
-                let mut words: Argv<'_> = argv[..argv.len() - 1].into();
-                words[0] = b"LMOVE";
-                if words.len() == 3 {
-                    words.extend([&b"RIGHT"[..], b"LEFT"]);
+                let mut args: Argv<'_> = argv[..argv.len() - 1].into();
+                args[0] = b"LMOVE";
+                if args.len() == 3 {
+                    args.extend([&b"RIGHT"[..], b"LEFT"]);
                 }
-                self.run_sister(now, db, &words, out)
+                self.run_nonblocking(now, db, &args, out)
             }
         }
     }
 
     /// Returns whether the command changed data. If not, its reply is discarded.
-    fn run_sister(
+    fn run_nonblocking(
         &mut self,
         now: Now,
         db: usize,
@@ -275,10 +275,10 @@ impl Server {
         &mut self,
         session: &mut Session,
         now: Now,
-        asked: Asked<'_>,
+        request: BlockingRequest<'_>,
         out: &mut Writer<'_>,
     ) -> Done {
-        let Asked { kind, argv, timeout, keys } = asked;
+        let BlockingRequest { kind, argv, timeout, keys } = request;
         let timeout = parse_timeout(timeout)?;
         if self.attempt(now, session.db, kind, argv, out)? {
             return Ok(());
@@ -307,7 +307,7 @@ impl Server {
 }
 
 /// Rewrites the command to name only `key`.
-fn only_of<'a>(kind: Kind, argv: &'a [Box<[u8]>], key: &'a [u8]) -> Argv<'a> {
+fn for_single_key<'a>(kind: Kind, argv: &'a [Box<[u8]>], key: &'a [u8]) -> Argv<'a> {
     let from = |at: usize| argv[at..].iter().map(|word| &**word);
     match kind {
         Kind::Pop(_) | Kind::ZPop(_) => [&argv[0], key, &argv[argv.len() - 1]].into_iter().collect(),
@@ -317,11 +317,11 @@ fn only_of<'a>(kind: Kind, argv: &'a [Box<[u8]>], key: &'a [u8]) -> Argv<'a> {
         }
         Kind::Move => from(0).collect(),
         Kind::Read { .. } => {
-            let words: Argv<'a> = from(0).collect();
-            let keys = stream_read::key_positions(&words);
-            let at = words[keys.clone()].iter().position(|&word| word == key).unwrap_or(0);
-            let head = words[..keys.start].iter().copied();
-            head.chain([key, words[keys.end + at]]).collect()
+            let args: Argv<'a> = from(0).collect();
+            let keys = stream_read::key_positions(&args);
+            let at = args[keys.clone()].iter().position(|&word| word == key).unwrap_or(0);
+            let head = args[..keys.start].iter().copied();
+            head.chain([key, args[keys.end + at]]).collect()
         }
     }
 }

@@ -21,7 +21,7 @@ impl Server {
         match self.hub.open(now, peer, local, outbox) {
             Ok(id) => Ok((id, !self.hub.auth.is_required())),
             Err(refusal) => {
-                self.note_refusal(now, peer, refusal);
+                self.log_refusal(now, peer, refusal);
                 Err(refusal)
             }
         }
@@ -36,25 +36,25 @@ impl Server {
     ) -> Result<(SessionId, bool), Refusal> {
         let opened = self.hub.open_unix(now, path, outbox);
         opened.map(|id| (id, !self.hub.auth.is_required())).inspect_err(|&refusal| {
-            self.note_refusal(now, (Ipv4Addr::LOCALHOST, 0).into(), refusal);
+            self.log_refusal(now, (Ipv4Addr::LOCALHOST, 0).into(), refusal);
         })
     }
 
     /// Logs at most one line per second, so that a reconnect loop cannot fill the disk.
-    fn note_refusal(&mut self, now: Now, peer: SocketAddr, refusal: Refusal) {
-        let resting = |last: Instant| now.mono.since(last) < Duration::from_secs(1);
-        if self.refusal_told.is_some_and(resting) {
+    fn log_refusal(&mut self, now: Now, peer: SocketAddr, refusal: Refusal) {
+        let is_recent = |last: Instant| now.mono.since(last) < Duration::from_secs(1);
+        if self.refusal_logged_at.is_some_and(is_recent) {
             return;
         }
-        self.refusal_told = Some(now.mono);
-        let why = match refusal {
+        self.refusal_logged_at = Some(now.mono);
+        let reason = match refusal {
             Refusal::TooMany => "maxclients reached; raise it, or inspect the connections with CLIENT LIST",
             Refusal::Protected => {
                 "protected mode requires a password for clients on other machines; set requirepass"
             }
         };
         let count = self.hub.connections_rejected;
-        self.log(Level::Warning, format!("refused {peer} ({count} so far): {why}"));
+        self.log(Level::Warning, format!("refused {peer} ({count} so far): {reason}"));
     }
 
     /// Releases all state of a closed connection.

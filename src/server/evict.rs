@@ -28,7 +28,7 @@ pub struct Meter {
 }
 
 /// A purge involves all threads, so it is not worth running for less than this.
-const GIVEN_BACK_BYTES_MIN: u64 = 4 << 20;
+const PURGE_BYTES_MIN: u64 = 4 << 20;
 
 #[derive(Debug, Default)]
 pub struct Eviction {
@@ -45,7 +45,7 @@ pub struct Eviction {
     /// Eviction continues after this slice.
     is_running: bool,
     pub evicted_keys: u64,
-    told: bool,
+    oom_logged: bool,
     /// When usage last rose above the limit; `None` while it is within the limit.
     exceeded_since: Option<Instant>,
     /// Total time above the limit in earlier periods.
@@ -118,9 +118,9 @@ impl Server {
         let high = self.eviction.high_bytes.max(peak);
         // Small values are freed by the threads that held them, and the allocator keeps their pages until a
         // purge. The cost of a purge grows with the memory still in use, so require a proportional gain.
-        let is_earned = high - used >= GIVEN_BACK_BYTES_MIN.max(used / 8);
-        self.eviction.high_bytes = if is_earned { used } else { high };
-        if is_earned {
+        let should_purge = high - used >= PURGE_BYTES_MIN.max(used / 8);
+        self.eviction.high_bytes = if should_purge { used } else { high };
+        if should_purge {
             self.actions.push(Action::PurgeMemory);
         }
     }
@@ -139,7 +139,7 @@ impl Server {
     }
 
     /// Whether usage exceeds `maxmemory`.
-    fn is_over(&self) -> bool {
+    fn exceeds_maxmemory(&self) -> bool {
         let max = self.config.memory.max_bytes;
         if max == 0 {
             return false;
@@ -157,7 +157,7 @@ impl Server {
 
     fn evict_slice(&mut self, now: Now) {
         self.eviction.is_running = false;
-        if !self.is_over() || !self.may_evict(now) {
+        if !self.exceeds_maxmemory() || !self.may_evict(now) {
             self.eviction.is_out_of_memory = false;
             return;
         }
@@ -172,7 +172,7 @@ impl Server {
                 // What is being freed still counts as used: wait for it before refusing.
                 self.eviction.is_running = self.is_freeing();
                 self.eviction.is_out_of_memory = !self.eviction.is_running;
-                self.tell_out_of_memory();
+                self.log_out_of_memory();
                 return;
             };
             if let Some(value) = self.keyspace.remove(db, &key) {
@@ -182,8 +182,8 @@ impl Server {
                     drop(value);
                 }
                 self.eviction.evicted_keys += 1;
-                let word: &[u8] = if lazy { b"UNLINK" } else { b"DEL" };
-                self.feed(db, &[word, &key]);
+                let command: &[u8] = if lazy { b"UNLINK" } else { b"DEL" };
+                self.feed(db, &[command, &key]);
                 self.touch(db, &key);
                 self.notify(crate::config::server::notify::EVICTED, "evicted", db, &key);
             }
@@ -191,7 +191,7 @@ impl Server {
                 // The amount reclaimed is known only after the lazy free completes.
                 break;
             }
-            if !self.is_over() {
+            if !self.exceeds_maxmemory() {
                 self.eviction.is_out_of_memory = false;
                 return;
             }
@@ -216,8 +216,8 @@ impl Server {
         }
     }
 
-    fn tell_out_of_memory(&mut self) {
-        if self.eviction.is_out_of_memory && !std::mem::replace(&mut self.eviction.told, true) {
+    fn log_out_of_memory(&mut self) {
+        if self.eviction.is_out_of_memory && !std::mem::replace(&mut self.eviction.oom_logged, true) {
             let text = format!(
                 "used memory exceeds maxmemory ({} bytes) and maxmemory-policy {} can evict no key: \
                  commands that need memory are refused; raise maxmemory, choose a policy that evicts, or \
@@ -281,7 +281,7 @@ impl Server {
         }
         self.keyspace.tells_uses = policy_of(config).is_by_use();
         self.eviction.pool.forget();
-        self.eviction.told = false;
+        self.eviction.oom_logged = false;
     }
 }
 
@@ -290,14 +290,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tenacity_grows_from_nothing_to_no_end() {
+    fn slice_size_grows_with_tenacity() {
         assert_eq!([0, 1, 10].map(slice_keys), [0, 20, 200]);
         assert!(slice_keys(50) > 10_000 && slice_keys(99) > slice_keys(98));
         assert_eq!(slice_keys(100), usize::MAX);
     }
 
     #[test]
-    fn the_time_with_too_much_in_use_adds_up() {
+    fn time_over_limit_accumulates() {
         let at = |ms| Now::at_millis(ms).mono;
         let mut eviction = Eviction::default();
         for (ms, is_running) in [(10, true), (20, true), (30, false), (40, false), (50, true)] {

@@ -3,7 +3,7 @@
 use super::admit::unknown;
 use super::table::{CommandId, Run};
 use super::{Action, Level, Server};
-use crate::commands::{CommandError, Unit};
+use crate::commands::{CommandError, CommandContext};
 use crate::resp::spec::{MAY_REPLICATE, READONLY, WRITE};
 use crate::resp::{Batch, Writer};
 use crate::session::outbox::{Drained, Hold};
@@ -16,7 +16,7 @@ use smallvec::SmallVec;
 const REPLY_BYTES_MAX: usize = 1 << 20;
 
 /// Requests with up to this many arguments need no allocation.
-const WORDS_NEAR: usize = 32;
+const INLINE_ARGS: usize = 32;
 
 impl Server {
     /// Runs the requests of `batch`, parsed from `buffer`, and appends their replies to `out`. All requests
@@ -43,9 +43,9 @@ impl Server {
         let mut gated = drained.gated;
         // A forcibly closed session may have received a partial message, so nothing may follow it.
         let mut stop = if drained.close == Some(Close::Now) { Stop::Close } else { Stop::No };
-        let (mut executed, mut argv) = (0, SmallVec::<[_; WORDS_NEAR]>::new());
+        let (mut executed, mut argv) = (0, SmallVec::<[_; INLINE_ARGS]>::new());
         while executed < batch.len() && stop == Stop::No {
-            self.look_ahead_in(session.db, batch, executed, buffer);
+            self.prefetch_batch(session.db, batch, executed, buffer);
             argv.clear();
             argv.extend(batch.words(executed, buffer));
             executed += 1;
@@ -59,22 +59,22 @@ impl Server {
                 self.request(now, &mut session, &argv, &mut writer)
             } else {
                 self.refuse(&mut session, &argv, &unknown(&argv), &mut writer);
-                Ran::Refused
+                RequestOutcome::Refused
             };
-            let is_cut = writer.is_full();
+            let is_truncated = writer.is_full();
             match ran {
-                Ran::Done { command, wrote } => {
+                RequestOutcome::Done { command, wrote } => {
                     if wrote {
                         gated = Hold::join(gated, Some(self.hold()));
                     }
                     let end = stopwatch();
-                    self.note_call(now, &session, command, end.since(lap), &argv);
+                    self.record_call(now, &session, command, end.since(lap), &argv);
                     lap = end;
                 }
-                Ran::Refused | Ran::NotNow => {}
-                Ran::Paused | Ran::Held => {
+                RequestOutcome::Refused | RequestOutcome::Queued => {}
+                RequestOutcome::Paused | RequestOutcome::Held => {
                     executed -= 1;
-                    if matches!(ran, Ran::Paused) {
+                    if matches!(ran, RequestOutcome::Paused) {
                         self.hub.wait_for_end_of_pause(id);
                     }
                     stop = Stop::Blocked;
@@ -82,12 +82,12 @@ impl Server {
                 }
             }
             session.close |= session.leaves;
-            silence(&mut session, out, mark);
+            apply_reply_mode(&mut session, out, mark);
             if is_replica {
                 // A reply to a replica would corrupt the RDB transfer or count as replication stream bytes.
                 out.truncate(mark);
             }
-            if is_cut || out.len() - mark > room_bytes {
+            if is_truncated || out.len() - mark > room_bytes {
                 out.truncate(mark);
                 session.close = true;
                 let peer = session.peer_text();
@@ -134,22 +134,22 @@ impl Server {
         self.hub.settings.output_bytes_max(class).min(half)
     }
 
-    fn request(&mut self, now: Now, session: &mut Session, argv: &[&[u8]], out: &mut Writer<'_>) -> Ran {
+    fn request(&mut self, now: Now, session: &mut Session, argv: &[&[u8]], out: &mut Writer<'_>) -> RequestOutcome {
         if self.hub.is_leaving() && self.waits_for_a_master(session, argv) {
-            return Ran::Paused;
+            return RequestOutcome::Paused;
         }
         let id = match self.admit(now, session, argv) {
             Ok(id) => id,
             Err(refusal) => {
                 self.refuse(session, argv, &refusal, out);
-                return Ran::Refused;
+                return RequestOutcome::Refused;
             }
         };
         let spec = self.table.entry(id).spec;
-        if session.multi.is_some() && !super::transaction::runs_inside(spec.name) {
+        if session.multi.is_some() && !super::transaction::bypasses_queue(spec.name) {
             // Counted when it runs.
             self.queue(session, id, argv, out);
-            return Ran::NotNow;
+            return RequestOutcome::Queued;
         }
         if self.hub.pause.is_some() {
             let flags = self.transactions.flags(session.id) | self.flags_of_request(&spec, argv);
@@ -157,22 +157,22 @@ impl Server {
                 || spec.name == "client"
                 || self.sentinel_passes_pause(session, spec.name, argv);
             if !exempt && self.hub.is_paused(now.mono, flags & (WRITE | MAY_REPLICATE) != 0) {
-                return Ran::Paused;
+                return RequestOutcome::Paused;
             }
         }
         if self.lacks_lease(now.mono) && self.hold_write(session, &spec, argv) {
-            return Ran::Held;
+            return RequestOutcome::Held;
         }
         let (mark, wrote_before) = (out.len(), self.propagation.writes);
         self.call(now, session, id, argv, out);
         // Scripts pass admission and hit READONLY only when they write.
-        session.leaves |= out.since(mark).starts_with(b"-READONLY") && self.is_stray(session);
+        session.leaves |= out.since(mark).starts_with(b"-READONLY") && self.is_misdirected(session);
         if session.tracks && session.multi.is_none() && spec.name != "client" {
             self.hub.tracking.command_ended(session.id);
         }
         self.serve_ready(now);
         let changed = self.propagation.writes != wrote_before;
-        if changed && spec.name == "flushall" && self.answers_flush_later(session) {
+        if changed && spec.name == "flushall" && self.defer_flush_reply(session) {
             out.truncate(mark);
         }
         let wrote = spec.has(WRITE) || changed;
@@ -181,7 +181,7 @@ impl Server {
         } else if self.replication.is_replica() && spec.has(READONLY) {
             session.reads_replica = true;
         }
-        Ran::Done { command: id, wrote }
+        RequestOutcome::Done { command: id, wrote }
     }
 
     /// Runs an admitted command, alone or inside EXEC.
@@ -230,7 +230,7 @@ impl Server {
             self.show_command(now, session, id, argv);
         }
         if session.tracks {
-            self.remember_what_was_read(session, id, argv);
+            self.track_read_keys(session, id, argv);
         }
     }
 
@@ -243,18 +243,18 @@ impl Server {
         argv: &[&[u8]],
         out: &mut Writer<'_>,
     ) -> Result<(), CommandError> {
-        let is_still = self.loading || self.stream_is_held() || self.hub.is_paused(now.mono, true);
+        let is_frozen = self.loading || self.stream_is_held() || self.hub.is_paused(now.mono, true);
         // A transaction or script that has begun may write, and a write has to delete an expired key first.
         let reads_without_lease =
             self.lacks_lease(now.mono) && !self.propagation.in_exec && self.propagation.capture.is_none();
-        let keep_expired = self.replication.is_replica() || is_still || reads_without_lease;
+        let keep_expired = self.replication.is_replica() || is_frozen || reads_without_lease;
         let string_bytes_max = match keep_expired {
             // Accept any size that the master or the AOF accepted.
             true => usize::MAX,
             false => usize::try_from(self.config.proto_max_bulk_bytes).unwrap_or(usize::MAX),
         };
-        self.effects.noting = self.is_noting();
-        let mut unit = Unit {
+        self.effects.noting = self.tracks_key_changes();
+        let mut context = CommandContext {
             now,
             keyspace: &mut self.keyspace,
             db,
@@ -266,8 +266,8 @@ impl Server {
             string_bytes_max,
             in_script: self.propagation.capture.is_some(),
         };
-        let result = handler(&mut unit, argv, out);
-        self.settle(db, argv);
+        let result = handler(&mut context, argv, out);
+        self.apply_effects(db, argv);
         result
     }
 
@@ -280,7 +280,7 @@ impl Server {
     ) {
         let text = refusal.to_string();
         self.stats.error(&text);
-        session.leaves |= text.starts_with("READONLY") && self.is_stray(session);
+        session.leaves |= text.starts_with("READONLY") && self.is_misdirected(session);
         let is_exec = argv[0].eq_ignore_ascii_case(b"exec");
         if session.multi.is_some() {
             if is_exec {
@@ -292,8 +292,8 @@ impl Server {
             }
         }
         if is_exec {
-            let why = text.strip_prefix("ERR ").unwrap_or(&text);
-            out.error(&format!("EXECABORT Transaction discarded because of: {why}"));
+            let reason = text.strip_prefix("ERR ").unwrap_or(&text);
+            out.error(&format!("EXECABORT Transaction discarded because of: {reason}"));
         } else {
             out.error(&text);
         }
@@ -324,7 +324,7 @@ impl Server {
     }
 
     /// CLIENT TRACKING: records the keys of a read, which the client may now cache.
-    fn remember_what_was_read(&mut self, session: &Session, id: CommandId, argv: &[&[u8]]) {
+    fn track_read_keys(&mut self, session: &Session, id: CommandId, argv: &[&[u8]]) {
         let spec = self.table.entry(id).spec;
         // As in Redis 7.0, a script that read anything counts as having read all its declared keys.
         let reads = match super::monitor::runs_script(spec.name) {
@@ -347,14 +347,14 @@ fn drain_before_reply(session: &Session, out: &mut Vec<u8>) -> Drained {
     }
 }
 
-enum Ran {
+enum RequestOutcome {
     Done {
         command: CommandId,
         wrote: bool,
     },
     Refused,
     /// Queued in MULTI; EXEC will run it.
-    NotNow,
+    Queued,
     Paused,
     /// It waits for the write lease.
     Held,
@@ -371,7 +371,7 @@ fn is_unblock(argv: &[&[u8]]) -> bool {
 
 /// Applies CLIENT REPLY OFF and SKIP. Subscription confirmations are messages, not replies, and are still
 /// sent because clients wait for them.
-fn silence(session: &mut Session, out: &mut Vec<u8>, mark: usize) {
+fn apply_reply_mode(session: &mut Session, out: &mut Vec<u8>, mark: usize) {
     if session.reply_mode == ReplyMode::On {
         return;
     }

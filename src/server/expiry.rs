@@ -12,7 +12,7 @@ const ROUND_ENTRIES: usize = 2000;
 
 /// Pause between cycles while expired keys remain, by `active-expire-effort`. Expiry takes about 20% of the
 /// engine's time at effort 1 and 67% at effort 10.
-fn rest(effort: usize) -> Duration {
+fn cycle_pause(effort: usize) -> Duration {
     Duration::from_micros(4500_u64.saturating_sub(400 * effort as u64))
 }
 
@@ -21,9 +21,9 @@ impl Server {
     pub(in crate::server) fn expire_actively(&mut self, now: Now) {
         self.next_expiry = None;
         // The data set must not change while clients are paused, so that replicas can catch up.
-        let still =
+        let is_suspended =
             self.admin.active_expire_off || self.stream_is_held() || self.hub.is_paused(now.mono, true);
-        if self.replication.is_replica() || still || self.lacks_lease(now.mono) {
+        if self.replication.is_replica() || is_suspended || self.lacks_lease(now.mono) {
             return;
         }
         let clock = self.scripting.clock();
@@ -31,7 +31,7 @@ impl Server {
         let (expired, is_cut_short) = self.keyspace.expire_some(now.wall.as_millis(), ROUND_ENTRIES);
         if is_cut_short {
             self.stats.expiry_cut_short += 1;
-            self.next_expiry = Some(now.mono + rest(self.config.stock.expire_effort));
+            self.next_expiry = Some(now.mono + cycle_pause(self.config.stock.expire_effort));
         }
         for (db, key) in expired {
             self.stats.expired_keys += 1;
@@ -47,7 +47,7 @@ impl Server {
     }
 
     /// Runs the next cycle if the previous one left expired keys and the pause has elapsed.
-    pub(in crate::server) fn go_on_expiring(&mut self, now: Now) {
+    pub(in crate::server) fn continue_expiry(&mut self, now: Now) {
         if self.next_expiry.is_some_and(|at| now.mono >= at) {
             self.expire_actively(now);
         }
@@ -66,12 +66,12 @@ mod tests {
     use crate::store::{Str, Value};
 
     #[test]
-    fn more_effort_rests_less() {
-        assert!(rest(1) > Duration::from_millis(4) && rest(10) < Duration::from_millis(1));
+    fn higher_effort_shortens_pause() {
+        assert!(cycle_pause(1) > Duration::from_millis(4) && cycle_pause(10) < Duration::from_millis(1));
     }
 
     #[test]
-    fn many_that_end_together_are_gone_before_the_next_second() {
+    fn mass_expiry_completes_within_one_second() {
         const KEYS: usize = 100_000;
         let start = Now::at_millis(1_000_000);
         let mut server = Server::new(ServerConfig::default(), 1, start);
@@ -92,7 +92,7 @@ mod tests {
 
     /// In a large cache, expired keys accumulate if the cycles examine only 20,000 keys per second.
     #[test]
-    fn few_among_many_that_have_no_time_do_not_wait_for_long() {
+    fn sparse_expired_keys_are_removed_promptly() {
         let start = Now::at_millis(1_000_000);
         let mut server = Server::new(ServerConfig::default(), 1, start);
         for number in 0..100_000 {

@@ -6,7 +6,7 @@
 //! connection reads them when it flushes, without the engine lock. Replication sets the deadline and the AOF
 //! writer sets the positions; the gate depends on neither.
 
-use crate::session::Passage;
+use crate::session::GateDecision;
 use crate::session::outbox::{Generation, Hold};
 use crate::stdx::time::Instant;
 use parking_lot::Mutex;
@@ -21,7 +21,7 @@ const WAKERS_MAX: usize = 65_536;
 /// How durable a write must be in the AOF before it is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub enum Proof {
+pub enum Durability {
     Nothing,
     /// Written to the kernel, so it survives a process crash.
     Written,
@@ -49,7 +49,7 @@ impl Default for Gate {
         Gate {
             deadline_us: AtomicU64::new(UNSUPERVISED),
             generation: AtomicU64::new(0),
-            needs: AtomicU8::new(Proof::Nothing as u8),
+            needs: AtomicU8::new(Durability::Nothing as u8),
             written: AtomicU64::new(0),
             durable: AtomicU64::new(0),
             wakers: Mutex::default(),
@@ -91,8 +91,8 @@ impl Gate {
     }
 
     /// Sets the durability that acknowledgements wait for.
-    pub fn require(&self, proof: Proof) {
-        if self.needs.swap(proof as u8, Ordering::AcqRel) != proof as u8 {
+    pub fn require(&self, durability: Durability) {
+        if self.needs.swap(durability as u8, Ordering::AcqRel) != durability as u8 {
             self.wake();
         }
     }
@@ -100,7 +100,7 @@ impl Gate {
     /// Records that the AOF is written to the kernel up to `position`.
     pub fn kernel_reached(&self, position: u64) {
         self.written.fetch_max(position, Ordering::AcqRel);
-        if self.needs.load(Ordering::Acquire) == Proof::Written as u8 {
+        if self.needs.load(Ordering::Acquire) == Durability::Written as u8 {
             self.wake();
         }
     }
@@ -109,17 +109,17 @@ impl Gate {
     pub fn disk_reached(&self, position: u64) {
         self.durable.fetch_max(position, Ordering::AcqRel);
         self.written.fetch_max(position, Ordering::AcqRel);
-        if self.needs.load(Ordering::Acquire) != Proof::Nothing as u8 {
+        if self.needs.load(Ordering::Acquire) != Durability::Nothing as u8 {
             self.wake();
         }
     }
 
     /// The decision for a reply whose write is not yet durable enough, or `None` if it is.
-    fn lacks(&self, hold: Hold) -> Option<Passage> {
+    fn pending_durability(&self, hold: Hold) -> Option<GateDecision> {
         match self.needs.load(Ordering::Acquire) {
-            needs if needs == Proof::Synced as u8 => (self.durable() < hold.logged).then_some(Passage::Wait),
-            needs if needs == Proof::Written as u8 => {
-                (self.written() < hold.logged).then_some(Passage::Unwritten)
+            needs if needs == Durability::Synced as u8 => (self.durable() < hold.logged).then_some(GateDecision::Wait),
+            needs if needs == Durability::Written as u8 => {
+                (self.written() < hold.logged).then_some(GateDecision::Unwritten)
             }
             _ => None,
         }
@@ -135,18 +135,18 @@ impl Gate {
 
     /// Decides whether a reply may be sent. Call it immediately before sending. `now` is called only on a
     /// supervised server.
-    pub fn passage(&self, hold: Hold, now: impl FnOnce() -> Instant) -> Passage {
+    pub fn passage(&self, hold: Hold, now: impl FnOnce() -> Instant) -> GateDecision {
         // The deadline is read before the generation: `silence` changes them in that order, so
         // no reply of an old generation can see an open deadline of the new one.
         let deadline = self.deadline_us.load(Ordering::Acquire);
         if self.generation.load(Ordering::Acquire) != hold.generation {
-            Passage::Never
-        } else if let Some(passage) = self.lacks(hold) {
+            GateDecision::Never
+        } else if let Some(passage) = self.pending_durability(hold) {
             passage
         } else if deadline == UNSUPERVISED || now().as_micros() < deadline {
-            Passage::Open
+            GateDecision::Open
         } else {
-            Passage::Wait
+            GateDecision::Wait
         }
     }
 
@@ -182,40 +182,40 @@ mod tests {
     }
 
     #[test]
-    fn replies_wait_for_the_disk_only_where_that_is_asked_for() {
+    fn replies_wait_for_required_durability() {
         let gate = Gate::default();
         let passage = |logged| gate.passage(Hold { generation: 0, logged }, || Instant::ZERO);
-        assert_eq!(passage(9), Passage::Open);
-        gate.require(Proof::Written);
+        assert_eq!(passage(9), GateDecision::Open);
+        gate.require(Durability::Written);
         gate.kernel_reached(8);
-        assert_eq!((passage(8), passage(9)), (Passage::Open, Passage::Unwritten));
-        gate.require(Proof::Synced);
-        assert_eq!(passage(8), Passage::Wait, "written is not synced");
+        assert_eq!((passage(8), passage(9)), (GateDecision::Open, GateDecision::Unwritten));
+        gate.require(Durability::Synced);
+        assert_eq!(passage(8), GateDecision::Wait, "written is not synced");
         gate.disk_reached(8);
-        assert_eq!((passage(8), passage(9)), (Passage::Open, Passage::Wait));
+        assert_eq!((passage(8), passage(9)), (GateDecision::Open, GateDecision::Wait));
         gate.disk_reached(9);
         gate.disk_reached(3);
-        assert_eq!(passage(9), Passage::Open, "the synced position never decreases");
-        gate.require(Proof::Written);
-        assert_eq!(passage(9), Passage::Open, "synced implies written");
-        gate.require(Proof::Nothing);
-        assert_eq!(passage(10), Passage::Open);
+        assert_eq!(passage(9), GateDecision::Open, "the synced position never decreases");
+        gate.require(Durability::Written);
+        assert_eq!(passage(9), GateDecision::Open, "synced implies written");
+        gate.require(Durability::Nothing);
+        assert_eq!(passage(10), GateDecision::Open);
     }
 
     #[test]
-    fn replies_wait_for_the_vouching_and_die_with_their_generation() {
+    fn replies_need_lease_and_current_generation() {
         let gate = Gate::default();
         let at = |ms| move || Instant::from_millis(ms);
-        assert_eq!(gate.passage(produced(0), at(1)), Passage::Open, "unsupervised");
+        assert_eq!(gate.passage(produced(0), at(1)), GateDecision::Open, "unsupervised");
         gate.vouch_until(Instant::from_millis(10));
-        assert_eq!(gate.passage(produced(0), at(9)), Passage::Open);
-        assert_eq!(gate.passage(produced(0), at(10)), Passage::Wait);
+        assert_eq!(gate.passage(produced(0), at(9)), GateDecision::Open);
+        assert_eq!(gate.passage(produced(0), at(10)), GateDecision::Wait);
         gate.vouch_until(Instant::from_millis(20));
-        assert_eq!(gate.passage(produced(0), at(10)), Passage::Open, "lease renewed");
+        assert_eq!(gate.passage(produced(0), at(10)), GateDecision::Open, "lease renewed");
         gate.silence();
-        assert_eq!(gate.passage(produced(0), at(10)), Passage::Never);
+        assert_eq!(gate.passage(produced(0), at(10)), GateDecision::Never);
         gate.vouch_until(Instant::from_millis(99));
-        assert_eq!(gate.passage(produced(0), at(10)), Passage::Never, "a new lease does not release old replies");
-        assert_eq!(gate.passage(produced(1), at(10)), Passage::Open);
+        assert_eq!(gate.passage(produced(0), at(10)), GateDecision::Never, "a new lease does not release old replies");
+        assert_eq!(gate.passage(produced(1), at(10)), GateDecision::Open);
     }
 }

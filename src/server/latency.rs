@@ -140,7 +140,7 @@ impl Server {
     }
 
     /// The current time, if the latency monitor is enabled.
-    pub(in crate::server) fn watch(&self) -> Option<Instant> {
+    pub(in crate::server) fn start_latency_timer(&self) -> Option<Instant> {
         if self.config.latency.threshold_ms == 0 { None } else { self.scripting.clock().map(|clock| clock()) }
     }
 
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_cycles_are_events_and_quick_ones_are_not() {
+    fn only_slow_cycles_are_recorded() {
         let cycles = |clock: fn() -> Instant, threshold_ms: u64| {
             let mut config = crate::config::server::ServerConfig::default();
             config.latency.threshold_ms = threshold_ms;
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn percentiles_are_near_and_bounds_double() {
+    fn percentiles_are_accurate_and_bounds_double() {
         let mut histogram = Histogram::default();
         for us in 1..=1000 {
             histogram.add(Duration::from_micros(us));

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Tick interval while loading, when no other timers are due.
-const LOOK: Duration = Duration::from_millis(100);
+const TICK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Loading progress, updated by the loader and reported by INFO.
 #[derive(Debug, Default)]
@@ -40,7 +40,7 @@ impl Server {
     pub fn loading_begins(&mut self, now: Now) -> Arc<Progress> {
         let progress = Arc::<Progress>::default();
         self.loading = true;
-        self.loads = Some(Loading { progress: progress.clone(), began: now });
+        self.load_state = Some(Loading { progress: progress.clone(), began: now });
         // A configured replica must not report itself as a master while it loads.
         if self.config.replicaof.is_some() && matches!(self.replication.role, Role::Master) {
             self.replication.role = Role::Awaiting;
@@ -52,7 +52,7 @@ impl Server {
     /// Leaves the loading phase once the data set and the role are in place.
     pub fn loading_ends(&mut self, now: Now) {
         self.loading = false;
-        self.loads = None;
+        self.load_state = None;
         self.next_cron = now.mono;
         self.blocking.stirred = true;
         // Apply any AOF change that CONFIG SET made during loading.
@@ -62,7 +62,7 @@ impl Server {
 
     pub(in crate::server) fn tick_loading(&mut self, now: Now) {
         self.hub.end_pause(Some(now.mono));
-        self.next_cron = now.mono + LOOK;
+        self.next_cron = now.mono + TICK_INTERVAL;
     }
 
     pub(in crate::server) fn next_wakeup_loading(&self) -> Option<Instant> {
@@ -70,7 +70,7 @@ impl Server {
     }
 
     pub(in crate::server) fn loading_info(&self, now: Now, out: &mut InfoWriter) {
-        let Some(loading) = &self.loads else { return };
+        let Some(loading) = &self.load_state else { return };
         let total = loading.progress.total.load(Ordering::Relaxed);
         let done = loading.progress.done.load(Ordering::Relaxed);
         let part = if total == 0 { 0.0 } else { (done as f64 / total as f64).min(1.0) };
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn while_it_loads_nothing_begins_by_itself_and_the_end_comes_at_once() {
+    fn loading_runs_no_background_work_and_exits_immediately() {
         let mut config = ServerConfig::default();
         config.aof.enabled = true;
         let mut server = Server::new(config, 7, at(1));

@@ -14,7 +14,7 @@ use crate::store::SliceSize;
 /// wakes other threads.
 pub(super) const SLICE: SliceSize = SliceSize { entries: 1024, bytes: 104 * 1024 };
 /// Each slice postpones the next tick by this much, which sets the rate to about 110 MB/s.
-const SLICE_WORTH: Duration = Duration::from_millis(1);
+const TICK_DELAY_PER_SLICE: Duration = Duration::from_millis(1);
 /// Maximum total postponement, so that ticks take over within this time when clients stop sending.
 const LEAD_MAX: Duration = Duration::from_millis(10);
 /// Minimum average interval between slices; at most two run back to back. The lead lost in a stall is
@@ -26,16 +26,16 @@ const SLICE_GAP: Duration = Duration::from_micros(800);
 pub(super) struct Pace {
     pub(super) next_tick: Instant,
     /// Time of the next idle slice if slices were evenly spaced.
-    next_lull: Instant,
+    next_idle_slice: Instant,
 }
 
 impl Pace {
     /// Returns whether a slice is due in this idle period, and if so counts it as taken.
-    pub(super) fn take_lull(&mut self, now: Instant) -> bool {
-        let put_off = self.next_tick.max(now) + SLICE_WORTH;
-        let is_due = put_off <= now + LEAD_MAX && self.next_lull <= now + SLICE_GAP;
+    pub(super) fn take_idle_slice(&mut self, now: Instant) -> bool {
+        let put_off = self.next_tick.max(now) + TICK_DELAY_PER_SLICE;
+        let is_due = put_off <= now + LEAD_MAX && self.next_idle_slice <= now + SLICE_GAP;
         if is_due {
-            *self = Pace { next_tick: put_off, next_lull: self.next_lull.max(now) + SLICE_GAP };
+            *self = Pace { next_tick: put_off, next_idle_slice: self.next_idle_slice.max(now) + SLICE_GAP };
         }
         is_due
     }
@@ -46,6 +46,6 @@ impl Server {
     /// replying to all pending requests, while [`Server::is_walking`].
     pub fn walk_in_lull(&mut self, now: Now) -> bool {
         let may_walk = self.is_walking() && !self.loading && !self.admin.snapshot.is_ending();
-        may_walk && (self.save_in_lull(now) || self.feed_image_in_lull(now))
+        may_walk && (self.save_when_idle(now) || self.advance_full_sync_when_idle(now))
     }
 }

@@ -28,7 +28,7 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
 const PHASES: u32 = 3;
 
 /// Commands to send to the target server. Each gets a one-line reply.
-pub struct Errand {
+pub struct MigrateRequest {
     pub target: Address,
     pub timeout: Duration,
     /// AUTH and SELECT, sent first so that keys cannot land in the wrong database. May contain a password.
@@ -38,7 +38,7 @@ pub struct Errand {
     pub keys: usize,
 }
 
-impl std::fmt::Debug for Errand {
+impl std::fmt::Debug for MigrateRequest {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "MigrateRequest({} keys to {})", self.keys, self.target)
     }
@@ -54,14 +54,14 @@ pub struct Outcome {
 }
 
 /// Performs a transfer synchronously.
-pub type Carrier = Arc<dyn Fn(&Errand) -> Outcome + Send + Sync>;
+pub type MigrateTransport = Arc<dyn Fn(&MigrateRequest) -> Outcome + Send + Sync>;
 
 #[derive(Default)]
 pub struct Migrations {
     /// Migrations in progress.
     by_session: BTreeMap<SessionId, Migration>,
     /// Used inside MULTI and scripts, where the transfer must be synchronous.
-    carrier: Option<Carrier>,
+    transport: Option<MigrateTransport>,
 }
 
 #[derive(Debug)]
@@ -77,11 +77,11 @@ struct Migration {
 struct Sent {
     key: Vec<u8>,
     /// Checksum of the DUMP payload.
-    sum: Vec<u8>,
+    checksum: Vec<u8>,
 }
 
 /// The checksum at the end of a payload of DUMP.
-fn sum_of(payload: &[u8]) -> &[u8] {
+fn checksum_of(payload: &[u8]) -> &[u8] {
     &payload[payload.len().saturating_sub(8)..]
 }
 
@@ -99,9 +99,9 @@ impl Options {
     fn parse(argv: &[&[u8]]) -> Result<Options, CommandError> {
         let mut options = Options { keys: vec![3], ..Options::default() };
         let mut at = 6;
-        while let Some(word) = argv.get(at) {
+        while let Some(arg) = argv.get(at) {
             let left = argv.len() - at - 1;
-            match word.to_ascii_lowercase().as_slice() {
+            match arg.to_ascii_lowercase().as_slice() {
                 b"copy" => options.copy = true,
                 b"replace" => options.replace = true,
                 b"auth" if left >= 1 => {
@@ -151,27 +151,27 @@ fn migrate(
     let (mut preamble, mut preamble_answers) = (Vec::new(), 1);
     if !options.login.is_empty() {
         preamble_answers += 1;
-        let mut words = vec![&b"AUTH"[..]];
-        words.extend(&argv[options.login]);
-        encode::command(&mut preamble, &words);
+        let mut args = vec![&b"AUTH"[..]];
+        args.extend(&argv[options.login]);
+        encode::command(&mut preamble, &args);
     }
     encode::command(&mut preamble, &[&b"SELECT"[..], db.to_string().as_bytes()]);
     let (mut request, mut keys) = (Vec::new(), Vec::new());
     for &at in &options.keys {
         let key = argv[at];
-        let payload = server.ask_data(now, session.db, &[b"DUMP", key]);
+        let payload = server.run_data_command(now, session.db, &[b"DUMP", key]);
         let Some(payload) = bulk(&payload) else { continue };
-        let left = server.ask_data(now, session.db, &[b"PTTL", key]);
+        let left = server.run_data_command(now, session.db, &[b"PTTL", key]);
         let left =
             std::str::from_utf8(&left).ok().and_then(|text| text.strip_prefix(':')?.trim_end().parse().ok());
         // For RESTORE, a TTL of 0 means no expiry.
         let ttl_ms = left.map_or(0, |left: i64| if left < 0 { 0 } else { left.max(1) }).to_string();
-        let mut words = vec![&b"RESTORE"[..], key, ttl_ms.as_bytes(), payload];
+        let mut args = vec![&b"RESTORE"[..], key, ttl_ms.as_bytes(), payload];
         if options.replace {
-            words.push(b"REPLACE");
+            args.push(b"REPLACE");
         }
-        encode::command(&mut request, &words);
-        keys.push(Sent { key: key.to_vec(), sum: sum_of(payload).to_vec() });
+        encode::command(&mut request, &args);
+        keys.push(Sent { key: key.to_vec(), checksum: checksum_of(payload).to_vec() });
     }
     if keys.is_empty() {
         out.simple("NOKEY");
@@ -179,17 +179,17 @@ fn migrate(
     }
     let target = Address::new(String::from_utf8_lossy(argv[1]).into_owned(), port);
     let (preamble, request) = (preamble.into(), request.into());
-    let errand = Errand { target, timeout, preamble, preamble_answers, request, keys: keys.len() };
+    let errand = MigrateRequest { target, timeout, preamble, preamble_answers, request, keys: keys.len() };
     let mut migration = Migration { db: session.db, keys, copy: options.copy, paused: false };
     if server.propagation.in_exec {
-        let carrier = server.migrations.carrier.clone();
-        let outcome = carrier.ok_or("IOERR error or timeout connecting to the client")?(&errand);
-        return match server.settle_migration(now, &migration, outcome) {
+        let transport = server.migrations.transport.clone();
+        let outcome = transport.ok_or("IOERR error or timeout connecting to the client")?(&errand);
+        return match server.finish_migration(now, &migration, outcome) {
             None => {
                 out.ok();
                 Ok(())
             }
-            Some(why) => Err(CommandError::Text(why)),
+            Some(reason) => Err(CommandError::Text(reason)),
         };
     }
     migration.paused = server.hub.pause.is_none();
@@ -210,7 +210,7 @@ fn bulk(reply: &[u8]) -> Option<&[u8]> {
 
 impl Server {
     /// Runs a data command synchronously and returns its reply.
-    fn ask_data(&mut self, now: Now, db: usize, argv: &[&[u8]]) -> Vec<u8> {
+    fn run_data_command(&mut self, now: Now, db: usize, argv: &[&[u8]]) -> Vec<u8> {
         let mut reply = Vec::new();
         let run = self.table.find(argv[0]).map(|id| self.table.entry(id).run);
         if let Some(Run::Data(handler)) = run {
@@ -222,21 +222,21 @@ impl Server {
 
     /// Whether the key still has the value that was sent. A key that no longer exists counts as unchanged.
     fn is_as_sent(&mut self, now: Now, db: usize, key: &[u8], sum: &[u8]) -> bool {
-        let reply = self.ask_data(now, db, &[b"DUMP", key]);
-        bulk(&reply).is_none_or(|payload| sum_of(payload) == sum)
+        let reply = self.run_data_command(now, db, &[b"DUMP", key]);
+        bulk(&reply).is_none_or(|payload| checksum_of(payload) == sum)
     }
 
     /// Sets the synchronous transport used inside MULTI and scripts.
-    pub fn set_carrier(&mut self, carrier: Carrier) {
-        self.migrations.carrier = Some(carrier);
+    pub fn set_carrier(&mut self, transport: MigrateTransport) {
+        self.migrations.transport = Some(transport);
     }
 
     /// Deletes the keys that the target confirmed. Returns the first error, if any.
-    fn settle_migration(&mut self, now: Now, migration: &Migration, outcome: Outcome) -> Option<String> {
+    fn finish_migration(&mut self, now: Now, migration: &Migration, outcome: Outcome) -> Option<String> {
         let Migration { db, keys, copy, .. } = migration;
         let mut error = None;
         let is_master = !self.replication.is_replica();
-        for (Sent { key, sum }, answer) in keys.iter().zip(outcome.answers) {
+        for (Sent { key, checksum: sum }, answer) in keys.iter().zip(outcome.answers) {
             match answer {
                 None if *copy => {}
                 // The pause may have been ended early (CLIENT UNPAUSE, a slow peer): what was written since
@@ -244,14 +244,14 @@ impl Server {
                 None if is_master && !self.is_as_sent(now, *db, key, sum) => {
                     error.get_or_insert("ERR a key was modified during migration and now exists on both servers".to_owned());
                 }
-                None if is_master => drop(self.ask_data(now, *db, &[b"DEL", key])),
+                None if is_master => drop(self.run_data_command(now, *db, &[b"DEL", key])),
                 None => {
                     error.get_or_insert(
                         "ERR this server is no longer a master: the keys now exist on both servers".to_owned(),
                     );
                 }
-                Some(why) => {
-                    error.get_or_insert(format!("ERR Target instance replied with error: {why}"));
+                Some(reason) => {
+                    error.get_or_insert(format!("ERR Target instance replied with error: {reason}"));
                 }
             }
         }
@@ -261,13 +261,13 @@ impl Server {
     /// Handles the result of a transfer and replies to the session.
     pub(in crate::server) fn migrated(&mut self, now: Now, session: SessionId, outcome: Outcome) {
         let Some(migration) = self.migrations.by_session.remove(&session) else { return };
-        let error = self.settle_migration(now, &migration, outcome);
+        let error = self.finish_migration(now, &migration, outcome);
         let paused = migration.paused;
         let mut reply = Vec::new();
         let mut out = Writer::new(&mut reply, Protocol::Resp2);
         match error {
             None => out.ok(),
-            Some(why) => out.error(&why),
+            Some(reason) => out.error(&reason),
         }
         if paused && !self.stream_is_held() {
             self.hub.end_pause(None);
@@ -295,9 +295,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_keys_are_where_the_words_say() {
+    fn key_positions_follow_options() {
         let find = |line: &str| {
-            let argv: Vec<&[u8]> = line.split(' ').map(|word| word.trim_matches('"').as_bytes()).collect();
+            let argv: Vec<&[u8]> = line.split(' ').map(|arg| arg.trim_matches('"').as_bytes()).collect();
             key_positions(&argv)
         };
         assert_eq!(find("MIGRATE h 1 key 0 9 COPY"), [3]);
@@ -306,8 +306,8 @@ mod tests {
     }
 
     #[test]
-    fn an_errand_does_not_show_its_password() {
-        let errand = Errand {
+    fn debug_output_hides_password() {
+        let errand = MigrateRequest {
             target: Address::new("h", 1),
             timeout: TIMEOUT_DEFAULT,
             preamble: Bytes::from_static(b"AUTH secret"),

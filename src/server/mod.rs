@@ -78,7 +78,7 @@ pub enum Input {
     /// `Action::Migrate` has finished.
     Migrated { session: SessionId, outcome: migrate::Outcome },
     /// An event from the AOF writer.
-    Log(aof::Told),
+    Log(aof::AofWriterEvent),
     /// `Action::Keep` is done, or failed.
     Kept { ticket: u64, result: Result<(), String> },
     /// `Action::KeepDivergent` is done, or failed.
@@ -125,7 +125,7 @@ pub enum Action {
     /// Transfer keys to another server. Completes with `Input::Migrated`.
     Migrate {
         session: SessionId,
-        errand: migrate::Errand,
+        errand: migrate::MigrateRequest,
     },
     /// DEBUG SLEEP: block the engine to simulate a hung server.
     Stall {
@@ -229,14 +229,14 @@ pub struct Server {
     /// Microsecond clock, for display only. Decisions use the millisecond time in `Now`.
     wall_clock: Option<fn() -> u64>,
     pub(in crate::server) migrations: migrate::Migrations,
-    surroundings: Option<Arc<dyn admin::config::Surroundings>>,
+    config_applier: Option<Arc<dyn admin::config::ConfigApplier>>,
     pub(in crate::server) loading: bool,
-    pub(in crate::server) loads: Option<loading::Loading>,
+    pub(in crate::server) load_state: Option<loading::Loading>,
     /// A termination signal deferred by a running script; true for SIGINT.
     terminating: Option<bool>,
     next_cron: Instant,
     next_expiry: Option<Instant>,
-    refusal_told: Option<Instant>,
+    refusal_logged_at: Option<Instant>,
 }
 
 impl Server {
@@ -269,13 +269,13 @@ impl Server {
             Input::SnapshotEnded { result } => self.snapshot_ended(now, result),
             Input::Terminate { by_interrupt } if self.scripting.is_busy() => {
                 self.terminating = Some(by_interrupt);
-                self.script_is_to_end();
+                self.kill_script_for_shutdown();
             }
             Input::Terminate { by_interrupt } => self.terminate(now, by_interrupt),
-            Input::Secrets(news) => self.take_secrets(now, news),
+            Input::Secrets(secrets) => self.apply_secrets(now, secrets),
             Input::Migrated { session, outcome } => self.migrated(now, session, outcome),
-            Input::Log(told) => self.log_told(now, told),
-            Input::Kept { ticket, result } => self.order_kept(now, ticket, result),
+            Input::Log(event) => self.handle_aof_event(now, event),
+            Input::Kept { ticket, result } => self.on_state_persisted(now, ticket, result),
             Input::DivergentKept { report, result } => self.divergent_kept(report, result),
         }
         self.end_of_turn(now);
@@ -322,9 +322,9 @@ impl Server {
     fn terminate(&mut self, now: Now, by_interrupt: bool) {
         self.log(Level::Info, "received a shutdown signal");
         let config = &self.config.ending;
-        let words = if by_interrupt { config.on_interrupt } else { config.on_terminate };
-        self.admin.ending.force |= words.force;
+        let options = if by_interrupt { config.on_interrupt } else { config.on_terminate };
+        self.admin.ending.force |= options.force;
         // A second signal ends the wait for a switchover.
-        self.begin_ending(now, words.save, words.now || self.admin.ending.awaits_switchover());
+        self.begin_shutdown(now, options.save, options.now || self.admin.ending.awaits_switchover());
     }
 }

@@ -48,7 +48,7 @@ pub(super) fn monitor(
 }
 
 /// The client address shown in a MONITOR line.
-fn by(session: &Session) -> String {
+fn client_address(session: &Session) -> String {
     session.unix.as_ref().map_or_else(|| session.peer.to_string(), |path| format!("unix:{path}"))
 }
 
@@ -56,7 +56,7 @@ impl Server {
     /// Shows a script call before the commands it runs. All other commands are shown after they have run.
     pub(super) fn show_script(&self, now: Now, session: &Session, id: CommandId, argv: &[&[u8]]) {
         if runs_script(self.table.entry(id).spec.name) {
-            self.show(now, session.db, &by(session), argv);
+            self.show(now, session.db, &client_address(session), argv);
         }
     }
 
@@ -66,21 +66,21 @@ impl Server {
             .is_none_or(|index| catalogue::entries()[index].categories & admin_bit() != 0);
         if !administers && !spec.has(SUPERVISOR) && !runs_script(spec.name) {
             // A script's session has its caller's address, but MONITOR shows `lua`.
-            let by = if session.in_script { "lua".to_owned() } else { by(session) };
-            self.show(now, session.db, &by, argv);
+            let source = if session.in_script { "lua".to_owned() } else { client_address(session) };
+            self.show(now, session.db, &source, argv);
         }
     }
 
     /// Sends one line to all monitors. `source` is a client address or `lua`.
-    pub(in crate::server) fn show(&self, now: Now, db: usize, by: &str, argv: &[&[u8]]) {
+    pub(in crate::server) fn show(&self, now: Now, db: usize, source: &str, argv: &[&[u8]]) {
         let us = self.wall_micros(now);
-        let mut line = format!("+{}.{:06} [{db} {by}]", us / 1_000_000, us % 1_000_000);
-        for (at, word) in argv.iter().enumerate() {
+        let mut line = format!("+{}.{:06} [{db} {source}]", us / 1_000_000, us % 1_000_000);
+        for (at, arg) in argv.iter().enumerate() {
             line.push(' ');
             if is_secret(argv, at) {
                 line.push_str("\"(redacted)\"");
             } else {
-                quote(word, &mut line);
+                quote(arg, &mut line);
             }
         }
         line.push_str("\r\n");
@@ -101,7 +101,7 @@ fn admin_bit() -> u32 {
 
 /// Whether the argument may be a credential of AUTH, HELLO or MIGRATE.
 fn is_secret(argv: &[&[u8]], at: usize) -> bool {
-    let is = |at: usize, name: &[u8]| argv.get(at).is_some_and(|word| word.eq_ignore_ascii_case(name));
+    let is = |at: usize, name: &[u8]| argv.get(at).is_some_and(|arg| arg.eq_ignore_ascii_case(name));
     if is(0, b"auth") {
         return at > 0;
     }
@@ -111,9 +111,9 @@ fn is_secret(argv: &[&[u8]], at: usize) -> bool {
 }
 
 /// Quotes and escapes an argument so that redis-cli can parse it.
-fn quote(word: &[u8], line: &mut String) {
+fn quote(arg: &[u8], line: &mut String) {
     line.push('"');
-    for &byte in word {
+    for &byte in arg {
         match byte {
             b'\\' => line.push_str("\\\\"),
             b'"' => line.push_str("\\\""),

@@ -6,7 +6,7 @@ use super::admin::keys;
 use super::table::{CommandId, Table};
 use crate::commands::CommandError;
 use crate::session::acl::{Denied, Order, catalogue};
-use crate::session::{PortFacts, Session, SessionId};
+use crate::session::{PortCallbacks, Session, SessionId};
 use crate::stdx::time::Now;
 use bytes::Bytes;
 use std::sync::OnceLock;
@@ -17,8 +17,8 @@ fn table() -> &'static Table {
     TABLE.get_or_init(Table::new)
 }
 
-pub(super) fn facts() -> PortFacts {
-    PortFacts {
+pub(super) fn facts() -> PortCallbacks {
+    PortCallbacks {
         knows: Some(|name| table().find(name.as_bytes()).is_some()),
         keys: Some(|argv| match table().spec_of(argv.first().copied().unwrap_or_default()) {
             Some(spec) if spec.arity.accepts(argv.len()) => Ok(keys::positions(spec, argv)),
@@ -29,13 +29,13 @@ pub(super) fn facts() -> PortFacts {
     }
 }
 
-pub(super) fn sorts(name: &str) -> bool {
+pub(super) fn is_sort(name: &str) -> bool {
     matches!(name, "sort" | "sort_ro")
 }
 
 impl Server {
     /// Returns the ACL error if the session's user may not run this request.
-    pub(super) fn forbids(
+    pub(super) fn acl_refusal(
         &mut self,
         session: &mut Session,
         now: Now,
@@ -45,14 +45,14 @@ impl Server {
         let spec = self.table.entry(id).spec;
         let positions = || keys::positions(&spec, argv);
         let mut refusal = self.hub.refuses(session, now, argv, positions);
-        if refusal.is_none() && session.multi.is_none() && sorts(spec.name) {
+        if refusal.is_none() && session.multi.is_none() && is_sort(spec.name) {
             refusal = self.hub.refuses_sort(session, argv, positions);
         }
         refusal.map(CommandError::Text)
     }
 
     /// Rechecks a queued command at EXEC, because the rules may have changed since it was queued.
-    pub(super) fn forbids_queued(
+    pub(super) fn queued_acl_refusal(
         &mut self,
         session: &mut Session,
         now: Now,
@@ -65,17 +65,17 @@ impl Server {
         let denied = self.hub.denies(session, now, argv, positions);
         session.in_exec = false;
         let Some(denied) = denied else {
-            let refusal = sorts(spec.name).then(|| self.hub.refuses_sort(session, argv, positions)).flatten();
+            let refusal = is_sort(spec.name).then(|| self.hub.refuses_sort(session, argv, positions)).flatten();
             return refusal.map(CommandError::Text);
         };
-        let why = match denied {
+        let reason = match denied {
             None => "the user of this connection does not exist any more",
             Some(Denied::Command) => "no permission to execute the command or subcommand",
             Some(Denied::Key(_)) => "no permission to touch the specified keys",
             Some(Denied::Channel(_)) => "no permission to access one of the channels used as arguments",
         };
         Some(CommandError::Text(format!(
-            "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This command is no longer allowed for the following reason: {why}"
+            "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This command is no longer allowed for the following reason: {reason}"
         )))
     }
 
@@ -118,7 +118,7 @@ impl Server {
     pub fn acl_file_done(&mut self, session: SessionId, order: &Order, result: Result<String, String>) {
         let reply = match self.hub.acl_file_done(order, result) {
             Ok(()) => Bytes::from_static(b"+OK\r\n"),
-            Err(why) => Bytes::from(format!("-{}\r\n", why.replace(['\r', '\n'], " "))),
+            Err(reason) => Bytes::from(format!("-{}\r\n", reason.replace(['\r', '\n'], " "))),
         };
         self.respond(session, reply);
     }

@@ -27,7 +27,7 @@ pub struct Propagation {
 
 impl Server {
     /// Applies the effects of the command `argv` that just ran in `db`.
-    pub(in crate::server) fn settle(&mut self, db: usize, argv: &[&[u8]]) {
+    pub(in crate::server) fn apply_effects(&mut self, db: usize, argv: &[&[u8]]) {
         self.stats.keyspace_hits += self.effects.keyspace_hits;
         self.stats.keyspace_misses += self.effects.keyspace_misses;
         if self.effects.dirty == 0 && self.effects.expired.is_empty() && self.effects.notes.is_empty() {
@@ -47,10 +47,10 @@ impl Server {
             self.feed_effects(db, argv, &effects);
         }
         if effects.flushed {
-            self.all_was_flushed();
+            self.on_flushall();
         }
         if effects.noting {
-            self.tell_changes(db, argv, &effects);
+            self.notify_changes(db, argv, &effects);
         }
         effects.clear();
         self.effects = effects;
@@ -62,15 +62,15 @@ impl Server {
             Propagate::AsGiven => self.feed(db, argv),
             Propagate::Rewritten(commands) => {
                 // A command rewritten to several commands must still apply atomically.
-                let alone = commands.len() > 1 && !self.propagation.in_exec;
-                if alone {
+                let needs_multi = commands.len() > 1 && !self.propagation.in_exec;
+                if needs_multi {
                     self.begin_exec();
                 }
                 for command in commands {
                     let argv: Argv<'_> = command.iter().map(Vec::as_slice).collect();
                     self.feed(db, &argv);
                 }
-                if alone {
+                if needs_multi {
                     self.end_exec(db);
                 }
             }

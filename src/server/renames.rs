@@ -10,18 +10,18 @@ use std::collections::BTreeMap;
 pub struct Renames(BTreeMap<Vec<u8>, Option<&'static str>>);
 
 impl Renames {
-    fn meant(&self, table: &Table, said: &[u8]) -> Option<&'static str> {
-        match self.0.get(&said.to_ascii_lowercase()) {
+    fn resolve(&self, table: &Table, given: &[u8]) -> Option<&'static str> {
+        match self.0.get(&given.to_ascii_lowercase()) {
             Some(known) => *known,
-            None => table.spec_of(said).map(|spec| spec.name),
+            None => table.spec_of(given).map(|spec| spec.name),
         }
     }
 
     /// An empty new name disables the command.
     fn add(&mut self, table: &Table, old: &str, new: &str) -> Result<(), String> {
-        let own = self.meant(table, old.as_bytes()).ok_or_else(|| format!("unknown command '{old}'"))?;
+        let own = self.resolve(table, old.as_bytes()).ok_or_else(|| format!("unknown command '{old}'"))?;
         if !new.is_empty() {
-            if self.meant(table, new.as_bytes()).is_some() {
+            if self.resolve(table, new.as_bytes()).is_some() {
                 return Err(format!("'{new}' is the name of another command"));
             }
             self.0.insert(new.to_ascii_lowercase().into_bytes(), Some(own));
@@ -47,9 +47,9 @@ impl Renames {
 
 impl Server {
     /// Resolves a client-facing name to the original name of a command or subcommand (`config|get`).
-    pub(in crate::server) fn name_meant(&self, said: &str) -> Option<String> {
-        let (container, form) = said.split_once('|').map_or((said, None), |(name, form)| (name, Some(form)));
-        let own = self.renames.meant(&self.table, container.as_bytes())?;
+    pub(in crate::server) fn original_command_name(&self, given: &str) -> Option<String> {
+        let (container, form) = given.split_once('|').map_or((given, None), |(name, form)| (name, Some(form)));
+        let own = self.renames.resolve(&self.table, container.as_bytes())?;
         Some(form.map_or_else(|| own.to_owned(), |form| format!("{own}|{form}")))
     }
 
@@ -67,10 +67,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_given_taken_away_and_exchanged() {
+    fn commands_can_be_renamed_disabled_and_swapped() {
         let (table, mut renames) = (Table::new(), Renames::default());
-        let meant = |renames: &Renames, said: &'static str| {
-            let mut argv = [said.as_bytes()];
+        let meant = |renames: &Renames, given: &'static str| {
+            let mut argv = [given.as_bytes()];
             renames.translate(&mut argv).then(|| String::from_utf8_lossy(argv[0]).into_owned())
         };
         for (old, new) in

@@ -39,7 +39,7 @@ impl Server {
             self.tick_loading(now);
             return;
         }
-        if self.scripting.is_busy() && self.go_on_with_script(now) {
+        if self.scripting.is_busy() && self.resume_script(now) {
             return;
         }
         if let Some(by_interrupt) = self.terminating.take() {
@@ -54,7 +54,7 @@ impl Server {
         if self.is_evicting() {
             self.evict(now);
         }
-        self.go_on_expiring(now);
+        self.continue_expiry(now);
         if now.mono >= self.next_cron {
             self.next_cron = now.mono + Duration::from_millis(u64::from(1000 / self.config.hz.max(1)));
             self.cron(now);
@@ -70,7 +70,7 @@ impl Server {
         self.stats.sample(now.mono);
         self.hub.limit_tracking(1000);
         self.note_memory_peak();
-        let began = self.watch();
+        let began = self.start_latency_timer();
         self.evict(now);
         self.note_cycle(now, "eviction-cycle", began);
         for peer in self.hub.close_over_total(self.config.clients_bytes_max()) {
@@ -80,7 +80,7 @@ impl Server {
                 format!("closed {peer}: total client memory exceeds maxmemory-clients"),
             );
         }
-        self.go_on_ending(now);
+        self.tick_shutdown(now);
         self.retry_shutdown(now);
         self.consider_save_points(now);
         self.log_cron(now);
@@ -92,7 +92,7 @@ impl Server {
             );
         }
         self.expire_actively(now);
-        self.send_readers_away(now);
+        self.disconnect_replica_readers(now);
         let timeout = Duration::from_secs(self.config.timeout_s);
         if !timeout.is_zero() {
             self.hub.close_where(|session| {

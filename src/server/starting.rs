@@ -63,13 +63,13 @@ impl Server {
             started: now,
             wall_clock: None,
             migrations: migrate::Migrations::default(),
-            surroundings: None,
+            config_applier: None,
             loading: false,
-            loads: None,
+            load_state: None,
             terminating: None,
             next_cron: now.mono,
             next_expiry: None,
-            refusal_told: None,
+            refusal_logged_at: None,
             config,
         };
         server.keyspace.set_clock((now.wall.as_millis() / 1000) as u32);
@@ -88,8 +88,8 @@ impl Server {
     }
 
     /// Options for building a keyspace outside the server: hash seed, limits and database count.
-    pub fn hash_seed(&mut self) -> crate::rdb::Ground {
-        crate::rdb::Ground {
+    pub fn hash_seed(&mut self) -> crate::rdb::LoadOptions {
+        crate::rdb::LoadOptions {
             seed: self.rng.u64(..),
             limits: self.keyspace.limits(),
             ages: self.keyspace.ages_now(),
@@ -105,7 +105,7 @@ impl Server {
     }
 
     /// Sets the process details that INFO reports.
-    pub fn settle_in(&mut self, place: admin::Place) {
+    pub fn settle_in(&mut self, place: admin::ProcessInfo) {
         self.admin.place = place;
     }
 
@@ -157,7 +157,7 @@ impl Server {
         if let Some(address) = following {
             self.become_replica(now, address, false);
         } else if self.is_supervised() {
-            self.show_itself();
+            self.announce_presence();
         }
         self.end_of_turn(now);
     }

@@ -35,7 +35,7 @@ struct Subcommand {
 
 /// Why a request's arguments do not match its command.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Misfit {
+pub enum LookupError {
     /// Wrong number of arguments, with the statistics slot and name of the command or subcommand.
     Arity(CommandId, &'static str),
     UnknownSubcommand,
@@ -43,10 +43,10 @@ pub enum Misfit {
 
 impl Entry {
     fn slot_of(&self, argv: &[&[u8]]) -> Option<CommandId> {
-        let word = argv.get(1)?;
+        let arg = argv.get(1)?;
         let is_it = |subcommand: &Subcommand| {
             let name = subcommand.name.split_once('|').map_or("", |(_, name)| name);
-            name.as_bytes().eq_ignore_ascii_case(word)
+            name.as_bytes().eq_ignore_ascii_case(arg)
         };
         self.subcommands.iter().position(is_it).map(|at| self.first_subcommand + at)
     }
@@ -77,7 +77,7 @@ impl Table {
         for ServerCommand { spec, handler } in own.flatten() {
             table.add(*spec, Run::Server(*handler));
         }
-        for &(name, handler) in blocking::INSTEAD {
+        for &(name, handler) in blocking::OVERRIDES {
             if let Some(id) = table.find(name.as_bytes()) {
                 table.entries[id].run = Run::Server(handler);
             }
@@ -123,17 +123,17 @@ impl Table {
 
     /// Checks the arity of the command and, for a container, of its subcommand.
     #[inline]
-    pub fn takes(&self, id: CommandId, argv: &[&[u8]]) -> Result<(), Misfit> {
+    pub fn takes(&self, id: CommandId, argv: &[&[u8]]) -> Result<(), LookupError> {
         let entry = &self.entries[id];
         if !entry.spec.arity.accepts(argv.len()) {
-            return Err(Misfit::Arity(id, entry.spec.name));
+            return Err(LookupError::Arity(id, entry.spec.name));
         }
         if entry.subcommands.is_empty() || argv.len() < 2 {
             return Ok(());
         }
-        let slot = entry.slot_of(argv).ok_or(Misfit::UnknownSubcommand)?;
+        let slot = entry.slot_of(argv).ok_or(LookupError::UnknownSubcommand)?;
         let Subcommand { name, arity } = entry.subcommands[slot - entry.first_subcommand];
-        if arity.accepts(argv.len()) { Ok(()) } else { Err(Misfit::Arity(slot, name)) }
+        if arity.accepts(argv.len()) { Ok(()) } else { Err(LookupError::Arity(slot, name)) }
     }
 
     /// The statistics slot of a request: that of its subcommand if known, otherwise that of its command.
@@ -204,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn finds_by_any_case_and_no_name_twice() {
+    fn lookup_ignores_case_and_names_are_unique() {
         let table = Table::new();
         assert!(table.find(b"PiNg").is_some());
         assert!(table.find(b"nothing").is_none());
@@ -214,9 +214,9 @@ mod tests {
             table.takes(table.find(argv[0]).unwrap(), &argv)
         };
         assert_eq!(takes("CONFIG GET maxmemory"), Ok(()));
-        assert!(matches!(takes("config Get"), Err(Misfit::Arity(_, "config|get"))));
-        assert!(matches!(takes("CONFIG"), Err(Misfit::Arity(_, "config"))));
-        assert_eq!(takes("CONFIG nothing"), Err(Misfit::UnknownSubcommand));
+        assert!(matches!(takes("config Get"), Err(LookupError::Arity(_, "config|get"))));
+        assert!(matches!(takes("CONFIG"), Err(LookupError::Arity(_, "config"))));
+        assert_eq!(takes("CONFIG nothing"), Err(LookupError::UnknownSubcommand));
         assert_eq!(takes("COMMAND"), Ok(()));
         let mut names: Vec<_> = table.iter().map(|entry| entry.spec.name).collect();
         names.sort_unstable();

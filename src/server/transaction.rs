@@ -41,7 +41,7 @@ struct Watched {
     key: Key,
     /// Whether the key existed at WATCH. Flushing a database does not change a key that was and still is
     /// missing.
-    was_there: bool,
+    existed: bool,
 }
 
 #[derive(Debug)]
@@ -84,18 +84,18 @@ impl Transactions {
 
     /// Marks watchers dirty after these databases were replaced. `exists` reports whether a key exists now.
     pub fn touch_databases(&mut self, databases: &[usize], exists: impl Fn(usize, &[u8]) -> bool) {
-        let changed = |Watched { key: (db, key), was_there }: &Watched| {
-            databases.contains(db) && (*was_there || exists(*db, key))
+        let changed = |Watched { key: (db, key), existed }: &Watched| {
+            databases.contains(db) && (*existed || exists(*db, key))
         };
         for transaction in self.by_session.values_mut() {
             transaction.dirty |= transaction.watched.iter().any(changed);
         }
     }
 
-    fn watch(&mut self, id: SessionId, key: Key, was_there: bool) -> usize {
+    fn watch(&mut self, id: SessionId, key: Key, existed: bool) -> usize {
         let transaction = self.by_session.entry(id).or_default();
         if self.watchers.entry(key.clone()).or_default().insert(id) {
-            transaction.watched.push(Watched { key, was_there });
+            transaction.watched.push(Watched { key, existed });
         }
         transaction.watched.len()
     }
@@ -115,7 +115,7 @@ impl Transactions {
 }
 
 /// Commands that MULTI does not queue.
-pub(super) fn runs_inside(name: &str) -> bool {
+pub(super) fn bypasses_queue(name: &str) -> bool {
     matches!(name, "exec" | "discard" | "multi" | "watch" | "quit" | "reset")
 }
 
@@ -143,8 +143,8 @@ impl Server {
             return;
         }
         transaction.flags |= flags;
-        let words: usize = argv.iter().map(|word| size_of::<Box<[u8]>>() + word.len()).sum();
-        transaction.bytes += size_of::<Queued>() + words;
+        let arg_bytes: usize = argv.iter().map(|arg| size_of::<Box<[u8]>>() + arg.len()).sum();
+        transaction.bytes += size_of::<Queued>() + arg_bytes;
         if transaction.bytes > bytes_max {
             transaction.failed = true;
             transaction.drop_queue();
@@ -153,7 +153,7 @@ impl Server {
             );
             return;
         }
-        transaction.queue.push(Queued { command, argv: argv.iter().map(|&word| word.into()).collect() });
+        transaction.queue.push(Queued { command, argv: argv.iter().map(|&arg| arg.into()).collect() });
         session.multi = Some(transaction.queue.len());
         session.multi_bytes = transaction.bytes;
         out.simple("QUEUED");
@@ -222,7 +222,7 @@ fn exec(server: &mut Server, session: &mut Session, now: Now, _: &[&[u8]], out: 
         return Ok(());
     }
     out.array(transaction.queue.len());
-    let queue = Rest { queue: transaction.queue.into(), db: session.db, replies: Vec::new() };
+    let queue = PendingExec { queue: transaction.queue.into(), db: session.db, replies: Vec::new() };
     server.begin_exec();
     server.exec_queue(session, now, queue, mark, out);
     Ok(())
@@ -231,14 +231,14 @@ fn exec(server: &mut Server, session: &mut Session, now: Now, _: &[&[u8]], out: 
 /// The remainder of a transaction whose script was suspended: the replies so far and the commands still to
 /// run.
 #[derive(Debug)]
-pub struct Rest {
+pub struct PendingExec {
     queue: VecDeque<Queued>,
     /// The database selected when EXEC began.
     db: usize,
     pub replies: Vec<u8>,
 }
 
-impl Rest {
+impl PendingExec {
     pub fn db(&self) -> usize {
         self.db
     }
@@ -251,21 +251,21 @@ impl Server {
         &mut self,
         session: &mut Session,
         now: Now,
-        mut rest: Rest,
+        mut rest: PendingExec,
         mark: usize,
         out: &mut Writer<'_>,
     ) {
         let clock = self.scripting.clock().unwrap_or(|| Instant::ZERO);
         let mut lap = clock();
         while let Some(Queued { command, argv }) = rest.queue.pop_front() {
-            let argv: Argv<'_> = argv.iter().map(|word| &**word).collect();
+            let argv: Argv<'_> = argv.iter().map(|arg| &**arg).collect();
             let mut writer_protocol = session.protocol;
             // ACL rules may have changed since the command was queued, and an earlier command may have
             // changed the role.
             let writes = self.table.entry(command).spec.has(WRITE);
             let refusal = match writes && self.replication.is_replica() {
                 true => Some(READ_ONLY.into()),
-                false => self.forbids_queued(session, now, command, &argv),
+                false => self.queued_acl_refusal(session, now, command, &argv),
             };
             if let Some(refusal) = refusal {
                 out.error(&refusal.to_string());
@@ -277,7 +277,7 @@ impl Server {
                 out.set_protocol(writer_protocol);
             }
             let end = clock();
-            self.note_call(now, session, command, end.since(lap), &argv);
+            self.record_call(now, session, command, end.since(lap), &argv);
             lap = end;
             if self.scripting.is_busy() {
                 rest.replies = out.since(mark).to_vec();
@@ -297,8 +297,8 @@ fn watch(server: &mut Server, session: &mut Session, now: Now, argv: &[&[u8]], o
         // An already expired key counts as missing, so that only a later change aborts the transaction.
         server.drop_if_expired(now, session.db, key);
         let entry = server.keyspace.entry(session.db, key);
-        let was_there = entry.is_some_and(|entry| !entry.is_expired(now.wall.as_millis()));
-        session.watching = server.transactions.watch(session.id, (session.db, key.into()), was_there);
+        let existed = entry.is_some_and(|entry| !entry.is_expired(now.wall.as_millis()));
+        session.watching = server.transactions.watch(session.id, (session.db, key.into()), existed);
     }
     out.ok();
     Ok(())

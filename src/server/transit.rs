@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 #[derive(Clone, Debug, Default)]
 pub struct Transit(Arc<AtomicUsize>);
 
-struct Carried {
+struct TrackedBuffer {
     bytes: Vec<u8>,
     account: Transit,
 }
@@ -23,17 +23,17 @@ impl Transit {
     /// Wraps a buffer so that it is counted until its last slice is dropped.
     pub fn carry(&self, bytes: Vec<u8>) -> Bytes {
         self.0.fetch_add(bytes.capacity(), Ordering::Relaxed);
-        Bytes::from_owner(Carried { bytes, account: self.clone() })
+        Bytes::from_owner(TrackedBuffer { bytes, account: self.clone() })
     }
 }
 
-impl AsRef<[u8]> for Carried {
+impl AsRef<[u8]> for TrackedBuffer {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
 }
 
-impl Drop for Carried {
+impl Drop for TrackedBuffer {
     fn drop(&mut self) {
         self.account.0.fetch_sub(self.bytes.capacity(), Ordering::Relaxed);
     }
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_piece_counts_until_its_last_part_is_gone() {
+    fn buffer_is_counted_until_last_slice_is_dropped() {
         let transit = Transit::default();
         let mut whole = transit.carry(Vec::with_capacity(100));
         assert_eq!((whole.len(), transit.bytes()), (0, 100));

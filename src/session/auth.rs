@@ -2,18 +2,18 @@
 //! [`AuthThrottle`]. `requirepass` is the password of the default user.
 
 use super::acl::Acl;
-use super::guesses::Guesses;
+use super::guesses::AuthThrottle;
 use crate::stdx::time::Instant;
 use std::net::IpAddr;
 
 #[derive(Default)]
 pub struct Auth {
     pub acl: Acl,
-    guesses: Guesses,
+    throttle: AuthThrottle,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum AuthResult {
     Right,
     Wrong,
     /// Too many failed attempts from this address. The password was not checked.
@@ -40,9 +40,9 @@ impl Auth {
 
     /// Checks credentials from `source`. `None` means loopback, which is never throttled, so that a local
     /// process with a wrong password cannot lock out a sentinel.
-    pub fn check(&mut self, now: Instant, source: Option<IpAddr>, user: &[u8], password: &[u8]) -> Answer {
-        if !self.guesses.may_try(now, source) {
-            return Answer::Later;
+    pub fn check(&mut self, now: Instant, source: Option<IpAddr>, user: &[u8], password: &[u8]) -> AuthResult {
+        if !self.throttle.may_try(now, source) {
+            return AuthResult::Later;
         }
         let known = std::str::from_utf8(user).ok().and_then(|name| self.acl.user(name));
         // An unknown user must take as long as a wrong password.
@@ -54,10 +54,10 @@ impl Auth {
             }
         };
         if right {
-            return Answer::Right;
+            return AuthResult::Right;
         }
-        self.guesses.was_wrong(now, source);
-        Answer::Wrong
+        self.throttle.was_wrong(now, source);
+        AuthResult::Wrong
     }
 }
 
@@ -73,18 +73,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_guesser_is_slowed_down_and_others_are_not() {
+    fn failed_logins_throttle_only_their_source() {
         let mut auth = Auth::new(Some(b"secret".to_vec()));
         let (thief, other) = ("10.0.0.9".parse().ok(), "10.0.0.8".parse().ok());
         let at = Instant::from_millis;
         for _ in 0..BURST {
-            assert_eq!(auth.check(at(0), thief, b"default", b"guess"), Answer::Wrong);
+            assert_eq!(auth.check(at(0), thief, b"default", b"guess"), AuthResult::Wrong);
         }
-        assert_eq!(auth.check(at(0), thief, b"default", b"secret"), Answer::Later, "the password is not checked");
-        assert_eq!(auth.check(at(0), other, b"default", b"secret"), Answer::Right);
-        assert_eq!(auth.check(at(1000), thief, b"default", b"guess"), Answer::Wrong, "one a second");
-        assert_eq!(auth.check(at(1000), thief, b"default", b"secret"), Answer::Later);
-        assert_eq!(auth.check(at(2000), thief, b"default", b"secret"), Answer::Right);
-        assert_eq!(auth.check(at(2000), other, b"root", b"secret"), Answer::Wrong, "unknown user");
+        assert_eq!(auth.check(at(0), thief, b"default", b"secret"), AuthResult::Later, "the password is not checked");
+        assert_eq!(auth.check(at(0), other, b"default", b"secret"), AuthResult::Right);
+        assert_eq!(auth.check(at(1000), thief, b"default", b"guess"), AuthResult::Wrong, "one a second");
+        assert_eq!(auth.check(at(1000), thief, b"default", b"secret"), AuthResult::Later);
+        assert_eq!(auth.check(at(2000), thief, b"default", b"secret"), AuthResult::Right);
+        assert_eq!(auth.check(at(2000), other, b"root", b"secret"), AuthResult::Wrong, "unknown user");
     }
 }

@@ -174,15 +174,15 @@ fn class_named(word: &[u8]) -> Result<Option<Class>, SessionError> {
 /// One line of CLIENT LIST.
 fn line_of(hub: &Hub, session: &Session, now: Instant) -> String {
     let (flags, redirect) = hub.tracking.shown(session.id);
-    shown(session, now, flags, redirect)
+    format_client_line(session, now, flags, redirect)
 }
 
 /// A CLIENT LIST line without tracking information.
 pub(super) fn line(session: &Session, now: Instant) -> String {
-    shown(session, now, "", -1)
+    format_client_line(session, now, "", -1)
 }
 
-fn shown(session: &Session, now: Instant, tracking: &str, redirect: i64) -> String {
+fn format_client_line(session: &Session, now: Instant, tracking: &str, redirect: i64) -> String {
     let mut flags = String::new();
     match session.class {
         Class::Replica => flags.push('S'),
@@ -241,9 +241,9 @@ fn shown(session: &Session, now: Instant, tracking: &str, redirect: i64) -> Stri
     text
 }
 
-fn list(hub: &Hub, me: &Session, now: Instant, words: &[&[u8]], out: &mut Writer<'_>) -> Done {
+fn list(hub: &Hub, me: &Session, now: Instant, args: &[&[u8]], out: &mut Writer<'_>) -> Done {
     let (mut class, mut ids) = (None, None);
-    match words {
+    match args {
         [] => {}
         [option, kind] if option.eq_ignore_ascii_case(b"type") => class = Some(class_named(kind)?),
         [option, list @ ..] if option.eq_ignore_ascii_case(b"id") && !list.is_empty() => {
@@ -284,7 +284,7 @@ struct Filter<'a> {
 }
 
 impl Filter<'_> {
-    fn picks(&self, session: &Session, now: Instant) -> bool {
+    fn matches(&self, session: &Session, now: Instant) -> bool {
         let is = |address: String, text: &[u8]| address.as_bytes() == text;
         self.id.is_none_or(|id| session.id == id)
             && self.class.is_none_or(|class| class == Some(session.class))
@@ -295,18 +295,18 @@ impl Filter<'_> {
     }
 }
 
-fn kill(hub: &Hub, me: &mut Session, now: Instant, words: &[&[u8]], out: &mut Writer<'_>) -> Done {
+fn kill(hub: &Hub, me: &mut Session, now: Instant, args: &[&[u8]], out: &mut Writer<'_>) -> Done {
     let mut filter = Filter::default();
     let mut skip_me = true;
-    let old_form = words.len() == 1;
+    let old_form = args.len() == 1;
     if old_form {
-        filter.address = Some(words[0]);
+        filter.address = Some(args[0]);
         skip_me = false;
     } else {
-        if !words.len().is_multiple_of(2) {
+        if !args.len().is_multiple_of(2) {
             return Err(SessionError::Syntax);
         }
-        for pair in words.chunks_exact(2) {
+        for pair in args.chunks_exact(2) {
             let value = pair[1];
             match pair[0].to_ascii_lowercase().as_slice() {
                 b"id" => {
@@ -332,8 +332,8 @@ fn kill(hub: &Hub, me: &mut Session, now: Instant, words: &[&[u8]], out: &mut Wr
             }
         }
     }
-    let mut killed = hub.close_where(|session| filter.picks(session, now));
-    if !skip_me && filter.picks(me, now) {
+    let mut killed = hub.close_where(|session| filter.matches(session, now));
+    if !skip_me && filter.matches(me, now) {
         // A client that kills itself still gets the reply.
         me.close = true;
         me.outbox.close(Close::AfterFlush);

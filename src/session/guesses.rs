@@ -14,7 +14,7 @@ const REFILL: Duration = Duration::from_secs(1);
 const SOURCES_MAX: usize = 16_384;
 
 #[derive(Debug, Default)]
-pub struct Guesses {
+pub struct AuthThrottle {
     wrong: BTreeMap<IpAddr, Bucket>,
 }
 
@@ -24,7 +24,7 @@ struct Bucket {
     refilled: Instant,
 }
 
-impl Guesses {
+impl AuthThrottle {
     /// Whether `source` may attempt to authenticate now. `None` means loopback.
     pub fn may_try(&mut self, now: Instant, source: Option<IpAddr>) -> bool {
         match source.and_then(|ip| self.wrong.get_mut(&ip)) {
@@ -61,8 +61,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_guesser_is_slowed_down_and_others_are_not() {
-        let mut guesses = Guesses::default();
+    fn failures_throttle_only_their_source() {
+        let mut guesses = AuthThrottle::default();
         let (thief, other) = ("10.0.0.9".parse().ok(), "10.0.0.8".parse().ok());
         let at = Instant::from_millis;
         for _ in 0..BURST {

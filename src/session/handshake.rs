@@ -1,7 +1,7 @@
 //! Connection commands: HELLO, AUTH, RESET, QUIT, PING, ECHO and SELECT.
 
 use super::SessionError;
-use super::auth::Answer;
+use super::auth::AuthResult;
 use super::{Class, Handler, Hub, ReplyMode, Session, SessionCommand};
 use crate::resp::spec::{Arity, CommandSpec, FAST, Flags, LOADING, NO_AUTH, NO_KEYS, STALE};
 use crate::resp::{Protocol, Writer};
@@ -12,7 +12,7 @@ type Done = Result<(), SessionError>;
 
 const HELLO_NOAUTH: &str = "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time";
 const WRONGPASS: &str = "WRONGPASS invalid username-password pair or user is disabled.";
-const LATER: &str = "ERR too many failed authentications from this address, try again in a second";
+const AUTH_THROTTLED: &str = "ERR too many failed authentications from this address, try again in a second";
 const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?";
 const BAD_NAME: &str = "ERR Client names cannot contain spaces, newlines or special characters.";
 
@@ -101,17 +101,17 @@ fn authenticate(
 ) -> Done {
     let source = (!session.is_loopback()).then(|| session.peer.ip());
     match hub.auth.check(now.mono, source, user, password) {
-        Answer::Right => {
+        AuthResult::Right => {
             session.authenticated = true;
             session.user = String::from_utf8_lossy(user).into_owned();
             session.unlimited_at = 0;
             Ok(())
         }
-        Answer::Wrong => {
+        AuthResult::Wrong => {
             hub.note_failed_login(session, now, user, command);
             Err(WRONGPASS.into())
         }
-        Answer::Later => Err(LATER.into()),
+        AuthResult::Later => Err(AUTH_THROTTLED.into()),
     }
 }
 

@@ -8,7 +8,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 /// Limit on unauthenticated connections when authentication is required. Also capped at 25% of `maxclients`.
-const STRANGERS_MAX: usize = 1000;
+const UNAUTHENTICATED_MAX: usize = 1000;
 
 /// The server details reported by HELLO, and the limits that apply to clients.
 #[derive(Clone, Debug)]
@@ -25,7 +25,7 @@ pub struct HubSettings {
     pub output_soft: [(usize, Duration); 3],
     /// Number of databases available to SELECT.
     pub databases: usize,
-    pub port: PortFacts,
+    pub port: PortCallbacks,
 }
 
 /// Returns the key positions of a request, or a Redis error text.
@@ -33,7 +33,7 @@ pub type KeysOf = fn(&[&[u8]]) -> Result<Vec<usize>, String>;
 
 /// Callbacks that the ACL code needs from the server behind the port.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct PortFacts {
+pub struct PortCallbacks {
     /// Whether a command exists. If unset, all commands are assumed to exist.
     pub knows: Option<fn(&str) -> bool>,
     /// The positions of a request's keys, or the error that the request would get.
@@ -60,7 +60,7 @@ pub struct Hub {
     pub tracking: tracking::Tracking,
     pub pause: Option<Pause>,
     /// A pause has ended and its clients must now be disconnected. See [`Hub::takes_leave`].
-    pub(super) farewell: bool,
+    pub(super) disconnect_due: bool,
     /// The entry is `None` while the caller has taken the session to run its requests.
     pub(super) sessions: BTreeMap<SessionId, Option<Box<Session>>>,
     /// The ID, protocol and subscription state of the session that is taken.
@@ -70,7 +70,7 @@ pub struct Hub {
     pub(super) announcing: bool,
     next_id: SessionId,
     /// Unauthenticated sessions. Pruned lazily, so it may include some that have since authenticated.
-    strangers: BTreeSet<SessionId>,
+    unauthenticated: BTreeSet<SessionId>,
     pub connections_received: u64,
     pub connections_rejected: u64,
 }
@@ -98,10 +98,10 @@ impl Hub {
             announced: 0,
             announcing: false,
             pause: None,
-            farewell: false,
+            disconnect_due: false,
             sessions: BTreeMap::new(),
             next_id: 1,
-            strangers: BTreeSet::new(),
+            unauthenticated: BTreeSet::new(),
             connections_received: 0,
             connections_rejected: 0,
         }
@@ -116,21 +116,21 @@ impl Hub {
         outbox: Arc<Outbox>,
     ) -> Result<SessionId, Refusal> {
         self.connections_received += 1;
-        let strangers_max = STRANGERS_MAX.min(self.settings.clients_max / 4).max(1);
-        if self.strangers.len() >= strangers_max {
+        let unauthenticated_max = UNAUTHENTICATED_MAX.min(self.settings.clients_max / 4).max(1);
+        if self.unauthenticated.len() >= unauthenticated_max {
             let sessions = &self.sessions;
             // The running session cannot be inspected, so it still counts.
-            self.strangers.retain(|id| match sessions.get(id) {
+            self.unauthenticated.retain(|id| match sessions.get(id) {
                 Some(Some(session)) => !session.authenticated,
                 Some(None) => true,
                 None => false,
             });
         }
         // Idle unauthenticated connections must not lock out clients that have the password.
-        if self.auth.is_required() && self.strangers.len() >= strangers_max {
-            self.close_oldest_stranger();
+        if self.auth.is_required() && self.unauthenticated.len() >= unauthenticated_max {
+            self.close_oldest_unauthenticated();
         }
-        let crowded = self.auth.is_required() && self.strangers.len() >= strangers_max;
+        let crowded = self.auth.is_required() && self.unauthenticated.len() >= unauthenticated_max;
         let refusal = if crowded || self.sessions.len() >= self.settings.clients_max {
             Some(Refusal::TooMany)
         } else if self.settings.protected_mode && !self.auth.is_required() && !is_loopback(peer.ip()) {
@@ -147,17 +147,17 @@ impl Hub {
         let mut session = Session::new(id, peer, local, outbox, now.mono);
         session.authenticated = !self.auth.is_required();
         if !session.authenticated {
-            self.strangers.insert(id);
+            self.unauthenticated.insert(id);
         }
         self.sessions.insert(id, Some(Box::new(session)));
         Ok(id)
     }
 
-    fn close_oldest_stranger(&mut self) {
+    fn close_oldest_unauthenticated(&mut self) {
         let at_rest = |id: &SessionId| matches!(self.sessions.get(id), Some(Some(_)));
-        if let Some(oldest) = self.strangers.iter().copied().find(at_rest) {
+        if let Some(oldest) = self.unauthenticated.iter().copied().find(at_rest) {
             self.close_where(|session| session.id == oldest);
-            self.strangers.remove(&oldest);
+            self.unauthenticated.remove(&oldest);
         }
     }
 
@@ -178,7 +178,7 @@ impl Hub {
 
     /// Removes a session and its subscriptions.
     pub fn close(&mut self, id: SessionId) -> Option<Box<Session>> {
-        self.strangers.remove(&id);
+        self.unauthenticated.remove(&id);
         let session = self.sessions.remove(&id)??;
         self.pubsub.forget(&session);
         self.tracking.forget(id);
@@ -278,7 +278,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_has_not_logged_in_gets_a_quarter_of_the_places() {
+    fn unauthenticated_clients_limited_to_quarter_of_maxclients() {
         let settings = HubSettings {
             mode: "standalone",
             version: String::new(),
@@ -287,24 +287,24 @@ mod tests {
             output_bytes_max: [0; 3],
             output_soft: Default::default(),
             databases: 1,
-            port: PortFacts::default(),
+            port: PortCallbacks::default(),
         };
         let mut hub = Hub::new(settings, Some(b"secret".to_vec()));
         let address: SocketAddr = ([10, 0, 0, 1], 5).into();
         let now = Now::at_millis(0);
-        let knock = |hub: &mut Hub| hub.open(now, address, address, Arc::default()).unwrap();
-        let first: Vec<_> = (0..10).map(|_| knock(&mut hub)).collect();
+        let connect = |hub: &mut Hub| hub.open(now, address, address, Arc::default()).unwrap();
+        let first: Vec<_> = (0..10).map(|_| connect(&mut hub)).collect();
         // One authenticates and one disconnects, which frees two slots.
         hub.session_mut(first[0]).unwrap().authenticated = true;
         hub.close(first[1]);
         let is_closed =
             |hub: &Hub, id| hub.others().any(|session| session.id == id && session.outbox.is_closed_now());
-        knock(&mut hub);
-        knock(&mut hub);
+        connect(&mut hub);
+        connect(&mut hub);
         assert!(!first.iter().any(|&id| is_closed(&hub, id)));
         // At the limit the oldest is evicted, so that idle connections cannot lock out other clients.
-        knock(&mut hub);
+        connect(&mut hub);
         let closed: Vec<_> = first.iter().filter(|&&id| is_closed(&hub, id)).collect();
-        assert_eq!((closed, hub.strangers.len()), (vec![&first[2]], 10));
+        assert_eq!((closed, hub.unauthenticated.len()), (vec![&first[2]], 10));
     }
 }

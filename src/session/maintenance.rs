@@ -13,12 +13,12 @@ const SHARD: &[u8] = b"1";
 /// `args` is ON or OFF, followed by options.
 pub(super) fn command(
     session: &mut Session,
-    words: &[&[u8]],
+    args: &[&[u8]],
     out: &mut Writer<'_>,
 ) -> Result<(), SessionError> {
     let is = |word: &[u8], name: &str| word.eq_ignore_ascii_case(name.as_bytes());
     let known = |kind: &[u8]| ENDPOINT_TYPES.iter().any(|name| is(kind, name));
-    let asks = match words {
+    let asks = match args {
         [word] if is(word, "off") => false,
         [word] if is(word, "on") => true,
         [word, option, kind] if is(word, "on") && is(option, "moving-endpoint-type") && known(kind) => true,
@@ -38,7 +38,7 @@ impl Hub {
         self.announced += 1;
         let number = self.announced;
         self.announcing = true;
-        self.tell_patient(&|out| {
+        self.push_maintenance_notification(&|out| {
             out.push(4);
             out.bulk(b"FAILING_OVER");
             out.integer(number as i64);
@@ -55,7 +55,7 @@ impl Hub {
         }
         self.announced += 1;
         let number = self.announced;
-        self.tell_patient(&|out| {
+        self.push_maintenance_notification(&|out| {
             out.push(3);
             out.bulk(b"FAILED_OVER");
             out.integer(number as i64);
@@ -64,7 +64,7 @@ impl Hub {
         });
     }
 
-    fn tell_patient(&self, write: &dyn Fn(&mut Writer<'_>)) {
+    fn push_maintenance_notification(&self, write: &dyn Fn(&mut Writer<'_>)) {
         let bytes_max = self.settings.output_bytes_max(Class::PubSub);
         let mut bytes = Vec::new();
         write(&mut Writer::new(&mut bytes, Protocol::Resp3));

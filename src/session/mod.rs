@@ -25,14 +25,14 @@ use crate::resp::{Protocol, Writer};
 use crate::stdx::time::{Instant, Now};
 pub use auth::Auth;
 pub use error::SessionError;
-pub use hub::{Hub, HubSettings, KeysOf, PortFacts, Refusal};
+pub use hub::{Hub, HubSettings, KeysOf, PortCallbacks, Refusal};
 pub use outbox::{Close, Outbox};
 pub use pause::Pause;
 pub use pubsub::PubSub;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-pub use turn::{Passage, Stop, Turn};
+pub use turn::{GateDecision, Stop, Turn};
 
 /// Identifies a connection. Never reused within one process.
 pub type SessionId = u64;

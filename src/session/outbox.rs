@@ -45,9 +45,9 @@ pub struct Outbox {
     /// Set while there is anything to drain, so that the hot path can check without locking.
     pending: AtomicBool,
     /// Woken on every change.
-    attendant: OnceLock<Waker>,
+    waker: OnceLock<Waker>,
     /// Reply bytes buffered in the connection that the peer has not read.
-    untaken: AtomicUsize,
+    unsent: AtomicUsize,
     /// Size of the connection's input buffer, which holds incomplete or deferred requests.
     input: AtomicUsize,
     inner: Mutex<Inner>,
@@ -88,7 +88,7 @@ impl Outbox {
     pub fn push(&self, bytes: Bytes, bytes_max: usize) {
         self.change(|inner| {
             if inner.bytes + bytes.len() > bytes_max {
-                inner.overrun();
+                inner.close_now();
             } else {
                 inner.append(bytes);
             }
@@ -100,7 +100,7 @@ impl Outbox {
         let Inner { queue, bytes, .. } = held.inner.into_inner();
         self.change(|inner| {
             if inner.bytes + bytes > bytes_max || inner.closed == Some(Close::Now) {
-                return inner.overrun();
+                return inner.close_now();
             }
             inner.queue.append(queue);
             inner.bytes += bytes;
@@ -119,7 +119,7 @@ impl Outbox {
 
     pub fn close(&self, how: Close) {
         self.change(|inner| match how {
-            Close::Now => inner.overrun(),
+            Close::Now => inner.close_now(),
             Close::AfterFlush => inner.closed = inner.closed.or(Some(how)),
         });
     }
@@ -127,7 +127,7 @@ impl Outbox {
     /// Registers the waker of the connection that drains this outbox. Call it once.
     pub fn attend(&self, waker: Waker) {
         // A session has only one connection.
-        let _ = self.attendant.set(waker);
+        let _ = self.waker.set(waker);
     }
 
     pub fn has_pending(&self) -> bool {
@@ -136,7 +136,7 @@ impl Outbox {
 
     /// Records the reply bytes that the peer has not read, for output limits and CLIENT LIST.
     pub fn note_untaken(&self, bytes: usize) {
-        self.untaken.store(bytes, Ordering::Relaxed);
+        self.unsent.store(bytes, Ordering::Relaxed);
     }
 
     /// Records the size of the connection's input buffer, for memory limits and CLIENT LIST.
@@ -150,7 +150,7 @@ impl Outbox {
 
     /// Unsent bytes, here and in the connection.
     pub fn len(&self) -> usize {
-        let untaken = self.untaken.load(Ordering::Relaxed);
+        let untaken = self.unsent.load(Ordering::Relaxed);
         if self.has_pending() { self.inner.lock().bytes + untaken } else { untaken }
     }
 
@@ -231,7 +231,7 @@ impl Outbox {
         edit(&mut inner);
         self.pending.store(true, Ordering::Release);
         drop(inner);
-        if let Some(attendant) = self.attendant.get() {
+        if let Some(attendant) = self.waker.get() {
             attendant.wake_by_ref();
         }
     }
@@ -254,7 +254,7 @@ impl Inner {
     }
 
     /// Closes immediately and frees the queue.
-    fn overrun(&mut self) {
+    fn close_now(&mut self) {
         self.closed = Some(Close::Now);
         self.queue = Queue::default();
         self.bytes = 0;
@@ -272,7 +272,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_held_comes_behind_what_waits_and_counts_for_the_limit() {
+    fn push_all_appends_in_order_and_respects_the_limit() {
         let of = |words: [&'static str; 2]| {
             let outbox = Outbox::default();
             words.into_iter().for_each(|word| outbox.push(word.into(), usize::MAX));
@@ -304,7 +304,7 @@ mod tests {
 
     /// Copying a syncing replica's whole buffer (60 MB) in one drain blocked the engine for 300 ms.
     #[test]
-    fn much_is_taken_in_turns_and_ends_with_what_is_said_of_it() {
+    fn large_queue_drains_in_steps_and_reports_flags_last() {
         let outbox = Outbox::default();
         let piece = Bytes::from(vec![7; DRAIN_BYTES - 1]);
         (0..3).for_each(|_| outbox.push(piece.clone(), usize::MAX));
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_does_not_read_is_cut_off_and_its_bytes_are_freed() {
+    fn overflow_closes_the_session_and_frees_the_queue() {
         let outbox = Outbox::default();
         outbox.push(Bytes::from_static(b"12345678"), 10);
         outbox.push(Bytes::from_static(b"123"), 10);

@@ -15,16 +15,16 @@ pub struct Pause {
     waiting: BTreeSet<SessionId>,
     /// Disconnect clients when the pause ends: those with a paused request after their reply, the others
     /// immediately.
-    sends_away: bool,
+    disconnects: bool,
 }
 
 impl Hub {
     /// Starts a pause. If one is active, the later end and the stricter mode apply.
     pub fn pause(&mut self, until: Instant, writes_only: bool) {
-        let (waiting, sends_away) = (BTreeSet::new(), false);
-        let pause = self.pause.get_or_insert(Pause { until, writes_only, waiting, sends_away });
+        let (waiting, disconnects) = (BTreeSet::new(), false);
+        let pause = self.pause.get_or_insert(Pause { until, writes_only, waiting, disconnects });
         // A pending disconnect must not be postponed.
-        if !pause.sends_away {
+        if !pause.disconnects {
             pause.until = pause.until.max(until);
         }
         pause.writes_only &= writes_only;
@@ -52,7 +52,7 @@ impl Hub {
     /// paused request gets a reply first, because its write is known not to have run.
     pub fn send_away(&mut self, until: Instant, which: impl Fn(&Session) -> bool) {
         if let Some(pause) = &mut self.pause {
-            pause.sends_away = true;
+            pause.disconnects = true;
             pause.until = pause.until.min(until);
             return;
         }
@@ -61,12 +61,12 @@ impl Hub {
 
     /// Whether clients will be disconnected when the pause ends. Until then, all their data commands wait.
     pub fn is_leaving(&self) -> bool {
-        self.pause.as_ref().is_some_and(|pause| pause.sends_away)
+        self.pause.as_ref().is_some_and(|pause| pause.disconnects)
     }
 
     /// Returns true once after the end of a pause that requires clients to be disconnected.
     pub fn takes_leave(&mut self) -> bool {
-        std::mem::take(&mut self.farewell)
+        std::mem::take(&mut self.disconnect_due)
     }
 
     /// How many sessions wait for the end of the pause.
@@ -82,10 +82,10 @@ impl Hub {
         }
         self.announce_end();
         let Some(pause) = self.pause.take() else { return };
-        self.farewell |= pause.sends_away;
+        self.disconnect_due |= pause.disconnects;
         for id in pause.waiting {
             if let Some(session) = self.session_mut(id) {
-                session.leaves |= pause.sends_away;
+                session.leaves |= pause.disconnects;
                 session.outbox.resume(Bytes::new(), None);
             }
         }

@@ -8,19 +8,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 type Name = Box<[u8]>;
-type Listeners = BTreeMap<SessionId, Listener>;
+type Subscribers = BTreeMap<SessionId, Subscriber>;
 
 #[derive(Clone, Debug)]
-struct Listener {
+struct Subscriber {
     outbox: Arc<Outbox>,
     protocol: Protocol,
 }
 
 #[derive(Debug, Default)]
 pub struct PubSub {
-    channels: BTreeMap<Name, Listeners>,
-    patterns: BTreeMap<Name, Listeners>,
-    shards: BTreeMap<Name, Listeners>,
+    channels: BTreeMap<Name, Subscribers>,
+    patterns: BTreeMap<Name, Subscribers>,
+    shards: BTreeMap<Name, Subscribers>,
 }
 
 impl PubSub {
@@ -108,7 +108,7 @@ impl PubSub {
 
     /// Updates the session's subscriptions after HELLO changed its protocol.
     pub fn set_protocol(&mut self, session: &Session) {
-        let mine = |(names, set): (&std::collections::BTreeSet<Name>, &mut BTreeMap<Name, Listeners>)| {
+        let mine = |(names, set): (&std::collections::BTreeSet<Name>, &mut BTreeMap<Name, Subscribers>)| {
             for name in names {
                 if let Some(listener) = set.get_mut(name).and_then(|all| all.get_mut(&session.id)) {
                     listener.protocol = session.protocol;
@@ -133,12 +133,12 @@ impl PubSub {
     }
 }
 
-fn add(set: &mut BTreeMap<Name, Listeners>, session: &Session, name: &[u8]) {
-    let listener = Listener { outbox: session.outbox.clone(), protocol: session.protocol };
+fn add(set: &mut BTreeMap<Name, Subscribers>, session: &Session, name: &[u8]) {
+    let listener = Subscriber { outbox: session.outbox.clone(), protocol: session.protocol };
     set.entry(name.into()).or_default().insert(session.id, listener);
 }
 
-fn drop_one(set: &mut BTreeMap<Name, Listeners>, id: SessionId, name: &[u8]) {
+fn drop_one(set: &mut BTreeMap<Name, Subscribers>, id: SessionId, name: &[u8]) {
     if let Some(listeners) = set.get_mut(name) {
         listeners.remove(&id);
         if listeners.is_empty() {
@@ -148,16 +148,16 @@ fn drop_one(set: &mut BTreeMap<Name, Listeners>, id: SessionId, name: &[u8]) {
 }
 
 /// Framing overhead of a bulk string: `$`, the length, and two CRLFs.
-const WORD_HEAD_BYTES_MAX: usize = 16;
+const BULK_OVERHEAD_BYTES_MAX: usize = 16;
 
-fn send(listeners: &Listeners, words: &[&[u8]], bytes_max: usize) -> usize {
+fn send(listeners: &Subscribers, parts: &[&[u8]], bytes_max: usize) -> usize {
     let encode = |protocol| {
         // Avoid spare capacity, because many messages may stay queued for a long time.
-        let length = words.iter().map(|word| word.len() + WORD_HEAD_BYTES_MAX).sum::<usize>();
-        let mut out = Vec::with_capacity(length + WORD_HEAD_BYTES_MAX);
+        let length = parts.iter().map(|word| word.len() + BULK_OVERHEAD_BYTES_MAX).sum::<usize>();
+        let mut out = Vec::with_capacity(length + BULK_OVERHEAD_BYTES_MAX);
         let mut writer = Writer::new(&mut out, protocol);
-        writer.push(words.len());
-        words.iter().for_each(|word| writer.bulk(word));
+        writer.push(parts.len());
+        parts.iter().for_each(|word| writer.bulk(word));
         Bytes::from(out)
     };
     let (mut resp2, mut resp3) = (None, None);

@@ -9,7 +9,7 @@ use crate::stdx::time::Now;
 type Done = Result<(), SessionError>;
 
 /// Whether a subscribed RESP2 client, which cannot distinguish messages from replies, may run this command.
-pub fn may_listener_ask(command: &[u8]) -> bool {
+pub fn is_allowed_while_subscribed(command: &[u8]) -> bool {
     const ALLOWED: [&str; 9] = [
         "subscribe",
         "unsubscribe",
@@ -25,7 +25,7 @@ pub fn may_listener_ask(command: &[u8]) -> bool {
 }
 
 /// The Redis error for a command that is not allowed while subscribed.
-pub fn refusal_to_listener(command: &str) -> String {
+pub fn subscribe_mode_error(command: &str) -> String {
     format!(
         "ERR Can't execute '{command}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
     )

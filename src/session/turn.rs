@@ -26,7 +26,7 @@ pub enum Stop {
 
 /// The gate's decision on a reply that acknowledges a write, made just before it is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Passage {
+pub enum GateDecision {
     Open,
     /// Hold the reply and check again when the gate changes.
     Wait,

@@ -132,10 +132,10 @@ fn hexadecimal(text: &[u8]) -> Option<(f64, usize)> {
     }
     let marked = exponent(text.get(length..).unwrap_or_default(), b'p');
     if marked > 0 {
-        let said = text.get(length + 1..length + marked)?;
-        let said = std::str::from_utf8(said).ok()?;
-        let limit = if said.starts_with('-') { -100_000 } else { 100_000 };
-        power = power.saturating_add(said.parse().unwrap_or(limit));
+        let power_text = text.get(length + 1..length + marked)?;
+        let power_text = std::str::from_utf8(power_text).ok()?;
+        let limit = if power_text.starts_with('-') { -100_000 } else { 100_000 };
+        power = power.saturating_add(power_text.parse().unwrap_or(limit));
         length += marked;
     }
     // Scale in two steps, so that neither factor overflows or underflows by itself.

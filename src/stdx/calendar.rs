@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_as_the_calendar_says() {
+    fn formats_known_dates() {
         // Reference values of `date -u -d @SECONDS --iso-8601=seconds`.
         for (seconds, text) in [
             (0, "1970-01-01T00:00:00.000Z"),
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_time_is_no_panic() {
+    fn maximum_time_does_not_panic() {
         assert!(rfc3339(Wall(u64::MAX)).ends_with('Z'));
     }
 }

@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_written_is_read_back_and_nothing_may_be_left() {
+    fn round_trip_and_trailing_bytes() {
         let mut bytes = Vec::new();
         bytes.put_u16(7);
         bytes.put_bytes("päar".as_bytes());
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_is_believed_only_within_bounds_and_bytes_at_hand() {
+    fn lengths_are_checked_against_limit_and_input() {
         let mut bytes = Vec::new();
         bytes.put_u32(u32::MAX);
         assert_eq!(Reader::new(&bytes).bytes(16), Err(Malformed::TooLong));

@@ -294,7 +294,7 @@ mod tests {
     const CATANIA: Point = Point { longitude: 15.087_269, latitude: 37.502_669 };
 
     #[test]
-    fn known_places_are_where_redis_has_them() {
+    fn known_positions_match_redis() {
         assert_eq!(encode(PALERMO), 3_479_099_956_230_698);
         assert_eq!(encode(CATANIA), 3_479_447_370_796_909);
         let (a, b) = (decode(3_479_099_956_230_698.0), decode(3_479_447_370_796_909.0));
@@ -305,7 +305,7 @@ mod tests {
 
     /// Every point inside the shape must lie in a visited cell.
     #[test]
-    fn cells_hold_all_that_is_inside() {
+    fn cells_cover_the_shape() {
         let mut rng = Rng::with_seed(3);
         for _ in 0..400 {
             let mut anywhere = |spread: f64, center: Point| Point {
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn any_score_is_some_place() {
+    fn any_score_decodes_to_a_valid_position() {
         for score in [f64::INFINITY, f64::NEG_INFINITY, -1.0, 1e300, 1.5, 9.3e18] {
             assert!(decode(score).is_on_map(), "{score}");
         }

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn digits_alone_mean_what_they_mean_to_the_long_way() {
+    fn integer_fast_path_matches_general_parser() {
         for length in 0..25 {
             for digits in ["0", "9", "07", "123456789"].map(|some| some.repeat(25)) {
                 let digits = &digits.as_bytes()[..length];

@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_grid_brings_moments_together() {
+    fn down_to_rounds_to_the_grid() {
         let grid = Duration::from_millis(25);
         let on_grid = |ms| Instant::from_millis(ms).down_to(grid).as_millis();
         assert_eq!([0, 24, 25, 49, 1000].map(on_grid), [0, 0, 25, 25, 1000]);

@@ -30,39 +30,39 @@ pub enum Tracking {
 
 /// A key's idle time or LFU counter, as stored in an RDB or passed to RESTORE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Used {
+pub enum KeyUsage {
     IdleS(u32),
     Count(u8),
 }
 
 /// The tracking mode and reference times needed to interpret access bits.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Ages {
+pub struct AccessClock {
     pub tracking: Tracking,
     pub now_s: u32,
     /// Load time, used for keys that have not been accessed since.
     pub loaded_s: u32,
 }
 
-impl Ages {
+impl AccessClock {
     /// Decodes an entry's access bits.
-    pub fn tell(&self, access: u32) -> Used {
+    pub fn tell(&self, access: u32) -> KeyUsage {
         let access_or = |loaded| if access == 0 { loaded } else { access };
         match self.tracking {
-            Tracking::Recency => Used::IdleS(idle_s(access_or(self.loaded_s), self.now_s)),
+            Tracking::Recency => KeyUsage::IdleS(idle_s(access_or(self.loaded_s), self.now_s)),
             Tracking::Frequency(lfu) => {
-                Used::Count(count(access_or(stamp(self.loaded_s, FRESH)), self.now_s, lfu))
+                KeyUsage::Count(count(access_or(stamp(self.loaded_s, FRESH)), self.now_s, lfu))
             }
         }
     }
 
     /// Encodes `used` as access bits. Returns `None` if it does not match the tracking mode.
-    pub fn note(&self, used: Used) -> Option<u32> {
+    pub fn note(&self, used: KeyUsage) -> Option<u32> {
         match (self.tracking, used) {
-            (Tracking::Recency, Used::IdleS(idle_s)) => {
+            (Tracking::Recency, KeyUsage::IdleS(idle_s)) => {
                 Some(recent(self.now_s.saturating_sub(idle_s.min(IDLE_MAX_S))))
             }
-            (Tracking::Frequency(_), Used::Count(count)) => Some(stamp(self.now_s, count).max(1)),
+            (Tracking::Frequency(_), KeyUsage::Count(count)) => Some(stamp(self.now_s, count).max(1)),
             _ => None,
         }
     }
@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_counter_follows_the_logarithm_of_the_uses_and_falls_with_time() {
+    fn lfu_counter_is_logarithmic_and_decays() {
         let mut rng = Rng::with_seed(1);
         let lfu = Lfu::default();
         let mut reached = Vec::new();
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn idle_times_are_told_over_the_edge_and_not_of_a_clock_that_was_set_back() {
+    fn idle_time_handles_wraparound_and_clock_set_back() {
         let edge = SECONDS_MASK + 1;
         for (used_s, now_s, idle) in [(5, 9, 4), (edge - 2, edge + 3, 5), (edge, edge + 2, 1), (900, 500, 0)]
         {
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn the_minutes_run_over() {
+    fn lfu_minutes_wrap_around() {
         let access = stamp(65_535 * 60, 9);
         assert_eq!(count(access, 65_536 * 60 + 60, Lfu::default()), 7);
     }

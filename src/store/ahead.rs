@@ -16,7 +16,7 @@ use smallvec::SmallVec;
 const FRONT_BYTES: usize = 256;
 
 #[inline]
-fn read(bytes: &[u8]) {
+fn prefetch_bytes(bytes: &[u8]) {
     prefetch_front(bytes, FRONT_BYTES);
 }
 
@@ -25,7 +25,7 @@ impl Value {
     #[inline]
     pub(super) fn prefetch_string(&self, bytes_max: usize) {
         if let Value::Str(string) = self
-            && let Some(bytes) = string.far_bytes()
+            && let Some(bytes) = string.heap_slice()
         {
             prefetch_front(bytes, bytes_max);
         }
@@ -33,37 +33,37 @@ impl Value {
 }
 
 /// The hash table of a collection that is large enough to benefit from prefetching.
-enum Far<'t> {
+enum LargeTable<'t> {
     Hash(&'t Table<Field>),
     Set(&'t Table<SmallBytes>),
     ZSet(&'t Table<Scored>),
 }
 
-impl<'t> Far<'t> {
+impl<'t> LargeTable<'t> {
     fn of(value: &'t Value) -> Option<Self> {
         match value {
-            Value::Hash(hash) => hash.far_table().map(Far::Hash),
-            Value::Set(set) => set.far_table().map(Far::Set),
-            Value::ZSet(zset) => zset.far_table().map(Far::ZSet),
+            Value::Hash(hash) => hash.large_table().map(LargeTable::Hash),
+            Value::Set(set) => set.large_table().map(LargeTable::Set),
+            Value::ZSet(zset) => zset.large_table().map(LargeTable::ZSet),
             Value::Str(_) | Value::List(_) | Value::Stream(_) => None,
         }
     }
 
     /// Prefetches the members that these requests refer to.
-    fn read<'k>(&self, of: &[usize], word: impl Fn(usize, usize) -> Option<&'k [u8]>) {
-        let second = of.iter().filter_map(|&request| Some((request, word(request, 2)?)));
+    fn read<'k>(&self, of: &[usize], arg: impl Fn(usize, usize) -> Option<&'k [u8]>) {
+        let second = of.iter().filter_map(|&request| Some((request, arg(request, 2)?)));
         match self {
-            Far::Hash(table) => {
+            LargeTable::Hash(table) => {
                 table.look_ahead(second, |_, _, field| {
-                    read(field.key());
-                    read(&field.value);
+                    prefetch_bytes(field.key());
+                    prefetch_bytes(&field.value);
                 });
             }
-            Far::Set(table) => table.look_ahead(second, |_, _, member| read(member)),
-            Far::ZSet(table) => {
+            LargeTable::Set(table) => table.look_ahead(second, |_, _, member| prefetch_bytes(member)),
+            LargeTable::ZSet(table) => {
                 // The member follows a score, or is the only argument after the key.
-                let member = |&n: &usize| Some((n, word(n, 3).or_else(|| word(n, 2))?));
-                table.look_ahead(of.iter().filter_map(member), |_, _, scored| read(&scored.member));
+                let member = |&n: &usize| Some((n, arg(n, 3).or_else(|| arg(n, 2))?));
+                table.look_ahead(of.iter().filter_map(member), |_, _, scored| prefetch_bytes(&scored.member));
             }
         }
     }
@@ -71,7 +71,7 @@ impl<'t> Far<'t> {
 
 /// The probable position of a key, found while prefetching.
 #[derive(Clone, Copy, Debug)]
-pub struct Seen(Option<Spot>);
+pub struct PlaceHint(Option<Spot>);
 
 impl Keyspace {
     /// Prefetches for one request on many strings and returns a hint for each key. Keys beyond [`AHEAD_MAX`]
@@ -81,11 +81,11 @@ impl Keyspace {
         &self,
         db: usize,
         keys: impl Iterator<Item = &'k [u8]>,
-    ) -> [Seen; AHEAD_MAX] {
-        let (table, mut seen) = (&self.dbs[db].table, [Seen(None); AHEAD_MAX]);
+    ) -> [PlaceHint; AHEAD_MAX] {
+        let (table, mut seen) = (&self.dbs[db].table, [PlaceHint(None); AHEAD_MAX]);
         if table.is_far() {
             table.look_ahead(keys.enumerate(), |number, spot, entry| {
-                seen[number] = Seen(Some(spot));
+                seen[number] = PlaceHint(Some(spot));
                 entry.value().prefetch_string(FRONT_BYTES);
             });
         }
@@ -94,7 +94,7 @@ impl Keyspace {
 
     /// Like [`Keyspace::locate`], but faster if the hint is still correct.
     #[inline(always)]
-    pub fn locate_near(&self, db: usize, key: &[u8], seen: Seen) -> Place {
+    pub fn locate_near(&self, db: usize, key: &[u8], seen: PlaceHint) -> Place {
         Place { db, spot: self.dbs[db].table.locate_near(key, seen.0) }
     }
 
@@ -103,20 +103,20 @@ impl Keyspace {
         &self,
         db: usize,
         requests: usize,
-        word: impl Fn(usize, usize) -> Option<&'k [u8]>,
+        arg: impl Fn(usize, usize) -> Option<&'k [u8]>,
     ) {
         let table = &self.dbs[db].table;
-        let Some(first) = word(0, 1) else { return };
-        if !table.is_far() || word(1, 1) == Some(first) {
+        let Some(first) = arg(0, 1) else { return };
+        if !table.is_far() || arg(1, 1) == Some(first) {
             // The key is cached or soon will be, so only a collection's members are worth prefetching.
-            if let Some(far) = self.get(db, first).and_then(Far::of) {
-                let same = (0..requests).filter(|&request| word(request, 1) == Some(first));
-                far.read(&same.collect::<SmallVec<[usize; AHEAD_MAX]>>(), word);
+            if let Some(far) = self.get(db, first).and_then(LargeTable::of) {
+                let same = (0..requests).filter(|&request| arg(request, 1) == Some(first));
+                far.read(&same.collect::<SmallVec<[usize; AHEAD_MAX]>>(), arg);
             }
             return;
         }
         let mut collections: SmallVec<[(usize, &Value); AHEAD_MAX]> = SmallVec::new();
-        let keys = (0..requests).filter_map(|request| Some((request, word(request, 1)?)));
+        let keys = (0..requests).filter_map(|request| Some((request, arg(request, 1)?)));
         table.look_ahead(keys, |request, _, entry| match entry.value() {
             string @ Value::Str(_) => string.prefetch_string(FRONT_BYTES),
             other => collections.push((request, other)),
@@ -125,9 +125,9 @@ impl Keyspace {
             let (of, others) = collections.into_iter().partition(|(_, it)| std::ptr::eq(*it, value));
             let _: &SmallVec<[(usize, &Value); AHEAD_MAX]> = &of;
             collections = others;
-            if let Some(far) = Far::of(value) {
+            if let Some(far) = LargeTable::of(value) {
                 let of: SmallVec<[usize; AHEAD_MAX]> = of.into_iter().map(|(request, _)| request).collect();
-                far.read(&of, &word);
+                far.read(&of, &arg);
             }
         }
     }
@@ -140,7 +140,7 @@ mod tests {
 
     /// Prefetching must have no side effects for any arguments.
     #[test]
-    fn any_words_will_do() {
+    fn prefetch_accepts_any_arguments() {
         let mut keyspace = Keyspace::new(9);
         let seed = HashSeed::new(9);
         let (mut hash, mut set, mut zset) = (Hash::default(), Set::default(), ZSet::default());
@@ -163,8 +163,8 @@ mod tests {
             let requests: Vec<Vec<&str>> = (0..rng.usize(..=AHEAD_MAX))
                 .map(|_| (0..rng.usize(..5)).map(|_| words[rng.usize(..words.len())]).collect())
                 .collect();
-            let word = |n: usize, at: usize| Some(requests.get(n)?.get(at)?.as_bytes());
-            keyspace.look_ahead(rng.usize(..3), requests.len(), word);
+            let arg = |n: usize, at: usize| Some(requests.get(n)?.get(at)?.as_bytes());
+            keyspace.look_ahead(rng.usize(..3), requests.len(), arg);
         }
         assert_eq!(keyspace.total_len(), 10_003);
     }

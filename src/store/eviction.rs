@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_unused_go_first_and_the_newest_stay() {
+    fn oldest_keys_are_evicted_first() {
         for policy in [Policy::AllKeysLru, Policy::VolatileLru, Policy::VolatileTtl] {
             let gone = victims(policy, 4000, 1000);
             assert_eq!(gone.len(), 1000);
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_may_go_is_found_and_nothing_else() {
+    fn exactly_the_eligible_keys_are_evicted() {
         for policy in [
             Policy::AllKeysLru,
             Policy::AllKeysRandom,
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn one_key_with_a_time_among_many_is_found() {
+    fn single_volatile_key_is_found() {
         for policy in [Policy::VolatileLru, Policy::VolatileRandom] {
             let (mut keyspace, mut pool, mut rng) = (Keyspace::new(5), Pool::default(), Rng::with_seed(9));
             for n in 0..5000u32 {
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn the_often_used_stay() {
+    fn lfu_keeps_frequently_used_keys() {
         let (mut keyspace, mut pool, mut rng) = (Keyspace::new(5), Pool::default(), Rng::with_seed(9));
         keyspace.track(Tracking::Frequency(Lfu::default()));
         for n in 0..1000u32 {

@@ -2,9 +2,9 @@
 
 use super::bytes::SmallBytes;
 use super::footprint::estimate;
-use super::packed::{PAIRS_MAX, Packed, Word, encode};
+use super::packed::{PAIRS_MAX, Packed, ElementBytes, encode};
 use super::seed::HashSeed;
-use super::table::{Keyed, Lent, Table};
+use super::table::{Keyed, CowEntry, Table};
 use crate::stdx::Rng;
 
 #[derive(Clone, Debug)]
@@ -19,7 +19,7 @@ impl Keyed for Field {
     }
 }
 
-impl Lent for Field {
+impl CowEntry for Field {
     fn heap_bytes(&self) -> usize {
         self.name.heap_bytes() + self.value.heap_bytes()
     }
@@ -53,18 +53,18 @@ impl Hash {
         self.len() == 0
     }
 
-    pub fn get(&self, name: &[u8]) -> Option<Word<'_>> {
+    pub fn get(&self, name: &[u8]) -> Option<ElementBytes<'_>> {
         match &self.0 {
             Repr::Small(pairs) => {
                 let (at, _) = pairs.find_pair(&encode(name))?;
                 pairs.get(pairs.skip(at, 1)?).map(|(value, _)| value)
             }
-            Repr::Large(table) => table.get(name).map(|field| Word::from(&field.value)),
+            Repr::Large(table) => table.get(name).map(|field| ElementBytes::from(&field.value)),
         }
     }
 
     /// Returns the table if it is large enough to benefit from prefetching.
-    pub(super) fn far_table(&self) -> Option<&Table<Field>> {
+    pub(super) fn large_table(&self) -> Option<&Table<Field>> {
         match &self.0 {
             Repr::Large(table) if table.is_far() => Some(table),
             _ => None,
@@ -146,13 +146,13 @@ impl Hash {
         }
     }
 
-    pub fn iter(&self) -> Box<dyn Iterator<Item = (Word<'_>, Word<'_>)> + '_> {
+    pub fn iter(&self) -> Box<dyn Iterator<Item = (ElementBytes<'_>, ElementBytes<'_>)> + '_> {
         match &self.0 {
             Repr::Small(pairs) => {
                 let mut words = pairs.words(Packed::FIRST);
                 Box::new(std::iter::from_fn(move || Some((words.next()?, words.next()?))))
             }
-            Repr::Large(table) => Box::new(table.iter().map(|f| (Word::from(&f.name), Word::from(&f.value)))),
+            Repr::Large(table) => Box::new(table.iter().map(|f| (ElementBytes::from(&f.name), ElementBytes::from(&f.value)))),
         }
     }
 
@@ -166,7 +166,7 @@ impl Hash {
         }
     }
 
-    pub fn random(&self, rng: &mut Rng) -> Option<(Word<'_>, Word<'_>)> {
+    pub fn random(&self, rng: &mut Rng) -> Option<(ElementBytes<'_>, ElementBytes<'_>)> {
         match &self.0 {
             Repr::Small(pairs) if pairs.is_empty() => None,
             Repr::Small(pairs) => {
@@ -174,7 +174,7 @@ impl Hash {
                 let (name, next) = pairs.get(at)?;
                 Some((name, pairs.get(next)?.0))
             }
-            Repr::Large(table) => table.random(rng).map(|f| (Word::from(&f.name), Word::from(&f.value))),
+            Repr::Large(table) => table.random(rng).map(|f| (ElementBytes::from(&f.name), ElementBytes::from(&f.value))),
         }
     }
 
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_count_for_the_next_write() {
+    fn limits_apply_to_the_next_write() {
         let seed = HashSeed::new(1);
         let mut hash = Hash::default();
         hash.set(&seed, b"a", b"1");

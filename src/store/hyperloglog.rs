@@ -42,7 +42,7 @@ pub fn empty() -> Vec<u8> {
 }
 
 /// Whether the string has a valid header. Sparse runs are only validated when used.
-pub fn is_one(bytes: &[u8]) -> bool {
+pub fn has_valid_header(bytes: &[u8]) -> bool {
     bytes.len() >= HEADER_BYTES
         && bytes.starts_with(MAGIC)
         && (bytes[4] == SPARSE || bytes[4] == DENSE && bytes.len() == DENSE_BYTES)
@@ -64,7 +64,7 @@ pub fn cache_bytes(cardinality: u64) -> (usize, [u8; 8]) {
     (CARDINALITY.start, cardinality.to_le_bytes())
 }
 
-pub fn forget_cached(bytes: &mut [u8]) {
+pub fn invalidate_cache(bytes: &mut [u8]) {
     bytes[CARDINALITY.end - 1] |= STALE;
 }
 
@@ -239,7 +239,7 @@ fn raise_sparse(bytes: &mut Vec<u8>, index: usize, value: u8, sparse_max: usize)
         bytes.splice(at..end, parts);
     }
     join(bytes, before.unwrap_or(HEADER_BYTES));
-    forget_cached(bytes);
+    invalidate_cache(bytes);
     Ok(true)
 }
 
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_are_near() {
+    fn counts_are_within_error_bound() {
         assert_eq!(count(&empty()), Ok(0));
         for n in [1, 10, 100, 1000, 20_000, 200_000] {
             let counted = count(&numbers(n)).unwrap() as f64;
@@ -420,7 +420,7 @@ mod tests {
     }
 
     #[test]
-    fn runs_and_registers_agree() {
+    fn sparse_and_dense_agree() {
         let (mut sparse, mut plain) = (empty(), empty());
         make_dense(&mut plain).unwrap();
         for n in 0..1500u32 {
@@ -441,9 +441,9 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_add_up_is_seen() {
+    fn corruption_is_detected() {
         let mut bytes = numbers(50);
-        assert!(is_one(&bytes));
+        assert!(has_valid_header(&bytes));
         bytes.push(value_byte(3, 4));
         assert_eq!(count(&bytes), Err(Corrupt));
         assert_eq!(make_dense(&mut bytes), Err(Corrupt));
@@ -457,11 +457,11 @@ mod tests {
             (0..rng.usize(..40)).for_each(|_| bytes.push(rng.u8(..)));
             let _ = count(&bytes);
             let _ = raise(&mut bytes, rng.usize(..REGISTERS), rng.u8(1..52), SPARSE_BYTES_MAX);
-            assert!(is_one(&bytes));
+            assert!(has_valid_header(&bytes));
         }
-        assert!(!is_one(b"HYLL") && !is_one(&[b'x'; 40]));
+        assert!(!has_valid_header(b"HYLL") && !has_valid_header(&[b'x'; 40]));
         let mut short = empty();
         short[4] = DENSE;
-        assert!(!is_one(&short));
+        assert!(!has_valid_header(&short));
     }
 }

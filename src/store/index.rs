@@ -11,7 +11,7 @@ const PLACE_BITS: u32 = 9;
 const PLACE_MASK: u16 = (1 << PLACE_BITS) - 1;
 /// The position bits of `EMPTY` and `TOMBSTONE` exceed every valid position.
 const EMPTY: u16 = u16::MAX;
-const GONE: u16 = u16::MAX - 1;
+const TOMBSTONE: u16 = u16::MAX - 1;
 
 /// Four slots per word, the first in the lowest bits.
 type Group = [u64; 4];
@@ -189,7 +189,7 @@ impl Index {
     pub fn remove(&mut self, hash: u64, place: usize) -> bool {
         let Some((_, at)) = self.seek(hash, |other| other == place) else { return false };
         let was_full = was_full(&self.groups[at.0]);
-        self.write(at, if was_full { GONE } else { EMPTY });
+        self.write(at, if was_full { TOMBSTONE } else { EMPTY });
         self.taken -= u16::from(!was_full);
         true
     }
@@ -208,7 +208,7 @@ mod tests {
     use crate::stdx::Rng;
 
     #[test]
-    fn finds_what_a_list_of_hashes_holds() {
+    fn matches_list_model() {
         for (seed, room) in [(1, 9), (2, 40), (3, 230), (4, 448)] {
             let mut rng = Rng::with_seed(seed);
             let (mut index, mut model) = (Index::with_room(room), Vec::<(u64, usize)>::new());
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn made_in_one_go_it_is_what_insertions_make() {
+    fn bulk_build_equals_inserts() {
         let mut rng = Rng::with_seed(5);
         for count in 0..PLACES_MAX + 3 {
             // Use few home groups, including the last, so that groups overflow and wrap around.
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn its_sizes_are_those_of_the_allocator() {
+    fn sizes_match_allocator_classes() {
         let bytes =
             [9, 13, 30, 100, 224, 308, 410, 448, 5000].map(|room| Index::with_room(room).heap_bytes());
         assert_eq!(bytes, [32, 64, 96, 320, 768, 1024, 1280, 1536, 1536]);

@@ -118,7 +118,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn does_what_a_tree_would_do() {
+    fn matches_btree_set() {
         let mut rng = Rng::with_seed(8);
         for bits in [4, 15, 16, 31, 33, 63] {
             let (mut ints, mut model) = (Ints::default(), BTreeSet::new());

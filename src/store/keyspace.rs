@@ -15,7 +15,7 @@ use super::entry::{Entry, NEVER};
 use super::garbage::{Counters, Garbage, Lazy};
 use super::limits::Limits;
 use super::seed::HashSeed;
-use super::snapshot::{Settled, Snapshot};
+use super::snapshot::{SkipFlags, Snapshot};
 use super::table::{Spot, Table};
 use super::value::Value;
 use crate::stdx::Rng;
@@ -34,7 +34,7 @@ pub(super) struct Mark {
     /// A lower bound on the expiry times in this segment.
     pub(super) earliest_expire_ms: u64,
     /// Progress of the running snapshot, if it has not finished this segment.
-    pub(super) settled: Option<Box<Settled>>,
+    pub(super) settled: Option<Box<SkipFlags>>,
 }
 
 impl Default for Mark {
@@ -50,7 +50,7 @@ pub(super) struct Db {
     /// Number of keys with an expiry.
     expires: usize,
     /// The database's index when the running snapshot began.
-    image_db: usize,
+    snapshot_db: usize,
     /// Cursor of the scan for keys with an expiry.
     pub(super) volatile_walk: usize,
 }
@@ -89,7 +89,7 @@ pub struct Keyspace {
     /// Whether snapshots include idle times or LFU counters, which LRU and LFU eviction need.
     pub tells_uses: bool,
     /// For the counters of [`Tracking::Frequency`].
-    chance: Rng,
+    rng: Rng,
     /// Load time of this data set, used as the access time of keys not accessed since.
     pub(super) loaded_s: u32,
     /// Deleted data waiting to be taken and freed.
@@ -110,7 +110,7 @@ impl Keyspace {
         let chance = Rng::with_seed(seed);
         let seed = HashSeed::new(seed);
         let dbs = (0..databases.max(1))
-            .map(|db| Db { table: Table::new(seed.clone()), expires: 0, image_db: db, volatile_walk: 0 })
+            .map(|db| Db { table: Table::new(seed.clone()), expires: 0, snapshot_db: db, volatile_walk: 0 })
             .collect();
         Keyspace {
             dbs,
@@ -122,7 +122,7 @@ impl Keyspace {
             clock_s: 0,
             tracking: Tracking::Recency,
             tells_uses: false,
-            chance,
+            rng: chance,
             loaded_s: 0,
             garbage: Vec::new(),
             counters: Arc::default(),
@@ -203,7 +203,7 @@ impl Keyspace {
                 Tracking::Recency => access::recent(now_s),
                 Tracking::Frequency(lfu) => {
                     let fresh = access::stamp(self.loaded_s, access::FRESH);
-                    access::bump(entry.access_or(fresh), now_s, lfu, &mut self.chance)
+                    access::bump(entry.access_or(fresh), now_s, lfu, &mut self.rng)
                 }
             });
         }

@@ -4,7 +4,7 @@
 use super::bytes::SmallBytes;
 use super::list_node::{Item, LentNode, Node};
 use super::loan::Retained;
-use super::packed::Word;
+use super::packed::ElementBytes;
 use super::seed::HashSeed;
 use std::collections::VecDeque;
 
@@ -31,7 +31,7 @@ struct Nodes {
 }
 
 /// A forward iterator over the items.
-struct Walk<'a> {
+struct Iter<'a> {
     list: &'a List,
     node: usize,
     at: usize,
@@ -111,8 +111,8 @@ impl List {
         }
     }
 
-    pub fn push_back(&mut self, word: &[u8]) {
-        let item = Item::new(word);
+    pub fn push_back(&mut self, value: &[u8]) {
+        let item = Item::new(value);
         let last = match &mut self.chain {
             Chain::One(node) => Some(node),
             Chain::Many(many) => many.nodes.back_mut(),
@@ -133,8 +133,8 @@ impl List {
         }
     }
 
-    pub fn push_front(&mut self, word: &[u8]) {
-        let item = Item::new(word);
+    pub fn push_front(&mut self, value: &[u8]) {
+        let item = Item::new(value);
         let first = match &mut self.chain {
             Chain::One(node) => Some(node),
             Chain::Many(many) => many.nodes.front_mut(),
@@ -164,14 +164,14 @@ impl List {
 
     pub fn pop_front(&mut self) -> Option<SmallBytes> {
         let node = self.node(0)?;
-        let item = Word::from(node.get(node.first())?.0).to_small();
+        let item = ElementBytes::from(node.get(node.first())?.0).to_small();
         self.drop_front(1);
         Some(item)
     }
 
     pub fn pop_back(&mut self) -> Option<SmallBytes> {
         let node = self.node(self.parts().checked_sub(1)?)?;
-        let item = Word::from(node.get(node.before(node.end())?)?.0).to_small();
+        let item = ElementBytes::from(node.get(node.before(node.end())?)?.0).to_small();
         self.drop_back(1);
         Some(item)
     }
@@ -235,7 +235,7 @@ impl List {
         None
     }
 
-    pub fn get(&self, index: usize) -> Option<Word<'_>> {
+    pub fn get(&self, index: usize) -> Option<ElementBytes<'_>> {
         let (number, place) = self.seek(index)?;
         let node = self.node(number)?;
         node.get(node.seek(place)).map(|(element, _)| element.into())
@@ -267,21 +267,21 @@ impl List {
         }
     }
 
-    pub fn set(&mut self, index: usize, word: &[u8]) -> bool {
+    pub fn set(&mut self, index: usize, value: &[u8]) -> bool {
         let Some((number, place)) = self.seek(index) else { return false };
-        self.change(number, |node| node.set(node.seek(place), &Item::new(word)));
+        self.change(number, |node| node.set(node.seek(place), &Item::new(value)));
         true
     }
 
     /// Inserts an item before `index`, or at the end if `index` is out of range.
-    pub fn insert(&mut self, index: usize, word: &[u8]) {
-        let Some((number, place)) = self.seek(index) else { return self.push_back(word) };
-        self.change(number, |node| node.insert(node.seek(place), &Item::new(word)));
+    pub fn insert(&mut self, index: usize, value: &[u8]) {
+        let Some((number, place)) = self.seek(index) else { return self.push_back(value) };
+        self.change(number, |node| node.insert(node.seek(place), &Item::new(value)));
     }
 
     /// Removes up to `limit` items equal to `value`, from the front or from the back.
-    pub fn remove_equal(&mut self, word: &[u8], limit: usize, from_back: bool) -> usize {
-        let item = Item::new(word);
+    pub fn remove_equal(&mut self, value: &[u8], limit: usize, from_back: bool) -> usize {
+        let item = Item::new(value);
         let many = match &mut self.chain {
             Chain::One(node) => return node.remove_equal(&item, limit, from_back),
             Chain::Many(many) => many,
@@ -305,12 +305,12 @@ impl List {
         self.drop_front(start.min(self.len()));
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = Word<'_>> {
-        Walk { list: self, node: 0, at: self.node(0).map_or(0, Node::first) }
+    pub fn iter(&self) -> impl Iterator<Item = ElementBytes<'_>> {
+        Iter { list: self, node: 0, at: self.node(0).map_or(0, Node::first) }
     }
 
     /// From the last to the first.
-    pub fn iter_back(&self) -> impl Iterator<Item = Word<'_>> {
+    pub fn iter_back(&self) -> impl Iterator<Item = ElementBytes<'_>> {
         let mut number = self.parts();
         let mut place: Option<(&Node, usize)> = None;
         std::iter::from_fn(move || {
@@ -345,11 +345,11 @@ impl List {
     }
 }
 
-impl<'a> Iterator for Walk<'a> {
-    type Item = Word<'a>;
+impl<'a> Iterator for Iter<'a> {
+    type Item = ElementBytes<'a>;
 
     #[inline]
-    fn next(&mut self) -> Option<Word<'a>> {
+    fn next(&mut self) -> Option<ElementBytes<'a>> {
         let list: &'a List = self.list;
         loop {
             if let Some((element, next)) = list.node(self.node)?.get(self.at) {
@@ -364,7 +364,7 @@ impl<'a> Iterator for Walk<'a> {
 
 impl std::fmt::Debug for List {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_list().entries(self.iter().map(|word| word.to_small())).finish()
+        f.debug_list().entries(self.iter().map(|value| value.to_small())).finish()
     }
 }
 
@@ -387,14 +387,14 @@ mod tests {
 
     /// Covers nodes with a few items, hundreds of items and a single item.
     #[test]
-    fn does_what_a_vector_would_do() {
+    fn matches_vec_model() {
         for (seed, list_node) in [(5, 4), (6, -1), (7, -2), (8, 1)] {
             let mut rng = Rng::with_seed(seed);
-            let ground = HashSeed::new(1);
-            ground.limits().set(Limits { list_node, ..Limits::default() });
-            let mut list = List::new(&ground);
+            let hash_seed = HashSeed::new(1);
+            hash_seed.limits().set(Limits { list_node, ..Limits::default() });
+            let mut list = List::new(&hash_seed);
             let mut model: Vec<Vec<u8>> = Vec::new();
-            let word = |item: SmallBytes| item.to_vec();
+            let value = |item: SmallBytes| item.to_vec();
             for step in 0..12_000 {
                 let item = item(&mut rng);
                 match rng.u8(..12) {
@@ -406,10 +406,10 @@ mod tests {
                         list.push_front(&item);
                         model.insert(0, item);
                     }
-                    6 => assert_eq!(list.pop_back().map(word), model.pop()),
+                    6 => assert_eq!(list.pop_back().map(value), model.pop()),
                     7 => {
                         let first = (!model.is_empty()).then(|| model.remove(0));
-                        assert_eq!(list.pop_front().map(word), first);
+                        assert_eq!(list.pop_front().map(value), first);
                     }
                     8 => {
                         let index = rng.usize(..=model.len());
@@ -445,14 +445,14 @@ mod tests {
                 }
                 assert_eq!(list.len(), model.len());
                 if step % 100 == 0 {
-                    assert!(list.iter().map(|word| word.to_vec()).eq(model.iter().cloned()));
-                    assert!(list.iter_back().map(|word| word.to_vec()).eq(model.iter().rev().cloned()));
+                    assert!(list.iter().map(|value| value.to_vec()).eq(model.iter().cloned()));
+                    assert!(list.iter_back().map(|value| value.to_vec()).eq(model.iter().rev().cloned()));
                     let start = rng.usize(..=model.len());
                     let mut range = Vec::new();
-                    list.visit(start, 10, |word| range.push(word.to_vec()));
+                    list.visit(start, 10, |value| range.push(value.to_vec()));
                     assert!(range.iter().eq(model[start..].iter().take(10)));
                     if start < model.len() {
-                        assert_eq!(list.get(start).map(|word| word.to_vec()).as_ref(), model.get(start));
+                        assert_eq!(list.get(start).map(|value| value.to_vec()).as_ref(), model.get(start));
                     }
                 }
             }

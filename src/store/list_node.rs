@@ -2,7 +2,7 @@
 //! read from both ends. Spare capacity is kept at the end that grew last.
 
 use super::listpack::{self, Element, Head};
-use super::loan::{Lendable, Loan, Retained};
+use super::loan::{CowCell, CowView, Retained};
 use crate::stdx::number::parse_i64;
 
 /// Nodes up to this size keep almost no spare capacity, because most lists are short.
@@ -10,7 +10,7 @@ const EXACT_BYTES: usize = 128;
 
 #[derive(Clone, Default)]
 pub struct Node {
-    bytes: Lendable<Vec<u8>>,
+    bytes: CowCell<Vec<u8>>,
     /// Offset of the first item.
     head: u32,
     count: u32,
@@ -18,7 +18,7 @@ pub struct Node {
 
 /// A copy-on-write view of a node at the time it was shared.
 pub struct LentNode {
-    bytes: Loan<Vec<u8>>,
+    bytes: CowView<Vec<u8>>,
     head: u32,
     count: u32,
 }
@@ -40,10 +40,10 @@ pub struct Item<'a> {
 
 impl<'a> Item<'a> {
     #[inline]
-    pub fn new(word: &'a [u8]) -> Self {
-        let (head, body) = match parse_i64(word) {
+    pub fn new(data: &'a [u8]) -> Self {
+        let (head, body) = match parse_i64(data) {
             Some(value) => (listpack::integer_bytes(value), &[][..]),
-            None => (listpack::text_head(word.len()), word),
+            None => (listpack::text_head(data.len()), data),
         };
         let mut back = [0; 5];
         let back_bytes = listpack::back_length(head.len() + body.len(), &mut back).len();
@@ -209,7 +209,7 @@ impl Node {
     pub fn drop_front(&mut self, count: usize) {
         self.head = self.seek(count) as u32;
         self.count -= count.min(self.len()) as u32;
-        self.give_back();
+        self.shrink_if_sparse();
     }
 
     /// Removes the last `count` items.
@@ -217,12 +217,12 @@ impl Node {
         let at = self.seek(self.len().saturating_sub(count));
         self.bytes.truncate(at);
         self.count -= count.min(self.len()) as u32;
-        self.give_back();
+        self.shrink_if_sparse();
     }
 
     /// Shrinks the allocation if most of it is unused.
     #[inline]
-    fn give_back(&mut self) {
+    fn shrink_if_sparse(&mut self) {
         if self.bytes.capacity() > 2 * EXACT_BYTES && self.used_bytes() < self.bytes.capacity() / 4 {
             self.shrink();
         }

@@ -32,8 +32,8 @@ impl<'a> Element<'a> {
         }
     }
 
-    pub fn equals(&self, word: &[u8]) -> bool {
-        self.bytes(&mut itoa::Buffer::new()) == word
+    pub fn equals(&self, data: &[u8]) -> bool {
+        self.bytes(&mut itoa::Buffer::new()) == data
     }
 }
 
@@ -94,14 +94,14 @@ impl Elements {
     }
 
     /// Appends a string. A canonical integer is stored as an integer.
-    pub fn push(&mut self, word: &[u8]) {
-        if let Some(value) = crate::stdx::number::parse_i64(word) {
+    pub fn push(&mut self, data: &[u8]) {
+        if let Some(value) = crate::stdx::number::parse_i64(data) {
             return self.push_integer(value);
         }
-        let head = text_head(word.len());
-        self.back_bytes += back_length_bytes(head.len() + word.len());
+        let head = text_head(data.len());
+        self.back_bytes += back_length_bytes(head.len() + data.len());
         self.bytes.extend_from_slice(&head);
-        self.bytes.extend_from_slice(word);
+        self.bytes.extend_from_slice(data);
     }
 
     /// As a listpack, as Redis writes it.
@@ -324,7 +324,7 @@ mod tests {
 
     fn pack_of(words: &[impl AsRef<[u8]>]) -> Listpack {
         let (mut pack, mut elements) = (Listpack::default(), Elements::default());
-        words.iter().for_each(|word| elements.push(word.as_ref()));
+        words.iter().for_each(|data| elements.push(data.as_ref()));
         pack.append(&elements);
         pack
     }
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_put_in_comes_back_and_is_whole() {
+    fn elements_round_trip() {
         let long = [b'x'; 70_000];
         let words: Vec<Vec<u8>> = [0i64, 1, 127, 128, -1, 4095, -4096, 4096, -4097, 32_767, -32_768, 32_768]
             .iter()
@@ -351,9 +351,9 @@ mod tests {
             .collect();
         let pack = Listpack::parse(&written(&pack_of(&words))).unwrap();
         let mut at = Listpack::FIRST;
-        for word in &words {
+        for data in &words {
             let (element, next) = pack.get(at).unwrap();
-            assert!(element.equals(word), "{}", word.len());
+            assert!(element.equals(data), "{}", data.len());
             at = next;
         }
         assert!(pack.get(at).is_none());
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_refused_or_other_data() {
+    fn corrupt_input_is_rejected_or_round_trips() {
         let whole = written(&pack_of(&[&b"1"[..], b"field", b"300", b"value"]));
         for at in 0..whole.len() {
             assert!(Listpack::parse(&whole[..at]).is_err());

@@ -20,18 +20,18 @@ impl Retained {
 }
 
 /// The owner's handle to a piece. Mutable access copies the piece first if a view of it still exists.
-pub struct Lendable<T>(State<T>);
+pub struct CowCell<T>(State<T>);
 
 enum State<T> {
     Own(T),
-    Lent(Lender<T>),
+    Shared(OwnerRef<T>),
 }
 
 /// A read-only view of a piece at the time it was shared.
-pub struct Loan<T>(Arc<Shared<T>>);
+pub struct CowView<T>(Arc<Shared<T>>);
 
 /// The owner's reference to a shared piece.
-struct Lender<T>(Arc<Shared<T>>);
+struct OwnerRef<T>(Arc<Shared<T>>);
 
 struct Shared<T> {
     piece: T,
@@ -44,9 +44,9 @@ struct Shared<T> {
     counted_bytes: AtomicUsize,
 }
 
-impl<T: Clone + Default> Lendable<T> {
+impl<T: Clone + Default> CowCell<T> {
     /// Shares the piece. Costs one small allocation regardless of its size.
-    pub fn lend(&mut self, retained: &Retained, heap_bytes: fn(&T) -> usize) -> Loan<T> {
+    pub fn lend(&mut self, retained: &Retained, heap_bytes: fn(&T) -> usize) -> CowView<T> {
         let shared = Arc::new(Shared {
             piece: std::mem::take(&mut **self),
             copy: T::clone,
@@ -54,15 +54,15 @@ impl<T: Clone + Default> Lendable<T> {
             retained: retained.clone(),
             counted_bytes: AtomicUsize::new(0),
         });
-        self.0 = State::Lent(Lender(shared.clone()));
-        Loan(shared)
+        self.0 = State::Shared(OwnerRef(shared.clone()));
+        CowView(shared)
     }
 }
 
-impl<T: Default> Lendable<T> {
+impl<T: Default> CowCell<T> {
     #[cold]
-    fn take_back(&mut self) {
-        if let State::Lent(Lender(shared)) = &mut self.0 {
+    fn unshare(&mut self) {
+        if let State::Shared(OwnerRef(shared)) = &mut self.0 {
             self.0 = State::Own(match Arc::get_mut(shared) {
                 Some(returned) => std::mem::take(&mut returned.piece),
                 None => (shared.copy)(&shared.piece),
@@ -71,7 +71,7 @@ impl<T: Default> Lendable<T> {
     }
 }
 
-impl<T> Drop for Lender<T> {
+impl<T> Drop for OwnerRef<T> {
     fn drop(&mut self) {
         if Arc::strong_count(&self.0) > 1 {
             let bytes = (self.0.heap_bytes)(&self.0.piece);
@@ -87,7 +87,7 @@ impl<T> Drop for Shared<T> {
     }
 }
 
-impl<T> Deref for Loan<T> {
+impl<T> Deref for CowView<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -95,58 +95,58 @@ impl<T> Deref for Loan<T> {
     }
 }
 
-impl<T> Deref for Lendable<T> {
+impl<T> Deref for CowCell<T> {
     type Target = T;
 
     #[inline]
     fn deref(&self) -> &T {
         match &self.0 {
             State::Own(piece) => piece,
-            State::Lent(lender) => &lender.0.piece,
+            State::Shared(lender) => &lender.0.piece,
         }
     }
 }
 
-impl<T: Default> DerefMut for Lendable<T> {
+impl<T: Default> DerefMut for CowCell<T> {
     #[inline]
     fn deref_mut(&mut self) -> &mut T {
-        if matches!(self.0, State::Lent(_)) {
-            self.take_back();
+        if matches!(self.0, State::Shared(_)) {
+            self.unshare();
         }
         let State::Own(piece) = &mut self.0 else { unreachable!("unshared above") };
         piece
     }
 }
 
-impl<T> From<T> for Lendable<T> {
+impl<T> From<T> for CowCell<T> {
     fn from(piece: T) -> Self {
-        Lendable(State::Own(piece))
+        CowCell(State::Own(piece))
     }
 }
 
-impl<T: Default> Default for Lendable<T> {
+impl<T: Default> Default for CowCell<T> {
     fn default() -> Self {
         T::default().into()
     }
 }
 
 /// A clone is never shared.
-impl<T: Clone> Clone for Lendable<T> {
+impl<T: Clone> Clone for CowCell<T> {
     fn clone(&self) -> Self {
         T::clone(self).into()
     }
 }
 
-const _: () = assert!(size_of::<Lendable<Vec<u8>>>() == size_of::<Vec<u8>>());
+const _: () = assert!(size_of::<CowCell<Vec<u8>>>() == size_of::<Vec<u8>>());
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn a_loan_outlasts_change_and_owner_and_is_counted_from_then_on() {
+    fn view_survives_change_and_drop_and_is_then_counted() {
         let retained = Retained::default();
-        let (mut changed, mut dropped) = (Lendable::from(vec![1_u8; 100]), Lendable::from(vec![2_u8; 10]));
+        let (mut changed, mut dropped) = (CowCell::from(vec![1_u8; 100]), CowCell::from(vec![2_u8; 10]));
         let loans = [changed.lend(&retained, Vec::len), dropped.lend(&retained, Vec::len)];
         assert_eq!((changed.as_ptr(), retained.bytes()), (loans[0].as_ptr(), 0));
         changed[0] = 9;
@@ -157,8 +157,8 @@ mod tests {
     }
 
     #[test]
-    fn what_was_given_back_is_not_copied() {
-        let mut piece = Lendable::from(vec![1_u8; 100]);
+    fn no_copy_after_view_is_dropped() {
+        let mut piece = CowCell::from(vec![1_u8; 100]);
         let place = piece.as_ptr();
         drop(piece.lend(&Retained::default(), Vec::len));
         piece[0] = 9;

@@ -43,7 +43,7 @@ pub mod zset;
 #[cfg(test)]
 mod tests;
 
-pub use ahead::Seen;
+pub use ahead::PlaceHint;
 pub use bytes::SmallBytes;
 pub use entry::Entry;
 pub use garbage::Lazy;
@@ -51,7 +51,7 @@ pub use hash::Hash;
 pub use keyspace::{DATABASES, Keyspace, NoDatabase, Place};
 pub use limits::Limits;
 pub use list::List;
-pub use packed::Word;
+pub use packed::ElementBytes;
 pub use seed::HashSeed;
 pub use set::Set;
 pub use snapshot::{SliceSize, SnapshotSink};

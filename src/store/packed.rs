@@ -18,45 +18,45 @@ pub type Encoded = SmallVec<[u8; 96]>;
 
 /// A decoded element: borrowed bytes, or the digits of an integer.
 #[derive(Clone, Debug)]
-pub enum Word<'a> {
+pub enum ElementBytes<'a> {
     Text(&'a [u8]),
     Digits(SmallBytes),
 }
 
-impl Word<'_> {
+impl ElementBytes<'_> {
     pub fn as_slice(&self) -> &[u8] {
         match self {
-            Word::Text(text) => text,
-            Word::Digits(digits) => digits,
+            ElementBytes::Text(text) => text,
+            ElementBytes::Digits(digits) => digits,
         }
     }
 
     pub fn to_small(&self) -> SmallBytes {
         match self {
-            Word::Text(text) => SmallBytes::new(text),
-            Word::Digits(digits) => digits.clone(),
+            ElementBytes::Text(text) => SmallBytes::new(text),
+            ElementBytes::Digits(digits) => digits.clone(),
         }
     }
 }
 
-impl<'a> From<Element<'a>> for Word<'a> {
+impl<'a> From<Element<'a>> for ElementBytes<'a> {
     fn from(element: Element<'a>) -> Self {
         match element {
-            Element::Text(text) => Word::Text(text),
+            Element::Text(text) => ElementBytes::Text(text),
             Element::Integer(value) => {
-                Word::Digits(SmallBytes::new(itoa::Buffer::new().format(value).as_bytes()))
+                ElementBytes::Digits(SmallBytes::new(itoa::Buffer::new().format(value).as_bytes()))
             }
         }
     }
 }
 
-impl<'a> From<&'a SmallBytes> for Word<'a> {
+impl<'a> From<&'a SmallBytes> for ElementBytes<'a> {
     fn from(bytes: &'a SmallBytes) -> Self {
-        Word::Text(bytes)
+        ElementBytes::Text(bytes)
     }
 }
 
-impl Deref for Word<'_> {
+impl Deref for ElementBytes<'_> {
     type Target = [u8];
     fn deref(&self) -> &[u8] {
         self.as_slice()
@@ -109,7 +109,7 @@ impl Packed {
         Some((element, at + length))
     }
 
-    pub fn get(&self, at: usize) -> Option<(Word<'_>, usize)> {
+    pub fn get(&self, at: usize) -> Option<(ElementBytes<'_>, usize)> {
         let (element, next) = self.element(at)?;
         Some((element.into(), next))
     }
@@ -146,7 +146,7 @@ impl Packed {
     }
 
     /// Iterates over the elements starting at offset `at`.
-    pub fn words(&self, mut at: usize) -> impl Iterator<Item = Word<'_>> {
+    pub fn words(&self, mut at: usize) -> impl Iterator<Item = ElementBytes<'_>> {
         std::iter::from_fn(move || {
             let (word, next) = self.get(at)?;
             at = next;
@@ -190,7 +190,7 @@ mod tests {
     use crate::stdx::Rng;
 
     #[test]
-    fn does_what_a_vector_of_pairs_would_do() {
+    fn matches_vec_of_pairs_model() {
         let mut rng = Rng::with_seed(3);
         let (mut packed, mut model) = (Packed::default(), Vec::<(Vec<u8>, Vec<u8>)>::new());
         for _ in 0..5000 {

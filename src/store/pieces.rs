@@ -6,7 +6,7 @@
 
 use super::hash::Field;
 use super::list_node::LentNode;
-use super::loan::{Loan, Retained};
+use super::loan::{CowView, Retained};
 use super::rows::Rows;
 use super::tree::Scored;
 use super::{SmallBytes, Value, stream_node};
@@ -18,10 +18,10 @@ const NODES_MIN: usize = 32;
 
 pub enum Piece {
     List(LentNode),
-    Set(Loan<Rows<SmallBytes>>),
-    Hash(Loan<Rows<Field>>),
-    ZSet(Loan<Rows<Scored>>),
-    Stream(Loan<Vec<stream_node::Node>>),
+    Set(CowView<Rows<SmallBytes>>),
+    Hash(CowView<Rows<Field>>),
+    ZSet(CowView<Rows<Scored>>),
+    Stream(CowView<Vec<stream_node::Node>>),
 }
 
 impl Value {

@@ -128,7 +128,7 @@ mod tests {
     use crate::stdx::Rng;
 
     #[test]
-    fn does_what_a_vector_would_do() {
+    fn matches_vec_model() {
         let mut rng = Rng::with_seed(11);
         let (mut rows, mut model) = (Rows::default(), Vec::new());
         for step in 0..20_000u32 {

@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 /// Shared by every table of a keyspace. It is 8 bytes and cheap to clone.
 #[derive(Clone)]
-pub struct HashSeed(Arc<Ground>);
+pub struct HashSeed(Arc<SeedState>);
 
-struct Ground {
+struct SeedState {
     shared: SharedSeed,
     own: u64,
     limits: SharedLimits,
@@ -22,7 +22,7 @@ impl HashSeed {
         // Two values from one, so that neither gives away the other.
         let own = (seed ^ 0x9e37_79b9_7f4a_7c15).wrapping_mul(0xbf58_476d_1ce4_e5b9).rotate_left(29);
         let shared = SharedSeed::from_u64(seed);
-        HashSeed(Arc::new(Ground { shared, own, limits: SharedLimits::default() }))
+        HashSeed(Arc::new(SeedState { shared, own, limits: SharedLimits::default() }))
     }
 
     /// The compact encoding limits of this keyspace.

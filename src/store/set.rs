@@ -5,7 +5,7 @@ use super::footprint::estimate;
 use super::ints::Ints;
 use super::packed::{Packed, encode, encode_integer};
 use super::seed::HashSeed;
-use super::table::{Keyed, Lent, Table};
+use super::table::{Keyed, CowEntry, Table};
 use crate::stdx::Rng;
 use crate::stdx::number::parse_i64;
 
@@ -15,7 +15,7 @@ impl Keyed for SmallBytes {
     }
 }
 
-impl Lent for SmallBytes {
+impl CowEntry for SmallBytes {
     fn heap_bytes(&self) -> usize {
         SmallBytes::heap_bytes(self)
     }
@@ -29,19 +29,19 @@ pub struct Set(Repr);
 enum Repr {
     Ints(Ints),
     /// Boxed, because only one pointer fits alongside the `Ints` variant.
-    Words(Box<Words>),
+    Strings(Box<StringMembers>),
 }
 
 #[derive(Clone)]
-enum Words {
+enum StringMembers {
     Few(Packed),
     Many(Box<Table<SmallBytes>>),
 }
 
-impl Words {
+impl StringMembers {
     /// Whether the member is new.
     fn insert(&mut self, seed: &HashSeed, member: &[u8]) -> bool {
-        if let Words::Few(few) = self {
+        if let StringMembers::Few(few) = self {
             let word = encode(member);
             if few.find(&word).is_some() {
                 return false;
@@ -52,9 +52,9 @@ impl Words {
                 return true;
             }
             let members = few.words(Packed::FIRST).map(|word| word.to_small());
-            *self = Words::Many(Box::new(table_of(seed, members)));
+            *self = StringMembers::Many(Box::new(table_of(seed, members)));
         }
-        let Words::Many(table) = self else { unreachable!("the packed encoding was handled above") };
+        let StringMembers::Many(table) = self else { unreachable!("the packed encoding was handled above") };
         let spot = table.locate(member);
         if spot.bucket.is_some() {
             return false;
@@ -93,9 +93,9 @@ impl Set {
     pub fn len(&self) -> usize {
         match &self.0 {
             Repr::Ints(ints) => ints.len(),
-            Repr::Words(words) => match &**words {
-                Words::Few(few) => few.len(),
-                Words::Many(table) => table.len(),
+            Repr::Strings(words) => match &**words {
+                StringMembers::Few(few) => few.len(),
+                StringMembers::Many(table) => table.len(),
             },
         }
     }
@@ -107,18 +107,18 @@ impl Set {
     pub fn contains(&self, member: &[u8]) -> bool {
         match &self.0 {
             Repr::Ints(ints) => parse_i64(member).is_some_and(|value| ints.contains(value)),
-            Repr::Words(words) => match &**words {
-                Words::Few(few) => few.find(&encode(member)).is_some(),
-                Words::Many(table) => table.get(member).is_some(),
+            Repr::Strings(words) => match &**words {
+                StringMembers::Few(few) => few.find(&encode(member)).is_some(),
+                StringMembers::Many(table) => table.get(member).is_some(),
             },
         }
     }
 
     /// Returns the table if it is large enough to benefit from prefetching.
-    pub(super) fn far_table(&self) -> Option<&Table<SmallBytes>> {
+    pub(super) fn large_table(&self) -> Option<&Table<SmallBytes>> {
         match &self.0 {
-            Repr::Words(words) => match &**words {
-                Words::Many(table) if table.is_far() => Some(table),
+            Repr::Strings(words) => match &**words {
+                StringMembers::Many(table) if table.is_far() => Some(table),
                 _ => None,
             },
             Repr::Ints(_) => None,
@@ -128,9 +128,9 @@ impl Set {
     /// Mutable access for copy-on-write sharing only. The contents must not be changed.
     pub(super) fn table_mut(&mut self) -> Option<&mut Table<SmallBytes>> {
         match &mut self.0 {
-            Repr::Words(words) => match &mut **words {
-                Words::Many(table) => Some(table),
-                Words::Few(_) => None,
+            Repr::Strings(words) => match &mut **words {
+                StringMembers::Many(table) => Some(table),
+                StringMembers::Few(_) => None,
             },
             Repr::Ints(_) => None,
         }
@@ -150,21 +150,21 @@ impl Set {
                 }
                 is_new
             }
-            Repr::Words(words) => words.insert(seed, member),
+            Repr::Strings(words) => words.insert(seed, member),
         }
     }
 
     pub fn remove(&mut self, member: &[u8]) -> bool {
         match &mut self.0 {
             Repr::Ints(ints) => parse_i64(member).is_some_and(|value| ints.remove(value)),
-            Repr::Words(words) => match &mut **words {
-                Words::Few(few) => {
+            Repr::Strings(words) => match &mut **words {
+                StringMembers::Few(few) => {
                     let word = encode(member);
                     let Some(at) = few.find(&word) else { return false };
                     few.replace(at, at + word.len(), &[], -1);
                     true
                 }
-                Words::Many(table) => table.remove(member).is_some(),
+                StringMembers::Many(table) => table.remove(member).is_some(),
             },
         }
     }
@@ -179,11 +179,11 @@ impl Set {
                     let end = few.end();
                     few.replace(end, end, &[&encode_integer(value)], 1);
                 }
-                Words::Few(few)
+                StringMembers::Few(few)
             } else {
-                Words::Many(Box::new(table_of(seed, ints.iter().map(int_bytes))))
+                StringMembers::Many(Box::new(table_of(seed, ints.iter().map(int_bytes))))
             };
-            self.0 = Repr::Words(Box::new(words));
+            self.0 = Repr::Strings(Box::new(words));
         }
     }
 
@@ -191,16 +191,16 @@ impl Set {
     pub fn iter(&self) -> Box<dyn Iterator<Item = SmallBytes> + '_> {
         match &self.0 {
             Repr::Ints(ints) => Box::new(ints.iter().map(int_bytes)),
-            Repr::Words(words) => match &**words {
-                Words::Few(few) => Box::new(few.words(Packed::FIRST).map(|word| word.to_small())),
-                Words::Many(table) => Box::new(table.iter().cloned()),
+            Repr::Strings(words) => match &**words {
+                StringMembers::Few(few) => Box::new(few.words(Packed::FIRST).map(|word| word.to_small())),
+                StringMembers::Many(table) => Box::new(table.iter().cloned()),
             },
         }
     }
 
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8])) -> u64 {
         match &self.0 {
-            Repr::Words(words) if let Words::Many(table) = &**words => {
+            Repr::Strings(words) if let StringMembers::Many(table) = &**words => {
                 table.scan(cursor, count, |member| visit(member))
             }
             _ => {
@@ -214,12 +214,12 @@ impl Set {
         match &self.0 {
             _ if self.is_empty() => None,
             Repr::Ints(ints) => ints.get(rng.usize(..ints.len())).map(int_bytes),
-            Repr::Words(words) => match &**words {
-                Words::Few(few) => {
+            Repr::Strings(words) => match &**words {
+                StringMembers::Few(few) => {
                     let at = few.skip(Packed::FIRST, rng.usize(..few.len()))?;
                     few.get(at).map(|(word, _)| word.to_small())
                 }
-                Words::Many(table) => table.random(rng).cloned(),
+                StringMembers::Many(table) => table.random(rng).cloned(),
             },
         }
     }
@@ -227,7 +227,7 @@ impl Set {
     /// Approximate number of allocations.
     pub fn parts(&self) -> usize {
         match &self.0 {
-            Repr::Words(words) if let Words::Many(table) = &**words => table.len(),
+            Repr::Strings(words) if let StringMembers::Many(table) = &**words => table.len(),
             _ => 1,
         }
     }
@@ -236,15 +236,15 @@ impl Set {
     pub fn heap_bytes(&self, samples: usize) -> usize {
         match &self.0 {
             Repr::Ints(ints) => ints.heap_bytes(),
-            Repr::Words(words) => {
+            Repr::Strings(words) => {
                 let inside = match &**words {
-                    Words::Few(few) => few.heap_bytes(),
-                    Words::Many(table) => {
+                    StringMembers::Few(few) => few.heap_bytes(),
+                    StringMembers::Many(table) => {
                         let members = table.iter().map(SmallBytes::heap_bytes);
                         size_of_val(&**table) + table.heap_bytes() + estimate(table.len(), samples, members)
                     }
                 };
-                size_of::<Words>() + inside
+                size_of::<StringMembers>() + inside
             }
         }
     }
@@ -253,7 +253,7 @@ impl Set {
     pub fn encoding(&self) -> &'static str {
         match self.0 {
             Repr::Ints(_) => "intset",
-            Repr::Words(_) => "hashtable",
+            Repr::Strings(_) => "hashtable",
         }
     }
 }
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn does_what_a_tree_would_do_in_every_form() {
+    fn matches_btree_set_in_every_encoding() {
         let (mut rng, seed) = (Rng::with_seed(5), HashSeed::new(1));
         for variety in [10, 100, 400] {
             let (mut set, mut model) = (Set::default(), std::collections::BTreeSet::<Vec<u8>>::new());
@@ -312,9 +312,9 @@ mod tests {
     }
 
     #[test]
-    fn a_few_words_stay_in_one_piece_up_to_the_limits() {
+    fn small_sets_stay_packed_up_to_the_limits() {
         let seed = HashSeed::new(1);
-        let few = |set: &Set| matches!(&set.0, Repr::Words(words) if matches!(**words, Words::Few(_)));
+        let few = |set: &Set| matches!(&set.0, Repr::Strings(words) if matches!(**words, StringMembers::Few(_)));
         let mut set = Set::default();
         (0..128).for_each(|n| assert!(set.insert(&seed, format!("m{n}").as_bytes())));
         assert!(few(&set) && set.parts() == 1);

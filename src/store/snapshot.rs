@@ -5,7 +5,7 @@
 //! exactly as it was at the start, each entry once, in no particular order. A write command causes at most
 //! one extra entry to be written per key.
 
-use super::access::{Ages, Used};
+use super::access::{AccessClock, KeyUsage};
 use super::entry::Entry;
 use super::keyspace::{DbTable, Mark};
 use super::table::{SEGMENT_ENTRIES_MAX, Segment, SegmentMark};
@@ -24,7 +24,7 @@ pub trait SnapshotSink: Any + Send {
         key: &[u8],
         value: &mut Value,
         expire_at_ms: Option<u64>,
-        used: Option<Used>,
+        used: Option<KeyUsage>,
     );
 
     /// Whether the sink has deferred output. The scan pauses meanwhile, but write commands continue.
@@ -85,7 +85,7 @@ pub(super) struct Snapshot {
     pub(super) db: usize,
     pub(super) segment: usize,
     /// Reference time for idle times and LFU counters, if the snapshot includes them.
-    pub(super) ages: Option<Ages>,
+    pub(super) ages: Option<AccessClock>,
     /// Number of entries written to the sink.
     pub(super) written: usize,
     /// Tables that were flushed or replaced during the snapshot and still need writing, with their original
@@ -96,7 +96,7 @@ pub(super) struct Snapshot {
 /// Positions in a segment that the scan must skip, because their entries are already written or newer than
 /// the snapshot.
 #[derive(Clone)]
-pub(super) struct Settled {
+pub(super) struct SkipFlags {
     /// The snapshot that these flags belong to. Flags of an earlier snapshot are ignored.
     generation: u32,
     places: SmallVec<[u64; SEGMENT_ENTRIES_MAX.div_ceil(64)]>,
@@ -137,7 +137,7 @@ impl Snapshot {
             return false;
         }
         if mark.settled.as_ref().is_none_or(|settled| settled.generation != generation) {
-            mark.settled = Some(Box::new(Settled { generation, places: SmallVec::new() }));
+            mark.settled = Some(Box::new(SkipFlags { generation, places: SmallVec::new() }));
         }
         true
     }
@@ -172,7 +172,7 @@ impl Snapshot {
     }
 
     /// Excludes a newly inserted entry from the snapshot.
-    pub(super) fn pass_over(&self, segment: &mut Segment<Entry, Mark>, place: usize) {
+    pub(super) fn skip_new_entry(&self, segment: &mut Segment<Entry, Mark>, place: usize) {
         if self.open(&mut segment.mark) {
             segment.mark.set_flag(place, true);
         }

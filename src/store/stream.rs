@@ -1,7 +1,7 @@
 //! A stream: entries ordered by ID in nodes of up to 100 by default, and its consumer groups. IDs only
 //! increase. A range query costs its result plus one node at each end. Does not depend on clocks or commands.
 
-use super::loan::{Loan, Retained};
+use super::loan::{CowView, Retained};
 use super::stream_group::Group;
 use super::stream_id::StreamId;
 use super::stream_node::{EntryView, Node, NodeLimits};
@@ -47,7 +47,7 @@ pub struct StreamMarks {
 }
 
 impl Stream {
-    pub(super) fn lend(&mut self, retained: &Retained) -> impl Iterator<Item = Loan<Vec<Node>>> {
+    pub(super) fn lend(&mut self, retained: &Retained) -> impl Iterator<Item = CowView<Vec<Node>>> {
         self.nodes.lend(retained)
     }
 
@@ -89,14 +89,14 @@ impl Stream {
     }
 
     /// Appends an entry. Returns false unless `id` is greater than the last ID.
-    pub fn push(&mut self, id: StreamId, words: &[&[u8]], limits: NodeLimits) -> bool {
+    pub fn push(&mut self, id: StreamId, fields_and_values: &[&[u8]], limits: NodeLimits) -> bool {
         if id <= self.last_id {
             return false;
         }
-        let bytes = words.iter().map(|word| word.len()).sum();
+        let bytes = fields_and_values.iter().map(|word| word.len()).sum();
         match self.nodes.last_mut().filter(|last| last.has_room(bytes, limits)) {
-            Some(last) => last.push(id, words),
-            None => self.nodes.push(Node::new(id, words)),
+            Some(last) => last.push(id, fields_and_values),
+            None => self.nodes.push(Node::new(id, fields_and_values)),
         }
         self.len += 1;
         self.entries_added = self.entries_added.saturating_add(1);
@@ -142,7 +142,7 @@ impl Stream {
         self.nodes.first().and_then(|node| node.entries().next()).map(|entry| entry.id)
     }
 
-    fn note_first(&mut self) {
+    fn update_first_id(&mut self) {
         let first = self.range(StreamId::ZERO, StreamId::MAX).next().map(|entry| entry.id);
         self.first_id = first.unwrap_or(StreamId::ZERO);
     }
@@ -159,7 +159,7 @@ impl Stream {
         self.len -= 1;
         self.max_deleted_id = self.max_deleted_id.max(id);
         if self.len == 0 || id == self.first_id {
-            self.note_first();
+            self.update_first_id();
         }
         true
     }
@@ -189,9 +189,9 @@ impl Stream {
                 let mut left = self.len;
                 let marked = first.mark_while(|entry| match trim.keep {
                     Keep::Len(keep) => {
-                        let doomed = left > keep;
-                        left -= u64::from(doomed && !entry.deleted);
-                        doomed
+                        let should_delete = left > keep;
+                        left -= u64::from(should_delete && !entry.deleted);
+                        should_delete
                     }
                     Keep::From(id) => entry.id < id,
                 }) as u64;
@@ -202,7 +202,7 @@ impl Stream {
             break;
         }
         if gone > 0 {
-            self.note_first();
+            self.update_first_id();
         }
         gone
     }
@@ -230,7 +230,7 @@ impl Stream {
         self.last_id = self.last_id.max(node.last_id());
         self.nodes.push(node);
         if self.first_id == StreamId::ZERO {
-            self.note_first();
+            self.update_first_id();
         }
         Ok(())
     }

@@ -38,7 +38,7 @@ pub struct EntryView<'a> {
     at: usize,
     flags: i64,
     /// Offset of the entry's fields and values.
-    words_at: usize,
+    data_at: usize,
     /// Where the master entry's fields begin.
     master_at: usize,
 }
@@ -48,7 +48,7 @@ impl<'a> EntryView<'a> {
     pub fn pairs(&self) -> impl Iterator<Item = (Element<'a>, Element<'a>)> {
         let pack = self.pack;
         let same = self.flags & SAME_FIELDS != 0;
-        let (mut names_at, mut values_at) = (if same { self.master_at } else { 0 }, self.words_at);
+        let (mut names_at, mut values_at) = (if same { self.master_at } else { 0 }, self.data_at);
         (0..self.fields).map_while(move |_| {
             let name = if same {
                 let (name, next) = pack.get(names_at)?;
@@ -195,7 +195,7 @@ impl Node {
         let id = StreamId::new(self.id.ms.wrapping_add(ms as u64), self.id.seq.wrapping_add(seq as u64));
         let deleted = flags & DELETED != 0;
         let (pack, master_at) = (&self.pack, master.fields_at);
-        Some((EntryView { id, fields, deleted, pack, at, flags, words_at, master_at }, end))
+        Some((EntryView { id, fields, deleted, pack, at, flags, data_at: words_at, master_at }, end))
     }
 
     /// Iterates over entries, each with the offset of its trailing element count.
@@ -220,10 +220,10 @@ impl Node {
     }
 
     /// Marks leading entries as deleted while `should_delete` holds, and returns how many were marked.
-    pub fn mark_while(&mut self, mut doomed: impl FnMut(&EntryView<'_>) -> bool) -> usize {
+    pub fn mark_while(&mut self, mut should_delete: impl FnMut(&EntryView<'_>) -> bool) -> usize {
         let places: Vec<(usize, i64)> = self
             .entries()
-            .take_while(|entry| doomed(entry))
+            .take_while(|entry| should_delete(entry))
             .filter(|entry| !entry.deleted)
             .map(|entry| (entry.at, entry.flags))
             .collect();

@@ -1,7 +1,7 @@
 //! The nodes of a stream, oldest first, grouped into runs. Nodes are appended and looked up by ID, and a
 //! removal only moves nodes in the same run. There is no per-node tree overhead.
 
-use super::loan::{Lendable, Loan, Retained};
+use super::loan::{CowCell, CowView, Retained};
 use super::stream_id::StreamId;
 use super::stream_node::Node;
 use std::collections::VecDeque;
@@ -14,7 +14,7 @@ type Place = (usize, usize);
 #[derive(Clone, Default)]
 pub struct Nodes {
     /// None of them is empty.
-    runs: VecDeque<Lendable<Vec<Node>>>,
+    runs: VecDeque<CowCell<Vec<Node>>>,
     len: usize,
 }
 
@@ -28,7 +28,7 @@ impl Nodes {
     }
 
     pub fn heap_bytes(&self) -> usize {
-        let run = |run: &Lendable<Vec<Node>>| run.capacity() * size_of::<Node>() + size_of::<Vec<Node>>();
+        let run = |run: &CowCell<Vec<Node>>| run.capacity() * size_of::<Node>() + size_of::<Vec<Node>>();
         self.runs.iter().map(run).sum::<usize>() + self.iter().map(Node::heap_bytes).sum::<usize>()
     }
 
@@ -36,7 +36,7 @@ impl Nodes {
         self.runs.iter().flat_map(|run| run.iter())
     }
 
-    pub(super) fn lend(&mut self, retained: &Retained) -> impl Iterator<Item = Loan<Vec<Node>>> {
+    pub(super) fn lend(&mut self, retained: &Retained) -> impl Iterator<Item = CowView<Vec<Node>>> {
         let heap_bytes = |run: &Vec<Node>| run.iter().map(|node| size_of::<Node>() + node.heap_bytes()).sum();
         self.runs.iter_mut().map(move |run| run.lend(retained, heap_bytes))
     }
@@ -128,7 +128,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn does_what_an_ordered_set_of_ids_would_do() {
+    fn matches_btree_set_model() {
         let mut rng = Rng::with_seed(5);
         let (mut nodes, mut model, mut newest) = (Nodes::default(), BTreeSet::new(), 0);
         for step in 0..20_000 {

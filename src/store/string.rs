@@ -95,7 +95,7 @@ impl Str {
 
     /// The contents, if they are on the heap.
     #[inline]
-    pub(super) fn far_bytes(&self) -> Option<&[u8]> {
+    pub(super) fn heap_slice(&self) -> Option<&[u8]> {
         match &self.0 {
             Repr::Raw(bytes) => Some(bytes),
             _ => None,
@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_back_what_it_was_made_of() {
+    fn contents_round_trip() {
         for text in ["", "0", "-1", "007", "9223372036854775807", "9223372036854775808", "hello"] {
             assert_eq!(Str::new(text.as_bytes()).to_vec(), text.as_bytes());
         }

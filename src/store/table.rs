@@ -10,14 +10,14 @@ mod lend;
 mod scan;
 
 use super::index::{Index, PLACES_MAX};
-use super::loan::Lendable;
+use super::loan::CowCell;
 use super::rows::Rows;
 use super::seed::HashSeed;
 use crate::stdx::Rng;
 use smallvec::SmallVec;
 
 pub use ahead::AHEAD_MAX;
-pub use lend::Lent;
+pub use lend::CowEntry;
 
 /// Maximum entries per segment, set by the capacity of its index.
 pub const SEGMENT_ENTRIES_MAX: usize = PLACES_MAX;
@@ -77,7 +77,7 @@ const UNINDEXED_MAX: usize = 8;
 /// themselves would leave about half the memory unused.
 #[derive(Clone)]
 pub struct Segment<T, M> {
-    entries: Lendable<Rows<T>>,
+    entries: CowCell<Rows<T>>,
     /// Unallocated up to [`UNINDEXED_MAX`] entries. Covers the first [`SEGMENT_ENTRIES_MAX`] entries.
     index: Index,
     depth: u32,
@@ -86,7 +86,7 @@ pub struct Segment<T, M> {
 
 impl<T, M> Segment<T, M> {
     fn new(depth: u32, mark: M) -> Self {
-        Segment { entries: Lendable::default(), index: Index::default(), depth, mark }
+        Segment { entries: CowCell::default(), index: Index::default(), depth, mark }
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &T> {
@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn holds_what_a_set_would_hold() {
+    fn matches_set_model() {
         let mut table: Table<SmallBytes> = Table::new(HashSeed::new(7));
         let mut model = BTreeSet::new();
         let mut rng = Rng::with_seed(3);

@@ -1,6 +1,6 @@
 //! Tests the keyspace against a map model: contents, expiry and concurrent snapshots.
 
-use super::access::Used;
+use super::access::KeyUsage;
 use super::keyspace::{Keyspace, NoDatabase};
 use super::snapshot::SnapshotSink;
 use super::{Str, Value};
@@ -9,11 +9,11 @@ use crate::store::SliceSize;
 use std::collections::BTreeMap;
 
 const START_MS: u64 = 1_000_000;
-type Image = BTreeMap<(usize, Vec<u8>), (Vec<u8>, Option<u64>)>;
+type Contents = BTreeMap<(usize, Vec<u8>), (Vec<u8>, Option<u64>)>;
 
 /// A sink that panics if it receives an entry twice.
 #[derive(Default)]
-struct Collect(Image);
+struct Collect(Contents);
 
 impl SnapshotSink for Collect {
     fn entry(
@@ -22,7 +22,7 @@ impl SnapshotSink for Collect {
         key: &[u8],
         value: &mut Value,
         expire_at_ms: Option<u64>,
-        _: Option<Used>,
+        _: Option<KeyUsage>,
     ) {
         let twice = self.0.insert((db, key.to_vec()), (bytes(value), expire_at_ms));
         assert!(twice.is_none(), "{db} {} written twice", key.escape_ascii());
@@ -42,13 +42,13 @@ fn value(n: u64) -> Value {
     Value::Str(Str::new(n.to_string().as_bytes()))
 }
 
-fn image(keyspace: &Keyspace) -> Image {
+fn contents(keyspace: &Keyspace) -> Contents {
     let all = (0..keyspace.databases()).flat_map(|db| keyspace.iter(db).map(move |entry| (db, entry)));
     all.map(|(db, e)| ((db, e.key().to_vec()), (bytes(e.value()), e.expire_at_ms()))).collect()
 }
 
 /// One change, done to the keyspace and to the model.
-fn change(keyspace: &mut Keyspace, model: &mut Image, rng: &mut Rng, keys: u32, flush: bool) {
+fn change(keyspace: &mut Keyspace, model: &mut Contents, rng: &mut Rng, keys: u32, flush: bool) {
     let db = rng.usize(..3);
     let key = format!("key:{}", rng.u32(..keys)).into_bytes();
     let expire = rng.bool().then(|| START_MS + rng.u64(..1000));
@@ -101,13 +101,13 @@ fn change(keyspace: &mut Keyspace, model: &mut Image, rng: &mut Rng, keys: u32, 
 }
 
 #[test]
-fn holds_what_a_map_would_hold() {
+fn matches_map_model() {
     let mut keyspace = Keyspace::new(1);
-    let (mut model, mut rng) = (Image::new(), Rng::with_seed(1));
+    let (mut model, mut rng) = (Contents::new(), Rng::with_seed(1));
     for step in 0..60_000 {
         change(&mut keyspace, &mut model, &mut rng, 5000, step > 50_000 && step % 10 == 0);
     }
-    assert_eq!(image(&keyspace), model);
+    assert_eq!(contents(&keyspace), model);
     for db in 0..keyspace.databases() {
         let of_db = model.iter().filter(|((of, _), _)| *of == db);
         assert_eq!(keyspace.len(db), of_db.clone().count());
@@ -119,7 +119,7 @@ fn holds_what_a_map_would_hold() {
 fn a_snapshot_is_one_point_in_time_under_any_writes() {
     for seed in 0..40 {
         let mut keyspace = Keyspace::new(seed);
-        let (mut model, mut rng) = (Image::new(), Rng::with_seed(seed));
+        let (mut model, mut rng) = (Contents::new(), Rng::with_seed(seed));
         let keys = if seed % 2 == 0 { 200 } else { 4000 };
         for _ in 0..keys * 2 {
             change(&mut keyspace, &mut model, &mut rng, keys, false);
@@ -141,7 +141,7 @@ fn a_snapshot_is_one_point_in_time_under_any_writes() {
             let sink: Box<dyn std::any::Any> = keyspace.take_snapshot_sink().unwrap();
             let written = sink.downcast::<Collect>().unwrap().0;
             assert!(written == expected, "seed {seed}: {} of {}", written.len(), expected.len());
-            assert!(image(&keyspace) == model, "seed {seed}");
+            assert!(contents(&keyspace) == model, "seed {seed}");
         }
     }
 }
@@ -153,7 +153,7 @@ fn a_write_costs_a_snapshot_one_entry() {
     for n in 0..2000 {
         keyspace.insert(0, format!("{n}").as_bytes(), value(n), None);
     }
-    let expected = image(&keyspace);
+    let expected = contents(&keyspace);
     keyspace.begin_snapshot(Box::<Collect>::default());
     let mut written = || {
         *keyspace.get_mut(0, b"7").unwrap() = value(1);
@@ -204,7 +204,7 @@ fn a_snapshot_survives_a_full_sync() {
     for n in 0..2000 {
         keyspace.insert(0, format!("{n}").as_bytes(), value(n), None);
     }
-    let expected = image(&keyspace);
+    let expected = contents(&keyspace);
     keyspace.begin_snapshot(Box::<Collect>::default());
     keyspace.step_snapshot(SliceSize::of_entries(500));
     let mut other = Keyspace::new(2);
@@ -217,7 +217,7 @@ fn a_snapshot_survives_a_full_sync() {
 }
 
 #[test]
-fn every_expired_key_goes_within_one_round() {
+fn expired_keys_are_removed_within_one_pass() {
     let mut keyspace = Keyspace::new(1);
     for n in 0..3000u64 {
         let expire = (n % 3 == 0).then_some(START_MS + n % 2);
@@ -232,7 +232,7 @@ fn every_expired_key_goes_within_one_round() {
 }
 
 #[test]
-fn thousands_of_empty_databases_are_in_nobodys_way() {
+fn many_empty_databases_are_skipped() {
     const LAST: usize = 49_999;
     let mut keyspace = Keyspace::with_databases(1, LAST + 1);
     assert_eq!(keyspace.database(LAST as u64), Ok(LAST));
@@ -242,7 +242,7 @@ fn thousands_of_empty_databases_are_in_nobodys_way() {
     keyspace.insert(LAST, b"late", value(1), Some(START_MS));
     keyspace.insert(7, b"early", value(2), None);
     keyspace.begin_snapshot(Box::<Collect>::default());
-    let expected = image(&keyspace);
+    let expected = contents(&keyspace);
     // Later inserts, flushes and swaps must not affect the snapshot.
     keyspace.insert(300, b"new", value(3), None);
     keyspace.swap_dbs(7, 40_000);

@@ -325,7 +325,7 @@ mod tests {
 
     /// Three levels, filled and emptied, with runs of one score that are longer than a node.
     #[test]
-    fn finds_its_way_among_equal_and_infinite_scores() {
+    fn handles_equal_and_infinite_scores() {
         const SCORES: [f64; 6] = [f64::NEG_INFINITY, -1.5, -0.0, 0.0, 7.0, f64::INFINITY];
         let mut rng = Rng::with_seed(1);
         let scored = |n: usize| Scored {

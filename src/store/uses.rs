@@ -1,7 +1,7 @@
 //! Key access data for OBJECT and eviction, and the scan for keys with an expiry. Does not depend on the
 //! eviction policy.
 
-use super::access::{Ages, Tracking, Used};
+use super::access::{AccessClock, Tracking, KeyUsage};
 use super::entry::{Entry, NEVER};
 use super::keyspace::{Db, DbTable, Keyspace, Place};
 use crate::stdx::Rng;
@@ -21,22 +21,22 @@ impl Keyspace {
         self.loaded_s
     }
 
-    pub(super) fn ages(&self, now_s: u32) -> Ages {
-        Ages { tracking: self.tracking, now_s, loaded_s: self.loaded_s }
+    pub(super) fn ages(&self, now_s: u32) -> AccessClock {
+        AccessClock { tracking: self.tracking, now_s, loaded_s: self.loaded_s }
     }
 
     /// The access clock at the time of the last command.
-    pub fn ages_now(&self) -> Ages {
+    pub fn ages_now(&self) -> AccessClock {
         self.ages(self.clock_s())
     }
 
     /// The key's idle time or LFU counter, depending on the tracking mode.
-    pub fn used(&self, place: Place, now_s: u32) -> Option<Used> {
+    pub fn used(&self, place: Place, now_s: u32) -> Option<KeyUsage> {
         self.at(place).map(|entry| self.ages(now_s).tell(entry.access()))
     }
 
     /// Sets the idle time or LFU counter for RESTORE. Ignored if it does not match the tracking mode.
-    pub fn set_used(&mut self, place: Place, now_s: u32, used: Used) {
+    pub fn set_used(&mut self, place: Place, now_s: u32, used: KeyUsage) {
         let Some(access) = self.ages(now_s).note(used) else { return };
         if let Some(entry) = self.dbs[place.db].table.at_mut(place.spot) {
             entry.set_access(access);

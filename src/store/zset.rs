@@ -4,9 +4,9 @@
 use super::bytes::SmallBytes;
 use super::footprint::estimate;
 use super::listpack::Element;
-use super::packed::{self, Encoded, PAIRS_MAX, Packed, Word};
+use super::packed::{self, Encoded, PAIRS_MAX, Packed, ElementBytes};
 use super::seed::HashSeed;
-use super::table::{Keyed, Lent, Table};
+use super::table::{Keyed, CowEntry, Table};
 use super::tree::{Scored, Tree};
 use crate::stdx::Rng;
 use std::cmp::Ordering;
@@ -18,7 +18,7 @@ impl Keyed for Scored {
     }
 }
 
-impl Lent for Scored {
+impl CowEntry for Scored {
     fn heap_bytes(&self) -> usize {
         self.member.heap_bytes()
     }
@@ -72,7 +72,7 @@ impl Pair<'_> {
     }
 
     fn to_scored(&self) -> Scored {
-        Scored { score: self.score, member: Word::from(self.member).to_small() }
+        Scored { score: self.score, member: ElementBytes::from(self.member).to_small() }
     }
 }
 
@@ -109,7 +109,7 @@ impl ZSet {
     }
 
     /// Returns the score table if it is large enough to benefit from prefetching.
-    pub(super) fn far_table(&self) -> Option<&Table<Scored>> {
+    pub(super) fn large_table(&self) -> Option<&Table<Scored>> {
         match &self.0 {
             Repr::Large(large) if large.scores.is_far() => Some(&large.scores),
             _ => None,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
-use vedette::commands::{self, CommandError, DataCommand, Effects, Propagate, Unit};
+use vedette::commands::{self, CommandError, DataCommand, Effects, Propagate, CommandContext};
 use vedette::resp::{Protocol, Writer};
 use vedette::stdx::Rng;
 use vedette::stdx::time::{Instant, Now, Wall};
@@ -51,7 +51,7 @@ impl Executor {
             return out;
         }
         self.effects.clear();
-        let mut unit = Unit {
+        let mut unit = CommandContext {
             now: now(),
             keyspace: &mut self.keyspace,
             db: self.db,

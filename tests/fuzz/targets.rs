@@ -12,7 +12,7 @@ use vedette::rdb;
 use vedette::resp::{Batch, Limits, Parser};
 use vedette::sentinel::{PeerMessage, peer_codec};
 use vedette::server::aof::replay::Replay;
-use vedette::server::replication::arrival::{Arrival, Form};
+use vedette::server::replication::arrival::{SnapshotReceiver, SnapshotFraming};
 use vedette::server::replication::handshake::{Handshake, Outcome};
 use vedette::server::{Action, Input, Server};
 use vedette::session::acl::Acl;
@@ -223,8 +223,8 @@ fn followed(input: &[u8], rng: &mut Rng) -> Result<Bench, String> {
             rest.to_vec()
         }
         Outcome::Full { replid, offset } => {
-            let Some(form) = next_line(&mut rest).and_then(Form::parse) else { return Ok(bench) };
-            let mut arrival = Arrival::new(form);
+            let Some(form) = next_line(&mut rest).and_then(SnapshotFraming::parse) else { return Ok(bench) };
+            let mut arrival = SnapshotReceiver::new(form);
             let (mut image, mut stream, mut ended) = (Vec::new(), Vec::new(), false);
             for chunk in rest.chunks(1 + rng.usize(..512)) {
                 if ended {

@@ -3,7 +3,7 @@
 use super::{fixture, fixture_text};
 use vedette::consensus::codec;
 use vedette::model::Address;
-use vedette::sentinel::founding::{Founder, Kept, Stage, Statement};
+use vedette::sentinel::founding::{BootstrapPeer, BootstrapState, Stage, Statement};
 use vedette::sentinel::peer::{PeerMessage, View};
 use vedette::sentinel::peer_codec;
 
@@ -48,7 +48,7 @@ fn messages() -> Vec<PeerMessage> {
 
 /// The statements in `statements.jsonl`, in order.
 fn statements() -> Vec<Statement> {
-    let founder = |id: &str, port| Founder { run_id: id.repeat(40), address: Address::new("10.0.1.1", port) };
+    let founder = |id: &str, port| BootstrapPeer { run_id: id.repeat(40), address: Address::new("10.0.1.1", port) };
     let set = vec![founder("a", 26379), founder("b", 26380)];
     let stages = [
         (Stage::Gathering, None),
@@ -100,7 +100,7 @@ fn bootstrap_statements_keep_their_bytes() {
 
 #[test]
 fn the_bootstrap_file_keeps_its_bytes() {
-    let kept: Kept = serde_json::from_slice(&fixture("founding.json")).unwrap();
+    let kept: BootstrapState = serde_json::from_slice(&fixture("founding.json")).unwrap();
     assert_eq!(serde_json::to_string_pretty(&kept).unwrap(), fixture_text("founding.json"));
     let (id, voters) = kept.voters().unwrap();
     assert_eq!((id, voters.len()), (super::raft_log::NODE, 3));

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::Command;
 use vedette::config::tls_rules::{TlsRules, Versions};
 use vedette::model::TlsFault;
-use vedette::net::tls::{Acceptor, ClientAuth, ClientPems, Connector, MaterialError, ServerPems, TlsError};
+use vedette::net::tls::{Acceptor, ClientAuth, ClientPems, Connector, TlsContextError, ServerPems, TlsError};
 
 const ALT_NAME: &str = "subjectAltName=DNS:other.example";
 const NO_ALT_NAME: &str = "keyUsage=digitalSignature,keyEncipherment";
@@ -56,7 +56,7 @@ impl Files {
         fs::read(self.path(name)).unwrap()
     }
 
-    fn acceptor(&self, name: &str, key: &str, rules: &TlsRules) -> Result<Acceptor, MaterialError> {
+    fn acceptor(&self, name: &str, key: &str, rules: &TlsRules) -> Result<Acceptor, TlsContextError> {
         Acceptor::new(&ServerPems {
             certificate: self.read(&format!("{name}.crt")),
             key: self.read(key),
@@ -116,7 +116,7 @@ async fn a_common_name_counts_only_where_it_is_configured_and_the_ca_is_always_v
             assert_eq!(files.handshake("v1", bad, name, &rules).await[0], Some(fault), "client {bad}");
         }
     }
-    assert_eq!(files.acceptor("v1", "ca.key", &TlsRules::default()).err(), Some(MaterialError::Mismatch));
+    assert_eq!(files.acceptor("v1", "ca.key", &TlsRules::default()).err(), Some(TlsContextError::Mismatch));
 }
 
 fn vedette_says(words: &[&str]) -> String {

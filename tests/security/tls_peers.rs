@@ -9,12 +9,12 @@ use std::fs;
 use std::sync::Arc;
 use vedette::model::Address;
 use vedette::net::peer_link::handshake::ANYONE;
-use vedette::net::peer_link::{HandshakeError, PeerIdentity, PeerWay, Secret, connect, id_of_asker};
+use vedette::net::peer_link::{HandshakeError, PeerIdentity, PeerTransport, Secret, connect, id_of_asker};
 use vedette::net::tls::{ClientPems, Connector};
 
 /// Comes to this port as a sentinel that has no fleet yet, which any sentinel lets in.
 fn come(port: u16, tls: Option<Connector>) -> Result<(), HandshakeError> {
-    let way = PeerWay { tls: tls.map(Arc::new), ..PeerWay::plain() };
+    let way = PeerTransport { tls: tls.map(Arc::new), ..PeerTransport::plain() };
     let identity = PeerIdentity {
         cluster: String::new(),
         id: id_of_asker(7),

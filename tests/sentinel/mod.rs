@@ -15,7 +15,7 @@ mod world;
 use std::collections::BTreeSet;
 use std::path::Path;
 use vedette::model::Address;
-use vedette::sentinel::{Command, Sentinel, Verdict, Wish};
+use vedette::sentinel::{Command, Sentinel, Verdict, FailoverRequest};
 use vedette::stdx::time::Now;
 use world::World;
 
@@ -187,7 +187,7 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
                 });
             }
             let words: Vec<&[u8]> = words.iter().map(String::as_bytes).collect();
-            match Wish::parse(&words) {
+            match FailoverRequest::parse(&words) {
                 Ok(wish) => world.command(&Command::Failover { name: "m".into(), wish }),
                 Err(error) => world.transcript.push(error),
             }

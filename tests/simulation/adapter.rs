@@ -27,7 +27,7 @@ pub fn start(
     seed: u64,
     now: Now,
     identity: Identity,
-    bugs: &vedette::sentinel::Bugs,
+    bugs: &vedette::sentinel::InjectedBugs,
 ) -> Result<(Sentinel, Vec<Action>), String> {
     let (mut core, actions) = Sentinel::new(config, identity, stored, seed, now, Default::default())
         .map_err(|error| error.to_string())?;

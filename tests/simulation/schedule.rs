@@ -4,7 +4,7 @@
 use super::operations::Deployment;
 use std::fmt;
 use std::str::FromStr;
-use vedette::sentinel::Bugs;
+use vedette::sentinel::InjectedBugs;
 use vedette::stdx::Rng;
 
 /// Whom a fault strikes, found out when it strikes.
@@ -180,7 +180,7 @@ pub struct Plan {
     pub dense: bool,
     /// Set in operations worlds: operations.rs.
     pub deployment: Option<Deployment>,
-    pub bugs: Bugs,
+    pub bugs: InjectedBugs,
     pub node_bugs: super::data_node::Bugs,
     pub shell_bugs: super::adapter::Bugs,
 }
@@ -218,7 +218,7 @@ impl Plan {
             core: false,
             dense: false,
             deployment: None,
-            bugs: Bugs::default(),
+            bugs: InjectedBugs::default(),
             node_bugs: Default::default(),
             shell_bugs: Default::default(),
         }

@@ -120,7 +120,7 @@ impl Shrink {
 /// With a planted bug a schedule of many faults comes down to a few that still show it.
 #[test]
 fn a_failing_schedule_is_cut_down() {
-    let bugs = vedette::sentinel::Bugs { restarted_master_kept: true, ..Default::default() };
+    let bugs = vedette::sentinel::InjectedBugs { restarted_master_kept: true, ..Default::default() };
     let failing = (1..200).find_map(|seed| {
         let plan = Plan { bugs, ..Plan::from_seed(seed) };
         let faults = super::schedule::draw(&plan);

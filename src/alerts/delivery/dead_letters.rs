@@ -6,7 +6,7 @@
 use super::webhook::{Flight, Webhook};
 use super::{Action, Remembered};
 use crate::model::event::{Event, EventKind};
-use crate::model::webhook::{DEAD_MAX, DeadLetter, shorten};
+use crate::model::webhook::{DEAD_LETTERS_MAX, DeadLetter, shorten};
 use std::collections::BTreeMap;
 
 /// To tell that a notice of a drop was dropped would never end.
@@ -52,7 +52,7 @@ impl Webhook {
             .map(|(_, held)| DeadLetter { event: held.event.clone(), why: why.to_owned() })
             .collect();
         // The newest are kept.
-        let more = dead.len().saturating_sub(DEAD_MAX);
+        let more = dead.len().saturating_sub(DEAD_LETTERS_MAX);
         dead.drain(..more);
         self.give_up(from, last, dead, more as u64, actions);
     }

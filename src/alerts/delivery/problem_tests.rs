@@ -44,7 +44,7 @@ impl Harness {
     }
 
     fn own(&mut self) {
-        let office = Office { from: self.last_id + 1, ..Office::default() };
+        let office = WebhookAssignment { from: self.last_id + 1, ..WebhookAssignment::default() };
         self.give(Input::Own { webhook: "ops".into(), office });
     }
 

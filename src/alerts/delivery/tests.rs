@@ -52,7 +52,7 @@ impl Story {
     }
 
     fn own(&mut self, webhook: &str, from: u64) -> Vec<Action> {
-        self.give(Input::Own { webhook: webhook.into(), office: Office { from, ..Office::default() } })
+        self.give(Input::Own { webhook: webhook.into(), office: WebhookAssignment { from, ..WebhookAssignment::default() } })
     }
 
     fn answer(&mut self, webhook: &str, code: u16) -> Vec<Action> {
@@ -211,7 +211,7 @@ fn gone_means_gone_until_an_operator_says_otherwise() {
     assert!(told[0].disabled.as_deref().unwrap().contains("410 (Gone)"));
     assert!(sent(&story.event(2, EventKind::SwitchMaster)).is_empty());
     assert_eq!(story.delivery.next_wakeup(), None);
-    let disabled = Office { from: 1, disabled: told[0].disabled.clone(), ..Office::default() };
+    let disabled = WebhookAssignment { from: 1, disabled: told[0].disabled.clone(), ..WebhookAssignment::default() };
     assert!(story.give(Input::Own { webhook: "ops".into(), office: disabled.clone() }).is_empty());
     let mut next = Story::with(&["ops"]);
     next.event(1, EventKind::SwitchMaster);
@@ -236,7 +236,7 @@ fn whoever_asks_for_a_delivery_need_not_wait_for_the_next_try() {
     story.answer("ops", 500);
     assert!(sent(&story.event(2, EventKind::SwitchMaster)).is_empty(), "it waits for its time");
     assert!(sent(&story.own("ops", 1)).is_empty(), "nobody asked for anything");
-    let office = Office { from: 1, wake: true, ..Office::default() };
+    let office = WebhookAssignment { from: 1, wake: true, ..WebhookAssignment::default() };
     assert_eq!(sent(&story.give(Input::Own { webhook: "ops".into(), office })), to("ops", 1));
     assert_eq!(sent(&story.answer("ops", 200)), to("ops", 2));
 }
@@ -277,15 +277,15 @@ fn a_replay_comes_after_what_is_new_under_the_old_id_and_is_told_once() {
     story.event(1, EventKind::ODown);
     story.answer("ops", 200);
     assert_eq!(sent(&story.event(2, EventKind::ODown)), to("ops", 2));
-    let office = Office { from: 2, replay: vec![old], ..Office::default() };
-    let again = |office: &Office| Input::Own { webhook: "ops".into(), office: office.clone() };
+    let office = WebhookAssignment { from: 2, replay: vec![old], ..WebhookAssignment::default() };
+    let again = |office: &WebhookAssignment| Input::Own { webhook: "ops".into(), office: office.clone() };
     assert!(story.give(again(&office)).is_empty(), "one request in flight");
     assert_eq!(sent(&story.answer("ops", 200)), to("ops", 1));
     assert_eq!(story.delivery.status()[0].pending, 1);
     let done = story.answer("ops", 200);
     assert_eq!(reports(&done)[0].replayed, [1]);
     assert!(story.give(again(&office)).is_empty(), "the log has not heard of it yet: not once more");
-    assert!(story.give(again(&Office { from: 3, ..Office::default() })).is_empty());
+    assert!(story.give(again(&WebhookAssignment { from: 3, ..WebhookAssignment::default() })).is_empty());
     assert_eq!(sent(&story.give(again(&office))), to("ops", 1), "asked for a second time");
 }
 
@@ -296,7 +296,7 @@ fn a_replay_counts_what_the_filter_lets_through() {
     story.own("ops", 3);
     story.event(3, EventKind::ODown);
     let replay = vec![event(1, EventKind::RoleChange), event(2, EventKind::ODown)];
-    story.give(Input::Own { webhook: "ops".into(), office: Office { from: 3, replay, ..Office::default() } });
+    story.give(Input::Own { webhook: "ops".into(), office: WebhookAssignment { from: 3, replay, ..WebhookAssignment::default() } });
     assert_eq!(story.delivery.status()[0].pending, 2, "the one on its way, and one of the two");
 }
 

@@ -12,7 +12,7 @@ use crate::alerts::{
 };
 use crate::model::problem_id::ProblemId;
 use crate::model::status::WebhookStatus;
-use crate::model::webhook::{DeadLetter, Office, Progress};
+use crate::model::webhook::{DeadLetter, WebhookAssignment, Progress};
 use crate::stdx::time::{Duration, Instant, Now, Wall};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -85,7 +85,7 @@ impl Webhook {
         }
     }
 
-    pub(super) fn own(&mut self, now: Now, office: Office) {
+    pub(super) fn own(&mut self, now: Now, office: WebhookAssignment) {
         let committed = office.from.saturating_sub(1);
         // What the log no longer wants replayed, it knows to be done.
         self.replayed.retain(|id| office.replay.iter().any(|event| event.id == *id));

@@ -7,7 +7,7 @@ use super::{FleetOptions, show};
 use crate::cli::Failure;
 use crate::cli::up::child::{Keeper, News, NewsKind};
 use crate::cli::up::plan::{self, GROUP, Node, Plan, Wish};
-use crate::daemon::drill::{Field, Order, conduct, whole};
+use crate::daemon::drill::{DrillTarget, DrillPlan, run_drill, health_problems};
 use crate::daemon::shutdown::Shutdown;
 use crate::model::Address;
 use crate::model::drill::{Scenario, Scorecard, Verdict};
@@ -37,7 +37,7 @@ pub(super) async fn drill(
     });
     let mut cards = Vec::new();
     for (index, scenario) in scenarios.iter().enumerate() {
-        let order = Order {
+        let order = DrillPlan {
             id: index as u64 + 1,
             name: String::new(),
             scenario: *scenario,
@@ -56,7 +56,7 @@ pub(super) async fn drill(
     Ok(cards)
 }
 
-async fn one(options: &FleetOptions, order: &Order, wish: &watch::Receiver<Option<String>>) -> Scorecard {
+async fn one(options: &FleetOptions, order: &DrillPlan, wish: &watch::Receiver<Option<String>>) -> Scorecard {
     let mut why = String::new();
     for _ in 0..TRIES {
         match try_one(options, order, wish).await {
@@ -73,7 +73,7 @@ async fn one(options: &FleetOptions, order: &Order, wish: &watch::Receiver<Optio
 
 async fn try_one(
     options: &FleetOptions,
-    order: &Order,
+    order: &DrillPlan,
     wish: &watch::Receiver<Option<String>>,
 ) -> Result<Scorecard, Failure> {
     let home = Home::make(options, order.scenario)?;
@@ -95,7 +95,7 @@ async fn try_one(
     let sentinels: Vec<Address> =
         plan.sentinels.iter().map(|ports| Address::new("127.0.0.1", ports.port)).collect();
     let servers: Vec<Address> = plan.data.iter().map(|port| Address::new("127.0.0.1", *port)).collect();
-    let field = Field::open(GROUP, &sentinels);
+    let field = DrillTarget::open(GROUP, &sentinels);
     let result = match ready(&field, &servers, &fleet.processes, wish).await {
         Err(failure) => Err(failure),
         Ok(()) => {
@@ -109,7 +109,7 @@ async fn try_one(
             );
             let (progress, lines) = mpsc::unbounded_channel();
             let telling = tokio::spawn(show::tell(order.scenario.name().to_owned(), lines));
-            let card = conduct(&field, order, &mut hand, &progress, wish.clone()).await;
+            let card = run_drill(&field, order, &mut hand, &progress, wish.clone()).await;
             drop(progress);
             // It ends with its sender.
             let _ = telling.await;
@@ -147,7 +147,7 @@ async fn wire(nodes: &mut [Node], plan: &Plan) -> Result<Vec<(u16, u16, Proxy)>,
 
 /// Every process runs, and the sentinels agree that all is well.
 async fn ready(
-    field: &Field,
+    field: &DrillTarget,
     servers: &[Address],
     processes: &Processes,
     wish: &watch::Receiver<Option<String>>,
@@ -156,7 +156,7 @@ async fn ready(
     loop {
         let doubts = match processes.ended() {
             Some(text) => return Err(Failure::new(format!("the fleet does not start: {text}"))),
-            None => whole(field, servers).await,
+            None => health_problems(field, servers).await,
         };
         if doubts.is_empty() {
             return Ok(());

@@ -2,7 +2,7 @@
 
 use super::fleet::Processes;
 use super::proxy::Proxy;
-use crate::daemon::drill::Hand;
+use crate::daemon::drill::FaultInjector;
 use crate::model::Address;
 use crate::model::drill::Scenario;
 use rustix::process::{Pid, Signal, kill_process};
@@ -109,7 +109,7 @@ impl LocalHand {
     }
 }
 
-impl Hand for LocalHand {
+impl FaultInjector for LocalHand {
     async fn fault(&mut self, master: &Address) -> Result<String, String> {
         let port = master.port;
         match self.scenario {

@@ -3,18 +3,18 @@
 //!
 //! Checks that span several lines run after the whole file is read.
 
-use super::{Group, Reading};
+use super::{Group, ConfParser};
 use crate::config::bind::Bind;
 use crate::config::{ConfigError, Secret};
 use crate::model::Address;
 
-const RUNS_IN_FRONT: &str =
+const FOREGROUND_REASON: &str =
     "Vedette runs in the foreground and logs to stderr; use systemd or a shell to daemonize it or redirect \
      the log";
 const STATE: &str = "runtime state written by Redis Sentinel; Vedette rediscovers it and replicates it among the sentinels";
 
 /// Directives that do not apply to Vedette, with the reason.
-const LEFT_OUT: &[(&[&str], &str)] = &[
+const SKIPPED_DIRECTIVES: &[(&[&str], &str)] = &[
     (
         &[
             "daemonize",
@@ -25,7 +25,7 @@ const LEFT_OUT: &[(&[&str], &str)] = &[
             "syslog-ident",
             "syslog-facility",
         ],
-        RUNS_IN_FRONT,
+        FOREGROUND_REASON,
     ),
     (&["loglevel"], "use --log-level"),
     (
@@ -64,62 +64,62 @@ const SCRIPT_ONCE: &str = "it runs once for the whole fleet, on the leader, wher
      script that changes its own machine (a virtual IP, a local HAProxy file) needs another approach: see \
      Scripts in docs/drop-in.md";
 
-impl Reading {
+impl ConfParser {
     pub(super) fn refuse(&mut self, key: &str, message: impl Into<String>) {
         let (at, key) = (Some((self.line, 1)), key.to_owned());
         self.errors.push(ConfigError { at, key, message: message.into() });
     }
 
-    fn leave_out(&mut self, key: &str, why: &str) {
-        self.left_out.push(format!("line {}: {key}: {why}", self.line));
+    fn skip(&mut self, key: &str, reason: &str) {
+        self.left_out.push(format!("line {}: {key}: {reason}", self.line));
     }
 
-    pub(super) fn directive(&mut self, mut words: Vec<String>) {
-        let name = words.remove(0).to_ascii_lowercase();
-        let one = |words: &[String]| words.first().cloned().unwrap_or_default();
+    pub(super) fn directive(&mut self, mut args: Vec<String>) {
+        let name = args.remove(0).to_ascii_lowercase();
+        let one = |args: &[String]| args.first().cloned().unwrap_or_default();
         match name.as_str() {
-            "sentinel" if !words.is_empty() => self.sentinel(words),
-            "port" => self.port = Some(one(&words)),
-            "dir" => self.dir = Some(one(&words)),
+            "sentinel" if !args.is_empty() => self.sentinel(args),
+            "port" => self.port = Some(one(&args)),
+            "dir" => self.dir = Some(one(&args)),
             "protected-mode" => {
-                self.protected = one(&words).eq_ignore_ascii_case("yes");
+                self.protected = one(&args).eq_ignore_ascii_case("yes");
             }
-            "bind" => self.bind = Some(Bind(words)),
+            "bind" => self.bind = Some(Bind(args)),
             // Probably an unset shell variable in the script that wrote the file. Reject it so that a mistake
             // cannot disable authentication.
-            "requirepass" | "aclfile" if words.is_empty() => {
+            "requirepass" | "aclfile" if args.is_empty() => {
                 self.refuse(&name, "there is no value; use \"\" to leave it unset");
             }
-            "requirepass" if !one(&words).is_empty() => {
-                self.secrets.requirepass = Some(Secret::new(one(&words)));
+            "requirepass" if !one(&args).is_empty() => {
+                self.secrets.requirepass = Some(Secret::new(one(&args)));
             }
             "requirepass" => {}
-            "user" if words.len() >= 2 || (words.len() == 1 && !words[0].is_empty()) => {
-                self.users.push(hashed(&words));
+            "user" if args.len() >= 2 || (args.len() == 1 && !args[0].is_empty()) => {
+                self.users.push(hash_passwords(&args));
             }
             "aclfile" => {
-                if !one(&words).is_empty() {
-                    self.keys.push(("aclfile", one(&words)));
+                if !one(&args).is_empty() {
+                    self.keys.push(("aclfile", one(&args)));
                 }
             }
             key if TLS_KEYS.contains(&key) => {
                 let known = TLS_KEYS.iter().find(|known| **known == key);
-                self.keys.extend(known.map(|known| (*known, one(&words))));
+                self.keys.extend(known.map(|known| (*known, one(&args))));
             }
             "include" => {
                 self.refuse(&name, "other files are not read: replace this line with the contents of the included file");
             }
-            key => match LEFT_OUT.iter().find(|(names, _)| names.contains(&key)) {
-                Some((_, why)) => self.leave_out(key, why),
+            key => match SKIPPED_DIRECTIVES.iter().find(|(names, _)| names.contains(&key)) {
+                Some((_, reason)) => self.skip(key, reason),
                 None => self.refuse(key, "unknown directive; remove the line, and see the sentinel.yaml shipped with Vedette \
                      for the supported settings"),
             },
         }
     }
 
-    fn sentinel(&mut self, words: Vec<String>) {
-        let name = words[0].to_ascii_lowercase();
-        let rest: Vec<&str> = words[1..].iter().map(String::as_str).collect();
+    fn sentinel(&mut self, args: Vec<String>) {
+        let name = args[0].to_ascii_lowercase();
+        let rest: Vec<&str> = args[1..].iter().map(String::as_str).collect();
         match (name.as_str(), rest.as_slice()) {
             ("monitor", [group, host, port, quorum]) => {
                 let (Some(address), Ok(quorum)) = (address(host, port), quorum.parse()) else {
@@ -151,8 +151,8 @@ impl Reading {
                 }
             }
             ("primary-reboot-down-after-period", [group, value]) => {
-                let said = ("master-reboot-down-after-period", (*value).to_owned());
-                self.group(group).keys.push(said);
+                let setting = ("master-reboot-down-after-period", (*value).to_owned());
+                self.group(group).keys.push(setting);
             }
             ("sentinel-pass", [password]) => {
                 let password = (!password.is_empty()).then(|| Secret::new((*password).to_owned()));
@@ -163,7 +163,7 @@ impl Reading {
                 "myid" | "current-epoch" | "config-epoch" | "leader-epoch" | "known-sentinel"
                 | "state-config-file",
                 _,
-            ) => self.leave_out(&format!("sentinel {name}"), STATE),
+            ) => self.skip(&format!("sentinel {name}"), STATE),
             (key, [value]) if FLEET_KEYS.contains(&key) => {
                 let known = FLEET_KEYS.iter().find(|known| **known == key);
                 self.keys.extend(known.map(|known| (*known, (*value).to_owned())));
@@ -195,12 +195,12 @@ fn address(host: &str, port: &str) -> Option<Address> {
 
 /// Formats a user line with its passwords replaced by SHA-256 hashes, so that the output has no cleartext
 /// password.
-fn hashed(words: &[String]) -> String {
+fn hash_passwords(args: &[String]) -> String {
     use sha2::{Digest, Sha256};
     let hash = |password: &str| -> String {
         Sha256::digest(password.as_bytes()).iter().map(|byte| format!("{byte:02x}")).collect()
     };
-    let rules = words.iter().enumerate().map(|(at, word)| match word.as_bytes().first() {
+    let rules = args.iter().enumerate().map(|(at, word)| match word.as_bytes().first() {
         // The first argument is the user name.
         Some(b'>') if at > 0 => format!("#{}", hash(&word[1..])),
         Some(b'<') if at > 0 => format!("!{}", hash(&word[1..])),

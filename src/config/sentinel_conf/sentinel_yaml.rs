@@ -3,12 +3,12 @@
 //! If the file omits a setting whose Redis default differs from ours, the Redis default is written
 //! explicitly.
 
-use super::{Fleet, Import, Reading};
+use super::{Fleet, Import, ConfParser};
 use crate::config::bind::Bind;
 use crate::config::renames::Renames;
 use crate::model::NodeId;
 
-impl Reading {
+impl ConfParser {
     pub(super) fn write(self, fleet: &Fleet, id: Option<NodeId>, port: &str) -> Import {
         let mut out = String::new();
         let mut line = |text: String| {
@@ -77,8 +77,8 @@ impl Reading {
                 ("failover-timeout", "180000"),
                 ("parallel-syncs", "1"),
             ] {
-                let said = group.keys.iter().rev().find(|(known, _)| *known == key);
-                line(format!("    {key}: {}", said.map_or(default, |(_, value)| value.as_str())));
+                let setting = group.keys.iter().rev().find(|(known, _)| *known == key);
+                line(format!("    {key}: {}", setting.map_or(default, |(_, value)| value.as_str())));
             }
             let reboot =
                 group.keys.iter().rev().find(|(known, _)| *known == "master-reboot-down-after-period");

@@ -1,15 +1,15 @@
 //! Whole-file checks of a `sentinel.conf`: replicas listed in two groups, settings without a group, this
 //! sentinel's ID, and TLS between peers.
 
-use super::{Fleet, Import, Reading};
+use super::{Fleet, Import, ConfParser};
 use crate::config::{ConfigError, limits};
 use crate::model::{Address, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
-impl Reading {
+impl ConfParser {
     /// A server belongs to one group. A replica that the file lists in two is dropped from both, and is later
     /// discovered through the master that reports it.
-    fn sort_out_replicas(&mut self) {
+    fn deduplicate_replicas(&mut self) {
         let mut claims: BTreeMap<Address, BTreeSet<usize>> = BTreeMap::new();
         for (at, (_, group)) in self.groups.iter().enumerate() {
             for address in group.address.iter().chain(group.replicas.iter().map(|(_, address)| address)) {
@@ -59,7 +59,7 @@ impl Reading {
 
     pub(super) fn finish(mut self, fleet: &Fleet) -> Result<Import, Vec<ConfigError>> {
         self.line = 0;
-        self.sort_out_replicas();
+        self.deduplicate_replicas();
         self.check_limits(fleet);
         for (name, group) in &mut self.groups {
             if group.address.is_none() {
@@ -80,14 +80,14 @@ impl Reading {
         let port = self.port.clone().unwrap_or_else(|| "26379".to_owned());
         let own = fleet.peers.iter().find(|(_, address)| address.port.to_string() == port);
         let id = fleet.id.or_else(|| own.filter(|_| fleet.peers.len() == 1).map(|(id, _)| *id));
-        let founds = fleet.bootstrap_expect.is_some();
-        self.speak_tls(fleet, id, &port);
-        self.accept_certificates_of_redis();
+        let bootstraps = fleet.bootstrap_expect.is_some();
+        self.infer_peer_tls(fleet, id, &port);
+        self.relax_tls_name_check();
         match id {
             Some(_) if !self.errors.is_empty() => Err(self.errors),
-            None if founds && !self.errors.is_empty() => Err(self.errors),
+            None if bootstraps && !self.errors.is_empty() => Err(self.errors),
             Some(id) => Ok(self.write(fleet, Some(id), &port)),
-            None if founds => Ok(self.write(fleet, None, &port)),
+            None if bootstraps => Ok(self.write(fleet, None, &port)),
             None => {
                 let message = "a sentinel.conf does not identify this sentinel or its peers: give --id N and --peers \
                      1=HOST:PORT,2=HOST:PORT,... with the same list on every sentinel; or give \
@@ -99,7 +99,7 @@ impl Reading {
     }
 
     /// Redis does not verify host names, so certificates used with a sentinel.conf often contain none.
-    fn accept_certificates_of_redis(&mut self) {
+    fn relax_tls_name_check(&mut self) {
         let last = |key: &str| self.keys.iter().rev().find(|(known, _)| *known == key);
         let dials = last("tls-replication").is_some_and(|(_, value)| value.eq_ignore_ascii_case("yes"));
         if dials && last("tls-verify-name").is_none() {
@@ -109,13 +109,13 @@ impl Reading {
 
     /// With `tls-replication`, Redis sentinels also use TLS among themselves. Do the same if the plaintext
     /// port is disabled or `--peers` lists this sentinel by its TLS port.
-    fn speak_tls(&mut self, fleet: &Fleet, id: Option<NodeId>, port: &str) {
-        let said = |key: &str| {
-            let said = self.keys.iter().rev().find(|(known, _)| *known == key);
-            said.map(|(_, value)| value.as_str()).unwrap_or_default()
+    fn infer_peer_tls(&mut self, fleet: &Fleet, id: Option<NodeId>, port: &str) {
+        let setting = |key: &str| {
+            let setting = self.keys.iter().rev().find(|(known, _)| *known == key);
+            setting.map(|(_, value)| value.as_str()).unwrap_or_default()
         };
-        let tls_port = said("tls-port");
-        if !said("tls-replication").eq_ignore_ascii_case("yes") || matches!(tls_port, "" | "0") {
+        let tls_port = setting("tls-port");
+        if !setting("tls-replication").eq_ignore_ascii_case("yes") || matches!(tls_port, "" | "0") {
             return;
         }
         let own = fleet.peers.iter().find(|(peer, _)| Some(*peer) == id);

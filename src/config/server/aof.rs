@@ -1,6 +1,6 @@
 //! Append-only file (AOF) settings.
 
-use super::values::one;
+use super::values::single_arg;
 
 /// The `appendfsync` policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,8 +67,8 @@ impl Default for AofConfig {
 }
 
 /// Parses a file name. Paths are rejected so that the name cannot escape its directory.
-pub(super) fn plain_name(words: &[String], directive: &str) -> Result<String, String> {
-    let name = one(words)?;
+pub(super) fn plain_name(args: &[String], directive: &str) -> Result<String, String> {
+    let name = single_arg(args)?;
     if name.is_empty() || name == "." || name == ".." || name.contains(['/', '\n', '\r', '\0']) {
         return Err(format!("{directive} can't be a path, just a name"));
     }

@@ -52,7 +52,7 @@ pub(super) const fn renamed(mut row: Directive, alias: &'static str) -> Directiv
 }
 
 /// CONFIG GET returns passwords to authorized clients, as in Redis.
-fn shown(secret: &Option<Secret>) -> String {
+fn secret_text(secret: &Option<Secret>) -> String {
     secret.as_ref().map(|secret| secret.expose().to_owned()).unwrap_or_default()
 }
 
@@ -61,8 +61,8 @@ fn path_text(path: &Option<PathBuf>) -> String {
 }
 
 /// Parses a Redis directive for which only `value` is supported, so that existing files still load.
-fn only(words: &[String], value: &str, why: &str) -> Result<(), String> {
-    if one(words)?.eq_ignore_ascii_case(value) { Ok(()) } else { Err(why.to_owned()) }
+fn require_value(args: &[String], value: &str, message: &str) -> Result<(), String> {
+    if single_arg(args)?.eq_ignore_ascii_case(value) { Ok(()) } else { Err(message.to_owned()) }
 }
 
 pub(super) const COUNT_MAX: i64 = i32::MAX as i64;
@@ -74,7 +74,7 @@ const DATABASES_MAX: i64 = 65_536;
 const STRING_BYTES_MAX: u64 = (4 << 30) - (1 << 20);
 
 pub const DIRECTIVES: &[Directive] =
-    &joined::<
+    &concat_tables::<
         {
             GENERAL.len()
                 + tls::ROWS.len()
@@ -87,7 +87,7 @@ pub const DIRECTIVES: &[Directive] =
     >(&[GENERAL, tls::ROWS, memory::ROWS, unix::ROWS, ending::ROWS, oom::ROWS, stock::ROWS]);
 
 /// Concatenates directive tables at compile time.
-const fn joined<const COUNT: usize>(lists: &[&[Directive]]) -> [Directive; COUNT] {
+const fn concat_tables<const COUNT: usize>(lists: &[&[Directive]]) -> [Directive; COUNT] {
     let mut rows = [GENERAL[0]; COUNT];
     let (mut list, mut at) = (0, 0);
     while list < lists.len() {
@@ -155,7 +155,7 @@ const GENERAL: &[Directive] = &[
         "dir",
         |c| c.dir.display().to_string(),
         |c, w| {
-            c.dir = PathBuf::from(one(w)?);
+            c.dir = PathBuf::from(single_arg(w)?);
             Ok(())
         },
     ),
@@ -163,7 +163,7 @@ const GENERAL: &[Directive] = &[
         "dbfilename",
         |c| c.dbfilename.clone(),
         |c, w| {
-            let name = one(w)?;
+            let name = single_arg(w)?;
             if name.is_empty() || name.contains('/') {
                 return Err("dbfilename can't be a path, just a filename".into());
             }
@@ -198,7 +198,7 @@ const GENERAL: &[Directive] = &[
         "appendfsync",
         |c| c.aof.fsync.name().to_owned(),
         |c, w| {
-            c.aof.fsync = Fsync::parse(one(w)?)
+            c.aof.fsync = Fsync::parse(single_arg(w)?)
                 .ok_or("argument(s) must be one of the following: everysec, always, no")?;
             Ok(())
         },
@@ -240,7 +240,7 @@ const GENERAL: &[Directive] = &[
     ),
     live(
         "requirepass",
-        |c| shown(&c.requirepass),
+        |c| secret_text(&c.requirepass),
         |c, w| maybe(w).map(|v| c.requirepass = v.map(Secret::new)),
     ),
     start(
@@ -296,7 +296,7 @@ const GENERAL: &[Directive] = &[
         ),
         "slaveof",
     ),
-    live("masterauth", |c| shown(&c.masterauth), |c, w| maybe(w).map(|v| c.masterauth = v.map(Secret::new))),
+    live("masterauth", |c| secret_text(&c.masterauth), |c, w| maybe(w).map(|v| c.masterauth = v.map(Secret::new))),
     live(
         "masteruser",
         |c| c.masteruser.clone().unwrap_or_default(),
@@ -306,7 +306,7 @@ const GENERAL: &[Directive] = &[
         live(
             "replica-read-only",
             |c| yes_no_text(c.replica_read_only),
-            |_, w| only(w, "yes", "writable replicas are not supported"),
+            |_, w| require_value(w, "yes", "writable replicas are not supported"),
         ),
         "slave-read-only",
     ),

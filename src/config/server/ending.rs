@@ -4,24 +4,24 @@ use super::directives::{Directive, live};
 use super::values::number;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EndingConfig {
+pub struct ShutdownConfig {
     /// How long to wait for replicas; 0: do not wait.
     pub timeout_s: u64,
-    pub on_interrupt: Words,
-    pub on_terminate: Words,
+    pub on_interrupt: ShutdownOptions,
+    pub on_terminate: ShutdownOptions,
 }
 
-impl Default for EndingConfig {
+impl Default for ShutdownConfig {
     fn default() -> Self {
-        EndingConfig { timeout_s: 10, on_interrupt: Words::default(), on_terminate: Words::default() }
+        ShutdownConfig { timeout_s: 10, on_interrupt: ShutdownOptions::default(), on_terminate: ShutdownOptions::default() }
     }
 }
 
-const SIGNAL_WORDS: [&str; 5] = ["default", "save", "nosave", "now", "force"];
+const SIGNAL_OPTIONS: [&str; 5] = ["default", "save", "nosave", "now", "force"];
 
 /// The options of the SHUTDOWN command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Words {
+pub struct ShutdownOptions {
     /// `None`: save only if save points are configured.
     pub save: Option<bool>,
     /// Do not wait for replicas.
@@ -30,16 +30,16 @@ pub struct Words {
     pub force: bool,
 }
 
-impl Words {
-    fn parse(words: &[String]) -> Result<Words, String> {
-        let mut all = Words::default();
-        let said: Vec<String> =
+impl ShutdownOptions {
+    fn parse(words: &[String]) -> Result<ShutdownOptions, String> {
+        let mut all = ShutdownOptions::default();
+        let tokens: Vec<String> =
             words.iter().flat_map(|word| word.split_whitespace()).map(str::to_ascii_lowercase).collect();
-        let known = |word: &String| SIGNAL_WORDS.contains(&word.as_str());
-        if said.is_empty() || !said.iter().all(known) {
-            return Err(format!("argument(s) must be one of the following: {}", SIGNAL_WORDS.join(", ")));
+        let known = |word: &String| SIGNAL_OPTIONS.contains(&word.as_str());
+        if tokens.is_empty() || !tokens.iter().all(known) {
+            return Err(format!("argument(s) must be one of the following: {}", SIGNAL_OPTIONS.join(", ")));
         }
-        for word in &said {
+        for word in &tokens {
             match word.as_str() {
                 "save" | "nosave" if all.save.is_some_and(|save| save != (word == "save")) => {
                     return Err("shutdown options SAVE and NOSAVE can't be used simultaneously".into());
@@ -74,11 +74,11 @@ pub(super) const ROWS: &[Directive] = &[
     live(
         "shutdown-on-sigint",
         |c| c.ending.on_interrupt.text(),
-        |c, w| Words::parse(w).map(|v| c.ending.on_interrupt = v),
+        |c, w| ShutdownOptions::parse(w).map(|v| c.ending.on_interrupt = v),
     ),
     live(
         "shutdown-on-sigterm",
         |c| c.ending.on_terminate.text(),
-        |c, w| Words::parse(w).map(|v| c.ending.on_terminate = v),
+        |c, w| ShutdownOptions::parse(w).map(|v| c.ending.on_terminate = v),
     ),
 ];

@@ -115,7 +115,7 @@ pub struct ServerConfig {
     /// Whether sentinels may kill or hang this server for a drill: `no`, `yes`, or `local` for sentinels on
     /// this machine only.
     pub enable_drill_command: String,
-    pub ending: ending::EndingConfig,
+    pub ending: ending::ShutdownConfig,
     pub stock: stock::StockConfig,
     pub loglevel: String,
     pub logfile: String,
@@ -188,7 +188,7 @@ impl Default for ServerConfig {
             clients_max_memory: ClientsMemory::Bytes(0),
             enable_debug_command: "local".into(),
             enable_drill_command: "local".into(),
-            ending: ending::EndingConfig::default(),
+            ending: ending::ShutdownConfig::default(),
             stock: stock::StockConfig::default(),
             loglevel: "notice".into(),
             logfile: String::new(),

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn letters_come_back_in_the_order_of_redis() {
+    fn flags_are_formatted_in_redis_order() {
         for (given, shown) in
             [("", ""), ("KEA", "AKE"), ("mEx$", "$xEm"), ("KEg$lshzxetd", "AKE"), ("E", "E")]
         {

@@ -38,10 +38,10 @@ impl OomConfig {
     }
 }
 
-fn set_values(words: &[String]) -> Result<[i32; 3], String> {
+fn set_values(args: &[String]) -> Result<[i32; 3], String> {
     const RANGE: &str = "Invalid oom-score-adj-values, elements must be between -2000 and 2000.";
-    let words: Vec<&str> = words.iter().flat_map(|word| word.split_whitespace()).collect();
-    let [master, replica, child] = words[..] else { return Err("wrong number of arguments".into()) };
+    let args: Vec<&str> = args.iter().flat_map(|word| word.split_whitespace()).collect();
+    let [master, replica, child] = args[..] else { return Err("wrong number of arguments".into()) };
     let mut values = [0; 3];
     for (value, word) in values.iter_mut().zip([master, replica, child]) {
         *value = word.parse().ok().filter(|value| (-2000..=2000).contains(value)).ok_or(RANGE)?;

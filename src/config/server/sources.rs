@@ -43,7 +43,7 @@ const REMEDY: &str = "; run `CONFIG GET *` on a running server to list the suppo
 /// A missing value is typically caused by an unset shell variable.
 const NO_VALUE: &str = "wrong number of arguments: there is no value; use \"\" for an empty value";
 /// List directives that may appear without a value, as in Redis.
-pub(super) const MAY_BE_BARE: [&str; 2] = ["save", "latency-tracking-info-percentiles"];
+pub(super) const VALUE_OPTIONAL: [&str; 2] = ["save", "latency-tracking-info-percentiles"];
 
 impl ServerConfig {
     /// Parses the arguments of `vedette server`: `[file] [-] [--directive value ...]...`. Standard input
@@ -86,9 +86,9 @@ impl ServerConfig {
         // Across all sources, the first `save` replaces the default save points and later ones add to it.
         let mut fresh = true;
         for file in sources {
-            let fail = |why: String| ConfigError {
+            let fail = |reason: String| ConfigError {
                 place: file.to_owned(),
-                what: format!("cannot be read ({why}); the first argument is a configuration file"),
+                what: format!("cannot be read ({reason}); the first argument is a configuration file"),
             };
             let files = read(Path::new(file)).map_err(|error| fail(error.to_string()))?;
             if files.is_empty() {
@@ -201,7 +201,7 @@ impl ServerConfig {
     fn apply(&mut self, name: &str, words: &[String], fresh_save: &mut bool) -> Result<(), String> {
         let directive =
             directives::find(name).ok_or_else(|| format!("unknown directive '{name}'{REMEDY}"))?;
-        if words.is_empty() && !MAY_BE_BARE.contains(&directive.name) {
+        if words.is_empty() && !VALUE_OPTIONAL.contains(&directive.name) {
             return Err(format!("'{name}': {NO_VALUE}"));
         }
         if directive.name == "save" && !std::mem::take(fresh_save) && !words.concat().is_empty() {

@@ -90,31 +90,31 @@ macro_rules! kept {
 
 /// Parses `locale-collate`. Strings are compared bytewise, which matches only `C`, `POSIX` and the empty
 /// locale.
-fn byte_by_byte(words: &[String]) -> Result<String, String> {
-    match text(words)? {
+fn bytewise_locale(args: &[String]) -> Result<String, String> {
+    match text(args)? {
         name if ["", "C", "POSIX"].contains(&name.as_str()) => Ok(name),
         _ => Err("strings are compared byte by byte; only \"\", C and POSIX are supported".into()),
     }
 }
 
-fn text(words: &[String]) -> Result<String, String> {
-    Ok(words.join(" "))
+fn text(args: &[String]) -> Result<String, String> {
+    Ok(args.join(" "))
 }
 
-fn switch(words: &[String]) -> Result<String, String> {
-    yes_no(words).map(yes_no_text)
+fn switch(args: &[String]) -> Result<String, String> {
+    yes_no(args).map(yes_no_text)
 }
 
-fn count(words: &[String]) -> Result<String, String> {
-    number(words, 0, COUNT_MAX).map(|value| value.to_string())
+fn count(args: &[String]) -> Result<String, String> {
+    number(args, 0, COUNT_MAX).map(|value| value.to_string())
 }
 
-fn port(words: &[String]) -> Result<String, String> {
-    number(words, 0, 65_535).map(|value| value.to_string())
+fn port(args: &[String]) -> Result<String, String> {
+    number(args, 0, 65_535).map(|value| value.to_string())
 }
 
-fn host_name(words: &[String]) -> Result<String, String> {
-    let name = words.join(" ");
+fn host_name(args: &[String]) -> Result<String, String> {
+    let name = args.join(" ");
     match name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.')) {
         true => Ok(name),
         false => Err("Hostnames may only contain alphanumeric characters, hyphens or dots".into()),
@@ -271,13 +271,13 @@ pub(super) const ROWS: &[Directive] = &[
     kept!(live, "tls-session-cache-size", "20480", count),
     kept!(live, "tls-session-cache-timeout", "300", count),
     // Present in the redis.conf of Redis 7.2.
-    kept!(start, "locale-collate", "", byte_by_byte),
+    kept!(start, "locale-collate", "", bytewise_locale),
     kept!(start, "cluster-announce-human-nodename", "", text),
     // Valid only in a file. As in Redis, CONFIG GET does not show their values.
     start(
         "rename-command",
         |_| String::new(),
-        |c, words| match words {
+        |c, args| match args {
             [old, new] => {
                 c.stock.renames.push((old.clone(), new.clone()));
                 Ok(())
@@ -288,7 +288,7 @@ pub(super) const ROWS: &[Directive] = &[
     start(
         "loadmodule",
         |_| String::new(),
-        |_, words| Err(format!("modules are not supported, so '{}' cannot be loaded", words.join(" "))),
+        |_, args| Err(format!("modules are not supported, so '{}' cannot be loaded", args.join(" "))),
     ),
 ];
 
@@ -375,7 +375,7 @@ jemalloc-bg-thread yes
     const NEWER: &str = "set-max-listpack-entries 128\nset-max-listpack-value 64\nlocale-collate \"\"\n";
 
     #[test]
-    fn the_file_that_debian_ships_is_taken_as_it_is() {
+    fn debian_redis_conf_is_accepted_unmodified() {
         let mut config = ServerConfig::default();
         config.apply_text(DEBIAN, "redis.conf").unwrap();
         config.apply_text(NEWER, "redis.conf").unwrap();

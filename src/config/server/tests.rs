@@ -1,12 +1,12 @@
 //! Tests for directives given in files and flags.
 
-use super::sources::MAY_BE_BARE;
+use super::sources::VALUE_OPTIONAL;
 use super::*;
 use std::path::Path;
 
-fn arguments(words: &[&str]) -> Result<ServerConfig, ConfigError> {
-    let words: Vec<String> = words.iter().map(|&word| word.to_owned()).collect();
-    ServerConfig::from_arguments(&words, |path| {
+fn arguments(args: &[&str]) -> Result<ServerConfig, ConfigError> {
+    let args: Vec<String> = args.iter().map(|&word| word.to_owned()).collect();
+    ServerConfig::from_arguments(&args, |path| {
         let text = "# comment\nport 7000\nsave 60 1\nsave 900 2\n\nmaxmemory 1gb\nrequirepass \"a b\"\n";
         Ok(vec![ConfigFile::new(path, text.to_owned())])
     })
@@ -29,7 +29,7 @@ fn flags_win_over_the_file() {
 }
 
 #[test]
-fn mistakes_are_named_with_their_place() {
+fn errors_name_their_location() {
     let error = |text: &str| ServerConfig::default().apply_text(text, "r.conf").unwrap_err().to_string();
     assert!(
         error("port 1\nprot 2").starts_with("r.conf line 2: unknown directive 'prot'"),
@@ -48,25 +48,25 @@ fn mistakes_are_named_with_their_place() {
 
 /// An unset shell variable must not leave the server without a password.
 #[test]
-fn a_missing_value_is_a_mistake_and_an_empty_one_is_none() {
-    for directive in DIRECTIVES.iter().filter(|row| !MAY_BE_BARE.contains(&row.name)) {
+fn missing_value_is_an_error_and_empty_value_unsets() {
+    for directive in DIRECTIVES.iter().filter(|row| !VALUE_OPTIONAL.contains(&row.name)) {
         let error = ServerConfig::default().apply_text(directive.name, "r.conf").unwrap_err().to_string();
         assert!(error.contains(directive.name) && error.contains("wrong number of arguments"), "{error}");
     }
-    for words in [&["--requirepass"][..], &["--requirepass", "--port", "1"], &["--requirepass", " "]] {
-        let error = arguments(words).unwrap_err().to_string();
+    for args in [&["--requirepass"][..], &["--requirepass", "--port", "1"], &["--requirepass", " "]] {
+        let error = arguments(args).unwrap_err().to_string();
         assert!(error.starts_with("--requirepass: "), "{error}");
     }
     assert_eq!(arguments(&["my.conf", "--requirepass", ""]).unwrap().requirepass, None);
     let twice = arguments(&["my.conf", "--requirepass-file", "x"]).unwrap_err().to_string();
     assert!(twice.contains("keep it in one place") && !twice.contains("a b"), "{twice}");
-    for words in [&["--save", ""][..], &["--save"]] {
-        assert_eq!(arguments(words).unwrap().save, []);
+    for args in [&["--save", ""][..], &["--save"]] {
+        assert_eq!(arguments(args).unwrap().save, []);
     }
 }
 
 #[test]
-fn standard_input_stands_between_the_file_and_flags() {
+fn stdin_overrides_file_and_flags_override_stdin() {
     let read = |path: &Path| {
         let text = if path == Path::new("-") { "hz 30\ntimeout 3" } else { "hz 20\ntimeout 2\nport 2" };
         Ok(vec![ConfigFile::new(path, text.to_owned())])
@@ -77,15 +77,15 @@ fn standard_input_stands_between_the_file_and_flags() {
         ("my.conf - --timeout 4", 2, true),
         ("my.conf --timeout 4 -", 2, true),
     ] {
-        let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-        let config = ServerConfig::from_arguments(&words, read).unwrap();
+        let args: Vec<String> = line.split(' ').map(str::to_owned).collect();
+        let config = ServerConfig::from_arguments(&args, read).unwrap();
         assert_eq!((config.port, config.hz, config.timeout_s), (port, 30, 4), "{line}");
         assert_eq!(config.file.is_some(), is_from_file, "{line}");
     }
 }
 
 #[test]
-fn an_include_takes_every_file_that_it_means() {
+fn include_reads_all_matching_files() {
     let read = |path: &Path| match path.to_str() {
         Some("my.conf") => Ok(vec![ConfigFile::new(path, "include none/*\ninclude some/*\n".to_owned())]),
         Some("some/*") => Ok(["hz 20\nport 7", "hz 30"]
@@ -100,12 +100,12 @@ fn an_include_takes_every_file_that_it_means() {
 }
 
 #[test]
-fn passwords_are_in_no_debug_text_and_no_error() {
+fn passwords_never_appear_in_debug_output_or_errors() {
     let canary = "canary-7f3a";
-    let words = |text: &str| text.split(' ').map(str::to_owned).collect::<Vec<_>>();
+    let args = |text: &str| text.split(' ').map(str::to_owned).collect::<Vec<_>>();
     let read = |_: &Path| Ok(Vec::new());
     let line = format!("--requirepass {canary} --masterauth {canary}");
-    let config = ServerConfig::from_arguments(&words(&line), read).unwrap();
+    let config = ServerConfig::from_arguments(&args(&line), read).unwrap();
     assert_eq!(config.requirepass.as_ref().map(Secret::expose), Some(canary));
     let text = format!("{config:?}");
     assert!(text.contains("redacted") && !text.contains(canary), "{text}");
@@ -119,7 +119,7 @@ fn passwords_are_in_no_debug_text_and_no_error() {
 }
 
 #[test]
-fn every_row_reads_back_what_it_says() {
+fn every_directive_round_trips() {
     for directive in DIRECTIVES {
         let mut config = ServerConfig::default();
         let text = (directive.get)(&config);
@@ -127,9 +127,9 @@ fn every_row_reads_back_what_it_says() {
         if ["user", "rename-command", "loadmodule"].contains(&directive.name) {
             continue;
         }
-        let words = if text.is_empty() { vec![""] } else { text.split_whitespace().collect() };
-        let words: Vec<String> = words.into_iter().map(str::to_owned).collect();
-        (directive.set)(&mut config, &words).unwrap_or_else(|why| panic!("{}: {why}", directive.name));
+        let args = if text.is_empty() { vec![""] } else { text.split_whitespace().collect() };
+        let args: Vec<String> = args.into_iter().map(str::to_owned).collect();
+        (directive.set)(&mut config, &args).unwrap_or_else(|why| panic!("{}: {why}", directive.name));
         assert_eq!((directive.get)(&config), text, "{}", directive.name);
     }
 }

@@ -4,7 +4,7 @@ use super::ServerConfig;
 use super::directives::{Directive, live, start};
 use super::values::{choice, maybe, number, yes_no, yes_no_text};
 use crate::config::tls::{AuthClients, ClientFiles, ServerFiles, VerifyName};
-use crate::config::tls_rules::{TlsRules, Versions, newest_suites, older_suites};
+use crate::config::tls_rules::{TlsRules, Versions, parse_tls13_suites, parse_tls12_suites};
 use std::path::PathBuf;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -12,8 +12,8 @@ pub struct TlsConfig {
     pub rules: TlsRules,
     /// The configured text of this and the next two directives, kept for CONFIG GET.
     protocols: String,
-    older_suites: String,
-    newest_suites: String,
+    tls12_ciphers: String,
+    tls13_ciphers: String,
     /// A directory of CA certificates, as an alternative to a single file.
     pub ca_dir: Option<PathBuf>,
     pub(crate) verify_name: VerifyName,
@@ -133,21 +133,21 @@ pub(super) const ROWS: &[Directive] = &[
     ),
     live(
         "tls-ciphers",
-        |c| c.tls.older_suites.clone(),
+        |c| c.tls.tls12_ciphers.clone(),
         |c, w| {
             let text = w.join(" ");
-            c.tls.rules.suites[0] = older_suites(&text)?;
-            c.tls.older_suites = text;
+            c.tls.rules.suites[0] = parse_tls12_suites(&text)?;
+            c.tls.tls12_ciphers = text;
             Ok(())
         },
     ),
     live(
         "tls-ciphersuites",
-        |c| c.tls.newest_suites.clone(),
+        |c| c.tls.tls13_ciphers.clone(),
         |c, w| {
             let text = w.join(" ");
-            c.tls.rules.suites[1] = newest_suites(&text)?;
-            c.tls.newest_suites = text;
+            c.tls.rules.suites[1] = parse_tls13_suites(&text)?;
+            c.tls.tls13_ciphers = text;
             Ok(())
         },
     ),

@@ -2,7 +2,7 @@
 
 use super::ServerConfig;
 use super::directives::{Directive, start};
-use super::values::{maybe, one};
+use super::values::{maybe, single_arg};
 use std::path::PathBuf;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub struct UnixConfig {
 
 fn set_mode(config: &mut ServerConfig, words: &[String]) -> Result<(), String> {
     let mode =
-        u32::from_str_radix(one(words)?, 8).map_err(|_| "argument couldn't be parsed as an octal number")?;
+        u32::from_str_radix(single_arg(words)?, 8).map_err(|_| "argument couldn't be parsed as an octal number")?;
     if mode > 0o777 {
         return Err("argument must be between 0 and 777 inclusive".into());
     }

@@ -38,8 +38,8 @@ impl OutputLimit {
 
 pub(super) const CLASSES: [&str; 3] = ["normal", "replica", "pubsub"];
 
-pub(super) fn one(words: &[String]) -> Result<&str, String> {
-    match words {
+pub(super) fn single_arg(args: &[String]) -> Result<&str, String> {
+    match args {
         [word] => Ok(word),
         _ => Err("wrong number of arguments: expected one value".into()),
     }
@@ -47,12 +47,12 @@ pub(super) fn one(words: &[String]) -> Result<&str, String> {
 
 /// Parses one argument, mapping an empty string to `None`. A missing argument is an error so that it cannot
 /// clear a password.
-pub(super) fn maybe(words: &[String]) -> Result<Option<String>, String> {
-    one(words).map(|word| (!word.is_empty()).then(|| word.to_owned()))
+pub(super) fn maybe(args: &[String]) -> Result<Option<String>, String> {
+    single_arg(args).map(|word| (!word.is_empty()).then(|| word.to_owned()))
 }
 
-pub(super) fn yes_no(words: &[String]) -> Result<bool, String> {
-    match one(words)?.to_ascii_lowercase().as_str() {
+pub(super) fn yes_no(args: &[String]) -> Result<bool, String> {
+    match single_arg(args)?.to_ascii_lowercase().as_str() {
         "yes" => Ok(true),
         "no" => Ok(false),
         _ => Err("argument must be 'yes' or 'no'".into()),
@@ -63,8 +63,8 @@ pub(super) fn yes_no_text(value: bool) -> String {
     if value { "yes" } else { "no" }.into()
 }
 
-pub(super) fn number(words: &[String], min: i64, max: i64) -> Result<i64, String> {
-    let value: i64 = one(words)?.parse().map_err(|_| "argument couldn't be parsed into an integer")?;
+pub(super) fn number(args: &[String], min: i64, max: i64) -> Result<i64, String> {
+    let value: i64 = single_arg(args)?.parse().map_err(|_| "argument couldn't be parsed into an integer")?;
     if (min..=max).contains(&value) {
         Ok(value)
     } else {
@@ -73,8 +73,8 @@ pub(super) fn number(words: &[String], min: i64, max: i64) -> Result<i64, String
 }
 
 /// `100`, `1k` (1000), `1kb` (1024), `2mb`, `3g`, `3gb`.
-pub(super) fn bytes(words: &[String]) -> Result<u64, String> {
-    let text = one(words)?.to_ascii_lowercase();
+pub(super) fn bytes(args: &[String]) -> Result<u64, String> {
+    let text = single_arg(args)?.to_ascii_lowercase();
     let split = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (digits, unit) = text.split_at(split);
     let factor: u64 = match unit {
@@ -95,8 +95,8 @@ pub(super) fn bytes(words: &[String]) -> Result<u64, String> {
 }
 
 /// Parses a memory size from `min` to `max` bytes.
-pub(super) fn size(words: &[String], min: u64, max: u64) -> Result<u64, String> {
-    let value = bytes(words)?;
+pub(super) fn size(args: &[String], min: u64, max: u64) -> Result<u64, String> {
+    let value = bytes(args)?;
     if (min..=max).contains(&value) {
         Ok(value)
     } else {
@@ -114,11 +114,11 @@ pub enum ClientsMemory {
 }
 
 impl ClientsMemory {
-    pub(super) fn parse(words: &[String]) -> Result<Self, String> {
-        match one(words)?.strip_suffix('%').map(str::parse) {
+    pub(super) fn parse(args: &[String]) -> Result<Self, String> {
+        match single_arg(args)?.strip_suffix('%').map(str::parse) {
             Some(Ok(percent @ 0..=100)) => Ok(ClientsMemory::Percent(percent)),
             Some(_) => Err("argument must be a memory or percent value, such as 100mb or 5%".into()),
-            None => bytes(words)
+            None => bytes(args)
                 .map(ClientsMemory::Bytes)
                 .map_err(|_| "argument must be a memory or percent value, such as 100mb or 5%".into()),
         }
@@ -132,13 +132,13 @@ impl ClientsMemory {
     }
 }
 
-pub(super) fn save_points(words: &[String]) -> Result<Vec<SavePoint>, String> {
+pub(super) fn save_points(args: &[String]) -> Result<Vec<SavePoint>, String> {
     const WANT: &str = "Invalid save parameters: expected pairs of <seconds> <changes>, or \"\" for none";
-    let words: Vec<&str> = words.iter().flat_map(|word| word.split_whitespace()).collect();
-    if !words.len().is_multiple_of(2) {
+    let args: Vec<&str> = args.iter().flat_map(|word| word.split_whitespace()).collect();
+    if !args.len().is_multiple_of(2) {
         return Err(WANT.into());
     }
-    words
+    args
         .chunks_exact(2)
         .map(|pair| match (pair[0].parse(), pair[1].parse()) {
             (Ok(seconds), Ok(changes)) if seconds >= 1 => Ok(SavePoint { seconds, changes }),
@@ -148,18 +148,18 @@ pub(super) fn save_points(words: &[String]) -> Result<Vec<SavePoint>, String> {
 }
 
 pub(super) fn save_text(points: &[SavePoint]) -> String {
-    let words: Vec<String> =
+    let args: Vec<String> =
         points.iter().map(|point| format!("{} {}", point.seconds, point.changes)).collect();
-    words.join(" ")
+    args.join(" ")
 }
 
 /// Groups of `class hard soft seconds`.
-pub(super) fn output_limits(limits: &mut [OutputLimit; 3], words: &[String]) -> Result<(), String> {
+pub(super) fn output_limits(limits: &mut [OutputLimit; 3], args: &[String]) -> Result<(), String> {
     let mut next = *limits;
-    if words.is_empty() || !words.len().is_multiple_of(4) {
+    if args.is_empty() || !args.len().is_multiple_of(4) {
         return Err("Wrong number of arguments in buffer limit configuration.".into());
     }
-    for group in words.chunks_exact(4) {
+    for group in args.chunks_exact(4) {
         let name = if group[0] == "slave" { "replica" } else { &group[0] };
         let class = CLASSES
             .iter()
@@ -189,8 +189,8 @@ pub(super) fn output_limits_text(limits: &[OutputLimit; 3]) -> String {
     groups.join(" ")
 }
 
-pub(super) fn choice(words: &[String], allowed: &[&str]) -> Result<String, String> {
-    let word = one(words)?.to_ascii_lowercase();
+pub(super) fn choice(args: &[String], allowed: &[&str]) -> Result<String, String> {
+    let word = single_arg(args)?.to_ascii_lowercase();
     if allowed.contains(&word.as_str()) {
         Ok(word)
     } else {

@@ -31,21 +31,21 @@ pub(super) fn read<T: DeserializeOwned>(text: &str, file: &str) -> Result<T, Vec
             && let Err(error) = serde_yaml::from_str::<IgnoredAny>(text)
         {
             // A syntax error has no key path.
-            let (at, message) = (position(&error), bare(&error, ""));
+            let (at, message) = (position(&error), strip_location(&error, ""));
             return Err(vec![ConfigError { at, key: String::new(), message }]);
         }
-        let path = watch.place();
-        let message = bare(&error, &path);
+        let path = watch.current_path();
+        let message = strip_location(&error, &path);
         // A key that is missing only because it was skipped has already been reported.
-        let follows = named(&message, "missing field `").is_some_and(|key| watch.leaves_out(&path, key));
-        if !follows {
-            errors.push(complaint(text, &path, &error, &message, file));
+        let already_reported = key_after_prefix(&message, "missing field `").is_some_and(|key| watch.is_skipped(&path, key));
+        if !already_reported {
+            errors.push(to_config_error(text, &path, &error, &message, file));
         }
         if path.is_empty() {
             break;
         }
         // Skip this key so that the next pass finds the next error.
-        watch.leave_out(path);
+        watch.skip(path);
     }
     Err(errors)
 }
@@ -68,7 +68,7 @@ fn position(error: &serde_yaml::Error) -> Option<(usize, usize)> {
 }
 
 /// The parser's message without its path and position, which often refer to the parent key.
-fn bare(error: &serde_yaml::Error, path: &str) -> String {
+fn strip_location(error: &serde_yaml::Error, path: &str) -> String {
     let mut message = error.to_string();
     if let Some((line, column)) = position(error)
         && let Some(end) = message.find(&format!(" at line {line} column {column}"))
@@ -82,12 +82,12 @@ fn bare(error: &serde_yaml::Error, path: &str) -> String {
 }
 
 /// Extracts the key name that follows `start` in a serde message.
-fn named<'a>(message: &'a str, start: &str) -> Option<&'a str> {
+fn key_after_prefix<'a>(message: &'a str, start: &str) -> Option<&'a str> {
     message.strip_prefix(start)?.split('`').next()
 }
 
 /// Suggests the closest key. serde's own message lists every valid key, which is too long to read.
-fn unknown(message: &str, key: &str) -> String {
+fn unknown_field_message(message: &str, key: &str) -> String {
     const LISTED_MAX: usize = 8;
     const ALIKE: f64 = 0.8;
     let names: Vec<&str> = message.split('`').skip(3).step_by(2).collect();
@@ -100,12 +100,12 @@ fn unknown(message: &str, key: &str) -> String {
     }
 }
 
-fn complaint(text: &str, path: &str, error: &serde_yaml::Error, message: &str, file: &str) -> ConfigError {
+fn to_config_error(text: &str, path: &str, error: &serde_yaml::Error, message: &str, file: &str) -> ConfigError {
     let at = place::find(text, path, 0);
-    if let Some(key) = named(message, "unknown field `") {
+    if let Some(key) = key_after_prefix(message, "unknown field `") {
         // The message already names the key.
         let above = path.strip_suffix(key).unwrap_or(path).trim_end_matches('.');
-        return ConfigError { at, key: above.to_owned(), message: unknown(message, key) };
+        return ConfigError { at, key: above.to_owned(), message: unknown_field_message(message, key) };
     }
     if let (true, Some((line, _))) = (message.starts_with("duplicate field"), at) {
         let message = format!("duplicate key, first set on line {line}; remove one of the two");
@@ -114,12 +114,12 @@ fn complaint(text: &str, path: &str, error: &serde_yaml::Error, message: &str, f
     let whole = if path.is_empty() { format!("; is it a {file}?") } else { String::new() };
     // A missing top-level key has no meaningful position.
     let at = at.or_else(|| position(error).filter(|_| !message.starts_with("missing field")));
-    ConfigError { at, key: path.to_owned(), message: in_words(bounded(message, &whole), path) }
+    ConfigError { at, key: path.to_owned(), message: describe_expected_type(elide_long_value(message, &whole), path) }
 }
 
 /// Elides a quoted value unless it is a single short word. The parser quotes the offending text, which may be
 /// a whole file of another kind, including its passwords.
-fn bounded(message: &str, whole: &str) -> String {
+fn elide_long_value(message: &str, whole: &str) -> String {
     const WORD_BYTES_MAX: usize = 80;
     const QUOTE: &str = "string \"";
     let Some(start) = message.find(QUOTE).map(|at| at + QUOTE.len()) else { return message.to_owned() };
@@ -134,7 +134,7 @@ fn bounded(message: &str, whole: &str) -> String {
 }
 
 /// Replaces Rust type names such as `u64` with plain descriptions, taking the unit from the key name.
-fn in_words(message: String, path: &str) -> String {
+fn describe_expected_type(message: String, path: &str) -> String {
     let Some((found, kind)) = message.rsplit_once(", expected ") else { return message };
     let key = path.rsplit('.').next().unwrap_or(path);
     let wanted = match kind {

@@ -1,7 +1,7 @@
 //! Finds the position of a key in YAML text. The parser reports positions only in errors, so the search walks
 //! to the key and fails there on purpose.
 
-use super::watch::below;
+use super::watch::child_path;
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use std::cell::Cell;
 use std::fmt;
@@ -31,7 +31,7 @@ impl Walk<'_> {
     }
 
     /// Whether the wanted key is below the current path.
-    fn leads_there(&self) -> bool {
+    fn is_ancestor_of_wanted(&self) -> bool {
         self.wanted.strip_prefix(self.here.as_str()).is_some_and(|rest| rest.starts_with(['.', '[']))
     }
 }
@@ -58,7 +58,7 @@ impl<'de> Visitor<'de> for Walk<'_> {
         }
         while let Some(here) = map.next_key_seed(Key(&self))? {
             let next = self.to(here);
-            if next.leads_there() {
+            if next.is_ancestor_of_wanted() {
                 map.next_value_seed(next)?;
             } else {
                 map.next_value::<IgnoredAny>()?;
@@ -74,7 +74,7 @@ impl<'de> Visitor<'de> for Walk<'_> {
         for index in 0.. {
             let next = self.to(format!("{}[{index}]", self.here));
             self.found.set(next.here == self.wanted);
-            let more = if self.found.get() || next.leads_there() {
+            let more = if self.found.get() || next.is_ancestor_of_wanted() {
                 items.next_element_seed(next)?.is_some()
             } else {
                 items.next_element::<IgnoredAny>()?.is_some()
@@ -107,7 +107,7 @@ impl Visitor<'_> for Key<'_, '_> {
     }
 
     fn visit_str<E: Error>(self, key: &str) -> Result<String, E> {
-        let here = below(&self.0.here, key);
+        let here = child_path(&self.0.here, key);
         if here == self.0.wanted {
             let Some(passed) = self.0.passed.get().checked_sub(1) else {
                 self.0.found.set(true);
@@ -124,7 +124,7 @@ mod tests {
     use super::find;
 
     #[test]
-    fn keys_and_items_are_found_where_they_stand() {
+    fn finds_positions_of_keys_and_items() {
         let text = "a: 1\nb:\n  - c: 2\n    d: { e: [3, { f: 4 }] }\n  - 5\na: 6\n";
         for (wanted, passed, at) in [
             ("a", 0, Some((1, 1))),

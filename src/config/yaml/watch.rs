@@ -11,7 +11,7 @@ use std::fmt;
 pub(super) struct Watch {
     /// Full paths of the keys being read. After an error, the last one is the key that failed.
     open: RefCell<Vec<String>>,
-    left_out: BTreeSet<String>,
+    skipped: BTreeSet<String>,
 }
 
 impl Watch {
@@ -21,16 +21,16 @@ impl Watch {
     }
 
     /// The current path, such as `masters[0].name`. Empty at the top level.
-    pub(super) fn place(&self) -> String {
+    pub(super) fn current_path(&self) -> String {
         self.open.borrow().last().cloned().unwrap_or_default()
     }
 
-    pub(super) fn leave_out(&mut self, path: String) {
-        self.left_out.insert(path);
+    pub(super) fn skip(&mut self, path: String) {
+        self.skipped.insert(path);
     }
 
-    pub(super) fn leaves_out(&self, place: &str, key: &str) -> bool {
-        self.left_out.contains(&below(place, key))
+    pub(super) fn is_skipped(&self, place: &str, key: &str) -> bool {
+        self.skipped.contains(&child_path(place, key))
     }
 
     fn enter(&self, path: String) {
@@ -42,7 +42,7 @@ impl Watch {
     }
 }
 
-pub(super) fn below(place: &str, key: &str) -> String {
+pub(super) fn child_path(place: &str, key: &str) -> String {
     if place.is_empty() { key.to_owned() } else { format!("{place}.{key}") }
 }
 
@@ -144,8 +144,8 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Watched<'_, A> {
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, A::Error> {
         while let Some(key) = self.inner.next_key::<String>()? {
-            let path = below(&self.watch.place(), &key);
-            if self.watch.left_out.contains(&path) {
+            let path = child_path(&self.watch.current_path(), &key);
+            if self.watch.skipped.contains(&path) {
                 self.inner.next_value::<IgnoredAny>()?;
                 continue;
             }
@@ -174,9 +174,9 @@ impl<'de, A: SeqAccess<'de>> SeqAccess<'de> for Items<'_, A> {
 
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, A::Error> {
         loop {
-            let path = format!("{}[{}]", self.watch.place(), self.next);
+            let path = format!("{}[{}]", self.watch.current_path(), self.next);
             self.next += 1;
-            if !self.watch.left_out.contains(&path) {
+            if !self.watch.skipped.contains(&path) {
                 self.watch.enter(path);
                 let item = self.inner.next_element_seed(Watched { inner: seed, watch: self.watch })?;
                 self.watch.leave();

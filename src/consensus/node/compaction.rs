@@ -16,9 +16,9 @@ impl Consensus {
     pub fn snapshot_due(&self) -> bool {
         let behind = self.applied.saturating_sub(self.snapshot().index);
         let wanted = behind > 0 && self.node.store().snapshot_wanted();
-        let may_be = !self.ended && !self.members.is_joint() && self.applied >= self.compact_next;
+        let is_allowed = !self.ended && !self.members.is_joint() && self.applied >= self.compact_next;
         // An expired non-voter could not start from a snapshot that does not name it.
-        may_be && self.members.contains(self.id) && (wanted || behind >= self.compact_after)
+        is_allowed && self.members.contains(self.id) && (wanted || behind >= self.compact_after)
     }
 
     /// Takes a snapshot and discards the entries up to `index`. `state` is the result of applying them. Does

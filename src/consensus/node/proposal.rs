@@ -27,10 +27,10 @@ impl Consensus {
         actions: &mut Vec<Action>,
     ) -> Result<u64, ProposeError> {
         if !self.ended {
-            self.pass_time(now, actions);
+            self.advance_time(now, actions);
         }
-        let index = self.take(data);
-        self.carry_on(actions);
+        let index = self.append_proposal(data);
+        self.process_ready(actions);
         index
     }
 
@@ -42,15 +42,15 @@ impl Consensus {
         actions: &mut Vec<Action>,
     ) -> Vec<Result<u64, ProposeError>> {
         if !self.ended {
-            self.pass_time(now, actions);
+            self.advance_time(now, actions);
         }
-        let indexes = all.into_iter().map(|data| self.take(data)).collect();
-        self.carry_on(actions);
+        let indexes = all.into_iter().map(|data| self.append_proposal(data)).collect();
+        self.process_ready(actions);
         indexes
     }
 
     /// Appends to the leader's log. The next `Ready` batch persists and sends the entry.
-    fn take(&mut self, data: Vec<u8>) -> Result<u64, ProposeError> {
+    fn append_proposal(&mut self, data: Vec<u8>) -> Result<u64, ProposeError> {
         if self.ended || self.role() != Role::Leader {
             return Err(ProposeError::NotLeader { leader: self.leader() });
         }
@@ -77,7 +77,7 @@ impl Consensus {
         if entry.len() > MAX_PROPOSAL {
             return Err(ProposeError::TooLarge { bytes: entry.len() }.into());
         }
-        self.pass_time(now, actions);
+        self.advance_time(now, actions);
         if self.role() != Role::Leader {
             return Err(ProposeError::NotLeader { leader: self.leader() }.into());
         }
@@ -85,12 +85,12 @@ impl Consensus {
         if self.node.raft.has_pending_conf() || self.members.is_joint() {
             return Err(ChangeError::Unsettled);
         }
-        if let Some(fault) = change.fault(&self.members, self.id) {
+        if let Some(fault) = change.validation_error(&self.members, self.id) {
             return Err(ChangeError::Invalid(fault));
         }
-        self.node.propose_conf_change(entry, change.for_crate()).map_err(|_| ProposeError::Busy)?;
+        self.node.propose_conf_change(entry, change.to_conf_change()).map_err(|_| ProposeError::Busy)?;
         let index = self.node.raft.raft_log.last_index();
-        self.carry_on(actions);
+        self.process_ready(actions);
         Ok(index)
     }
 }

@@ -22,7 +22,7 @@ use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
 impl Consensus {
     /// Turns all pending `Ready` batches into actions.
-    pub(super) fn carry_on(&mut self, actions: &mut Vec<Action>) {
+    pub(super) fn process_ready(&mut self, actions: &mut Vec<Action>) {
         while !self.ended && self.node.has_ready() {
             let mut ready = self.node.ready();
             let mut snapshots_to = Vec::new();
@@ -72,8 +72,8 @@ impl Consensus {
                 self.apply(light.take_committed_entries(), actions);
             }
             self.finish_batch(snapshots_to);
-            self.follow_standing();
-            self.report_standing(actions);
+            self.refresh_election_timeout();
+            self.report_role_change(actions);
         }
     }
 
@@ -170,10 +170,10 @@ impl Consensus {
         }
     }
 
-    fn report_standing(&mut self, actions: &mut Vec<Action>) {
-        let standing = self.current_standing();
-        if standing != self.standing {
-            self.standing = standing;
+    fn report_role_change(&mut self, actions: &mut Vec<Action>) {
+        let standing = self.current_role_state();
+        if standing != self.role_state {
+            self.role_state = standing;
             let (role, term, leader) = standing;
             actions.push(Action::RoleChanged { role, term, leader });
         }

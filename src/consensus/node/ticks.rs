@@ -1,7 +1,7 @@
 //! Drives the raft crate's clock: runs due ticks, computes the next wakeup, and overrides the crate's
 //! election timeouts.
 
-use super::{Consensus, Standing};
+use super::{Consensus, RoleState};
 use crate::consensus::pace::{FOLLOWER_TICKS, HEARTBEAT_TICKS};
 use crate::consensus::{Action, Role};
 use crate::stdx::time::{Instant, Now};
@@ -34,11 +34,11 @@ impl Consensus {
         until.clamp(1, most)
     }
 
-    pub(super) fn pass_time(&mut self, now: Now, actions: &mut Vec<Action>) {
+    pub(super) fn advance_time(&mut self, now: Now, actions: &mut Vec<Action>) {
         self.now = now.mono;
         for _ in 0..self.pace.due(now.mono) {
             // The crate needs its entries to be stable before the next tick.
-            self.carry_on(actions);
+            self.process_ready(actions);
             if self.role() == Role::Leader {
                 self.postpone_quorum_check();
             } else if self.writes.any_pending() {
@@ -46,15 +46,15 @@ impl Consensus {
                 continue;
             }
             let was_candidate = self.node.raft.state == StateRole::Candidate;
-            let stirred = self.node.tick();
-            if stirred && was_candidate {
+            let has_ready = self.node.tick();
+            if has_ready && was_candidate {
                 self.timeouts.election_failed();
             }
-            if stirred && self.role() != Role::Leader {
+            if has_ready && self.role() != Role::Leader {
                 // A campaign started, possibly with the same role, term and leader as the previous one.
                 self.draw_timeout();
             }
-            self.follow_standing();
+            self.refresh_election_timeout();
         }
         let limit = self.timeouts.follower();
         if self.role() == Role::Leader && self.writes.lags_followers(now.mono, self.commit_index(), limit) {
@@ -86,8 +86,8 @@ impl Consensus {
 
     /// Picks a new election timeout if the role, term or leader changed. Always overrides the timeout that
     /// the crate chose with the system RNG.
-    pub(super) fn follow_standing(&mut self) {
-        if self.current_standing() != self.drawn_for {
+    pub(super) fn refresh_election_timeout(&mut self) {
+        if self.current_role_state() != self.drawn_for {
             // Cancel a pending snapshot request: a new leader may have a shorter log, and this node accepts
             // no entries while it waits. The caller requests it again if needed.
             self.node.raft.pending_request_snapshot = 0;
@@ -102,7 +102,7 @@ impl Consensus {
 
     pub(super) fn draw_timeout(&mut self) {
         self.timeout = self.pace.draw();
-        self.drawn_for = self.current_standing();
+        self.drawn_for = self.current_role_state();
         self.set_timeout();
     }
 
@@ -111,7 +111,7 @@ impl Consensus {
         self.node.raft.set_randomized_election_timeout(ticks);
     }
 
-    pub(super) fn current_standing(&self) -> Standing {
+    pub(super) fn current_role_state(&self) -> RoleState {
         (self.role(), self.term(), self.leader())
     }
 }

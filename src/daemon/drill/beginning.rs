@@ -1,7 +1,7 @@
 //! The check before a drill starts: returns the group's status, or the reason why the drill cannot start.
 
-use super::conduct::Order;
-use super::{Field, POLL, witness};
+use super::conduct::DrillPlan;
+use super::{DrillTarget, POLL, witness};
 use crate::daemon::clock;
 use crate::model::drill::Scorecard;
 use crate::model::status::GroupStatus;
@@ -11,7 +11,7 @@ use std::time::Duration;
 const READY_WITHIN: Duration = Duration::from_secs(10);
 
 /// Waits until a sentinel with quorum contact reports the group as healthy, and returns that status.
-pub(super) async fn look(field: &Field, began: Instant) -> Result<GroupStatus, String> {
+pub(super) async fn wait_for_healthy_group(field: &DrillTarget, began: Instant) -> Result<GroupStatus, String> {
     let mut why = "no sentinel with quorum contact answers".to_owned();
     while clock::mono().since(began) < READY_WITHIN {
         if let Some(status) = witness::fresh_status(field).await {
@@ -29,7 +29,7 @@ pub(super) async fn look(field: &Field, began: Instant) -> Result<GroupStatus, S
 }
 
 /// The scorecard of a drill that never started. It has no master and no results.
-pub(super) fn never_begun(field: &Field, order: &Order, began: Now, why: &str) -> Scorecard {
+pub(super) fn not_started_scorecard(field: &DrillTarget, order: &DrillPlan, began: Now, why: &str) -> Scorecard {
     Scorecard {
         name: order.name.clone(),
         live: order.live,
@@ -44,7 +44,7 @@ pub(super) fn never_begun(field: &Field, order: &Order, began: Now, why: &str) -
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::daemon::drill::{Hand, conduct};
+    use crate::daemon::drill::{FaultInjector, run_drill};
     use crate::model::Address;
     use crate::model::drill::{Scenario, Verdict};
     use crate::sentinel::decision::{Decision, Entry};
@@ -53,7 +53,7 @@ mod tests {
 
     struct Idle;
 
-    impl Hand for Idle {
+    impl FaultInjector for Idle {
         async fn fault(&mut self, _: &Address) -> Result<String, String> {
             Err("nothing may be done".to_owned())
         }
@@ -65,8 +65,8 @@ mod tests {
 
     /// A placeholder master with port 0 would make the Raft log entry undecodable.
     #[tokio::test]
-    async fn a_drill_that_cannot_begin_names_no_master_and_fits_into_the_log() {
-        let order = Order {
+    async fn unstarted_drill_has_no_master_and_can_be_encoded() {
+        let order = DrillPlan {
             id: 1,
             name: "weekly".to_owned(),
             scenario: Scenario::Kill,
@@ -75,10 +75,10 @@ mod tests {
             pace: Duration::ZERO,
             go_back: true,
         };
-        let field = Field::open("m", &[Address::new("127.0.0.1", 1)]);
+        let field = DrillTarget::open("m", &[Address::new("127.0.0.1", 1)]);
         let (progress, _lines) = mpsc::unbounded_channel();
-        let (_abort, wish) = watch::channel(Some("it is late".to_owned()));
-        let card = conduct(&field, &order, &mut Idle, &progress, wish).await;
+        let (_abort, abort_reason) = watch::channel(Some("it is late".to_owned()));
+        let card = run_drill(&field, &order, &mut Idle, &progress, abort_reason).await;
         assert_eq!((card.verdict, &card.old_master), (Verdict::Aborted, &None));
         assert!(card.summary.contains("it is late") && card.live, "{card:?}");
         let decisions = vec![Decision::Drill(DrillDecision::End { card: Box::new(card) })];

@@ -3,12 +3,12 @@
 //!
 //! A number is never resent, even without a reply, so any number found later belongs to exactly one attempt.
 
-use super::discovery::{Discovery, Known};
-use super::{CALL_DEADLINE, CONNECT_DEADLINE, Field};
+use super::discovery::{Discovery, KnownMaster};
+use super::{CALL_DEADLINE, CONNECT_DEADLINE, DrillTarget};
 use crate::daemon::clock;
 use crate::drill::Attempt;
 use crate::model::Address;
-use crate::net::client::{Client, Trouble};
+use crate::net::client::{Client, ClientError};
 use crate::resp::Reply;
 use crate::stdx::time::Instant;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -23,13 +23,13 @@ const WAIT_MS: &str = "200";
 
 /// The canary's write attempts so far.
 #[derive(Debug, Default)]
-pub(super) struct Diary {
+pub(super) struct WriteLog {
     pub(super) attempts: Vec<Attempt>,
     pub(super) servers: Vec<Address>,
-    pub(super) promised: u64,
+    pub(super) confirmed_writes: u64,
 }
 
-impl Diary {
+impl WriteLog {
     fn server(&mut self, address: &Address) -> usize {
         match self.servers.iter().position(|known| known == address) {
             Some(index) => index,
@@ -48,12 +48,12 @@ pub(super) struct Canary {
     pub(super) pause: Duration,
     /// Origin of the recorded timestamps.
     pub(super) zero: Instant,
-    pub(super) diary: Arc<Mutex<Diary>>,
+    pub(super) write_log: Arc<Mutex<WriteLog>>,
 }
 
 /// Ignores lock poisoning: the log is still usable after a panic.
-pub(super) fn open(diary: &Mutex<Diary>) -> MutexGuard<'_, Diary> {
-    diary.lock().unwrap_or_else(PoisonError::into_inner)
+pub(super) fn lock_write_log(write_log: &Mutex<WriteLog>) -> MutexGuard<'_, WriteLog> {
+    write_log.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Canary {
@@ -62,14 +62,14 @@ impl Canary {
     }
 
     /// Writes until `stop` is true.
-    pub(super) async fn sing(self, field: Field, discovery: Arc<Discovery>, stop: watch::Receiver<bool>) {
-        let mut news = discovery.subscribe();
+    pub(super) async fn run(self, field: DrillTarget, discovery: Arc<Discovery>, stop: watch::Receiver<bool>) {
+        let mut master_updates = discovery.subscribe();
         let mut connection: Option<(Address, Client)> = None;
         let mut number = 0;
-        while !*stop.borrow() && open(&self.diary).attempts.len() < ATTEMPTS_MAX {
+        while !*stop.borrow() && lock_write_log(&self.write_log).attempts.len() < ATTEMPTS_MAX {
             let (address, client) = match &mut connection {
                 Some((address, client)) => (address, client),
-                None => match self.connect(&field, &discovery, &mut news).await {
+                None => match self.connect(&field, &discovery, &mut master_updates).await {
                     Some(made) => {
                         let made = connection.insert(made);
                         (&mut made.0, &mut made.1)
@@ -86,7 +86,7 @@ impl Canary {
                 biased;
                 result = self.write(client, &mut attempt) => result.is_ok(),
                 // Like a real client, stop waiting for the old master after +switch-master.
-                () = moved(&mut news, address) => {
+                () = moved(&mut master_updates, address) => {
                     attempt.error.get_or_insert_with(|| "given up at +switch-master".to_owned());
                     false
                 }
@@ -94,13 +94,13 @@ impl Canary {
             if attempt.acknowledged_us.is_some() {
                 attempt.error = None;
             }
-            self.keep(attempt);
+            self.record(attempt);
             if went_well {
                 tokio::time::sleep(self.pause).await;
             } else {
                 let here = connection.take().map(|(address, _)| address);
                 // Reconnect at once if the master changed; otherwise back off.
-                if news.borrow().master == here {
+                if master_updates.borrow().master == here {
                     tokio::time::sleep(AFTER_FAILURE).await;
                 }
             }
@@ -112,43 +112,43 @@ impl Canary {
             number,
             sent_us: self.now_us(),
             acknowledged_us: None,
-            server: open(&self.diary).server(address),
+            server: lock_write_log(&self.write_log).server(address),
             replicas: None,
             error: None,
         }
     }
 
-    fn keep(&self, attempt: Attempt) {
-        let mut diary = open(&self.diary);
+    fn record(&self, attempt: Attempt) {
+        let mut write_log = lock_write_log(&self.write_log);
         let promised = attempt.replicas.is_some_and(|(count, _)| count >= self.quorum.max(1));
-        diary.promised += u64::from(promised && attempt.acknowledged_us.is_some());
-        diary.attempts.push(attempt);
+        write_log.confirmed_writes += u64::from(promised && attempt.acknowledged_us.is_some());
+        write_log.attempts.push(attempt);
     }
 
     /// Connects to the last known master, or asks a sentinel if none is known.
     async fn connect(
         &self,
-        field: &Field,
+        field: &DrillTarget,
         discovery: &Discovery,
-        news: &mut watch::Receiver<Known>,
+        master_updates: &mut watch::Receiver<KnownMaster>,
     ) -> Option<(Address, Client)> {
-        let heard = news.borrow().master.clone();
-        let address = match heard {
+        let last_known = master_updates.borrow().master.clone();
+        let address = match last_known {
             Some(address) => address,
             None => discovery.ask().await?,
         };
         let dialled = tokio::select! {
             biased;
             dialled = field.to_server(&address, CONNECT_DEADLINE) => dialled,
-            () = moved(news, &address) => return None,
+            () = moved(master_updates, &address) => return None,
         };
         match dialled {
             Ok(client) => Some((address, client)),
-            Err(trouble) => {
+            Err(error) => {
                 let mut attempt = self.attempt(0, &address);
-                attempt.error = Some(trouble.to_string());
+                attempt.error = Some(error.to_string());
                 // Nothing was sent, so the attempt has number 0.
-                open(&self.diary).attempts.push(attempt);
+                lock_write_log(&self.write_log).attempts.push(attempt);
                 discovery.ask().await;
                 None
             }
@@ -165,7 +165,7 @@ impl Canary {
         match written {
             Ok(Reply::Integer(_)) => attempt.acknowledged_us = Some(self.now_us()),
             other => {
-                attempt.error = Some(why(other));
+                attempt.error = Some(describe_failure(other));
                 return Err(());
             }
         }
@@ -180,25 +180,25 @@ impl Canary {
 }
 
 /// Describes a failed write. Equal failures get equal text so that they are counted together.
-fn why(outcome: Result<Reply, Trouble>) -> String {
+fn describe_failure(outcome: Result<Reply, ClientError>) -> String {
     match outcome {
         Ok(Reply::Error(text)) => text.chars().take(80).collect(),
         Ok(_) => "unexpected reply type".to_owned(),
-        Err(trouble) => trouble.to_string(),
+        Err(error) => error.to_string(),
     }
 }
 
 /// Returns when a master other than `from` becomes known.
-async fn moved(news: &mut watch::Receiver<Known>, from: &Address) {
-    let elsewhere = |known: &Known| known.master.as_ref().is_some_and(|master| master != from);
-    if news.wait_for(elsewhere).await.is_err() {
+async fn moved(master_updates: &mut watch::Receiver<KnownMaster>, from: &Address) {
+    let elsewhere = |known: &KnownMaster| known.master.as_ref().is_some_and(|master| master != from);
+    if master_updates.wait_for(elsewhere).await.is_err() {
         std::future::pending().await
     }
 }
 
 /// Results of the client that keeps writing to the old master.
 #[derive(Debug, Default)]
-pub(super) struct Late {
+pub(super) struct StaleWrites {
     /// Writes that the old master wrongly acknowledged.
     pub(super) acknowledged: u64,
     /// Time at which the fault was reverted, long after the new master was published. Any later
@@ -208,12 +208,12 @@ pub(super) struct Late {
 
 /// Writes to the old master until `stop`. Counts acknowledgements of writes sent after +switch-master, and
 /// all acknowledgements after the fault was reverted.
-pub(super) async fn stay_behind(
-    field: Field,
+pub(super) async fn write_to_old_master(
+    field: DrillTarget,
     server: Address,
     key: String,
-    news: watch::Receiver<Known>,
-    late: Arc<Mutex<Late>>,
+    master_updates: watch::Receiver<KnownMaster>,
+    late: Arc<Mutex<StaleWrites>>,
     stop: watch::Receiver<bool>,
 ) {
     let mut connection = None;
@@ -230,7 +230,7 @@ pub(super) async fn stay_behind(
             },
         };
         number += 1;
-        let sent_after_switch = news.borrow().switched_at.is_some();
+        let sent_after_switch = master_updates.borrow().switched_at.is_some();
         // Long timeout: a write buffered in a paused server's socket must not be acknowledged later either.
         let reply = client.call(&["SADD", &key, &number.to_string()], Duration::from_secs(60)).await;
         match reply {

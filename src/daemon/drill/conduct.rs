@@ -4,10 +4,10 @@
 //! On every exit path the fault is reverted, all drill tasks are stopped, and the drill's keys are deleted if
 //! a master is reachable.
 
-use super::beginning::{look, never_begun};
-use super::canary::{Canary, Diary, Late, open, stay_behind};
+use super::beginning::{wait_for_healthy_group, not_started_scorecard};
+use super::canary::{Canary, WriteLog, StaleWrites, lock_write_log, write_to_old_master};
 use super::discovery::Discovery;
-use super::{Field, Keys, POLL, witness};
+use super::{DrillTarget, Keys, POLL, witness};
 use crate::daemon::clock;
 use crate::drill::{Record, figure, judge};
 use crate::model::Address;
@@ -23,12 +23,12 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 /// Minimum number of WAIT-confirmed writes, and minimum time, before the fault is injected.
-const WARM_PROMISED: u64 = 50;
+const WARM_UP_WRITES: u64 = 50;
 const WARM: Duration = Duration::from_millis(1000);
 const WARM_WITHIN: Duration = Duration::from_secs(30);
 /// Time to wait for a new master, in addition to down-after.
 const SWITCH_WITHIN: Duration = Duration::from_secs(30);
-const WHOLE_WITHIN: Duration = Duration::from_secs(90);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
 /// Delay between the first write on the new master and reverting the fault, so that any later acknowledgement
 /// by the old master is clearly stale.
 const UNDO_AFTER: Duration = Duration::from_millis(500);
@@ -37,7 +37,7 @@ const EQUAL_WITHIN: Duration = Duration::from_secs(15);
 
 /// Parameters of a drill.
 #[derive(Clone, Debug)]
-pub struct Order {
+pub struct DrillPlan {
     pub id: u64,
     pub name: String,
     pub scenario: Scenario,
@@ -50,7 +50,7 @@ pub struct Order {
 }
 
 /// Injects and reverts a drill's fault.
-pub trait Hand: Send {
+pub trait FaultInjector: Send {
     /// Injects the fault and returns a human-readable description of it.
     fn fault(&mut self, master: &Address) -> impl Future<Output = Result<String, String>> + Send;
     /// Reverts a fault that does not end by itself. May be called when no fault was injected.
@@ -70,17 +70,17 @@ pub struct Progress {
 }
 
 /// Runs the drill until it finishes or `abort` holds a reason.
-pub async fn conduct(
-    field: &Field,
-    order: &Order,
-    hand: &mut impl Hand,
+pub async fn run_drill(
+    field: &DrillTarget,
+    order: &DrillPlan,
+    injector: &mut impl FaultInjector,
     progress: &mpsc::UnboundedSender<Progress>,
     mut abort: watch::Receiver<Option<String>>,
 ) -> Scorecard {
     let began = clock::now();
     let seen = tokio::select! {
-        seen = look(field, began.mono) => seen,
-        why = told_to_end(&mut abort) => Err(why),
+        seen = wait_for_healthy_group(field, began.mono) => seen,
+        why = wait_for_abort(&mut abort) => Err(why),
     };
     let group = match seen {
         Ok(group) => group,
@@ -90,22 +90,22 @@ pub async fn conduct(
                 at: clock::mono().since(began.mono),
                 text: format!("cannot start the drill: {why}"),
             });
-            return never_begun(field, order, began, &why);
+            return not_started_scorecard(field, order, began, &why);
         }
     };
     let mut drill = Drill::new(field, order, progress, began, &group);
     let result = tokio::select! {
-        result = drill.run(hand) => result,
-        why = told_to_end(&mut abort) => Err(why),
+        result = drill.run(injector) => result,
+        why = wait_for_abort(&mut abort) => Err(why),
     };
     if let Err(why) = &result {
-        drill.say(format!("giving up: {why}"));
+        drill.report(format!("giving up: {why}"));
     }
-    drill.end(hand, result).await
+    drill.end(injector, result).await
 }
 
 /// Returns when there is a reason to stop.
-async fn told_to_end(abort: &mut watch::Receiver<Option<String>>) -> String {
+async fn wait_for_abort(abort: &mut watch::Receiver<Option<String>>) -> String {
     let why = abort.wait_for(Option::is_some).await.map(|why| why.clone());
     match why {
         Ok(why) => why.unwrap_or_default(),
@@ -115,26 +115,26 @@ async fn told_to_end(abort: &mut watch::Receiver<Option<String>>) -> String {
 }
 
 struct Drill<'a> {
-    field: &'a Field,
-    order: &'a Order,
+    field: &'a DrillTarget,
+    order: &'a DrillPlan,
     progress: &'a mpsc::UnboundedSender<Progress>,
     keys: Keys,
     zero: Instant,
     record: Record,
-    diary: Arc<Mutex<Diary>>,
-    late: Arc<Mutex<Late>>,
+    write_log: Arc<Mutex<WriteLog>>,
+    late: Arc<Mutex<StaleWrites>>,
     events: BTreeMap<u64, Event>,
     tasks: JoinSet<()>,
     stop: watch::Sender<bool>,
     servers: Vec<Address>,
     bundled: bool,
-    laid: bool,
+    baseline_written: bool,
 }
 
 impl<'a> Drill<'a> {
     fn new(
-        field: &'a Field,
-        order: &'a Order,
+        field: &'a DrillTarget,
+        order: &'a DrillPlan,
         progress: &'a mpsc::UnboundedSender<Progress>,
         began: Now,
         group: &GroupStatus,
@@ -177,14 +177,14 @@ impl<'a> Drill<'a> {
             keys: Keys::of(order.id),
             zero: began.mono,
             record,
-            diary: Arc::new(Mutex::new(Diary { servers: servers.clone(), ..Diary::default() })),
+            write_log: Arc::new(Mutex::new(WriteLog { servers: servers.clone(), ..WriteLog::default() })),
             late: Arc::default(),
             events: BTreeMap::new(),
             tasks: JoinSet::new(),
             stop: watch::channel(false).0,
             servers,
             bundled: group.master.bundled,
-            laid: false,
+            baseline_written: false,
         }
     }
 
@@ -196,29 +196,29 @@ impl<'a> Drill<'a> {
         self.elapsed().as_micros() as u64
     }
 
-    fn say(&self, text: impl Into<String>) {
+    fn report(&self, text: impl Into<String>) {
         // The progress receiver is optional.
         let _ = self.progress.send(Progress { at: self.elapsed(), text: text.into() });
     }
 
-    async fn run(&mut self, hand: &mut impl Hand) -> Result<(), String> {
+    async fn run(&mut self, injector: &mut impl FaultInjector) -> Result<(), String> {
         let master = self.record.old_master.clone();
-        witness::lay_baseline(self.field, &self.keys, &master, BASELINE, self.record.replicas).await?;
-        self.laid = true;
+        witness::write_baseline(self.field, &self.keys, &master, BASELINE, self.record.replicas).await?;
+        self.baseline_written = true;
         let discovery = Arc::new(Discovery::start(self.field));
         let canary = Canary {
             key: self.keys.canary.clone(),
             quorum: self.record.sync_quorum,
             pause: self.order.pace,
             zero: self.zero,
-            diary: self.diary.clone(),
+            write_log: self.write_log.clone(),
         };
-        self.tasks.spawn(canary.sing(self.field.clone(), discovery.clone(), self.stop.subscribe()));
+        self.tasks.spawn(canary.run(self.field.clone(), discovery.clone(), self.stop.subscribe()));
         self.warm_up().await?;
         if self.bundled && self.order.scenario.row().switches {
-            self.tasks.spawn(stay_behind(
+            self.tasks.spawn(write_to_old_master(
                 self.field.clone(),
-                hand.beside(&master),
+                injector.beside(&master),
                 self.keys.late.clone(),
                 discovery.subscribe(),
                 self.late.clone(),
@@ -226,22 +226,22 @@ impl<'a> Drill<'a> {
             ));
             self.record.late_acknowledged = Some(0);
         }
-        self.say(format!("{}: {}", self.order.scenario.name(), self.order.scenario.row().summary));
+        self.report(format!("{}: {}", self.order.scenario.name(), self.order.scenario.row().summary));
         self.record.fault_us = Some(self.now_us());
-        let done = hand.fault(&master).await?;
-        self.say(done);
+        let done = injector.fault(&master).await?;
+        self.report(done);
         if self.order.scenario.row().switches {
             self.await_new_master(&discovery).await;
             tokio::time::sleep(UNDO_AFTER).await;
         }
         self.late.lock().unwrap_or_else(PoisonError::into_inner).silent_from = Some(clock::mono());
-        hand.heal().await?;
-        self.await_whole().await;
+        injector.heal().await?;
+        self.await_recovery().await;
         tokio::time::sleep(Duration::from_millis(300)).await;
         self.stop.send_replace(true);
-        self.read_what_is_left().await;
+        self.read_server_data().await;
         if self.order.go_back {
-            self.go_back().await;
+            self.switch_back().await;
         }
         Ok(())
     }
@@ -249,10 +249,10 @@ impl<'a> Drill<'a> {
     async fn warm_up(&mut self) -> Result<(), String> {
         let began = self.elapsed();
         loop {
-            let promised = open(&self.diary).promised;
+            let promised = lock_write_log(&self.write_log).confirmed_writes;
             let waited = self.elapsed() - began;
-            if promised >= WARM_PROMISED && waited >= WARM {
-                self.say(format!("the canary is running: {promised} writes confirmed by WAIT"));
+            if promised >= WARM_UP_WRITES && waited >= WARM {
+                self.report(format!("the canary is running: {promised} writes confirmed by WAIT"));
                 return Ok(());
             }
             if waited > WARM_WITHIN {
@@ -269,14 +269,14 @@ impl<'a> Drill<'a> {
     async fn await_new_master(&mut self, discovery: &Discovery) {
         let limit = self.elapsed() + SWITCH_WITHIN + Duration::from_millis(self.record.down_after_ms);
         let fault_us = self.record.fault_us.unwrap_or(0);
-        let mut told = false;
+        let mut switch_reported = false;
         while self.elapsed() < limit {
             let known = discovery.known();
-            if let (false, Some(_), Some(master)) = (told, known.switched_at, &known.master) {
-                told = true;
-                self.say(format!("+switch-master: clients are sent to {master}"));
+            if let (false, Some(_), Some(master)) = (switch_reported, known.switched_at, &known.master) {
+                switch_reported = true;
+                self.report(format!("+switch-master: clients are sent to {master}"));
             }
-            let first = open(&self.diary)
+            let first = lock_write_log(&self.write_log)
                 .attempts
                 .iter()
                 .rev()
@@ -285,7 +285,7 @@ impl<'a> Drill<'a> {
                 .filter_map(|attempt| attempt.acknowledged_us)
                 .min();
             if let Some(at) = first {
-                self.say(format!(
+                self.report(format!(
                     "first write acknowledged {} after the fault",
                     figure(at.saturating_sub(fault_us))
                 ));
@@ -293,41 +293,41 @@ impl<'a> Drill<'a> {
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        self.say("no new master accepted a write in time");
+        self.report("no new master accepted a write in time");
     }
 
-    async fn await_whole(&mut self) {
-        let limit = self.elapsed() + WHOLE_WITHIN;
-        let moved = open(&self.diary).attempts.iter().any(|a| a.server != 0 && a.acknowledged_us.is_some());
+    async fn await_recovery(&mut self) {
+        let limit = self.elapsed() + RECOVERY_TIMEOUT;
+        let moved = lock_write_log(&self.write_log).attempts.iter().any(|a| a.server != 0 && a.acknowledged_us.is_some());
         loop {
             if let Some(status) = witness::fresh_status(self.field).await {
-                self.gather(&status);
+                self.collect_events(&status);
             }
-            let mut doubts = witness::doubts(self.field, &self.servers).await;
-            if doubts.is_empty() && moved {
-                let named = witness::named(self.field).await;
+            let mut problems = witness::health_problems(self.field, &self.servers).await;
+            if problems.is_empty() && moved {
+                let named = witness::reported_masters(self.field).await;
                 let old = Some(self.record.old_master.clone());
                 if named.iter().any(|(_, named)| *named == old) {
-                    doubts.push("a sentinel still reports the old master".to_owned());
+                    problems.push("a sentinel still reports the old master".to_owned());
                 }
             }
-            if doubts.is_empty() {
+            if problems.is_empty() {
                 self.record.in_sync_us = Some(self.now_us());
                 self.record.doubts.clear();
                 let after = self.now_us().saturating_sub(self.record.fault_us.unwrap_or(0));
                 return self
-                    .say(format!("every replica is in sync again, {} after the fault", figure(after)));
+                    .report(format!("every replica is in sync again, {} after the fault", figure(after)));
             }
             if self.elapsed() > limit {
-                self.say(format!("the group has not recovered: {}", doubts.join("; ")));
-                self.record.doubts = doubts;
+                self.report(format!("the group has not recovered: {}", problems.join("; ")));
+                self.record.doubts = problems;
                 return;
             }
             tokio::time::sleep(POLL).await;
         }
     }
 
-    fn gather(&mut self, status: &Status) {
+    fn collect_events(&mut self, status: &Status) {
         let since = self.record.started_ms.saturating_sub(1000);
         let ours =
             status.events.iter().filter(|event| event.group == self.field.group && event.at_ms >= since);
@@ -335,16 +335,16 @@ impl<'a> Drill<'a> {
     }
 
     /// Reads each server's data, retrying while replicas catch up with the last write.
-    async fn read_what_is_left(&mut self) {
+    async fn read_server_data(&mut self) {
         if let Some(status) = witness::fresh_status(self.field).await {
-            self.gather(&status);
+            self.collect_events(&status);
         }
-        self.record.named = witness::named(self.field).await;
+        self.record.named = witness::reported_masters(self.field).await;
         let limit = self.elapsed() + EQUAL_WITHIN;
         loop {
             let mut holdings = Vec::new();
             for (index, server) in self.servers.iter().enumerate() {
-                holdings.push(witness::holding(self.field, &self.keys, server, index).await);
+                holdings.push(witness::read_keys(self.field, &self.keys, server, index).await);
             }
             let first = holdings.first().and_then(|holding| holding.numbers.clone());
             let equal = first.is_some() && holdings.iter().all(|holding| holding.numbers == first);
@@ -354,17 +354,17 @@ impl<'a> Drill<'a> {
             }
             tokio::time::sleep(POLL).await;
         }
-        self.say("every server's data was read and compared");
+        self.report("every server's data was read and compared");
     }
 
     /// Restores the old master with a planned switchover.
-    async fn go_back(&mut self) {
+    async fn switch_back(&mut self) {
         let old = self.record.old_master.clone();
-        let now = witness::named(self.field).await.into_iter().find_map(|(_, named)| named);
+        let now = witness::reported_masters(self.field).await.into_iter().find_map(|(_, named)| named);
         if now.as_ref() == Some(&old) {
             return;
         }
-        self.say(format!("switching back to {old}"));
+        self.report(format!("switching back to {old}"));
         let returned = match super::live::switchover(self.field, Some(&old)).await {
             Err(why) => Err(why),
             Ok(()) => self.await_return(&old).await,
@@ -373,17 +373,17 @@ impl<'a> Drill<'a> {
     }
 
     async fn await_return(&self, old: &Address) -> Result<(), String> {
-        let limit = self.elapsed() + WHOLE_WITHIN;
+        let limit = self.elapsed() + RECOVERY_TIMEOUT;
         loop {
-            let named = witness::named(self.field).await;
+            let named = witness::reported_masters(self.field).await;
             let back = named.iter().all(|(_, named)| named.as_ref() == Some(old));
-            let doubts = witness::doubts(self.field, &self.servers).await;
-            if back && doubts.is_empty() {
+            let problems = witness::health_problems(self.field, &self.servers).await;
+            if back && problems.is_empty() {
                 return Ok(());
             }
             if self.elapsed() > limit {
                 let why =
-                    if back { doubts.join("; ") } else { "the switchover back was not committed".to_owned() };
+                    if back { problems.join("; ") } else { "the switchover back was not committed".to_owned() };
                 return Err(why);
             }
             tokio::time::sleep(POLL).await;
@@ -391,30 +391,30 @@ impl<'a> Drill<'a> {
     }
 
     /// Stops the tasks, reverts the fault and deletes the drill's keys, whatever the result.
-    async fn end(mut self, hand: &mut impl Hand, result: Result<(), String>) -> Scorecard {
+    async fn end(mut self, injector: &mut impl FaultInjector, result: Result<(), String>) -> Scorecard {
         self.stop.send_replace(true);
         self.tasks.abort_all();
         while self.tasks.join_next().await.is_some() {}
         if result.is_err()
-            && let Err(why) = hand.heal().await
+            && let Err(why) = injector.heal().await
         {
-            self.say(why);
+            self.report(why);
         }
-        if self.laid {
-            let named = witness::named(self.field).await.into_iter().find_map(|(_, named)| named);
+        if self.baseline_written {
+            let named = witness::reported_masters(self.field).await.into_iter().find_map(|(_, named)| named);
             if let Some(master) = named
                 && let Err(why) = witness::clean(self.field, &self.keys, &master).await
             {
-                self.say(format!("the drill's keys stay on {master} until they expire: {why}"));
+                self.report(format!("the drill's keys stay on {master} until they expire: {why}"));
             }
         }
         self.record.ended_us = self.now_us();
         self.record.trouble = result.err();
         let late = self.late.lock().unwrap_or_else(PoisonError::into_inner).acknowledged;
         self.record.late_acknowledged = self.record.late_acknowledged.map(|_| late);
-        let diary = std::mem::take(&mut *open(&self.diary));
-        self.record.servers = diary.servers;
-        self.record.attempts = diary.attempts;
+        let write_log = std::mem::take(&mut *lock_write_log(&self.write_log));
+        self.record.servers = write_log.servers;
+        self.record.attempts = write_log.attempts;
         self.record.events = self.events.into_values().collect();
         judge(&self.record)
     }

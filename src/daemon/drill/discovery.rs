@@ -1,6 +1,6 @@
 //! Discovers the master as a client does: by querying the sentinels and subscribing to +switch-master.
 
-use super::{CALL_DEADLINE, CONNECT_DEADLINE, Field};
+use super::{CALL_DEADLINE, CONNECT_DEADLINE, DrillTarget};
 use crate::daemon::clock;
 use crate::daemon::master_of::master_of;
 use crate::model::Address;
@@ -16,7 +16,7 @@ const QUIET: Duration = Duration::from_secs(3600);
 
 /// The latest known master.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Known {
+pub(super) struct KnownMaster {
     pub(super) master: Option<Address>,
     /// Time of the first +switch-master message.
     pub(super) switched_at: Option<Instant>,
@@ -24,14 +24,14 @@ pub(super) struct Known {
 
 /// Subscribes to every sentinel until dropped.
 pub(super) struct Discovery {
-    field: Field,
-    known: watch::Sender<Known>,
+    field: DrillTarget,
+    known: watch::Sender<KnownMaster>,
     _listeners: JoinSet<()>,
 }
 
 impl Discovery {
-    pub(super) fn start(field: &Field) -> Self {
-        let (known, _) = watch::channel(Known::default());
+    pub(super) fn start(field: &DrillTarget) -> Self {
+        let (known, _) = watch::channel(KnownMaster::default());
         let mut listeners = JoinSet::new();
         for sentinel in &field.sentinels {
             listeners.spawn(listen(field.clone(), sentinel.clone(), known.clone()));
@@ -39,11 +39,11 @@ impl Discovery {
         Discovery { field: field.clone(), known, _listeners: listeners }
     }
 
-    pub(super) fn subscribe(&self) -> watch::Receiver<Known> {
+    pub(super) fn subscribe(&self) -> watch::Receiver<KnownMaster> {
         self.known.subscribe()
     }
 
-    pub(super) fn known(&self) -> Known {
+    pub(super) fn known(&self) -> KnownMaster {
         self.known.borrow().clone()
     }
 
@@ -52,18 +52,18 @@ impl Discovery {
         let found = ask(&self.field).await;
         if let Some(found) = &found {
             self.known.send_if_modified(|known| {
-                let news = known.master.as_ref() != Some(found);
-                if news {
+                let changed = known.master.as_ref() != Some(found);
+                if changed {
                     known.master = Some(found.clone());
                 }
-                news
+                changed
             });
         }
         found
     }
 }
 
-pub(super) async fn ask(field: &Field) -> Option<Address> {
+pub(super) async fn ask(field: &DrillTarget) -> Option<Address> {
     for sentinel in &field.sentinels {
         if let Some(address) = ask_one(field, sentinel).await {
             return Some(address);
@@ -73,12 +73,12 @@ pub(super) async fn ask(field: &Field) -> Option<Address> {
 }
 
 /// The master address that this sentinel reports.
-pub(super) async fn ask_one(field: &Field, sentinel: &Address) -> Option<Address> {
+pub(super) async fn ask_one(field: &DrillTarget, sentinel: &Address) -> Option<Address> {
     let mut client = field.to_sentinel(sentinel, CONNECT_DEADLINE).await.ok()?;
     master_of(&mut client, &field.group, CALL_DEADLINE).await.ok()
 }
 
-async fn listen(field: Field, sentinel: Address, known: watch::Sender<Known>) {
+async fn listen(field: DrillTarget, sentinel: Address, known: watch::Sender<KnownMaster>) {
     loop {
         if let Ok(mut client) = field.to_sentinel(&sentinel, CONNECT_DEADLINE).await
             && client.call(&["SUBSCRIBE", "+switch-master"], CALL_DEADLINE).await.is_ok()
@@ -89,12 +89,12 @@ async fn listen(field: Field, sentinel: Address, known: watch::Sender<Known>) {
                     known.send_if_modified(|known| {
                         // Every sentinel publishes the same switch. Accept only a switch away from the
                         // current master.
-                        let news = known.master.as_ref().is_none_or(|master| *master == from);
-                        if news {
+                        let changed = known.master.as_ref().is_none_or(|master| *master == from);
+                        if changed {
                             known.master = Some(to);
                         }
                         known.switched_at.get_or_insert(now);
-                        news
+                        changed
                     });
                 }
             }
@@ -109,8 +109,8 @@ fn switch(reply: &Reply, group: &str) -> Option<(Address, Address)> {
     if kind.as_str() != Some("message") {
         return None;
     }
-    let words: Vec<&str> = payload.as_str()?.split(' ').collect();
-    let [name, old_host, old_port, host, port] = words[..] else { return None };
+    let fields: Vec<&str> = payload.as_str()?.split(' ').collect();
+    let [name, old_host, old_port, host, port] = fields[..] else { return None };
     let address = |host: &str, port: &str| Some(Address::new(host, port.parse().ok()?));
     if name != group {
         return None;
@@ -123,14 +123,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_switches_of_the_group_are_heard() {
+    fn switches_of_other_groups_are_ignored() {
         let message = |payload: &str| {
             Reply::Array(
                 ["message", "+switch-master", payload].map(|w| Reply::Bulk(w.as_bytes().to_vec())).to_vec(),
             )
         };
-        let heard = switch(&message("m 10.0.0.1 1 10.0.0.2 2"), "m");
-        assert_eq!(heard, Some((Address::new("10.0.0.1", 1), Address::new("10.0.0.2", 2))));
+        let parsed = switch(&message("m 10.0.0.1 1 10.0.0.2 2"), "m");
+        assert_eq!(parsed, Some((Address::new("10.0.0.1", 1), Address::new("10.0.0.2", 2))));
         assert_eq!(switch(&message("other 10.0.0.1 1 10.0.0.2 2"), "m"), None);
         assert_eq!(switch(&message("m 10.0.0.1"), "m"), None);
     }

@@ -2,12 +2,12 @@
 //! `VEDETTE DRILL`, which it accepts only from its sentinels and only if `enable-drill-command` allows it. A
 //! switchover is requested from the sentinels.
 
-use super::conduct::{Hand, Order, Progress, conduct};
-use super::{CALL_DEADLINE, CONNECT_DEADLINE, Field, witness};
+use super::conduct::{FaultInjector, DrillPlan, Progress, run_drill};
+use super::{CALL_DEADLINE, CONNECT_DEADLINE, DrillTarget, witness};
 use crate::model::Address;
 use crate::model::drill::{Scenario, Scorecard};
 use crate::model::status::FAILOVER_GIVEN_UP;
-use crate::net::client::Trouble;
+use crate::net::client::ClientError;
 use crate::resp::Reply;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
@@ -19,23 +19,23 @@ const HANG_BEYOND: Duration = Duration::from_secs(4);
 
 /// Runs a drill on the fleet that this sentinel belongs to.
 pub async fn run(
-    field: Field,
-    mut order: Order,
+    field: DrillTarget,
+    mut order: DrillPlan,
     progress: mpsc::UnboundedSender<Progress>,
     abort: watch::Receiver<Option<String>>,
 ) -> Scorecard {
     order.pace = PACE;
-    let mut hand = LiveHand { field: field.clone(), order: order.clone(), hangs_until: None };
-    conduct(&field, &order, &mut hand, &progress, abort).await
+    let mut injector = LiveFaultInjector { field: field.clone(), order: order.clone(), hangs_until: None };
+    run_drill(&field, &order, &mut injector, &progress, abort).await
 }
 
-struct LiveHand {
-    field: Field,
-    order: Order,
+struct LiveFaultInjector {
+    field: DrillTarget,
+    order: DrillPlan,
     hangs_until: Option<tokio::time::Instant>,
 }
 
-impl Hand for LiveHand {
+impl FaultInjector for LiveFaultInjector {
     async fn fault(&mut self, master: &Address) -> Result<String, String> {
         // The lease may have been lost, or the group may have become unhealthy, since the drill was
         // committed.
@@ -54,13 +54,13 @@ impl Hand for LiveHand {
                 Ok("the switchover was accepted".to_owned())
             }
             Scenario::Kill => {
-                self.tell(master, epoch, &["CRASH"]).await?;
+                self.send_drill_command(master, epoch, &["CRASH"]).await?;
                 Ok(format!("{master} was told to crash, as with kill -9"))
             }
             Scenario::Hang => {
                 let hang = Duration::from_millis(down_after_ms) + HANG_BEYOND;
                 self.hangs_until = Some(tokio::time::Instant::now() + hang);
-                self.tell(master, epoch, &["HANG", &hang.as_millis().to_string()]).await?;
+                self.send_drill_command(master, epoch, &["HANG", &hang.as_millis().to_string()]).await?;
                 Ok(format!("{master} was told to hang for {} ms", hang.as_millis()))
             }
             other => Err(format!("'{}' is not supported in a live drill", other.name())),
@@ -76,41 +76,41 @@ impl Hand for LiveHand {
     }
 }
 
-impl LiveHand {
+impl LiveFaultInjector {
     /// Sends `VEDETTE DRILL`. A server that obeys does not reply in time, so only a refusal gets a reply.
-    async fn tell(&self, master: &Address, epoch: u64, words: &[&str]) -> Result<(), String> {
+    async fn send_drill_command(&self, master: &Address, epoch: u64, args: &[&str]) -> Result<(), String> {
         let mut client = self
             .field
             .to_server(master, CONNECT_DEADLINE)
             .await
-            .map_err(|trouble| format!("{master}: {trouble}"))?;
+            .map_err(|error| format!("{master}: {error}"))?;
         let epoch = epoch.to_string();
         let mut command = vec!["VEDETTE", "DRILL", &self.field.group, &epoch];
-        command.extend(words);
+        command.extend(args);
         match client.call(&command, Duration::from_millis(300)).await {
             Ok(Reply::Error(text)) => Err(format!("{master} refuses: {text}")),
-            Ok(_) | Err(Trouble::Late | Trouble::Closed) => Ok(()),
-            Err(trouble) => Err(format!("{master}: {trouble}")),
+            Ok(_) | Err(ClientError::Late | ClientError::Closed) => Ok(()),
+            Err(error) => Err(format!("{master}: {error}")),
         }
     }
 }
 
 /// Asks the sentinels to move the group's master, to a given replica or the most suitable one.
-pub(super) async fn switchover(field: &Field, to: Option<&Address>) -> Result<(), String> {
+pub(super) async fn switchover(field: &DrillTarget, to: Option<&Address>) -> Result<(), String> {
     let port = to.map(|to| to.port.to_string()).unwrap_or_default();
-    let mut words = vec!["SENTINEL", "FAILOVER", field.group.as_str()];
+    let mut args = vec!["SENTINEL", "FAILOVER", field.group.as_str()];
     if let Some(to) = to {
-        words.extend(["TO", to.host.as_str(), port.as_str()]);
+        args.extend(["TO", to.host.as_str(), port.as_str()]);
     }
     let mut why = "no sentinel answers".to_owned();
     for sentinel in &field.sentinels {
         let Ok(mut client) = field.to_sentinel(sentinel, CONNECT_DEADLINE).await else { continue };
-        match client.call(&words, CALL_DEADLINE * 6).await {
+        match client.call(&args, CALL_DEADLINE * 6).await {
             // A switchover that started and was rolled back is evaluated from its events and must not be
             // retried.
             Ok(Reply::Error(text)) if !text.contains(FAILOVER_GIVEN_UP) => why = text,
             Ok(_) => return Ok(()),
-            Err(trouble) => why = trouble.to_string(),
+            Err(error) => why = error.to_string(),
         }
     }
     Err(why)

@@ -12,20 +12,20 @@ mod live;
 mod rehearsal;
 mod witness;
 
-pub use conduct::{Hand, Order, Progress, conduct};
+pub use conduct::{FaultInjector, DrillPlan, Progress, run_drill};
 pub use live::run as run_live;
-pub use rehearsal::rehearse;
+pub use rehearsal::preflight_check;
 
 use crate::model::Address;
-use crate::net::client::{Client, Trouble};
-use crate::net::dial::Ways;
+use crate::net::client::{Client, ClientError};
+use crate::net::dial::Dialer;
 use crate::net::link::Route;
 use crate::sentinel::Auth;
 use std::time::Duration;
 
 /// The group and sentinels that a drill runs against, with credentials.
 #[derive(Clone, Debug)]
-pub struct Field {
+pub struct DrillTarget {
     pub group: String,
     pub sentinels: Vec<Address>,
     pub sentinel_auth: Option<Auth>,
@@ -44,13 +44,13 @@ const CALL_DEADLINE: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(100);
 
 /// Lists the health problems of the sentinels and the given data servers. Empty if all are healthy.
-pub async fn whole(field: &Field, servers: &[Address]) -> Vec<String> {
-    witness::doubts(field, servers).await
+pub async fn health_problems(field: &DrillTarget, servers: &[Address]) -> Vec<String> {
+    witness::health_problems(field, servers).await
 }
 
 /// The Raft leader according to this sentinel.
 pub async fn leader_of(sentinel: &Address, sentinels: &[Address]) -> Option<Address> {
-    let field = Field::open("", sentinels);
+    let field = DrillTarget::open("", sentinels);
     let status = witness::status(&field, sentinel).await?;
     let leader = status.raft_leader?;
     if leader == status.node {
@@ -61,14 +61,14 @@ pub async fn leader_of(sentinel: &Address, sentinels: &[Address]) -> Option<Addr
 
 /// Requests a planned switchover from sentinels that need no password.
 pub async fn switchover_of(group: &str, sentinels: &[Address]) -> Result<(), String> {
-    live::switchover(&Field::open(group, sentinels), None).await
+    live::switchover(&DrillTarget::open(group, sentinels), None).await
 }
 
-impl Field {
+impl DrillTarget {
     /// A target without authentication or TLS.
     pub fn open(group: &str, sentinels: &[Address]) -> Self {
-        let route = Route { ways: Ways::plain(), tls: None };
-        Field {
+        let route = Route { ways: Dialer::plain(), tls: None };
+        DrillTarget {
             group: group.to_owned(),
             sentinels: sentinels.to_vec(),
             sentinel_auth: None,
@@ -79,12 +79,12 @@ impl Field {
     }
 
     /// Opens an authenticated connection to a sentinel.
-    async fn to_sentinel(&self, at: &Address, deadline: Duration) -> Result<Client, Trouble> {
+    async fn to_sentinel(&self, at: &Address, deadline: Duration) -> Result<Client, ClientError> {
         Client::connect(at, self.sentinel_auth.as_ref(), &self.sentinel_route, deadline).await
     }
 
     /// Opens an authenticated connection to a data server.
-    async fn to_server(&self, at: &Address, deadline: Duration) -> Result<Client, Trouble> {
+    async fn to_server(&self, at: &Address, deadline: Duration) -> Result<Client, ClientError> {
         Client::connect(at, self.data_auth.as_ref(), &self.data_route, deadline).await
     }
 }

@@ -1,6 +1,6 @@
 //! Preflight check for a live drill: every sentinel must accept the canary's commands. Changes nothing.
 
-use super::{CALL_DEADLINE, CONNECT_DEADLINE, Field};
+use super::{CALL_DEADLINE, CONNECT_DEADLINE, DrillTarget};
 use crate::model::Address;
 use crate::resp::Reply;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tokio::time::timeout;
 const LIMIT: Duration = Duration::from_millis(1500);
 
 /// Returns the problem and its remedy, or `None` if the drill can run.
-pub async fn rehearse(field: Field) -> Option<String> {
+pub async fn preflight_check(field: DrillTarget) -> Option<String> {
     let mut tries = JoinSet::new();
     for sentinel in field.sentinels.clone() {
         let field = field.clone();
@@ -36,9 +36,9 @@ pub async fn rehearse(field: Field) -> Option<String> {
     })
 }
 
-async fn ask(field: &Field, sentinel: &Address) -> Result<(), String> {
+async fn ask(field: &DrillTarget, sentinel: &Address) -> Result<(), String> {
     let mut client =
-        field.to_sentinel(sentinel, CONNECT_DEADLINE).await.map_err(|trouble| trouble.to_string())?;
+        field.to_sentinel(sentinel, CONNECT_DEADLINE).await.map_err(|error| error.to_string())?;
     let questions: [&[&str]; 3] = [
         &["SENTINEL", "STATUS"],
         &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", &field.group],
@@ -49,7 +49,7 @@ async fn ask(field: &Field, sentinel: &Address) -> Result<(), String> {
         match client.call(question, CALL_DEADLINE).await {
             Ok(Reply::Error(refusal)) => return Err(refusal),
             Ok(_) => {}
-            Err(trouble) => return Err(trouble.to_string()),
+            Err(error) => return Err(error.to_string()),
         }
     }
     Ok(())
@@ -78,10 +78,10 @@ mod tests {
     #[tokio::test]
     async fn a_sentinel_that_refuses_is_named_with_the_remedy() {
         let (willing, unwilling) = (sentinel(b"+OK\r\n").await, sentinel(b"-NOPERM not you\r\n").await);
-        assert_eq!(rehearse(Field::open("m", std::slice::from_ref(&willing))).await, None);
-        let field = Field::open("m", &[sentinel(b"+OK\r\n").await, unwilling.clone()]);
-        let trouble = rehearse(field).await.unwrap();
-        assert!(trouble.contains(&format!("at {unwilling} (NOPERM not you)")), "{trouble}");
-        assert!(trouble.contains("sentinel-user") && trouble.contains("+sentinel|status"), "{trouble}");
+        assert_eq!(preflight_check(DrillTarget::open("m", std::slice::from_ref(&willing))).await, None);
+        let field = DrillTarget::open("m", &[sentinel(b"+OK\r\n").await, unwilling.clone()]);
+        let error = preflight_check(field).await.unwrap();
+        assert!(error.contains(&format!("at {unwilling} (NOPERM not you)")), "{error}");
+        assert!(error.contains("sentinel-user") && error.contains("+sentinel|status"), "{error}");
     }
 }

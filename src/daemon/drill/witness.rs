@@ -1,7 +1,7 @@
 //! Queries the sentinels and data servers for the state before a drill, and for health and data after it.
 
 use super::discovery::ask_one;
-use super::{CALL_DEADLINE, CONNECT_DEADLINE, Field, Keys};
+use super::{CALL_DEADLINE, CONNECT_DEADLINE, DrillTarget, Keys};
 use crate::drill::Holding;
 use crate::model::Address;
 use crate::model::status::{GroupStatus, Status};
@@ -14,14 +14,14 @@ const READ_DEADLINE: Duration = Duration::from_secs(10);
 /// Maximum attempts to read a server's data.
 const ATTEMPTS: usize = 5;
 
-pub(super) async fn status(field: &Field, sentinel: &Address) -> Option<Status> {
+pub(super) async fn status(field: &DrillTarget, sentinel: &Address) -> Option<Status> {
     let mut client = field.to_sentinel(sentinel, CONNECT_DEADLINE).await.ok()?;
     let reply = client.call(&["SENTINEL", "STATUS"], CALL_DEADLINE).await.ok()?;
     serde_json::from_slice(reply.as_bytes()?).ok()
 }
 
 /// The status from the first sentinel that has quorum contact.
-pub(super) async fn fresh_status(field: &Field) -> Option<Status> {
+pub(super) async fn fresh_status(field: &DrillTarget) -> Option<Status> {
     for sentinel in &field.sentinels {
         if let Some(status) = status(field, sentinel).await.filter(|status| status.fresh) {
             return Some(status);
@@ -30,39 +30,39 @@ pub(super) async fn fresh_status(field: &Field) -> Option<Status> {
     None
 }
 
-pub(super) fn group<'a>(field: &Field, status: &'a Status) -> Option<&'a GroupStatus> {
+pub(super) fn group<'a>(field: &DrillTarget, status: &'a Status) -> Option<&'a GroupStatus> {
     status.groups.iter().find(|group| group.name == field.group)
 }
 
 /// Lists the health problems; empty if there are none. `servers` are all data servers present before the
 /// drill.
-pub(super) async fn doubts(field: &Field, servers: &[Address]) -> Vec<String> {
-    let mut doubts = Vec::new();
+pub(super) async fn health_problems(field: &DrillTarget, servers: &[Address]) -> Vec<String> {
+    let mut problems = Vec::new();
     let mut masters = BTreeSet::new();
     for sentinel in &field.sentinels {
         let Some(status) = status(field, sentinel).await else {
-            doubts.push(format!("sentinel {sentinel} does not answer"));
+            problems.push(format!("sentinel {sentinel} does not answer"));
             continue;
         };
         if !status.fresh {
-            doubts.push(format!("sentinel {sentinel} has lost quorum contact"));
+            problems.push(format!("sentinel {sentinel} has lost quorum contact"));
         }
         let Some(group) = group(field, &status) else {
-            doubts.push(format!("sentinel {sentinel} does not know the group"));
+            problems.push(format!("sentinel {sentinel} does not know the group"));
             continue;
         };
         masters.insert(group.master.address.clone());
-        if let Some(doubt) = group_doubt(group, servers) {
-            doubts.push(format!("sentinel {sentinel}: {doubt}"));
+        if let Some(problem) = group_problem(group, servers) {
+            problems.push(format!("sentinel {sentinel}: {problem}"));
         }
     }
     if masters.len() > 1 {
-        doubts.push("the sentinels report different masters".to_owned());
+        problems.push("the sentinels report different masters".to_owned());
     }
-    doubts
+    problems
 }
 
-fn group_doubt(group: &GroupStatus, servers: &[Address]) -> Option<String> {
+fn group_problem(group: &GroupStatus, servers: &[Address]) -> Option<String> {
     if group.situation != "ok" {
         return Some(format!("{} ({})", group.summary.trim_end_matches('.'), group.situation));
     }
@@ -80,7 +80,7 @@ fn group_doubt(group: &GroupStatus, servers: &[Address]) -> Option<String> {
 }
 
 /// The master that each sentinel reports.
-pub(super) async fn named(field: &Field) -> Vec<(Address, Option<Address>)> {
+pub(super) async fn reported_masters(field: &DrillTarget) -> Vec<(Address, Option<Address>)> {
     let mut named = Vec::new();
     for sentinel in &field.sentinels {
         named.push((sentinel.clone(), ask_one(field, sentinel).await));
@@ -89,19 +89,19 @@ pub(super) async fn named(field: &Field) -> Vec<(Address, Option<Address>)> {
 }
 
 /// Reads the drill's keys from one server. Retries so that a briefly overloaded host does not fail the drill.
-pub(super) async fn holding(field: &Field, keys: &Keys, server: &Address, index: usize) -> Holding {
-    let mut holding = held_now(field, keys, server, index).await;
+pub(super) async fn read_keys(field: &DrillTarget, keys: &Keys, server: &Address, index: usize) -> Holding {
+    let mut holding = read_keys_once(field, keys, server, index).await;
     for _ in 1..ATTEMPTS {
         if holding.numbers.is_some() && holding.baseline.is_some() {
             break;
         }
         tokio::time::sleep(CALL_DEADLINE).await;
-        holding = held_now(field, keys, server, index).await;
+        holding = read_keys_once(field, keys, server, index).await;
     }
     holding
 }
 
-async fn held_now(field: &Field, keys: &Keys, server: &Address, index: usize) -> Holding {
+async fn read_keys_once(field: &DrillTarget, keys: &Keys, server: &Address, index: usize) -> Holding {
     let mut holding = Holding { server: index, ..Holding::default() };
     let Ok(mut client) = field.to_server(server, CALL_DEADLINE).await else {
         return holding;
@@ -125,8 +125,8 @@ async fn held_now(field: &Field, keys: &Keys, server: &Address, index: usize) ->
 
 /// Writes the keys that every server must still have after the drill, and waits for all replicas. The keys
 /// expire after 1 hour in case the drill cannot delete them.
-pub(super) async fn lay_baseline(
-    field: &Field,
+pub(super) async fn write_baseline(
+    field: &DrillTarget,
     keys: &Keys,
     master: &Address,
     count: u64,
@@ -145,7 +145,7 @@ pub(super) async fn lay_baseline(
         match client.call(command, CALL_DEADLINE).await {
             Ok(Reply::Error(text)) => return Err(failed(text)),
             Ok(_) => {}
-            Err(trouble) => return Err(failed(trouble.to_string())),
+            Err(error) => return Err(failed(error.to_string())),
         }
     }
     let wait = ["WAIT", &replicas.to_string(), "5000"];
@@ -155,17 +155,17 @@ pub(super) async fn lay_baseline(
             Err(format!("only {have} of {replicas} replicas acknowledged the baseline write"))
         }
         Ok(other) => Err(failed(other.error().unwrap_or("unexpected reply type").to_owned())),
-        Err(trouble) => Err(failed(trouble.to_string())),
+        Err(error) => Err(failed(error.to_string())),
     }
 }
 
 /// Removes what the drill wrote.
-pub(super) async fn clean(field: &Field, keys: &Keys, master: &Address) -> Result<(), String> {
-    let words: Vec<&str> = ["DEL"].into_iter().chain(keys.all()).collect();
-    let mut client = field.to_server(master, CALL_DEADLINE).await.map_err(|trouble| trouble.to_string())?;
-    match client.call(&words, READ_DEADLINE).await {
+pub(super) async fn clean(field: &DrillTarget, keys: &Keys, master: &Address) -> Result<(), String> {
+    let args: Vec<&str> = ["DEL"].into_iter().chain(keys.all()).collect();
+    let mut client = field.to_server(master, CALL_DEADLINE).await.map_err(|error| error.to_string())?;
+    match client.call(&args, READ_DEADLINE).await {
         Ok(Reply::Integer(_)) => Ok(()),
         Ok(other) => Err(other.error().unwrap_or("unexpected reply type").to_owned()),
-        Err(trouble) => Err(trouble.to_string()),
+        Err(error) => Err(error.to_string()),
     }
 }

@@ -5,9 +5,9 @@
 
 use super::{Access, Place};
 use crate::daemon::clock;
-use crate::daemon::master_of::{knows, master_of};
+use crate::daemon::master_of::{monitors_group, master_of};
 use crate::model::Address;
-use crate::net::client::{Client, Trouble};
+use crate::net::client::{Client, ClientError};
 use crate::redlock::wire::{Exchange, Keys, Step, Way};
 use crate::redlock::{Answer, Input, Request};
 use crate::stdx::time::Instant;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-pub(super) struct Ask {
+pub(super) struct ServerRequest {
     pub(super) id: u64,
     pub(super) token: String,
     pub(super) request: Request,
@@ -26,7 +26,7 @@ pub(super) struct Member {
     server: usize,
     access: Arc<Access>,
     keys: Arc<Keys>,
-    patience: Duration,
+    timeout: Duration,
     client: Option<Client>,
     way: Way,
     /// The token that may be stored on this server.
@@ -36,13 +36,13 @@ pub(super) struct Member {
 }
 
 impl Member {
-    pub(super) fn new(server: usize, access: Arc<Access>, keys: Arc<Keys>, patience: Duration) -> Member {
-        Member { server, access, keys, patience, client: None, way: Way::Script, sent: None, sentinel: 0 }
+    pub(super) fn new(server: usize, access: Arc<Access>, keys: Arc<Keys>, timeout: Duration) -> Member {
+        Member { server, access, keys, timeout, client: None, way: Way::Script, sent: None, sentinel: 0 }
     }
 
     pub(super) async fn serve(
         mut self,
-        mut asks: mpsc::UnboundedReceiver<Ask>,
+        mut asks: mpsc::UnboundedReceiver<ServerRequest>,
         answers: mpsc::UnboundedSender<Input>,
     ) {
         while let Some(ask) = asks.recv().await {
@@ -54,19 +54,19 @@ impl Member {
         }
     }
 
-    async fn answer(&mut self, ask: &Ask) -> Answer {
+    async fn answer(&mut self, ask: &ServerRequest) -> Answer {
         let deadline = match ask.request {
             Request::Release if self.sent.as_ref() != Some(&ask.token) => return Answer::NotOurs,
             // Send a release however late it is, rather than leave the key until its TTL expires.
-            Request::Release => self.patience,
-            _ => self.patience.saturating_sub(clock::mono().since(ask.asked_at)),
+            Request::Release => self.timeout,
+            _ => self.timeout.saturating_sub(clock::mono().since(ask.asked_at)),
         };
         if deadline.is_zero() {
             return Answer::Failed("an earlier request timed out".to_owned());
         }
         let answer = match tokio::time::timeout(deadline, self.exchange(ask, deadline)).await {
             Ok(Ok(answer)) => answer,
-            Ok(Err(trouble)) => Answer::Failed(trouble.to_string()),
+            Ok(Err(error)) => Answer::Failed(error.to_string()),
             Err(_) => Answer::Failed("no answer in time".to_owned()),
         };
         match &answer {
@@ -79,7 +79,7 @@ impl Member {
         answer
     }
 
-    async fn exchange(&mut self, ask: &Ask, deadline: Duration) -> Result<Answer, Trouble> {
+    async fn exchange(&mut self, ask: &ServerRequest, deadline: Duration) -> Result<Answer, ClientError> {
         let mut client = match self.client.take() {
             Some(client) => client,
             None => self.connect(deadline).await?,
@@ -88,7 +88,7 @@ impl Member {
             self.sent = Some(ask.token.clone());
         }
         let keys = self.keys.clone();
-        let copies = (self.access.replicas, self.patience);
+        let copies = (self.access.replicas, self.timeout);
         let mut exchange = Exchange::new(&keys, &ask.token, &ask.request, self.way, copies);
         let mut step = exchange.next(&[]);
         let answer = loop {
@@ -111,7 +111,7 @@ impl Member {
         Ok(answer)
     }
 
-    async fn connect(&mut self, deadline: Duration) -> Result<Client, Trouble> {
+    async fn connect(&mut self, deadline: Duration) -> Result<Client, ClientError> {
         let access = self.access.clone();
         let place = &access.places[self.server];
         let address = match place {
@@ -124,7 +124,7 @@ impl Member {
         match role.as_array().and_then(|role| role.first()?.as_str()) {
             // An ACL may forbid ROLE. A replica rejects the writes anyway.
             Some("master") | None => Ok(client),
-            Some(other) => Err(Trouble::Broken(format!("{address} is a {other}, not a master"))),
+            Some(other) => Err(ClientError::Broken(format!("{address} is a {other}, not a master"))),
         }
     }
 
@@ -135,8 +135,8 @@ impl Member {
         name: &str,
         sentinels: &[Address],
         deadline: Duration,
-    ) -> Result<Address, Trouble> {
-        let mut last = Trouble::Broken("no sentinel is configured".to_owned());
+    ) -> Result<Address, ClientError> {
+        let mut last = ClientError::Broken("no sentinel is configured".to_owned());
         for step in 0..sentinels.len() {
             let index = (self.sentinel + step) % sentinels.len();
             // A hung sentinel must leave time to try another.
@@ -146,7 +146,7 @@ impl Member {
                     self.sentinel = index;
                     return Ok(address);
                 }
-                Err(trouble) => last = trouble,
+                Err(error) => last = error,
             }
         }
         self.sentinel = self.sentinel.wrapping_add(1);
@@ -161,7 +161,7 @@ pub(super) async fn unknown_group(access: &Access, deadline: Duration) -> Option
         for at in sentinels {
             let dial = Client::connect(at, access.sentinel_auth.as_ref(), &access.sentinel_route, deadline);
             let Ok(mut client) = dial.await else { continue };
-            match knows(&mut client, name, deadline).await {
+            match monitors_group(&mut client, name, deadline).await {
                 Some(true) => break,
                 Some(false) => return Some(name),
                 None => {}
@@ -176,9 +176,9 @@ async fn ask_master(
     at: &Address,
     name: &str,
     deadline: Duration,
-) -> Result<Address, Trouble> {
-    let broken = |what: String| Trouble::Broken(format!("sentinel {at}: {what}"));
+) -> Result<Address, ClientError> {
+    let broken = |what: String| ClientError::Broken(format!("sentinel {at}: {what}"));
     let dial = Client::connect(at, access.sentinel_auth.as_ref(), &access.sentinel_route, deadline);
-    let mut client = dial.await.map_err(|trouble| broken(trouble.to_string()))?;
+    let mut client = dial.await.map_err(|error| broken(error.to_string()))?;
     master_of(&mut client, name, deadline).await.map_err(broken)
 }

@@ -33,7 +33,7 @@ pub use crate::sentinel::Auth;
 
 use crate::daemon::clock;
 use crate::model::Address;
-use crate::net::dial::Ways;
+use crate::net::dial::Dialer;
 use crate::net::link::Route;
 use crate::redlock::wire::Keys;
 use crate::redlock::{Action, BadPlan, Grant, Input, Lock, Loss, Plan, Refusal};
@@ -44,7 +44,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 
 /// Maximum sleep. The clock counts time spent suspended but timers do not, so the clock is polled.
-const GLANCE: Duration = Duration::from_millis(500);
+const CLOCK_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// One of the independent masters.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,7 +67,7 @@ impl std::fmt::Display for Place {
 }
 
 /// Timeout for asking a sentinel whether it monitors a group.
-const KNOWS_WITHIN: Duration = Duration::from_millis(500);
+const GROUP_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The lock's servers, with credentials and transport settings.
 #[derive(Clone, Debug)]
@@ -85,12 +85,12 @@ pub struct Access {
 impl Access {
     /// The first group that its reachable sentinels do not monitor.
     pub async fn unknown_group(&self) -> Option<&str> {
-        member::unknown_group(self, KNOWS_WITHIN).await
+        member::unknown_group(self, GROUP_CHECK_TIMEOUT).await
     }
 
     /// Access without authentication or TLS. If any place is a group, the key must reach 1 replica.
     pub fn open(places: Vec<Place>) -> Access {
-        let route = Route { ways: Ways::plain(), tls: None };
+        let route = Route { ways: Dialer::plain(), tls: None };
         let replicas = usize::from(places.iter().any(|place| matches!(place, Place::Group { .. })));
         Access {
             places,
@@ -165,10 +165,10 @@ impl Keeper {
                 return Err(StartError::Twice(place.clone()));
             }
         }
-        let (secret, seed) = chance().map_err(StartError::Entropy)?;
-        let (tell, state) = watch::channel(State::Waiting(Vec::new()));
+        let (secret, seed) = random_token_and_seed().map_err(StartError::Entropy)?;
+        let (state_sender, state) = watch::channel(State::Waiting(Vec::new()));
         let (wanted, unwanted) = oneshot::channel();
-        let driver = Driver::new(access, name, plan, tell);
+        let driver = Driver::new(access, name, plan, state_sender);
         let task = tokio::spawn(driver.run(secret, seed, unwanted));
         Ok(Keeper { state, wanted, task })
     }
@@ -228,7 +228,7 @@ impl Keeper {
 }
 
 /// Returns a 160-bit random token in hexadecimal, and a seed for non-cryptographic use.
-fn chance() -> Result<(String, u64), getrandom::Error> {
+fn random_token_and_seed() -> Result<(String, u64), getrandom::Error> {
     let mut bytes = [0_u8; 20];
     getrandom::fill(&mut bytes)?;
     let mut secret = String::with_capacity(40);
@@ -242,14 +242,14 @@ fn chance() -> Result<(String, u64), getrandom::Error> {
 struct Driver {
     places: Vec<Place>,
     plan: Plan,
-    asks: Vec<mpsc::UnboundedSender<member::Ask>>,
+    requests: Vec<mpsc::UnboundedSender<member::ServerRequest>>,
     answers: mpsc::UnboundedReceiver<Input>,
-    tell: watch::Sender<State>,
+    state_sender: watch::Sender<State>,
     members: JoinSet<()>,
 }
 
 impl Driver {
-    fn new(access: Access, name: &str, plan: Plan, tell: watch::Sender<State>) -> Driver {
+    fn new(access: Access, name: &str, plan: Plan, state_sender: watch::Sender<State>) -> Driver {
         let (give, answers) = mpsc::unbounded_channel();
         let mut members = JoinSet::new();
         let places = access.places.clone();
@@ -262,7 +262,7 @@ impl Driver {
                 ask
             })
             .collect();
-        Driver { places, plan, asks, answers, tell, members }
+        Driver { places, plan, requests: asks, answers, state_sender, members }
     }
 
     async fn run(mut self, secret: String, seed: u64, mut unwanted: oneshot::Receiver<()>) {
@@ -270,7 +270,7 @@ impl Driver {
         self.act(&lock, actions);
         let mut wanted = true;
         while let Some(wake) = lock.next_wake() {
-            let pause = wake.since(clock::mono()).min(GLANCE);
+            let pause = wake.since(clock::mono()).min(CLOCK_POLL_INTERVAL);
             let input = tokio::select! {
                 Some(answer) = self.answers.recv() => answer,
                 _ = &mut unwanted, if wanted => {
@@ -289,47 +289,47 @@ impl Driver {
         for action in actions {
             match action {
                 Action::Ask { server, id, token, request } => {
-                    let ask = member::Ask { id, token, request, asked_at: clock::mono() };
+                    let ask = member::ServerRequest { id, token, request, asked_at: clock::mono() };
                     // Members live as long as the driver.
-                    let _ = self.asks[server].send(ask);
+                    let _ = self.requests[server].send(ask);
                 }
                 Action::Acquired(grant) | Action::Renewed(grant) => {
-                    self.tell.send_modify(|state| match state {
+                    self.state_sender.send_modify(|state| match state {
                         // A renewal does not leave `Expiring`: the caller has already been told to stop.
                         State::Expiring(old) => *old = grant,
                         other => *other = State::Held(grant),
                     });
                 }
-                Action::Expiring => self.tell.send_modify(|state| {
+                Action::Expiring => self.state_sender.send_modify(|state| {
                     if let State::Held(grant) = state {
                         *state = State::Expiring(grant.clone());
                     }
                 }),
-                Action::Lost(loss) => self.say(State::Lost(loss)),
-                Action::Refused(refusal) => self.say(State::Refused(refusal, self.troubles(lock))),
+                Action::Lost(loss) => self.set_state(State::Lost(loss)),
+                Action::Refused(refusal) => self.set_state(State::Refused(refusal, self.server_errors(lock))),
                 Action::Released => {
-                    if !matches!(*self.tell.borrow(), State::Lost(_)) {
-                        self.say(State::Released);
+                    if !matches!(*self.state_sender.borrow(), State::Lost(_)) {
+                        self.set_state(State::Released);
                     }
                 }
             }
         }
-        let troubles = self.troubles(lock);
-        self.tell.send_if_modified(|state| match state {
-            State::Waiting(old) if *old != troubles => {
-                *old = troubles;
+        let errors = self.server_errors(lock);
+        self.state_sender.send_if_modified(|state| match state {
+            State::Waiting(old) if *old != errors => {
+                *old = errors;
                 true
             }
             _ => false,
         });
     }
 
-    fn say(&self, state: State) {
-        self.tell.send_replace(state);
+    fn set_state(&self, state: State) {
+        self.state_sender.send_replace(state);
     }
 
-    fn troubles(&self, lock: &Lock) -> Vec<String> {
-        let troubles = lock.troubles().into_iter();
-        troubles.map(|(server, why)| format!("{}: {why}", self.places[server])).collect()
+    fn server_errors(&self, lock: &Lock) -> Vec<String> {
+        let errors = lock.troubles().into_iter();
+        errors.map(|(server, why)| format!("{}: {why}", self.places[server])).collect()
     }
 }

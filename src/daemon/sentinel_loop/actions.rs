@@ -11,8 +11,8 @@ use slog::{debug, info, warn};
 
 impl Shell {
     /// Executes the actions in order. Raft log writes are only queued here.
-    pub(super) fn carry_out(&mut self, now: Now, actions: Vec<Action>) -> Result<(), Fatal> {
-        let mut wishes = Vec::new();
+    pub(super) fn execute(&mut self, now: Now, actions: Vec<Action>) -> Result<(), Fatal> {
+        let mut requests = Vec::new();
         for action in actions {
             match action {
                 Action::Persist(persist) => self.log.append(persist),
@@ -27,25 +27,25 @@ impl Shell {
                 Action::Send { instance, request, argv } => self.links.send(&instance, request, &argv),
                 Action::Emit { event, replayed } => self.emit(event, replayed),
                 Action::Respond { session, bytes } => {
-                    self.cache.forget();
-                    if self.asks.answer(session, &bytes) {
+                    self.cache.invalidate();
+                    if self.http_commands.answer(session, &bytes) {
                         continue;
                     }
                     let (mut source, clients) = self.answers(now);
-                    clients.respond(now, session, &bytes, &mut source, &mut wishes);
+                    clients.respond(now, session, &bytes, &mut source, &mut requests);
                 }
                 Action::Webhook { name, office } => match office {
                     Some(office) => self.alerts.own(&name, office),
                     None => self.alerts.disown(&name),
                 },
-                Action::Errands { done } => self.own_errands(now, done),
-                Action::AskHook { group, epoch, hook, body } => self.errands.ask(group, epoch, hook, body),
+                Action::Errands { done } => self.set_hook_ownership(now, done),
+                Action::AskHook { group, epoch, hook, body } => self.hooks.ask(group, epoch, hook, body),
                 Action::Exit { status, why } => {
                     // Bypass the asynchronous logger, which would have to be flushed first.
                     eprintln!("SIMULATE-FAILURE {why}: exiting with status {status}");
                     std::process::exit(status);
                 }
-                Action::Rehearse { group } => self.drills.rehearse(group, &self.core),
+                Action::Rehearse { group } => self.drills.preflight_check(group, &self.core),
                 Action::Drill(drill) => self.drills.start(&drill, &self.core),
                 Action::DrillAbort { id, reason } => self.drills.abort(id, reason),
                 Action::Fatal { message, rejoin: true } => return Err(Fatal::Forgotten(message)),
@@ -53,11 +53,11 @@ impl Shell {
                 Action::Fatal { message, rejoin: false } => return Err(Fatal::Unfit(message)),
             }
         }
-        self.grant(now, wishes)
+        self.execute_client_requests(now, requests)
     }
 
     fn emit(&mut self, event: Event, replayed: bool) {
-        self.cache.forget();
+        self.cache.invalidate();
         if !replayed {
             let mut text = format!("{} {}", event.kind.name(), event.payload);
             if let Some(reason) = event.detail("reason") {
@@ -74,7 +74,7 @@ impl Shell {
                     debug!(self.logger, "{text}"; "event" => event.id, "epoch" => event.epoch);
                 }
             }
-            match self.cache.hidden_by(&self.core) {
+            match self.cache.names_to_resolve(&self.core) {
                 None => self.clients.publish(event.kind, &event.payload),
                 Some(names) => {
                     self.clients.publish(event.kind, &super::announce::payload(&event.payload, names))
@@ -82,24 +82,24 @@ impl Shell {
             }
             self.status_due = Instant::ZERO;
         }
-        self.run_errands(&event);
+        self.queue_hooks(&event);
         self.alerts.event(event);
     }
 
     pub(super) fn log_progress(&mut self, progress: Progress) -> Result<(), Fatal> {
         match progress {
             Ok(count) => self.input(clock::now(), Input::Persisted { count }),
-            Err(error) => Err(self.say_last_words(&error)),
+            Err(error) => Err(self.announce_disk_failure(&error)),
         }
     }
 
     /// Notifies the peers of a failed log write. The write is not durable, so no vote or acknowledgement may
     /// follow.
-    fn say_last_words(&mut self, error: &AppendError) -> Fatal {
+    fn announce_disk_failure(&mut self, error: &AppendError) -> Fatal {
         for (to, message) in self.core.last_words() {
             let _ = self.peers.send(to, &message);
         }
-        self.last_words_said = true;
-        Fatal::because(error)
+        self.disk_failure_announced = true;
+        Fatal::from_error(error)
     }
 }

@@ -11,34 +11,34 @@ pub(super) fn address(named: &Address, names: &Names) -> Address {
 }
 
 /// Replaces every host name with its last resolved address.
-pub(super) fn by_address(facts: &mut Facts, names: &Names) {
-    let lead = |named: &mut Address| *named = address(named, names);
+pub(super) fn replace_hostnames(facts: &mut Facts, names: &Names) {
+    let resolve = |named: &mut Address| *named = address(named, names);
     for group in &mut facts.groups {
-        lead(&mut group.master.address);
-        group.in_sync.iter_mut().for_each(lead);
+        resolve(&mut group.master.address);
+        group.in_sync.iter_mut().for_each(resolve);
         for replica in &mut group.replicas {
-            lead(&mut replica.instance.address);
-            replica.follows.iter_mut().for_each(lead);
+            resolve(&mut replica.instance.address);
+            replica.follows.iter_mut().for_each(resolve);
         }
     }
-    facts.peers.iter_mut().for_each(|peer| lead(&mut peer.address));
+    facts.peers.iter_mut().for_each(|peer| resolve(&mut peer.address));
 }
 
 /// Replaces the host names in an event payload with addresses. A host is recognised as `host port` or
 /// `host:port`.
 pub(super) fn payload(text: &str, names: &Names) -> String {
-    let words: Vec<&str> = text.split(' ').collect();
-    let is_port = |word: Option<&&str>| word.is_some_and(|word| word.parse::<u16>().is_ok());
-    let told = words.iter().enumerate().map(|(at, word)| {
-        if let Ok(named) = word.parse::<Address>() {
+    let tokens: Vec<&str> = text.split(' ').collect();
+    let is_port = |token: Option<&&str>| token.is_some_and(|token| token.parse::<u16>().is_ok());
+    let resolved = tokens.iter().enumerate().map(|(at, token)| {
+        if let Ok(named) = token.parse::<Address>() {
             return address(&named, names).to_string();
         }
-        match is_port(words.get(at + 1)) {
-            true => address(&Address::new(*word, 1), names).host,
-            false => (*word).to_owned(),
+        match is_port(tokens.get(at + 1)) {
+            true => address(&Address::new(*token, 1), names).host,
+            false => (*token).to_owned(),
         }
     });
-    told.collect::<Vec<_>>().join(" ")
+    resolved.collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]
@@ -52,10 +52,10 @@ mod tests {
         let lookup = |_: String| -> Found { Box::pin(async { Ok(vec![[10, 0, 0, 7].into()]) }) };
         let names = Names::new(Box::new(lookup), Box::new(|_, _, _| ()), Duration::from_secs(60));
         names.find("redis-a").await.unwrap();
-        let told = |text| payload(text, &names);
-        assert_eq!(told("redis-a redis-a 6379 redis-b 6380"), "redis-a 10.0.0.7 6379 redis-b 6380");
+        let resolved = |text| payload(text, &names);
+        assert_eq!(resolved("redis-a redis-a 6379 redis-b 6380"), "redis-a 10.0.0.7 6379 redis-b 6380");
         assert_eq!(
-            told("slave redis-a:6379 redis-a 6379 @ redis-a 10.0.0.1 1"),
+            resolved("slave redis-a:6379 redis-a 6379 @ redis-a 10.0.0.1 1"),
             "slave 10.0.0.7:6379 10.0.0.7 6379 @ redis-a 10.0.0.1 1"
         );
     }

@@ -4,7 +4,7 @@
 //! clock is read, so one input per clock reading would starve all others. Events of peers and data servers are
 //! therefore collected first and handed over with one reading.
 
-use super::sources::Begun;
+use super::sources::LoopInput;
 use super::{Fatal, Shell};
 use crate::daemon::clock;
 use crate::model::Address;
@@ -61,7 +61,7 @@ impl Shell {
     /// Waits for an input, then takes what else has arrived. `now` is the start of the turn that ends here.
     pub(super) async fn collect_batch(&mut self, now: Now) -> Result<(), Fatal> {
         let busy = clock::mono().since(now.mono);
-        let mut next = Some(self.begin_turn(now).await);
+        let mut next = Some(self.next_input(now).await);
         let deadline = clock::mono() + busy.clamp(TIME_MIN, TIME_MAX);
         // Sockets are noticed, and peer links written, only while this task yields. After a long turn that must
         // not wait until the loop is idle.
@@ -70,19 +70,19 @@ impl Shell {
             tokio::task::yield_now().await;
         }
         let mut others = 0;
-        while let Some(begun) = next.take() {
-            others += usize::from(!matches!(begun, Begun::Peer(_) | Begun::Link(_)));
-            self.take_input(begun)?;
+        while let Some(input) = next.take() {
+            others += usize::from(!matches!(input, LoopInput::Peer(_) | LoopInput::Link(_)));
+            self.take_input(input)?;
             let full = others >= OTHERS_MAX
                 || self.batch.peers.len() >= PEER_EVENTS_MAX
                 || self.batch.links.len() >= LINK_EVENTS_MAX;
             if full || deadline <= clock::mono() {
                 break;
             }
-            next = self.arrived().await;
+            next = self.try_next_input().await;
             if next.is_none() && behind {
                 tokio::task::yield_now().await;
-                next = self.arrived().await;
+                next = self.try_next_input().await;
             }
         }
         // Clients may have used up the turn. What is already read from peers and servers does not wait for them.

@@ -13,7 +13,7 @@ use crate::sentinel::api::{self, DrillQuery, Facts, ProcessFacts};
 use crate::sentinel::command::Command;
 use crate::sentinel::ledger::Ledger;
 use crate::session::acl::Order;
-use crate::session::{self, Close, Hub, HubSettings, Outbox, PortFacts, Session, SessionId};
+use crate::session::{self, Close, Hub, HubSettings, Outbox, PortCallbacks, Session, SessionId};
 use crate::stdx::time::{Duration, Now};
 use request::{Request, Waiting};
 use smallvec::SmallVec;
@@ -24,7 +24,7 @@ use std::sync::Arc;
 
 /// An action that a client request needs from the core or the process.
 #[derive(Debug)]
-pub(super) enum Wish {
+pub(super) enum ClientRequest {
     Submit { session: SessionId, command: Command },
     Shutdown { session: SessionId },
     AclFile { session: SessionId, order: Order },
@@ -50,7 +50,7 @@ pub(super) trait Source {
 }
 
 /// Time within which a client must authenticate, if authentication is required.
-const LOGIN_PATIENCE: Duration = Duration::from_secs(10);
+const AUTH_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) const CLIENTS_MAX: usize = 10_000;
 const OUTPUT_BYTES_MAX: usize = 32 << 20;
 const PUBSUB_BYTES_MAX: usize = 8 << 20;
@@ -96,7 +96,7 @@ impl Clients {
             output_bytes_max: [OUTPUT_BYTES_MAX, OUTPUT_BYTES_MAX, PUBSUB_BYTES_MAX],
             output_soft: Default::default(),
             databases: 1,
-            port: PortFacts {
+            port: PortCallbacks {
                 knows: Some(|name| session::find(name.as_bytes()).is_some() || api::general::knows(name)),
                 keys: None,
                 entropy: Some(|bytes| getrandom::fill(bytes).is_ok()),
@@ -124,8 +124,8 @@ impl Clients {
     }
 
     /// Closes clients that have not authenticated in time. Call it periodically.
-    pub(super) fn send_strangers_away(&self, now: Now) {
-        let late = |session: &Session| now.mono.since(session.created) > LOGIN_PATIENCE;
+    pub(super) fn close_unauthenticated(&self, now: Now) {
+        let late = |session: &Session| now.mono.since(session.created) > AUTH_TIMEOUT;
         self.hub.close_where(|session| !session.authenticated && late(session));
     }
 
@@ -205,7 +205,7 @@ impl Clients {
         id: SessionId,
         bytes: &[u8],
         source: &mut dyn Source,
-        wishes: &mut Vec<Wish>,
+        requests: &mut Vec<ClientRequest>,
     ) {
         self.reads_total += 1;
         self.input_bytes_total += bytes.len() as u64;
@@ -219,7 +219,7 @@ impl Clients {
             }
             return;
         }
-        self.run(now, id, source, wishes);
+        self.run(now, id, source, requests);
     }
 
     /// Delivers the leader's reply to a submitted command, then runs the client's next requests.
@@ -229,7 +229,7 @@ impl Clients {
         id: SessionId,
         answer: &[u8],
         source: &mut dyn Source,
-        wishes: &mut Vec<Wish>,
+        requests: &mut Vec<ClientRequest>,
     ) {
         let Some(client) = self.clients.get_mut(&id) else { return };
         let succeeded = answer == b"+OK\r\n";
@@ -238,9 +238,9 @@ impl Clients {
             Some(Waiting::Sequence { rest, log_level }) => {
                 if succeeded {
                     if let Some(command) = rest.next() {
-                        return wishes.push(Wish::Submit { session: id, command });
+                        return requests.push(ClientRequest::Submit { session: id, command });
                     }
-                    wishes.extend(log_level.take().map(Wish::LogLevel));
+                    requests.extend(log_level.take().map(ClientRequest::LogLevel));
                 }
                 None
             }
@@ -257,7 +257,7 @@ impl Clients {
         if let Some(session) = self.hub.session(id) {
             session.outbox.push(out.into(), OUTPUT_BYTES_MAX);
         }
-        self.run(now, id, source, wishes);
+        self.run(now, id, source, requests);
     }
 
     /// Whether any client is waiting for quorum contact.
@@ -266,12 +266,12 @@ impl Clients {
     }
 
     /// Reruns the held requests after quorum contact has returned or the wait has timed out.
-    pub(super) fn answer_held(&mut self, now: Now, source: &mut dyn Source, wishes: &mut Vec<Wish>) {
+    pub(super) fn answer_held(&mut self, now: Now, source: &mut dyn Source, requests: &mut Vec<ClientRequest>) {
         for id in std::mem::take(&mut self.held) {
             let Some(client) = self.clients.get_mut(&id) else { continue };
             if client.waiting.take_if(|waiting| matches!(waiting, Waiting::Majority)).is_some() {
                 self.waiting -= 1;
-                self.run(now, id, source, wishes);
+                self.run(now, id, source, requests);
             }
         }
     }
@@ -289,7 +289,7 @@ impl Clients {
         }
     }
 
-    fn run(&mut self, now: Now, id: SessionId, source: &mut dyn Source, wishes: &mut Vec<Wish>) {
+    fn run(&mut self, now: Now, id: SessionId, source: &mut dyn Source, requests: &mut Vec<ClientRequest>) {
         let Some(mut session) = self.hub.take(id) else { return };
         let Some(mut client) = self.clients.remove(&id) else {
             self.hub.put_back(session);
@@ -313,7 +313,7 @@ impl Clients {
             client.parser.words(rest, &mut argv);
             if !argv.is_empty() {
                 let mark = out.len();
-                let mut request = Request { hub: &mut self.hub, session: &mut session, now, wishes };
+                let mut request = Request { hub: &mut self.hub, session: &mut session, now, requests };
                 client.waiting = request.run(&argv, &mut out, source);
                 self.waiting += usize::from(client.waiting.is_some());
                 if matches!(client.waiting, Some(Waiting::Majority)) {

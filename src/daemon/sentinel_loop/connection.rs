@@ -14,18 +14,18 @@ use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
 
-const REFUSAL_PATIENCE: Duration = Duration::from_secs(1);
+const REFUSAL_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time allowed for the TLS handshake and the first byte.
-const FIRST_PATIENCE: Duration = Duration::from_secs(60);
+const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(60);
 /// As `tcp-keepalive` of Redis.
 const KEEPALIVE: Duration = Duration::from_secs(300);
 /// Minimum interval between log lines about accept errors.
-const TOLD_PERIOD: Duration = Duration::from_secs(5);
+const ACCEPT_ERROR_LOG_INTERVAL: Duration = Duration::from_secs(5);
 /// The first byte of a peer's preface; no client begins with it.
 const PEER_BYTE: u8 = 0;
 
 /// A client connection that has sent its first byte.
-pub(super) struct Newcomer {
+pub(super) struct NewClient {
     pub(super) stream: Stream,
     pub(super) from: SocketAddr,
 }
@@ -35,19 +35,19 @@ pub(super) async fn accept(
     listener: TcpListener,
     tls: Option<Arc<Acceptor>>,
     silent: Arc<Semaphore>,
-    clients: mpsc::Sender<Newcomer>,
+    clients: mpsc::Sender<NewClient>,
     peers: mpsc::Sender<Stream>,
     logger: Logger,
 ) {
     // Limit concurrent handshakes, because these clients are not authenticated yet.
     let handshakes = Arc::new(Semaphore::new(handshakes_max(CLIENTS_MAX)));
-    let mut told: Option<Instant> = None;
+    let mut logged_at: Option<Instant> = None;
     loop {
         let (stream, from) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
-                if told.is_none_or(|told| told.elapsed() >= TOLD_PERIOD) {
-                    told = Some(Instant::now());
+                if logged_at.is_none_or(|logged_at| logged_at.elapsed() >= ACCEPT_ERROR_LOG_INTERVAL) {
+                    logged_at = Some(Instant::now());
                     warn!(
                         logger,
                         "cannot accept connections: {error}; if descriptors ran out, raise ulimit -n"
@@ -59,19 +59,19 @@ pub(super) async fn accept(
             }
         };
         keep_alive(&stream, KEEPALIVE);
-        let Ok(unheard) = silent.clone().try_acquire_owned() else { continue };
-        let place = tls.is_some().then(|| handshakes.clone().try_acquire_owned());
-        if matches!(place, Some(Err(_))) {
+        let Ok(silent_permit) = silent.clone().try_acquire_owned() else { continue };
+        let handshake_permit = tls.is_some().then(|| handshakes.clone().try_acquire_owned());
+        if matches!(handshake_permit, Some(Err(_))) {
             continue;
         }
         let (clients, peers) = (clients.clone(), peers.clone());
         let (tls, logger) = (tls.clone(), logger.clone());
         tokio::spawn(async move {
-            let greeted = timeout(FIRST_PATIENCE, greet(stream, tls, place.and_then(Result::ok))).await;
-            drop(unheard);
+            let greeted = timeout(FIRST_BYTE_TIMEOUT, handshake(stream, tls, handshake_permit.and_then(Result::ok))).await;
+            drop(silent_permit);
             match greeted {
                 Ok(Ok((stream, Some(PEER_BYTE)))) => drop(peers.send(stream).await),
-                Ok(Ok((stream, Some(_)))) => drop(clients.send(Newcomer { stream, from }).await),
+                Ok(Ok((stream, Some(_)))) => drop(clients.send(NewClient { stream, from }).await),
                 // No byte was received.
                 Err(_) | Ok(Ok((_, None)) | Err(TlsError::Io(_))) => {}
                 Ok(Err(TlsError::Fault(fault))) => {
@@ -83,16 +83,16 @@ pub(super) async fn accept(
 }
 
 /// Performs the TLS handshake, if the port uses TLS, and peeks at the first byte.
-async fn greet(
+async fn handshake(
     stream: tokio::net::TcpStream,
     tls: Option<Arc<Acceptor>>,
-    place: Option<OwnedSemaphorePermit>,
+    handshake_permit: Option<OwnedSemaphorePermit>,
 ) -> Result<(Stream, Option<u8>), TlsError> {
     let mut stream = match tls {
         None => Stream::from(stream),
         Some(acceptor) => acceptor.accept(stream).await?,
     };
-    drop(place);
+    drop(handshake_permit);
     let first = stream.first_byte().await.map_err(TlsError::from)?;
     Ok((stream, first))
 }
@@ -104,6 +104,6 @@ pub(super) fn refuse(mut stream: Stream, refusal: String) {
             stream.write_all(refusal.as_bytes()).await?;
             stream.shutdown().await
         };
-        let _ = timeout(REFUSAL_PATIENCE, say).await;
+        let _ = timeout(REFUSAL_WRITE_TIMEOUT, say).await;
     });
 }

@@ -1,10 +1,10 @@
 //! The drills that this sentinel runs. Each gets a preflight check before it is proposed and starts once it
 //! is committed. The result is reported to the core.
 
-use super::material::Material;
+use super::material::TlsContext;
 use super::secrets::Secrets;
 use crate::config::Secret;
-use crate::daemon::drill::{self, Field, Order};
+use crate::daemon::drill::{self, DrillTarget, DrillPlan};
 use crate::model::Address;
 use crate::sentinel::drill::Drill;
 use crate::sentinel::{Input, Sentinel};
@@ -15,17 +15,17 @@ use tokio::sync::{mpsc, watch};
 
 pub(super) struct DrillRunner {
     sentinel_pass: Option<Secret>,
-    material: Material,
+    tls: TlsContext,
     logger: Logger,
     abort: Option<(u64, watch::Sender<Option<String>>)>,
-    news: mpsc::UnboundedReceiver<Input>,
+    results: mpsc::UnboundedReceiver<Input>,
     sender: mpsc::UnboundedSender<Input>,
 }
 
 impl DrillRunner {
-    pub(super) fn new(secrets: &Secrets, material: Material, logger: Logger) -> Self {
+    pub(super) fn new(secrets: &Secrets, material: TlsContext, logger: Logger) -> Self {
         let (sender, news) = mpsc::unbounded_channel();
-        let mut runner = DrillRunner { sentinel_pass: None, material, logger, abort: None, news, sender };
+        let mut runner = DrillRunner { sentinel_pass: None, tls: material, logger, abort: None, results: news, sender };
         runner.renew(secrets);
         runner
     }
@@ -36,33 +36,33 @@ impl DrillRunner {
     }
 
     /// Checks that the sentinels accept the canary's commands.
-    pub(super) fn rehearse(&self, group: String, core: &Sentinel) {
-        let (field, sender) = (self.field(&group, core), self.sender.clone());
+    pub(super) fn preflight_check(&self, group: String, core: &Sentinel) {
+        let (field, sender) = (self.target(&group, core), self.sender.clone());
         tokio::spawn(async move {
-            let trouble = drill::rehearse(field).await;
+            let trouble = drill::preflight_check(field).await;
             // The receiver is dropped only when the process exits.
             let _ = sender.send(Input::Rehearsed { group, trouble });
         });
     }
 
-    fn field(&self, group: &str, core: &Sentinel) -> Field {
+    fn target(&self, group: &str, core: &Sentinel) -> DrillTarget {
         // This sentinel goes first, because it answers even when the others are slow.
         let mut sentinels = vec![core.address().clone()];
         let others = core.ledger().voters.values().filter_map(|voter| voter.address.clone());
         sentinels.extend(others.filter(|address| address != core.address()).collect::<Vec<Address>>());
-        Field {
+        DrillTarget {
             group: group.to_owned(),
             sentinels,
             sentinel_auth: core.sentinel_auth(self.sentinel_pass.as_ref().map(Secret::expose)),
             data_auth: core.auth_of(group),
-            sentinel_route: self.material.route_to_peers(),
-            data_route: self.material.route(group),
+            sentinel_route: self.tls.route_to_peers(),
+            data_route: self.tls.route(group),
         }
     }
 
     pub(super) fn start(&mut self, drill: &Drill, core: &Sentinel) {
-        let field = self.field(&drill.plan.group, core);
-        let order = Order {
+        let field = self.target(&drill.plan.group, core);
+        let order = DrillPlan {
             id: drill.id,
             name: drill.plan.name.clone(),
             scenario: drill.plan.scenario,
@@ -71,7 +71,7 @@ impl DrillRunner {
             pace: Duration::ZERO,
             go_back: drill.plan.go_back,
         };
-        let (abort, wish) = watch::channel(None);
+        let (abort, abort_reason) = watch::channel(None);
         self.abort = Some((drill.id, abort));
         let (progress, mut lines) = mpsc::unbounded_channel::<drill::Progress>();
         let (logger, id) = (self.logger.clone(), drill.id);
@@ -82,7 +82,7 @@ impl DrillRunner {
         });
         let sender = self.sender.clone();
         tokio::spawn(async move {
-            let card = Box::new(drill::run_live(field, order, progress, wish).await);
+            let card = Box::new(drill::run_live(field, order, progress, abort_reason).await);
             // The receiver is dropped only when the process exits.
             let _ = sender.send(Input::DrillEnded { card });
         });
@@ -97,7 +97,7 @@ impl DrillRunner {
     }
 
     /// Polls for the next preflight or drill result for the core.
-    pub(super) fn poll_news(&mut self, context: &mut Context<'_>) -> Poll<Option<Input>> {
-        self.news.poll_recv(context)
+    pub(super) fn poll_result(&mut self, context: &mut Context<'_>) -> Poll<Option<Input>> {
+        self.results.poll_recv(context)
     }
 }

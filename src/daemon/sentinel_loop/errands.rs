@@ -3,43 +3,43 @@
 
 use super::{Fatal, Shell};
 use crate::daemon::clock;
-use crate::daemon::errand_runner::{News, Report};
+use crate::daemon::errand_runner::{HookEvent, Report};
 use crate::model::event::Event;
 use crate::sentinel::Input;
-use crate::sentinel::errands::{Done, Input as Errand, Pace};
+use crate::sentinel::errands::{Done, Input as Errand, ScriptTimers};
 use crate::stdx::time::{Duration, Now};
 
 impl Shell {
-    fn pace(&self) -> Pace {
+    fn pace(&self) -> ScriptTimers {
         let fleet = &self.core.ledger().fleet;
-        Pace {
+        ScriptTimers {
             script_max_runtime: Duration::from_millis(fleet.script_max_runtime_ms),
             script_retry_delay: Duration::from_millis(fleet.script_retry_delay_ms),
         }
     }
 
-    fn errand(&mut self, now: Now, input: Errand) {
+    fn hook_input(&mut self, now: Now, input: Errand) {
         let pace = self.pace();
-        let reports = self.errands.handle(now.mono, pace, input);
-        self.errand_reports.extend(reports);
+        let reports = self.hooks.handle(now.mono, pace, input);
+        self.hook_reports.extend(reports);
     }
 
-    pub(super) fn run_errands(&mut self, event: &Event) {
+    pub(super) fn queue_hooks(&mut self, event: &Event) {
         let errands = self.core.errands(event);
-        self.errand(clock::now(), Errand::Event { event: event.clone(), errands });
+        self.hook_input(clock::now(), Errand::Event { event: event.clone(), errands });
     }
 
-    pub(super) fn own_errands(&mut self, now: Now, done: Option<Done>) {
-        self.errand(now, done.map_or(Errand::Disown, |done| Errand::Own { done }));
+    pub(super) fn set_hook_ownership(&mut self, now: Now, done: Option<Done>) {
+        self.hook_input(now, done.map_or(Errand::Disown, |done| Errand::Own { done }));
     }
 
-    pub(super) fn errand_news(&mut self, news: News) -> Result<(), Fatal> {
+    pub(super) fn handle_hook_event(&mut self, event: HookEvent) -> Result<(), Fatal> {
         let now = clock::now();
-        self.cache.forget();
-        match news {
-            News::Started { job, pid } => self.errand(now, Errand::Started { job, pid }),
-            News::Ended { job, ending } => self.errand(now, Errand::Ended { job, ending }),
-            News::Answered { group, epoch, verdict } => {
+        self.cache.invalidate();
+        match event {
+            HookEvent::Started { job, pid } => self.hook_input(now, Errand::Started { job, pid }),
+            HookEvent::Ended { job, ending } => self.hook_input(now, Errand::Ended { job, ending }),
+            HookEvent::Answered { group, epoch, verdict } => {
                 self.input(now, Input::HookAnswered { group, epoch, verdict })?;
             }
         }
@@ -47,11 +47,11 @@ impl Shell {
     }
 
     /// Runs due retries and passes pending reports to the core.
-    pub(super) fn tend_errands(&mut self, now: Now) -> Result<(), Fatal> {
-        if self.errands.next_wakeup().is_some_and(|at| at <= now.mono) {
-            self.errand(now, Errand::Tick);
+    pub(super) fn poll_hooks(&mut self, now: Now) -> Result<(), Fatal> {
+        if self.hooks.next_wakeup().is_some_and(|at| at <= now.mono) {
+            self.hook_input(now, Errand::Tick);
         }
-        for report in std::mem::take(&mut self.errand_reports) {
+        for report in std::mem::take(&mut self.hook_reports) {
             let input = match report {
                 Report::Progress(done) => Input::ErrandsProgress(done),
                 Report::Told { kind, payload } => Input::ErrandTold { kind, payload },

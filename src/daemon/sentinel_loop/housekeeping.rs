@@ -13,12 +13,12 @@ const STATUS_EVERY: Duration = Duration::from_secs(1);
 pub(super) const START: Duration = Duration::from_secs(5);
 /// Maximum interval between releases of code pages. Faulting the needed pages back in costs a few hundred
 /// page faults, under 1 ms.
-const SMALL_EVERY_MAX: Duration = Duration::from_secs(20);
+const CODE_RELEASE_INTERVAL_MAX: Duration = Duration::from_secs(20);
 
 impl Shell {
     /// Handles core state changes that produce no action: the cluster name, membership, log lines and the
     /// status.
-    pub(super) fn look_around(&mut self, now: Now) -> Result<(), Fatal> {
+    pub(super) fn housekeeping(&mut self, now: Now) -> Result<(), Fatal> {
         let cluster = &self.core.ledger().cluster_id;
         if *cluster != self.cluster {
             let name = self.core.ledger().cluster_name();
@@ -37,23 +37,23 @@ impl Shell {
                 self.peers.recheck();
             }
             self.peers.set_statement(founding::statement(&self.core));
-            if self.core.is_removed() && !std::mem::replace(&mut self.told_removed, true) {
-                self.cache.forget();
+            if self.core.is_removed() && !std::mem::replace(&mut self.logged_removed, true) {
+                self.cache.invalidate();
                 warn!(self.logger, "this sentinel was removed from the fleet: it no longer votes or reports a master; \
                      stop it and remove its directory"; "id" => self.core.id());
             }
         }
-        self.tend_joining(now);
+        self.poll_join(now);
         let role = (self.core.role(), self.core.term(), self.core.leader());
-        if self.told_role != Some(role) {
-            self.told_role = Some(role);
-            self.cache.forget();
+        if self.logged_role != Some(role) {
+            self.logged_role = Some(role);
+            self.cache.invalidate();
             self.status_due = now.mono;
             let leader = role.2.map_or_else(|| "none".to_owned(), |id| id.to_string());
             info!(self.logger, "{}", role.0.name(); "term" => role.1, "leader" => leader);
         }
-        if self.told_outgrown != self.core.outgrown().is_some() {
-            self.told_outgrown = !self.told_outgrown;
+        if self.logged_snapshot_too_large != self.core.outgrown().is_some() {
+            self.logged_snapshot_too_large = !self.logged_snapshot_too_large;
             if let Some(why) = self.core.outgrown() {
                 warn!(
                     self.logger,
@@ -63,12 +63,12 @@ impl Shell {
                 );
             }
         }
-        if self.told_unreadable.as_deref() != self.core.unreadable() {
-            self.told_unreadable = self.core.unreadable().map(str::to_owned);
+        if self.logged_unreadable.as_deref() != self.core.unreadable() {
+            self.logged_unreadable = self.core.unreadable().map(str::to_owned);
             warn!(self.logger, "{}", self.core.unreadable().unwrap_or_default());
         }
-        if !self.told_unlike_file && self.core.is_fresh(now.mono) {
-            self.told_unlike_file = true;
+        if !self.logged_config_differences && self.core.is_fresh(now.mono) {
+            self.logged_config_differences = true;
             for (group, differences) in self.core.unlike_file() {
                 info!(
                     self.logger,
@@ -83,15 +83,15 @@ impl Shell {
         }
         let no_majority = !self.core.is_fresh(now.mono) && !self.core.is_removed() && !self.core.is_joining();
         self.majority_warning.check(now.mono, no_majority, &self.logger);
-        if self.small_due <= now.mono {
-            self.small_due = now.mono + self.small_every;
-            self.small_every = (self.small_every * 2).min(SMALL_EVERY_MAX);
-            small_text::let_go();
+        if self.code_release_due <= now.mono {
+            self.code_release_due = now.mono + self.code_release_interval;
+            self.code_release_interval = (self.code_release_interval * 2).min(CODE_RELEASE_INTERVAL_MAX);
+            small_text::release_code_pages();
         }
         let status_due = self.status_due <= now.mono;
         if status_due {
             self.status_due = now.mono + STATUS_EVERY;
-            self.clients.send_strangers_away(now);
+            self.clients.close_unauthenticated(now);
             self.served.cut_off_the_stuck();
             for (peer, silence) in self.peers.silences() {
                 self.core.peer_lives(peer, now.mono.earlier_by(silence));
@@ -111,18 +111,18 @@ impl Shell {
 
 /// The line of `systemctl status`.
 fn summary(status: &Status) -> String {
-    let sick: Vec<String> = status
+    let unhealthy: Vec<String> = status
         .groups
         .iter()
         .filter(|group| group.situation != "ok")
         .map(|group| format!("{}: {}", group.name, group.situation))
         .collect();
     let groups = status.groups.len();
-    let health = if sick.is_empty() { "all healthy".to_owned() } else { sick.join(", ") };
-    let touch = if status.fresh {
+    let health = if unhealthy.is_empty() { "all healthy".to_owned() } else { unhealthy.join(", ") };
+    let quorum = if status.fresh {
         ""
     } else {
         ", no quorum contact (if the majority is permanently lost, run vedette recover)"
     };
-    format!("{}{touch}; {groups} groups, {health}", status.raft_role)
+    format!("{}{quorum}; {groups} groups, {health}", status.raft_role)
 }

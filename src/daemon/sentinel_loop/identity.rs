@@ -22,7 +22,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_stable_and_of_forty_hex_digits() {
+    fn id_is_stable_and_has_40_hex_digits() {
         let id = my_id("0123");
         assert_eq!(id, my_id("0123"));
         assert_ne!(id, my_id("0124"));

@@ -32,7 +32,7 @@ impl Shell {
                 let mut actions = Vec::new();
                 // The sender may have given up, and then asks again.
                 let _ = reply.send(self.core.answer_join(now, &request, &mut actions));
-                self.carry_out(now, actions)
+                self.execute(now, actions)
             }
             LinkEvent::JoinReplied { address, reply } => {
                 self.core.join_replied(now.mono, address, reply);
@@ -62,7 +62,7 @@ impl Shell {
     }
 
     /// Sends the join requests that are due, and logs once why they are not granted.
-    pub(super) fn tend_joining(&mut self, now: Now) {
+    pub(super) fn poll_join(&mut self, now: Now) {
         for (address, request) in self.core.join_requests(now.mono) {
             self.peers.request_join(address, request);
         }
@@ -138,7 +138,7 @@ impl Shell {
             return self.links.log_in_with(&instance, auth);
         }
         let group = self.core.ledger().group_of(&instance).map_or("", |group| &group.name);
-        let route = self.material.route(group);
+        let route = self.tls.route(group);
         self.links.add(instance.clone(), instance, auth, route);
     }
 }

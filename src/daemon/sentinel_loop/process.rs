@@ -12,10 +12,10 @@ pub(super) struct Process {
 }
 
 impl Process {
-    pub(super) fn whole(&self, now: Now, config: &SentinelConfig) -> ProcessFacts {
+    pub(super) fn collect(&self, now: Now, config: &SentinelConfig) -> ProcessFacts {
         let [user, system, children_user, children_system] = machine::cpu_ms("/proc/self/stat");
         let name = rustix::system::uname();
-        let words = [name.sysname(), name.release(), name.machine()].map(|word| word.to_string_lossy());
+        let os_parts = [name.sysname(), name.release(), name.machine()].map(|word| word.to_string_lossy());
         ProcessFacts {
             pid: std::process::id(),
             port: config.port,
@@ -25,7 +25,7 @@ impl Process {
             cpu_children_user_ms: children_user,
             cpu_children_system_ms: children_system,
             time_us: now.wall.as_millis() * 1000,
-            os: words.join(" "),
+            os: os_parts.join(" "),
             executable: std::env::current_exe()
                 .map_or_else(|_| String::new(), |path| path.display().to_string()),
             config_file: config.file.display().to_string(),

@@ -3,7 +3,7 @@
 //! This is all that the Raft thread contributes to HTTP reads. The work does not depend on the number of
 //! requests, and each turn of the loop does a bounded part of it.
 
-use crate::daemon::alert_sender::lay_over;
+use crate::daemon::alert_sender::merge_status;
 use crate::daemon::clock;
 use crate::model::status::{GroupStatus, Status, WebhookStatus};
 use crate::net::http::Freshness;
@@ -100,7 +100,7 @@ impl Publisher {
             if complete {
                 let mut status = core.status_with(now, draft.groups);
                 status.fresh &= draft.fresh_throughout;
-                lay_over(&mut status.webhooks, &webhooks.borrow());
+                merge_status(&mut status.webhooks, &webhooks.borrow());
                 self.published_is_fresh = status.fresh;
                 self.paused_until = now.mono + (draft.cost * PAUSE_PER_COST).min(PAUSE_MAX);
                 let status = Arc::new(status);

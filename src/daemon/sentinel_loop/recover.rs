@@ -2,7 +2,7 @@
 //! result. Also the check by which a sentinel learns at its start that its fleet was recovered without it.
 
 use super::identity::my_id;
-use super::material::Material;
+use super::material::TlsContext;
 use super::secrets::Secrets;
 use super::{Fatal, founding, start};
 use crate::config::sentinel::SentinelConfig;
@@ -11,7 +11,7 @@ use crate::disk::raft_log::{self, OpenError, RaftLog};
 use crate::model::{Address, NodeId, recovery};
 use crate::net::peer_link::handshake::ANYONE;
 use crate::net::peer_link::{
-    self, HandshakeError, LinkEvent, LinkSettings, PeerIdentity, PeerWay, Refusal, Secret,
+    self, HandshakeError, LinkEvent, LinkSettings, PeerIdentity, PeerTransport, Refusal, Secret,
 };
 use crate::sentinel::Identity;
 use crate::sentinel::decision::LOG_VERSION;
@@ -71,14 +71,14 @@ impl Recovery {
                  as root or as that sentinel's user. If no directory is left, start all sentinels with empty ones"
             )));
         }
-        founding::recall(&mut config)?;
+        founding::load_stored_membership(&mut config)?;
         let (log, stored, node) = raft_log::open(&config.dir, config.id).map_err(|error| match error {
             OpenError::InUse { .. } => Fatal::Failed(format!(
                 "the sentinel of {dir} is still running. Stop it, run this command again, then start it; nothing was changed"
             )),
             OpenError::Damaged { .. } => Fatal::Failed(format!("{error}; recover from another survivor")),
             OpenError::OtherNode { .. } => Fatal::Unfit(error.to_string()),
-            error => Fatal::because(error),
+            error => Fatal::from_error(error),
         })?;
         let identity = Identity { run_id: my_id(&node.uuid), uuid: node.uuid };
         let nonce =
@@ -154,7 +154,7 @@ impl Recovery {
 
     fn dial_others(&self) -> Result<Vec<OtherVoter>, Fatal> {
         let runtime =
-            tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Fatal::because)?;
+            tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Fatal::from_error)?;
         let others = runtime.block_on(async {
             let (way, secret) = self.peer_access()?;
             let mut dials = JoinSet::new();
@@ -179,7 +179,7 @@ impl Recovery {
     }
 
     /// Reads only what the peer handshake needs: systemd removes the other credentials when the unit stops.
-    fn peer_access(&self) -> Result<(PeerWay, Secret), Fatal> {
+    fn peer_access(&self) -> Result<(PeerTransport, Secret), Fatal> {
         let quiet = Logger::root(slog::Discard, slog::o!());
         let path = self.config.cluster_secret_file.as_deref();
         let cluster = path.map(|path| secret_file::read("cluster-secret-file", path, &quiet)).transpose();
@@ -188,7 +188,7 @@ impl Recovery {
         let mut config = self.config.clone();
         (config.tls_port, config.tls_http, config.tls_replication) = (0, false, false);
         config.masters.clear();
-        let way = Material::read(&config, &quiet)?.peer_way();
+        let way = TlsContext::read(&config, &quiet)?.peer_way();
         Ok((way, start::cluster_secret(&Secrets { cluster, ..Secrets::default() })?))
     }
 
@@ -200,20 +200,20 @@ impl Recovery {
                 self.log.path().display()
             ))
         })?;
-        self.log.replace(&self.plan.persist, &self.plan.cluster).map_err(Fatal::because)?;
+        self.log.replace(&self.plan.persist, &self.plan.cluster).map_err(Fatal::from_error)?;
         Ok(backup)
     }
 }
 
 /// An identity without a node id: the other side answers it and opens no link.
-fn asker(cluster: String) -> PeerIdentity {
+fn query_identity(cluster: String) -> PeerIdentity {
     let id = peer_link::id_of_asker(fastrand::u64(..));
     let (uuid, run_id) = (String::new(), String::new());
     PeerIdentity { cluster, id, uuid, run_id, address: None, log_version: LOG_VERSION }
 }
 
-async fn presence(address: &Address, way: &PeerWay, secret: &Secret, cluster: &str) -> Presence {
-    match peer_link::connect(address, way, &asker(String::new()), secret, ANYONE, &|_| Ok(())).await {
+async fn presence(address: &Address, way: &PeerTransport, secret: &Secret, cluster: &str) -> Presence {
+    match peer_link::connect(address, way, &query_identity(String::new()), secret, ANYONE, &|_| Ok(())).await {
         Ok(connection) => match connection.peer.cluster.as_str() {
             "" => Presence::Empty,
             theirs if theirs == cluster => Presence::Member,
@@ -234,7 +234,7 @@ pub(super) fn ask_if_superseded(links: &LinkSettings, events: &mpsc::Sender<Link
     for address in links.peers.values().flatten() {
         let address = address.clone();
         let (way, secret, events) = (links.way.clone(), links.secret.clone(), events.clone());
-        let identity = asker(links.identity.cluster.clone());
+        let identity = query_identity(links.identity.cluster.clone());
         tokio::spawn(async move {
             let answer = peer_link::connect(&address, &way, &identity, &secret, ANYONE, &|_| Ok(())).await;
             let Err(error) = answer else { return };

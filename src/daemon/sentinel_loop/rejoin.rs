@@ -7,7 +7,7 @@ use super::Fatal;
 use crate::config::sentinel::SentinelConfig;
 use crate::disk::raft_log::{self, OpenError};
 use crate::model::{Address, NodeId};
-use crate::net::peer_link::{self, PeerIdentity, PeerWay, Secret};
+use crate::net::peer_link::{self, PeerIdentity, PeerTransport, Secret};
 use crate::sentinel::decision::{Entry, LOG_VERSION};
 use crate::sentinel::founding::Statement;
 use crate::sentinel::ledger::{BadSnapshot, Ledger};
@@ -37,7 +37,7 @@ pub(super) fn refuse_newer_log(config: &SentinelConfig) -> Result<(), Fatal> {
 pub(super) async fn advise(
     why: &str,
     config: &SentinelConfig,
-    way: &PeerWay,
+    way: &PeerTransport,
     secret: &Secret,
     next: NodeId,
 ) -> Fatal {
@@ -47,11 +47,11 @@ pub(super) async fn advise(
 }
 
 /// The members that answer, fastest first, each with the next unused ID that it knows.
-async fn ask_all(config: &SentinelConfig, way: &PeerWay, secret: &Secret) -> Vec<(Address, NodeId)> {
-    let Ok(dice) = getrandom::u64() else { return Vec::new() };
+async fn ask_all(config: &SentinelConfig, way: &PeerTransport, secret: &Secret) -> Vec<(Address, NodeId)> {
+    let Ok(random) = getrandom::u64() else { return Vec::new() };
     let identity = PeerIdentity {
         cluster: String::new(),
-        id: peer_link::id_of_asker(dice),
+        id: peer_link::id_of_asker(random),
         uuid: String::new(),
         run_id: String::new(),
         address: None,
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_names_an_id_that_is_free_and_a_member_that_answers() {
+    fn rejoin_command_uses_free_id_and_reachable_member() {
         let yaml = "id: 2\ndir: x\npeers:\n  - { id: 1, address: \"127.0.0.1:1\" }\n  \
                     - { id: 2, address: \"127.0.0.1:2\" }\n  - { id: 3, address: \"127.0.0.1:3\" }\n";
         let config = SentinelConfig::read(yaml, |_| ()).unwrap();

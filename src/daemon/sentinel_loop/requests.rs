@@ -1,9 +1,9 @@
 //! Client handling in the sentinel loop: accepts clients, answers requests, and executes the actions that
 //! requests need from the core or the process.
 
-use super::clients::{Clients, Wish};
-use super::connection::{self, Newcomer};
-use super::view::{self, Answers, TOUCH_PATIENCE};
+use super::clients::{Clients, ClientRequest};
+use super::connection::{self, NewClient};
+use super::view::{self, ReplySource, QUORUM_WAIT_MAX};
 use super::{Fatal, Shell};
 use crate::config::Secret;
 use crate::daemon::acl_file;
@@ -24,38 +24,38 @@ impl Shell {
             }
         };
         let now = clock::now();
-        let mut wishes = Vec::new();
-        let Shell { core, cache, clients, errands, alert_status, served, .. } = self;
+        let mut requests = Vec::new();
+        let Shell { core, cache, clients, hooks: errands, alert_status, served, .. } = self;
         let mut source = view::answers(core, cache, now, self.started, clients, errands, alert_status);
-        clients.feed(now, id, served.bytes(count), &mut source, &mut wishes);
+        clients.feed(now, id, served.bytes(count), &mut source, &mut requests);
         served.answer(id);
-        self.grant(now, wishes)
+        self.execute_client_requests(now, requests)
     }
 
     /// Borrows the reply source and the clients at the same time.
-    pub(super) fn answers(&mut self, now: Now) -> (Answers<'_>, &mut Clients) {
-        let Shell { core, cache, clients, errands, alert_status, .. } = self;
+    pub(super) fn answers(&mut self, now: Now) -> (ReplySource<'_>, &mut Clients) {
+        let Shell { core, cache, clients, hooks: errands, alert_status, .. } = self;
         let answers = view::answers(core, cache, now, self.started, clients, errands, alert_status);
         (answers, &mut self.clients)
     }
 
     /// Answers master queries that were held during an election. They wait because some clients treat "no
     /// master" as final.
-    pub(super) fn tend_held(&mut self, now: Now) -> Result<(), Fatal> {
-        let in_touch = self.core.is_fresh(now.mono);
-        if in_touch {
-            self.cache.in_touch_at = now.mono;
+    pub(super) fn release_held_clients(&mut self, now: Now) -> Result<(), Fatal> {
+        let has_quorum = self.core.is_fresh(now.mono);
+        if has_quorum {
+            self.cache.last_quorum_contact = now.mono;
         }
-        if self.clients.holds_any() && (in_touch || now.mono >= self.cache.in_touch_at + TOUCH_PATIENCE) {
-            let mut wishes = Vec::new();
+        if self.clients.holds_any() && (has_quorum || now.mono >= self.cache.last_quorum_contact + QUORUM_WAIT_MAX) {
+            let mut requests = Vec::new();
             let (mut source, clients) = self.answers(now);
-            clients.answer_held(now, &mut source, &mut wishes);
-            self.grant(now, wishes)?;
+            clients.answer_held(now, &mut source, &mut requests);
+            self.execute_client_requests(now, requests)?;
         }
         Ok(())
     }
 
-    pub(super) fn accept(&mut self, Newcomer { stream, from }: Newcomer) {
+    pub(super) fn accept(&mut self, NewClient { stream, from }: NewClient) {
         let local = stream.local_addr().unwrap_or(from);
         let outbox = Arc::new(Outbox::default());
         match self.clients.open(clock::now(), from, local, outbox.clone()) {
@@ -65,12 +65,12 @@ impl Shell {
     }
 
     /// Executes the actions that client requests need.
-    pub(super) fn grant(&mut self, now: Now, wishes: Vec<Wish>) -> Result<(), Fatal> {
-        for wish in wishes {
-            match wish {
-                Wish::Shutdown { session } => self.stopping = Some(format!("SHUTDOWN of session {session}")),
-                Wish::AclFile { session, order } => {
-                    let result = acl_file::carry_out(self.core.config().aclfile.as_deref(), &order);
+    pub(super) fn execute_client_requests(&mut self, now: Now, requests: Vec<ClientRequest>) -> Result<(), Fatal> {
+        for request in requests {
+            match request {
+                ClientRequest::Shutdown { session } => self.stopping = Some(format!("SHUTDOWN of session {session}")),
+                ClientRequest::AclFile { session, order } => {
+                    let result = acl_file::execute(self.core.config().aclfile.as_deref(), &order);
                     let text = match (&order, &result) {
                         (acl::Order::Save { text }, Ok(_)) | (acl::Order::Load, Ok(text)) => {
                             Some(text.clone())
@@ -86,22 +86,22 @@ impl Shell {
                     let mut more = Vec::new();
                     let (mut source, clients) = self.answers(now);
                     clients.respond(now, session, &answer, &mut source, &mut more);
-                    self.grant(now, more)?;
+                    self.execute_client_requests(now, more)?;
                 }
-                Wish::Simulate { flags } => {
-                    self.cache.forget();
+                ClientRequest::Simulate { flags } => {
+                    self.cache.invalidate();
                     self.core.simulate_failure(flags);
                 }
-                Wish::LogLevel(word) => {
-                    self.cache.forget();
-                    if let Some(level) = logging::level_named(&word) {
+                ClientRequest::LogLevel(name) => {
+                    self.cache.invalidate();
+                    if let Some(level) = logging::level_named(&name) {
                         logging::set_level(level);
                     }
                 }
-                Wish::Submit { session, command } => {
+                ClientRequest::Submit { session, command } => {
                     let mut actions = Vec::new();
                     self.core.propose_command(now, session, &command, &mut actions);
-                    self.carry_out(now, actions)?;
+                    self.execute(now, actions)?;
                 }
             }
         }

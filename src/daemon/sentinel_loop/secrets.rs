@@ -104,13 +104,13 @@ impl Secrets {
 
 impl Shell {
     /// Applies reloaded secrets to every component that uses them.
-    pub(super) fn take_up(&mut self, mut fresh: Secrets) -> Result<(), Fatal> {
-        let mut news = Vec::new();
+    pub(super) fn apply_secrets(&mut self, mut fresh: Secrets) -> Result<(), Fatal> {
+        let mut changed_keys = Vec::new();
         if fresh.cluster != self.secrets.cluster {
             match start::cluster_secret(&fresh) {
                 Ok(secret) => {
                     self.peers.set_secret(secret);
-                    news.push("cluster-secret-file");
+                    changed_keys.push("cluster-secret-file");
                 }
                 Err(why) => {
                     error!(self.logger, "{}; keeping the previous cluster secret", why);
@@ -122,25 +122,25 @@ impl Shell {
         }
         if fresh.requirepass != self.secrets.requirepass {
             self.clients.set_password(fresh.requirepass.as_ref());
-            news.push("requirepass-file");
+            changed_keys.push("requirepass-file");
         }
         if fresh.sentinel_pass != self.secrets.sentinel_pass {
-            news.push("sentinel-pass-file");
+            changed_keys.push("sentinel-pass-file");
         }
         if fresh.users != self.secrets.users {
             let (lines, password) = (&self.core.config().users, fresh.requirepass.as_ref());
             match self.clients.load_users(fresh.users.as_ref(), lines, password) {
-                Ok(()) => news.push("aclfile"),
+                Ok(()) => changed_keys.push("aclfile"),
                 Err(why) => error!(self.logger, "{}; keeping the previous users", why),
             }
         }
         if fresh.http_users != self.secrets.http_users {
-            self.door.replace(fresh.http_users());
-            news.push("http-users");
+            self.http_auth.replace(fresh.http_users());
+            changed_keys.push("http-users");
         }
         if fresh.masters != self.secrets.masters || fresh.cluster != self.secrets.cluster {
             if fresh.masters != self.secrets.masters {
-                news.push("auth-pass-file");
+                changed_keys.push("auth-pass-file");
             }
             let (by_group, cluster) = (fresh.masters.clone(), fresh.cluster.clone());
             let input = Input::Credentials { by_group, cluster };
@@ -163,7 +163,7 @@ impl Shell {
                         (secrets.proxy != old.proxy, "proxy-file of a webhook"),
                         (secrets.headers != old.headers, "header-files of a webhook"),
                     ];
-                    news.extend(changes.into_iter().filter_map(|(changed, key)| changed.then_some(key)));
+                    changed_keys.extend(changes.into_iter().filter_map(|(changed, key)| changed.then_some(key)));
                 }
                 Err(why) => {
                     error!(self.logger, "{}; keeping the previous secrets", why);
@@ -171,10 +171,10 @@ impl Shell {
                 }
             }
         }
-        if news.is_empty() {
+        if changed_keys.is_empty() {
             info!(self.logger, "secrets are unchanged");
         } else {
-            info!(self.logger, "new secrets loaded: {}", news.join(", "));
+            info!(self.logger, "new secrets loaded: {}", changed_keys.join(", "));
         }
         self.drills.renew(&fresh);
         self.secrets = fresh;

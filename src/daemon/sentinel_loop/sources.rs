@@ -4,15 +4,15 @@
 //! No source is starved by a busy one, and the futures are cancel safe. Does not interpret the inputs.
 
 use super::Shell;
-use super::connection::Newcomer;
+use super::connection::NewClient;
 use super::secrets::Secrets;
-use super::view::TOUCH_PATIENCE;
+use super::view::QUORUM_WAIT_MAX;
 use crate::daemon::alarm::Alarm;
-use crate::daemon::errand_runner::News;
+use crate::daemon::errand_runner::HookEvent;
 use crate::daemon::shutdown::Shutdown;
 use crate::model::Address;
 use crate::model::webhook::Progress;
-use crate::net::http::Ask;
+use crate::net::http::ActionRequest;
 use crate::net::link::LinkEvent;
 use crate::net::peer_link;
 use crate::net::ready::Ready;
@@ -26,21 +26,21 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 /// An input that starts a loop iteration.
-pub(super) enum Begun {
+pub(super) enum LoopInput {
     Peer(peer_link::LinkEvent),
     PeerConnection(Stream),
     Link(LinkEvent<Address>),
     Client(Arrived),
-    Newcomer(Newcomer),
+    NewClient(NewClient),
     Secrets(Box<Secrets>),
     Webhook(Progress),
-    Ask(Ask),
+    HttpCommand(ActionRequest),
     Drill(Box<Input>),
-    Errand(News),
+    Hook(HookEvent),
     Log(super::log_writer::Progress),
     Stop(&'static str),
     /// A timer is due.
-    Time,
+    Timer,
 }
 
 /// The sources that are polled only after their waker fires.
@@ -48,12 +48,12 @@ pub(super) enum Begun {
 enum Source {
     Peers,
     PeerConnections,
-    Newcomers,
+    NewClients,
     Secrets,
     Webhooks,
-    Asks,
+    HttpCommands,
     Drills,
-    Errands,
+    Hooks,
     Stop,
     Alarm,
     Log,
@@ -62,12 +62,12 @@ enum Source {
 const SOURCES: [Source; 11] = [
     Source::Peers,
     Source::PeerConnections,
-    Source::Newcomers,
+    Source::NewClients,
     Source::Secrets,
     Source::Webhooks,
-    Source::Asks,
+    Source::HttpCommands,
     Source::Drills,
-    Source::Errands,
+    Source::Hooks,
     Source::Stop,
     Source::Alarm,
     Source::Log,
@@ -75,8 +75,8 @@ const SOURCES: [Source; 11] = [
 
 pub(super) struct Sources {
     ready: Arc<Ready<Source>>,
-    bells: Vec<Waker>,
-    rung: Vec<Source>,
+    wakers: Vec<Waker>,
+    woken: Vec<Source>,
     stop: Pin<Box<dyn Future<Output = &'static str> + Send>>,
     alarm: Alarm,
     /// The group of sources to poll first. It rotates for fairness.
@@ -88,9 +88,9 @@ impl Sources {
     pub(super) fn new(mut shutdown: Shutdown) -> std::io::Result<Self> {
         let ready = Arc::<Ready<Source>>::default();
         Ok(Sources {
-            bells: SOURCES.iter().map(|source| ready.bell(*source)).collect(),
+            wakers: SOURCES.iter().map(|source| ready.waker_for(*source)).collect(),
             ready,
-            rung: Vec::new(),
+            woken: Vec::new(),
             stop: Box::pin(async move { shutdown.requested().await }),
             alarm: Alarm::new()?,
             first: 0,
@@ -100,29 +100,29 @@ impl Sources {
 
 impl Shell {
     /// Waits for the next input or timer.
-    pub(super) async fn begin_turn(&mut self, now: Now) -> Begun {
-        let due = self.due(now.mono);
+    pub(super) async fn next_input(&mut self, now: Now) -> LoopInput {
+        let due = self.next_deadline(now.mono);
         self.sources.alarm.set(due);
         poll_fn(|context| self.poll_turn(context)).await
     }
 
     /// Returns an input that is already available, without waiting.
-    pub(super) async fn arrived(&mut self) -> Option<Begun> {
+    pub(super) async fn try_next_input(&mut self) -> Option<LoopInput> {
         match poll_fn(|context| Poll::Ready(self.poll_turn(context))).await {
-            Poll::Ready(begun) => Some(begun),
+            Poll::Ready(input) => Some(input),
             Poll::Pending => None,
         }
     }
 
     /// The earliest deadline of the core, the hooks, the status, the watchdog, held clients and a leadership
     /// transfer.
-    fn due(&self, now: Instant) -> Instant {
+    fn next_deadline(&self, now: Instant) -> Instant {
         let beat = self.notifier.beat_every().map(|every: Duration| now + every);
-        let held = self.clients.holds_any().then(|| self.cache.in_touch_at + TOUCH_PATIENCE);
+        let held = self.clients.holds_any().then(|| self.cache.last_quorum_contact + QUORUM_WAIT_MAX);
         let transfer = self.transfer.as_ref().map(super::stopping::Transfer::next_wakeup);
         [
             self.core.next_wakeup(),
-            self.errands.next_wakeup(),
+            self.hooks.next_wakeup(),
             self.publisher.next_wakeup(),
             beat,
             held,
@@ -133,68 +133,68 @@ impl Shell {
         .fold(self.status_due, Instant::min)
     }
 
-    fn poll_turn(&mut self, context: &mut Context<'_>) -> Poll<Begun> {
+    fn poll_turn(&mut self, context: &mut Context<'_>) -> Poll<LoopInput> {
         self.sources.first = (self.sources.first + 1) % 3;
         let first = self.sources.first;
         for turn in 0..3 {
-            let begun = match (first + turn) % 3 {
+            let input = match (first + turn) % 3 {
                 0 => self.poll_sources(context),
-                1 => self.links.poll(context).map(Begun::Link),
-                _ => self.served.poll(context).map(Begun::Client),
+                1 => self.links.poll(context).map(LoopInput::Link),
+                _ => self.served.poll(context).map(LoopInput::Client),
             };
-            if begun.is_ready() {
-                return begun;
+            if input.is_ready() {
+                return input;
             }
         }
         Poll::Pending
     }
 
-    fn poll_sources(&mut self, context: &mut Context<'_>) -> Poll<Begun> {
+    fn poll_sources(&mut self, context: &mut Context<'_>) -> Poll<LoopInput> {
         loop {
             let sources = &mut self.sources;
-            if sources.rung.is_empty() && sources.ready.poll(context, &mut sources.rung).is_pending() {
+            if sources.woken.is_empty() && sources.ready.poll(context, &mut sources.woken).is_pending() {
                 return Poll::Pending;
             }
-            while let Some(source) = self.sources.rung.pop() {
-                let bell = self.sources.bells[source as usize].clone();
-                if let Poll::Ready(begun) = self.look_at(source, &mut Context::from_waker(&bell)) {
+            while let Some(source) = self.sources.woken.pop() {
+                let waker = self.sources.wakers[source as usize].clone();
+                if let Poll::Ready(input) = self.poll_source(source, &mut Context::from_waker(&waker)) {
                     // There may be more.
-                    bell.wake();
-                    return Poll::Ready(begun);
+                    waker.wake();
+                    return Poll::Ready(input);
                 }
             }
         }
     }
 
     /// A source whose senders have all been dropped stays pending.
-    fn look_at(&mut self, source: Source, context: &mut Context<'_>) -> Poll<Begun> {
-        fn some<T>(polled: Poll<Option<T>>, begun: impl FnOnce(T) -> Begun) -> Poll<Begun> {
+    fn poll_source(&mut self, source: Source, context: &mut Context<'_>) -> Poll<LoopInput> {
+        fn some<T>(polled: Poll<Option<T>>, input: impl FnOnce(T) -> LoopInput) -> Poll<LoopInput> {
             match polled {
-                Poll::Ready(Some(value)) => Poll::Ready(begun(value)),
+                Poll::Ready(Some(value)) => Poll::Ready(input(value)),
                 Poll::Ready(None) | Poll::Pending => Poll::Pending,
             }
         }
         match source {
-            Source::Peers => some(self.peer_events.poll_recv(context), Begun::Peer),
-            Source::PeerConnections => some(self.to_peers.poll_recv(context), Begun::PeerConnection),
-            Source::Newcomers => some(self.newcomers.poll_recv(context), Begun::Newcomer),
+            Source::Peers => some(self.peer_events.poll_recv(context), LoopInput::Peer),
+            Source::PeerConnections => some(self.to_peers.poll_recv(context), LoopInput::PeerConnection),
+            Source::NewClients => some(self.new_clients.poll_recv(context), LoopInput::NewClient),
             Source::Secrets => {
-                some(self.fresh_secrets.poll_recv(context), |secrets| Begun::Secrets(Box::new(secrets)))
+                some(self.fresh_secrets.poll_recv(context), |secrets| LoopInput::Secrets(Box::new(secrets)))
             }
-            Source::Webhooks => some(self.alert_progress.poll_recv(context), Begun::Webhook),
-            Source::Asks => some(self.asks.poll_next(context), Begun::Ask),
-            Source::Drills => some(self.drills.poll_news(context), |news| Begun::Drill(Box::new(news))),
-            Source::Errands => some(self.errand_news.poll_recv(context), Begun::Errand),
-            Source::Log => some(self.log.poll_progress(context), Begun::Log),
+            Source::Webhooks => some(self.alert_progress.poll_recv(context), LoopInput::Webhook),
+            Source::HttpCommands => some(self.http_commands.poll_next(context), LoopInput::HttpCommand),
+            Source::Drills => some(self.drills.poll_result(context), |news| LoopInput::Drill(Box::new(news))),
+            Source::Hooks => some(self.hook_events.poll_recv(context), LoopInput::Hook),
+            Source::Log => some(self.log.poll_progress(context), LoopInput::Log),
             Source::Stop => {
                 let Poll::Ready(name) = self.sources.stop.as_mut().poll(context) else {
                     return Poll::Pending;
                 };
                 // A completed future must not be polled again.
                 self.sources.stop = Box::pin(std::future::pending());
-                Poll::Ready(Begun::Stop(name))
+                Poll::Ready(LoopInput::Stop(name))
             }
-            Source::Alarm => self.sources.alarm.poll(context).map(|()| Begun::Time),
+            Source::Alarm => self.sources.alarm.poll(context).map(|()| LoopInput::Timer),
         }
     }
 }

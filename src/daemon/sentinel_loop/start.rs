@@ -1,25 +1,25 @@
 //! Sentinel start-up: builds a running `Shell` from the configuration. Every start-up error includes its
 //! remedy.
 
-use super::asks::Asks;
+use super::asks::HttpCommands;
 use super::capacity::{Descriptors, LimitWarnings};
 use super::clients::Clients;
-use super::connection::Newcomer;
+use super::connection::NewClient;
 use super::drills::DrillRunner;
 use super::housekeeping::START;
 use super::identity::my_id;
-use super::material::Material;
+use super::material::TlsContext;
 use super::publisher::Publisher;
 use super::secrets::Secrets;
 use super::sources::Sources;
-use super::view::{Cache, TOUCH_PATIENCE};
+use super::view::{Cache, QUORUM_WAIT_MAX};
 use super::voters::Voters;
 use super::{Fatal, Shell, connection, founding, rejoin};
 use crate::config::sentinel::SentinelConfig;
 use crate::consensus::Stored;
 use crate::daemon::alert_sender::AlertSender;
 use crate::daemon::clock;
-use crate::daemon::errand_runner::ErrandRunner;
+use crate::daemon::errand_runner::HookRunner;
 use crate::daemon::shutdown::Shutdown;
 use crate::daemon::systemd::Notifier;
 use crate::disk::raft_log::{self, NodeIdentity, OpenError, RaftLog};
@@ -28,7 +28,7 @@ use crate::model::status::Status;
 use crate::net::http;
 use crate::net::link::Links;
 use crate::net::listener;
-use crate::net::peer_link::{self, PeerLinks, PeerWay};
+use crate::net::peer_link::{self, PeerLinks, PeerTransport};
 use crate::net::served::Served;
 use crate::net::stream::Stream;
 use crate::sentinel::decision::LOG_VERSION;
@@ -57,33 +57,33 @@ pub(super) async fn start(
         warn!(logger, "{}", warning);
     }
     let secrets = Secrets::read(&config, &logger).map_err(Fatal::Failed)?;
-    let material = Material::read(&config, &logger)?;
+    let tls_context = TlsContext::read(&config, &logger)?;
     let descriptors = Descriptors::reserve(&config).map_err(Fatal::Unfit)?;
     // Bind the ports first, so that a second instance fails before it touches the running sentinel's log.
-    let (mut newcomers, mut to_peers) = open_ports(&config, &material, descriptors.silent, &logger)?;
+    let (mut new_clients, mut to_peers) = open_ports(&config, &tls_context, descriptors.silent, &logger)?;
     let mut notifier = Notifier::from_environment();
-    let doors = founding::Doors {
-        clients: &mut newcomers,
+    let bootstrap_io = founding::BootstrapIo {
+        clients: &mut new_clients,
         peers: &mut to_peers,
         shutdown: &mut shutdown,
         notifier: &mut notifier,
     };
-    if !founding::found(&mut config, &material, &secrets, doors, &logger).await? {
+    if !founding::bootstrap(&mut config, &tls_context, &secrets, bootstrap_io, &logger).await? {
         return Ok(None);
     }
-    let (peer_way, peer_secret) = (material.peer_way(), cluster_secret(&secrets)?);
+    let (peer_way, peer_secret) = (tls_context.peer_way(), cluster_secret(&secrets)?);
     let (mut log, stored, node) = open_log(&config, &peer_way, &peer_secret).await?;
     let seed =
         getrandom::u64().map_err(|error| Fatal::Failed(format!("the system has no entropy: {error}")))?;
     let mut rng = Rng::with_seed(seed);
     // Peers get an ID that changes on every start; clients get one derived from the data directory.
-    let life = RunId::random(&mut rng).to_string();
+    let incarnation = RunId::random(&mut rng).to_string();
     let run_id = my_id(&node.uuid);
     let now = clock::now();
     let identity = Identity { uuid: node.uuid.clone(), run_id: run_id.clone() };
-    let begun = Sentinel::new(&config, identity, stored, rng.u64(..), now, secrets.masters.clone());
-    let (mut core, mut first) = match begun {
-        Ok(begun) => begun,
+    let created = Sentinel::new(&config, identity, stored, rng.u64(..), now, secrets.masters.clone());
+    let (mut core, mut first) = match created {
+        Ok(created) => created,
         Err(error) => {
             let why = format!("{}: {error}", log.path().display());
             return Err(match error.must_rejoin() {
@@ -101,14 +101,14 @@ pub(super) async fn start(
     }
     let cluster = core.ledger().cluster_id.clone();
     if !cluster.is_empty() {
-        log.bind_cluster(&core.ledger().cluster_name()).map_err(Fatal::because)?;
+        log.bind_cluster(&core.ledger().cluster_name()).map_err(Fatal::from_error)?;
     }
 
     let (alerts, alert_progress) =
         AlertSender::start(&config.webhooks, cluster.clone(), logger.clone(), clock::now, rng.fork())
-            .map_err(Fatal::because)?;
+            .map_err(Fatal::from_error)?;
     let alert_status = alerts.status();
-    let (errands, errand_news) = ErrandRunner::new(logger.clone());
+    let (hooks, hook_events) = HookRunner::new(logger.clone());
 
     let voters = Voters::default();
     voters.update(&core);
@@ -118,7 +118,7 @@ pub(super) async fn start(
             cluster: core.ledger().cluster_name(),
             id: config.id,
             uuid: node.uuid,
-            run_id: life,
+            run_id: incarnation,
             address: core.announced(),
             log_version: LOG_VERSION,
         },
@@ -132,18 +132,18 @@ pub(super) async fn start(
     };
     super::recover::ask_if_superseded(&links, &peer_sender);
     let peers = PeerLinks::start(links, peer_sender);
-    let (ask_sender, asks) = mpsc::channel(http::ASKS_MAX);
+    let (ask_sender, asks) = mpsc::channel(http::ACTION_REQUESTS_MAX);
     let (status, status_reader) = watch::channel(Arc::new(Status::default()));
-    let door = Arc::new(http::Door::new(secrets.http_users(), config.http_view));
-    let freshness = Arc::new(http::Freshness::new(TOUCH_PATIENCE));
+    let http_auth = Arc::new(http::HttpAuth::new(secrets.http_users(), config.http_view));
+    let freshness = Arc::new(http::Freshness::new(QUORUM_WAIT_MAX));
     if let Some(http) = &config.http {
         let listeners = listen("http", std::slice::from_ref(&http.host), http.port, &logger)?;
         let service = http::Service {
             status: status_reader,
-            door: door.clone(),
-            asks: ask_sender,
-            tls: material.https.clone(),
-            live: Some(http::Live { freshness: freshness.clone(), names: material.ways.names.clone() }),
+            auth: http_auth.clone(),
+            action_requests: ask_sender,
+            tls: tls_context.https.clone(),
+            live: Some(http::Live { freshness: freshness.clone(), names: tls_context.ways.names.clone() }),
         };
         let started = http::spawn(listeners, service).await;
         started.map_err(|error| Fatal::Failed(format!("cannot start the HTTP thread: {error}")))?;
@@ -153,23 +153,23 @@ pub(super) async fn start(
     clients
         .load_users(secrets.users.as_ref(), &config.users, secrets.requirepass.as_ref())
         .map_err(|why| Fatal::Unfit(format!("users: {why}")))?;
-    let cache = Cache::telling(material.ways.names.clone(), now.mono);
-    let fresh_secrets = material.watch(logger.clone())?;
-    let peer_search = founding::PeerSearch::start_if_moved(&core, &material, &secrets);
+    let cache = Cache::new(tls_context.ways.names.clone(), now.mono);
+    let fresh_secrets = tls_context.watch(logger.clone())?;
+    let peer_search = founding::PeerSearch::start_if_moved(&core, &tls_context, &secrets);
     let shell = Shell {
-        asks: Asks::new(asks),
+        http_commands: HttpCommands::new(asks),
         clients,
-        drills: DrillRunner::new(&secrets, material.clone(), logger.clone()),
+        drills: DrillRunner::new(&secrets, tls_context.clone(), logger.clone()),
         logger,
         core,
-        log: super::LogWriter::start(log).map_err(Fatal::because)?,
+        log: super::LogWriter::start(log).map_err(Fatal::from_error)?,
         cluster,
         links: Links::new(&run_id[..8]),
-        material,
+        tls: tls_context,
         fresh_secrets,
         secrets,
         link_faults_logged: BTreeMap::new(),
-        door,
+        http_auth,
         peers,
         peer_events,
         voters,
@@ -177,33 +177,33 @@ pub(super) async fn start(
         peer_search,
         to_peers,
         served: Served::default(),
-        newcomers,
+        new_clients,
         alerts,
         alert_progress,
         alert_status,
-        errands,
-        errand_news,
-        errand_reports: Vec::new(),
+        hooks,
+        hook_events,
+        hook_reports: Vec::new(),
         publisher: Publisher::new(status, freshness),
         cache,
         notifier,
-        sources: Sources::new(shutdown).map_err(Fatal::because)?,
+        sources: Sources::new(shutdown).map_err(Fatal::from_error)?,
         batch: Default::default(),
         started: now.mono,
         status_due: Instant::ZERO,
-        small_due: now.mono + START,
-        small_every: START,
-        told_role: None,
+        code_release_due: now.mono + START,
+        code_release_interval: START,
+        logged_role: None,
         members_version: 0,
-        told_removed: false,
-        told_outgrown: false,
+        logged_removed: false,
+        logged_snapshot_too_large: false,
         majority_warning: Default::default(),
         limit_warnings: LimitWarnings::new(descriptors),
-        told_unreadable: None,
-        told_unlike_file: false,
+        logged_unreadable: None,
+        logged_config_differences: false,
         stopping: None,
         transfer: None,
-        last_words_said: false,
+        disk_failure_announced: false,
     };
     Ok(Some((shell, first)))
 }
@@ -211,20 +211,20 @@ pub(super) async fn start(
 /// Starts accepting clients and peers.
 fn open_ports(
     config: &SentinelConfig,
-    material: &Material,
+    tls_context: &TlsContext,
     silent_max: usize,
     logger: &Logger,
-) -> Result<(mpsc::Receiver<Newcomer>, mpsc::Receiver<Stream>), Fatal> {
+) -> Result<(mpsc::Receiver<NewClient>, mpsc::Receiver<Stream>), Fatal> {
     let mut listeners = Vec::new();
     if config.port != 0 {
         let plain = listen("port", &config.bind.0, config.port, logger)?;
         listeners.extend(plain.into_iter().map(|listener| (listener, None)));
     }
-    if let Some(acceptor) = &material.acceptor {
+    if let Some(acceptor) = &tls_context.acceptor {
         let encrypted = listen("tls-port", &config.bind.0, config.tls_port, logger)?;
         listeners.extend(encrypted.into_iter().map(|listener| (listener, Some(acceptor.clone()))));
     }
-    let (newcomer_sender, newcomers) = mpsc::channel(CLIENT_QUEUE);
+    let (newcomer_sender, new_clients) = mpsc::channel(CLIENT_QUEUE);
     let (to_peers_sender, to_peers) = mpsc::channel(PEER_QUEUE);
     let silent = Arc::new(Semaphore::new(silent_max));
     for (listener, tls) in listeners {
@@ -234,13 +234,13 @@ fn open_ports(
         let (clients, peers) = (newcomer_sender.clone(), to_peers_sender.clone());
         tokio::spawn(connection::accept(listener, tls, Arc::clone(&silent), clients, peers, logger.clone()));
     }
-    Ok((newcomers, to_peers))
+    Ok((new_clients, to_peers))
 }
 
 /// Opens the Raft log. A log that is unsafe to vote with is a fatal error, reported with its remedy.
 async fn open_log(
     config: &SentinelConfig,
-    way: &PeerWay,
+    way: &PeerTransport,
     secret: &peer_link::Secret,
 ) -> Result<(RaftLog, Stored, NodeIdentity), Fatal> {
     let opened = if config.joins() {
@@ -259,7 +259,7 @@ async fn open_log(
             | OpenError::OtherFormat { .. }
             | OpenError::OtherVersion { .. }),
         ) => Err(Fatal::Unfit(error.to_string())),
-        Err(error) => Err(Fatal::because(error)),
+        Err(error) => Err(Fatal::from_error(error)),
     }
 }
 
@@ -289,5 +289,5 @@ fn listen(key: &str, hosts: &[String], port: u16, logger: &Logger) -> Result<Vec
             _ => error.to_string(),
         })
     })?;
-    listeners.into_iter().map(TcpListener::from_std).collect::<Result<_, _>>().map_err(Fatal::because)
+    listeners.into_iter().map(TcpListener::from_std).collect::<Result<_, _>>().map_err(Fatal::from_error)
 }

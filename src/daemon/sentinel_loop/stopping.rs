@@ -55,7 +55,7 @@ impl Shell {
             transfer.next_attempt = now.mono + RETRY_INTERVAL;
             let mut actions = Vec::new();
             self.core.hand_over(now, &mut actions);
-            self.carry_out(now, actions)?;
+            self.execute(now, actions)?;
         }
         Ok(false)
     }

@@ -6,7 +6,7 @@ use crate::daemon::acl_file;
 use crate::session::acl::Acl;
 
 /// Returns the errors in `aclfile` or, without one, in `users`. An unreadable file is reported elsewhere.
-pub fn wrong_users(config: &SentinelConfig) -> Vec<ConfigError> {
+pub fn check_users(config: &SentinelConfig) -> Vec<ConfigError> {
     if let Some(path) = &config.aclfile {
         let text = acl_file::read(path).unwrap_or_default();
         let refused = Acl::default().load(&text, &path.display().to_string()).err();
@@ -31,29 +31,29 @@ mod tests {
     use super::*;
     use crate::config::sentinel::parse;
 
-    fn said(extra: &str) -> Vec<String> {
+    fn errors(extra: &str) -> Vec<String> {
         let text = format!("id: 1\ndir: /x\npeers: [{{ id: 1, address: \"127.0.0.1:1\" }}]\n{extra}\n");
-        wrong_users(&parse(&text).unwrap()).iter().map(ToString::to_string).collect()
+        check_users(&parse(&text).unwrap()).iter().map(ToString::to_string).collect()
     }
 
     #[test]
-    fn every_wrong_rule_is_named_and_no_password() {
-        assert_eq!(said("users: [\"default off\", \"app on >hunter2 ~* &* +@all\"]"), Vec::<String>::new());
-        let wrong = said("users: [\"app on +foo\", \"ops on ~*\", \"new on >hunter2 nonsense\"]");
+    fn invalid_rules_are_reported_without_passwords() {
+        assert_eq!(errors("users: [\"default off\", \"app on >hunter2 ~* &* +@all\"]"), Vec::<String>::new());
+        let wrong = errors("users: [\"app on +foo\", \"ops on ~*\", \"new on >hunter2 nonsense\"]");
         assert_eq!(wrong.len(), 2, "{wrong:?}");
         assert!(wrong[0].starts_with("users[0]: user 'app': ") && wrong[0].contains("+foo"), "{wrong:?}");
         assert!(wrong[1].starts_with("users[2]: ") && !wrong[1].contains("hunter2"), "{wrong:?}");
-        let twice = said("users: [\"app on\", \"app off\"]");
+        let twice = errors("users: [\"app on\", \"app off\"]");
         assert!(twice.len() == 1 && twice[0].starts_with("users: user 'app'"), "{twice:?}");
     }
 
     #[test]
-    fn a_file_of_users_is_read_as_a_start_reads_it() {
+    fn aclfile_is_validated_as_at_startup() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("users.acl");
         std::fs::write(&path, "user default on nopass ~* &* +@all\nuser app on +foo\n").unwrap();
-        let wrong = said(&format!("aclfile: {}", path.display()));
+        let wrong = errors(&format!("aclfile: {}", path.display()));
         assert!(wrong.len() == 1 && wrong[0].contains("users.acl:2: user 'app'"), "{wrong:?}");
-        assert_eq!(said("aclfile: /no/such/file"), Vec::<String>::new());
+        assert_eq!(errors("aclfile: /no/such/file"), Vec::<String>::new());
     }
 }

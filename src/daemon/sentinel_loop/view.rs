@@ -6,9 +6,9 @@
 use super::announce;
 use super::clients::{Clients, Source};
 use super::process::Process;
-use crate::daemon::alert_sender::lay_over;
+use crate::daemon::alert_sender::merge_status;
 use crate::daemon::clock;
-use crate::daemon::errand_runner::ErrandRunner;
+use crate::daemon::errand_runner::HookRunner;
 use crate::model::Address;
 use crate::model::status::{Status, WebhookStatus};
 use crate::net::names::Names;
@@ -28,17 +28,17 @@ const KEEP_MAX: Duration = Duration::from_secs(1);
 const KEEP_PER_COST: u32 = 50;
 /// How long a master query waits for quorum contact: long enough for an election, and below the timeout of 2
 /// s or more that client libraries use.
-pub(super) const TOUCH_PATIENCE: Duration = Duration::from_secs(1);
+pub(super) const QUORUM_WAIT_MAX: Duration = Duration::from_secs(1);
 
 pub(super) struct Cache {
-    made: Option<Made>,
+    snapshot: Option<CachedSnapshot>,
     /// Time of the last quorum contact, or of start-up.
-    pub(super) in_touch_at: Instant,
+    pub(super) last_quorum_contact: Instant,
     /// Resolved host names, for `announce-hostnames: no`.
     names: Option<Arc<Names>>,
 }
 
-struct Made {
+struct CachedSnapshot {
     until: Instant,
     facts: Facts,
     /// The encoded SENTINEL MASTERS reply for each protocol, built on first use.
@@ -46,28 +46,28 @@ struct Made {
 }
 
 impl Cache {
-    pub(super) fn telling(names: Arc<Names>, now: Instant) -> Self {
-        Cache { made: None, in_touch_at: now, names: Some(names) }
+    pub(super) fn new(names: Arc<Names>, now: Instant) -> Self {
+        Cache { snapshot: None, last_quorum_contact: now, names: Some(names) }
     }
 
     /// The resolved host names, if clients must get addresses instead of names.
-    pub(super) fn hidden_by(&self, core: &Sentinel) -> Option<&Names> {
+    pub(super) fn names_to_resolve(&self, core: &Sentinel) -> Option<&Names> {
         self.names.as_deref().filter(|_| core.hides_hostnames())
     }
 
     /// Discards the cached snapshot.
-    pub(super) fn forget(&mut self) {
-        self.made = None;
+    pub(super) fn invalidate(&mut self) {
+        self.snapshot = None;
     }
 }
 
 /// A [`Source`] for the state of the process at one instant.
-pub(super) struct Answers<'a> {
+pub(super) struct ReplySource<'a> {
     core: &'a Sentinel,
     cache: &'a mut Cache,
     now: Now,
     process: Process,
-    errands: &'a ErrandRunner,
+    hooks: &'a HookRunner,
     webhooks: &'a watch::Receiver<Vec<WebhookStatus>>,
 }
 
@@ -77,24 +77,24 @@ pub(super) fn answers<'a>(
     now: Now,
     started: Instant,
     clients: &Clients,
-    errands: &'a ErrandRunner,
+    hooks: &'a HookRunner,
     webhooks: &'a watch::Receiver<Vec<WebhookStatus>>,
-) -> Answers<'a> {
-    Answers { core, cache, now, process: Process { started, facts: clients.facts() }, errands, webhooks }
+) -> ReplySource<'a> {
+    ReplySource { core, cache, now, process: Process { started, facts: clients.facts() }, hooks, webhooks }
 }
 
-impl Source for Answers<'_> {
+impl Source for ReplySource<'_> {
     fn facts(&mut self) -> &Facts {
-        &self.made().facts
+        &self.snapshot().facts
     }
 
     fn masters(&mut self, protocol: Protocol) -> &[u8] {
-        let made = self.made();
-        let place = &mut made.masters[usize::from(protocol == Protocol::Resp3)];
+        let snapshot = self.snapshot();
+        let place = &mut snapshot.masters[usize::from(protocol == Protocol::Resp3)];
         place.get_or_insert_with(|| {
             let mut bytes = Vec::new();
             api::execute(
-                &made.facts,
+                &snapshot.facts,
                 &[b"SENTINEL".as_slice(), b"MASTERS"],
                 &mut Writer::new(&mut bytes, protocol),
             );
@@ -104,7 +104,7 @@ impl Source for Answers<'_> {
 
     fn master_of(&self, group: &[u8]) -> Option<Cow<'_, Address>> {
         let master = self.core.master_for_clients(self.now.mono, std::str::from_utf8(group).ok()?)?;
-        Some(match self.cache.hidden_by(self.core) {
+        Some(match self.cache.names_to_resolve(self.core) {
             None => Cow::Borrowed(master),
             Some(names) => Cow::Owned(announce::address(master, names)),
         })
@@ -112,7 +112,7 @@ impl Source for Answers<'_> {
 
     fn awaits_majority(&self, group: Option<&[u8]>) -> bool {
         let now = self.now.mono;
-        if self.core.is_fresh(now) || self.core.is_removed() || self.cache.in_touch_at + TOUCH_PATIENCE <= now
+        if self.core.is_fresh(now) || self.core.is_removed() || self.cache.last_quorum_contact + QUORUM_WAIT_MAX <= now
         {
             return false;
         }
@@ -150,30 +150,30 @@ impl Source for Answers<'_> {
     }
 }
 
-impl Answers<'_> {
-    fn made(&mut self) -> &mut Made {
+impl ReplySource<'_> {
+    fn snapshot(&mut self) -> &mut CachedSnapshot {
         let now = self.now;
         // Freshness can expire without any event, so check it on every call.
         let fresh = self.core.is_fresh(now.mono);
-        let kept = self.cache.made.take().filter(|made| now.mono < made.until && made.facts.fresh == fresh);
-        let made = kept.unwrap_or_else(|| {
-            let process = self.process.whole(now, self.core.config());
+        let kept = self.cache.snapshot.take().filter(|snapshot| now.mono < snapshot.until && snapshot.facts.fresh == fresh);
+        let snapshot = kept.unwrap_or_else(|| {
+            let process = self.process.collect(now, self.core.config());
             let mut facts = self.core.facts(now.mono, process);
-            if let Some(names) = self.cache.hidden_by(self.core) {
-                announce::by_address(&mut facts, names);
+            if let Some(names) = self.cache.names_to_resolve(self.core) {
+                announce::replace_hostnames(&mut facts, names);
             }
-            facts.scripts = self.errands.facts(now.mono, &self.core.ledger().errands_done());
+            facts.scripts = self.hooks.facts(now.mono, &self.core.ledger().errands_done());
             let cost = clock::now().mono.since(now.mono);
             let until = now.mono + (cost * KEEP_PER_COST).clamp(KEEP_MIN, KEEP_MAX);
-            Made { until, facts, masters: [None, None] }
+            CachedSnapshot { until, facts, masters: [None, None] }
         });
-        self.cache.made.insert(made)
+        self.cache.snapshot.insert(snapshot)
     }
 
     /// The status for operators, including this node's webhook deliveries.
     fn status(&self) -> Status {
         let mut status = self.core.status(self.now);
-        lay_over(&mut status.webhooks, &self.webhooks.borrow());
+        merge_status(&mut status.webhooks, &self.webhooks.borrow());
         status
     }
 }

@@ -5,11 +5,11 @@ use crate::daemon::clock;
 use crate::daemon::engine::Engine;
 use crate::daemon::machine;
 use crate::daemon::memory_meter;
-use crate::daemon::snapshot_writer::Order;
+use crate::daemon::snapshot_writer::SnapshotJob;
 use crate::daemon::state_writer;
 use crate::disk::divergent;
 use crate::net::replica_link::ReplicaLink;
-use crate::server::migrate::{Carrier, Errand, Outcome};
+use crate::server::migrate::{MigrateTransport, MigrateRequest, Outcome};
 use crate::server::replication::divergent::Content;
 use crate::server::{Action, Input, Level};
 use crate::session::SessionId;
@@ -20,26 +20,26 @@ use std::sync::Arc;
 use std::sync::mpsc::Sender;
 
 /// The worker threads and paths that actions use.
-pub(super) struct Hands {
+pub(super) struct Workers {
     pub(super) dir: std::path::PathBuf,
     /// File name of the RDB snapshot in `dir`.
     pub(super) snapshot: String,
     /// Name of the AOF directory in `dir`.
     pub(super) log_folder: String,
     pub(super) link: ReplicaLink,
-    pub(super) orders: Sender<Order>,
+    pub(super) snapshot_jobs: Sender<SnapshotJob>,
     pub(super) state: state_writer::StateWriter,
     pub(super) garbage: Sender<Vec<Garbage>>,
     /// Runs a function on every I/O thread.
-    pub(super) everywhere: Box<dyn Fn(fn()) + Send>,
+    pub(super) on_io_threads: Box<dyn Fn(fn()) + Send>,
     pub(super) aclfile: Option<PathBuf>,
-    pub(super) carrier: Carrier,
+    pub(super) carrier: MigrateTransport,
     /// Whether to notify the service manager.
     pub(super) is_supervised: bool,
 }
 
 /// Executes the actions in order. Returns an exit code if the process must exit.
-pub(super) fn carry_out(engine: &Arc<Engine>, hands: &Hands, actions: Vec<Action>) -> Option<u8> {
+pub(super) fn execute(engine: &Arc<Engine>, workers: &Workers, actions: Vec<Action>) -> Option<u8> {
     let logger = &engine.logger;
     for action in actions {
         match action {
@@ -51,56 +51,56 @@ pub(super) fn carry_out(engine: &Arc<Engine>, hands: &Hands, actions: Vec<Action
             },
             Action::Respond { session, reply } => engine.server.lock().respond(session, reply),
             // The thread lives as long as its sender, so these cannot fail.
-            Action::SnapshotBegin => drop(hands.orders.send(Order::Begin)),
-            Action::BaseBegin => drop(hands.orders.send(Order::BeginBase)),
+            Action::SnapshotBegin => drop(workers.snapshot_jobs.send(SnapshotJob::Begin)),
+            Action::BaseBegin => drop(workers.snapshot_jobs.send(SnapshotJob::BeginBase)),
             Action::SnapshotPart { part, in_haste } => {
-                drop(hands.orders.send(Order::Part { part, in_haste }))
+                drop(workers.snapshot_jobs.send(SnapshotJob::Part { part, in_haste }))
             }
-            Action::SnapshotEnd => drop(hands.orders.send(Order::End)),
+            Action::SnapshotEnd => drop(workers.snapshot_jobs.send(SnapshotJob::End)),
             Action::Free(garbage) => {
                 // If the lazy-free thread is gone, free the values here.
-                if let Err(unsent) = hands.garbage.send(garbage) {
+                if let Err(unsent) = workers.garbage.send(garbage) {
                     drop(unsent);
                 }
             }
             Action::PurgeMemory => {
                 memory_meter::purge();
-                (hands.everywhere)(memory_meter::purge);
+                (workers.on_io_threads)(memory_meter::purge);
             }
             Action::Stall { duration } => {
                 let _held = engine.server.lock();
                 std::thread::sleep(duration);
             }
-            Action::Migrate { session, errand } => migrate(engine, hands.carrier.clone(), session, errand),
+            Action::Migrate { session, errand } => migrate(engine, workers.carrier.clone(), session, errand),
             Action::Crash => machine::crash(logger),
             Action::AclFile { session, order } => {
-                let result = acl_file::carry_out(hands.aclfile.as_deref(), &order);
+                let result = acl_file::execute(workers.aclfile.as_deref(), &order);
                 engine.server.lock().acl_file_done(session, &order, result);
             }
-            Action::Keep { ticket, record } => drop(hands.state.send(state_writer::Order { ticket, record })),
+            Action::Keep { ticket, record } => drop(workers.state.send(state_writer::StateWrite { ticket, record })),
             Action::KeepWithGroupId { ticket, record, group_id } => {
-                let _ = hands.state.send_with_group_id(state_writer::Order { ticket, record }, group_id);
+                let _ = workers.state.send_with_group_id(state_writer::StateWrite { ticket, record }, group_id);
             }
-            Action::Release { ticket, master } => hands.state.release(ticket, master),
-            Action::RoleConfigured(replicaof) => hands.state.set_configured_role(replicaof),
-            Action::ForgetReleasedRole => hands.state.forget_released_role(),
+            Action::Release { ticket, master } => workers.state.release(ticket, master),
+            Action::RoleConfigured(replicaof) => workers.state.set_configured_role(replicaof),
+            Action::ForgetReleasedRole => workers.state.forget_released_role(),
             Action::KeepDivergent { report, content } => {
                 // Blocks on the disk, because the data must be saved before replication from the new master
                 // starts.
                 let result = match &content {
-                    Content::Commands(bytes) => divergent::write(&hands.dir, &report.file, bytes),
-                    Content::Snapshot => divergent::link(&hands.dir, &hands.snapshot, &report.file),
-                    Content::Log => divergent::link_all(&hands.dir, &hands.log_folder, &report.file),
+                    Content::Commands(bytes) => divergent::write(&workers.dir, &report.file, bytes),
+                    Content::Snapshot => divergent::link(&workers.dir, &workers.snapshot, &report.file),
+                    Content::Log => divergent::link_all(&workers.dir, &workers.log_folder, &report.file),
                 };
                 let result = result.map_err(|error| format!("{} cannot be written ({error})", report.file));
                 let mut more = Vec::new();
                 engine.server.lock().handle(clock::now(), Input::DivergentKept { report, result }, &mut more);
-                if let Some(code) = carry_out(engine, hands, more) {
+                if let Some(code) = execute(engine, workers, more) {
                     return Some(code);
                 }
             }
-            Action::Follow { generation } => hands.link.order(Some(generation)),
-            Action::Unfollow => hands.link.order(None),
+            Action::Follow { generation } => workers.link.order(Some(generation)),
+            Action::Unfollow => workers.link.order(None),
             Action::Exit { code } => return Some(code),
         }
     }
@@ -108,14 +108,14 @@ pub(super) fn carry_out(engine: &Arc<Engine>, hands: &Hands, actions: Vec<Action
 }
 
 /// Runs MIGRATE on its own thread, so that the loop does not block on the network.
-fn migrate(engine: &Arc<Engine>, carrier: Carrier, session: SessionId, errand: Errand) {
-    let teller = engine.clone();
+fn migrate(engine: &Arc<Engine>, carrier: MigrateTransport, session: SessionId, errand: MigrateRequest) {
+    let thread_engine = engine.clone();
     let carry = move || {
         let outcome = carrier(&errand);
-        teller.tell(Input::Migrated { session, outcome });
+        thread_engine.send_input(Input::Migrated { session, outcome });
     };
     if let Err(error) = std::thread::Builder::new().name("migrate".into()).spawn(carry) {
         let failed = Some(format!("IOERR cannot start the MIGRATE thread: {error}"));
-        engine.tell(Input::Migrated { session, outcome: Outcome { failed, ..Outcome::default() } });
+        engine.send_input(Input::Migrated { session, outcome: Outcome { failed, ..Outcome::default() } });
     }
 }

@@ -2,11 +2,11 @@
 //! threads.
 
 use super::ServerError;
-use super::actions::Hands;
+use super::actions::Workers;
 use crate::config::server::ServerConfig;
 use crate::daemon::engine::Engine;
 use crate::daemon::machine::{machine_bytes, place_of};
-use crate::daemon::server_material::Material;
+use crate::daemon::server_material::Credentials;
 use crate::daemon::{
     acl_file, aof_start, clock, freeing, memory_meter, migration, snapshot_writer, state_writer,
 };
@@ -21,7 +21,7 @@ use crate::server::supervised::Record;
 use std::sync::Arc;
 
 /// Creates the server with its clocks, memory meter, users and the role persisted by an earlier run.
-pub(super) fn equip(
+pub(super) fn build_server(
     config: &ServerConfig,
     kept: Option<Record>,
     group_id: Option<GroupId>,
@@ -69,46 +69,46 @@ pub(super) fn open_state(config: &ServerConfig) -> Result<(StateFile, Option<Rec
 }
 
 /// Starts the worker threads that execute the engine's actions.
-pub(super) fn start_hands(
+pub(super) fn start_workers(
     config: &ServerConfig,
     state: StateFile,
     engine: &Arc<Engine>,
     threads: &IoThreads,
-    material: &Arc<Material>,
-) -> Result<Hands, ServerError> {
+    credentials: &Arc<Credentials>,
+) -> Result<Workers, ServerError> {
     let cannot_start =
         |what: &'static str| move |error| ServerError(format!("cannot start the {what} thread: {error}"));
     let orders = {
         let engine = engine.clone();
         let base_path = aof_start::folder(config).new_base_path();
         let snapshot_path = config.dir.join(&config.dbfilename);
-        snapshot_writer::start(snapshot_path, base_path, move |input| engine.tell(input))
+        snapshot_writer::start(snapshot_path, base_path, move |input| engine.send_input(input))
             .map_err(cannot_start("snapshot"))?
     };
     let state = {
         let engine = engine.clone();
-        state_writer::StateWriter::start(state, move |input| engine.tell(input))
+        state_writer::StateWriter::start(state, move |input| engine.send_input(input))
             .map_err(cannot_start("state"))?
     };
-    let (to_target, to_master) = (material.clone(), material.clone());
+    let (to_target, to_master) = (credentials.clone(), credentials.clone());
     let carrier = migration::carrier(move || to_target.to_target());
     engine.server.lock().set_carrier(carrier.clone());
     let link = ReplicaLink::start(engine.clone(), move || to_master.to_master())
         .map_err(cannot_start("replication link"))?;
     let garbage = {
         let engine = engine.clone();
-        freeing::start(move || engine.stirred.notify_one(), threads.everywhere())
+        freeing::start(move || engine.wakeup.notify_one(), threads.everywhere())
             .map_err(cannot_start("lazy-free"))?
     };
-    Ok(Hands {
+    Ok(Workers {
         dir: config.dir.clone(),
         snapshot: config.dbfilename.clone(),
         log_folder: config.aof.directory.clone(),
         link,
-        orders,
+        snapshot_jobs: orders,
         state,
         garbage,
-        everywhere: Box::new(threads.everywhere()),
+        on_io_threads: Box::new(threads.everywhere()),
         aclfile: config.aclfile.as_ref().map(|path| config.dir.join(path)),
         carrier,
         is_supervised: config.stock.supervised != "no",

@@ -125,7 +125,7 @@ impl Folder {
         })
     }
 
-    pub(super) fn keep(&self, manifest: &Manifest) -> Replaced {
+    pub(super) fn write_manifest(&self, manifest: &Manifest) -> Replaced {
         atomic_file::replace_with_mode(&self.manifest_path(), manifest.text().as_bytes(), MODE)
     }
 
@@ -142,7 +142,7 @@ impl Folder {
         create(&self.path(&first.name))?;
         sync_dir(&self.dir)?;
         let manifest = Manifest { base: Some(part), increments: vec![first], history: Vec::new() };
-        self.keep(&manifest)??;
+        self.write_manifest(&manifest)??;
         Ok(manifest)
     }
 
@@ -153,7 +153,7 @@ impl Folder {
         let manifest = Manifest { base: Some(base), ..Manifest::default() };
         // Write the manifest first: after a crash, the file is found at its old path and the move is
         // repeated.
-        self.keep(&manifest)??;
+        self.write_manifest(&manifest)??;
         fs::rename(old, self.path(name))?;
         sync_dir(&self.dir)?;
         Ok(manifest)
@@ -164,17 +164,17 @@ impl Folder {
         remove(&self.new_base_path())?;
         remove(&self.new_increment_path())?;
         if !keeps_history && !manifest.history.is_empty() {
-            self.forget_history(manifest)?;
+            self.delete_history(manifest)?;
         }
         Ok(())
     }
 
-    pub(super) fn forget_history(&self, manifest: &mut Manifest) -> io::Result<()> {
+    pub(super) fn delete_history(&self, manifest: &mut Manifest) -> io::Result<()> {
         for part in &manifest.history {
             remove(&self.path(&part.name))?;
         }
         let next = Manifest { history: Vec::new(), ..manifest.clone() };
-        self.keep(&next)??;
+        self.write_manifest(&next)??;
         *manifest = next;
         Ok(())
     }

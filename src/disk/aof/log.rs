@@ -47,7 +47,7 @@ impl Log {
             let bytes = file.metadata()?.len();
             log.current = Some(Current { file: Arc::new(file), bytes });
         }
-        log.count();
+        log.update_sizes();
         Ok(log)
     }
 
@@ -70,7 +70,7 @@ impl Log {
         Log { refused: Some(why), ..Log::closed(folder, Manifest::default()) }
     }
 
-    fn count(&mut self) {
+    fn update_sizes(&mut self) {
         let listed = self.folder.bytes_of(&self.manifest);
         let own = self.current.as_ref().map_or(0, |current| current.bytes);
         self.others_bytes = if self.is_fresh { listed } else { listed.saturating_sub(own) };
@@ -118,7 +118,7 @@ impl Log {
             return Err(io::Error::other(why.clone()));
         }
         self.folder.create()?;
-        let mut lasts = Ok(());
+        let mut dir_synced = Ok(());
         if fresh {
             self.current = None;
             let file = create(&self.folder.new_increment_path())?;
@@ -138,8 +138,8 @@ impl Log {
             let mut next = self.manifest.clone();
             let seq = part.seq;
             next.increments.push(part);
-            lasts = match self.folder.keep(&next) {
-                Ok(lasts) => lasts,
+            dir_synced = match self.folder.write_manifest(&next) {
+                Ok(dir_synced) => dir_synced,
                 Err(error) => {
                     let _ = remove(&path);
                     return Err(error);
@@ -150,8 +150,8 @@ impl Log {
             self.is_fresh = false;
             self.kept = Some(seq);
         }
-        self.count();
-        Ok(lasts)
+        self.update_sizes();
+        Ok(dir_synced)
     }
 
     /// Installs the base file at `new_base_path`, replacing everything before the last rotation.
@@ -172,15 +172,15 @@ impl Log {
         }
         fs::rename(folder.new_base_path(), folder.path(&base.name))?;
         sync_dir(folder.dir())?;
-        folder.keep(&next)??;
+        folder.write_manifest(&next)??;
         self.kept = None;
         self.is_fresh = false;
         // The new base is now durable. Files that cannot be deleted now are deleted at the next start.
         if !self.keeps_history {
-            let _ = folder.forget_history(&mut next);
+            let _ = folder.delete_history(&mut next);
         }
         self.manifest = next;
-        self.count();
+        self.update_sizes();
         Ok(())
     }
 
@@ -189,7 +189,7 @@ impl Log {
         self.keeps_history = keeps_history;
         // Ignore the previous value: the setting may have changed before the first call.
         if !keeps_history && !self.manifest.history.is_empty() {
-            let _ = self.folder.forget_history(&mut self.manifest);
+            let _ = self.folder.delete_history(&mut self.manifest);
         }
     }
 

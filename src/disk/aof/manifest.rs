@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_base_makes_history_of_all_before_it() {
+    fn new_base_moves_older_files_to_history() {
         let part = |seq| Part { name: format!("{seq}"), seq };
         let old =
             Manifest { base: Some(part(1)), increments: vec![part(1), part(2), part(3)], history: vec![] };
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named_with_their_line() {
+    fn errors_include_the_line_number() {
         for (text, what) in [
             ("", "names no file"),
             ("file a seq 0 type b", "line 1"),

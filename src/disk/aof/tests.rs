@@ -19,7 +19,7 @@ fn folder(dir: &Path) -> Folder {
 }
 
 #[test]
-fn a_base_takes_the_place_of_what_was_before_its_rotation() {
+fn base_replaces_files_before_its_rotation() {
     let dir = tempfile::tempdir().unwrap();
     let folder = folder(dir.path());
     let manifest = folder.begin(BaseKind::Snapshot, |path| fs::write(path, "base1")).unwrap();
@@ -50,7 +50,7 @@ fn a_base_takes_the_place_of_what_was_before_its_rotation() {
 }
 
 #[test]
-fn a_fresh_file_is_no_part_of_the_log_until_its_base_is_taken() {
+fn fresh_file_is_unlisted_until_its_base_is_installed() {
     let dir = tempfile::tempdir().unwrap();
     let folder = folder(dir.path());
     let manifest = folder.begin(BaseKind::Snapshot, |path| fs::write(path, "old")).unwrap();
@@ -73,7 +73,7 @@ fn a_fresh_file_is_no_part_of_the_log_until_its_base_is_taken() {
 }
 
 #[test]
-fn what_a_crash_left_behind_is_cleaned_away_and_nothing_else() {
+fn clean_removes_only_crash_leftovers() {
     let dir = tempfile::tempdir().unwrap();
     let folder = folder(dir.path());
     let mut manifest = folder.begin(BaseKind::Snapshot, |path| fs::write(path, "base")).unwrap();
@@ -92,7 +92,7 @@ fn what_a_crash_left_behind_is_cleaned_away_and_nothing_else() {
 /// The directive can change between startup and the writer's first iteration. The files must not stay until
 /// the next start.
 #[test]
-fn history_goes_though_nobody_knew_that_it_was_kept() {
+fn history_is_deleted_when_setting_changes_before_first_use() {
     let dir = tempfile::tempdir().unwrap();
     let folder = folder(dir.path());
     let mut manifest = folder.begin(BaseKind::Snapshot, |path| fs::write(path, "base")).unwrap();

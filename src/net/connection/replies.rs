@@ -3,9 +3,9 @@
 //! No byte of a reply that acknowledges a write is passed to the kernel unless the write gate was open
 //! immediately before.
 
-use super::{Connection, Desk, Ended, emptied};
+use super::{Connection, ThreadBuffers, Ended, emptied};
 use crate::net::service::Service;
-use crate::session::Passage;
+use crate::session::GateDecision;
 use crate::session::outbox::Hold;
 use std::io;
 use std::time::{Duration, Instant};
@@ -16,14 +16,14 @@ const CATCH_UP_BYTES: usize = 64 * 1024;
 /// Limit for due and catch-up bytes together.
 const TURN_BYTES_MAX: usize = 4 << 20;
 /// How long the peer may take to close after our shutdown.
-const CLOSING_PATIENCE: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Connection {
     /// Writes pending replies and then outbox data, as far as possible without blocking.
-    pub(in crate::net) fn flush(&mut self, service: &impl Service, desk: &mut Desk) -> Result<(), Ended> {
+    pub(in crate::net) fn flush(&mut self, service: &impl Service, buffers: &mut ThreadBuffers) -> Result<(), Ended> {
         let mut left = (self.outbox.due_bytes() + CATCH_UP_BYTES).min(TURN_BYTES_MAX);
         loop {
-            self.write_out(service, desk)?;
+            self.write_out(service, buffers)?;
             if !self.out.is_empty() || self.is_closed || left == 0 || !self.outbox.has_pending() {
                 return Ok(());
             }
@@ -32,15 +32,15 @@ impl Connection {
         }
     }
 
-    fn write_out(&mut self, service: &impl Service, desk: &mut Desk) -> Result<(), Ended> {
-        let was_untaken = std::mem::take(&mut self.is_untaken);
-        while self.written < self.out.len() || self.socket.holds_back() {
+    fn write_out(&mut self, service: &impl Service, buffers: &mut ThreadBuffers) -> Result<(), Ended> {
+        let was_write_blocked = std::mem::take(&mut self.is_write_blocked);
+        while self.written < self.out.len() || self.socket.has_buffered_output() {
             // Check the gate only for unsent bytes. Otherwise a server that was paused after its last reply
             // would wait for a lease, and so would the client's next requests.
             if let Some(hold) = self.gated
-                && !self.passes(service, hold)?
+                && !self.is_gate_open(service, hold)?
             {
-                return self.waits();
+                return self.check_while_blocked();
             }
             let wrote = match &self.out[self.written..] {
                 // Bytes buffered by TLS are still unsent, so the gate check applies to them too.
@@ -50,17 +50,17 @@ impl Connection {
             match wrote {
                 Ok(count) => self.written += count,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    self.is_untaken = true;
+                    self.is_write_blocked = true;
                     self.outbox.note_untaken(self.out.len() - self.written);
-                    return self.waits();
+                    return self.check_while_blocked();
                 }
                 Err(_) => return Err(Ended),
             }
         }
-        if was_untaken {
+        if was_write_blocked {
             self.outbox.note_untaken(0);
         }
-        if self.has_said_all {
+        if self.is_half_closed {
             return Err(Ended);
         }
         self.written = 0;
@@ -69,39 +69,39 @@ impl Connection {
             // Reuse the buffer for the next chunk of a replication stream.
             self.out.clear();
         } else if self.out.capacity() > 0 {
-            desk.outs.push(emptied(&mut self.out));
+            buffers.outs.push(emptied(&mut self.out));
         }
         if self.closing && !self.is_closed {
             self.socket.shutdown();
             self.is_closed = true;
-            self.deadline = Some(Instant::now() + CLOSING_PATIENCE);
+            self.deadline = Some(Instant::now() + CLOSE_TIMEOUT);
         }
         Ok(())
     }
 
     /// Whether replies that acknowledge writes may be sent. If not, registers the waker for the next gate
     /// change.
-    fn passes(&self, service: &impl Service, hold: Hold) -> Result<bool, Ended> {
+    fn is_gate_open(&self, service: &impl Service, hold: Hold) -> Result<bool, Ended> {
         let mut passage = service.passage(hold);
-        if passage == Passage::Unwritten {
+        if passage == GateDecision::Unwritten {
             service.write_log();
             passage = service.passage(hold);
         }
-        if matches!(passage, Passage::Wait | Passage::Unwritten) {
+        if matches!(passage, GateDecision::Wait | GateDecision::Unwritten) {
             service.on_passage(&self.waker);
             // The gate may have opened before the waker was registered.
             passage = service.passage(hold);
         }
         match passage {
-            Passage::Open => Ok(true),
-            Passage::Never => Err(Ended),
-            Passage::Wait | Passage::Unwritten => Ok(false),
+            GateDecision::Open => Ok(true),
+            GateDecision::Never => Err(Ended),
+            GateDecision::Wait | GateDecision::Unwritten => Ok(false),
         }
     }
 
     /// A connection that cannot be written to is closed if it was killed or has too much pending output.
-    fn waits(&self) -> Result<(), Ended> {
-        if self.outbox.is_closed_now() || self.is_strangers_share() { Err(Ended) } else { Ok(()) }
+    fn check_while_blocked(&self) -> Result<(), Ended> {
+        if self.outbox.is_closed_now() || self.exceeds_unauthenticated_output_limit() { Err(Ended) } else { Ok(()) }
     }
 
     /// Whether the outbox backlog is larger than one turn sends.

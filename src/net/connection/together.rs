@@ -4,15 +4,15 @@
 //! This only does early, and only in the common case, what [`Connection::run`] and [`Connection::flush`]
 //! would do next. Both are still called, and they handle errors and partial writes.
 
-use super::{Connection, Desk, Ended, READ_BYTES};
+use super::{Connection, ThreadBuffers, Ended, READ_BYTES};
 use crate::net::service::{Service, TOGETHER_MAX};
-use crate::session::Passage;
+use crate::session::GateDecision;
 use slab::Slab;
 use smallvec::SmallVec;
 use std::os::fd::AsFd;
 
 /// Smaller batches are served one connection at a time.
-const TOGETHER_MIN: usize = 3;
+const BATCH_MIN: usize = 3;
 /// A longer reply gets its own system call. In a batch it would delay the other replies after their gate
 /// check.
 const REPLY_BYTES_MAX: usize = 16 * 1024;
@@ -24,10 +24,10 @@ pub(in crate::net) fn read(
     connections: &mut Slab<Connection>,
     numbers: &[usize],
     service: &impl Service,
-    desk: &mut Desk,
+    desk: &mut ThreadBuffers,
 ) -> Few<usize> {
     let mut ended = Few::new();
-    let Some(numbers) = enough(connections, numbers, Connection::has_only_to_read) else { return ended };
+    let Some(numbers) = select_batch(connections, numbers, Connection::has_only_to_read) else { return ended };
     let mut buffers: Few<_> = numbers.iter().map(|_| desk.inputs.pop().unwrap_or_default()).collect();
     buffers.iter_mut().for_each(|buffer| buffer.reserve_exact(READ_BYTES));
     let sockets = numbers.iter().map(|&number| connections[number].socket.as_fd());
@@ -39,8 +39,8 @@ pub(in crate::net) fn read(
             Some(received) => connection.socket.was_read(received, connection.input.capacity()),
             None => connection.socket.read(&mut connection.input),
         };
-        match connection.has_read(read) {
-            Ok(came) => connection.goes_on = came,
+        match connection.handle_read_result(read) {
+            Ok(came) => connection.has_runnable_input = came,
             Err(Ended) => ended.push(number),
         }
     }
@@ -54,19 +54,19 @@ pub(in crate::net) fn write(
     connections: &mut Slab<Connection>,
     numbers: &[usize],
     service: &impl Service,
-    desk: &mut Desk,
+    desk: &mut ThreadBuffers,
 ) {
     if !desk.ring.is_open() {
         return;
     }
-    let Some(mut numbers) = enough(connections, numbers, Connection::has_only_to_write) else { return };
+    let Some(mut numbers) = select_batch(connections, numbers, Connection::has_only_to_write) else { return };
     let passage =
-        |number: usize| connections[number].gated.map_or(Passage::Open, |hold| service.passage(hold));
+        |number: usize| connections[number].gated.map_or(GateDecision::Open, |hold| service.passage(hold));
     // Writing the log can take any amount of time, so every gate is checked again afterwards.
-    if numbers.iter().any(|&number| passage(number) == Passage::Unwritten) {
+    if numbers.iter().any(|&number| passage(number) == GateDecision::Unwritten) {
         service.write_log();
     }
-    numbers.retain(|number| passage(*number) == Passage::Open);
+    numbers.retain(|number| passage(*number) == GateDecision::Open);
     let writes =
         numbers.iter().map(|&number| (connections[number].socket.as_fd(), &connections[number].out[..]));
     let moved = desk.ring.send(&writes.collect::<Few<_>>());
@@ -78,31 +78,31 @@ pub(in crate::net) fn write(
 }
 
 /// The connections that satisfy `fits`, or `None` if they are too few for a batch.
-fn enough(
+fn select_batch(
     connections: &Slab<Connection>,
     numbers: &[usize],
     fits: impl Fn(&Connection) -> bool,
 ) -> Option<Few<usize>> {
-    if numbers.len() < TOGETHER_MIN {
+    if numbers.len() < BATCH_MIN {
         return None;
     }
     let fit: Few<_> =
         numbers.iter().copied().filter(|&number| connections.get(number).is_some_and(&fits)).collect();
-    (fit.len() >= TOGETHER_MIN).then_some(fit)
+    (fit.len() >= BATCH_MIN).then_some(fit)
 }
 
 impl Connection {
     fn has_only_to_read(&self) -> bool {
-        let is_at_rest = self.input.is_empty() && self.out.is_empty() && !self.blocked && !self.goes_on;
+        let is_at_rest = self.input.is_empty() && self.out.is_empty() && !self.blocked && !self.has_runnable_input;
         is_at_rest
             && self.authenticated
             && self.socket.is_plain()
-            && self.listens()
+            && self.wants_read()
             && !self.outbox.has_pending()
     }
 
     fn has_only_to_write(&self) -> bool {
-        let is_new = self.written == 0 && !self.is_untaken;
+        let is_new = self.written == 0 && !self.is_write_blocked;
         is_new && self.socket.is_plain() && (1..=REPLY_BYTES_MAX).contains(&self.out.len())
     }
 }

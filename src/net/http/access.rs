@@ -10,7 +10,7 @@
 
 use crate::config::Secret;
 use crate::config::http_users::{HttpRight, HttpView};
-use crate::session::guesses::Guesses;
+use crate::session::guesses::AuthThrottle;
 use crate::stdx::time as core_time;
 use axum::Json;
 use axum::extract::{FromRef, FromRequestParts};
@@ -62,30 +62,30 @@ pub struct User {
     pub right: HttpRight,
 }
 
-struct Known {
+struct HashedUser {
     person: Person,
     hash: [u8; 32],
 }
 
 /// The HTTP users of this sentinel. They can be replaced at run time.
-pub struct Door {
-    users: RwLock<Arc<Vec<Known>>>,
+pub struct HttpAuth {
+    users: RwLock<Arc<Vec<HashedUser>>>,
     view: HttpView,
-    guesses: Mutex<Guesses>,
+    guesses: Mutex<AuthThrottle>,
     started: Instant,
 }
 
-impl Door {
+impl HttpAuth {
     pub fn new(users: Vec<User>, view: HttpView) -> Self {
-        let door =
-            Door { users: RwLock::default(), view, guesses: Mutex::default(), started: Instant::now() };
-        door.replace(users);
-        door
+        let auth =
+            HttpAuth { users: RwLock::default(), view, guesses: Mutex::default(), started: Instant::now() };
+        auth.replace(users);
+        auth
     }
 
     /// Replaces all users.
     pub fn replace(&self, users: Vec<User>) {
-        let known = users.into_iter().map(|user| Known {
+        let known = users.into_iter().map(|user| HashedUser {
             hash: Sha256::digest(user.secret.expose()).into(),
             person: Person { name: user.name, right: user.right },
         });
@@ -136,7 +136,7 @@ impl Door {
         if !self.anybody_may_act() {
             return Err(Denial::NoUsers);
         }
-        if is_foreign(headers) {
+        if is_cross_site(headers) {
             return Err(Denial::Foreign);
         }
         match self.who(headers, from)? {
@@ -163,7 +163,7 @@ fn credentials(value: &[u8]) -> Option<(Option<Vec<u8>>, Vec<u8>)> {
 }
 
 /// Browsers send the site that a request came from. Other clients send no such headers.
-fn is_foreign(headers: &HeaderMap) -> bool {
+fn is_cross_site(headers: &HeaderMap) -> bool {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
     if text("sec-fetch-site").is_some_and(|site| site != "same-origin" && site != "none") {
         return true;
@@ -175,13 +175,13 @@ fn is_foreign(headers: &HeaderMap) -> bool {
 
 impl<S: Send + Sync> FromRequestParts<S> for Operator
 where
-    Arc<Door>: FromRef<S>,
+    Arc<HttpAuth>: FromRef<S>,
 {
     type Rejection = Denial;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Denial> {
-        let door = Arc::<Door>::from_ref(state);
-        door.may_act(&parts.headers, address(parts)).map(Operator)
+        let auth = Arc::<HttpAuth>::from_ref(state);
+        auth.may_act(&parts.headers, address(parts)).map(Operator)
     }
 }
 
@@ -228,13 +228,13 @@ mod tests {
     use super::*;
     use axum::http::HeaderValue;
 
-    fn door(view: HttpView) -> Door {
+    fn sample_auth(view: HttpView) -> HttpAuth {
         let user = |name: &str, secret: &str, right| User {
             name: name.to_owned(),
             secret: Secret::new(secret.to_owned()),
             right,
         };
-        Door::new(
+        HttpAuth::new(
             vec![user("ann", "s3cret-a", HttpRight::Act), user("bob", "s3cret-b", HttpRight::View)],
             view,
         )
@@ -254,9 +254,9 @@ mod tests {
     const HERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
     #[test]
-    fn the_right_secret_names_its_user_and_its_right() {
-        let door = door(HttpView::Users);
-        let act = |authorization: &str| door.may_act(&headers(&[("authorization", authorization)]), HERE);
+    fn secret_identifies_user_and_right() {
+        let auth = sample_auth(HttpView::Users);
+        let act = |authorization: &str| auth.may_act(&headers(&[("authorization", authorization)]), HERE);
         assert_eq!(act("Bearer s3cret-a").map(|person| person.name), Ok("ann".to_owned()));
         assert_eq!(act(&basic("ann", "s3cret-a")).map(|person| person.name), Ok("ann".to_owned()));
         assert_eq!(act("Bearer s3cret-b"), Err(Denial::ViewOnly));
@@ -265,35 +265,35 @@ mod tests {
         {
             assert_eq!(act(wrong), Err(Denial::Login), "{wrong}");
         }
-        assert_eq!(door.may_act(&HeaderMap::new(), HERE), Err(Denial::Login));
-        assert_eq!(door.may_look(&HeaderMap::new(), HERE), Err(Denial::Login));
-        assert_eq!(door.may_look(&headers(&[("authorization", "Bearer s3cret-b")]), HERE), Ok(()));
+        assert_eq!(auth.may_act(&HeaderMap::new(), HERE), Err(Denial::Login));
+        assert_eq!(auth.may_look(&HeaderMap::new(), HERE), Err(Denial::Login));
+        assert_eq!(auth.may_look(&headers(&[("authorization", "Bearer s3cret-b")]), HERE), Ok(()));
     }
 
     #[test]
-    fn without_users_everybody_looks_and_nobody_acts() {
-        let door = Door::new(Vec::new(), HttpView::Anybody);
-        assert_eq!(door.may_look(&HeaderMap::new(), HERE), Ok(()));
+    fn without_users_access_is_read_only() {
+        let auth = HttpAuth::new(Vec::new(), HttpView::Anybody);
+        assert_eq!(auth.may_look(&HeaderMap::new(), HERE), Ok(()));
         let any = headers(&[("authorization", "Bearer ")]);
-        assert_eq!(door.may_act(&any, HERE), Err(Denial::NoUsers));
-        door.replace(vec![User {
+        assert_eq!(auth.may_act(&any, HERE), Err(Denial::NoUsers));
+        auth.replace(vec![User {
             name: "ann".into(),
             secret: Secret::new("new".into()),
             right: HttpRight::Act,
         }]);
         assert!(
-            door.may_act(&headers(&[("authorization", "Bearer new")]), HERE).is_ok(),
+            auth.may_act(&headers(&[("authorization", "Bearer new")]), HERE).is_ok(),
             "new users take effect at run time"
         );
     }
 
     #[test]
     fn another_site_cannot_use_a_browser_that_is_logged_in() {
-        let door = door(HttpView::Anybody);
+        let auth = sample_auth(HttpView::Anybody);
         let act = |pairs: &[(&'static str, &str)]| {
             let mut all = vec![("authorization", "Bearer s3cret-a"), ("host", "sentinel:26380")];
             all.extend_from_slice(pairs);
-            door.may_act(&headers(&all), HERE).map(|_| ())
+            auth.may_act(&headers(&all), HERE).map(|_| ())
         };
         assert_eq!(act(&[("sec-fetch-site", "cross-site")]), Err(Denial::Foreign));
         assert_eq!(act(&[("origin", "http://evil.example")]), Err(Denial::Foreign));
@@ -304,13 +304,13 @@ mod tests {
 
     #[test]
     fn guesses_from_other_machines_are_slowed_down() {
-        let door = door(HttpView::Users);
+        let auth = sample_auth(HttpView::Users);
         let wrong = headers(&[("authorization", "Bearer guess")]);
         let thief: IpAddr = "10.0.0.9".parse().unwrap();
-        let tries: Vec<_> = (0..30).map(|_| door.who(&wrong, thief)).collect();
+        let tries: Vec<_> = (0..30).map(|_| auth.who(&wrong, thief)).collect();
         assert!(tries.contains(&Err(Denial::Later)), "{tries:?}");
         assert!(
-            (0..30).all(|_| door.who(&wrong, HERE) == Err(Denial::Login)),
+            (0..30).all(|_| auth.who(&wrong, HERE) == Err(Denial::Login)),
             "this machine is never locked out"
         );
     }

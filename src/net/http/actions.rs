@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 
 /// A sentinel command requested by an HTTP user.
 #[derive(Debug)]
-pub struct Ask {
+pub struct ActionRequest {
     pub who: String,
     pub words: Vec<String>,
     /// Receives the success or error text.
@@ -28,7 +28,7 @@ pub struct Ask {
 }
 
 /// Maximum number of queued actions. An operator normally sends one at a time.
-pub const ASKS_MAX: usize = 16;
+pub const ACTION_REQUESTS_MAX: usize = 16;
 /// The leader answers within seconds or not at all.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 const TOKEN_HEADER: &str = "x-vedette-token";
@@ -54,8 +54,8 @@ async fn only_posts(method: Method) -> Response {
 /// The actions that the status page may offer to this requester.
 pub(super) fn viewer(shared: &Shared, request: &Request) -> Viewer {
     let from = address_of(request);
-    let can_act = shared.door.anybody_may_act();
-    let user = shared.door.may_act(request.headers(), from).ok().map(|person| person.name);
+    let can_act = shared.auth.anybody_may_act();
+    let user = shared.auth.may_act(request.headers(), from).ok().map(|person| person.name);
     Viewer { can_act, user, token: shared.token.to_string() }
 }
 
@@ -64,7 +64,7 @@ fn address_of(request: &Request) -> std::net::IpAddr {
 }
 
 /// CSRF check: a request with browser headers must carry the token from our own page.
-fn is_ours(shared: &Shared, headers: &HeaderMap) -> bool {
+fn passes_csrf_check(shared: &Shared, headers: &HeaderMap) -> bool {
     let browser = ["origin", "sec-fetch-site", "sec-fetch-mode", "referer"];
     match headers.get(TOKEN_HEADER) {
         Some(_) if shared.token.is_empty() => false,
@@ -80,25 +80,25 @@ async fn on_group(
     Operator(person): Operator,
     headers: HeaderMap,
 ) -> Response {
-    if !is_ours(&shared, &headers) {
+    if !passes_csrf_check(&shared, &headers) {
         return Denial::Foreign.into_response();
     }
-    match words(&group, &action, &parameters, &person.name) {
-        Ok(words) => ask(&shared, person.name, words).await,
+    match command_args(&group, &action, &parameters, &person.name) {
+        Ok(args) => submit(&shared, person.name, args).await,
         Err(refused) => answer(refused),
     }
 }
 
 async fn on_fleet(State(shared): State<Shared>, Operator(person): Operator, headers: HeaderMap) -> Response {
-    if !is_ours(&shared, &headers) {
+    if !passes_csrf_check(&shared, &headers) {
         return Denial::Foreign.into_response();
     }
-    let words = ["SENTINEL", "ACKNOWLEDGE", "*"].map(str::to_owned).to_vec();
-    ask(&shared, person.name, words).await
+    let args = ["SENTINEL", "ACKNOWLEDGE", "*"].map(str::to_owned).to_vec();
+    submit(&shared, person.name, args).await
 }
 
 /// Builds the command for this action, or the error response.
-fn words(
+fn command_args(
     group: &str,
     action: &str,
     parameters: &BTreeMap<String, String>,
@@ -113,23 +113,23 @@ fn words(
             return Err(Answer::new(404, text));
         }
     };
-    if let Some(strange) = parameters.keys().find(|name| !known.contains(&name.as_str())) {
-        let name: String = strange.chars().filter(|c| !c.is_control()).take(40).collect();
+    if let Some(unknown) = parameters.keys().find(|name| !known.contains(&name.as_str())) {
+        let name: String = unknown.chars().filter(|c| !c.is_control()).take(40).collect();
         return Err(Answer::new(400, format!("'{action}' has no parameter '{name}'.")));
     }
-    let mut words = vec!["SENTINEL".to_owned()];
-    let mut say = |more: &[&str]| words.extend(more.iter().map(|word| (*word).to_owned()));
+    let mut args = vec!["SENTINEL".to_owned()];
+    let mut push = |more: &[&str]| args.extend(more.iter().map(|word| (*word).to_owned()));
     match action {
         "switchover" => {
-            say(&["FAILOVER", group]);
+            push(&["FAILOVER", group]);
             if let Some(to) = parameters.get("to") {
                 let to: crate::model::Address =
                     to.parse().map_err(|error| Answer::new(400, format!("'to': {error}.")))?;
-                say(&["TO", &to.host, &to.port.to_string()]);
+                push(&["TO", &to.host, &to.port.to_string()]);
             }
             match parameters.get("force").map(String::as_str) {
                 None | Some("no") => {}
-                Some("yes") => say(&["FORCE"]),
+                Some("yes") => push(&["FORCE"]),
                 Some(_) => return Err(Answer::new(400, "'force' must be 'yes' or 'no'.")),
             }
         }
@@ -138,21 +138,21 @@ fn words(
                 Some(text) => text.parse().map_err(|_| Answer::new(400, "'seconds' must be an integer."))?,
                 None => 3600,
             };
-            say(&["PAUSE", group, "FOR", &seconds.to_string(), "OWNER", who]);
+            push(&["PAUSE", group, "FOR", &seconds.to_string(), "OWNER", who]);
             if let Some(reason) = parameters.get("reason").filter(|reason| !reason.is_empty()) {
-                say(&["REASON", reason]);
+                push(&["REASON", reason]);
             }
         }
-        "resume" => say(&["RESUME", group]),
-        _ => say(&["ACKNOWLEDGE", group]),
+        "resume" => push(&["RESUME", group]),
+        _ => push(&["ACKNOWLEDGE", group]),
     }
-    Ok(words)
+    Ok(args)
 }
 
-async fn ask(shared: &Shared, who: String, words: Vec<String>) -> Response {
+async fn submit(shared: &Shared, who: String, args: Vec<String>) -> Response {
     let (sender, receiver) = oneshot::channel();
-    let ask = Ask { who, words, answer: sender };
-    if shared.asks.try_send(ask).is_err() {
+    let ask = ActionRequest { who, words: args, answer: sender };
+    if shared.action_requests.try_send(ask).is_err() {
         return answer(Answer::new(503, "This sentinel is busy with other requests; try again."));
     }
     match tokio::time::timeout(ANSWER_LIMIT, receiver).await {
@@ -175,9 +175,9 @@ async fn ask(shared: &Shared, who: String, words: Vec<String>) -> Response {
 mod tests {
     use super::*;
 
-    fn said(action: &str, parameters: &[(&str, &str)]) -> Result<String, u16> {
+    fn command_line(action: &str, parameters: &[(&str, &str)]) -> Result<String, u16> {
         let parameters = parameters.iter().map(|(n, v)| ((*n).to_owned(), (*v).to_owned())).collect();
-        words("m", action, &parameters, "ann").map(|words| words.join(" ")).map_err(|answer| answer.code)
+        command_args("m", action, &parameters, "ann").map(|args| args.join(" ")).map_err(|answer| answer.code)
     }
 
     #[test]
@@ -199,7 +199,7 @@ mod tests {
             ("acknowledge", &[], Ok("SENTINEL ACKNOWLEDGE m")),
             ("remove", &[], Err(404)),
         ] {
-            assert_eq!(said(action, parameters), wanted.map(str::to_owned), "{action} {parameters:?}");
+            assert_eq!(command_line(action, parameters), wanted.map(str::to_owned), "{action} {parameters:?}");
         }
     }
 }

@@ -47,7 +47,7 @@ async fn check(
     group: &str,
     parameters: &BTreeMap<String, String>,
     headers: &HeaderMap,
-    judge: fn(&Status, &Question<'_>) -> Answer,
+    evaluate: fn(&Status, &Question<'_>) -> Answer,
 ) -> Response {
     let stated = headers.get("x-haproxy-server-state").and_then(|value| value.to_str().ok());
     let address = parameters.get("address").cloned().or_else(|| stated.and_then(health::haproxy_server));
@@ -56,7 +56,7 @@ async fn check(
     let resolved =
         |host: &str| shared.live.as_ref().map(|live| live.names.all_known(host)).unwrap_or_default();
     let result =
-        after_election(shared, |status| health::with_host_names(status, &question, &resolved, judge)).await;
+        after_election(shared, |status| health::with_host_names(status, &question, &resolved, evaluate)).await;
     let certain = result.body["certain"].as_bool();
     let mut response = answer(result);
     if let Some(certain) = certain {
@@ -66,13 +66,13 @@ async fn check(
 }
 
 /// Delays a 503 that is only due to a lost majority for as long as an election may take.
-async fn after_election(shared: &Shared, judge: impl Fn(&Status) -> Answer) -> Answer {
-    let Some(Live { freshness, .. }) = &shared.live else { return judge(&shared.snapshots.current()) };
+async fn after_election(shared: &Shared, evaluate: impl Fn(&Status) -> Answer) -> Answer {
+    let Some(Live { freshness, .. }) = &shared.live else { return evaluate(&shared.snapshots.current()) };
     loop {
         // In this order: the loop publishes a snapshot before it renews the deadline.
         let valid = freshness.is_valid();
         let status = if valid { shared.snapshots.current() } else { shared.snapshots.stale() };
-        let answer = judge(&status);
+        let answer = evaluate(&status);
         if answer.code != 503 || status.fresh || status.removed || !freshness.may_soon_be_renewed() {
             return answer;
         }

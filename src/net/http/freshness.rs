@@ -12,13 +12,13 @@ pub(crate) struct Freshness {
     /// Microseconds after `origin`. An atomic, so that no request can make the sentinel loop wait.
     until_us: AtomicU64,
     /// How long after the deadline a health check waits for a renewal, which covers an election.
-    patience: Duration,
+    renewal_wait: Duration,
 }
 
 impl Freshness {
     /// Starts as just expired, so that checks wait for the first contact with the majority.
     pub(crate) fn new(patience: Duration) -> Self {
-        Freshness { origin: Instant::now(), until_us: AtomicU64::new(0), patience }
+        Freshness { origin: Instant::now(), until_us: AtomicU64::new(0), renewal_wait: patience }
     }
 
     pub(crate) fn renew(&self, valid_for: Duration) {
@@ -34,7 +34,7 @@ impl Freshness {
     }
 
     pub(super) fn may_soon_be_renewed(&self) -> bool {
-        self.origin.elapsed() < self.until() + self.patience
+        self.origin.elapsed() < self.until() + self.renewal_wait
     }
 
     fn until(&self) -> Duration {

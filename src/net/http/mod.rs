@@ -17,8 +17,8 @@ use crate::model::status::Status;
 use crate::net::names::Names;
 use crate::net::stream::Stream;
 use crate::net::tls::Acceptor;
-pub use access::Door;
-pub use actions::{ASKS_MAX, Ask};
+pub use access::HttpAuth;
+pub use actions::{ACTION_REQUESTS_MAX, ActionRequest};
 pub(crate) use freshness::Freshness;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
@@ -50,19 +50,19 @@ const DRAIN: Duration = Duration::from_secs(2);
 pub async fn serve(
     listener: TcpListener,
     status: watch::Receiver<Arc<Status>>,
-    door: Arc<Door>,
-    asks: mpsc::Sender<Ask>,
+    auth: Arc<HttpAuth>,
+    asks: mpsc::Sender<ActionRequest>,
     tls: Option<Arc<Acceptor>>,
     shutdown: impl Future<Output = ()>,
 ) {
-    Service { status, door, asks, tls, live: None }.serve(listener, shutdown).await;
+    Service { status, auth, action_requests: asks, tls, live: None }.serve(listener, shutdown).await;
 }
 
 #[derive(Clone)]
 pub(crate) struct Service {
     pub(crate) status: watch::Receiver<Arc<Status>>,
-    pub(crate) door: Arc<Door>,
-    pub(crate) asks: mpsc::Sender<Ask>,
+    pub(crate) auth: Arc<HttpAuth>,
+    pub(crate) action_requests: mpsc::Sender<ActionRequest>,
     pub(crate) tls: Option<Arc<Acceptor>>,
     /// Without it, health checks are answered at once and from the snapshot alone.
     pub(crate) live: Option<Live>,
@@ -77,12 +77,12 @@ pub(crate) struct Live {
 
 impl Service {
     async fn serve(self, listener: TcpListener, shutdown: impl Future<Output = ()>) {
-        let Service { status, door, asks, tls, live } = self;
+        let Service { status, auth, action_requests: asks, tls, live } = self;
         let stop = CancellationToken::new();
         let snapshots = Arc::new(Snapshots::new(status));
         let mut follower = tokio::spawn(snapshots::follow(snapshots.clone()));
-        let router = routes::router(snapshots, live, door, asks, stop.clone());
-        let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+        let router = routes::router(snapshots, live, auth, asks, stop.clone());
+        let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         let mut connections = JoinSet::new();
         tokio::pin!(shutdown);
         loop {
@@ -90,9 +90,9 @@ impl Service {
                 () = &mut shutdown => break,
                 _ = &mut follower => break,
                 Some(_) = connections.join_next() => continue,
-                accepted = accept(&listener, places.clone()) => accepted,
+                accepted = accept(&listener, slots.clone()) => accepted,
             };
-            let Some((stream, from, place)) = accepted else { break };
+            let Some((stream, from, slot)) = accepted else { break };
             let service = TowerToHyperService::new(router.clone().layer(axum::Extension(access::Peer(from))));
             let (stop, tls) = (stop.clone(), tls.clone());
             connections.spawn(async move {
@@ -103,8 +103,8 @@ impl Service {
                         Err(_) => return,
                     },
                 };
-                converse(stream, service, stop).await;
-                drop(place);
+                serve_connection(stream, service, stop).await;
+                drop(slot);
             });
         }
         stop.cancel();
@@ -117,19 +117,19 @@ impl Service {
 /// Acquires a slot before accepting, so that excess connections queue in the listen backlog.
 async fn accept(
     listener: &TcpListener,
-    places: Arc<Semaphore>,
+    slots: Arc<Semaphore>,
 ) -> Option<(TcpStream, SocketAddr, tokio::sync::OwnedSemaphorePermit)> {
-    let place = places.acquire_owned().await.ok()?;
+    let slot = slots.acquire_owned().await.ok()?;
     loop {
         match listener.accept().await {
-            Ok((stream, from)) => return Some((stream, from, place)),
+            Ok((stream, from)) => return Some((stream, from, slot)),
             // An aborted connection or a temporary lack of file descriptors must not stop the server.
             Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
         }
     }
 }
 
-async fn converse(stream: Stream, service: TowerToHyperService<axum::Router>, stop: CancellationToken) {
+async fn serve_connection(stream: Stream, service: TowerToHyperService<axum::Router>, stop: CancellationToken) {
     let _ = stream.set_nodelay(true);
     let connection = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())

@@ -1,8 +1,8 @@
 //! HTTP routes. Every error response is small and contains a readable message.
 
 use super::Live;
-use super::access::{self, Door};
-use super::actions::{self, Ask};
+use super::access::{self, HttpAuth};
+use super::actions::{self, ActionRequest};
 use super::checks::{alive, master, ready, replica};
 use super::snapshots::{Form, Snapshots};
 use super::stream::{self, STREAMS_MAX};
@@ -27,16 +27,16 @@ pub(super) struct Shared {
     policy: HeaderValue,
     streams: Arc<Semaphore>,
     stop: CancellationToken,
-    pub(super) door: Arc<Door>,
-    pub(super) asks: mpsc::Sender<Ask>,
+    pub(super) auth: Arc<HttpAuth>,
+    pub(super) action_requests: mpsc::Sender<ActionRequest>,
     /// CSRF token, generated at every start.
     pub(super) token: Arc<str>,
 }
 
 /// Lets handlers extract an [`access::Operator`].
-impl FromRef<Shared> for Arc<Door> {
+impl FromRef<Shared> for Arc<HttpAuth> {
     fn from_ref(shared: &Shared) -> Self {
-        shared.door.clone()
+        shared.auth.clone()
     }
 }
 
@@ -45,8 +45,8 @@ pub(super) type Parameters = Query<BTreeMap<String, String>>;
 pub(super) fn router(
     snapshots: Arc<Snapshots>,
     live: Option<Live>,
-    door: Arc<Door>,
-    asks: mpsc::Sender<Ask>,
+    auth: Arc<HttpAuth>,
+    asks: mpsc::Sender<ActionRequest>,
     stop: CancellationToken,
 ) -> Router {
     let policy = HeaderValue::from_str(&status_page::content_security_policy())
@@ -57,8 +57,8 @@ pub(super) fn router(
         policy,
         streams: Arc::new(Semaphore::new(STREAMS_MAX)),
         stop,
-        door,
-        asks,
+        auth,
+        action_requests: asks,
         token: token(),
     };
     let shown = Router::new()
@@ -69,7 +69,7 @@ pub(super) fn router(
         .route("/api/incidents/{id}", plain(get(incident)))
         .route("/metrics", plain(get(metrics)))
         .route("/events", plain(get(events)))
-        .layer(middleware::from_fn_with_state(shared.clone(), look));
+        .layer(middleware::from_fn_with_state(shared.clone(), require_view_access));
     Router::new()
         .merge(shown)
         .merge(actions::router())
@@ -78,9 +78,9 @@ pub(super) fn router(
         .route("/readyz", get(ready).options(ready).fallback(wrong_method))
         .route("/master/{group}", get(master).options(master).fallback(wrong_method))
         .route("/replica/{group}", get(replica).options(replica).fallback(wrong_method))
-        .fallback(nothing_here)
-        .layer(middleware::from_fn(no_body))
-        .layer(middleware::map_response_with_state(shared.clone(), protect))
+        .fallback(not_found)
+        .layer(middleware::from_fn(reject_body))
+        .layer(middleware::map_response_with_state(shared.clone(), add_security_headers))
         .with_state(shared)
 }
 
@@ -173,7 +173,7 @@ async fn wrong_method(method: Method) -> Response {
     ([(header::ALLOW, "GET, HEAD, OPTIONS")], answer(refused)).into_response()
 }
 
-async fn nothing_here() -> Response {
+async fn not_found() -> Response {
     answer(Answer::new(
         404,
         "There is nothing here. There are /, /status.json, /metrics, /healthz, /readyz, /api/incidents, /api/v1/groups/NAME/ACTION, /master/NAME, /replica/NAME and /events.",
@@ -186,16 +186,16 @@ pub(super) fn answer(answer: Answer) -> Response {
 }
 
 /// Middleware that requires view access for the routes that show the fleet.
-async fn look(State(shared): State<Shared>, request: Request, next: Next) -> Response {
+async fn require_view_access(State(shared): State<Shared>, request: Request, next: Next) -> Response {
     let (parts, body) = request.into_parts();
-    match shared.door.may_look(&parts.headers, access::address(&parts)) {
+    match shared.auth.may_look(&parts.headers, access::address(&parts)) {
         Ok(()) => next.run(Request::from_parts(parts, body)).await,
         Err(denial) => denial.into_response(),
     }
 }
 
 /// No route reads a body, so a request with one is rejected.
-async fn no_body(request: Request, next: Next) -> Response {
+async fn reject_body(request: Request, next: Next) -> Response {
     let length = request.headers().get(header::CONTENT_LENGTH).is_some_and(|length| length != "0");
     if length || request.headers().contains_key(header::TRANSFER_ENCODING) {
         let refused = Answer::new(413, "A body is not expected here.");
@@ -204,7 +204,7 @@ async fn no_body(request: Request, next: Next) -> Response {
     next.run(request).await
 }
 
-async fn protect(State(shared): State<Shared>, mut response: Response) -> Response {
+async fn add_security_headers(State(shared): State<Shared>, mut response: Response) -> Response {
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_SECURITY_POLICY, shared.policy);
     for (name, value) in [

@@ -25,14 +25,14 @@ async fn serve_the_sample() {
         secret: crate::config::Secret::new("secret".into()),
         right: crate::config::http_users::HttpRight::Act,
     };
-    let (asks, mut inbox) = mpsc::channel::<Ask>(ASKS_MAX);
+    let (asks, mut inbox) = mpsc::channel::<ActionRequest>(ACTION_REQUESTS_MAX);
     tokio::spawn(async move {
         while let Some(ask) = inbox.recv().await {
             println!("{} asks: {}", ask.who, ask.words.join(" "));
             let _ = ask.answer.send(Ok("OK".into()));
         }
     });
-    let door = Arc::new(Door::new(vec![user], Default::default()));
+    let door = Arc::new(HttpAuth::new(vec![user], Default::default()));
     serve(listener, status, door, asks, None, std::future::pending()).await;
 }
 
@@ -45,20 +45,20 @@ struct Served {
     status: watch::Sender<Arc<Status>>,
     stop: CancellationToken,
     ended: tokio::task::JoinHandle<()>,
-    asks: mpsc::Receiver<Ask>,
+    asks: mpsc::Receiver<ActionRequest>,
 }
 
 async fn served() -> Served {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    served_with(listener, address, Door::new(Vec::new(), Default::default()))
+    served_with(listener, address, HttpAuth::new(Vec::new(), Default::default()))
 }
 
-fn served_with(listener: TcpListener, address: SocketAddr, door: Door) -> Served {
+fn served_with(listener: TcpListener, address: SocketAddr, door: HttpAuth) -> Served {
     let (status, receiver) = watch::channel(Arc::new(sample::well()));
     let stop = CancellationToken::new();
     let door = Arc::new(door);
-    let (sender, asks) = mpsc::channel(ASKS_MAX);
+    let (sender, asks) = mpsc::channel(ACTION_REQUESTS_MAX);
     let ended = tokio::spawn(serve(listener, receiver, door, sender, None, stop.clone().cancelled_owned()));
     Served { address, status, stop, ended, asks }
 }
@@ -79,7 +79,7 @@ impl Served {
 }
 
 #[tokio::test]
-async fn every_door_opens_and_every_answer_is_guarded() {
+async fn every_route_responds_with_security_headers() {
     let served = served().await;
     for (request, code, text) in [
         ("GET /", 200, "<h1>All is well</h1>"),
@@ -134,26 +134,26 @@ async fn oversized_heads_are_refused() {
 }
 
 #[tokio::test]
-async fn a_page_hears_of_every_change_and_the_end() {
+async fn event_stream_sends_changes_and_closes_at_shutdown() {
     let served = served().await;
     let mut stream = TcpStream::connect(served.address).await.unwrap();
     stream.write_all(b"GET /events HTTP/1.1\r\nHost: vedette\r\n\r\n").await.unwrap();
-    let mut heard = String::new();
-    let mut hear = async |text: &str| {
+    let mut received = String::new();
+    let mut expect_text = async |text: &str| {
         let read = async {
-            while !heard.contains(text) {
+            while !received.contains(text) {
                 let mut bytes = vec![0; 64 * 1024];
                 let count = stream.read(&mut bytes).await.unwrap();
-                assert!(count > 0, "ended before {text}: {heard}");
-                heard.push_str(&String::from_utf8_lossy(&bytes[..count]));
+                assert!(count > 0, "ended before {text}: {received}");
+                received.push_str(&String::from_utf8_lossy(&bytes[..count]));
             }
         };
         tokio::time::timeout(Duration::from_secs(10), read).await.unwrap_or_else(|_| panic!("no {text}"));
     };
-    hear("content-type: text/event-stream").await;
-    hear("event: status\ndata: {\"version\"").await;
+    expect_text("content-type: text/event-stream").await;
+    expect_text("event: status\ndata: {\"version\"").await;
     served.status.send_replace(Arc::new(sample::failing_over()));
-    hear("\"phase\":\"wait_promotion\"").await;
+    expect_text("\"phase\":\"wait_promotion\"").await;
     served.stop.cancel();
     let ended = tokio::time::timeout(Duration::from_secs(5), served.ended);
     ended.await.expect("the end comes soon").unwrap();
@@ -163,7 +163,7 @@ async fn a_page_hears_of_every_change_and_the_end() {
 }
 
 #[tokio::test]
-async fn a_sentinel_that_stands_still_stops_vouching() {
+async fn blocked_sentinel_fails_master_checks() {
     let served = served().await;
     assert_eq!(served.ask("GET /readyz").await.0, 200);
     let silent = async {
@@ -183,7 +183,7 @@ async fn a_sentinel_that_stands_still_stops_vouching() {
 }
 
 #[tokio::test]
-async fn more_readers_than_places_are_told_to_come_back() {
+async fn streams_beyond_the_limit_get_retry_after() {
     let served = served().await;
     let mut readers = Vec::new();
     for _ in 0..stream::STREAMS_MAX {
@@ -213,14 +213,14 @@ async fn more_readers_than_places_are_told_to_come_back() {
 }
 
 #[tokio::test]
-async fn where_only_users_look_a_secret_is_asked_for_and_health_is_not() {
+async fn users_only_view_requires_login_except_for_health_checks() {
     use crate::config::Secret;
     use crate::config::http_users::{HttpRight, HttpView};
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let user =
         access::User { name: "ann".into(), secret: Secret::new("s3cret".into()), right: HttpRight::View };
-    let served = served_with(listener, address, Door::new(vec![user], HttpView::Users));
+    let served = served_with(listener, address, HttpAuth::new(vec![user], HttpView::Users));
     for path in ["/", "/status.json", "/api/v1/status", "/metrics", "/events"] {
         let (code, answer) = served.ask(&format!("GET {path}")).await;
         assert_eq!(code, 401, "{path}");
@@ -234,29 +234,29 @@ async fn where_only_users_look_a_secret_is_asked_for_and_health_is_not() {
     assert_eq!(code, 401);
 }
 
-fn ann() -> Door {
+fn ann() -> HttpAuth {
     let user = access::User {
         name: "ann".into(),
         secret: crate::config::Secret::new("s3cret-a".into()),
         right: crate::config::http_users::HttpRight::Act,
     };
-    Door::new(vec![user], Default::default())
+    HttpAuth::new(vec![user], Default::default())
 }
 
 #[tokio::test]
-async fn an_action_needs_a_user_and_from_a_browser_the_page_that_offers_it() {
+async fn action_requires_a_user_and_csrf_token_from_browsers() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let mut served = served_with(listener, address, ann());
     let mut inbox = std::mem::replace(&mut served.asks, mpsc::channel(1).1);
     let answers = tokio::spawn(async move {
-        let mut heard = Vec::new();
+        let mut received = Vec::new();
         while let Some(ask) = inbox.recv().await {
-            heard.push(format!("{}: {}", ask.who, ask.words.join(" ")));
-            let answer = if heard.len() == 1 { Ok("OK".into()) } else { Err("NOGOODSLAVE nobody".into()) };
+            received.push(format!("{}: {}", ask.who, ask.words.join(" ")));
+            let answer = if received.len() == 1 { Ok("OK".into()) } else { Err("NOGOODSLAVE nobody".into()) };
             ask.answer.send(answer).unwrap();
         }
-        heard
+        received
     });
     let (_, page) = served.ask("GET /").await;
     assert!(page.contains("<body class=\"acts\">"), "the page offers what may be done");
@@ -283,15 +283,15 @@ async fn an_action_needs_a_user_and_from_a_browser_the_page_that_offers_it() {
     }
     served.stop.cancel();
     served.ended.await.unwrap();
-    let heard = answers.await.unwrap();
+    let received = answers.await.unwrap();
     assert_eq!(
-        heard,
+        received,
         ["ann: SENTINEL FAILOVER mymaster", "ann: SENTINEL FAILOVER mymaster TO 10.0.0.2 6379"]
     );
 }
 
 #[tokio::test]
-async fn without_a_user_who_may_act_the_page_only_shows() {
+async fn page_is_read_only_without_an_acting_user() {
     let served = served().await;
     assert!(served.ask("GET /").await.1.contains("<body>"));
     let (code, answer) = served.ask("POST /api/v1/groups/mymaster/switchover").await;

@@ -18,22 +18,22 @@ pub enum Accepted {
 }
 
 /// A message to an I/O thread.
-pub(super) enum Errand {
+pub(super) enum ThreadMessage {
     Serve(Accepted),
     Do(fn()),
     OpenRing,
     End,
 }
 
-pub(super) struct Door {
-    pub(super) errands: Mutex<Vec<Errand>>,
-    pub(super) bell: Waker,
+pub(super) struct ThreadHandle {
+    pub(super) messages: Mutex<Vec<ThreadMessage>>,
+    pub(super) waker: Waker,
 }
 
-impl Door {
-    pub(super) fn hand_in(&self, errand: Errand) {
-        self.errands.lock().push(errand);
-        self.bell.wake_by_ref();
+impl ThreadHandle {
+    pub(super) fn send(&self, message: ThreadMessage) {
+        self.messages.lock().push(message);
+        self.waker.wake_by_ref();
     }
 }
 

@@ -14,35 +14,35 @@ const BURST_MAX: Duration = Duration::from_micros(600);
 pub(super) const STEPS: usize = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Lull {
+pub(super) enum IdleState {
     Unwanted,
     Awaited { since: Instant },
     Begun { steps_left: usize },
 }
 
-impl Lull {
+impl IdleState {
     /// Requests an idle period: clients were served and background work is pending.
     pub(super) fn want(&mut self, now: Instant) {
-        if !matches!(self, Lull::Awaited { .. }) {
-            *self = Lull::Awaited { since: now };
+        if !matches!(self, IdleState::Awaited { .. }) {
+            *self = IdleState::Awaited { since: now };
         }
     }
 
     /// Called when no request is waiting. Returns whether an idle period starts. `stays_silent` waits for
     /// [`SILENCE`] and reports whether no event arrived.
     pub(super) fn begins(&mut self, now: Instant, stays_silent: impl FnOnce() -> bool) -> bool {
-        let begins = matches!(*self, Lull::Awaited { since } if now >= since + BURST_MAX || stays_silent());
+        let begins = matches!(*self, IdleState::Awaited { since } if now >= since + BURST_MAX || stays_silent());
         if begins {
-            *self = Lull::Begun { steps_left: STEPS };
+            *self = IdleState::Begun { steps_left: STEPS };
         }
         begins
     }
 
     /// Runs one step of `work` during an idle period. `work` returns whether it had anything to do.
     pub(super) fn step(&mut self, work: impl FnOnce() -> bool) {
-        if let Lull::Begun { steps_left } = *self {
+        if let IdleState::Begun { steps_left } = *self {
             let goes_on = work() && steps_left > 1;
-            *self = if goes_on { Lull::Begun { steps_left: steps_left - 1 } } else { Lull::Unwanted };
+            *self = if goes_on { IdleState::Begun { steps_left: steps_left - 1 } } else { IdleState::Unwanted };
         }
     }
 }
@@ -52,21 +52,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn work_waits_for_a_silence_and_a_request_ends_it() {
-        let (mut lull, now) = (Lull::Unwanted, Instant::now());
-        lull.want(now);
-        assert!(!lull.begins(now, || false));
-        lull.step(|| panic!("the burst is not over"));
-        assert!(lull.begins(now, || true));
-        lull.want(now);
-        lull.step(|| panic!("the next burst has begun"));
+    fn idle_period_needs_silence_and_ends_on_a_request() {
+        let (mut idle, now) = (IdleState::Unwanted, Instant::now());
+        idle.want(now);
+        assert!(!idle.begins(now, || false));
+        idle.step(|| panic!("the burst is not over"));
+        assert!(idle.begins(now, || true));
+        idle.want(now);
+        idle.step(|| panic!("the next burst has begun"));
     }
 
     #[test]
-    fn steady_traffic_has_lulls_too() {
-        let (mut lull, now) = (Lull::Unwanted, Instant::now());
-        lull.want(now);
-        lull.want(now + BURST_MAX);
-        assert!(lull.begins(now + BURST_MAX, || false));
+    fn steady_traffic_still_gets_idle_periods() {
+        let (mut idle, now) = (IdleState::Unwanted, Instant::now());
+        idle.want(now);
+        idle.want(now + BURST_MAX);
+        assert!(idle.begins(now + BURST_MAX, || false));
     }
 }

@@ -3,9 +3,9 @@
 //! a pool) wakes once for many replies. Idle time after a turn is offered to the service in steps, and the
 //! sockets are polled before each step.
 
-use super::door::{Accepted, Alarm, Door, Errand};
-use super::lull::{self, Lull};
-use crate::net::connection::{Connection, Desk, together};
+use super::door::{Accepted, Alarm, ThreadHandle, ThreadMessage};
+use super::lull::{self, IdleState};
+use crate::net::connection::{Connection, ThreadBuffers, together};
 use crate::net::ready::Ready;
 use crate::net::ring::Ring;
 use crate::net::service::{Service, TOGETHER_MAX};
@@ -30,12 +30,12 @@ use std::time::{Duration, Instant};
 const EVENTS_MAX: usize = 256;
 /// Delay between the turns of a replica that is catching up after a full sync. Without it, every client's
 /// turn would also send part of the backlog, and the replica would use a whole core to apply it.
-const CATCH_UP_REST: Duration = Duration::from_micros(1500);
+const CATCH_UP_DELAY: Duration = Duration::from_micros(1500);
 /// An idle period may end the catch-up delay this much earlier.
 const CATCH_UP_LEEWAY: Duration = Duration::from_millis(1);
 /// Reserved tokens that no connection can have.
 const ALARM: usize = usize::MAX;
-const DOOR: usize = usize::MAX - 1;
+const MESSAGES: usize = usize::MAX - 1;
 
 pub(super) struct Thread<S> {
     service: Arc<S>,
@@ -45,14 +45,14 @@ pub(super) struct Thread<S> {
     waker: Waker,
     /// Connections that were woken by something other than their socket.
     ready: Arc<Ready<usize>>,
-    pub(super) door: Arc<Door>,
+    pub(super) handle: Arc<ThreadHandle>,
     connections: Slab<Connection>,
     /// Connections to serve in the next turn.
     turn: Vec<usize>,
     /// Connections that are not served before the given time, whatever their events. Earliest first.
-    resting: VecDeque<(Instant, usize)>,
-    desk: Desk,
-    lull: Lull,
+    delayed: VecDeque<(Instant, usize)>,
+    buffers: ThreadBuffers,
+    idle: IdleState,
     /// The earliest authentication or close deadline of any connection.
     deadline: Option<Instant>,
 }
@@ -70,41 +70,41 @@ impl<S: Service> Thread<S> {
             poll,
             waker: alarm.clone().into(),
             alarm,
-            door: Arc::new(Door { errands: Mutex::default(), bell: ready.bell(DOOR) }),
+            handle: Arc::new(ThreadHandle { messages: Mutex::default(), waker: ready.waker_for(MESSAGES) }),
             ready,
             connections: Slab::new(),
             turn: Vec::new(),
-            resting: VecDeque::new(),
-            desk: Desk::default(),
-            lull: Lull::Unwanted,
+            delayed: VecDeque::new(),
+            buffers: ThreadBuffers::default(),
+            idle: IdleState::Unwanted,
             deadline: None,
         })
     }
 
     pub(super) fn run(mut self) {
         let mut events = Vec::with_capacity(EVENTS_MAX);
-        while self.errands() {
+        while self.process_messages() {
             self.sleep(&mut events);
             self.serve();
-            self.end_late();
+            self.close_expired();
         }
     }
 
     /// Processes queued messages. Returns `false` if the thread must exit.
-    fn errands(&mut self) -> bool {
-        let errands = std::mem::take(&mut *self.door.errands.lock());
-        for errand in errands {
-            match errand {
-                Errand::Serve(accepted) => self.welcome(accepted),
-                Errand::Do(work) => work(),
-                Errand::OpenRing => self.desk.ring = Ring::open().unwrap_or_default(),
-                Errand::End => return false,
+    fn process_messages(&mut self) -> bool {
+        let messages = std::mem::take(&mut *self.handle.messages.lock());
+        for message in messages {
+            match message {
+                ThreadMessage::Serve(accepted) => self.add_connection(accepted),
+                ThreadMessage::Do(work) => work(),
+                ThreadMessage::OpenRing => self.buffers.ring = Ring::open().unwrap_or_default(),
+                ThreadMessage::End => return false,
             }
         }
         true
     }
 
-    fn welcome(&mut self, accepted: Accepted) {
+    fn add_connection(&mut self, accepted: Accepted) {
         let outbox = Arc::new(Outbox::default());
         let (mut socket, peer, opened) = match accepted {
             Accepted::Tcp(stream, peer, tls) => {
@@ -129,7 +129,7 @@ impl<S: Service> Thread<S> {
         if epoll::add(&self.poll, &socket, data, INTEREST).is_err() {
             return self.service.close(session.0);
         }
-        let waker = self.ready.bell(place.key());
+        let waker = self.ready.waker_for(place.key());
         place.insert(Connection::new(socket, peer, session, outbox, waker));
     }
 
@@ -138,38 +138,38 @@ impl<S: Service> Thread<S> {
         // Set the flag before checking for wakeups, so that a later wakeup is not lost.
         self.alarm.asleep.store(true, Ordering::Release);
         let mut woken = Vec::new();
-        let has_news = self.ready.poll(&mut Context::from_waker(&self.waker), &mut woken).is_ready();
-        let is_idle = !has_news && self.turn.is_empty();
-        let wants_lull = self.lull != Lull::Unwanted;
-        let lull_begins =
-            is_idle && wants_lull && self.lull.begins(Instant::now(), || stays_silent(&self.poll));
-        let patience = if !is_idle || wants_lull {
+        let was_woken = self.ready.poll(&mut Context::from_waker(&self.waker), &mut woken).is_ready();
+        let is_idle = !was_woken && self.turn.is_empty();
+        let wants_idle = self.idle != IdleState::Unwanted;
+        let idle_begins =
+            is_idle && wants_idle && self.idle.begins(Instant::now(), || stays_silent(&self.poll));
+        let timeout = if !is_idle || wants_idle {
             Some(Duration::ZERO)
         } else {
-            let rested = self.resting.front().map(|&(until, _)| until);
+            let rested = self.delayed.front().map(|&(until, _)| until);
             self.deadline
                 .into_iter()
                 .chain(rested)
                 .min()
                 .map(|moment| moment.saturating_duration_since(Instant::now()))
         };
-        let patience = patience.and_then(|patience| Timespec::try_from(patience).ok());
+        let timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
         events.clear();
         // An error means that a signal interrupted the wait, and there are no events.
-        let _ = epoll::wait(&self.poll, spare_capacity(events), patience.as_ref());
+        let _ = epoll::wait(&self.poll, spare_capacity(events), timeout.as_ref());
         self.alarm.asleep.store(false, Ordering::Release);
         for event in events.iter() {
             let number = event.data.u64() as usize;
             if let Some(connection) = self.connections.get_mut(number) {
-                connection.socket.heard(event.flags);
+                connection.socket.update_readiness(event.flags);
                 give_turn(&mut self.turn, number, connection);
             }
         }
-        let leeway = if lull_begins { CATCH_UP_LEEWAY } else { Duration::ZERO };
-        while let Some(&(until, number)) = self.resting.front()
+        let leeway = if idle_begins { CATCH_UP_LEEWAY } else { Duration::ZERO };
+        while let Some(&(until, number)) = self.delayed.front()
             && until <= Instant::now() + leeway
         {
-            self.resting.pop_front();
+            self.delayed.pop_front();
             self.turn.push(number);
         }
         for number in woken {
@@ -181,32 +181,32 @@ impl<S: Service> Thread<S> {
 
     fn serve(&mut self) {
         if self.turn.is_empty() {
-            self.lull.step(|| self.service.use_lull());
+            self.idle.step(|| self.service.use_lull());
         }
         let mut turn = std::mem::take(&mut self.turn);
         for some in turn.chunks(TOGETHER_MAX) {
-            for ended in together::read(&mut self.connections, some, &*self.service, &mut self.desk) {
+            for ended in together::read(&mut self.connections, some, &*self.service, &mut self.buffers) {
                 self.end(ended);
             }
             for &number in some {
                 if let Some(connection) = self.connections.get_mut(number)
-                    && connection.run(&*self.service, &mut self.desk).is_err()
+                    && connection.run(&*self.service, &mut self.buffers).is_err()
                 {
                     self.end(number);
                 }
             }
         }
         for some in turn.chunks(TOGETHER_MAX) {
-            together::write(&mut self.connections, some, &*self.service, &mut self.desk);
+            together::write(&mut self.connections, some, &*self.service, &mut self.buffers);
             some.iter().for_each(|&number| self.flush(number));
         }
         turn.clear();
         // Reuse the allocation.
         turn.append(&mut self.turn);
         self.turn = turn;
-        if std::mem::take(&mut self.desk.was_asked) && (self.service.wants_lull() || !self.resting.is_empty())
+        if std::mem::take(&mut self.buffers.had_requests) && (self.service.wants_lull() || !self.delayed.is_empty())
         {
-            self.lull.want(Instant::now());
+            self.idle.want(Instant::now());
         }
     }
 
@@ -214,13 +214,13 @@ impl<S: Service> Thread<S> {
         // The connection may have been closed earlier in this turn.
         let Some(connection) = self.connections.get_mut(number) else { return };
         connection.has_turn = false;
-        if connection.flush(&*self.service, &mut self.desk).is_err() {
+        if connection.flush(&*self.service, &mut self.buffers).is_err() {
             return self.end(number);
         }
         if connection.wants_turn(&*self.service) {
             connection.has_turn = true;
             if connection.is_behind() {
-                self.resting.push_back((Instant::now() + CATCH_UP_REST, number));
+                self.delayed.push_back((Instant::now() + CATCH_UP_DELAY, number));
             } else {
                 self.turn.push(number);
             }
@@ -231,7 +231,7 @@ impl<S: Service> Thread<S> {
     }
 
     /// Closes the connections whose deadline has passed.
-    fn end_late(&mut self) {
+    fn close_expired(&mut self) {
         let Some(deadline) = self.deadline else { return };
         let now = Instant::now();
         if now < deadline {
@@ -244,7 +244,7 @@ impl<S: Service> Thread<S> {
         // A closed connection that kept sending may still be queued, and its slot will be reused by the next
         // connection.
         self.turn.retain(|&number| self.connections.contains(number));
-        self.resting.retain(|&(_, number)| self.connections.contains(number));
+        self.delayed.retain(|&(_, number)| self.connections.contains(number));
     }
 
     fn end(&mut self, number: usize) {

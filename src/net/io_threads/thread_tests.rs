@@ -6,7 +6,7 @@ mod crowds;
 use super::*;
 use crate::resp::{Batch, Protocol, Writer};
 use crate::session::outbox::Hold;
-use crate::session::{Close, Passage, Refusal, SessionId, Stop, Turn};
+use crate::session::{Close, GateDecision, Refusal, SessionId, Stop, Turn};
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -17,7 +17,7 @@ const UNTAKEN_BYTES_MAX: usize = 24 << 20;
 
 /// Its sessions are numbered from 0.
 #[derive(Default)]
-struct Repeater {
+struct EchoService {
     outboxes: Mutex<Vec<Arc<Outbox>>>,
     ended: Mutex<Vec<SessionId>>,
     has_password: AtomicBool,
@@ -25,15 +25,15 @@ struct Repeater {
     is_shut: AtomicBool,
     waiting: Mutex<Vec<Waker>>,
     /// Per-session overrides of the gate decision.
-    passages: Mutex<BTreeMap<SessionId, Passage>>,
+    passages: Mutex<BTreeMap<SessionId, GateDecision>>,
     /// Overrides that take effect when the log is written.
-    passages_after_log: Mutex<BTreeMap<SessionId, Passage>>,
+    passages_after_log: Mutex<BTreeMap<SessionId, GateDecision>>,
     /// The size of each batched read.
     looked_ahead: Mutex<Vec<usize>>,
     lull_steps: AtomicUsize,
 }
 
-impl Service for Repeater {
+impl Service for EchoService {
     fn open(&self, _: SocketAddr, _: SocketAddr, outbox: Arc<Outbox>) -> Result<(SessionId, bool), Refusal> {
         let mut outboxes = self.outboxes.lock();
         outboxes.push(outbox);
@@ -64,8 +64,8 @@ impl Service for Repeater {
         self.ended.lock().push(id);
     }
 
-    fn passage(&self, hold: Hold) -> Passage {
-        let usual = if self.is_shut.load(Ordering::Relaxed) { Passage::Wait } else { Passage::Open };
+    fn passage(&self, hold: Hold) -> GateDecision {
+        let usual = if self.is_shut.load(Ordering::Relaxed) { GateDecision::Wait } else { GateDecision::Open };
         self.passages.lock().get(&hold.generation).copied().unwrap_or(usual)
     }
 
@@ -97,15 +97,15 @@ impl Service for Repeater {
     fn suspect(&self, _: SocketAddr, _: &str) {}
 }
 
-struct Stage {
-    thread: Thread<Repeater>,
+struct Harness {
+    thread: Thread<EchoService>,
     listener: TcpListener,
     events: Vec<Event>,
 }
 
-impl Stage {
+impl Harness {
     fn new() -> Self {
-        Stage {
+        Harness {
             thread: Thread::new(Arc::default()).unwrap(),
             listener: TcpListener::bind("127.0.0.1:0").unwrap(),
             events: Vec::with_capacity(EVENTS_MAX),
@@ -117,29 +117,29 @@ impl Stage {
         client.set_read_timeout(Some(Duration::from_millis(1))).unwrap();
         let (stream, peer) = self.listener.accept().unwrap();
         stream.set_nonblocking(true).unwrap();
-        self.thread.door.hand_in(Errand::Serve(Accepted::Tcp(stream, peer, None)));
+        self.thread.handle.send(ThreadMessage::Serve(Accepted::Tcp(stream, peer, None)));
         client
     }
 
     /// Runs turns until the client has read `bytes` bytes.
-    fn heard(&mut self, client: &mut TcpStream, bytes: usize) -> String {
-        let mut heard = Vec::new();
-        while heard.len() < bytes {
-            let mut buffer = vec![0; (bytes - heard.len()).min(1 << 16)];
+    fn receive(&mut self, client: &mut TcpStream, bytes: usize) -> String {
+        let mut received = Vec::new();
+        while received.len() < bytes {
+            let mut buffer = vec![0; (bytes - received.len()).min(1 << 16)];
             match client.read(&mut buffer) {
                 Ok(0) => break,
-                Ok(count) => heard.extend_from_slice(&buffer[..count]),
+                Ok(count) => received.extend_from_slice(&buffer[..count]),
                 Err(error) => {
                     assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
                     self.turn();
                 }
             }
         }
-        String::from_utf8(heard).unwrap()
+        String::from_utf8(received).unwrap()
     }
 
     /// Runs turns without external wakeups until `is_done` holds.
-    fn unrung_until(&mut self, is_done: impl Fn(&Thread<Repeater>) -> bool) {
+    fn run_without_wakeups_until(&mut self, is_done: impl Fn(&Thread<EchoService>) -> bool) {
         let given_up = Instant::now() + Duration::from_secs(30);
         while !is_done(&self.thread) {
             self.thread.deadline = Some(given_up);
@@ -152,193 +152,193 @@ impl Stage {
     /// One iteration of `Thread::run` that never sleeps, because the kernel may be slow to deliver data to
     /// the client.
     fn turn(&mut self) {
-        self.thread.door.bell.wake_by_ref();
-        assert!(self.thread.errands());
+        self.thread.handle.waker.wake_by_ref();
+        assert!(self.thread.process_messages());
         self.thread.sleep(&mut self.events);
         self.thread.serve();
-        self.thread.end_late();
+        self.thread.close_expired();
     }
 }
 
 #[test]
-fn replies_come_in_order_however_requests_are_cut_and_stopped() {
-    let mut stage = Stage::new();
-    let mut client = stage.client();
+fn replies_stay_in_order_across_split_and_blocked_requests() {
+    let mut harness = Harness::new();
+    let mut client = harness.client();
     let (first, second) = "one\r\nYIELD\r\ntwo\r\nBLOCK\r\nthree\r\nfour\r\n".split_at(17);
     client.write_all(first.as_bytes()).unwrap();
-    assert_eq!(stage.heard(&mut client, 9), "$3\r\none\r\n");
+    assert_eq!(harness.receive(&mut client, 9), "$3\r\none\r\n");
     client.write_all(second.as_bytes()).unwrap();
-    assert_eq!(stage.heard(&mut client, 9), "$3\r\ntwo\r\n");
+    assert_eq!(harness.receive(&mut client, 9), "$3\r\ntwo\r\n");
     // A blocked client is still read from, but receives only outbox data.
-    let outbox = stage.thread.service.outboxes.lock()[0].clone();
+    let outbox = harness.thread.service.outboxes.lock()[0].clone();
     outbox.push("said\r\n".into(), 100);
-    assert_eq!(stage.heard(&mut client, 6), "said\r\n");
+    assert_eq!(harness.receive(&mut client, 6), "said\r\n");
     outbox.resume("late\r\n".into(), None);
-    assert_eq!(stage.heard(&mut client, 27), "late\r\n$5\r\nthree\r\n$4\r\nfour\r\n");
+    assert_eq!(harness.receive(&mut client, 27), "late\r\n$5\r\nthree\r\n$4\r\nfour\r\n");
 }
 
 /// A client that disconnects with a large pipeline behind its BLPOP must not be handed an element, which
 /// would be lost.
 #[test]
-fn one_who_is_blocked_and_leaves_is_ended_however_much_he_said() {
-    let mut stage = Stage::new();
-    let mut client = stage.client();
+fn blocked_client_disconnect_is_detected_despite_pending_input() {
+    let mut harness = Harness::new();
+    let mut client = harness.client();
     client.write_all(b"BLOCK\r\n").unwrap();
     client.write_all(&b"one\r\n".repeat(18_000)).unwrap();
     // Run until the read-ahead limit is reached.
     for _ in 0..100 {
-        stage.turn();
+        harness.turn();
     }
     drop(client);
     let until = Instant::now() + Duration::from_secs(10);
-    while stage.thread.service.ended.lock().is_empty() {
+    while harness.thread.service.ended.lock().is_empty() {
         assert!(Instant::now() < until, "the disconnect was not detected");
-        stage.turn();
+        harness.turn();
     }
 }
 
 #[test]
-fn one_who_says_his_last_word_gets_his_answers_and_then_the_end() {
-    let mut stage = Stage::new();
-    let mut client = stage.client();
+fn half_closed_client_gets_its_replies_then_eof() {
+    let mut harness = Harness::new();
+    let mut client = harness.client();
     // Far more than a socket holds, in both directions.
     let word = "x".repeat(1000);
-    let mut speaker = client.try_clone().unwrap();
-    let words = format!("{word}\r\n").repeat(10_000);
-    let speaking = std::thread::spawn(move || {
-        speaker.write_all(words.as_bytes()).unwrap();
-        speaker.shutdown(std::net::Shutdown::Write).unwrap();
+    let mut writer = client.try_clone().unwrap();
+    let requests = format!("{word}\r\n").repeat(10_000);
+    let writer_thread = std::thread::spawn(move || {
+        writer.write_all(requests.as_bytes()).unwrap();
+        writer.shutdown(std::net::Shutdown::Write).unwrap();
     });
-    let answers = stage.heard(&mut client, 1 << 24);
-    speaking.join().unwrap();
+    let answers = harness.receive(&mut client, 1 << 24);
+    writer_thread.join().unwrap();
     assert!(answers == format!("$1000\r\n{word}\r\n").repeat(10_000));
-    assert_eq!(*stage.thread.service.ended.lock(), [0]);
+    assert_eq!(*harness.thread.service.ended.lock(), [0]);
 }
 
 #[test]
 fn acknowledgements_wait_for_the_gate_and_others_do_not_wait_for_them() {
-    let mut stage = Stage::new();
-    let (mut one, mut other) = (stage.client(), stage.client());
-    stage.thread.service.is_shut.store(true, Ordering::Relaxed);
+    let mut harness = Harness::new();
+    let (mut one, mut other) = (harness.client(), harness.client());
+    harness.thread.service.is_shut.store(true, Ordering::Relaxed);
     one.write_all(b"held\r\n").unwrap();
-    while stage.thread.service.waiting.lock().is_empty() {
-        stage.turn();
+    while harness.thread.service.waiting.lock().is_empty() {
+        harness.turn();
     }
-    stage.thread.service.is_shut.store(false, Ordering::Relaxed);
+    harness.thread.service.is_shut.store(false, Ordering::Relaxed);
     other.write_all(b"free\r\n").unwrap();
-    assert_eq!(stage.heard(&mut other, 10), "$4\r\nfree\r\n");
+    assert_eq!(harness.receive(&mut other, 10), "$4\r\nfree\r\n");
     assert!(one.read(&mut [0]).is_err(), "the waker has not been called yet");
-    std::mem::take(&mut *stage.thread.service.waiting.lock()).into_iter().for_each(Waker::wake);
-    assert_eq!(stage.heard(&mut one, 10), "$4\r\nheld\r\n");
+    std::mem::take(&mut *harness.thread.service.waiting.lock()).into_iter().for_each(Waker::wake);
+    assert_eq!(harness.receive(&mut one, 10), "$4\r\nheld\r\n");
 }
 
 /// redis-py sends a whole pipeline before it reads, so the server must keep reading or both sides deadlock.
 #[test]
 fn a_whole_pipeline_may_be_sent_before_a_reply_is_taken() {
-    let mut stage = Stage::new();
-    let mut client = stage.client();
+    let mut harness = Harness::new();
+    let mut client = harness.client();
     let word = "x".repeat(1000);
-    let mut speaker = client.try_clone().unwrap();
-    let words = format!("{word}\r\n").repeat(16_000);
-    let speaking = std::thread::spawn(move || speaker.write_all(words.as_bytes()).unwrap());
-    while !speaking.is_finished() {
-        stage.turn();
+    let mut writer = client.try_clone().unwrap();
+    let requests = format!("{word}\r\n").repeat(16_000);
+    let writer_thread = std::thread::spawn(move || writer.write_all(requests.as_bytes()).unwrap());
+    while !writer_thread.is_finished() {
+        harness.turn();
     }
-    speaking.join().unwrap();
-    let outbox = stage.thread.service.outboxes.lock()[0].clone();
+    writer_thread.join().unwrap();
+    let outbox = harness.thread.service.outboxes.lock()[0].clone();
     assert!(outbox.len() > 1 << 20, "only {} bytes are reported as pending", outbox.len());
-    let answers = stage.heard(&mut client, 16_000 * 1009);
+    let answers = harness.receive(&mut client, 16_000 * 1009);
     assert!(answers == format!("$1000\r\n{word}\r\n").repeat(16_000));
-    stage.turn();
+    harness.turn();
     assert_eq!(outbox.len(), 0);
 }
 
 #[test]
-fn who_takes_nothing_is_not_read_from_for_ever_and_is_cut_off_when_told() {
-    let mut stage = Stage::new();
-    let (deaf, mut other) = (stage.client(), stage.client());
-    deaf.set_nonblocking(true).unwrap();
-    let words = format!("{}\r\n", "x".repeat(1000)).repeat(100);
+fn non_reading_client_gets_backpressure_and_can_be_killed() {
+    let mut harness = Harness::new();
+    let (non_reader, mut other) = (harness.client(), harness.client());
+    non_reader.set_nonblocking(true).unwrap();
+    let requests = format!("{}\r\n", "x".repeat(1000)).repeat(100);
     // Write until 3 attempts in a row would block.
-    let (mut said, mut refused) = (0, 0);
+    let (mut offset, mut refused) = (0, 0);
     while refused < 3 {
-        match (&deaf).write(&words.as_bytes()[said..]) {
-            Ok(count) => (said, refused) = ((said + count) % words.len(), 0),
+        match (&non_reader).write(&requests.as_bytes()[offset..]) {
+            Ok(count) => (offset, refused) = ((offset + count) % requests.len(), 0),
             Err(_) => refused += 1,
         }
         other.write_all(b"one\r\n").unwrap();
-        assert_eq!(stage.heard(&mut other, 9), "$3\r\none\r\n");
+        assert_eq!(harness.receive(&mut other, 9), "$3\r\none\r\n");
     }
-    stage.thread.service.outboxes.lock()[0].close(Close::Now);
-    while stage.thread.connections.len() > 1 {
-        stage.turn();
+    harness.thread.service.outboxes.lock()[0].close(Close::Now);
+    while harness.thread.connections.len() > 1 {
+        harness.turn();
     }
-    assert_eq!(*stage.thread.service.ended.lock(), [0]);
+    assert_eq!(*harness.thread.service.ended.lock(), [0]);
 }
 
 #[test]
-fn who_does_not_log_in_is_ended_when_his_time_is_over() {
-    let mut stage = Stage::new();
-    stage.thread.service.has_password.store(true, Ordering::Relaxed);
-    let mut stranger = stage.client();
-    stranger.write_all(b"hello\r\n").unwrap();
-    assert_eq!(stage.heard(&mut stranger, 11), "$5\r\nhello\r\n");
-    assert!(stage.thread.deadline.is_some_and(|deadline| deadline > Instant::now()));
+fn unauthenticated_client_is_closed_at_its_deadline() {
+    let mut harness = Harness::new();
+    harness.thread.service.has_password.store(true, Ordering::Relaxed);
+    let mut client = harness.client();
+    client.write_all(b"hello\r\n").unwrap();
+    assert_eq!(harness.receive(&mut client, 11), "$5\r\nhello\r\n");
+    assert!(harness.thread.deadline.is_some_and(|deadline| deadline > Instant::now()));
     let now = Some(Instant::now());
-    stage.thread.connections.iter_mut().for_each(|(_, connection)| connection.deadline = now);
-    stage.thread.deadline = now;
-    stage.thread.end_late();
-    assert_eq!(stage.heard(&mut stranger, 1), "");
-    assert_eq!((stage.thread.deadline, stage.thread.connections.len()), (None, 0));
+    harness.thread.connections.iter_mut().for_each(|(_, connection)| connection.deadline = now);
+    harness.thread.deadline = now;
+    harness.thread.close_expired();
+    assert_eq!(harness.receive(&mut client, 1), "");
+    assert_eq!((harness.thread.deadline, harness.thread.connections.len()), (None, 0));
 }
 
 /// A closed connection must be removed from the turn queue, or its stale entry could stop the thread from
 /// serving other clients.
 #[test]
-fn who_speaks_on_after_an_error_is_ended_with_a_turn_still_his() {
-    let mut stage = Stage::new();
-    let mut client = stage.client();
+fn queued_connection_is_closed_safely_after_a_protocol_error() {
+    let mut harness = Harness::new();
+    let mut client = harness.client();
     client.write_all(b"*x\r\n").unwrap();
-    assert!(stage.heard(&mut client, 100).starts_with("-ERR Protocol error"));
+    assert!(harness.receive(&mut client, 100).starts_with("-ERR Protocol error"));
     client.write_all(&[b'x'; 100_000]).unwrap();
     let now = Some(Instant::now());
-    while stage.thread.turn.is_empty() {
-        stage.thread.sleep(&mut stage.events);
+    while harness.thread.turn.is_empty() {
+        harness.thread.sleep(&mut harness.events);
     }
-    stage.thread.connections.iter_mut().for_each(|(_, connection)| connection.deadline = now);
-    stage.thread.deadline = now;
-    stage.thread.end_late();
-    assert_eq!(*stage.thread.service.ended.lock(), [0]);
-    let mut other = stage.client();
+    harness.thread.connections.iter_mut().for_each(|(_, connection)| connection.deadline = now);
+    harness.thread.deadline = now;
+    harness.thread.close_expired();
+    assert_eq!(*harness.thread.service.ended.lock(), [0]);
+    let mut other = harness.client();
     other.write_all(b"one\r\n").unwrap();
-    assert_eq!(stage.heard(&mut other, 9), "$3\r\none\r\n");
+    assert_eq!(harness.receive(&mut other, 9), "$3\r\none\r\n");
 }
 
 #[test]
-fn arrears_leave_between_rests_which_end_by_themselves() {
-    const ARREARS_BYTES: usize = 2 << 20;
-    let mut stage = Stage::new();
-    let mut replica = stage.client();
+fn backlog_is_sent_between_delays_that_expire_without_wakeups() {
+    const BACKLOG_BYTES: usize = 2 << 20;
+    let mut harness = Harness::new();
+    let mut replica = harness.client();
     replica.set_read_timeout(None).unwrap();
-    stage.turn();
-    let (outbox, held) = (stage.thread.service.outboxes.lock()[0].clone(), Outbox::default());
-    held.push(vec![b'x'; ARREARS_BYTES].into(), usize::MAX);
+    harness.turn();
+    let (outbox, held) = (harness.thread.service.outboxes.lock()[0].clone(), Outbox::default());
+    held.push(vec![b'x'; BACKLOG_BYTES].into(), usize::MAX);
     outbox.push_all(held, usize::MAX);
     let reader = std::thread::spawn(move || {
-        let mut heard = Vec::new();
-        replica.read_to_end(&mut heard).map(|_| heard)
+        let mut received = Vec::new();
+        replica.read_to_end(&mut received).map(|_| received)
     });
-    while stage.thread.resting.is_empty() {
+    while harness.thread.delayed.is_empty() {
         assert!(outbox.has_pending(), "the whole backlog was sent without a delay");
-        stage.turn();
+        harness.turn();
     }
-    stage.thread.resting[0].0 += Duration::from_secs(3600);
+    harness.thread.delayed[0].0 += Duration::from_secs(3600);
     outbox.push("news".into(), usize::MAX);
     let waiting_bytes = outbox.len();
-    stage.turn();
+    harness.turn();
     assert_eq!(outbox.len(), waiting_bytes, "new data must not end the delay");
-    stage.thread.resting[0].0 = Instant::now();
+    harness.thread.delayed[0].0 = Instant::now();
     outbox.close(Close::AfterFlush);
-    stage.unrung_until(|thread| thread.connections.is_empty());
-    assert_eq!(&reader.join().unwrap().unwrap()[ARREARS_BYTES..], b"news");
+    harness.run_without_wakeups_until(|thread| thread.connections.is_empty());
+    assert_eq!(&reader.join().unwrap().unwrap()[BACKLOG_BYTES..], b"news");
 }

@@ -4,16 +4,16 @@
 use super::*;
 use std::os::unix::net::UnixStream;
 
-fn crowd(count: usize, has_ring: bool) -> (Stage, Vec<UnixStream>) {
-    let mut stage = Stage::new();
+fn connect_clients(count: usize, has_ring: bool) -> (Harness, Vec<UnixStream>) {
+    let mut stage = Harness::new();
     if has_ring {
-        stage.thread.door.hand_in(Errand::OpenRing);
+        stage.thread.handle.send(ThreadMessage::OpenRing);
     }
     let join = |_| {
         let (client, served) = UnixStream::pair().unwrap();
         [&client, &served].into_iter().for_each(|end| end.set_nonblocking(true).unwrap());
         socket2::SockRef::from(&served).set_send_buffer_size(4096).unwrap();
-        stage.thread.door.hand_in(Errand::Serve(Accepted::Unix(served, "crowd".into())));
+        stage.thread.handle.send(ThreadMessage::Serve(Accepted::Unix(served, "crowd".into())));
         client
     };
     let clients = (0..count).map(join).collect();
@@ -21,7 +21,7 @@ fn crowd(count: usize, has_ring: bool) -> (Stage, Vec<UnixStream>) {
     (stage, clients)
 }
 
-fn say(mut client: &UnixStream, words: &str) {
+fn send(mut client: &UnixStream, words: &str) {
     client.write_all(words.as_bytes()).unwrap();
 }
 
@@ -32,31 +32,31 @@ fn arrived(mut client: &UnixStream) -> String {
 }
 
 #[test]
-fn each_gets_his_own_reply_while_one_leaves_and_one_hesitates() {
+fn batch_handles_a_disconnect_and_a_partial_request() {
     for has_ring in [false, true] {
-        let (mut stage, clients) = crowd(20, has_ring);
+        let (mut stage, clients) = connect_clients(20, has_ring);
         clients[0].shutdown(std::net::Shutdown::Write).unwrap();
-        say(&clients[1], "*1\r\n$2\r\n0");
-        (2..20).for_each(|number| say(&clients[number], &format!("{number:02}\r\n")));
+        send(&clients[1], "*1\r\n$2\r\n0");
+        (2..20).for_each(|number| send(&clients[number], &format!("{number:02}\r\n")));
         stage.turn();
         assert_eq!(*stage.thread.service.looked_ahead.lock(), [16, 4]);
         assert_eq!(*stage.thread.service.ended.lock(), [0]);
-        say(&clients[1], "1\r\n");
+        send(&clients[1], "1\r\n");
         stage.turn();
         (1..20).for_each(|number| assert_eq!(arrived(&clients[number]), format!("$2\r\n{number:02}\r\n")));
     }
 }
 
 #[test]
-fn nobody_slips_through_the_gate_beside_others() {
-    use Passage::{Never, Open, Unwritten, Wait};
+fn write_gate_is_checked_for_each_client_in_a_batch() {
+    use GateDecision::{Never, Open, Unwritten, Wait};
     for has_ring in [false, true] {
-        let (mut stage, clients) = crowd(5, has_ring);
+        let (mut stage, clients) = connect_clients(5, has_ring);
         let service = stage.thread.service.clone();
         service.passages.lock().extend([(1, Wait), (2, Never), (3, Unwritten)]);
         // The lease ends while the log is written.
         service.passages_after_log.lock().extend([(3, Open), (4, Wait)]);
-        clients.iter().for_each(|client| say(client, "x\r\n"));
+        clients.iter().for_each(|client| send(client, "x\r\n"));
         stage.turn();
         let replies = || clients.iter().map(arrived).collect::<Vec<_>>();
         assert_eq!(replies(), ["$1\r\nx\r\n", "", "(closed)", "$1\r\nx\r\n", ""]);
@@ -68,11 +68,11 @@ fn nobody_slips_through_the_gate_beside_others() {
 }
 
 #[test]
-fn what_sockets_do_not_take_at_once_follows() {
-    let (mut stage, clients) = crowd(4, true);
+fn partial_writes_are_completed_later() {
+    let (mut stage, clients) = connect_clients(4, true);
     let word: String = (10_000..13_000).map(|number| number.to_string()).collect();
     // Also larger than one read.
-    clients.iter().for_each(|client| say(client, &format!("{word}\r\n").repeat(2)));
+    clients.iter().for_each(|client| send(client, &format!("{word}\r\n").repeat(2)));
     stage.turn();
     let mut heard: Vec<_> = clients.iter().map(arrived).collect();
     assert!(heard.iter().all(|part| (1..word.len()).contains(&part.len())));
@@ -85,14 +85,14 @@ fn what_sockets_do_not_take_at_once_follows() {
 
 /// Full sync steps must not run between an acknowledgement and the stream to the other replicas.
 #[test]
-fn a_lull_begins_when_nothing_is_left_to_send_and_ends_by_itself() {
-    let (mut stage, clients) = crowd(2, true);
+fn idle_period_starts_after_output_is_sent_and_ends_without_wakeups() {
+    let (mut stage, clients) = connect_clients(2, true);
     let service = stage.thread.service.clone();
-    say(&clients[0], "write\r\n");
+    send(&clients[0], "write\r\n");
     stage.turn();
     service.outboxes.lock()[1].push("stream".into(), 100);
     stage.turn();
     assert_eq!((arrived(&clients[1]), service.lull_steps.load(Ordering::Relaxed)), ("stream".into(), 0));
-    stage.unrung_until(|thread| thread.lull == Lull::Unwanted);
+    stage.run_without_wakeups_until(|thread| thread.idle == IdleState::Unwanted);
     assert_eq!(service.lull_steps.load(Ordering::Relaxed), lull::STEPS);
 }

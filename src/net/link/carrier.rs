@@ -13,9 +13,9 @@ use std::task::{Context, Poll, Waker};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// A message from the server.
-pub(super) enum Said {
-    Answer(RequestId, Reply),
-    Unasked(Vec<Reply>),
+pub(super) enum Incoming {
+    Response(RequestId, Reply),
+    Push(Vec<Reply>),
 }
 
 /// An established connection.
@@ -43,7 +43,7 @@ impl Carrier {
     }
 
     /// Reads all available input and passes each complete message to `emit`.
-    pub(super) fn read(&mut self, scratch: &mut [u8], mut tell: impl FnMut(Said)) -> Result<(), LinkError> {
+    pub(super) fn read(&mut self, scratch: &mut [u8], mut emit: impl FnMut(Incoming)) -> Result<(), LinkError> {
         let waker = self.waker.clone();
         let mut context = Context::from_waker(&waker);
         loop {
@@ -55,11 +55,11 @@ impl Carrier {
                 Poll::Ready(Ok(())) => {}
             }
             if self.incoming.is_empty() {
-                let used = cut(buffer.filled(), &mut self.pending, &mut tell)?;
+                let used = parse_replies(buffer.filled(), &mut self.pending, &mut emit)?;
                 self.incoming.extend_from_slice(&buffer.filled()[used..]);
             } else {
                 self.incoming.extend_from_slice(buffer.filled());
-                let used = cut(&self.incoming, &mut self.pending, &mut tell)?;
+                let used = parse_replies(&self.incoming, &mut self.pending, &mut emit)?;
                 self.incoming.drain(..used);
             }
             if self.incoming.is_empty() {
@@ -99,10 +99,10 @@ impl Carrier {
 }
 
 /// Emits the complete replies at the start of `bytes`. Returns the number of bytes consumed.
-fn cut(
+fn parse_replies(
     bytes: &[u8],
     pending: &mut VecDeque<RequestId>,
-    tell: &mut impl FnMut(Said),
+    emit: &mut impl FnMut(Incoming),
 ) -> Result<usize, LinkError> {
     let mut used = 0;
     while let Some((reply, count)) =
@@ -110,12 +110,12 @@ fn cut(
     {
         used += count;
         if let Reply::Push(message) = reply {
-            tell(Said::Unasked(message));
+            emit(Incoming::Push(message));
             continue;
         }
         // A reply without a request: this is not a Redis server.
         let request = pending.pop_front().ok_or(LinkError::Malformed)?;
-        tell(Said::Answer(request, reply));
+        emit(Incoming::Response(request, reply));
     }
     Ok(used)
 }

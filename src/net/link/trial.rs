@@ -9,37 +9,37 @@ use std::time::Duration;
 use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 
-const PATIENCE: Duration = Duration::from_secs(5);
-const PAUSE: Duration = Duration::from_secs(5);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// A running credential check. Dropping it cancels the check.
-pub(super) struct Trial(AbortHandle);
+pub(super) struct CredentialCheck(AbortHandle);
 
-impl Drop for Trial {
+impl Drop for CredentialCheck {
     fn drop(&mut self) {
         self.0.abort();
     }
 }
 
-impl Trial {
+impl CredentialCheck {
     /// Calls `report` after each attempt with whether the server accepted the credentials. It is not called
     /// if the server does not answer.
     pub(super) fn begin(
         (address, route): (Address, Route),
         auth: Option<Auth>,
         client_name: String,
-        tell: impl Fn(bool) + Send + Sync + 'static,
-    ) -> Trial {
+        report: impl Fn(bool) + Send + Sync + 'static,
+    ) -> CredentialCheck {
         let task = tokio::spawn(async move {
             loop {
-                match timeout(PATIENCE, open(&address, auth.as_ref(), &route, &client_name)).await {
-                    Ok(Ok(_)) => return tell(true),
-                    Ok(Err(LinkError::AuthRefused)) => tell(false),
+                match timeout(ATTEMPT_TIMEOUT, open(&address, auth.as_ref(), &route, &client_name)).await {
+                    Ok(Ok(_)) => return report(true),
+                    Ok(Err(LinkError::AuthRefused)) => report(false),
                     _ => {}
                 }
-                sleep(PAUSE).await;
+                sleep(RETRY_DELAY).await;
             }
         });
-        Trial(task.abort_handle())
+        CredentialCheck(task.abort_handle())
     }
 }

@@ -8,8 +8,8 @@ use crate::sentinel::peer_codec::{self, MAX_FRAME};
 use crate::stdx::cursor::{Malformed, Put};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 
-const SEAL: usize = 16;
-const PIECE: usize = 64 * 1024;
+const MAC_BYTES: usize = 16;
+const READ_CHUNK_BYTES: usize = 64 * 1024;
 
 pub(super) struct FrameKey {
     key: [u8; 32],
@@ -21,12 +21,12 @@ impl FrameKey {
         FrameKey { key, count: 0 }
     }
 
-    fn seal(&mut self, body: &[u8]) -> [u8; SEAL] {
+    fn next_mac(&mut self, body: &[u8]) -> [u8; MAC_BYTES] {
         let whole = hmac(&self.key, &[&self.count.to_le_bytes(), body]);
         self.count += 1;
-        let mut seal = [0; SEAL];
-        seal.copy_from_slice(&whole[..SEAL]);
-        seal
+        let mut mac = [0; MAC_BYTES];
+        mac.copy_from_slice(&whole[..MAC_BYTES]);
+        mac
     }
 }
 
@@ -62,7 +62,7 @@ impl<R: AsyncRead + Unpin> PeerReader<R> {
     /// Like `read`, but calls `alive` whenever part of the frame arrives, because a large frame can take a
     /// long time.
     pub async fn read_noting(&mut self, alive: impl FnMut()) -> Result<Option<PeerMessage>, FrameError> {
-        let body = self.body_noting(alive).await?;
+        let body = self.read_body_with_progress(alive).await?;
         if body.is_empty() {
             return Ok(None);
         }
@@ -71,10 +71,10 @@ impl<R: AsyncRead + Unpin> PeerReader<R> {
 
     /// Reads the next frame's body without decoding it.
     pub async fn read_body(&mut self) -> Result<Vec<u8>, FrameError> {
-        self.body_noting(|| ()).await
+        self.read_body_with_progress(|| ()).await
     }
 
-    async fn body_noting(&mut self, mut alive: impl FnMut()) -> Result<Vec<u8>, FrameError> {
+    async fn read_body_with_progress(&mut self, mut alive: impl FnMut()) -> Result<Vec<u8>, FrameError> {
         let bytes = self.stream.read_u32_le().await? as usize;
         if bytes > MAX_FRAME {
             return Err(FrameError::TooLarge { bytes });
@@ -83,15 +83,15 @@ impl<R: AsyncRead + Unpin> PeerReader<R> {
         let mut body = Vec::new();
         let mut limited = (&mut self.stream).take(bytes as u64);
         while body.len() < bytes {
-            body.reserve((bytes - body.len()).min(PIECE));
+            body.reserve((bytes - body.len()).min(READ_CHUNK_BYTES));
             if limited.read_buf(&mut body).await? == 0 {
                 return Err(std::io::Error::from(std::io::ErrorKind::UnexpectedEof).into());
             }
             alive();
         }
-        let mut seal = [0; SEAL];
-        self.stream.read_exact(&mut seal).await?;
-        if !equal(&seal, &self.key.seal(&body)) {
+        let mut mac = [0; MAC_BYTES];
+        self.stream.read_exact(&mut mac).await?;
+        if !equal(&mac, &self.key.next_mac(&body)) {
             return Err(FrameError::Seal);
         }
         Ok(body)
@@ -116,8 +116,8 @@ impl<W: AsyncWrite + Unpin> PeerWriter<W> {
             return;
         }
         self.buffer.put_bytes(body);
-        let seal = self.key.seal(body);
-        self.buffer.put(&seal);
+        let mac = self.key.next_mac(body);
+        self.buffer.put(&mac);
     }
 
     /// Bytes waiting for `flush`.

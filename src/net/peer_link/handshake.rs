@@ -16,7 +16,7 @@
 use super::frame::{FrameKey, PeerReader, PeerWriter};
 use super::{Check, HANDSHAKE, HandshakeError, Hello, PREFACE, PeerIdentity, Refusal, Secret};
 use crate::model::{Address, NodeId};
-use crate::net::dial::{DialError, Ways};
+use crate::net::dial::{DialError, Dialer};
 use crate::net::stream::Stream;
 use crate::net::tls::Connector;
 use crate::stdx::cursor::{Malformed, Put, Reader};
@@ -53,28 +53,28 @@ pub struct PeerConnection {
 
 /// Transport settings for peer connections.
 #[derive(Clone, Debug)]
-pub struct PeerWay {
-    pub ways: Ways,
+pub struct PeerTransport {
+    pub ways: Dialer,
     /// If set, all peer traffic in both directions must use TLS.
     pub tls: Option<Arc<Connector>>,
 }
 
-impl PeerWay {
+impl PeerTransport {
     pub fn plain() -> Self {
-        PeerWay { ways: Ways::plain(), tls: None }
+        PeerTransport { ways: Dialer::plain(), tls: None }
     }
 }
 
 /// Connects to `address` and authenticates node `expected`, or any node for [`ANYONE`].
 pub async fn connect(
     address: &Address,
-    way: &PeerWay,
+    way: &PeerTransport,
     identity: &PeerIdentity,
     secret: &Secret,
     expected: NodeId,
     check: &Check<'_>,
 ) -> Result<PeerConnection, HandshakeError> {
-    within(async {
+    with_handshake_timeout(async {
         // Without a secret, only loopback addresses may be dialled.
         let allow = |ip: std::net::IpAddr| secret.is_set() || ip.to_canonical().is_loopback();
         let dialled = way.ways.dial_if(address, way.tls.as_deref(), allow).await;
@@ -98,16 +98,16 @@ pub async fn accept(
     secret: &Secret,
     check: &Check<'_>,
 ) -> Result<PeerConnection, HandshakeError> {
-    within(async {
+    with_handshake_timeout(async {
         let here = Side { identity, secret, check, dials: None };
-        let near = is_loopback(stream.peer_addr()?);
-        let (peer, keys) = here.answer(&mut stream, near).await?;
+        let is_local = is_loopback(stream.peer_addr()?);
+        let (peer, keys) = here.answer(&mut stream, is_local).await?;
         established(stream, peer, keys)
     })
     .await
 }
 
-async fn within<T>(work: impl Future<Output = Result<T, HandshakeError>>) -> Result<T, HandshakeError> {
+async fn with_handshake_timeout<T>(work: impl Future<Output = Result<T, HandshakeError>>) -> Result<T, HandshakeError> {
     tokio::time::timeout(HANDSHAKE, work).await.unwrap_or(Err(HandshakeError::Timeout))
 }
 
@@ -155,21 +155,21 @@ impl Side<'_> {
         let proofs = Proofs { secret: self.secret, dialler: &ours, acceptor: &theirs };
         write(stream, None, PROVE, &proofs.prove("dialler", &[])).await?;
         let verdict = expect(stream, VERDICT).await?;
-        let verdict = match proofs.verdict("acceptor", &verdict) {
+        let verdict = match proofs.verify_verdict("acceptor", &verdict) {
             Some(verdict) => verdict,
             None => return Err(refuse(stream, Refusal::WrongSecret).await),
         };
         if let Err(refusal) = verdict {
             return Err(HandshakeError::Refused { refusal, proven: true });
         }
-        let judged = self.judge(&peer, self.identity.id, true);
-        write(stream, None, VERDICT, &proofs.tell("dialler", judged)).await?;
-        judged.map_err(HandshakeError::Refusing)?;
+        let decision = self.check_peer(&peer, self.identity.id, true);
+        write(stream, None, VERDICT, &proofs.encode_verdict("dialler", decision)).await?;
+        decision.map_err(HandshakeError::Refusing)?;
         let (sending, receiving) = proofs.frame_keys();
         Ok((peer, Keys { sending, receiving }))
     }
 
-    pub(super) async fn answer<S>(&self, stream: &mut S, near: bool) -> Result<(Hello, Keys), HandshakeError>
+    pub(super) async fn answer<S>(&self, stream: &mut S, is_local: bool) -> Result<(Hello, Keys), HandshakeError>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
@@ -181,11 +181,11 @@ impl Side<'_> {
             return Err(error);
         }
         let theirs = expect(stream, HELLO).await?;
-        let Ok((peer, whom, secured)) = read_hello(&theirs) else {
+        let Ok((peer, target, secured)) = read_hello(&theirs) else {
             stream.write_all(PREFACE).await?;
             return Err(refuse(stream, Refusal::Malformed).await);
         };
-        let refusal = if !near && !self.secret.is_set() {
+        let refusal = if !is_local && !self.secret.is_set() {
             Some(Refusal::SecretNeeded)
         } else {
             (secured != self.secret.is_set()).then_some(Refusal::OneSidedSecret)
@@ -201,11 +201,11 @@ impl Side<'_> {
         if !equal(&proof, &proofs.prove("dialler", &[])) {
             return Err(refuse(stream, Refusal::WrongSecret).await);
         }
-        let judged = self.judge(&peer, whom, false);
-        write(stream, None, VERDICT, &proofs.tell("acceptor", judged)).await?;
-        judged.map_err(HandshakeError::Refusing)?;
+        let decision = self.check_peer(&peer, target, false);
+        write(stream, None, VERDICT, &proofs.encode_verdict("acceptor", decision)).await?;
+        decision.map_err(HandshakeError::Refusing)?;
         let verdict = expect(stream, VERDICT).await?;
-        match proofs.verdict("dialler", &verdict) {
+        match proofs.verify_verdict("dialler", &verdict) {
             Some(Ok(())) => {}
             Some(Err(refusal)) => return Err(HandshakeError::Refused { refusal, proven: true }),
             None => return Err(HandshakeError::Refusing(Refusal::WrongSecret)),
@@ -215,13 +215,13 @@ impl Side<'_> {
     }
 
     /// Decides whether to admit an authenticated peer. `target` is the ID that it meant to reach.
-    fn judge(&self, peer: &Hello, whom: NodeId, dialled: bool) -> Result<(), Refusal> {
+    fn check_peer(&self, peer: &Hello, target: NodeId, dialled: bool) -> Result<(), Refusal> {
         let ours = self.identity;
         if peer.id == ours.id {
             return Err(Refusal::SameId);
         }
         let dials = self.dials.filter(|_| dialled).unwrap_or(ANYONE);
-        if (whom != ours.id && whom != ANYONE) || (dials != peer.id && dials != ANYONE) {
+        if (target != ours.id && target != ANYONE) || (dials != peer.id && dials != ANYONE) {
             return Err(Refusal::WrongId);
         }
         if !ours.cluster.is_empty() && !peer.cluster.is_empty() && ours.cluster != peer.cluster {
@@ -251,7 +251,7 @@ impl Side<'_> {
 fn read_hello(bytes: &[u8]) -> Result<(Hello, NodeId, bool), Malformed> {
     let mut reader = Reader::new(bytes);
     reader.array::<32>()?;
-    let (id, whom, secured) = (reader.u64()?, reader.u64()?, reader.flag()?);
+    let (id, target, secured) = (reader.u64()?, reader.u64()?, reader.flag()?);
     let mut text = || {
         let text = reader.text(MAX_TEXT)?;
         // These values appear in logs and on the status page.
@@ -268,7 +268,7 @@ fn read_hello(bytes: &[u8]) -> Result<(Hello, NodeId, bool), Malformed> {
     };
     let log_version = reader.u16()?;
     // Trailing bytes are allowed, because later versions may add fields.
-    Ok((Hello { id, cluster, uuid, run_id, address, log_version }, whom, secured))
+    Ok((Hello { id, cluster, uuid, run_id, address, log_version }, target, secured))
 }
 
 struct Proofs<'a> {
@@ -278,16 +278,16 @@ struct Proofs<'a> {
 }
 
 impl Proofs<'_> {
-    fn prove(&self, label: &str, word: &[u8]) -> [u8; PROOF] {
+    fn prove(&self, label: &str, payload: &[u8]) -> [u8; PROOF] {
         let mut text = Vec::with_capacity(512);
         text.put(PREFACE);
-        for part in [label.as_bytes(), self.dialler, self.acceptor, word] {
+        for part in [label.as_bytes(), self.dialler, self.acceptor, payload] {
             text.put_bytes(part);
         }
         hmac(&self.secret.0, &[&text])
     }
 
-    fn tell(&self, label: &str, verdict: Result<(), Refusal>) -> Vec<u8> {
+    fn encode_verdict(&self, label: &str, verdict: Result<(), Refusal>) -> Vec<u8> {
         let code = verdict.err().map_or(0, |refusal| refusal as u8);
         let mut out = vec![code];
         out.put(&self.prove(&format!("verdict of the {label}"), &[code]));
@@ -295,7 +295,7 @@ impl Proofs<'_> {
     }
 
     /// Returns `None` if the verdict's proof is invalid.
-    fn verdict(&self, label: &str, bytes: &[u8]) -> Option<Result<(), Refusal>> {
+    fn verify_verdict(&self, label: &str, bytes: &[u8]) -> Option<Result<(), Refusal>> {
         let (code, proof) = bytes.split_first()?;
         if !equal(proof, &self.prove(&format!("verdict of the {label}"), &[*code])) {
             return None;

@@ -10,7 +10,7 @@
 mod joining;
 mod live;
 
-use super::handshake::{self, PeerWay};
+use super::handshake::{self, PeerTransport};
 use super::question;
 use super::queue::SendQueue;
 use super::{Check, HandshakeError, Hello, PeerIdentity, Refusal, Secret};
@@ -31,12 +31,12 @@ const REDIAL_REFUSED: Duration = Duration::from_secs(1);
 /// Dial a peer that should dial us if it has not done so for this long.
 const OVERDUE: Duration = Duration::from_secs(1);
 /// Maximum number of concurrent handshakes with unauthenticated peers.
-const STRANGERS: usize = 32;
+const HANDSHAKES_MAX: usize = 32;
 
 pub struct LinkSettings {
     pub identity: PeerIdentity,
     pub secret: Secret,
-    pub way: PeerWay,
+    pub way: PeerTransport,
     /// All peers, each with the addresses to try in turn. May include this node.
     pub peers: BTreeMap<NodeId, Vec<Address>>,
     /// Addresses to dial while there is no link to any peer.
@@ -85,20 +85,20 @@ pub enum LinkEvent {
     },
 }
 
-struct Live {
+struct ActiveLink {
     number: u64,
     peer: Hello,
-    heard: Arc<Mutex<Instant>>,
+    last_received: Arc<Mutex<Instant>>,
     queue: Arc<SendQueue>,
     close: Arc<Notify>,
     /// Dropped with the link, which notifies subscribers.
-    lasts: watch::Sender<()>,
+    closed: watch::Sender<()>,
 }
 
 struct Shared {
     identity: Mutex<PeerIdentity>,
     secret: Mutex<Secret>,
-    way: PeerWay,
+    way: PeerTransport,
     peers: Mutex<BTreeMap<NodeId, Vec<Address>>>,
     /// This node is joining and accepts unknown authenticated peers.
     joins: AtomicBool,
@@ -109,11 +109,11 @@ struct Shared {
     statement: Mutex<Vec<u8>>,
     check: Arc<Check<'static>>,
     events: mpsc::Sender<LinkEvent>,
-    live: Mutex<BTreeMap<NodeId, Live>>,
+    live: Mutex<BTreeMap<NodeId, ActiveLink>>,
     /// The last failure reported for each peer.
-    told: Mutex<BTreeMap<NodeId, String>>,
+    last_failures: Mutex<BTreeMap<NodeId, String>>,
     numbers: AtomicU64,
-    strangers: Arc<Semaphore>,
+    handshake_slots: Arc<Semaphore>,
     /// Held while `Up` or `Down` is emitted, so that they alternate.
     order: tokio::sync::Mutex<()>,
 }
@@ -142,9 +142,9 @@ impl PeerLinks {
             check,
             events,
             live: Mutex::default(),
-            told: Mutex::default(),
+            last_failures: Mutex::default(),
             numbers: AtomicU64::new(0),
-            strangers: Arc::new(Semaphore::new(STRANGERS)),
+            handshake_slots: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
             order: tokio::sync::Mutex::default(),
         });
         let mut tasks = JoinSet::new();
@@ -191,14 +191,14 @@ impl PeerLinks {
     /// Links to whichever member answers at `address`, unless there is a link to it already.
     pub(crate) fn dial_hint(&self, address: Address) {
         let shared = Arc::clone(&self.shared);
-        let Ok(permit) = Arc::clone(&shared.strangers).try_acquire_owned() else { return };
+        let Ok(permit) = Arc::clone(&shared.handshake_slots).try_acquire_owned() else { return };
         let mut tasks = self.tasks.lock();
         while tasks.try_join_next().is_some() {}
         tasks.spawn(async move {
             let (identity, secret) = (shared.identity.lock().clone(), shared.secret.lock().clone());
             let check = |peer: &Hello| {
                 let linked = shared.live.lock().contains_key(&peer.id);
-                if linked { Err(Refusal::Duplicate) } else { shared.judge(peer) }
+                if linked { Err(Refusal::Duplicate) } else { shared.check_peer(peer) }
             };
             let dialled =
                 handshake::connect(&address, &shared.way, &identity, &secret, handshake::ANYONE, &check)
@@ -206,7 +206,7 @@ impl PeerLinks {
             drop(permit);
             // Hints are unauthenticated, so a failure is not worth a log line.
             if let Ok(connection) = dialled {
-                shared.carry(connection).await;
+                shared.run_link(connection).await;
             }
         });
     }
@@ -215,14 +215,14 @@ impl PeerLinks {
     pub fn accept(&self, stream: impl Into<Stream>) {
         let stream = stream.into();
         let shared = Arc::clone(&self.shared);
-        let Ok(permit) = Arc::clone(&shared.strangers).try_acquire_owned() else { return };
+        let Ok(permit) = Arc::clone(&shared.handshake_slots).try_acquire_owned() else { return };
         let mut tasks = self.tasks.lock();
         while tasks.try_join_next().is_some() {}
         tasks.spawn(async move {
             let whom = stream.peer_addr().map_or_else(|_| "an unknown address".to_owned(), |from| from.to_string());
             let source = stream.peer_addr().ok().map(|from| from.ip());
             let identity = shared.identity.lock().clone();
-            let check = |peer: &Hello| shared.judge(peer);
+            let check = |peer: &Hello| shared.check_peer(peer);
             let secret = shared.secret.lock().clone();
             let accepted = if shared.way.tls.is_some() && !stream.is_tls() {
                 Err(HandshakeError::PlainText)
@@ -232,8 +232,8 @@ impl PeerLinks {
             drop(permit);
             match accepted {
                 Ok(connection) if question::asks(&connection.peer) => shared.answer(connection, source).await,
-                Ok(connection) => shared.carry(connection).await,
-                Err(error) => shared.failed(0, whom, &error).await,
+                Ok(connection) => shared.run_link(connection).await,
+                Err(error) => shared.report_failure(0, whom, &error).await,
             }
         });
     }
@@ -263,7 +263,7 @@ impl PeerLinks {
 
     /// Time since data, including keepalives, was last received on each established link.
     pub fn silences(&self) -> Vec<(NodeId, Duration)> {
-        self.shared.live.lock().iter().map(|(id, link)| (*id, link.heard.lock().elapsed())).collect()
+        self.shared.live.lock().iter().map(|(id, link)| (*id, link.last_received.lock().elapsed())).collect()
     }
 }
 
@@ -277,10 +277,10 @@ async fn keep_dialling(shared: Arc<Shared>, id: NodeId) {
             None => return,
         };
         let identity = shared.identity.lock().clone();
-        let came = shared.live.lock().get(&id).map(|link| link.lasts.subscribe());
-        if let Some(mut lasts) = came {
+        let existing_link = shared.live.lock().get(&id).map(|link| link.closed.subscribe());
+        if let Some(mut closed) = existing_link {
             // Returns an error when the link closes.
-            let _ = lasts.changed().await;
+            let _ = closed.changed().await;
             down_since = Instant::now();
             continue;
         }
@@ -292,17 +292,17 @@ async fn keep_dialling(shared: Arc<Shared>, id: NodeId) {
             tokio::time::sleep(OVERDUE / 2).await;
             continue;
         };
-        let check = |peer: &Hello| shared.judge(peer);
+        let check = |peer: &Hello| shared.check_peer(peer);
         let secret = shared.secret.lock().clone();
         let pause = match handshake::connect(&address, &shared.way, &identity, &secret, id, &check).await {
             Ok(connection) => {
-                shared.carry(connection).await;
+                shared.run_link(connection).await;
                 down_since = Instant::now();
                 Duration::ZERO
             }
             Err(error) => {
                 failed += 1;
-                shared.failed(id, format!("peer {id} at {address}"), &error).await;
+                shared.report_failure(id, format!("peer {id} at {address}"), &error).await;
                 match error {
                     HandshakeError::Refused { .. } | HandshakeError::Refusing(_) | HandshakeError::Tls(_) => {
                         REDIAL_REFUSED
@@ -324,12 +324,12 @@ async fn keep_joining(shared: Arc<Shared>, join: Vec<Address>) {
     for address in join.iter().cycle() {
         if shared.live.lock().is_empty() {
             let identity = shared.identity.lock().clone();
-            let check = |peer: &Hello| shared.judge(peer);
+            let check = |peer: &Hello| shared.check_peer(peer);
             let anyone = handshake::ANYONE;
             let secret = shared.secret.lock().clone();
             match handshake::connect(address, &shared.way, &identity, &secret, anyone, &check).await {
-                Ok(connection) => shared.carry(connection).await,
-                Err(error) => shared.failed(anyone, format!("the fleet at {address}"), &error).await,
+                Ok(connection) => shared.run_link(connection).await,
+                Err(error) => shared.report_failure(anyone, format!("the fleet at {address}"), &error).await,
             }
         }
         tokio::time::sleep(REDIAL_REFUSED).await;

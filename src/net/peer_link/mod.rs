@@ -21,7 +21,7 @@ use crate::model::{Address, NodeId, TlsFault};
 use std::time::Duration;
 
 pub use frame::{PeerReader, PeerWriter};
-pub use handshake::{PeerConnection, PeerWay, accept, connect};
+pub use handshake::{PeerConnection, PeerTransport, accept, connect};
 pub use links::{LinkEvent, LinkSettings, PeerLinks};
 pub(crate) use question::request_join;
 pub use question::{answer, ask, asks, id_of_asker};

@@ -4,7 +4,7 @@
 //! The requester uses a number above all valid IDs, so it is never mistaken for a member.
 
 use super::frame::FrameError;
-use super::handshake::{self, PeerConnection, PeerWay};
+use super::handshake::{self, PeerConnection, PeerTransport};
 use super::{Check, HANDSHAKE, HandshakeError, Hello, PeerIdentity, Secret};
 use crate::model::{Address, NodeId};
 use crate::sentinel::members::{JoinReply, JoinRequest, JoinVerdict};
@@ -17,8 +17,8 @@ const NO_ID_FROM: NodeId = 1 << 32;
 const LINGER: Duration = Duration::from_secs(1);
 
 /// Turns a random number into a temporary ID for a requester.
-pub fn id_of_asker(dice: u64) -> NodeId {
-    dice | 1 << 63
+pub fn id_of_asker(random: u64) -> NodeId {
+    random | 1 << 63
 }
 
 /// Whether this peer wants a one-shot reply instead of a link.
@@ -45,7 +45,7 @@ impl From<std::io::Error> for QuestionError {
 /// Sends `ours` to the sentinel at `address` and returns its reply.
 pub async fn ask(
     address: &Address,
-    way: &PeerWay,
+    way: &PeerTransport,
     identity: &PeerIdentity,
     secret: &Secret,
     ours: &[u8],
@@ -56,7 +56,7 @@ pub async fn ask(
 /// Sends a join request. `None`: no sentinel that knows the cluster secret answers at `address`.
 pub(crate) async fn request_join(
     address: &Address,
-    way: &PeerWay,
+    way: &PeerTransport,
     identity: &PeerIdentity,
     secret: &Secret,
     request: &JoinRequest,
@@ -76,7 +76,7 @@ pub(crate) async fn request_join(
 
 async fn connect(
     address: &Address,
-    way: &PeerWay,
+    way: &PeerTransport,
     identity: &PeerIdentity,
     secret: &Secret,
 ) -> Result<PeerConnection, HandshakeError> {

@@ -52,7 +52,7 @@ async fn meet_checked(
         let (stream, _) = listener.accept().await.unwrap();
         accept(stream.into(), &acceptor.0, &acceptor.1, check_dialler).await
     };
-    let way = PeerWay::plain();
+    let way = PeerTransport::plain();
     tokio::join!(connect(&address, &way, &dialler.0, &dialler.1, 2, check_acceptor), accepting)
 }
 
@@ -65,7 +65,7 @@ fn beat(sequence: u64) -> PeerMessage {
 }
 
 #[tokio::test]
-async fn members_learn_who_the_other_is_and_talk() {
+async fn members_authenticate_and_exchange_messages() {
     for secret in [secret(b'a'), Secret::none()] {
         let (one, two) = meet((identity(1), secret.clone()), (identity(2), secret)).await;
         let (mut one, mut two) = (one.unwrap(), two.unwrap());
@@ -103,7 +103,7 @@ async fn secrets_must_be_the_same_on_both_sides() {
 }
 
 #[tokio::test]
-async fn who_does_not_fit_is_refused_by_a_proven_word() {
+async fn mismatched_identity_gets_an_authenticated_refusal() {
     let mut elsewhere = identity(2);
     elsewhere.cluster = "c2".to_owned();
     let cases =
@@ -140,7 +140,7 @@ async fn a_node_that_lost_its_log_is_told_so_whichever_side_dialled() {
 }
 
 #[tokio::test]
-async fn a_stranger_cannot_end_a_process_by_refusing_it() {
+async fn unauthenticated_refusal_is_not_fatal() {
     let (listener, address) = listener().await;
     let stranger = async {
         let (mut stream, _) = listener.accept().await.unwrap();
@@ -149,7 +149,7 @@ async fn a_stranger_cannot_end_a_process_by_refusing_it() {
         let _ = stream.read_to_end(&mut Vec::new()).await;
     };
     let (me, key) = (identity(1), secret(b'a'));
-    let dialling = async { error(connect(&address, &PeerWay::plain(), &me, &key, 2, &anyone).await) };
+    let dialling = async { error(connect(&address, &PeerTransport::plain(), &me, &key, 2, &anyone).await) };
     let (error, ()) = tokio::join!(dialling, stranger);
     assert!(matches!(error, HandshakeError::Refused { refusal: Refusal::LostLog, proven: false }), "{error}");
     assert_eq!(error.fatal(), None);
@@ -165,7 +165,7 @@ async fn raw(to: &Address, bytes: &[u8]) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn a_recorded_handshake_opens_nothing() {
+async fn replayed_handshake_is_refused() {
     let (front, front_address) = listener().await;
     let (back, back_address) = listener().await;
     let (me, you, key) = (identity(1), identity(2), secret(b'a'));
@@ -192,7 +192,7 @@ async fn a_recorded_handshake_opens_nothing() {
         accept(stream.into(), &you, &key, &anyone).await.map(drop)
     };
     let dialling =
-        async { connect(&front_address, &PeerWay::plain(), &me, &key, 2, &anyone).await.map(drop) };
+        async { connect(&front_address, &PeerTransport::plain(), &me, &key, 2, &anyone).await.map(drop) };
     let (recorded, accepted, dialled) = tokio::join!(recording, accepting, dialling);
     accepted.unwrap();
     dialled.unwrap();
@@ -206,7 +206,7 @@ async fn a_recorded_handshake_opens_nothing() {
 }
 
 #[tokio::test]
-async fn a_mirror_is_no_peer() {
+async fn reflected_handshake_is_refused() {
     let (listener, address) = listener().await;
     let mirror = async {
         let (mut stream, _) = listener.accept().await.unwrap();
@@ -214,7 +214,7 @@ async fn a_mirror_is_no_peer() {
         let _ = tokio::io::copy(&mut read, &mut write).await;
     };
     let (me, key) = (identity(1), secret(b'a'));
-    let dialling = async { error(connect(&address, &PeerWay::plain(), &me, &key, 1, &anyone).await) };
+    let dialling = async { error(connect(&address, &PeerTransport::plain(), &me, &key, 1, &anyone).await) };
     let (error, ()) = tokio::join!(dialling, mirror);
     assert!(matches!(error, HandshakeError::Refusing(Refusal::Malformed)), "{error}");
 }
@@ -225,7 +225,7 @@ async fn another_version_and_plain_garbage_are_told_apart() {
     let (you, key) = (identity(2), secret(b'a'));
     let mut huge = PREFACE.to_vec();
     huge.extend([0xff; 700]);
-    for (bytes, told) in [
+    for (bytes, expected) in [
         (b"\0VEDETTE-PEER/9\nand then something".to_vec(), Some(Refusal::Version)),
         (huge, Some(Refusal::Malformed)),
         (vec![0; 300], None),
@@ -235,7 +235,7 @@ async fn another_version_and_plain_garbage_are_told_apart() {
             error(accept(stream.into(), &you, &key, &anyone).await)
         };
         let (error, answer) = tokio::join!(accepting, raw(&address, &bytes));
-        match told {
+        match expected {
             Some(refusal) => {
                 assert!(matches!(error, HandshakeError::Refusing(found) if found == refusal), "{error}");
                 assert_eq!(answer.last(), Some(&(refusal as u8)));
@@ -246,7 +246,7 @@ async fn another_version_and_plain_garbage_are_told_apart() {
 }
 
 #[tokio::test]
-async fn a_peer_that_says_nothing_is_let_go_in_time() {
+async fn silent_peer_times_out() {
     let (listener, address) = listener().await;
     let began = Instant::now();
     let _silent = TcpStream::connect((address.host.as_str(), address.port)).await.unwrap();
@@ -257,9 +257,9 @@ async fn a_peer_that_says_nothing_is_let_go_in_time() {
 }
 
 #[tokio::test]
-async fn without_a_secret_nobody_off_loopback_is_dialled() {
+async fn only_loopback_is_dialled_without_a_secret() {
     let far = Address::new("192.0.2.1", 26379);
-    let error = error(connect(&far, &PeerWay::plain(), &identity(1), &Secret::none(), 2, &anyone).await);
+    let error = error(connect(&far, &PeerTransport::plain(), &identity(1), &Secret::none(), 2, &anyone).await);
     assert!(matches!(error, HandshakeError::Refusing(Refusal::SecretNeeded)), "{error}");
 }
 
@@ -290,13 +290,13 @@ async fn meddled(meddle: Meddle) -> (PeerConnection, PeerConnection) {
         let (stream, _) = back.accept().await.unwrap();
         accept(stream.into(), &you, &key, &anyone).await
     };
-    let way = PeerWay::plain();
+    let way = PeerTransport::plain();
     let (one, two) = tokio::join!(connect(&front_address, &way, &me, &key, 2, &anyone), accepting);
     (one.unwrap(), two.unwrap())
 }
 
 #[tokio::test]
-async fn nobody_in_between_changes_repeats_or_invents_a_frame() {
+async fn tampered_replayed_and_forged_frames_are_rejected() {
     let meddlers: [(Meddle, &str); 4] = [
         (|bytes| bytes[700] ^= 1, "frame authentication failed"),
         (|bytes| bytes.extend(bytes.clone()), "frame authentication failed"),
@@ -328,7 +328,7 @@ impl Node {
         let (sender, events) = mpsc::channel(64);
         let settings = LinkSettings {
             identity,
-            way: PeerWay::plain(),
+            way: PeerTransport::plain(),
             secret: secret(b'a'),
             peers: peers.iter().map(|(id, address)| (*id, vec![address.clone()])).collect(),
             join: Vec::new(),
@@ -397,7 +397,7 @@ async fn links_come_up_carry_messages_and_come_back() {
 }
 
 #[tokio::test]
-async fn a_second_process_with_a_living_id_and_an_unknown_one_stay_outside() {
+async fn duplicate_and_unknown_ids_are_refused() {
     let ((first, first_at), (second, second_at)) = (listener().await, listener().await);
     let peers = [(1, first_at), (2, second_at.clone())];
     let mut one = Node::new(identity(1), first, &peers);
@@ -411,7 +411,7 @@ async fn a_second_process_with_a_living_id_and_an_unknown_one_stay_outside() {
     let mut unknown = identity(9);
     unknown.cluster.clear();
     for (stranger, expected) in [(clone, Refusal::Duplicate), (unknown, Refusal::UnknownPeer)] {
-        let error = error(connect(&second_at, &PeerWay::plain(), &stranger, &secret(b'a'), 2, &anyone).await);
+        let error = error(connect(&second_at, &PeerTransport::plain(), &stranger, &secret(b'a'), 2, &anyone).await);
         assert!(
             matches!(error, HandshakeError::Refused { refusal, proven: true } if refusal == expected),
             "{expected:?}: {error}"

@@ -4,57 +4,57 @@
 //! while decoding finishes.
 
 use super::wire::Wire;
-use super::{ACK_PERIOD, End, Follower, Link, fault_of};
+use super::{ACK_PERIOD, AttemptEnd, Follower, Link, fault_of};
 use crate::model::{Offset, ReplId};
-use crate::net::courtesy::Courtesy;
-use crate::net::image_pipe::ImagePipe;
+use crate::net::courtesy::Yielder;
+use crate::net::image_pipe::RdbPipe;
 use crate::rdb::{self, Loaded};
-use crate::server::replication::arrival::{Arrival, Form};
+use crate::server::replication::arrival::{SnapshotReceiver, SnapshotFraming};
 use crate::server::replication::upstream::LinkPhase;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 impl<F: Follower> Link<'_, F> {
-    pub(super) async fn full_sync(&self, wire: &mut Wire, replid: ReplId, offset: Offset) -> Result<(), End> {
+    pub(super) async fn full_sync(&self, wire: &mut Wire, replid: ReplId, offset: Offset) -> Result<(), AttemptEnd> {
         self.follower.phase(self.generation, LinkPhase::Sync { received: 0, total: None })?;
         let head = wire.line().await?;
-        let form = Form::parse(&head).ok_or_else(|| {
+        let form = SnapshotFraming::parse(&head).ok_or_else(|| {
             fault_of(format!("expected an RDB snapshot from the master, but got: {}", String::from_utf8_lossy(&head)))
         })?;
-        let mut image = ImagePipe::start(self.follower.hash_seed())
+        let mut pipe = RdbPipe::start(self.follower.hash_seed())
             .map_err(|error| fault_of(format!("cannot start the RDB decoder thread: {error}")))?;
-        let mut arrival = Arrival::new(form);
-        let mut told = Instant::now();
+        let mut arrival = SnapshotReceiver::new(form);
+        let mut last_progress_report = Instant::now();
         let mut early = None;
-        let mut courtesy = Courtesy::begin();
+        let mut yielder = Yielder::begin();
         loop {
             let took = arrival.take(&wire.buffer);
             wire.buffer.clear();
-            image.push(took.image).await;
-            if image.is_over() && early.is_none() {
+            pipe.push(took.image).await;
+            if pipe.is_over() && early.is_none() {
                 // The decoder stopped early, usually with an error.
-                early = Some(self.decoded(image.outcome().await)?);
+                early = Some(self.decoded(pipe.outcome().await)?);
             }
             if let Some(rest) = took.rest {
                 wire.buffer = rest;
                 break;
             }
-            if told.elapsed() > Duration::from_millis(100) {
-                told = Instant::now();
+            if last_progress_report.elapsed() > Duration::from_millis(100) {
+                last_progress_report = Instant::now();
                 let (received, total) = (arrival.received(), arrival.total());
                 self.follower.phase(self.generation, LinkPhase::Sync { received, total })?;
             }
-            courtesy.step_aside();
+            yielder.step_aside();
             wire.fill().await?;
         }
         let (received, total) = (arrival.received(), arrival.total());
         self.follower.phase(self.generation, LinkPhase::Sync { received, total })?;
-        image.finish();
+        pipe.finish();
         let loaded = match early {
             Some(loaded) => loaded,
             None => loop {
                 // Send keepalives while decoding finishes, so that the master does not time out.
-                match timeout(ACK_PERIOD, image.outcome()).await {
+                match timeout(ACK_PERIOD, pipe.outcome()).await {
                     Ok(outcome) => break self.decoded(outcome)?,
                     Err(_) => wire.send_bytes(b"\n").await?,
                 }
@@ -64,7 +64,7 @@ impl<F: Follower> Link<'_, F> {
         Ok(())
     }
 
-    fn decoded(&self, outcome: Option<Result<Loaded, rdb::RdbError>>) -> Result<Loaded, End> {
+    fn decoded(&self, outcome: Option<Result<Loaded, rdb::RdbError>>) -> Result<Loaded, AttemptEnd> {
         outcome
             .ok_or_else(|| fault_of("cannot load the RDB snapshot: the decoder thread panicked"))?
             .inspect_err(|error| self.follower.snapshot_failed(self.generation, error))

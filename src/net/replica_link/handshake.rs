@@ -2,9 +2,9 @@
 //! [`crate::server::replication::handshake`] builds the commands and interprets the replies.
 
 use super::wire::Wire;
-use super::{End, Follower, Link, fault_of};
-use crate::net::dial::{DialError, Ways};
-use crate::server::replication::handshake::{Handshake, Outcome, Terms};
+use super::{AttemptEnd, Follower, Link, fault_of};
+use crate::net::dial::{DialError, Dialer};
+use crate::server::replication::handshake::{Handshake, Outcome, HandshakeParams};
 use crate::server::replication::upstream::LinkPhase;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
@@ -14,9 +14,9 @@ const DIAL_MAX: Duration = Duration::from_secs(5);
 const LISTED_FOR: Duration = Duration::from_secs(3);
 
 impl<F: Follower> Link<'_, F> {
-    pub(super) async fn connect(&self, terms: Terms) -> Result<Wire, End> {
+    pub(super) async fn connect(&self, terms: HandshakeParams) -> Result<Wire, AttemptEnd> {
         let (silence_max, tls) = (self.follower.silence_max(), (self.tls)());
-        let ways = Ways { source: terms.source, ..self.ways.clone() };
+        let ways = Dialer { source: terms.source, ..self.ways.clone() };
         let dial = timeout(DIAL_MAX.min(silence_max), ways.dial(&terms.master, tls.as_deref())).await;
         let stream = match dial {
             Err(_) => return Err(fault_of("no answer to the connection attempt")),
@@ -35,8 +35,8 @@ impl<F: Follower> Link<'_, F> {
         let mut outcome = handshake.start();
         loop {
             match outcome {
-                Outcome::Send(words) => {
-                    wire.send(&words).await?;
+                Outcome::Send(args) => {
+                    wire.send(&args).await?;
                     let line = wire.line().await?;
                     outcome = handshake.answer(&line);
                 }

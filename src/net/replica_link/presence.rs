@@ -1,8 +1,8 @@
 //! While a server waits for a role, it keeps one connection to each peer so that the peers list it.
 
-use super::{End, Follower, Link, RETRY_FIRST, RETRY_MAX};
+use super::{AttemptEnd, Follower, Link, RETRY_FIRST, RETRY_MAX};
 use crate::model::Address;
-use crate::server::replication::handshake::Terms;
+use crate::server::replication::handshake::HandshakeParams;
 use std::task::Poll;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -24,9 +24,9 @@ impl<F: Follower> Link<'_, F> {
     async fn announce_to(&self, peer: &Address) {
         let mut pause = RETRY_FIRST;
         while let Some(terms) = self.follower.terms(self.generation) {
-            match timeout(RECONNECT_PERIOD, self.attempt(Terms { master: peer.clone(), ..terms })).await {
-                Ok(End::Stale) => return,
-                Ok(End::Fault { why, .. }) => {
+            match timeout(RECONNECT_PERIOD, self.attempt(HandshakeParams { master: peer.clone(), ..terms })).await {
+                Ok(AttemptEnd::Stale) => return,
+                Ok(AttemptEnd::Fault { why, .. }) => {
                     self.follower.presence_failed(self.generation, peer, &why);
                     sleep(pause).await;
                     pause = (pause * 2).min(RETRY_MAX);

@@ -3,9 +3,9 @@
 //! A long transaction is not parsed again for every chunk that arrives. Does not interpret the commands.
 
 use super::wire::{READ_BYTES, Wire};
-use super::{ACK_PERIOD, End, Follower, Link, fault_of};
+use super::{ACK_PERIOD, AttemptEnd, Follower, Link, fault_of};
 use crate::model::Offset;
-use crate::net::courtesy::Courtesy;
+use crate::net::courtesy::Yielder;
 use crate::resp::encode;
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
@@ -25,36 +25,36 @@ const CATCH_UP: Duration = Duration::from_secs(1);
 const IDLE_BYTES_MAX: usize = 1 << 20;
 
 impl<F: Follower> Link<'_, F> {
-    pub(super) async fn acknowledge(&self, wire: &mut Wire) -> Result<(), End> {
+    pub(super) async fn acknowledge(&self, wire: &mut Wire) -> Result<(), AttemptEnd> {
         let offset = self.follower.offset(self.generation)?;
         self.send_ack(wire, offset).await
     }
 
-    async fn send_ack(&self, wire: &mut Wire, offset: Offset) -> Result<(), End> {
-        let mut words = vec![b"REPLCONF".to_vec(), b"ACK".to_vec(), offset.to_string().into_bytes()];
+    async fn send_ack(&self, wire: &mut Wire, offset: Offset) -> Result<(), AttemptEnd> {
+        let mut args = vec![b"REPLCONF".to_vec(), b"ACK".to_vec(), offset.to_string().into_bytes()];
         if let Some(synced) = self.follower.synced(self.generation)? {
-            words.extend([b"FACK".to_vec(), synced.to_string().into_bytes()]);
+            args.extend([b"FACK".to_vec(), synced.to_string().into_bytes()]);
         }
         let mut bytes = Vec::new();
-        encode::command(&mut bytes, &words);
+        encode::command(&mut bytes, &args);
         // Ignore a write error and let the read detect the close: the end of the stream may still be unread.
         let _ = wire.write(&bytes).await?;
         Ok(())
     }
 
     /// Processes the replication stream until an error ends it.
-    pub(super) async fn stream(&self, mut wire: Wire) -> Result<std::convert::Infallible, End> {
+    pub(super) async fn stream(&self, mut wire: Wire) -> Result<std::convert::Infallible, AttemptEnd> {
         let begun = Instant::now();
-        let (mut next_ack, mut heard) = (begun + FIRST_ACK_PERIOD, begun);
+        let (mut next_ack, mut last_received) = (begun + FIRST_ACK_PERIOD, begun);
         // Bytes of an incomplete transaction that were already scanned for EXEC.
-        let mut vain = 0_usize;
-        let mut courtesy = Courtesy::begin();
+        let mut scanned = 0_usize;
+        let mut yielder = Yielder::begin();
         let mut is_overdue = false;
         loop {
             // Parse a long transaction again only when its EXEC may have arrived.
-            let from = std::mem::take(&mut vain);
+            let from = std::mem::take(&mut scanned);
             if from > 0 && !holds_exec(&wire.buffer[from.saturating_sub(EXEC_BYTES)..]) {
-                vain = wire.buffer.len();
+                scanned = wire.buffer.len();
             } else if !wire.buffer.is_empty() {
                 let applied = self.follower.stream(self.generation, &wire.buffer)?;
                 wire.buffer.drain(..applied.consumed);
@@ -63,20 +63,20 @@ impl<F: Follower> Link<'_, F> {
                     wire.buffer.shrink_to(IDLE_BYTES_MAX);
                 }
                 if applied.awaits_exec {
-                    vain = wire.buffer.len();
+                    scanned = wire.buffer.len();
                 }
                 if let Some(offset) = applied.acknowledge {
                     self.send_ack(&mut wire, offset).await?;
                 }
-                if applied.consumed >= READ_BYTES / 2 && heard - begun < CATCH_UP {
-                    courtesy.step_aside();
+                if applied.consumed >= READ_BYTES / 2 && last_received - begun < CATCH_UP {
+                    yielder.step_aside();
                 }
             }
             wire.buffer.reserve(READ_BYTES);
             tokio::select! {
                 read = wire.stream.read_buf(&mut wire.buffer) => match read {
                     Ok(0) => return Err(fault_of("the master closed the connection")),
-                    Ok(_) => (heard, is_overdue) = (Instant::now(), false),
+                    Ok(_) => (last_received, is_overdue) = (Instant::now(), false),
                     Err(error) => return Err(fault_of(format!("connection lost: {error}"))),
                 },
                 () = tokio::time::sleep_until(next_ack) => {
@@ -86,9 +86,9 @@ impl<F: Follower> Link<'_, F> {
                         let name = if limit < wire.silence_max { "down-after" } else { "repl-timeout" };
                         return Err(fault_of(format!("the master was silent for {name}")));
                     }
-                    let left = limit.saturating_sub(now - heard);
+                    let left = limit.saturating_sub(now - last_received);
                     is_overdue = left.is_zero();
-                    next_ack = now + ack_period(now - begun, heard > begun).min(left.max(LAST_READ));
+                    next_ack = now + ack_period(now - begun, last_received > begun).min(left.max(LAST_READ));
                     self.acknowledge(&mut wire).await?;
                 }
             }
@@ -96,8 +96,8 @@ impl<F: Follower> Link<'_, F> {
     }
 }
 
-fn ack_period(linked_for: Duration, has_heard: bool) -> Duration {
-    if has_heard || linked_for >= ACK_PERIOD { ACK_PERIOD } else { FIRST_ACK_PERIOD }
+fn ack_period(linked_for: Duration, has_received: bool) -> Duration {
+    if has_received || linked_for >= ACK_PERIOD { ACK_PERIOD } else { FIRST_ACK_PERIOD }
 }
 
 /// Overlap between scans, because EXEC may be split across reads.

@@ -2,7 +2,7 @@
 //!
 //! A read or write that makes no progress for `repl-timeout` is an error. Does not interpret the commands.
 
-use super::{End, fault_of};
+use super::{AttemptEnd, fault_of};
 use crate::net::stream::Stream;
 use crate::resp::encode;
 use std::time::Duration;
@@ -22,7 +22,7 @@ pub(super) struct Wire {
 
 impl Wire {
     /// More bytes from the master.
-    pub(super) async fn fill(&mut self) -> Result<(), End> {
+    pub(super) async fn fill(&mut self) -> Result<(), AttemptEnd> {
         self.buffer.reserve(READ_BYTES);
         let read = timeout(self.silence_max, self.stream.read_buf(&mut self.buffer)).await;
         match read {
@@ -33,18 +33,18 @@ impl Wire {
         }
     }
 
-    pub(super) async fn send(&mut self, words: &[Vec<u8>]) -> Result<(), End> {
+    pub(super) async fn send(&mut self, args: &[Vec<u8>]) -> Result<(), AttemptEnd> {
         let mut bytes = Vec::new();
-        encode::command(&mut bytes, words);
+        encode::command(&mut bytes, args);
         self.send_bytes(&bytes).await
     }
 
-    pub(super) async fn send_bytes(&mut self, bytes: &[u8]) -> Result<(), End> {
+    pub(super) async fn send_bytes(&mut self, bytes: &[u8]) -> Result<(), AttemptEnd> {
         self.write(bytes).await?.map_err(|error| fault_of(format!("connection lost: {error}")))
     }
 
     /// The inner error: the connection is closed for writing, and may still have something to read.
-    pub(super) async fn write(&mut self, bytes: &[u8]) -> Result<std::io::Result<()>, End> {
+    pub(super) async fn write(&mut self, bytes: &[u8]) -> Result<std::io::Result<()>, AttemptEnd> {
         let write = async {
             self.stream.write_all(bytes).await?;
             self.stream.flush().await
@@ -53,7 +53,7 @@ impl Wire {
     }
 
     /// Reads the next non-empty line. Masters send empty lines as keepalives.
-    pub(super) async fn line(&mut self) -> Result<Vec<u8>, End> {
+    pub(super) async fn line(&mut self) -> Result<Vec<u8>, AttemptEnd> {
         loop {
             if let Some(end) = memchr::memchr(b'\n', &self.buffer) {
                 let line: Vec<u8> = self.buffer.drain(..=end).collect();

@@ -14,11 +14,11 @@ const GENERALIZED_TIME: u8 = 0x18;
 
 fn not_after_ms(der: &[u8]) -> Option<u64> {
     let [_, (tag, text)] = Certificate::parse(der)?.validity;
-    moment(tag, text)
+    parse_time_ms(tag, text)
 }
 
 /// `YYMMDDHHMMSSZ` or `YYYYMMDDHHMMSSZ`.
-pub(super) fn moment(tag: u8, text: &[u8]) -> Option<u64> {
+pub(super) fn parse_time_ms(tag: u8, text: &[u8]) -> Option<u64> {
     let text = std::str::from_utf8(text).ok()?.strip_suffix('Z')?;
     let (year, rest) = match tag {
         UTC_TIME => {
@@ -45,15 +45,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moments_are_counted_from_1970() {
-        assert_eq!(moment(UTC_TIME, b"700101000000Z"), Some(0));
-        assert_eq!(moment(UTC_TIME, b"240229120000Z"), Some(1_709_208_000_000));
-        assert_eq!(moment(GENERALIZED_TIME, b"20500101000000Z"), Some(2_524_608_000_000));
-        assert_eq!(moment(UTC_TIME, b"soon"), None);
+    fn times_are_milliseconds_since_1970() {
+        assert_eq!(parse_time_ms(UTC_TIME, b"700101000000Z"), Some(0));
+        assert_eq!(parse_time_ms(UTC_TIME, b"240229120000Z"), Some(1_709_208_000_000));
+        assert_eq!(parse_time_ms(GENERALIZED_TIME, b"20500101000000Z"), Some(2_524_608_000_000));
+        assert_eq!(parse_time_ms(UTC_TIME, b"soon"), None);
     }
 
     #[test]
-    fn the_end_of_a_real_certificate_is_found() {
+    fn expiry_of_a_real_certificate_is_parsed() {
         let mut parameters = rcgen::CertificateParams::new(vec!["a.example".to_owned()]).unwrap();
         parameters.not_after = rcgen::date_time_ymd(2031, 5, 4);
         let key = rcgen::KeyPair::generate().unwrap();

@@ -44,7 +44,7 @@ pub struct ClientPems {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum MaterialError {
+pub enum TlsContextError {
     #[error("the certificate file holds no PEM certificate")]
     NoCertificate,
     #[error("the key file holds no PEM private key (one with a passphrase is not read: store it without)")]
@@ -88,13 +88,13 @@ fn versions(rules: &TlsRules) -> Vec<&'static SupportedProtocolVersion> {
     }
 }
 
-fn unusable(error: impl std::fmt::Display) -> MaterialError {
-    MaterialError::Unusable(error.to_string())
+fn unusable(error: impl std::fmt::Display) -> TlsContextError {
+    TlsContextError::Unusable(error.to_string())
 }
 
-fn mismatch_or(error: rustls::Error) -> MaterialError {
+fn mismatch_or(error: rustls::Error) -> TlsContextError {
     match error {
-        rustls::Error::InconsistentKeys(_) => MaterialError::Mismatch,
+        rustls::Error::InconsistentKeys(_) => TlsContextError::Mismatch,
         error => unusable(error),
     }
 }
@@ -105,19 +105,19 @@ pub(super) fn certificates(pem: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
     list.ok().filter(|list| !list.is_empty())
 }
 
-fn key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, MaterialError> {
-    PrivateKeyDer::from_pem_slice(pem).map_err(|_| MaterialError::NoKey)
+fn key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, TlsContextError> {
+    PrivateKeyDer::from_pem_slice(pem).map_err(|_| TlsContextError::NoKey)
 }
 
-fn roots(pem: &[u8]) -> Result<Arc<RootCertStore>, MaterialError> {
+fn roots(pem: &[u8]) -> Result<Arc<RootCertStore>, TlsContextError> {
     let mut store = RootCertStore::empty();
-    for certificate in certificates(pem).ok_or(MaterialError::NoCa)? {
+    for certificate in certificates(pem).ok_or(TlsContextError::NoCa)? {
         store.add(certificate).map_err(unusable)?;
     }
     Ok(Arc::new(store))
 }
 
-fn trust(ca: &[u8], rules: &TlsRules) -> Result<Trust, MaterialError> {
+fn trust(ca: &[u8], rules: &TlsRules) -> Result<Trust, TlsContextError> {
     Ok(Trust { roots: roots(ca)?, algorithms: provider(rules).signature_verification_algorithms })
 }
 
@@ -126,15 +126,15 @@ fn identity(
     certificate: &[u8],
     private: &[u8],
     rules: &TlsRules,
-) -> Result<Arc<SingleCertAndKey>, MaterialError> {
-    let chain = certificates(certificate).ok_or(MaterialError::NoCertificate)?;
+) -> Result<Arc<SingleCertAndKey>, TlsContextError> {
+    let chain = certificates(certificate).ok_or(TlsContextError::NoCertificate)?;
     let (private, provider) = (key(private)?, provider(rules));
     let certified = match chain.first().and_then(|first| Version1::parse(first)) {
         None => CertifiedKey::from_der(chain, private, &provider).map_err(mismatch_or)?,
         Some(old) => {
             let signer = provider.key_provider.load_private_key(private).map_err(unusable)?;
             if signer.public_key().is_some_and(|public| public.as_ref() != old.key_info()) {
-                return Err(MaterialError::Mismatch);
+                return Err(TlsContextError::Mismatch);
             }
             CertifiedKey::new(chain, signer)
         }
@@ -149,18 +149,18 @@ pub fn common_name_only(pem: &[u8]) -> Option<String> {
     Some(certificate.common_name().unwrap_or_default().to_owned())
 }
 
-pub(super) fn server_name(text: &str) -> Result<ServerName<'static>, MaterialError> {
-    ServerName::try_from(text.to_owned()).map_err(|_| MaterialError::Name(text.to_owned()))
+pub(super) fn server_name(text: &str) -> Result<ServerName<'static>, TlsContextError> {
+    ServerName::try_from(text.to_owned()).map_err(|_| TlsContextError::Name(text.to_owned()))
 }
 
-pub(super) fn server(pems: &ServerPems) -> Result<Arc<ServerConfig>, MaterialError> {
+pub(super) fn server(pems: &ServerPems) -> Result<Arc<ServerConfig>, TlsContextError> {
     let own = identity(&pems.certificate, &pems.key, &pems.rules)?;
     let builder = ServerConfig::builder_with_provider(provider(&pems.rules))
         .with_protocol_versions(&versions(&pems.rules))
         .map_err(unusable)?;
     let builder = match (pems.clients, &pems.ca) {
         (ClientAuth::Off, _) => builder.with_no_client_auth(),
-        (_, None) => return Err(MaterialError::ClientsWithoutCa),
+        (_, None) => return Err(TlsContextError::ClientsWithoutCa),
         (clients, Some(ca)) => {
             let trust = trust(ca, &pems.rules)?;
             let verifier =
@@ -179,7 +179,7 @@ pub(super) fn server(pems: &ServerPems) -> Result<Arc<ServerConfig>, MaterialErr
     Ok(Arc::new(config))
 }
 
-pub(super) fn client(pems: &ClientPems, names: NameRule) -> Result<Arc<ClientConfig>, MaterialError> {
+pub(super) fn client(pems: &ClientPems, names: NameRule) -> Result<Arc<ClientConfig>, TlsContextError> {
     let verifier = ServerVerifier { trust: trust(&pems.ca, &pems.rules)?, names };
     let builder = ClientConfig::builder_with_provider(provider(&pems.rules))
         .with_protocol_versions(&versions(&pems.rules))

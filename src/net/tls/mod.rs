@@ -13,7 +13,7 @@ mod version_1;
 mod x509;
 
 pub use fault::{TlsError, fault_of};
-pub use material::{ClientAuth, ClientPems, MaterialError, ServerPems, common_name_only};
+pub use material::{ClientAuth, ClientPems, TlsContextError, ServerPems, common_name_only};
 
 use crate::config::tls::VerifyName;
 use crate::net::stream::Stream;
@@ -35,12 +35,12 @@ pub struct Acceptor {
 }
 
 impl Acceptor {
-    pub fn new(pems: &ServerPems) -> Result<Self, MaterialError> {
+    pub fn new(pems: &ServerPems) -> Result<Self, TlsContextError> {
         Ok(Acceptor { config: RwLock::new(material::server(pems)?) })
     }
 
     /// Replaces the configuration for new connections.
-    pub fn replace(&self, pems: &ServerPems) -> Result<(), MaterialError> {
+    pub fn replace(&self, pems: &ServerPems) -> Result<(), TlsContextError> {
         let config = material::server(pems)?;
         *self.config.write() = config;
         Ok(())
@@ -64,7 +64,7 @@ impl Acceptor {
         let acceptor = tokio_rustls::TlsAcceptor::from(self.config.read().clone());
         match timeout(HANDSHAKE, acceptor.accept(stream)).await {
             Err(_) => Err(TlsError::Io(std::io::ErrorKind::TimedOut.into())),
-            Ok(shaken) => shaken.map_err(TlsError::from),
+            Ok(result) => result.map_err(TlsError::from),
         }
     }
 }
@@ -78,7 +78,7 @@ pub struct Connector {
 }
 
 impl Connector {
-    pub fn new(pems: &ClientPems, server_name: Option<String>) -> Result<Self, MaterialError> {
+    pub fn new(pems: &ClientPems, server_name: Option<String>) -> Result<Self, TlsContextError> {
         Self::verifying(pems, server_name, VerifyName::Yes)
     }
 
@@ -87,7 +87,7 @@ impl Connector {
         pems: &ClientPems,
         server_name: Option<String>,
         verify: VerifyName,
-    ) -> Result<Self, MaterialError> {
+    ) -> Result<Self, TlsContextError> {
         if let Some(name) = &server_name {
             material::server_name(name)?;
         }
@@ -96,14 +96,14 @@ impl Connector {
     }
 
     /// Replaces the configuration for new connections.
-    pub fn replace(&self, pems: &ClientPems) -> Result<(), MaterialError> {
+    pub fn replace(&self, pems: &ClientPems) -> Result<(), TlsContextError> {
         let config = material::client(pems, self.names)?;
         *self.config.write() = config;
         Ok(())
     }
 
     /// The configuration and the expected name, for callers that do their own I/O.
-    pub fn parts(&self, host: &str) -> Result<(Arc<ClientConfig>, ServerName<'static>), MaterialError> {
+    pub fn parts(&self, host: &str) -> Result<(Arc<ClientConfig>, ServerName<'static>), TlsContextError> {
         let name = material::server_name(self.server_name.as_deref().unwrap_or(host))?;
         Ok((self.config.read().clone(), name))
     }

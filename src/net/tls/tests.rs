@@ -42,7 +42,7 @@ fn client(ca: &Ca, identity: Option<(Vec<u8>, Vec<u8>)>) -> ClientPems {
 }
 
 /// Echoes 4 bytes over TLS and returns the server's and the client's result.
-async fn meet(acceptor: &Acceptor, connector: &Connector) -> (Result<(), String>, Result<(), TlsFault>) {
+async fn echo(acceptor: &Acceptor, connector: &Connector) -> (Result<(), String>, Result<(), TlsFault>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let accepting = async {
@@ -72,7 +72,7 @@ async fn meet(acceptor: &Acceptor, connector: &Connector) -> (Result<(), String>
 }
 
 #[tokio::test]
-async fn each_mistake_has_its_name() {
+async fn each_misconfiguration_maps_to_its_fault() {
     let (ours, theirs) = (Ca::new(), Ca::new());
     let good = ours.issue("127.0.0.1", 2090);
     let dialler = |pems: &ClientPems| Connector::new(pems, None).unwrap();
@@ -84,25 +84,25 @@ async fn each_mistake_has_its_name() {
         (ours.issue("127.0.0.2", 2090), Err(TlsFault::WrongName)),
     ] {
         let acceptor = Acceptor::new(&server(&pair, &ours, ClientAuth::Off)).unwrap();
-        assert_eq!(meet(&acceptor, &plain).await.1, expected);
+        assert_eq!(echo(&acceptor, &plain).await.1, expected);
     }
     let named = ours.issue("data.example", 2090);
     let acceptor = Acceptor::new(&server(&named, &ours, ClientAuth::Off)).unwrap();
     let connector = Connector::new(&client(&ours, None), Some("data.example".into())).unwrap();
-    assert_eq!(meet(&acceptor, &connector).await.1, Ok(()), "tls-server-name");
+    assert_eq!(echo(&acceptor, &connector).await.1, Ok(()), "tls-server-name");
 
     let strict = Acceptor::new(&server(&good, &ours, ClientAuth::Required)).unwrap();
-    assert_eq!(meet(&strict, &plain).await.1, Err(TlsFault::WantsCertificate));
-    let stranger = dialler(&client(&ours, Some(theirs.issue("me", 2090))));
-    assert_eq!(meet(&strict, &stranger).await.1, Err(TlsFault::OursRefused));
+    assert_eq!(echo(&strict, &plain).await.1, Err(TlsFault::WantsCertificate));
+    let untrusted = dialler(&client(&ours, Some(theirs.issue("me", 2090))));
+    assert_eq!(echo(&strict, &untrusted).await.1, Err(TlsFault::OursRefused));
     let member = dialler(&client(&ours, Some(ours.issue("me", 2090))));
-    assert_eq!(meet(&strict, &member).await.1, Ok(()));
+    assert_eq!(echo(&strict, &member).await.1, Ok(()));
     let lenient = Acceptor::new(&server(&good, &ours, ClientAuth::Optional)).unwrap();
-    assert_eq!(meet(&lenient, &plain).await.1, Ok(()));
+    assert_eq!(echo(&lenient, &plain).await.1, Ok(()));
 }
 
 #[tokio::test]
-async fn what_does_not_speak_tls_is_named_and_new_material_counts_at_once() {
+async fn plaintext_server_is_detected_and_new_certificate_applies_immediately() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let ca = Ca::new();
@@ -121,26 +121,26 @@ async fn what_does_not_speak_tls_is_named_and_new_material_counts_at_once() {
 
     let old = ca.issue("127.0.0.1", 2002);
     let acceptor = Acceptor::new(&server(&old, &ca, ClientAuth::Off)).unwrap();
-    assert_eq!(meet(&acceptor, &connector).await.1, Err(TlsFault::Expired));
+    assert_eq!(echo(&acceptor, &connector).await.1, Err(TlsFault::Expired));
     let broken = ServerPems { key: b"no key".to_vec(), ..server(&old, &ca, ClientAuth::Off) };
-    assert_eq!(acceptor.replace(&broken), Err(MaterialError::NoKey));
+    assert_eq!(acceptor.replace(&broken), Err(TlsContextError::NoKey));
     acceptor.replace(&server(&ca.issue("127.0.0.1", 2090), &ca, ClientAuth::Off)).unwrap();
-    assert_eq!(meet(&acceptor, &connector).await.1, Ok(()));
+    assert_eq!(echo(&acceptor, &connector).await.1, Ok(()));
 }
 
 #[test]
-fn material_that_cannot_work_is_refused_with_its_reason() {
+fn invalid_pem_inputs_are_rejected_with_a_reason() {
     let ca = Ca::new();
     let (certificate, key) = ca.issue("a", 2090);
     let good = server(&(certificate, key), &ca, ClientAuth::Required);
     let refused = |pems: ServerPems| Acceptor::new(&pems).map(drop).unwrap_err();
     assert_eq!(
         refused(ServerPems { certificate: b"x".to_vec(), ..good.clone() }),
-        MaterialError::NoCertificate
+        TlsContextError::NoCertificate
     );
-    assert_eq!(refused(ServerPems { ca: None, ..good.clone() }), MaterialError::ClientsWithoutCa);
-    assert_eq!(refused(ServerPems { ca: Some(b"x".to_vec()), ..good.clone() }), MaterialError::NoCa);
+    assert_eq!(refused(ServerPems { ca: None, ..good.clone() }), TlsContextError::ClientsWithoutCa);
+    assert_eq!(refused(ServerPems { ca: Some(b"x".to_vec()), ..good.clone() }), TlsContextError::NoCa);
     let other = ca.issue("a", 2090).1;
-    assert_eq!(refused(ServerPems { key: other, ..good }), MaterialError::Mismatch);
+    assert_eq!(refused(ServerPems { key: other, ..good }), TlsContextError::Mismatch);
     assert!(Connector::new(&client(&ca, None), Some("not a name".into())).is_err());
 }

@@ -4,7 +4,7 @@
 //! Such a certificate has no extensions, so what is left to check is its issuer's signature and its dates. Only a CA from
 //! the CA file may be the issuer: there is no path building here. The signature algorithms are those of rustls.
 
-use super::dates::moment;
+use super::dates::parse_time_ms;
 use super::x509::{Certificate, PublicKey};
 use crate::model::TlsFault;
 use rustls::client::danger::HandshakeSignatureValid;
@@ -44,7 +44,7 @@ impl<'a> Version1<'a> {
             None if !has_intermediates => return Err(CertificateError::UnknownIssuer.into()),
             _ => return Err(super::fault::as_error(TlsFault::Version1)),
         }
-        let [Some(start_ms), Some(end_ms)] = validity.map(|(tag, text)| moment(tag, text)) else {
+        let [Some(start_ms), Some(end_ms)] = validity.map(|(tag, text)| parse_time_ms(tag, text)) else {
             return Err(CertificateError::BadEncoding.into());
         };
         match now.as_secs().saturating_mul(1000) {

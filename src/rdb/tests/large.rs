@@ -26,7 +26,7 @@ fn add(keyspace: &mut Keyspace, key: &str, number: u64) {
     }
 }
 
-fn take_out(keyspace: &mut Keyspace, key: &str, number: u64) {
+fn remove_element(keyspace: &mut Keyspace, key: &str, number: u64) {
     match keyspace.get_mut(0, key.as_bytes()) {
         Some(Value::List(list)) => _ = (list.set(number as usize, b"changed"), list.pop_back()),
         Some(Value::Set(set)) => _ = set.remove(&word(number)),
@@ -38,7 +38,7 @@ fn take_out(keyspace: &mut Keyspace, key: &str, number: u64) {
 }
 
 /// Small keys in three databases, and a large collection of each kind.
-fn with_large_ones() -> Keyspace {
+fn with_large_collections() -> Keyspace {
     let mut keyspace = sample();
     let mut stream = Stream::default();
     stream.add_group(b"group", Group::new(StreamId::new(9, 0), None));
@@ -58,17 +58,17 @@ fn with_large_ones() -> Keyspace {
 
 /// Returns the output of each snapshot slice, calling `between` before each.
 fn slices(keyspace: &mut Keyspace, compress: bool, mut between: impl FnMut(&mut Keyspace)) -> Vec<Vec<u8>> {
-    assert!(keyspace.begin_snapshot(Box::new(ImageWriter::new(Manner { compress, sum: true }, None, 0))));
+    assert!(keyspace.begin_snapshot(Box::new(RdbWriter::new(RdbWriteOptions { compress, sum: true }, None, 0))));
     let mut slices = Vec::new();
     loop {
         between(keyspace);
         if keyspace.step_snapshot(SliceSize::of_entries(50)) {
             let sink: Box<dyn Any> = keyspace.take_snapshot_sink().unwrap();
-            slices.push(sink.downcast::<ImageWriter>().unwrap().finish());
+            slices.push(sink.downcast::<RdbWriter>().unwrap().finish());
             return slices;
         }
         let sink: &mut dyn Any = keyspace.snapshot_sink().unwrap();
-        slices.push(sink.downcast_mut::<ImageWriter>().unwrap().drain());
+        slices.push(sink.downcast_mut::<RdbWriter>().unwrap().drain());
     }
 }
 
@@ -79,14 +79,14 @@ fn change(keyspace: &mut Keyspace, rng: &mut Rng) {
         1 => keyspace.swap_dbs(0, 1),
         2..100 => _ = keyspace.remove(small % 3, format!("key:{small}").as_bytes()),
         100..250 => add(keyspace, key, rng.u64(..3 * ELEMENTS)),
-        _ => take_out(keyspace, key, rng.u64(..ELEMENTS)),
+        _ => remove_element(keyspace, key, rng.u64(..ELEMENTS)),
     }
 }
 
 #[test]
-fn they_are_written_as_they_were_and_their_owners_notice_nothing() {
+fn snapshot_is_point_in_time_and_does_not_affect_live_data() {
     for seed in 0..6 {
-        let (mut keyspace, mut never_saved) = (with_large_ones(), with_large_ones());
+        let (mut keyspace, mut never_saved) = (with_large_collections(), with_large_collections());
         let (mut rng, mut same_rng) = (Rng::with_seed(seed), Rng::with_seed(seed));
         for compress in [true, false] {
             let expected = content(&keyspace);
@@ -106,14 +106,14 @@ fn they_are_written_as_they_were_and_their_owners_notice_nothing() {
 }
 
 #[test]
-fn no_slice_holds_one_whole_whether_it_is_left_alone_changed_or_flushed() {
+fn large_collections_are_split_even_if_changed_or_flushed() {
     let meanwhile: [fn(&mut Keyspace); 3] = [
         |_| (),
-        |keyspace| KEYS.iter().for_each(|key| take_out(keyspace, key, 7)),
+        |keyspace| KEYS.iter().for_each(|key| remove_element(keyspace, key, 7)),
         |keyspace| _ = keyspace.clear_all(),
     ];
     for between in meanwhile {
-        let mut keyspace = with_large_ones();
+        let mut keyspace = with_large_collections();
         let expected = content(&keyspace);
         let slices = slices(&mut keyspace, false, between);
         let longest = slices.iter().map(Vec::len).max().unwrap();
@@ -124,13 +124,13 @@ fn no_slice_holds_one_whole_whether_it_is_left_alone_changed_or_flushed() {
 
 /// Otherwise a cache at its memory limit would evict keys because of the snapshot.
 #[test]
-fn what_only_the_snapshot_still_holds_counts_as_its_memory() {
-    let mut keyspace = with_large_ones();
-    keyspace.begin_snapshot(Box::new(ImageWriter::new(Manner::default(), None, 0)));
+fn data_held_only_by_snapshot_counts_as_snapshot_memory() {
+    let mut keyspace = with_large_collections();
+    keyspace.begin_snapshot(Box::new(RdbWriter::new(RdbWriteOptions::default(), None, 0)));
     let elements_bytes = ELEMENTS as usize * word(0).len();
     for key in KEYS {
         let before = keyspace.snapshot_bytes();
-        take_out(&mut keyspace, key, 7);
+        remove_element(&mut keyspace, key, 7);
         assert!(keyspace.snapshot_bytes() - before < elements_bytes / 2, "{key}");
         keyspace.remove(0, key.as_bytes());
         assert!(keyspace.snapshot_bytes() - before > elements_bytes, "{key}");

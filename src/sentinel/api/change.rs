@@ -60,8 +60,8 @@ pub(super) fn set(call: &mut Call<'_, '_>) -> Outcome {
     let mut options = Vec::new();
     // Validate against temporary settings: the leader would reject the same values.
     let mut trial = Settings::with_quorum(1);
-    let mut words = &call.argv[3..];
-    while let Some((option, rest)) = words.split_first() {
+    let mut args = &call.argv[3..];
+    while let Some((option, rest)) = args.split_first() {
         let pair_of = option;
         let option = canonical(&String::from_utf8_lossy(option).to_ascii_lowercase());
         let taken = if option == "rename-command" { 2 } else { 1 };
@@ -70,7 +70,7 @@ pub(super) fn set(call: &mut Call<'_, '_>) -> Outcome {
             return call.error("ERR Reconfiguration of scripts path is denied for security reasons. Check the deny-scripts-reconfig configuration directive in your Sentinel configuration");
         }
         let value = rest.get(..taken).and_then(value_of);
-        words = rest.get(taken..).unwrap_or_default();
+        args = rest.get(taken..).unwrap_or_default();
         let tried = match value {
             None => Err(SettingError::Unknown(quoted(pair_of))),
             // An empty value would mean that no command is renamed.
@@ -102,9 +102,9 @@ fn canonical(option: &str) -> String {
 }
 
 /// Joins the arguments of one option with spaces. If there are several, none may contain a space.
-fn value_of(words: &[&[u8]]) -> Option<String> {
-    let words: Option<Vec<&str>> = words.iter().map(|word| std::str::from_utf8(word).ok()).collect();
-    Some(words?.join(" "))
+fn value_of(args: &[&[u8]]) -> Option<String> {
+    let args: Option<Vec<&str>> = args.iter().map(|word| std::str::from_utf8(word).ok()).collect();
+    Some(args?.join(" "))
 }
 
 pub(super) fn submit(command: Command) -> Outcome {

@@ -9,14 +9,14 @@ use crate::session;
 use crate::session::acl::catalogue;
 
 /// One command or subcommand as COMMAND shows it.
-struct Shown {
+struct CommandInfo {
     /// `sentinel|masters` for a subcommand.
     name: String,
     arity: i64,
     flags: Flags,
     category: &'static str,
     summary: &'static str,
-    subcommands: Vec<Shown>,
+    subcommands: Vec<CommandInfo>,
 }
 
 const HELP: &[&str] = &[
@@ -64,12 +64,12 @@ const COMMAND: &[(&str, Arity, &str)] = &[
     ("list", Arity::AtLeast(2), "Returns the names of commands."),
 ];
 
-fn from_spec(spec: &CommandSpec) -> Shown {
+fn from_spec(spec: &CommandSpec) -> CommandInfo {
     let subcommand = |(name, arity, summary): (&str, Arity, &'static str)| {
         let name = format!("{}|{}", spec.name, name.to_ascii_lowercase());
         // Report what the ACL enforces, which may differ from the container's flags.
         let flags = if catalogue::is_admin(&name) { spec.flags | ADMIN } else { spec.flags & !ADMIN };
-        Shown {
+        CommandInfo {
             name,
             arity: arity.as_redis(),
             flags,
@@ -84,7 +84,7 @@ fn from_spec(spec: &CommandSpec) -> Shown {
         "sentinel" => family::rows().map(subcommand).collect(),
         _ => Vec::new(),
     };
-    Shown {
+    CommandInfo {
         name: spec.name.to_owned(),
         arity: spec.arity.as_redis(),
         flags: spec.flags,
@@ -95,7 +95,7 @@ fn from_spec(spec: &CommandSpec) -> Shown {
 }
 
 /// All commands, sorted by name.
-fn all() -> Vec<Shown> {
+fn all() -> Vec<CommandInfo> {
     let ours: Vec<&CommandSpec> = general::specs().collect();
     let theirs = session::COMMANDS
         .iter()
@@ -103,30 +103,30 @@ fn all() -> Vec<Shown> {
         .flatten()
         .map(|row| &row.spec)
         .filter(|spec| !NOT_HERE.contains(&spec.name) && !ours.iter().any(|own| own.name == spec.name));
-    let mut all: Vec<Shown> = theirs.chain(ours.iter().copied()).map(from_spec).collect();
+    let mut all: Vec<CommandInfo> = theirs.chain(ours.iter().copied()).map(from_spec).collect();
     all.sort_by(|a, b| a.name.cmp(&b.name));
     all
 }
 
 /// A command, or a subcommand written as `client|setname`.
-fn named<'a>(all: &'a [Shown], name: &[u8]) -> Option<&'a Shown> {
+fn named<'a>(all: &'a [CommandInfo], name: &[u8]) -> Option<&'a CommandInfo> {
     let mut flat = all.iter().flat_map(|shown| std::iter::once(shown).chain(&shown.subcommands));
     flat.find(|shown| name.eq_ignore_ascii_case(shown.name.as_bytes()))
 }
 
 pub(super) fn command(_: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
-    let says = |text: &str| argv.get(1).is_some_and(|word| word.eq_ignore_ascii_case(text.as_bytes()));
+    let has_arg = |text: &str| argv.get(1).is_some_and(|word| word.eq_ignore_ascii_case(text.as_bytes()));
     let all = all();
-    if argv.len() == 1 || (says("INFO") && argv.len() == 2) {
+    if argv.len() == 1 || (has_arg("INFO") && argv.len() == 2) {
         reply.array(all.len());
         all.iter().for_each(|shown| info(shown, reply));
-    } else if says("COUNT") && argv.len() == 2 {
+    } else if has_arg("COUNT") && argv.len() == 2 {
         reply.integer(all.len() as i64);
-    } else if says("LIST") && argv.len() == 2 {
+    } else if has_arg("LIST") && argv.len() == 2 {
         let names = || all.iter().flat_map(|shown| std::iter::once(shown).chain(&shown.subcommands));
         reply.array(names().count());
         names().for_each(|shown| reply.bulk(shown.name.as_bytes()));
-    } else if says("INFO") {
+    } else if has_arg("INFO") {
         reply.array(argv.len() - 2);
         for name in &argv[2..] {
             match named(&all, name) {
@@ -134,20 +134,20 @@ pub(super) fn command(_: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outc
                 None => reply.null_array(),
             }
         }
-    } else if says("DOCS") {
-        let wanted: Vec<&Shown> = if argv.len() == 2 {
+    } else if has_arg("DOCS") {
+        let wanted: Vec<&CommandInfo> = if argv.len() == 2 {
             all.iter().collect()
         } else {
             argv[2..].iter().filter_map(|name| named(&all, name)).collect()
         };
         reply.map(wanted.len());
         wanted.iter().for_each(|shown| docs(shown, reply));
-    } else if says("GETKEYS") && argv.len() >= 4 {
+    } else if has_arg("GETKEYS") && argv.len() >= 4 {
         reply.error(match named(&all, argv[2]).filter(|shown| !shown.name.contains('|')) {
             Some(_) => "ERR The command has no key arguments",
             None => "ERR Invalid command specified",
         });
-    } else if says("HELP") && argv.len() == 2 {
+    } else if has_arg("HELP") && argv.len() == 2 {
         reply.array(HELP.len());
         HELP.iter().for_each(|line| reply.simple(line));
     } else {
@@ -162,7 +162,7 @@ pub(super) fn command(_: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outc
     Outcome::Replied
 }
 
-fn info(shown: &Shown, reply: &mut Writer<'_>) {
+fn info(shown: &CommandInfo, reply: &mut Writer<'_>) {
     let flags: Vec<&str> =
         FLAG_NAMES.iter().filter(|(flag, _)| shown.flags & flag != 0).map(|(_, name)| *name).collect();
     reply.array(10);
@@ -191,7 +191,7 @@ fn info(shown: &Shown, reply: &mut Writer<'_>) {
     }
 }
 
-fn docs(shown: &Shown, reply: &mut Writer<'_>) {
+fn docs(shown: &CommandInfo, reply: &mut Writer<'_>) {
     reply.bulk(shown.name.as_bytes());
     let group = match shown.name.split('|').next().unwrap_or_default() {
         "sentinel" => "sentinel",

@@ -13,19 +13,19 @@ pub(super) const HELP: &[&str] = &[
 ];
 
 pub(super) fn drill(call: &mut Call<'_, '_>) -> Outcome {
-    let words: Option<Vec<&str>> = call.argv[2..].iter().map(|word| std::str::from_utf8(word).ok()).collect();
-    let Some(words) = words else { return call.error("ERR the arguments are not valid UTF-8") };
-    let is = |verb: &str| words[0].eq_ignore_ascii_case(verb);
-    match words.as_slice() {
+    let args: Option<Vec<&str>> = call.argv[2..].iter().map(|word| std::str::from_utf8(word).ok()).collect();
+    let Some(args) = args else { return call.error("ERR the arguments are not valid UTF-8") };
+    let is = |verb: &str| args[0].eq_ignore_ascii_case(verb);
+    match args.as_slice() {
         [_] if is("STATUS") => Outcome::Drill(DrillQuery::Status),
         [_] if is("LIST") => Outcome::Drill(DrillQuery::List),
         [_, id] if is("REPORT") => match id.parse() {
             Ok(id) => Outcome::Drill(DrillQuery::Report { id }),
             Err(_) => call.error("ERR the id of a drill is a number; see SENTINEL DRILL LIST"),
         },
-        words => match DrillCommand::from_client(words) {
+        args => match DrillCommand::from_client(args) {
             Ok(command) => Outcome::Submit { command: Command::Drill(command), count: None },
-            Err(mistake) => call.error(&mistake),
+            Err(error) => call.error(&error),
         },
     }
 }

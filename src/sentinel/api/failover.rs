@@ -5,7 +5,7 @@ use super::Outcome;
 use super::change::{known_name, submit};
 use super::family::Call;
 use crate::sentinel::command::Command;
-use crate::sentinel::wish::Wish;
+use crate::sentinel::wish::FailoverRequest;
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
 
@@ -17,30 +17,30 @@ pub(super) const HELP: &[&str] = &[
 ];
 
 pub(super) fn failover(call: &mut Call<'_, '_>) -> Outcome {
-    let wish = match Wish::parse(&call.argv[3..]) {
+    let wish = match FailoverRequest::parse(&call.argv[3..]) {
         Ok(wish) => wish,
         Err(error) => return call.error(&error),
     };
     let Some(index) = call.known_group() else { return Outcome::Replied };
-    if wish != Wish::Scheduled {
+    if wish != FailoverRequest::Scheduled {
         return match known_name(call) {
             Some(name) => submit(Command::Failover { name, wish }),
             None => Outcome::Replied,
         };
     }
     let scheduled = call.facts.groups[index].scheduled.as_ref();
-    let mut words = Vec::new();
+    let mut fields = Vec::new();
     if let Some(scheduled) = scheduled {
-        words.extend(["at".to_owned(), rfc3339(Wall(scheduled.at_ms))]);
+        fields.extend(["at".to_owned(), rfc3339(Wall(scheduled.at_ms))]);
         if let Some(to) = &scheduled.target {
-            words.extend(["to".to_owned(), to.to_string()]);
+            fields.extend(["to".to_owned(), to.to_string()]);
         }
         if scheduled.timeout_ms != 0 {
-            words.extend(["timeout".to_owned(), scheduled.timeout_ms.to_string()]);
+            fields.extend(["timeout".to_owned(), scheduled.timeout_ms.to_string()]);
         }
     }
-    call.reply.array(words.len());
-    for word in &words {
+    call.reply.array(fields.len());
+    for word in &fields {
         call.reply.bulk(word.as_bytes());
     }
     Outcome::Replied

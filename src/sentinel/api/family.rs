@@ -308,7 +308,7 @@ const TABLE: &[Row] = &[
     row(
         &["WEBHOOKS"],
         AtLeast(4),
-        webhooks::wish,
+        webhooks::webhooks,
         &[
             "WEBHOOKS TEST|ENABLE|REPLAY <name> [FROM <event-id>]",
             "    Send a test event, re-enable a disabled webhook, or resend undelivered events.",

@@ -15,8 +15,8 @@ pub fn execute(facts: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome
     let Some((spec, run)) = TABLE.iter().find(|(spec, _)| name.eq_ignore_ascii_case(spec.name.as_bytes()))
     else {
         // Every argument is followed by a space, including the last, because client test suites expect it.
-        let words: String = argv[1..].iter().take(8).map(|word| format!("'{}' ", quoted(word))).collect();
-        reply.error(&format!("ERR unknown command '{}', with args beginning with: {}", quoted(name), words));
+        let args: String = argv[1..].iter().take(8).map(|word| format!("'{}' ", quoted(word))).collect();
+        reply.error(&format!("ERR unknown command '{}', with args beginning with: {}", quoted(name), args));
         return Outcome::Replied;
     };
     if !spec.arity.accepts(argv.len()) {

@@ -22,11 +22,11 @@ const SECTIONS: &[Section] = &[
 /// Renders the requested sections in standard order. No argument, `all`, `default` and `everything` select
 /// all sections.
 pub fn text(facts: &Facts, wanted: &[&[u8]]) -> String {
-    let says = |name: &str| wanted.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
-    let all = wanted.is_empty() || ["all", "default", "everything"].into_iter().any(says);
+    let requested = |name: &str| wanted.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
+    let all = wanted.is_empty() || ["all", "default", "everything"].into_iter().any(requested);
     let mut info = InfoWriter::default();
     for (name, write) in SECTIONS {
-        if all || says(name) {
+        if all || requested(name) {
             write(facts, &mut info);
         }
     }

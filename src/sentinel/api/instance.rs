@@ -94,9 +94,9 @@ pub fn replica(group: &GroupFacts, replica: &ReplicaFacts, reply: &mut Writer<'_
 }
 
 pub fn sentinel(group: &GroupFacts, facts: &Facts, peer: &PeerFacts, reply: &mut Writer<'_>) {
-    let heard = peer.heard_ms.unwrap_or(0);
+    let silent_ms = peer.heard_ms.unwrap_or(0);
     let down =
-        (!peer.connected && heard >= group.down_after_ms).then_some(heard - group.down_after_ms.min(heard));
+        (!peer.connected && silent_ms >= group.down_after_ms).then_some(silent_ms - group.down_after_ms.min(silent_ms));
     let mut flags = Vec::new();
     flags.extend(down.map(|_| "s_down"));
     flags.push("sentinel");
@@ -115,15 +115,15 @@ pub fn sentinel(group: &GroupFacts, facts: &Facts, peer: &PeerFacts, reply: &mut
         .add("flags", flags.join(","))
         .add("link-pending-commands", 0)
         .add("link-refcount", 1)
-        .add("last-ping-sent", if peer.connected { 0 } else { heard })
-        .add("last-ok-ping-reply", heard)
-        .add("last-ping-reply", heard);
+        .add("last-ping-sent", if peer.connected { 0 } else { silent_ms })
+        .add("last-ok-ping-reply", silent_ms)
+        .add("last-ping-reply", silent_ms);
     if let Some(down) = down {
         fields.add("s-down-time", down);
     }
     fields
         .add("down-after-milliseconds", group.down_after_ms)
-        .add("last-hello-message", heard)
+        .add("last-hello-message", silent_ms)
         .add("voted-leader", "?")
         .add("voted-leader-epoch", 0)
         .add("vedette-id", peer.id)

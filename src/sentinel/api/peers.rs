@@ -55,22 +55,22 @@ const USAGE: &str = "ERR use: SENTINEL PEER ADD id host:port | REMOVE id | REPLA
 /// `PEER ADD id host:port`, `PEER REMOVE id`, `PEER REPLACE old new host:port`. Host and port may also be
 /// separate arguments.
 pub(super) fn change(call: &mut Call<'_, '_>) -> Outcome {
-    let words: Result<Vec<&str>, _> = call.argv[2..].iter().map(|word| std::str::from_utf8(word)).collect();
-    let Ok(mut words) = words else { return call.error(USAGE) };
+    let args: Result<Vec<&str>, _> = call.argv[2..].iter().map(|word| std::str::from_utf8(word)).collect();
+    let Ok(mut args) = args else { return call.error(USAGE) };
     let joined;
-    if let [.., host, port] = *words
+    if let [.., host, port] = *args
         && port.bytes().all(|b| b.is_ascii_digit())
-        && words.len() == if words[0].eq_ignore_ascii_case("ADD") { 4 } else { 5 }
+        && args.len() == if args[0].eq_ignore_ascii_case("ADD") { 4 } else { 5 }
     {
         joined = Address::new(host, port.parse().unwrap_or(0)).to_string();
-        words.truncate(words.len() - 2);
-        words.push(&joined);
+        args.truncate(args.len() - 2);
+        args.push(&joined);
     }
-    let known = ["ADD", "REMOVE", "REPLACE"].iter().any(|name| words[0].eq_ignore_ascii_case(name));
-    match PeerCommand::parse(&words).filter(|_| known) {
+    let known = ["ADD", "REMOVE", "REPLACE"].iter().any(|name| args[0].eq_ignore_ascii_case(name));
+    match PeerCommand::parse(&args).filter(|_| known) {
         Some(command) => Outcome::Submit { command: Command::Peer(command), count: None },
-        None if known && words.len() > 1 => {
-            let shown: Vec<String> = words[1..].iter().map(|word| quoted(word.as_bytes())).collect();
+        None if known && args.len() > 1 => {
+            let shown: Vec<String> = args[1..].iter().map(|word| quoted(word.as_bytes())).collect();
             call.error(&format!("ERR '{}' is not a valid id and address. {}", shown.join(" "), &USAGE[4..]))
         }
         None => call.error(USAGE),

@@ -12,9 +12,9 @@ pub(super) fn command(call: &mut Call<'_, '_>) -> Outcome {
     if !fleet && call.known_group().is_none() {
         return Outcome::Replied;
     }
-    let words: Result<Vec<&str>, _> = call.argv[1..].iter().map(|word| std::str::from_utf8(word)).collect();
-    let Ok(words) = words else { return call.error("ERR The arguments are not valid UTF-8") };
-    match PolicyCommand::from_client(&words) {
+    let args: Result<Vec<&str>, _> = call.argv[1..].iter().map(|word| std::str::from_utf8(word)).collect();
+    let Ok(args) = args else { return call.error("ERR The arguments are not valid UTF-8") };
+    match PolicyCommand::from_client(&args) {
         Ok(command) => Outcome::Submit { command: Command::Policy(command), count: None },
         Err(error) => call.error(&error),
     }

@@ -164,7 +164,7 @@ fn changes(facts: &Facts, pairs: &[&[u8]]) -> Result<Changes, String> {
         let text = std::str::from_utf8(value).ok();
         let fits = text.is_some_and(|value| match setting.change {
             Change::Fleet(fits) | Change::Process(fits) => fits(value),
-            Change::Own => own_settings::fits(setting.name, value),
+            Change::Own => own_settings::is_valid(setting.name, value),
         });
         let (true, Some(value)) = (fits, text) else {
             return Err(format!("ERR Invalid value '{shown}' to SENTINEL CONFIG SET '{name}'"));

@@ -19,13 +19,13 @@ pub(super) fn vouch(call: &mut Call<'_, '_>) -> Outcome {
     let master = &group.master.address;
     let port = std::str::from_utf8(call.argv[4]).ok().and_then(|port| port.parse().ok());
     let is_master = master.host.as_bytes() == call.argv[3] && Some(master.port) == port;
-    let word: &[u8] = match (&group.failover_state, is_master) {
+    let verdict: &[u8] = match (&group.failover_state, is_master) {
         (Some(_), _) => b"undecided",
         (None, true) => b"master",
         (None, false) => b"other",
     };
     call.reply.array(3);
-    call.reply.bulk(word);
+    call.reply.bulk(verdict);
     call.reply.integer(group.epoch as i64);
     call.reply.integer(group.down_after_ms as i64);
     Outcome::Replied

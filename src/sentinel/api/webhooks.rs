@@ -7,9 +7,9 @@ use crate::sentinel::command::{self, Command};
 
 const USAGE: &str = "ERR expected SENTINEL WEBHOOKS TEST name, ENABLE name, or REPLAY name [FROM event-id]";
 
-pub(super) fn wish(call: &mut Call<'_, '_>) -> Outcome {
-    let words: Option<Vec<&str>> = call.argv[2..].iter().map(|word| std::str::from_utf8(word).ok()).collect();
-    let Some(Command::Webhook { name, wish }) = words.and_then(|words| command::webhook(&words)) else {
+pub(super) fn webhooks(call: &mut Call<'_, '_>) -> Outcome {
+    let args: Option<Vec<&str>> = call.argv[2..].iter().map(|word| std::str::from_utf8(word).ok()).collect();
+    let Some(Command::Webhook { name, wish }) = args.and_then(|args| command::webhook(&args)) else {
         return call.error(USAGE);
     };
     if !call.facts.webhooks.contains(&name) {

@@ -11,7 +11,7 @@ use crate::sentinel::decision::{Cause, Decision};
 use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::policy::Guard;
 use crate::sentinel::settings::Settings;
-use crate::sentinel::wish::Wish;
+use crate::sentinel::wish::FailoverRequest;
 use crate::stdx::glob;
 
 const OPTIONS_MAX: usize = 64;
@@ -43,7 +43,7 @@ impl Command {
                 if let Some(other) = ledger.group_of(address) {
                     return Err(format!("ERR {address} already belongs to the group '{}'", other.name));
                 }
-                if let Some(why) = ledger.why_full() {
+                if let Some(why) = ledger.capacity_error() {
                     return Err(format!("ERR {why}"));
                 }
                 Ok(vec![Decision::Monitor {
@@ -155,18 +155,18 @@ fn is_mistyped(host: &str) -> bool {
     host.split('.').count() == 4 && host.bytes().all(|b| b.is_ascii_digit() || b == b'.')
 }
 
-fn failover(group: &Group, wish: &Wish) -> Result<Vec<Decision>, String> {
+fn failover(group: &Group, wish: &FailoverRequest) -> Result<Vec<Decision>, String> {
     let name = &group.name;
     let (how, at_ms) = match wish {
         // The sentinel that received this query answers it.
-        Wish::Scheduled => return Ok(Vec::new()),
-        Wish::Cancel => {
+        FailoverRequest::Scheduled => return Ok(Vec::new()),
+        FailoverRequest::Cancel => {
             let scheduled = group.scheduled.as_ref();
             let at_ms = scheduled.ok_or_else(|| format!("ERR No switchover of '{name}' is scheduled"))?.at_ms;
             return Ok(vec![Decision::Unschedule { group: name.clone(), at_ms, refused: None }]);
         }
-        Wish::Now(how) => (how, None),
-        Wish::At { at_ms, how } => (how, Some(*at_ms)),
+        FailoverRequest::Now(how) => (how, None),
+        FailoverRequest::At { at_ms, how } => (how, Some(*at_ms)),
     };
     if group.failover.is_some() && at_ms.is_none() {
         return Err("INPROG Failover already in progress".to_owned());
@@ -202,15 +202,15 @@ mod tests {
     use crate::sentinel::wish::Switchover;
 
     #[test]
-    fn refusals_come_before_anything_is_agreed() {
+    fn invalid_commands_are_rejected_before_proposal() {
         let ledger = Ledger::default();
         for command in [
             Command::Monitor { name: "a b".into(), address: Address::new("h", 1), quorum: 1 },
             Command::Monitor { name: "m".into(), address: Address::new("h", 1), quorum: 0 },
             Command::Monitor { name: "m".into(), address: Address::new("300.0.0.1", 1), quorum: 1 },
             Command::Remove { name: "m".into() },
-            Command::Failover { name: "m".into(), wish: Wish::Now(Switchover::default()) },
-            Command::Failover { name: "m".into(), wish: Wish::Cancel },
+            Command::Failover { name: "m".into(), wish: FailoverRequest::Now(Switchover::default()) },
+            Command::Failover { name: "m".into(), wish: FailoverRequest::Cancel },
         ] {
             assert!(command.decisions(&ledger).is_err(), "{command:?}");
         }

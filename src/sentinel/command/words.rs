@@ -6,61 +6,61 @@
 
 use super::Command;
 use crate::model::Address;
-use crate::sentinel::decision::WebhookWish;
+use crate::sentinel::decision::WebhookRequest;
 use crate::sentinel::drill::DrillCommand;
 use crate::sentinel::members::PeerCommand;
 use crate::sentinel::policy::PolicyCommand;
-use crate::sentinel::wish::Wish;
+use crate::sentinel::wish::FailoverRequest;
 
 impl Command {
     /// Encodes the command as arguments for forwarding to the leader.
     pub fn words(&self) -> Vec<Vec<u8>> {
-        let mut words: Vec<String> = Vec::new();
+        let mut args: Vec<String> = Vec::new();
         match self {
             Command::Monitor { name, address, quorum } => {
-                words.extend(["MONITOR".into(), name.clone(), address.to_string(), quorum.to_string()]);
+                args.extend(["MONITOR".into(), name.clone(), address.to_string(), quorum.to_string()]);
             }
             Command::Set { name, options } => {
-                words.extend(["SET".into(), name.clone()]);
-                words.extend(options.iter().flat_map(|(name, value)| [name.clone(), value.clone()]));
+                args.extend(["SET".into(), name.clone()]);
+                args.extend(options.iter().flat_map(|(name, value)| [name.clone(), value.clone()]));
             }
-            Command::Remove { name } => words.extend(["REMOVE".into(), name.clone()]),
+            Command::Remove { name } => args.extend(["REMOVE".into(), name.clone()]),
             Command::Failover { name, wish } => {
-                words.extend(["FAILOVER".into(), name.clone()]);
-                words.extend(wish.words());
+                args.extend(["FAILOVER".into(), name.clone()]);
+                args.extend(wish.words());
             }
-            Command::Reset { pattern } => words.extend(["RESET".into(), pattern.clone()]),
+            Command::Reset { pattern } => args.extend(["RESET".into(), pattern.clone()]),
             Command::Configure { options } => {
-                words.push("CONFIGURE".into());
-                words.extend(options.iter().flat_map(|(name, value)| [name.clone(), value.clone()]));
+                args.push("CONFIGURE".into());
+                args.extend(options.iter().flat_map(|(name, value)| [name.clone(), value.clone()]));
             }
             Command::Own { node, options, address } => {
                 let address = address.as_ref().map_or_else(|| "-".to_owned(), Address::to_string);
-                words.extend(["OWN".to_owned(), node.to_string(), address]);
-                words.extend(options.iter().flat_map(|(name, value)| [name.clone(), value.clone()]));
+                args.extend(["OWN".to_owned(), node.to_string(), address]);
+                args.extend(options.iter().flat_map(|(name, value)| [name.clone(), value.clone()]));
             }
-            Command::Policy(command) => words.extend(command.words()),
+            Command::Policy(command) => args.extend(command.words()),
             Command::Webhook { name, wish } => {
-                words.extend(["WEBHOOKS".into()]);
-                words.extend(webhook_words(name, *wish));
+                args.extend(["WEBHOOKS".into()]);
+                args.extend(webhook_args(name, *wish));
             }
             Command::Drill(command) => {
-                words.push("DRILL".into());
-                words.extend(command.words());
+                args.push("DRILL".into());
+                args.extend(command.words());
             }
             Command::Peer(command) => {
-                words.push("PEER".into());
-                words.extend(command.words());
+                args.push("PEER".into());
+                args.extend(command.words());
             }
         }
-        words.into_iter().map(String::into_bytes).collect()
+        args.into_iter().map(String::into_bytes).collect()
     }
 
     /// Parses the output of `words`. Returns `None` for unknown commands, which a peer of another version may
     /// send.
-    pub fn parse(words: &[Vec<u8>]) -> Option<Self> {
-        let words: Option<Vec<&str>> = words.iter().map(|word| std::str::from_utf8(word).ok()).collect();
-        Some(match words?.as_slice() {
+    pub fn parse(args: &[Vec<u8>]) -> Option<Self> {
+        let args: Option<Vec<&str>> = args.iter().map(|word| std::str::from_utf8(word).ok()).collect();
+        Some(match args?.as_slice() {
             ["MONITOR", name, address, quorum] => Command::Monitor {
                 name: (*name).to_owned(),
                 address: address.parse().ok()?,
@@ -73,7 +73,7 @@ impl Command {
             ["REMOVE", name] => Command::Remove { name: (*name).to_owned() },
             ["FAILOVER", name, options @ ..] => {
                 let options: Vec<&[u8]> = options.iter().map(|word| word.as_bytes()).collect();
-                Command::Failover { name: (*name).to_owned(), wish: Wish::parse(&options).ok()? }
+                Command::Failover { name: (*name).to_owned(), wish: FailoverRequest::parse(&options).ok()? }
             }
             ["CONFIGURE", options @ ..] if options.len() % 2 == 0 => Command::Configure {
                 options: options.chunks(2).map(|pair| (pair[0].to_owned(), pair[1].to_owned())).collect(),
@@ -83,10 +83,10 @@ impl Command {
                 options: options.chunks(2).map(|pair| (pair[0].to_owned(), pair[1].to_owned())).collect(),
                 address: if *address == "-" { None } else { Some(address.parse().ok()?) },
             },
-            ["DRILL", words @ ..] => Command::Drill(DrillCommand::parse(words)?),
-            ["PEER", words @ ..] => Command::Peer(PeerCommand::parse(words)?),
+            ["DRILL", args @ ..] => Command::Drill(DrillCommand::parse(args)?),
+            ["PEER", args @ ..] => Command::Peer(PeerCommand::parse(args)?),
             ["RESET", pattern] => Command::Reset { pattern: (*pattern).to_owned() },
-            ["WEBHOOKS", words @ ..] => webhook(words)?,
+            ["WEBHOOKS", args @ ..] => webhook(args)?,
             other => Command::Policy(PolicyCommand::parse(other)?),
         })
     }
@@ -94,12 +94,12 @@ impl Command {
     /// Parses a client's arguments, starting with `SENTINEL`. `api` has already validated them and reported
     /// errors.
     pub fn from_client(argv: &[&[u8]]) -> Option<Self> {
-        let words: Option<Vec<&str>> = argv.iter().map(|word| std::str::from_utf8(word).ok()).collect();
-        let words = words?;
-        let subcommand = words.get(1)?.to_ascii_uppercase();
+        let args: Option<Vec<&str>> = argv.iter().map(|word| std::str::from_utf8(word).ok()).collect();
+        let args = args?;
+        let subcommand = args.get(1)?.to_ascii_uppercase();
         let address =
             |host: &str, port: &str| Address::new(host, port.parse().ok()?).to_string().parse().ok();
-        Some(match (subcommand.as_str(), &words[2..]) {
+        Some(match (subcommand.as_str(), &args[2..]) {
             ("MONITOR", [name, host, port, quorum]) => Command::Monitor {
                 name: (*name).to_owned(),
                 address: address(host, port)?,
@@ -109,49 +109,49 @@ impl Command {
                 name: (*name).to_owned(),
                 options: options.chunks(2).map(|pair| (pair[0].to_owned(), pair[1].to_owned())).collect(),
             },
-            ("DRILL", words) => Command::Drill(DrillCommand::from_client(words).ok()?),
+            ("DRILL", args) => Command::Drill(DrillCommand::from_client(args).ok()?),
             ("REMOVE", [name]) => Command::Remove { name: (*name).to_owned() },
-            ("PEER", words) => Command::Peer(PeerCommand::parse(words)?),
+            ("PEER", args) => Command::Peer(PeerCommand::parse(args)?),
             ("RESET", [pattern]) => Command::Reset { pattern: (*pattern).to_owned() },
-            ("WEBHOOKS", words) => webhook(words)?,
+            ("WEBHOOKS", args) => webhook(args)?,
             ("FAILOVER", [name, ..]) => {
-                Command::Failover { name: (*name).to_owned(), wish: Wish::parse(&argv[3..]).ok()? }
+                Command::Failover { name: (*name).to_owned(), wish: FailoverRequest::parse(&argv[3..]).ok()? }
             }
-            _ => Command::Policy(PolicyCommand::from_client(&words[1..]).ok()?),
+            _ => Command::Policy(PolicyCommand::from_client(&args[1..]).ok()?),
         })
     }
 }
 
 /// `TEST name`, `ENABLE name`, `REPLAY name [FROM id]`.
-pub(in crate::sentinel) fn webhook(words: &[&str]) -> Option<Command> {
-    let (wish, name) = match words {
-        [verb, name] if verb.eq_ignore_ascii_case("TEST") => (WebhookWish::Test, name),
-        [verb, name] if verb.eq_ignore_ascii_case("ENABLE") => (WebhookWish::Enable, name),
-        [verb, name] if verb.eq_ignore_ascii_case("REPLAY") => (WebhookWish::Replay { from: None }, name),
+pub(in crate::sentinel) fn webhook(args: &[&str]) -> Option<Command> {
+    let (wish, name) = match args {
+        [verb, name] if verb.eq_ignore_ascii_case("TEST") => (WebhookRequest::Test, name),
+        [verb, name] if verb.eq_ignore_ascii_case("ENABLE") => (WebhookRequest::Enable, name),
+        [verb, name] if verb.eq_ignore_ascii_case("REPLAY") => (WebhookRequest::Replay { from: None }, name),
         [verb, name, from, id]
             if verb.eq_ignore_ascii_case("REPLAY") && from.eq_ignore_ascii_case("FROM") =>
         {
-            (WebhookWish::Replay { from: Some(id.parse().ok()?) }, name)
+            (WebhookRequest::Replay { from: Some(id.parse().ok()?) }, name)
         }
         _ => return None,
     };
     Some(Command::Webhook { name: (*name).to_owned(), wish })
 }
 
-fn webhook_words(name: &str, wish: WebhookWish) -> Vec<String> {
-    let mut words = vec![
+fn webhook_args(name: &str, wish: WebhookRequest) -> Vec<String> {
+    let mut args = vec![
         match wish {
-            WebhookWish::Test => "TEST",
-            WebhookWish::Enable => "ENABLE",
-            WebhookWish::Replay { .. } => "REPLAY",
+            WebhookRequest::Test => "TEST",
+            WebhookRequest::Enable => "ENABLE",
+            WebhookRequest::Replay { .. } => "REPLAY",
         }
         .to_owned(),
         name.to_owned(),
     ];
-    if let WebhookWish::Replay { from: Some(id) } = wish {
-        words.extend(["FROM".to_owned(), id.to_string()]);
+    if let WebhookRequest::Replay { from: Some(id) } = wish {
+        args.extend(["FROM".to_owned(), id.to_string()]);
     }
-    words
+    args
 }
 
 #[cfg(test)]
@@ -160,7 +160,7 @@ mod tests {
     use crate::sentinel::wish::Switchover;
 
     #[test]
-    fn words_read_back() {
+    fn commands_round_trip() {
         let address = Address::new("10.0.0.1", 6379);
         for command in [
             Command::Monitor { name: "m".into(), address: address.clone(), quorum: 2 },
@@ -168,16 +168,16 @@ mod tests {
             Command::Remove { name: "m".into() },
             Command::Failover {
                 name: "m".into(),
-                wish: Wish::Now(Switchover { to: Some(address.clone()), ..Switchover::default() }),
+                wish: FailoverRequest::Now(Switchover { to: Some(address.clone()), ..Switchover::default() }),
             },
             Command::Failover {
                 name: "m".into(),
-                wish: Wish::At {
+                wish: FailoverRequest::At {
                     at_ms: 1_800_000_000_500,
                     how: Switchover { to: Some(address), ..Switchover::default() },
                 },
             },
-            Command::Failover { name: "m".into(), wish: Wish::Cancel },
+            Command::Failover { name: "m".into(), wish: FailoverRequest::Cancel },
             Command::Reset { pattern: "*".into() },
             Command::Configure { options: vec![("ping-period".into(), "70".into())] },
             Command::Own {
@@ -190,8 +190,8 @@ mod tests {
                 options: vec![("announce-hostnames".into(), "no".into())],
                 address: None,
             },
-            Command::Webhook { name: "ops".into(), wish: WebhookWish::Test },
-            Command::Webhook { name: "ops".into(), wish: WebhookWish::Replay { from: Some(7) } },
+            Command::Webhook { name: "ops".into(), wish: WebhookRequest::Test },
+            Command::Webhook { name: "ops".into(), wish: WebhookRequest::Replay { from: Some(7) } },
         ] {
             assert_eq!(Command::parse(&command.words()), Some(command));
         }
@@ -201,7 +201,7 @@ mod tests {
             Command::from_client(&typed),
             Some(Command::Failover {
                 name: "m".into(),
-                wish: Wish::Now(Switchover { to, force: true, ..Switchover::default() })
+                wish: FailoverRequest::Now(Switchover { to, force: true, ..Switchover::default() })
             })
         );
         assert_eq!(Command::parse(&[b"DANCE".to_vec()]), None);

@@ -18,7 +18,7 @@ pub struct Entry {
 pub const ENTRY_BYTES_MAX: usize = crate::consensus::MAX_PROPOSAL;
 const VERSION: u8 = 1;
 /// Bytes of context shown before the position of a parse error.
-const SHOWN: usize = 80;
+const ERROR_CONTEXT_BYTES: usize = 80;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadEntry {
@@ -52,7 +52,7 @@ impl Entry {
                 // Byte 0 is the version and the JSON is a single line, so columns equal byte offsets.
                 let before = bytes.get(1..=error.column()).unwrap_or_default();
                 let near =
-                    String::from_utf8_lossy(&before[before.len().saturating_sub(SHOWN)..]).into_owned();
+                    String::from_utf8_lossy(&before[before.len().saturating_sub(ERROR_CONTEXT_BYTES)..]).into_owned();
                 Err(BadEntry::Unreadable { why: error.to_string(), near })
             }
         }
@@ -79,7 +79,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn entries_read_back_and_strange_ones_are_named() {
+    fn entries_round_trip_and_invalid_ones_are_rejected() {
         let entry = Entry {
             at_ms: 1,
             by: 2,
@@ -113,7 +113,7 @@ mod tests {
 
     /// An unparsable entry in the log would crash every sentinel on every start.
     #[test]
-    fn what_nobody_could_read_back_is_no_entry() {
+    fn unparsable_entry_is_not_encoded() {
         let decisions = vec![Decision::AddReplica { group: "m".into(), address: Address::new("-", 0) }];
         let refused = Entry { at_ms: 1, by: 2, decisions }.encode().unwrap_err();
         assert!(matches!(refused, BadEntry::Unreadable { .. }));

@@ -91,7 +91,7 @@ mod tests {
 
     /// Code that waits for the end of a failover relies on these events.
     #[test]
-    fn every_way_to_give_up_is_told_as_one() {
+    fn every_abort_event_ends_the_attempt() {
         for kind in AbortKind::ALL {
             assert!(kind.event().ends_attempt(), "{kind:?}");
         }

@@ -22,25 +22,25 @@ pub enum DrillCommand {
 }
 
 /// The error reply for invalid arguments.
-type Mistake = String;
+type ParseError = String;
 
 impl DrillCommand {
     /// Encodes the arguments that follow DRILL, for forwarding to the leader.
     pub fn words(&self) -> Vec<String> {
         match self {
             DrillCommand::Start { group, scenario, slo_gap_ms, cool_down_s, go_back, dry_run } => {
-                let mut words = vec!["START".to_owned(), group.clone(), scenario.name().to_owned()];
+                let mut args = vec!["START".to_owned(), group.clone(), scenario.name().to_owned()];
                 if let Some(slo) = slo_gap_ms {
-                    words.extend(["SLO-GAP-MS".to_owned(), slo.to_string()]);
+                    args.extend(["SLO-GAP-MS".to_owned(), slo.to_string()]);
                 }
-                words.extend(["COOL-DOWN-SECONDS".to_owned(), cool_down_s.to_string()]);
+                args.extend(["COOL-DOWN-SECONDS".to_owned(), cool_down_s.to_string()]);
                 if !go_back {
-                    words.push("STAY".to_owned());
+                    args.push("STAY".to_owned());
                 }
                 if *dry_run {
-                    words.push("DRYRUN".to_owned());
+                    args.push("DRYRUN".to_owned());
                 }
-                words
+                args
             }
             DrillCommand::Abort => vec!["ABORT".to_owned()],
             DrillCommand::End { card } => {
@@ -51,20 +51,20 @@ impl DrillCommand {
     }
 
     /// Parses the output of `words`.
-    pub fn parse(words: &[&str]) -> Option<Self> {
-        match words {
+    pub fn parse(args: &[&str]) -> Option<Self> {
+        match args {
             ["END", card] => Some(DrillCommand::End { card: serde_json::from_str(card).ok()? }),
-            words => Self::from_client(words).ok(),
+            args => Self::from_client(args).ok(),
         }
     }
 
     /// `START group scenario [SLO-GAP-MS n] [COOL-DOWN-SECONDS n] [STAY] [DRYRUN]` or `ABORT`.
-    pub fn from_client(words: &[&str]) -> Result<Self, Mistake> {
+    pub fn from_client(args: &[&str]) -> Result<Self, ParseError> {
         let shape = "ERR expected START <group> <scenario> [SLO-GAP-MS <ms>] [COOL-DOWN-SECONDS <s>] [STAY] [DRYRUN], ABORT, STATUS, LIST or REPORT <id>";
-        match words {
+        match args {
             [verb] if verb.eq_ignore_ascii_case("ABORT") => Ok(DrillCommand::Abort),
             [verb, group, scenario, options @ ..] if verb.eq_ignore_ascii_case("START") => {
-                let scenario = live(scenario)?;
+                let scenario = parse_live_scenario(scenario)?;
                 let (mut slo_gap_ms, mut cool_down_s) = (None, cool_down_seconds());
                 let (mut go_back, mut dry_run) = (true, false);
                 let mut rest = options;
@@ -99,7 +99,7 @@ impl DrillCommand {
     }
 }
 
-fn live(name: &str) -> Result<Scenario, Mistake> {
+fn parse_live_scenario(name: &str) -> Result<Scenario, ParseError> {
     let names: Vec<&str> = SCENARIOS.iter().filter(|row| row.live).map(|row| row.name).collect();
     match Scenario::parse(name) {
         Some(scenario) if scenario.row().live => Ok(scenario),
@@ -118,11 +118,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_read_back_and_mistakes_are_named() {
+    fn commands_round_trip_and_errors_are_specific() {
         let start = DrillCommand::from_client(&["start", "m", "KILL", "slo-gap-ms", "900", "STAY"]).unwrap();
-        let words = start.words();
-        let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        assert_eq!(DrillCommand::parse(&words), Some(start));
+        let args = start.words();
+        let args: Vec<&str> = args.iter().map(String::as_str).collect();
+        assert_eq!(DrillCommand::parse(&args), Some(start));
         assert_eq!(DrillCommand::parse(&["ABORT"]), Some(DrillCommand::Abort));
         for (bad, says) in [
             (vec!["START", "m", "isolate"], "hosts"),

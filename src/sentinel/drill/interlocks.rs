@@ -10,7 +10,7 @@ use crate::stdx::time::{Duration, Now};
 
 /// A request to start a drill.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Wish<'a> {
+pub(super) struct DrillRequest<'a> {
     pub group: &'a str,
     pub scenario: Scenario,
     pub cool_down: Duration,
@@ -18,14 +18,14 @@ pub(super) struct Wish<'a> {
 
 impl Sentinel {
     /// Returns every reason why the drill must not start, or an empty list. Called on the leader.
-    pub(super) fn against_drill(&self, now: Now, wish: Wish<'_>) -> Vec<String> {
-        let mut against = Vec::new();
-        let mut refuse = |text: String| against.push(text);
+    pub(super) fn drill_blockers(&self, now: Now, request: DrillRequest<'_>) -> Vec<String> {
+        let mut blockers = Vec::new();
+        let mut refuse = |text: String| blockers.push(text);
         let wall = now.wall.as_millis();
-        let Some(group) = self.ledger.group(wish.group) else {
-            return vec![format!("no group is named '{}'", wish.group)];
+        let Some(group) = self.ledger.group(request.group) else {
+            return vec![format!("no group is named '{}'", request.group)];
         };
-        if !self.is_fresh(now.mono) || !self.in_office() {
+        if !self.is_fresh(now.mono) || !self.is_active_leader() {
             refuse("the leader is not in touch with the majority; wait until it is".to_owned());
         }
         if let Some(running) = &self.ledger.drills.running {
@@ -45,7 +45,7 @@ impl Sentinel {
         if !away.is_empty() {
             refuse(format!("sentinel {} is away, and a drill wants all of them", away.join(", ")));
         }
-        let situation = self.groups.get(wish.group).map(|own| own.situation.clone()).unwrap_or_default();
+        let situation = self.groups.get(request.group).map(|own| own.situation.clone()).unwrap_or_default();
         if situation != Situation::Ok {
             refuse(format!("the group is not well: {}", situation.sentence()));
         }
@@ -80,43 +80,43 @@ impl Sentinel {
         {
             refuse(format!("no replica could be promoted: {}", short.explain()));
         }
-        if wish.scenario != Scenario::Planned && !group.bundled {
+        if request.scenario != Scenario::Planned && !group.bundled {
             refuse(format!(
                 "'{}' can only be done to bundled servers without access to their hosts; for stock servers: planned",
-                wish.scenario.name()
+                request.scenario.name()
             ));
         }
         let rested = |since: Option<u64>| {
-            since.is_none_or(|at| wall.saturating_sub(at) >= wish.cool_down.as_millis() as u64)
+            since.is_none_or(|at| wall.saturating_sub(at) >= request.cool_down.as_millis() as u64)
         };
         if !rested(group.last_switch_ms) {
             refuse(format!(
                 "the group failed over less than {} s ago (the cool-down)",
-                wish.cool_down.as_secs()
+                request.cool_down.as_secs()
             ));
         }
         let last_drill = Some(self.ledger.drills.last_ended_ms).filter(|at| *at > 0);
         if !rested(last_drill) {
             refuse(format!(
                 "the last drill ended less than {} s ago (the cool-down)",
-                wish.cool_down.as_secs()
+                request.cool_down.as_secs()
             ));
         }
         let windows: Vec<&DrillConfig> = self
             .config
             .drills
             .iter()
-            .filter(|drill| drill.group == wish.group && drill.window.is_some())
+            .filter(|drill| drill.group == request.group && drill.window.is_some())
             .collect();
         if !windows.is_empty() && !windows.iter().any(|drill| drill.window_allows(wall)) {
             let texts: Vec<&str> = windows.iter().filter_map(|drill| drill.window.as_deref()).collect();
             refuse(format!("it is outside the windows for drills of this group ({} UTC)", texts.join(", ")));
         }
-        if let Some(trouble) =
-            self.rehearsal_of(now.mono, wish.group).and_then(|known| known.trouble.as_ref())
+        if let Some(error) =
+            self.preflight_result(now.mono, request.group).and_then(|known| known.error.as_ref())
         {
-            refuse(trouble.clone());
+            refuse(error.clone());
         }
-        against
+        blockers
     }
 }

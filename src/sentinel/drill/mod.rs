@@ -11,7 +11,7 @@ mod rehearsal;
 mod schedule;
 
 pub use command::DrillCommand;
-pub(super) use rehearsal::Rehearsal;
+pub(super) use rehearsal::Preflight;
 
 use crate::model::drill::{Scenario, Scorecard};
 use crate::model::{Address, NodeId};

@@ -1,8 +1,8 @@
 //! Drill lifecycle. The leader proposes drills, starts scheduled ones and closes abandoned ones. The sentinel
 //! that ran a drill resubmits its scorecard until it is committed.
 
-use super::interlocks::Wish;
-use super::rehearsal::VALID;
+use super::interlocks::DrillRequest;
+use super::rehearsal::PREFLIGHT_TTL;
 use super::schedule::due;
 use super::{Drill, DrillCommand, DrillDecision, LIMIT_MS, Plan};
 use crate::config::drills::DrillConfig;
@@ -13,7 +13,7 @@ use crate::sentinel::node::Sentinel;
 use crate::sentinel::{Action, PeerMessage};
 use crate::stdx::time::{Duration, Now};
 
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Sentinel {
     /// Returns the decisions to commit for a drill command, or the error reply.
@@ -25,9 +25,9 @@ impl Sentinel {
         match command {
             DrillCommand::Start { group, scenario, slo_gap_ms, cool_down_s, go_back, dry_run } => {
                 let cool_down = Duration::from_secs(*cool_down_s);
-                let against = self.against_drill(now, Wish { group, scenario: *scenario, cool_down });
-                if !against.is_empty() {
-                    return Err(format!("UNSAFE {}", against.join("; ")));
+                let blockers = self.drill_blockers(now, DrillRequest { group, scenario: *scenario, cool_down });
+                if !blockers.is_empty() {
+                    return Err(format!("UNSAFE {}", blockers.join("; ")));
                 }
                 if *dry_run {
                     return Ok(Vec::new());
@@ -87,21 +87,21 @@ impl Sentinel {
     /// Keeps the scorecard from the daemon until it is committed.
     pub(in crate::sentinel) fn drill_ended(&mut self, card: Box<Scorecard>) {
         self.drill_card = Some(card);
-        self.next_drill_look = crate::stdx::time::Instant::ZERO;
+        self.next_drill_check = crate::stdx::time::Instant::ZERO;
     }
 
-    pub(in crate::sentinel) fn look_after_drills(&mut self, now: Now, actions: &mut Vec<Action>) {
-        if now.mono < self.next_drill_look {
+    pub(in crate::sentinel) fn tick_drills(&mut self, now: Now, actions: &mut Vec<Action>) {
+        if now.mono < self.next_drill_check {
             return;
         }
-        self.next_drill_look = now.mono + LOOK_EVERY;
-        self.hand_in_card(now, actions);
-        if !self.in_office() {
+        self.next_drill_check = now.mono + CHECK_INTERVAL;
+        self.submit_scorecard(now, actions);
+        if !self.is_active_leader() {
             return;
         }
         if let Some(running) = &self.ledger.drills.running {
-            if let Some(reason) = self.is_orphan(running, now.wall.as_millis()) {
-                let card = Box::new(given_up(running, now.wall.as_millis(), reason));
+            if let Some(reason) = self.orphan_reason(running, now.wall.as_millis()) {
+                let card = Box::new(abandoned_scorecard(running, now.wall.as_millis(), reason));
                 // A failed proposal is retried at the next check.
                 let _ = self.propose(now, vec![Decision::Drill(DrillDecision::End { card })], actions);
             }
@@ -111,9 +111,9 @@ impl Sentinel {
             if let Some(due_ms) = due(&drill, &self.ledger.drills, now.wall.as_millis()) {
                 let decision = self.decide_due(now, &drill, due_ms);
                 let begins = matches!(decision, DrillDecision::Begin { .. });
-                if begins && self.rehearsal_of(now.mono, &drill.group).is_none() {
+                if begins && self.preflight_result(now.mono, &drill.group).is_none() {
                     // The preflight result triggers an earlier check.
-                    self.next_drill_look = now.mono + VALID;
+                    self.next_drill_check = now.mono + PREFLIGHT_TTL;
                     actions.push(Action::Rehearse { group: drill.group });
                     return;
                 }
@@ -134,12 +134,12 @@ impl Sentinel {
         // Validation rejects scenarios that cannot run on a live fleet.
         let Some(scenario) = drill.scenario() else { return skip("no such scenario".to_owned()) };
         let cool_down = Duration::from_secs(drill.cool_down_seconds);
-        let mut against = self.against_drill(now, Wish { group: &drill.group, scenario, cool_down });
+        let mut blockers = self.drill_blockers(now, DrillRequest { group: &drill.group, scenario, cool_down });
         if !drill.window_allows(now.wall.as_millis()) {
-            against.push(format!("outside its window {}", drill.window.as_deref().unwrap_or("")));
+            blockers.push(format!("outside its window {}", drill.window.as_deref().unwrap_or("")));
         }
-        if !against.is_empty() {
-            return skip(against.join("; "));
+        if !blockers.is_empty() {
+            return skip(blockers.join("; "));
         }
         let plan = Plan {
             name: drill.name.clone(),
@@ -154,21 +154,21 @@ impl Sentinel {
     }
 
     /// Returns the reason if the scorecard of this drill will never be submitted.
-    fn is_orphan(&self, running: &Drill, now_ms: u64) -> Option<&'static str> {
-        let life = self.ledger.voters.get(&running.plan.by).map(|voter| voter.run_id.as_str());
-        if life != Some(running.plan.run_id.as_str()) {
+    fn orphan_reason(&self, running: &Drill, now_ms: u64) -> Option<&'static str> {
+        let current_run_id = self.ledger.voters.get(&running.plan.by).map(|voter| voter.run_id.as_str());
+        if current_run_id != Some(running.plan.run_id.as_str()) {
             return Some("the sentinel that conducted it has restarted");
         }
         (now_ms.saturating_sub(running.started_ms) > LIMIT_MS).then_some("it took longer than 15 minutes")
     }
 
-    fn hand_in_card(&mut self, now: Now, actions: &mut Vec<Action>) {
+    fn submit_scorecard(&mut self, now: Now, actions: &mut Vec<Action>) {
         let Some(card) = self.drill_card.take() else { return };
         if self.ledger.drills.running.as_ref().is_none_or(|running| running.id != card.id) {
             return;
         }
         let leader = self.consensus.leader().filter(|id| *id != self.config.id);
-        if self.in_office() {
+        if self.is_active_leader() {
             let decision = Decision::Drill(DrillDecision::End { card: card.clone() });
             let _ = self.propose(now, vec![decision], actions);
         } else if let Some(to) = leader {
@@ -226,7 +226,7 @@ impl Sentinel {
 }
 
 /// The scorecard for an abandoned drill.
-fn given_up(drill: &Drill, now_ms: u64, reason: &str) -> Scorecard {
+fn abandoned_scorecard(drill: &Drill, now_ms: u64, reason: &str) -> Scorecard {
     Scorecard {
         name: drill.plan.name.clone(),
         live: true,

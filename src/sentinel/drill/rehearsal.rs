@@ -3,20 +3,20 @@
 //! and requests wait for the result.
 
 use super::DrillCommand;
-use super::interlocks::Wish;
+use super::interlocks::DrillRequest;
 use crate::sentinel::Action;
 use crate::sentinel::command::Command;
-use crate::sentinel::node::{Asker, Sentinel};
+use crate::sentinel::node::{ReplyTo, Sentinel};
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeMap;
 
 /// How long a result stays valid, and the longest wait for one.
-pub(super) const VALID: Duration = Duration::from_secs(5);
+pub(super) const PREFLIGHT_TTL: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
-pub(in crate::sentinel) struct Rehearsal {
+pub(in crate::sentinel) struct Preflight {
     /// Requests that wait for the result, by group.
-    waiting: BTreeMap<String, Vec<(Asker, DrillCommand)>>,
+    waiting: BTreeMap<String, Vec<(ReplyTo, DrillCommand)>>,
     /// The latest result.
     outcome: Option<Outcome>,
 }
@@ -25,50 +25,50 @@ pub(in crate::sentinel) struct Rehearsal {
 pub(super) struct Outcome {
     group: String,
     at: Instant,
-    pub(super) trouble: Option<String>,
+    pub(super) error: Option<String>,
 }
 
 impl Sentinel {
     /// The group's preflight result, if it is still valid.
-    pub(super) fn rehearsal_of(&self, now: Instant, group: &str) -> Option<&Outcome> {
-        self.rehearsal.outcome.as_ref().filter(|known| known.group == group && now.since(known.at) < VALID)
+    pub(super) fn preflight_result(&self, now: Instant, group: &str) -> Option<&Outcome> {
+        self.drill_preflight.outcome.as_ref().filter(|known| known.group == group && now.since(known.at) < PREFLIGHT_TTL)
     }
 
     /// Queues the request and starts a preflight check if the drill could otherwise start and no valid result
     /// exists. Returns whether the request was queued.
-    pub(in crate::sentinel) fn rehearses_first(
+    pub(in crate::sentinel) fn defer_for_preflight(
         &mut self,
         now: Now,
-        asker: Asker,
+        reply_to: ReplyTo,
         command: &DrillCommand,
         actions: &mut Vec<Action>,
     ) -> bool {
         let DrillCommand::Start { group, scenario, cool_down_s, .. } = command else { return false };
-        let wish = Wish { group, scenario: *scenario, cool_down: Duration::from_secs(*cool_down_s) };
-        if self.rehearsal_of(now.mono, group).is_some() || !self.against_drill(now, wish).is_empty() {
+        let request = DrillRequest { group, scenario: *scenario, cool_down: Duration::from_secs(*cool_down_s) };
+        if self.preflight_result(now.mono, group).is_some() || !self.drill_blockers(now, request).is_empty() {
             return false;
         }
-        let waiting = self.rehearsal.waiting.entry(group.clone()).or_default();
+        let waiting = self.drill_preflight.waiting.entry(group.clone()).or_default();
         if waiting.is_empty() {
             actions.push(Action::Rehearse { group: group.clone() });
         }
-        waiting.push((asker, command.clone()));
+        waiting.push((reply_to, command.clone()));
         true
     }
 
     /// Records a preflight result, then processes waiting requests and triggers a check of the schedules.
-    pub(in crate::sentinel) fn rehearsed(
+    pub(in crate::sentinel) fn on_preflight_result(
         &mut self,
         now: Now,
         group: String,
-        trouble: Option<String>,
+        error: Option<String>,
         actions: &mut Vec<Action>,
     ) {
-        let waiting = self.rehearsal.waiting.remove(&group).unwrap_or_default();
-        self.rehearsal.outcome = Some(Outcome { group, at: now.mono, trouble });
-        self.next_drill_look = now.mono;
-        for (asker, command) in waiting {
-            self.take(now, asker, Command::Drill(command), actions);
+        let waiting = self.drill_preflight.waiting.remove(&group).unwrap_or_default();
+        self.drill_preflight.outcome = Some(Outcome { group, at: now.mono, error });
+        self.next_drill_check = now.mono;
+        for (reply_to, command) in waiting {
+            self.submit_command(now, reply_to, Command::Drill(command), actions);
         }
     }
 }

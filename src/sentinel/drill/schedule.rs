@@ -32,7 +32,7 @@ mod tests {
     const MIDNIGHT: u64 = 1_795_305_600_000;
 
     #[test]
-    fn a_moment_is_decided_once_and_a_missed_one_is_let_go() {
+    fn due_time_is_handled_once_and_missed_one_is_skipped() {
         let hourly = drill("0 * * * *");
         let mut drills = Drills::default();
         assert_eq!(due(&hourly, &drills, MIDNIGHT - 1), None);
@@ -45,7 +45,7 @@ mod tests {
     }
 
     #[test]
-    fn of_many_that_came_due_one_is_run() {
+    fn only_latest_due_time_is_run() {
         let often = drill("*/10 * * * * *");
         assert_eq!(due(&often, &Drills::default(), MIDNIGHT + 31_000), Some(MIDNIGHT + 30_000));
     }

@@ -3,7 +3,7 @@
 //! Missing or unrecognized fields are treated as unknown. This module makes no health decisions.
 
 use super::bundled::bundled;
-use super::{Facts, LISTED_MAX, Listed, Role};
+use super::{InstanceInfo, LISTED_MAX, ListedReplica, Role};
 use crate::model::info::Info;
 use crate::model::{Address, ReplId, RunId};
 use crate::stdx::time::{Duration, Instant};
@@ -15,7 +15,7 @@ const SECTIONS_BUNDLED: &[&str] = &["server", "persistence", "replication", "key
 /// An empty snapshot has 74 to 89 bytes, and SELECT with the shortest write adds more than 40.
 const AOF_WITH_A_KEY_BYTES_MIN: u64 = 110;
 
-impl Facts {
+impl InstanceInfo {
     /// `None` if the text has no data server role.
     pub fn read(text: &str, asked_at: Instant, generation: u64) -> Option<Self> {
         let info = Info::parse(text);
@@ -51,7 +51,7 @@ impl Facts {
         };
         let listed = listed(&info);
         let replica_lags = listed.iter().filter(|(replica, _)| replica.online).map(|(_, lag)| *lag).collect();
-        Some(Facts {
+        Some(InstanceInfo {
             asked_at,
             generation,
             run_id: info.get("run_id").and_then(RunId::parse),
@@ -79,13 +79,13 @@ impl Facts {
             replica_lags,
             keys,
             forgets_history: info.get("aof_enabled") == Some("1")
-                || info.get("redis_version").is_some_and(old),
+                || info.get("redis_version").is_some_and(is_before_redis_7),
             untouched: info.number("rdb_changes_since_last_save") == Some(0)
                 && info.number("rdb_saves") == Some(0),
             began_empty: by_itself.then(|| began_empty(&info, keys, bundled.is_some())).flatten(),
             connected_clients: info.offset("connected_clients"),
             takes_sections: bundled.is_some()
-                || info.get("redis_version").is_some_and(|version| !old(version)),
+                || info.get("redis_version").is_some_and(|version| !is_before_redis_7(version)),
             bundled,
         })
     }
@@ -105,7 +105,7 @@ fn has_no_stream(info: &Info<'_>) -> bool {
 }
 
 /// Each replica with its lag in seconds, from `slave0:ip=10.0.0.2,port=6379,state=online,offset=1,lag=0`.
-fn listed(info: &Info<'_>) -> Vec<(Listed, u64)> {
+fn listed(info: &Info<'_>) -> Vec<(ListedReplica, u64)> {
     let line = |(name, value): (&str, &str)| {
         let number = name.strip_prefix("slave")?;
         if number.is_empty() || !number.bytes().all(|b| b.is_ascii_digit()) {
@@ -120,7 +120,7 @@ fn listed(info: &Info<'_>) -> Vec<(Listed, u64)> {
         let address = format!("{}:{}", bracketed(field("ip")?), field("port")?).parse().ok()?;
         let state = field("state");
         let lag = field("lag").and_then(|lag| lag.parse().ok()).unwrap_or(0);
-        Some((Listed { address, online: state == Some("online"), awaiting: state == Some("awaiting") }, lag))
+        Some((ListedReplica { address, online: state == Some("online"), awaiting: state == Some("awaiting") }, lag))
     };
     info.fields().filter_map(line).take(LISTED_MAX).collect()
 }
@@ -153,7 +153,7 @@ fn began_empty(info: &Info<'_>, keys: u64, is_bundled: bool) -> Option<Duration>
     info.offset("uptime_in_seconds").filter(|_| nothing_read).map(Duration::from_secs)
 }
 
-fn old(version: &str) -> bool {
+fn is_before_redis_7(version: &str) -> bool {
     version.split('.').next().and_then(|major| major.parse::<u64>().ok()).is_some_and(|major| major < 7)
 }
 

@@ -2,12 +2,12 @@
 //! master now replicates from another master. The fleet adopts that change. A new selection could promote a
 //! replica that missed the writes since, and overwrite the live master with it.
 
-use crate::model::incident::bytes_of;
+use crate::model::incident::format_byte_count;
 use crate::model::{Address, Offset, ReplId, RunId};
-use crate::sentinel::facts::Facts;
+use crate::sentinel::facts::InstanceInfo;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::registry::{Instance, Registry};
-use crate::sentinel::successor::Frozen;
+use crate::sentinel::successor::FrozenReplica;
 
 #[derive(Debug)]
 pub(in crate::sentinel) enum Change {
@@ -35,7 +35,7 @@ pub(in crate::sentinel) fn change(group: &Group, registry: &Registry) -> Option<
     let current = |address: &Address| registry.get(address).and_then(Instance::current);
     let old = current(&group.master).filter(|old| !group.bundled && old.run_id == group.run_id)?;
     let followed = old.master.as_ref()?;
-    let is_followed = |address: &Address, facts: &Facts| {
+    let is_followed = |address: &Address, facts: &InstanceInfo| {
         let same_stream = old.link_up && old.history == facts.history;
         facts.is_master()
             && !facts.loading
@@ -53,12 +53,12 @@ pub(in crate::sentinel) fn change(group: &Group, registry: &Registry) -> Option<
     if fork.is_none() && !was_in_sync {
         return None;
     }
-    let copies = || group.instances().filter_map(|at| Some((at, Frozen::from_facts(current(at)?)?)));
+    let copies = || group.instances().filter_map(|at| Some((at, FrozenReplica::from_facts(current(at)?)?)));
     let ahead = copies().filter(|(_, copy)| copy.history != facts.history).find_map(|(at, copy)| {
         let held = copy.holds(group)?;
         match fork {
             Some(fork) => {
-                (held > fork).then(|| format!("{at} holds {} that {address} lacks", bytes_of(held - fork)))
+                (held > fork).then(|| format!("{at} holds {} that {address} lacks", format_byte_count(held - fork)))
             }
             None => Some(format!("what {at} holds cannot be compared with {address}")),
         }

@@ -1,14 +1,14 @@
 //! Stops replication before a successor is selected: the old master stops taking writes and the replicas are
 //! frozen. Records their state for the selection.
 
-use super::Conduct;
+use super::FailoverAttempt;
 use crate::model::Address;
 use crate::sentinel::decision::{AbortKind, Cause};
 use crate::sentinel::lead::Work;
 use crate::sentinel::ledger::Failover;
 use crate::sentinel::registry::Instance;
 use crate::sentinel::request::Request;
-use crate::sentinel::successor::Frozen;
+use crate::sentinel::successor::FrozenReplica;
 use crate::stdx::time::Duration;
 
 /// How long a planned handover waits for a replica to catch up.
@@ -17,17 +17,17 @@ const HANDOVER_LIMIT: Duration = Duration::from_secs(2);
 impl Work<'_> {
     /// In a planned failover, stops writes on the master and waits for a replica to catch up. Returns true
     /// when the replicas can be frozen.
-    pub(super) fn handed_over(&mut self, failover: &Failover, conduct: &mut Conduct) -> bool {
+    pub(super) fn await_handover(&mut self, failover: &Failover, attempt: &mut FailoverAttempt) -> bool {
         let address = self.group.master.clone();
         let able = self.can_hand_over();
-        let waited = self.now.since(conduct.since);
-        let limit = conduct.timeout(HANDOVER_LIMIT, 8);
-        if conduct.handed_over.is_none() {
+        let waited = self.now.since(attempt.since);
+        let limit = attempt.timeout(HANDOVER_LIMIT, 8);
+        if attempt.stopped_master.is_none() {
             if !able {
                 // No master can hand over: continue as an unplanned failover, under the same promotion rule.
                 return true;
             }
-            if self.due(conduct, &address) {
+            if self.should_send(attempt, &address) {
                 if self.group.bundled {
                     let request = Request::Fence {
                         group: self.group.name.clone(),
@@ -35,21 +35,21 @@ impl Work<'_> {
                     };
                     self.send(&address, request);
                 } else {
-                    conduct.paused_at.get_or_insert(self.now);
+                    attempt.paused_at.get_or_insert(self.now);
                     self.send(&address, Request::PauseWrites { ms: 2 * limit.as_millis() as u64 });
-                    self.ask(&address);
+                    self.request_info(&address);
                 }
             }
-            if let Some(at) = conduct.paused_at {
+            if let Some(at) = attempt.paused_at {
                 let facts = self.registry.get(&address).and_then(|m| m.since(at));
-                conduct.handed_over = facts.and_then(Frozen::from_facts);
+                attempt.stopped_master = facts.and_then(FrozenReplica::from_facts);
             }
         }
-        let Some(handed) = &conduct.handed_over else {
+        let Some(handed) = &attempt.stopped_master else {
             if waited > limit && failover.cause == Cause::Manual {
                 self.abort(
                     failover,
-                    conduct,
+                    attempt,
                     AbortKind::NoGoodReplica,
                     "the master did not stop taking writes in time",
                 );
@@ -61,14 +61,14 @@ impl Work<'_> {
             Some(target) => vec![target.clone()],
             None => self.group.replicas.iter().cloned().collect(),
         };
-        let mut caught_up = conduct.frozen.values().any(|frozen| frozen.offset >= goal);
+        let mut caught_up = attempt.frozen.values().any(|frozen| frozen.offset >= goal);
         for candidate in &candidates {
             let Some(replica) = self.registry.get(candidate) else { continue };
             let holds =
                 replica.current().is_some_and(|f| f.offset >= goal && f.history == self.group.history);
             caught_up |= holds;
             if !holds && !replica.awaits(|request| *request == Request::Info) {
-                self.ask(candidate);
+                self.request_info(candidate);
             }
         }
         if caught_up {
@@ -80,7 +80,7 @@ impl Work<'_> {
             }
             self.abort(
                 failover,
-                conduct,
+                attempt,
                 AbortKind::NoGoodReplica,
                 format!("no replica caught up with offset {goal} in time"),
             );
@@ -89,56 +89,56 @@ impl Work<'_> {
     }
 
     /// Reads the state of a restarted master, which may hold the only copy of the data.
-    pub(super) fn ask_restarted_master(&mut self, conduct: &mut Conduct) {
+    pub(super) fn read_restarted_master(&mut self, attempt: &mut FailoverAttempt) {
         let address = self.group.master.clone();
         let Some(facts) = self.registry.get(&address).and_then(Instance::current) else { return };
         if facts.bundled.is_none() {
             // A server that is syncing or loading holds neither its old data nor the new data.
             let whole = !facts.syncing && !facts.loading;
-            conduct.handed_over = Frozen::from_facts(facts).filter(|_| whole);
-        } else if conduct.handed_over.is_none() && self.due(conduct, &address) {
+            attempt.stopped_master = FrozenReplica::from_facts(facts).filter(|_| whole);
+        } else if attempt.stopped_master.is_none() && self.should_send(attempt, &address) {
             self.send(
                 &address,
-                Request::Fence { group: self.group.name.clone(), epoch: self.acting_epoch(conduct.epoch) },
+                Request::Fence { group: self.group.name.clone(), epoch: self.acting_epoch(attempt.epoch) },
             );
         }
     }
 
-    pub(super) fn freeze(&mut self, conduct: &mut Conduct) {
+    pub(super) fn freeze(&mut self, attempt: &mut FailoverAttempt) {
         for address in self.group.replicas.clone() {
             let Some(facts) = self.registry.get(&address).and_then(Instance::current) else { continue };
             // A replica that restarted after it was frozen is frozen again.
-            if conduct.frozen.get(&address).is_some_and(|f| Some(&f.run_id) == facts.run_id.as_ref()) {
+            if attempt.frozen.get(&address).is_some_and(|f| Some(&f.run_id) == facts.run_id.as_ref()) {
                 continue;
             }
-            conduct.frozen.remove(&address);
+            attempt.frozen.remove(&address);
             // A foreign server is sent no commands, but counts as read.
             if self.is_foreign(&address) {
-                conduct.frozen.extend(Frozen::from_facts(facts).map(|frozen| (address.clone(), frozen)));
+                attempt.frozen.extend(FrozenReplica::from_facts(facts).map(|frozen| (address.clone(), frozen)));
                 continue;
             }
             if facts.bundled.is_some() {
-                if self.due(conduct, &address) {
+                if self.should_send(attempt, &address) {
                     let request = Request::Fence {
                         group: self.group.name.clone(),
-                        epoch: self.acting_epoch(conduct.epoch),
+                        epoch: self.acting_epoch(attempt.epoch),
                     };
                     self.send(&address, request);
                 }
                 continue;
             }
-            let still = Request::frozen_master();
-            let asked_at = conduct.asked.get(&address).map(|asked| asked.first);
-            let held = asked_at.is_some_and(|at| facts.asked_at >= at) && facts.follows(&still);
+            let frozen_master = Request::frozen_master();
+            let asked_at = attempt.sent.get(&address).map(|asked| asked.first);
+            let held = asked_at.is_some_and(|at| facts.asked_at >= at) && facts.follows(&frozen_master);
             if held {
-                if let Some(frozen) = Frozen::from_facts(facts) {
-                    conduct.frozen.insert(address.clone(), frozen);
+                if let Some(frozen) = FrozenReplica::from_facts(facts) {
+                    attempt.frozen.insert(address.clone(), frozen);
                 }
-            } else if self.due(conduct, &address) && self.send(&address, Request::Freeze) {
-                self.ask(&address);
+            } else if self.should_send(attempt, &address) && self.send(&address, Request::Freeze) {
+                self.request_info(&address);
             }
         }
-        for frozen in conduct.frozen.values_mut() {
+        for frozen in attempt.frozen.values_mut() {
             frozen.synced |= self.bugs.unsynced_is_eligible;
             if self.bugs.any_history_counts || self.bugs.unsynced_is_eligible {
                 frozen.history.clone_from(&self.group.history);
@@ -147,9 +147,9 @@ impl Work<'_> {
         if self.bugs.offsets_before_freeze {
             for address in &self.group.replicas {
                 let facts = self.registry.get(address).and_then(|i| i.facts.as_ref());
-                if let Some(mut frozen) = facts.and_then(Frozen::from_facts) {
+                if let Some(mut frozen) = facts.and_then(FrozenReplica::from_facts) {
                     frozen.synced = true;
-                    conduct.frozen.entry(address.clone()).or_insert(frozen);
+                    attempt.frozen.entry(address.clone()).or_insert(frozen);
                 }
             }
         }

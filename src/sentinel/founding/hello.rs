@@ -1,12 +1,12 @@
 //! Messages on `__sentinel__:hello` in Redis Sentinel's format: the sender's address and run ID, and its view
 //! of the master.
 
-use super::Founder;
+use super::BootstrapPeer;
 use crate::model::Address;
 
 /// The hello message of a sentinel that has no epoch yet.
-pub fn line(own: &Founder, group: &str, master: &Address) -> String {
-    let Founder { run_id, address } = own;
+pub fn line(own: &BootstrapPeer, group: &str, master: &Address) -> String {
+    let BootstrapPeer { run_id, address } = own;
     format!("{},{},{run_id},0,{group},{},{},0", address.host, address.port, master.host, master.port)
 }
 
@@ -16,8 +16,8 @@ pub fn address(line: &str) -> Option<Address> {
     if line.len() > LINE_BYTES_MAX {
         return None;
     }
-    let words: Vec<&str> = line.split(',').collect();
-    let [host, port, _, _, _, _, _, _] = words.as_slice() else { return None };
+    let fields: Vec<&str> = line.split(',').collect();
+    let [host, port, _, _, _, _, _, _] = fields.as_slice() else { return None };
     let host_like = (1..=255).contains(&host.len())
         && host.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.:%".contains(&b));
     let port = port.parse().ok().filter(|port| *port != 0)?;
@@ -29,8 +29,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_says_where_its_writer_is() {
-        let own = Founder { run_id: "ab".repeat(20), address: Address::new("10.0.0.7", 26379) };
+    fn hello_line_yields_sender_address() {
+        let own = BootstrapPeer { run_id: "ab".repeat(20), address: Address::new("10.0.0.7", 26379) };
         let text = line(&own, "mymaster", &Address::new("10.0.0.1", 6379));
         assert_eq!(address(&text), Some(own.address));
         let redis = "::1,26380,d290fc2d5f90e73dd5fe6d4ab4b5b9d4d7a97a2b,12,mymaster,::1,6379,12";

@@ -28,15 +28,15 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Interval between queries to each known sentinel.
 pub const ASK_EVERY: Duration = Duration::from_millis(300);
 /// How long a reply stays valid.
-const FRESH: Duration = Duration::from_secs(3);
+const ANSWER_TTL: Duration = Duration::from_secs(3);
 /// A candidate that is silent for this long is dropped.
-const FORGET: Duration = Duration::from_secs(30);
+const CANDIDATE_TTL: Duration = Duration::from_secs(30);
 /// Limits the addresses to query, because any client can publish on the channel.
 const CANDIDATES_MAX: usize = 4 * MEMBERS_MAX;
 
 /// A sentinel before it has an id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Founder {
+pub struct BootstrapPeer {
     /// Identifies its data directory.
     pub run_id: String,
     pub address: Address,
@@ -45,17 +45,17 @@ pub struct Founder {
 /// The bootstrap state that is persisted across restarts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Kept {
+pub struct BootstrapState {
     pub run_id: String,
     /// The set that this sentinel promised to join, sorted. Empty before the promise.
     #[serde(default)]
-    pub promised: Vec<Founder>,
+    pub promised: Vec<BootstrapPeer>,
     /// All of them have promised.
     #[serde(default)]
     pub founded: bool,
 }
 
-impl Kept {
+impl BootstrapState {
     /// This sentinel's ID and all voters, once bootstrap is complete.
     pub fn voters(&self) -> Option<(NodeId, Vec<(NodeId, Address)>)> {
         let at = self.promised.iter().position(|one| one.run_id == self.run_id).filter(|_| self.founded)?;
@@ -84,7 +84,7 @@ pub enum Action {
     /// Exchange statements with the sentinel at this address.
     Ask(Address),
     /// Persist this state before sending anything else.
-    Keep(Kept),
+    Keep(BootstrapState),
     /// A new progress message for the operator.
     Tell(String),
     /// Bootstrap is complete. `BootstrapState::voters` returns the membership.
@@ -92,61 +92,61 @@ pub enum Action {
 }
 
 struct Candidate {
-    heard_at: Instant,
+    last_seen: Instant,
     ask_at: Instant,
     asking: bool,
     /// The last answer and when it came.
     answer: Option<(Instant, Statement)>,
-    trouble: Option<String>,
+    error: Option<String>,
 }
 
-pub struct Founding {
-    own: Founder,
+pub struct Bootstrap {
+    own: BootstrapPeer,
     expect: usize,
     groups: Vec<String>,
-    kept: Kept,
+    state: BootstrapState,
     /// The set that this sentinel reports before it makes a promise.
-    agreed: Option<Vec<Founder>>,
+    agreed: Option<Vec<BootstrapPeer>>,
     candidates: BTreeMap<Address, Candidate>,
     promised_by: BTreeSet<String>,
-    told: String,
+    last_message: String,
 }
 
-impl Founding {
+impl Bootstrap {
     /// `kept` is the state loaded from disk, and holds this sentinel's run ID.
-    pub fn new(address: Address, expect: usize, mut groups: Vec<String>, kept: Kept, now: Instant) -> Self {
+    pub fn new(address: Address, expect: usize, mut groups: Vec<String>, kept: BootstrapState, now: Instant) -> Self {
         // Keep the address that was promised to the peers.
         let before = kept.promised.iter().find(|one| one.run_id == kept.run_id);
-        let own = Founder {
+        let own = BootstrapPeer {
             run_id: kept.run_id.clone(),
             address: before.map_or(address, |one| one.address.clone()),
         };
         groups.sort();
-        let mut this = Founding {
+        let mut this = Bootstrap {
             own,
             expect,
             groups,
             agreed: None,
             candidates: BTreeMap::new(),
             promised_by: BTreeSet::new(),
-            told: String::new(),
-            kept,
+            last_message: String::new(),
+            state: kept,
         };
-        for founder in this.kept.promised.clone() {
-            this.hear_of(now, founder.address);
+        for founder in this.state.promised.clone() {
+            this.add_candidate(now, founder.address);
         }
         this
     }
 
-    pub fn own(&self) -> &Founder {
+    pub fn own(&self) -> &BootstrapPeer {
         &self.own
     }
 
     /// This sentinel's current statement.
     pub fn statement(&self) -> Statement {
-        let set = self.kept.promised.clone();
+        let set = self.state.promised.clone();
         let stage = match (&self.agreed, set.is_empty()) {
-            _ if self.kept.founded => Stage::Founded { set },
+            _ if self.state.founded => Stage::Founded { set },
             (_, false) => Stage::Promised { set },
             (Some(set), true) => Stage::Agreed { set: set.clone() },
             (None, true) => Stage::Gathering,
@@ -162,21 +162,21 @@ impl Founding {
     }
 
     pub fn handle(&mut self, now: Instant, input: Input, actions: &mut Vec<Action>) {
-        if self.kept.founded {
+        if self.state.founded {
             return;
         }
         match input {
             Input::Tick => {}
-            Input::Hello { address } => self.hear_of(now, address),
+            Input::Hello { address } => self.add_candidate(now, address),
             Input::Answered { address, answer } => self.answered(now, address, answer),
         }
-        self.weigh(now, actions);
-        if self.kept.founded {
+        self.advance(now, actions);
+        if self.state.founded {
             return;
         }
-        let promised = &self.kept.promised;
+        let promised = &self.state.promised;
         self.candidates.retain(|address, candidate| {
-            now.since(candidate.heard_at) < FORGET || promised.iter().any(|one| one.address == *address)
+            now.since(candidate.last_seen) < CANDIDATE_TTL || promised.iter().any(|one| one.address == *address)
         });
         for (address, candidate) in &mut self.candidates {
             if !candidate.asking && candidate.ask_at <= now {
@@ -187,14 +187,14 @@ impl Founding {
         }
     }
 
-    fn hear_of(&mut self, now: Instant, address: Address) {
+    fn add_candidate(&mut self, now: Instant, address: Address) {
         if address == self.own.address {
             return;
         }
         if let Some(known) = self.candidates.get_mut(&address) {
-            known.heard_at = now;
+            known.last_seen = now;
         } else if self.candidates.len() < CANDIDATES_MAX {
-            let new = Candidate { heard_at: now, ask_at: now, asking: false, answer: None, trouble: None };
+            let new = Candidate { last_seen: now, ask_at: now, asking: false, answer: None, error: None };
             self.candidates.insert(address, new);
         }
     }
@@ -204,10 +204,10 @@ impl Founding {
         candidate.asking = false;
         match answer {
             Ok(statement) => {
-                candidate.heard_at = now;
-                candidate.trouble = None;
+                candidate.last_seen = now;
+                candidate.error = None;
                 let promised_too = match &statement.stage {
-                    Stage::Promised { set } => !set.is_empty() && *set == self.kept.promised,
+                    Stage::Promised { set } => !set.is_empty() && *set == self.state.promised,
                     _ => false,
                 };
                 if promised_too {
@@ -215,30 +215,30 @@ impl Founding {
                 }
                 candidate.answer = Some((now, statement));
             }
-            Err(why) => candidate.trouble = Some(why),
+            Err(reason) => candidate.error = Some(reason),
         }
     }
 
     /// Advances the protocol using the replies that are still valid.
-    fn weigh(&mut self, now: Instant, actions: &mut Vec<Action>) {
+    fn advance(&mut self, now: Instant, actions: &mut Vec<Action>) {
         let fresh: Vec<(Address, Statement)> = self
             .candidates
             .iter()
             .filter_map(|(address, candidate)| {
                 let (at, statement) = candidate.answer.as_ref()?;
-                (now.since(*at) < FRESH).then(|| (address.clone(), statement.clone()))
+                (now.since(*at) < ANSWER_TTL).then(|| (address.clone(), statement.clone()))
             })
             .collect();
-        let sentence = if self.kept.promised.is_empty() {
+        let message = if self.state.promised.is_empty() {
             self.gather(now, &fresh, actions)
         } else {
             self.await_promises(&fresh, actions)
         };
-        if let Some(sentence) = sentence
-            && self.told != sentence
+        if let Some(message) = message
+            && self.last_message != message
         {
-            self.told.clone_from(&sentence);
-            actions.push(Action::Tell(sentence));
+            self.last_message.clone_from(&message);
+            actions.push(Action::Tell(message));
         }
     }
 
@@ -248,18 +248,18 @@ impl Founding {
         fresh: &[(Address, Statement)],
         actions: &mut Vec<Action>,
     ) -> Option<String> {
-        let promised = &self.kept.promised;
+        let promised = &self.state.promised;
         let founded = fresh.iter().any(|(_, other)| match &other.stage {
             Stage::Founded { set } => set == promised,
             _ => false,
         });
-        let missing: Vec<&Founder> = promised
+        let missing: Vec<&BootstrapPeer> = promised
             .iter()
             .filter(|one| one.run_id != self.own.run_id && !self.promised_by.contains(&one.run_id))
             .collect();
         if founded || missing.is_empty() {
-            self.kept.founded = true;
-            actions.push(Action::Keep(self.kept.clone()));
+            self.state.founded = true;
+            actions.push(Action::Keep(self.state.clone()));
             actions.push(Action::Founded);
             return None;
         }
@@ -282,14 +282,14 @@ impl Founding {
         actions: &mut Vec<Action>,
     ) -> Option<String> {
         self.agreed = None;
-        let stands = |other: &Statement| matches!(other.stage, Stage::Founded { .. } | Stage::Stands);
-        if let Some((member, other)) = fresh.iter().find(|(_, other)| stands(other)) {
-            return Some(self.too_late(member, other));
+        let bootstrapped = |other: &Statement| matches!(other.stage, Stage::Founded { .. } | Stage::Stands);
+        if let Some((member, other)) = fresh.iter().find(|(_, other)| bootstrapped(other)) {
+            return Some(self.join_instructions(member, other));
         }
-        let (mut with, mut odd) = (BTreeMap::new(), Vec::new());
+        let (mut with, mut problems) = (BTreeMap::new(), Vec::new());
         for (address, other) in fresh {
-            match self.does_not_fit(address, other) {
-                Some(why) => odd.push(why),
+            match self.mismatch(address, other) {
+                Some(reason) => problems.push(reason),
                 None => {
                     with.insert(other.who.clone(), other);
                 }
@@ -300,22 +300,22 @@ impl Founding {
             Stage::Promised { set } => Some(set.clone()),
             _ => None,
         });
-        let everybody: BTreeSet<&Founder> = with.keys().chain([&self.own]).collect();
-        let set: Vec<Founder> = bound.unwrap_or_else(|| everybody.iter().map(|one| (*one).clone()).collect());
+        let everybody: BTreeSet<&BootstrapPeer> = with.keys().chain([&self.own]).collect();
+        let set: Vec<BootstrapPeer> = bound.unwrap_or_else(|| everybody.iter().map(|one| (*one).clone()).collect());
         let here: Vec<String> = everybody.iter().map(|one| one.address.to_string()).collect();
         for (address, candidate) in &self.candidates {
-            if let Some(why) = &candidate.trouble
-                && candidate.answer.as_ref().is_none_or(|(at, _)| now.since(*at) >= FRESH)
+            if let Some(reason) = &candidate.error
+                && candidate.answer.as_ref().is_none_or(|(at, _)| now.since(*at) >= ANSWER_TTL)
             {
-                odd.push(format!("{address} does not answer as a Vedette sentinel ({why})"));
+                problems.push(format!("{address} does not answer as a Vedette sentinel ({reason})"));
             }
         }
-        let odd = if odd.is_empty() { String::new() } else { format!("; {}", odd.join("; ")) };
+        let problems = if problems.is_empty() { String::new() } else { format!("; {}", problems.join("; ")) };
         let there = set.iter().filter(|one| everybody.contains(one)).count();
         if set.len() > self.expect {
             return Some(format!(
                 "{} sentinels are here and {} are expected, so the initial membership is ambiguous: stop \
-                 the extra sentinels, or correct --bootstrap-expect on all: {}{odd}",
+                 the extra sentinels, or correct --bootstrap-expect on all: {}{problems}",
                 set.len(),
                 self.expect,
                 here.join(", ")
@@ -323,12 +323,12 @@ impl Founding {
         }
         if there < self.expect {
             return Some(format!(
-                "{there} of {} sentinels are here ({}); bootstrap starts when all are present{odd}",
+                "{there} of {} sentinels are here ({}); bootstrap starts when all are present{problems}",
                 self.expect,
                 here.join(", ")
             ));
         }
-        let same = |one: &Founder| {
+        let same = |one: &BootstrapPeer| {
             one.run_id == self.own.run_id
                 || with.get(one).is_some_and(|other| match &other.stage {
                     Stage::Agreed { set: theirs } | Stage::Promised { set: theirs } => *theirs == set,
@@ -343,20 +343,20 @@ impl Founding {
                 })
                 .map(|one| one.run_id.clone())
                 .collect();
-            self.kept.promised = set;
-            actions.push(Action::Keep(self.kept.clone()));
+            self.state.promised = set;
+            actions.push(Action::Keep(self.state.clone()));
             return None;
         }
         self.agreed = Some(set);
         Some(format!(
-            "all {} sentinels are here ({}); waiting until each of them sees all the others{odd}",
+            "all {} sentinels are here ({}); waiting until each of them sees all the others{problems}",
             self.expect,
             here.join(", ")
         ))
     }
 
     /// Returns the reason if a peer that replied cannot be counted.
-    fn does_not_fit(&self, address: &Address, other: &Statement) -> Option<String> {
+    fn mismatch(&self, address: &Address, other: &Statement) -> Option<String> {
         let who = &other.who;
         if who.run_id == self.own.run_id {
             return Some(format!(
@@ -391,7 +391,7 @@ impl Founding {
         }
     }
 
-    fn too_late(&self, member: &Address, other: &Statement) -> String {
+    fn join_instructions(&self, member: &Address, other: &Statement) -> String {
         let id = other.next_id.unwrap_or(self.expect as NodeId + 1);
         let own = &self.own.address;
         format!(

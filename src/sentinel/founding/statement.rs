@@ -1,7 +1,7 @@
 //! The statement that sentinels exchange during and after bootstrap. It is size-limited JSON and is accepted
 //! only from authenticated peers.
 
-use super::Founder;
+use super::BootstrapPeer;
 use crate::consensus::MEMBERS_MAX;
 use crate::model::NodeId;
 use crate::stdx::version;
@@ -16,11 +16,11 @@ pub enum Stage {
     /// The sender is still discovering peers.
     Gathering,
     /// The sender sees exactly this set, which includes itself.
-    Agreed { set: Vec<Founder> },
+    Agreed { set: Vec<BootstrapPeer> },
     /// The sender has persisted its promise to join only this set.
-    Promised { set: Vec<Founder> },
+    Promised { set: Vec<BootstrapPeer> },
     /// Bootstrap of this set is complete.
-    Founded { set: Vec<Founder> },
+    Founded { set: Vec<BootstrapPeer> },
     /// The sender belongs to a fleet that was created in another way.
     Stands,
 }
@@ -28,7 +28,7 @@ pub enum Stage {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Statement {
     pub version: u32,
-    pub who: Founder,
+    pub who: BootstrapPeer,
     pub expect: usize,
     pub groups: Vec<String>,
     #[serde(flatten)]
@@ -56,20 +56,20 @@ impl Statement {
                  ({VERSION}): upgrade this sentinel"
             ));
         }
-        let said = serde_json::from_slice::<Statement>(bytes).ok();
-        let said = said.filter(|said| said.version == VERSION).ok_or_else(unreadable)?;
+        let statement = serde_json::from_slice::<Statement>(bytes).ok();
+        let statement = statement.filter(|statement| statement.version == VERSION).ok_or_else(unreadable)?;
         // These strings are logged, so they must be short and printable.
         let plain = |text: &str| text.len() <= 300 && text.bytes().all(|b| b.is_ascii_graphic());
-        let founder = |one: &Founder| plain(&one.run_id) && plain(&one.address.host);
-        let set = match &said.stage {
+        let founder = |one: &BootstrapPeer| plain(&one.run_id) && plain(&one.address.host);
+        let set = match &statement.stage {
             Stage::Agreed { set } | Stage::Promised { set } | Stage::Founded { set } => set.as_slice(),
             Stage::Gathering | Stage::Stands => &[],
         };
         let sorted = set.windows(2).all(|two| two[0] < two[1]);
         let fits = set.len() <= MEMBERS_MAX && sorted && set.iter().all(founder);
-        if !fits || !founder(&said.who) || !said.groups.iter().all(|name| plain(name)) {
+        if !fits || !founder(&statement.who) || !statement.groups.iter().all(|name| plain(name)) {
             return Err("its statement is invalid".to_owned());
         }
-        Ok(said)
+        Ok(statement)
     }
 }

@@ -4,11 +4,11 @@ use super::*;
 use crate::stdx::Rng;
 
 struct Node {
-    core: Founding,
-    disk: Kept,
+    core: Bootstrap,
+    disk: BootstrapState,
     founded: bool,
     up: bool,
-    said: String,
+    message: String,
 }
 
 struct World {
@@ -39,14 +39,14 @@ impl World {
     fn join(&mut self) {
         let at = self.nodes.len();
         let run_id = format!("{:08x}{at}", self.rng.u32(..));
-        let disk = Kept { run_id, ..Kept::default() };
-        let core = Founding::new(address(at), self.expect, groups(), disk.clone(), self.now);
-        self.nodes.push(Node { core, disk, founded: false, up: true, said: String::new() });
+        let disk = BootstrapState { run_id, ..BootstrapState::default() };
+        let core = Bootstrap::new(address(at), self.expect, groups(), disk.clone(), self.now);
+        self.nodes.push(Node { core, disk, founded: false, up: true, message: String::new() });
     }
 
     fn restart(&mut self, at: usize) {
         let node = &mut self.nodes[at];
-        node.core = Founding::new(address(at), self.expect, groups(), node.disk.clone(), self.now);
+        node.core = Bootstrap::new(address(at), self.expect, groups(), node.disk.clone(), self.now);
         node.up = true;
     }
 
@@ -63,7 +63,7 @@ impl World {
             for action in actions {
                 match action {
                     Action::Keep(kept) => self.nodes[at].disk = kept,
-                    Action::Tell(said) => self.nodes[at].said = said,
+                    Action::Tell(said) => self.nodes[at].message = said,
                     Action::Founded => self.nodes[at].founded = true,
                     Action::Ask(address) => {
                         let other = usize::from(address.port - 26379);
@@ -116,7 +116,7 @@ impl World {
 }
 
 #[test]
-fn three_that_see_each_other_found_one_fleet() {
+fn three_sentinels_bootstrap_one_fleet() {
     let mut world = World::new(3, 3, 1);
     world.steps(30);
     assert_eq!(world.founded(), 3);
@@ -126,25 +126,25 @@ fn three_that_see_each_other_found_one_fleet() {
 }
 
 #[test]
-fn two_of_three_wait_and_say_so_until_the_third_is_there() {
+fn two_of_three_wait_for_the_third() {
     let mut world = World::new(2, 3, 2);
     world.steps(300);
     assert_eq!(world.founded(), 0);
-    assert!(world.nodes[0].said.starts_with("2 of 3 sentinels are here"), "{}", world.nodes[0].said);
+    assert!(world.nodes[0].message.starts_with("2 of 3 sentinels are here"), "{}", world.nodes[0].message);
     world.join();
     world.steps(30);
     assert_eq!(world.founded(), 3);
 }
 
 #[test]
-fn four_where_three_are_expected_found_nothing() {
+fn too_many_sentinels_block_bootstrap() {
     let mut world = World::new(4, 3, 3);
     world.steps(100);
     assert_eq!(world.founded(), 0);
     assert!(
-        world.nodes[0].said.contains("4 sentinels are here and 3 are expected"),
+        world.nodes[0].message.contains("4 sentinels are here and 3 are expected"),
         "{}",
-        world.nodes[0].said
+        world.nodes[0].message
     );
     world.nodes[1].up = false;
     world.steps(400);
@@ -152,30 +152,30 @@ fn four_where_three_are_expected_found_nothing() {
 }
 
 #[test]
-fn one_that_comes_later_joins_nothing_and_is_told_how_it_could() {
+fn late_sentinel_gets_join_instructions() {
     let mut world = World::new(3, 3, 4);
     world.steps(30);
     world.join();
     world.steps(50);
     assert_eq!(world.founded(), 3);
-    assert!(world.nodes[3].said.contains("vedette peer add 4 10.0.0.1:26382"), "{}", world.nodes[3].said);
+    assert!(world.nodes[3].message.contains("vedette peer add 4 10.0.0.1:26382"), "{}", world.nodes[3].message);
 }
 
 #[test]
-fn other_numbers_and_other_masters_are_named_and_not_counted() {
+fn mismatched_peers_are_reported_and_not_counted() {
     let mut world = World::new(2, 3, 5);
     let disk = world.nodes[1].disk.clone();
-    world.nodes[1].core = Founding::new(address(1), 5, groups(), disk.clone(), world.now);
+    world.nodes[1].core = Bootstrap::new(address(1), 5, groups(), disk.clone(), world.now);
     world.steps(20);
-    assert!(world.nodes[0].said.contains("expects 5 sentinels and this one 3"), "{}", world.nodes[0].said);
-    world.nodes[1].core = Founding::new(address(1), 3, vec!["other".to_owned()], disk, world.now);
+    assert!(world.nodes[0].message.contains("expects 5 sentinels and this one 3"), "{}", world.nodes[0].message);
+    world.nodes[1].core = Bootstrap::new(address(1), 3, vec!["other".to_owned()], disk, world.now);
     world.steps(20);
-    assert!(world.nodes[0].said.contains("watches other and this one mymaster"), "{}", world.nodes[0].said);
+    assert!(world.nodes[0].message.contains("watches other and this one mymaster"), "{}", world.nodes[0].message);
     assert_eq!(world.founded(), 0);
 }
 
 #[test]
-fn a_promise_outlives_the_process_and_waits_for_the_one_that_is_missing() {
+fn promise_survives_restart_and_waits_for_missing_peer() {
     // Only some seeds stop a sentinel after a peer has promised and before its own promise, so try many.
     let mut waited = 0;
     for seed in 0..80 {
@@ -194,7 +194,7 @@ fn a_promise_outlives_the_process_and_waits_for_the_one_that_is_missing() {
         }
         world.steps(100);
         assert_eq!(world.founded(), 0, "without the third");
-        let said: Vec<&String> = world.nodes.iter().map(|node| &node.said).collect();
+        let said: Vec<&String> = world.nodes.iter().map(|node| &node.message).collect();
         assert!(said.iter().any(|said| said.contains("waiting for the same promise")), "{said:?}");
         world.restart(late);
         world.lost = 0;
@@ -206,7 +206,7 @@ fn a_promise_outlives_the_process_and_waits_for_the_one_that_is_missing() {
 }
 
 #[test]
-fn dice_never_make_two_fleets_of_one_sentinel() {
+fn random_faults_never_put_a_sentinel_in_two_fleets() {
     for seed in 0..150 {
         let mut world = World::new(3, 3, seed);
         world.lost = world.rng.u32(..70);
@@ -230,7 +230,7 @@ fn a_hostile_statement_is_refused() {
     let good = world.statement(0);
     assert_eq!(Statement::decode(&good.encode()), Ok(good.clone()));
     let mut unsorted = good.clone();
-    let one = |run_id: &str| Founder { run_id: run_id.into(), address: address(1) };
+    let one = |run_id: &str| BootstrapPeer { run_id: run_id.into(), address: address(1) };
     unsorted.stage = Stage::Promised { set: vec![one("b"), one("a")] };
     let mut strange = good.clone();
     strange.who.run_id = "a\nb".into();

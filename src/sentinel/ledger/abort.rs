@@ -1,6 +1,6 @@
 //! Applies a failover abort: the phases that allow it, and the resulting group state.
 
-use super::scribe::{Scribe, detail};
+use super::scribe::{EventWriter, detail};
 use super::{Group, Phase};
 use crate::model::Epoch;
 use crate::sentinel::decision::{AbortKind, Cause};
@@ -10,11 +10,11 @@ impl Group {
     pub(super) fn abort(
         &mut self,
         epoch: Epoch,
-        reign: Option<Epoch>,
+        master_epoch: Option<Epoch>,
         of: Epoch,
         kind: AbortKind,
         reason: &str,
-        scribe: &mut Scribe<'_>,
+        writer: &mut EventWriter<'_>,
     ) {
         let Some(failover) = self.failover.as_ref().filter(|f| f.epoch == of) else { return };
         let promoted = failover.phase == Phase::Promoted;
@@ -33,14 +33,14 @@ impl Group {
         let unneeded = matches!(failover.cause, Cause::Manual | Cause::Forced) && !self.odown;
         let about = failover.successor.clone().filter(|_| promoted);
         let event = match &about {
-            Some(successor) => scribe.replica(kind.event(), self, successor, ""),
-            None => scribe.master(kind.event(), self, &self.master, ""),
+            Some(successor) => writer.replica(kind.event(), self, successor, ""),
+            None => writer.master(kind.event(), self, &self.master, ""),
         };
         detail(event, "reason", reason);
         self.failover = None;
         self.policy.handover = None;
-        if let Some(reign) = reign {
-            self.new_reign(reign);
+        if let Some(master_epoch) = master_epoch {
+            self.advance_master_epoch(master_epoch);
         }
         let failed = !matches!(kind, AbortKind::MasterBack | AbortKind::RolledBack | AbortKind::CaughtUp);
         self.refused = (failed && !unneeded).then(|| reason.to_owned());

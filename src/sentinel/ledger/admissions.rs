@@ -1,8 +1,8 @@
 //! Members that the leader admitted at their own request: sentinels that came back with an empty directory, and
 //! non-voters. Used from feature level 6 on.
 
-use super::membership::tell;
-use super::scribe::Scribe;
+use super::membership::emit_member_event;
+use super::scribe::EventWriter;
 use super::{IDENTITY_LEVEL, Ledger, Member};
 use crate::model::event::EventKind;
 use crate::model::{Address, NodeId};
@@ -58,19 +58,19 @@ impl Admissions {
 
 impl Ledger {
     /// Makes `id` a learner without a data directory. The same entry then binds the new one.
-    pub(super) fn admit(&mut self, id: NodeId, address: &Address, scribe: &mut Scribe<'_>) {
+    pub(super) fn admit(&mut self, id: NodeId, address: &Address, writer: &mut EventWriter<'_>) {
         let was_voter = self.membership.members.get(&id).is_some_and(|member| !member.learner);
         let is_being_added = self.membership.job.as_ref().is_some_and(|job| job.adds(id));
         let old_address = self.membership.address(id).cloned();
         if let (Some(old), Some(address)) = (self.voters.get(&id), &old_address) {
             let text = format!("{address} {}", old.run_id);
-            self.hear(id, 0, scribe);
-            tell(scribe, EventKind::SentinelGone, id, &text);
+            self.record_silence(id, 0, writer);
+            emit_member_event(writer, EventKind::SentinelGone, id, &text);
         }
         self.unbind(id, true);
         if was_voter || self.admissions.rejoining.contains(&id) || self.lost_voters().any(|lost| lost == id) {
             self.admissions.rejoining.insert(id);
-            tell(scribe, EventKind::SentinelJoining, id, &format!("{address} for {id}"));
+            emit_member_event(writer, EventKind::SentinelJoining, id, &format!("{address} for {id}"));
         } else if !is_being_added {
             self.admissions.non_voters.insert(id);
         }
@@ -79,9 +79,9 @@ impl Ledger {
     }
 
     /// The id becomes free again, because a non-voter never voted and may just be partitioned.
-    pub(super) fn expire_non_voter(&mut self, id: NodeId, scribe: &mut Scribe<'_>) {
+    pub(super) fn expire_non_voter(&mut self, id: NodeId, writer: &mut EventWriter<'_>) {
         if self.admissions.non_voters.contains(&id) {
-            self.forget_member(id, scribe);
+            self.forget_member(id, writer);
             self.membership.used.remove(&id);
         }
     }

@@ -3,11 +3,11 @@
 
 mod group;
 
-use super::scribe::{Scribe, detail};
+use super::scribe::{EventWriter, detail};
 use super::{EVENTS_MAX, Group, Ledger, REPLICAS_MAX, Voter, groups_max};
 use crate::model::event::{Event, EventKind, Subject};
 use crate::model::{Address, Epoch};
-use crate::sentinel::decision::{Decision, Entry, WebhookWish};
+use crate::sentinel::decision::{Decision, Entry, WebhookRequest};
 use crate::sentinel::settings::Settings;
 use std::collections::BTreeMap;
 
@@ -19,11 +19,11 @@ impl Ledger {
         let leader = self.leader.and_then(|id| self.voters.get(&id)).map(|voter| voter.run_id.clone());
         let leader = leader.unwrap_or_default();
         let level = self.feature_level();
-        let mut scribe = Scribe { at_ms: entry.at_ms, level, leader, last_id: &mut last_id, out: Vec::new() };
+        let mut writer = EventWriter { at_ms: entry.at_ms, level, leader, last_id: &mut last_id, out: Vec::new() };
         for decision in &entry.decisions {
-            self.decide(index, decision, &mut scribe);
+            self.apply_decision(index, decision, &mut writer);
         }
-        let events = scribe.out;
+        let events = writer.out;
         self.incidents.record(entry, &events, &self.events, &self.groups);
         self.last_event_id = last_id;
         self.events.extend(events.iter().cloned());
@@ -33,7 +33,7 @@ impl Ledger {
         events
     }
 
-    fn decide(&mut self, index: u64, decision: &Decision, scribe: &mut Scribe<'_>) {
+    fn apply_decision(&mut self, index: u64, decision: &Decision, writer: &mut EventWriter<'_>) {
         let epoch = self.epoch_at(index);
         match decision {
             Decision::Lead { node, uuid, run_id, cluster_id } => {
@@ -54,13 +54,13 @@ impl Ledger {
             }
             Decision::FeatureLevel { level } => {
                 self.raise_feature_level(*level);
-                scribe.level = self.feature_level();
+                writer.level = self.feature_level();
             }
             Decision::Member(decision) => {
-                self.decide_members(decision, scribe);
-                self.track_regrowth(scribe);
+                self.apply_membership(decision, writer);
+                self.track_regrowth(writer);
             }
-            Decision::Silence { node, silent_ms } => self.hear(*node, *silent_ms, scribe),
+            Decision::Silence { node, silent_ms } => self.record_silence(*node, *silent_ms, writer),
             Decision::Sentinel { node, uuid, run_id, address } => {
                 // A proposal made before the member's removal must not bring it back.
                 let members = &self.membership.members;
@@ -73,12 +73,12 @@ impl Ledger {
                 let voter =
                     Voter { uuid: uuid.clone(), run_id: run_id.clone(), address: Some(address.clone()) };
                 let known = self.voters.insert(*node, voter);
-                self.move_member(*node, address, run_id, scribe);
+                self.move_member(*node, address, run_id, writer);
                 if known.is_none_or(|known| known.address.is_none()) {
                     for group in self.groups.values() {
                         let subject =
                             Subject::Sentinel { run_id, address, group: &group.name, master: &group.master };
-                        scribe.tell(EventKind::Sentinel, group, Some(address), subject.to_string());
+                        writer.emit(EventKind::Sentinel, group, Some(address), subject.to_string());
                     }
                 }
             }
@@ -88,23 +88,23 @@ impl Ledger {
                 }
                 let taken = self.group_of(address).is_some() || self.groups.contains_key(group);
                 if !taken && self.groups.len() < groups_max(self.feature_level()) {
-                    let made = Group::new(group, address, settings, epoch);
+                    let new_group = Group::new(group, address, settings, epoch);
                     let extra = format!("quorum {}", settings.quorum);
-                    scribe.master(EventKind::Monitor, &made, address, &extra);
+                    writer.master(EventKind::Monitor, &new_group, address, &extra);
                     for voter in self.voters.values() {
                         let Some(at) = &voter.address else { continue };
-                        let (run_id, group) = (&voter.run_id, &made.name);
+                        let (run_id, group) = (&voter.run_id, &new_group.name);
                         let subject = Subject::Sentinel { run_id, address: at, group, master: address };
-                        scribe.tell(EventKind::Sentinel, &made, Some(at), subject.to_string());
+                        writer.emit(EventKind::Sentinel, &new_group, Some(at), subject.to_string());
                     }
-                    self.groups.insert(group.clone(), made);
+                    self.groups.insert(group.clone(), new_group);
                 }
             }
             // Removing the group during a failover would leave its replicas frozen and without a master.
             Decision::Remove { group } if self.groups.get(group).is_some_and(Group::failing_over) => {}
             Decision::Remove { group } => {
                 if let Some(gone) = self.groups.remove(group) {
-                    scribe.master(EventKind::MonitorEnd, &gone, &gone.master, "");
+                    writer.master(EventKind::MonitorEnd, &gone, &gone.master, "");
                 }
             }
             Decision::EpochFloor { group, above, displaced } => {
@@ -114,17 +114,17 @@ impl Ledger {
                     && group.failover.is_none()
                     && epoch > group.last_epoch
                 {
-                    group.new_reign(epoch);
+                    group.advance_master_epoch(epoch);
                     if *displaced {
-                        group.forget_master(scribe.level);
+                        group.forget_master(writer.level);
                     } else if group.run_id.is_some() {
                         // Other replicas may have counted for WAIT in the meantime.
-                        group.restart_sets(BTreeMap::new(), scribe.level);
+                        group.restart_sets(BTreeMap::new(), writer.level);
                     }
                 }
             }
             Decision::Own { node, options, address } => {
-                self.set_own(*node, options, address.as_ref(), scribe)
+                self.set_own(*node, options, address.as_ref(), writer)
             }
             Decision::Configure { options } => {
                 for (name, value) in options {
@@ -139,39 +139,39 @@ impl Ledger {
                     self.errands_left.clone_from(left);
                 }
                 for (kind, payload) in told {
-                    let nowhere = Group::new("", &Address::new("-", 0), &Settings::with_quorum(1), 0);
-                    scribe.tell(*kind, &nowhere, None, payload.clone());
+                    let no_group = Group::new("", &Address::new("-", 0), &Settings::with_quorum(1), 0);
+                    writer.emit(*kind, &no_group, None, payload.clone());
                 }
             }
-            Decision::Policy(decision) => self.decide_policy(decision, scribe),
+            Decision::Policy(decision) => self.apply_policy(decision, writer),
             Decision::Webhooks { cursors, dropped, dead, replayed, disabled } => {
                 for (name, cursor) in cursors {
                     let known = self.webhooks.entry(name.clone()).or_default();
                     *known = (*known).max(*cursor);
                 }
-                self.care(dropped, dead, replayed);
+                self.record_deliveries(dropped, dead, replayed);
                 for (name, count) in dropped {
-                    let event = scribe.fleet(EventKind::WebhookDropped, format!("{name} {count}"));
+                    let event = writer.fleet(EventKind::WebhookDropped, format!("{name} {count}"));
                     detail(event, "webhook", name);
                     detail(event, "events", count);
                 }
-                for (name, why) in disabled {
-                    if self.disable_webhook(name, why) {
-                        let event = scribe.fleet(EventKind::WebhookDisabled, name.clone());
-                        detail(event, "reason", why);
+                for (name, reason) in disabled {
+                    if self.disable_webhook(name, reason) {
+                        let event = writer.fleet(EventKind::WebhookDisabled, name.clone());
+                        detail(event, "reason", reason);
                     }
                 }
             }
             Decision::Webhook { name, wish } => match wish {
-                WebhookWish::Test => drop(scribe.fleet(EventKind::WebhookTest, name.clone())),
-                WebhookWish::Replay { from } => self.replay_webhook(name, *from),
-                WebhookWish::Enable => {
+                WebhookRequest::Test => drop(writer.fleet(EventKind::WebhookTest, name.clone())),
+                WebhookRequest::Replay { from } => self.replay_webhook(name, *from),
+                WebhookRequest::Enable => {
                     if self.enable_webhook(name) {
-                        scribe.fleet(EventKind::WebhookEnabled, name.clone());
+                        writer.fleet(EventKind::WebhookEnabled, name.clone());
                     }
                 }
             },
-            Decision::Drill(decision) => self.decide_drill(decision, scribe),
+            Decision::Drill(decision) => self.apply_drill(decision, writer),
             Decision::AddReplica { group, address } => {
                 if self.group_of(address).is_some() {
                     return;
@@ -180,13 +180,13 @@ impl Ledger {
                     && group.replicas.len() < REPLICAS_MAX
                 {
                     group.replicas.insert(address.clone());
-                    scribe.replica(EventKind::Replica, group, address, "");
+                    writer.replica(EventKind::Replica, group, address, "");
                 }
             }
             Decision::Returned { group, epoch, instance, divergent_bytes, saved_as, .. } => {
                 let news = self.incidents.awaits(group, *epoch, instance);
                 if let Some(group) = self.groups.get(group).filter(|_| news) {
-                    group.returned(instance, *divergent_bytes, saved_as.as_deref(), scribe);
+                    group.emit_divergent_writes(instance, *divergent_bytes, saved_as.as_deref(), writer);
                 }
             }
             Decision::Evidence { .. } | Decision::Copies { .. } => {}
@@ -217,18 +217,18 @@ impl Ledger {
             | Decision::Branch { group, .. }
             | Decision::Uncounted { group }
             | Decision::Reconfirm { group, .. } => {
-                self.decide_group(group, epoch, decision, scribe);
+                self.apply_to_group(group, epoch, decision, writer);
             }
         }
     }
 
     /// Applies a decision about one group. A failover caused by a drill is expected, so it does not count
     /// towards flapping.
-    fn decide_group(&mut self, name: &str, epoch: Epoch, decision: &Decision, scribe: &mut Scribe<'_>) {
+    fn apply_to_group(&mut self, name: &str, epoch: Epoch, decision: &Decision, writer: &mut EventWriter<'_>) {
         let drilled = self.is_drilled(name);
         let Some(group) = self.groups.get_mut(name) else { return };
         let counted = (group.policy.automatic_ms.clone(), group.policy.flapping);
-        group.decide(epoch, decision, scribe);
+        group.apply_decision(epoch, decision, writer);
         if drilled && matches!(decision, Decision::Switch { .. }) {
             (group.policy.automatic_ms, group.policy.flapping) = counted;
         }

@@ -1,17 +1,17 @@
 //! Replicated drill state: one lease, a bounded list of results, and an event for each state change.
 
 use super::Ledger;
-use super::scribe::{Scribe, detail};
+use super::scribe::{EventWriter, detail};
 use crate::model::drill::{Scorecard, Verdict};
 use crate::model::event::{Event, EventKind};
 use crate::sentinel::drill::{CARDS_MAX, Considered, Drill, DrillDecision};
 
 impl Ledger {
-    pub(super) fn decide_drill(&mut self, decision: &DrillDecision, scribe: &mut Scribe<'_>) {
+    pub(super) fn apply_drill(&mut self, decision: &DrillDecision, writer: &mut EventWriter<'_>) {
         match decision {
             DrillDecision::Begin { plan, due_ms } => {
                 if let Some(due_ms) = due_ms {
-                    self.consider(&plan.name, *due_ms, "");
+                    self.record_due_time(&plan.name, *due_ms, "");
                 }
                 let Some(group) = self.groups.get(&plan.group) else { return };
                 if self.drills.running.is_some() {
@@ -19,9 +19,9 @@ impl Ledger {
                 }
                 self.drills.last_id += 1;
                 let id = self.drills.last_id;
-                let (started_ms, master) = (scribe.at_ms, group.master.clone());
+                let (started_ms, master) = (writer.at_ms, group.master.clone());
                 let extra = format!("drill {id} {}", plan.scenario.name());
-                let event = scribe.master(EventKind::DrillStart, group, &master, &extra);
+                let event = writer.master(EventKind::DrillStart, group, &master, &extra);
                 detail(event, "drill", id);
                 detail(event, "scenario", plan.scenario.name());
                 if !plan.name.is_empty() {
@@ -33,30 +33,30 @@ impl Ledger {
                 if self.drills.considered.get(name).is_some_and(|known| known.due_ms >= *due_ms) {
                     return;
                 }
-                self.consider(name, *due_ms, reason);
+                self.record_due_time(name, *due_ms, reason);
                 let extra = format!("drill {name} {reason}");
-                let event = self.tell_of_drill(EventKind::DrillSkipped, group, &extra, scribe);
+                let event = self.emit_drill_event(EventKind::DrillSkipped, group, &extra, writer);
                 detail(event, "schedule", name);
                 detail(event, "reason", reason);
             }
-            DrillDecision::End { card } => self.end_drill(card, scribe),
+            DrillDecision::End { card } => self.end_drill(card, writer),
             // The sentinel that runs the drill acts on this when it applies the entry.
             DrillDecision::Abort { .. } => {}
         }
     }
 
     /// Emits a drill event. If the group was removed, the event names no server.
-    fn tell_of_drill<'a>(
+    fn emit_drill_event<'a>(
         &self,
         kind: EventKind,
         group: &str,
         extra: &str,
-        scribe: &'a mut Scribe<'_>,
+        writer: &'a mut EventWriter<'_>,
     ) -> &'a mut Event {
         if let Some(group) = self.groups.get(group) {
-            return scribe.master(kind, group, &group.master, extra);
+            return writer.master(kind, group, &group.master, extra);
         }
-        let event = scribe.fleet(kind, format!("{group} {extra}"));
+        let event = writer.fleet(kind, format!("{group} {extra}"));
         group.clone_into(&mut event.group);
         event
     }
@@ -66,17 +66,17 @@ impl Ledger {
         self.drills.running.as_ref().is_some_and(|running| running.plan.group == group)
     }
 
-    fn consider(&mut self, name: &str, due_ms: u64, skipped: &str) {
+    fn record_due_time(&mut self, name: &str, due_ms: u64, skipped: &str) {
         let considered = Considered { due_ms, skipped: skipped.to_owned() };
         self.drills.considered.insert(name.to_owned(), considered);
     }
 
-    fn end_drill(&mut self, card: &Scorecard, scribe: &mut Scribe<'_>) {
+    fn end_drill(&mut self, card: &Scorecard, writer: &mut EventWriter<'_>) {
         if self.drills.running.as_ref().is_none_or(|running| running.id != card.id) {
             return;
         }
         self.drills.running = None;
-        self.drills.last_ended_ms = scribe.at_ms;
+        self.drills.last_ended_ms = writer.at_ms;
         self.drills.cards.push_back(card.clone());
         while self.drills.cards.len() > CARDS_MAX {
             self.drills.cards.pop_front();
@@ -88,7 +88,7 @@ impl Ledger {
         };
         for kind in [EventKind::DrillEnd].into_iter().chain(alarm) {
             let extra = format!("drill {} {} {}", card.id, card.scenario.name(), card.verdict.name());
-            let event = self.tell_of_drill(kind, &card.group, &extra, scribe);
+            let event = self.emit_drill_event(kind, &card.group, &extra, writer);
             detail(event, "drill", card.id);
             detail(event, "scenario", card.scenario.name());
             detail(event, "verdict", card.verdict.name());
@@ -116,7 +116,7 @@ mod tests {
     use crate::sentinel::ledger::Group;
     use crate::sentinel::settings::Settings;
 
-    fn agree(ledger: &mut Ledger, decision: DrillDecision) -> Vec<EventKind> {
+    fn commit(ledger: &mut Ledger, decision: DrillDecision) -> Vec<EventKind> {
         let entry = Entry { at_ms: 1000, by: 1, decisions: vec![Decision::Drill(decision)] };
         let index = ledger.applied + 1;
         ledger.apply(index, &entry).into_iter().map(|event| event.kind).collect()
@@ -146,17 +146,17 @@ mod tests {
         ledger
             .groups
             .insert("m".into(), Group::new("m", &Address::new("h", 1), &Settings::with_quorum(1), 1));
-        assert_eq!(agree(&mut ledger, begin("a")), [EventKind::DrillStart]);
+        assert_eq!(commit(&mut ledger, begin("a")), [EventKind::DrillStart]);
         assert!(ledger.is_drilled("m") && !ledger.is_drilled("other"));
-        assert_eq!(agree(&mut ledger, begin("b")), []);
-        assert_eq!(agree(&mut ledger, end(7, Verdict::Passed)), [], "another drill's result");
-        let failed = agree(&mut ledger, end(1, Verdict::Failed));
+        assert_eq!(commit(&mut ledger, begin("b")), []);
+        assert_eq!(commit(&mut ledger, end(7, Verdict::Passed)), [], "another drill's result");
+        let failed = commit(&mut ledger, end(1, Verdict::Failed));
         assert_eq!(failed, [EventKind::DrillEnd, EventKind::DrillFailed]);
         assert!(ledger.drills.running.is_none());
         for id in 2..40 {
-            agree(&mut ledger, begin("a"));
-            let told = agree(&mut ledger, end(id, Verdict::SloMissed));
-            assert_eq!(told, [EventKind::DrillEnd, EventKind::DrillSloMissed]);
+            commit(&mut ledger, begin("a"));
+            let events = commit(&mut ledger, end(id, Verdict::SloMissed));
+            assert_eq!(events, [EventKind::DrillEnd, EventKind::DrillSloMissed]);
         }
         assert_eq!(ledger.drills.cards.len(), CARDS_MAX);
         assert_eq!(Ledger::decode(&ledger.encode()), Ok(ledger));
@@ -164,10 +164,10 @@ mod tests {
 
     /// An event with a placeholder master address would make the next snapshot unreadable.
     #[test]
-    fn a_drill_of_a_group_that_is_gone_leaves_a_state_that_can_be_read() {
+    fn drill_of_removed_group_keeps_snapshot_readable() {
         let mut ledger = Ledger::default();
         let (name, group, reason) = ("weekly".to_owned(), "gone".to_owned(), "no group".to_owned());
-        let skipped = agree(&mut ledger, DrillDecision::Skip { name, group, due_ms: 1, reason });
+        let skipped = commit(&mut ledger, DrillDecision::Skip { name, group, due_ms: 1, reason });
         assert_eq!(skipped, [EventKind::DrillSkipped]);
         assert_eq!(ledger.events[0].group, "gone");
         assert_eq!(Ledger::decode(&ledger.encode()), Ok(ledger));

@@ -1,7 +1,7 @@
 //! Tracks how long replicas have been gone and forgets them after the configured time. Like the rest of the
 //! ledger, it never fails and takes the time from log entries.
 
-use super::scribe::{Scribe, detail};
+use super::scribe::{EventWriter, detail};
 use super::{Group, ServerRecord};
 use crate::model::Address;
 use crate::model::event::EventKind;
@@ -38,10 +38,10 @@ impl Group {
         }
     }
 
-    pub(super) fn forget_gone(&mut self, replica: &Address, since_ms: u64, scribe: &mut Scribe<'_>) {
-        if self.may_forget(replica, since_ms, scribe.at_ms) {
+    pub(super) fn forget_gone(&mut self, replica: &Address, since_ms: u64, writer: &mut EventWriter<'_>) {
+        if self.may_forget(replica, since_ms, writer.at_ms) {
             let since = rfc3339(Wall(since_ms));
-            let event = self.forget(replica, scribe);
+            let event = self.forget(replica, writer);
             detail(event, "gone_since", since);
         }
     }
@@ -50,9 +50,9 @@ impl Group {
     pub(super) fn forget<'a>(
         &mut self,
         replica: &Address,
-        scribe: &'a mut Scribe<'_>,
+        writer: &'a mut EventWriter<'_>,
     ) -> &'a mut crate::model::event::Event {
-        self.set_record(replica, ServerRecord::default(), scribe);
+        self.set_record(replica, ServerRecord::default(), writer);
         self.replicas.remove(replica);
         self.down.remove(replica);
         self.gone_since.remove(replica);
@@ -60,6 +60,6 @@ impl Group {
         self.foreign.remove(replica);
         self.refusing.retain(|(of, _)| of != replica);
         self.policy.forget(replica);
-        scribe.replica(EventKind::ReplicaGone, self, replica, "")
+        writer.replica(EventKind::ReplicaGone, self, replica, "")
     }
 }

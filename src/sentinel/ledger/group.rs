@@ -259,7 +259,7 @@ pub(crate) fn quorum_for(replicas: usize) -> usize {
 }
 
 /// The first clause of a refusal. It omits the server lists, which change whenever a server returns.
-pub fn gist(refusal: &str) -> &str {
+pub fn refusal_summary(refusal: &str) -> &str {
     refusal.split(';').next().unwrap_or(refusal)
 }
 
@@ -270,7 +270,7 @@ fn list(addresses: &[Address], between: &str) -> String {
 
 impl Group {
     /// Marks all known replication IDs as unrelated to the next one.
-    pub(super) fn part_with_histories(&mut self) {
+    pub(super) fn detach_replication_ids(&mut self) {
         let left = self.history.take().map(|history| Ancestor::new(history, 0));
         left.into_iter().for_each(|left| self.ancestors.push_front(left));
         self.ancestors.truncate(ANCESTORS_MAX);
@@ -349,7 +349,7 @@ impl Group {
     }
 
     /// Moves the current master to a new epoch, which has yet to be sent to it.
-    pub(super) fn new_reign(&mut self, epoch: Epoch) {
+    pub(super) fn advance_master_epoch(&mut self, epoch: Epoch) {
         self.epoch = epoch;
         self.last_epoch = epoch;
         self.confirm = true;

@@ -4,7 +4,7 @@
 use super::Group;
 use crate::model::Address;
 use crate::model::event::{Event, EventKind};
-use crate::model::incident::{Copy, Evidence, Incident, Outcome, Receipt, Step, StepKind, bytes_of};
+use crate::model::incident::{Copy, Evidence, Incident, Outcome, LossReport, Step, StepKind, format_byte_count};
 use crate::sentinel::decision::{Decision, Entry};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// Limit on records in the whole fleet. The lower per-group limit keeps one flapping group from evicting the
 /// records of the others.
 pub const INCIDENTS_MAX: usize = 128;
-const OF_ONE_GROUP_MAX: usize = 24;
+const PER_GROUP_MAX: usize = 24;
 /// A failover with the maximum number of replicas produces more steps than a record needs.
 const STEPS_MAX: usize = 64;
 const COPIES_MAX: usize = 24;
@@ -59,16 +59,16 @@ impl Incidents {
     pub(super) fn record(
         &mut self,
         entry: &Entry,
-        told: &[Event],
+        events: &[Event],
         before: &VecDeque<Event>,
         groups: &BTreeMap<String, Group>,
     ) {
-        for (at, event) in told.iter().enumerate() {
+        for (at, event) in events.iter().enumerate() {
             if event.kind == EventKind::TryFailover {
-                let earlier = told[..at].iter().rev().chain(before.iter().rev());
+                let earlier = events[..at].iter().rev().chain(before.iter().rev());
                 self.begin(entry, event, earlier, groups.get(&event.group));
             } else if let Some(incident) = self.open(&event.group) {
-                incident.hear(entry, event);
+                incident.on_event(entry, event);
             }
         }
         for decision in &entry.decisions {
@@ -77,17 +77,17 @@ impl Incidents {
                     if let Some(incident) = self.open(group)
                         && incident.evidence.is_none()
                     {
-                        incident.believe(entry, evidence);
+                        incident.record_evidence(entry, evidence);
                     }
                 }
                 Decision::Copies { group, epoch, master, replicas } => {
                     if let Some(incident) = self.at(group, *epoch) {
-                        incident.lay_out(entry, master.as_ref(), replicas);
+                        incident.record_copies(entry, master.as_ref(), replicas);
                     }
                 }
                 Decision::Returned { group, epoch, instance, offset, divergent_bytes, saved_as } => {
                     if let Some(incident) = self.at(group, *epoch).filter(|i| i.old_master == *instance) {
-                        incident.welcome(entry, *offset, *divergent_bytes, saved_as.as_deref());
+                        incident.record_return(entry, *offset, *divergent_bytes, saved_as.as_deref());
                     }
                 }
                 _ => {}
@@ -126,20 +126,20 @@ impl Incidents {
             earlier_attempts: 0,
             evidence: None,
             copies: Vec::new(),
-            receipt: Receipt::default(),
+            receipt: LossReport::default(),
             steps: Vec::new(),
             steps_dropped: 0,
             outage_ms: None,
             repair_ms: None,
         };
-        for omen in omens(earlier, &event.group, &old_master) {
-            let step = if omen.kind == EventKind::ODown { StepKind::Quorum } else { StepKind::Down };
-            let text = omen.payload.split_once('#').map_or("", |(_, text)| text);
-            let text = omen.detail("reason").map_or(text.to_owned(), |said| format!("{text}: {said}"));
-            incident.note(entry, step, omen.at_ms, Some(&old_master), &text);
+        for health_event in down_events(earlier, &event.group, &old_master) {
+            let step = if health_event.kind == EventKind::ODown { StepKind::Quorum } else { StepKind::Down };
+            let text = health_event.payload.split_once('#').map_or("", |(_, text)| text);
+            let text = health_event.detail("reason").map_or(text.to_owned(), |said| format!("{text}: {said}"));
+            incident.add_step(entry, step, health_event.at_ms, Some(&old_master), &text);
         }
         let cause = incident.cause.clone();
-        incident.note(entry, StepKind::Began, entry.at_ms, Some(&old_master), &format!("cause: {cause}"));
+        incident.add_step(entry, StepKind::Began, entry.at_ms, Some(&old_master), &format!("cause: {cause}"));
         // Merge consecutive failed automatic attempts for the same master into one record.
         let last = self.kept.iter().rposition(|known| known.group == event.group);
         if let Some(at) = last
@@ -164,7 +164,7 @@ impl Incidents {
                 kept.remove(at);
             }
         };
-        if self.kept.iter().filter(|i| i.group == group).count() >= OF_ONE_GROUP_MAX {
+        if self.kept.iter().filter(|i| i.group == group).count() >= PER_GROUP_MAX {
             drop_oldest(&mut self.kept, &|incident| incident.group == group);
         }
         if self.kept.len() >= INCIDENTS_MAX {
@@ -174,7 +174,7 @@ impl Incidents {
 }
 
 /// The master's down events since it was last healthy, oldest first.
-fn omens<'a>(
+fn down_events<'a>(
     earlier: impl Iterator<Item = &'a Event>,
     group: &str,
     master: &Address,
@@ -215,7 +215,7 @@ fn reason(event: &Event) -> Option<String> {
 impl Incident {
     /// Inserts a step in failover order. The clocks of two leaders may differ, so log order takes precedence
     /// over timestamps.
-    fn note(&mut self, entry: &Entry, kind: StepKind, at_ms: u64, instance: Option<&Address>, text: &str) {
+    fn add_step(&mut self, entry: &Entry, kind: StepKind, at_ms: u64, instance: Option<&Address>, text: &str) {
         if !self.leaders.contains(&entry.by) {
             self.leaders.push(entry.by);
         }
@@ -239,50 +239,50 @@ impl Incident {
     }
 
     /// Updates an open incident with an event of its group.
-    fn hear(&mut self, entry: &Entry, event: &Event) {
+    fn on_event(&mut self, entry: &Entry, event: &Event) {
         let instance = event.instance.as_ref();
         let at = entry.at_ms;
         match event.kind {
-            EventKind::SelectedReplica => self.choose(entry, event),
-            EventKind::PromotedReplica => self.note(entry, StepKind::Promoted, at, instance, ""),
+            EventKind::SelectedReplica => self.record_successor(entry, event),
+            EventKind::PromotedReplica => self.add_step(entry, StepKind::Promoted, at, instance, ""),
             EventKind::SwitchMaster => {
                 let epoch = format!("clients are told, epoch {}", event.epoch);
-                self.note(entry, StepKind::Published, at, instance, &epoch);
+                self.add_step(entry, StepKind::Published, at, instance, &epoch);
                 self.outcome = Outcome::Published;
                 self.count_outage(at);
             }
-            EventKind::ReconfSent => self.note(entry, StepKind::Told, at, instance, ""),
+            EventKind::ReconfSent => self.add_step(entry, StepKind::Told, at, instance, ""),
             EventKind::ReconfDone => {
                 let count = self.in_sync().count() + 1;
-                self.note(entry, StepKind::InSync, at, instance, &format!("replica number {count}"));
+                self.add_step(entry, StepKind::InSync, at, instance, &format!("replica number {count}"));
                 let synced = self.steps.last().map_or(at, |step| step.at_ms);
                 let began = self.step(StepKind::Began).map(|step| step.at_ms);
                 self.repair_ms = began.map(|began| synced.saturating_sub(began));
             }
             EventKind::FailoverEndTimeout => {
                 self.outcome = Outcome::EndedLate;
-                self.note(entry, StepKind::Ended, at, None, "with replicas still to be re-pointed");
+                self.add_step(entry, StepKind::Ended, at, None, "with replicas still to be re-pointed");
             }
             EventKind::FailoverEnd => {
                 self.outcome = Outcome::Ended;
-                self.note(entry, StepKind::Ended, at, None, "every replica that can be reached follows");
+                self.add_step(entry, StepKind::Ended, at, None, "every replica that can be reached follows");
             }
             EventKind::Reconfirmed => {
                 self.outcome = Outcome::Kept;
                 self.reason = reason(event);
                 let text = self.reason.clone().unwrap_or_default();
-                self.note(entry, StepKind::Kept, at, instance, &text);
+                self.add_step(entry, StepKind::Kept, at, instance, &text);
                 self.count_outage(at);
                 self.receipt.settle();
                 let lost = event.detail("lost_bytes").and_then(|bytes| bytes.parse().ok());
                 self.receipt.verdict = match lost {
                     // Writes after the last probe are unknown.
                     None | Some(0) => format!("none known: {text}"),
-                    Some(bytes) => format!("at least {} of writes: {text}", bytes_of(bytes)),
+                    Some(bytes) => format!("at least {} of writes: {text}", format_byte_count(bytes)),
                 };
             }
-            EventKind::MonitorEnd => self.give_up(entry, Some("the group is no longer watched".to_owned())),
-            kind if kind.ends_attempt() && event.epoch == self.epoch => self.give_up(entry, reason(event)),
+            EventKind::MonitorEnd => self.record_abort(entry, Some("the group is no longer watched".to_owned())),
+            kind if kind.ends_attempt() && event.epoch == self.epoch => self.record_abort(entry, reason(event)),
             _ => {}
         }
     }
@@ -298,15 +298,15 @@ impl Incident {
         self.outage_ms = from.map(|(_, from)| served.saturating_sub(from));
     }
 
-    fn give_up(&mut self, entry: &Entry, reason: Option<String>) {
+    fn record_abort(&mut self, entry: &Entry, reason: Option<String>) {
         self.outcome = Outcome::Aborted;
         let text = reason.clone().unwrap_or_default();
         self.reason = reason;
-        self.note(entry, StepKind::Aborted, entry.at_ms, None, &text);
+        self.add_step(entry, StepKind::Aborted, entry.at_ms, None, &text);
         self.receipt.settle();
     }
 
-    fn choose(&mut self, entry: &Entry, event: &Event) {
+    fn record_successor(&mut self, entry: &Entry, event: &Event) {
         let chosen = entry.decisions.iter().find_map(|decision| match decision {
             Decision::Promote { group, epoch, successor, offset, offsets, risk, .. }
                 if *group == self.group && *epoch == self.epoch =>
@@ -332,17 +332,17 @@ impl Incident {
         self.receipt.successor_offset = Some(offset);
         self.receipt.waits_kept = Some(risk.is_none());
         self.receipt.risk = risk.as_deref().map(short);
-        self.note(entry, StepKind::Chosen, entry.at_ms, event.instance.as_ref(), &why);
+        self.add_step(entry, StepKind::Chosen, entry.at_ms, event.instance.as_ref(), &why);
         self.receipt.settle();
     }
 
-    fn believe(&mut self, entry: &Entry, evidence: &Evidence) {
+    fn record_evidence(&mut self, entry: &Entry, evidence: &Evidence) {
         let master = self.old_master.clone();
         if let Some(at) = evidence.last_answer_ms.filter(|_| !self.planned || evidence.was_lost) {
-            self.note(entry, StepKind::LastAnswer, at, Some(&master), "");
+            self.add_step(entry, StepKind::LastAnswer, at, Some(&master), "");
         }
         if let Some(at) = evidence.suspected_ms {
-            self.note(
+            self.add_step(
                 entry,
                 StepKind::Suspected,
                 at,
@@ -362,10 +362,10 @@ impl Incident {
         self.evidence = Some(evidence);
     }
 
-    fn lay_out(&mut self, entry: &Entry, master: Option<&Copy>, replicas: &[Copy]) {
+    fn record_copies(&mut self, entry: &Entry, master: Option<&Copy>, replicas: &[Copy]) {
         if let Some(master) = master {
             let text = format!("at offset {}", master.offset);
-            self.note(entry, StepKind::Stopped, master.at_ms, Some(&master.address), &text);
+            self.add_step(entry, StepKind::Stopped, master.at_ms, Some(&master.address), &text);
             self.receipt.master_offset = Some(master.offset);
             self.receipt.master_offset_ms = Some(master.at_ms);
             self.receipt.master_stopped = true;
@@ -379,7 +379,7 @@ impl Incident {
             }
             let text = if copy.counts { "" } else { ", of another history or never synced" };
             let text = format!("at offset {}{text}", copy.offset);
-            self.note(entry, StepKind::Frozen, copy.at_ms, Some(&copy.address), &text);
+            self.add_step(entry, StepKind::Frozen, copy.at_ms, Some(&copy.address), &text);
         }
         self.copies = replicas.iter().take(COPIES_MAX).cloned().collect();
         let verdict = std::mem::take(&mut self.receipt.verdict);
@@ -389,7 +389,7 @@ impl Incident {
         }
     }
 
-    fn welcome(&mut self, entry: &Entry, offset: u64, bytes: Option<u64>, saved_as: Option<&str>) {
+    fn record_return(&mut self, entry: &Entry, offset: u64, bytes: Option<u64>, saved_as: Option<&str>) {
         if self.receipt.returned_ms.is_some() {
             return;
         }
@@ -398,13 +398,13 @@ impl Incident {
         self.receipt.divergent_bytes = bytes;
         let text = match bytes {
             Some(0) => format!("at offset {offset}, with nothing of its own"),
-            Some(bytes) => format!("at offset {offset}, with {} that nobody else has", bytes_of(bytes)),
+            Some(bytes) => format!("at offset {offset}, with {} that nobody else has", format_byte_count(bytes)),
             None => format!("at offset {offset} of another history"),
         };
-        self.note(entry, StepKind::Returned, entry.at_ms, Some(&master), &text);
+        self.add_step(entry, StepKind::Returned, entry.at_ms, Some(&master), &text);
         if let Some(file) = saved_as {
             self.receipt.saved_as = Some(short(file));
-            self.note(
+            self.add_step(
                 entry,
                 StepKind::Saved,
                 entry.at_ms,

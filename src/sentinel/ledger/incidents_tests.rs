@@ -27,22 +27,22 @@ impl Fleet {
         for name in groups {
             let settings = Settings::with_quorum(2);
             let (group, address_of) = ((*name).to_owned(), address(name, 1));
-            fleet.agree(vec![Decision::Monitor { group, address: address_of, settings, configured: false }]);
+            fleet.commit(vec![Decision::Monitor { group, address: address_of, settings, configured: false }]);
             let found = (2..2 + replicas)
                 .map(|p| Decision::AddReplica { group: (*name).to_owned(), address: address(name, p) });
-            fleet.agree(found.collect());
+            fleet.commit(found.collect());
         }
         fleet
     }
 
-    fn agree(&mut self, decisions: Vec<Decision>) {
+    fn commit(&mut self, decisions: Vec<Decision>) {
         self.index += 1;
         self.ledger.apply(self.index, &Entry { at_ms: 1_000_000 + self.index * 10, by: 1, decisions });
     }
 
     fn begin(&mut self, name: &str, cause: Cause) -> u64 {
         let after = self.ledger.groups[name].last_epoch;
-        self.agree(vec![Decision::Begin { group: name.into(), after, cause, target: None, timeout_ms: 0 }]);
+        self.commit(vec![Decision::Begin { group: name.into(), after, cause, target: None, timeout_ms: 0 }]);
         self.ledger.groups[name].failover.as_ref().unwrap().epoch
     }
 
@@ -57,7 +57,7 @@ impl Fleet {
             .iter()
             .map(|a| Copy { address: a.clone(), at_ms: 5, offset: u64::MAX, counts: false })
             .collect();
-        self.agree(vec![
+        self.commit(vec![
             Decision::Promote {
                 group: name.into(),
                 epoch,
@@ -72,7 +72,7 @@ impl Fleet {
             },
             Decision::Copies { group: name.into(), epoch, master: None, replicas: copies },
         ]);
-        self.agree(vec![Decision::Switch {
+        self.commit(vec![Decision::Switch {
             group: name.into(),
             epoch,
             run_id: run("a"),
@@ -80,20 +80,20 @@ impl Fleet {
             bundled: true,
         }]);
         let told = replicas.iter().skip(1).flat_map(|a| [(a.clone(), Stage::Sent), (a.clone(), Stage::Done)]);
-        self.agree(vec![Decision::Repoint { group: name.into(), epoch, stages: told.collect() }]);
-        self.agree(vec![Decision::End { group: name.into(), epoch, timeout: false }]);
+        self.commit(vec![Decision::Repoint { group: name.into(), epoch, stages: told.collect() }]);
+        self.commit(vec![Decision::End { group: name.into(), epoch, timeout: false }]);
     }
 }
 
 #[test]
-fn a_group_that_fails_all_day_leaves_the_others_their_records() {
+fn flapping_group_does_not_evict_other_records() {
     let mut fleet = Fleet::new(&["calm", "wild"], 2);
     fleet.fail_over("calm");
     for _ in 0..300 {
         fleet.fail_over("wild");
     }
     let kept = &fleet.ledger.incidents;
-    assert_eq!((kept.of("calm").count(), kept.of("wild").count()), (1, OF_ONE_GROUP_MAX));
+    assert_eq!((kept.of("calm").count(), kept.of("wild").count()), (1, PER_GROUP_MAX));
     let newest = kept.iter().next().unwrap();
     assert_eq!((newest.group.as_str(), newest.outcome), ("wild", Outcome::Ended));
     assert!(kept.get(&newest.id).is_some() && kept.get("wild-1").is_none());
@@ -120,7 +120,7 @@ fn failed_attempts_in_a_row_are_one_record() {
     let mut fleet = Fleet::new(&["m"], 1);
     for _ in 0..5 {
         let epoch = fleet.begin("m", Cause::Silent);
-        fleet.agree(vec![Decision::Abort {
+        fleet.commit(vec![Decision::Abort {
             group: "m".into(),
             epoch,
             kind: AbortKind::NoGoodReplica,
@@ -136,12 +136,12 @@ fn failed_attempts_in_a_row_are_one_record() {
 
 /// Vetoed and rolled-back attempts must not stay open forever.
 #[test]
-fn every_attempt_that_is_given_up_ends_its_record_with_the_reason() {
+fn every_abort_closes_its_record_with_the_reason() {
     for kind in AbortKind::ALL {
         let mut fleet = Fleet::new(&["m"], 1);
         let epoch = fleet.begin("m", Cause::Manual);
         let reason = format!("because of {kind:?}");
-        fleet.agree(vec![Decision::Abort {
+        fleet.commit(vec![Decision::Abort {
             group: "m".into(),
             epoch,
             kind,
@@ -155,17 +155,17 @@ fn every_attempt_that_is_given_up_ends_its_record_with_the_reason() {
 }
 
 #[test]
-fn a_group_in_the_middle_of_a_failover_is_not_removed_and_its_story_goes_on() {
+fn remove_during_failover_is_ignored() {
     let mut fleet = Fleet::new(&["m"], 1);
     fleet.begin("m", Cause::Manual);
-    fleet.agree(vec![Decision::Remove { group: "m".into() }]);
+    fleet.commit(vec![Decision::Remove { group: "m".into() }]);
     assert!(fleet.ledger.groups.contains_key("m"));
     let record = fleet.ledger.incidents.iter().next().unwrap();
     assert_eq!((record.outcome, record.planned), (Outcome::Open, true));
 }
 
 #[test]
-fn a_snapshot_of_before_there_were_records_loads() {
+fn snapshot_without_incidents_loads() {
     let fleet = Fleet::new(&["m"], 1);
     let mut value: serde_json::Value = serde_json::from_slice(&fleet.ledger.encode()[1..]).unwrap();
     value.as_object_mut().unwrap().remove("incidents").unwrap();

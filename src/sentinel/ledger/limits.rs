@@ -26,7 +26,7 @@ pub(crate) fn groups_max(level: u16) -> usize {
 
 impl Ledger {
     /// Why no further group can be added, with the remedy.
-    pub(crate) fn why_full(&self) -> Option<String> {
+    pub(crate) fn capacity_error(&self) -> Option<String> {
         let max = groups_max(self.feature_level());
         let remedy = if max < GROUPS_MAX {
             format!("upgrade every sentinel to raise the limit to {GROUPS_MAX}")
@@ -42,7 +42,7 @@ impl Ledger {
         let owners: BTreeMap<_, _> = (self.groups.values())
             .flat_map(|group| group.instances().map(move |address| (address, &group.name)))
             .collect();
-        let full = self.why_full();
+        let full = self.capacity_error();
         let mut warnings = Vec::new();
         for master in configured {
             let name = &master.name;

@@ -4,7 +4,7 @@
 //! An ID that an operator removed is never reused. A member's record changes in the same log entry as the
 //! Raft configuration. This module does not depend on links or liveness.
 
-use super::scribe::Scribe;
+use super::scribe::EventWriter;
 use super::{Group, Ledger};
 use crate::model::event::{EventKind, Subject};
 use crate::model::{Address, NodeId};
@@ -122,7 +122,7 @@ impl Membership {
 }
 
 impl Ledger {
-    pub(super) fn decide_members(&mut self, decision: &MemberDecision, scribe: &mut Scribe<'_>) {
+    pub(super) fn apply_membership(&mut self, decision: &MemberDecision, writer: &mut EventWriter<'_>) {
         let membership = &mut self.membership;
         match decision {
             MemberDecision::Founded { members } => {
@@ -146,7 +146,7 @@ impl Ledger {
                         member.address = address.clone();
                     }
                     let place = replaces.map_or_else(String::new, |old| format!(" for {old}"));
-                    tell(scribe, EventKind::SentinelJoining, *id, &format!("{address}{place}"));
+                    emit_member_event(writer, EventKind::SentinelJoining, *id, &format!("{address}{place}"));
                 }
                 membership.job = Some(job.clone());
             }
@@ -160,30 +160,30 @@ impl Ledger {
                 if let Some(member) = membership.members.get_mut(id) {
                     member.learner = false;
                     let address = member.address.to_string();
-                    tell(scribe, EventKind::SentinelVotes, *id, &address);
+                    emit_member_event(writer, EventKind::SentinelVotes, *id, &address);
                 }
                 membership.finish(|job| job.adds(*id));
                 self.admissions.remove(*id);
                 if let Some(old) = replaced {
-                    self.forget_member(*old, scribe);
+                    self.forget_member(*old, writer);
                 }
             }
-            MemberDecision::Gone { id } => self.forget_member(*id, scribe),
-            MemberDecision::Admit { id, address } => self.admit(*id, address, scribe),
-            MemberDecision::Expire { id } => self.expire_non_voter(*id, scribe),
+            MemberDecision::Gone { id } => self.forget_member(*id, writer),
+            MemberDecision::Admit { id, address } => self.admit(*id, address, writer),
+            MemberDecision::Expire { id } => self.expire_non_voter(*id, writer),
             MemberDecision::Duplicate { id } => {
-                tell(scribe, EventKind::SentinelDuplicate, *id, "another living process has the same id");
+                emit_member_event(writer, EventKind::SentinelDuplicate, *id, "another living process has the same id");
             }
             MemberDecision::Failing { id } => {
                 let text = "cannot write its log and ended; see to the space and health of its disk, then start it again";
-                tell(scribe, EventKind::SentinelDisk, *id, text);
+                emit_member_event(writer, EventKind::SentinelDisk, *id, text);
             }
         }
     }
 
-    pub(super) fn forget_member(&mut self, id: NodeId, scribe: &mut Scribe<'_>) {
+    pub(super) fn forget_member(&mut self, id: NodeId, writer: &mut EventWriter<'_>) {
         // Emit the recovery event first, so that open alerts about this member are closed.
-        self.hear(id, 0, scribe);
+        self.record_silence(id, 0, writer);
         let member = self.membership.members.remove(&id);
         self.membership.finish(|job| matches!(job, Job::Remove { id: gone } if *gone == id) || job.adds(id));
         self.admissions.remove(id);
@@ -191,7 +191,7 @@ impl Ledger {
         self.unbind(id, false);
         if let Some(member) = member {
             let run_id = voter.map_or_else(String::new, |voter| format!(" {}", voter.run_id));
-            tell(scribe, EventKind::SentinelGone, id, &format!("{}{run_id}", member.address));
+            emit_member_event(writer, EventKind::SentinelGone, id, &format!("{}{run_id}", member.address));
         }
     }
 
@@ -201,7 +201,7 @@ impl Ledger {
         node: NodeId,
         options: &[(String, String)],
         address: Option<&Address>,
-        scribe: &mut Scribe<'_>,
+        writer: &mut EventWriter<'_>,
     ) {
         // The sentinel was removed in the meantime.
         let Some(voter) = self.voters.get_mut(&node) else { return };
@@ -220,12 +220,12 @@ impl Ledger {
         if let Some(address) = address {
             voter.address = Some(address.clone());
             let run_id = voter.run_id.clone();
-            self.move_member(node, address, &run_id, scribe);
+            self.move_member(node, address, &run_id, writer);
         }
     }
 
     /// Updates a member's address.
-    pub(super) fn move_member(&mut self, id: NodeId, to: &Address, run_id: &str, scribe: &mut Scribe<'_>) {
+    pub(super) fn move_member(&mut self, id: NodeId, to: &Address, run_id: &str, writer: &mut EventWriter<'_>) {
         let Some(member) = self.membership.members.get_mut(&id).filter(|member| member.address != *to) else {
             return;
         };
@@ -233,15 +233,15 @@ impl Ledger {
         for group in self.groups.values() {
             let master = Subject::Master { group: &group.name, address: &group.master };
             let payload = format!("{master} ip {} port {} for {run_id}", to.host, to.port);
-            scribe.tell(EventKind::SentinelMoved, group, Some(to), payload);
+            writer.emit(EventKind::SentinelMoved, group, Some(to), payload);
         }
     }
 }
 
 /// Emits a membership event, which belongs to no group.
-pub(super) fn tell(scribe: &mut Scribe<'_>, kind: EventKind, id: NodeId, text: &str) {
-    let nowhere = Group::new("", &Address::new("-", 0), &Settings::with_quorum(1), 0);
-    let event = scribe.tell(kind, &nowhere, None, format!("{id} {text}"));
+pub(super) fn emit_member_event(writer: &mut EventWriter<'_>, kind: EventKind, id: NodeId, text: &str) {
+    let no_group = Group::new("", &Address::new("-", 0), &Settings::with_quorum(1), 0);
+    let event = writer.emit(kind, &no_group, None, format!("{id} {text}"));
     event.details.push(("sentinel".to_owned(), id.to_string()));
 }
 
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_is_used_once_and_one_change_is_under_way() {
+    fn ids_are_not_reused_and_changes_do_not_overlap() {
         let mut ledger = Ledger::default();
         let members = (1..=3).map(|id| (id, at(id as u16))).collect();
         assert!(apply(&mut ledger, MemberDecision::Founded { members }).is_empty());
@@ -274,15 +274,15 @@ mod tests {
         assert!(!ledger.membership.is_removed(4), "it is on its way");
         apply(&mut ledger, MemberDecision::Learner { id: 4, address: at(4) });
         assert_eq!(ledger.membership.voters().count(), 3);
-        let told = apply(&mut ledger, MemberDecision::Voter { id: 4, replaced: Some(3) });
-        assert_eq!(told, ["+sentinel-voter 4 10.0.0.1:4", "-sentinel 3 10.0.0.1:3"]);
+        let events = apply(&mut ledger, MemberDecision::Voter { id: 4, replaced: Some(3) });
+        assert_eq!(events, ["+sentinel-voter 4 10.0.0.1:4", "-sentinel 3 10.0.0.1:3"]);
         assert!(ledger.membership.job.is_none() && ledger.membership.is_removed(3));
         assert!(apply(&mut ledger, add(3, None)).is_empty(), "an id is never used again");
         assert_eq!(ledger.membership.next_id(), 5);
     }
 
     #[test]
-    fn what_was_begun_can_be_undone_and_nothing_else_can_take_its_place() {
+    fn change_in_progress_can_only_be_undone() {
         let mut ledger = Ledger::default();
         apply(&mut ledger, MemberDecision::Founded { members: BTreeMap::from([(1, at(1))]) });
         apply(&mut ledger, add(2, None));
@@ -296,7 +296,7 @@ mod tests {
 
     /// The announced address overrides the discovered one, which must survive any number of changes.
     #[test]
-    fn where_a_sentinel_was_found_is_kept_while_it_announces_another_address() {
+    fn discovered_address_is_kept_while_another_is_announced() {
         let mut ledger = Ledger::default();
         apply(&mut ledger, MemberDecision::Founded { members: BTreeMap::from([(4, at(4))]) });
         let voter =
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_of_before_membership_was_agreed_still_loads() {
+    fn snapshot_without_membership_loads() {
         let mut old: serde_json::Value = serde_json::from_slice(&Ledger::default().encode()[1..]).unwrap();
         old.as_object_mut().unwrap().remove("membership");
         let mut bytes = vec![1];

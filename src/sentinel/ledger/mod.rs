@@ -37,7 +37,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub use features::{BASE_LEVEL, IDENTITY_LEVEL};
 pub(crate) use group::quorum_for;
-pub use group::{Ancestor, Failover, Group, Managed, Phase, Rule, Scheduled, StandBy, SyncSet, gist};
+pub use group::{Ancestor, Failover, Group, Managed, Phase, Rule, Scheduled, StandBy, SyncSet, refusal_summary};
 pub use incidents::{INCIDENTS_MAX, Incidents};
 pub(crate) use limits::groups_max;
 pub use membership::{Job, Member, MemberDecision, Membership};
@@ -93,7 +93,7 @@ pub struct Ledger {
     pub held: Option<FleetHeld>,
     /// Per-webhook dead letters and status. Empty for most webhooks.
     #[serde(default)]
-    pub webhook_cares: BTreeMap<String, webhooks::Care>,
+    pub webhook_cares: BTreeMap<String, webhooks::WebhookState>,
     #[serde(default)]
     pub drills: Drills,
     /// Absent until it first rises, so that the first release reads the snapshot and computes the same digest.

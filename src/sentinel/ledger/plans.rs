@@ -1,6 +1,6 @@
 //! Applies decisions about scheduled switchovers and the managed `min-replicas-to-write` of stock servers.
 
-use super::scribe::{Scribe, detail};
+use super::scribe::{EventWriter, detail};
 use super::{Group, Scheduled};
 use crate::model::event::EventKind;
 use crate::sentinel::decision::Decision;
@@ -9,7 +9,7 @@ use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
 
 impl Group {
-    pub(super) fn plan(&mut self, decision: &Decision, scribe: &mut Scribe<'_>) {
+    pub(super) fn apply_plan(&mut self, decision: &Decision, writer: &mut EventWriter<'_>) {
         match decision {
             Decision::Manage { instance, managed, full, .. } => {
                 // Accept only known servers, so that the map stays bounded.
@@ -19,7 +19,7 @@ impl Group {
                 let known = self.managed.insert(instance.clone(), managed.clone());
                 if known.is_none_or(|known| known.value != managed.value) && managed.value != managed.own {
                     let kind = if *full { EventKind::MinReplicas } else { EventKind::MinReplicasLow };
-                    let event = scribe.instance(kind, self, instance, &describe(managed.value));
+                    let event = writer.instance(kind, self, instance, &describe(managed.value));
                     detail(event, "own", describe(managed.own));
                 }
             }
@@ -31,7 +31,7 @@ impl Group {
                 if self.scheduled.as_ref() != Some(&scheduled) {
                     self.scheduled = Some(scheduled);
                     let event =
-                        scribe.master(EventKind::Scheduled, self, &self.master, &rfc3339(Wall(*at_ms)));
+                        writer.master(EventKind::Scheduled, self, &self.master, &rfc3339(Wall(*at_ms)));
                     if let Some(target) = target {
                         detail(event, "to", target);
                     }
@@ -45,10 +45,10 @@ impl Group {
                 let at = rfc3339(Wall(*at_ms));
                 match refused {
                     None => {
-                        scribe.master(EventKind::ScheduledEnd, self, &self.master, &at);
+                        writer.master(EventKind::ScheduledEnd, self, &self.master, &at);
                     }
                     Some(reason) => {
-                        let event = scribe.master(EventKind::ScheduledRefused, self, &self.master, &at);
+                        let event = writer.master(EventKind::ScheduledRefused, self, &self.master, &at);
                         detail(event, "reason", reason);
                     }
                 }

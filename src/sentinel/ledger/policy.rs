@@ -1,7 +1,7 @@
 //! Replicated state of maintenance, holds and failover counts. It is deterministic: time comes only from log
 //! entries.
 
-use super::scribe::{Scribe, detail};
+use super::scribe::{EventWriter, detail};
 use super::{Group, IDENTITY_LEVEL, Ledger};
 use crate::config::policy::Policy as Limits;
 use crate::model::event::EventKind;
@@ -141,24 +141,24 @@ impl Ledger {
         self.held.as_ref().is_some_and(|held| !held.acknowledged)
     }
 
-    pub(super) fn decide_policy(&mut self, decision: &PolicyDecision, scribe: &mut Scribe<'_>) {
+    pub(super) fn apply_policy(&mut self, decision: &PolicyDecision, writer: &mut EventWriter<'_>) {
         match decision {
             PolicyDecision::HoldAll { groups, reason } => {
                 if self.held.is_none() {
                     self.held = Some(FleetHeld {
-                        since_ms: scribe.at_ms,
+                        since_ms: writer.at_ms,
                         reason: reason.clone(),
                         groups: groups.clone(),
                         acknowledged: false,
                     });
-                    let event = scribe.fleet(EventKind::FailoversHeld, reason.clone());
+                    let event = writer.fleet(EventKind::FailoversHeld, reason.clone());
                     let names: Vec<&str> = groups.iter().map(String::as_str).collect();
                     detail(event, "groups", names.join(","));
                 }
             }
             PolicyDecision::ReleaseAll { acknowledged } => {
                 let Some(held) = &mut self.held else { return };
-                let told = held.acknowledged;
+                let already_released = held.acknowledged;
                 let reason = match (acknowledged, self.fleet.blast_radius_percent) {
                     (true, _) => "acknowledged",
                     (false, Some(0)) => "blast-radius-percent was set to 0",
@@ -169,13 +169,13 @@ impl Ledger {
                 } else {
                     self.held = None;
                 }
-                if !told {
-                    scribe.fleet(EventKind::FailoversReleased, reason.to_owned());
+                if !already_released {
+                    writer.fleet(EventKind::FailoversReleased, reason.to_owned());
                 }
             }
             _ => {
                 if let Some(group) = decision.group().and_then(|name| self.groups.get_mut(name)) {
-                    group.decide_policy(decision, scribe);
+                    group.apply_policy(decision, writer);
                 }
             }
         }
@@ -183,10 +183,10 @@ impl Ledger {
 }
 
 impl Group {
-    fn decide_policy(&mut self, decision: &PolicyDecision, scribe: &mut Scribe<'_>) {
+    fn apply_policy(&mut self, decision: &PolicyDecision, writer: &mut EventWriter<'_>) {
         match decision {
             PolicyDecision::Pause { instance, owner, reason, for_ms, .. } => {
-                let since_ms = scribe.at_ms;
+                let since_ms = writer.at_ms;
                 let until_ms = for_ms.map(|ms| since_ms.saturating_add(ms));
                 let pause = Pause { owner: owner.clone(), reason: reason.clone(), since_ms, until_ms };
                 let about = match instance {
@@ -201,7 +201,7 @@ impl Group {
                     Some(_) => return,
                 };
                 let length = for_ms.map_or("until resumed".to_owned(), |ms| format!("for {} s", ms / 1000));
-                let event = scribe.instance(EventKind::Pause, self, &about, &length);
+                let event = writer.instance(EventKind::Pause, self, &about, &length);
                 for (name, value) in [("owner", owner), ("reason", reason)] {
                     if !value.is_empty() {
                         detail(event, name, value);
@@ -218,24 +218,24 @@ impl Group {
                 };
                 if gone.is_some() {
                     let how = if *expired { "expired" } else { "resumed" };
-                    scribe.instance(EventKind::PauseEnd, self, &about, how);
+                    writer.instance(EventKind::PauseEnd, self, &about, how);
                 }
             }
             PolicyDecision::Acknowledge { .. } => {
                 if self.policy.has_counted() {
                     self.policy.flapping = false;
                     self.policy.automatic_ms.clear();
-                    scribe.master(EventKind::Acknowledged, self, &self.master, "");
+                    writer.master(EventKind::Acknowledged, self, &self.master, "");
                 }
             }
             PolicyDecision::Hold { guard, reason, until_ms, .. } => {
                 if self.policy.held.as_ref().is_some_and(|h| h.guard == *guard && h.reason == *reason) {
                     return;
                 }
-                let since_ms = scribe.at_ms;
+                let since_ms = writer.at_ms;
                 self.policy.held =
                     Some(Held { guard: *guard, reason: reason.clone(), since_ms, until_ms: *until_ms });
-                let event = scribe.master(EventKind::FailoverHeld, self, &self.master, guard.name());
+                let event = writer.master(EventKind::FailoverHeld, self, &self.master, guard.name());
                 detail(event, "guard", guard.name());
                 detail(event, "reason", reason);
                 if let Some(until_ms) = until_ms {
@@ -244,7 +244,7 @@ impl Group {
             }
             PolicyDecision::Release { .. } => {
                 if let Some(held) = self.policy.held.take() {
-                    scribe.master(EventKind::FailoverReleased, self, &self.master, held.guard.name());
+                    writer.master(EventKind::FailoverReleased, self, &self.master, held.guard.name());
                 }
             }
             PolicyDecision::Spare { instance, spared, .. } => {
@@ -257,21 +257,21 @@ impl Group {
             PolicyDecision::HandoverLater { epoch, target, had, best, .. } => {
                 let ours = self.failover.as_ref().is_some_and(|failover| failover.epoch == *epoch);
                 if ours && self.replicas.contains(target) {
-                    let since_ms = scribe.at_ms;
+                    let since_ms = writer.at_ms;
                     self.policy.handover =
                         Some(Handover { target: target.clone(), since_ms, had: *had, best: *best });
-                    let event = scribe.replica(EventKind::HandoverLater, self, target, "");
+                    let event = writer.replica(EventKind::HandoverLater, self, target, "");
                     detail(event, "behind_bytes", best.saturating_sub(*had));
                 }
             }
             PolicyDecision::HandoverBegins { target, .. } => {
                 if self.policy.handover.take_if(|handover| handover.target == *target).is_some() {
-                    scribe.replica(EventKind::HandoverBegins, self, target, "");
+                    writer.replica(EventKind::HandoverBegins, self, target, "");
                 }
             }
             PolicyDecision::HandoverEnded { target, reason, .. } => {
                 if self.policy.handover.take_if(|handover| handover.target == *target).is_some() {
-                    let event = scribe.replica(EventKind::HandoverDropped, self, target, "");
+                    let event = writer.replica(EventKind::HandoverDropped, self, target, "");
                     detail(event, "reason", reason);
                 }
             }
@@ -280,12 +280,12 @@ impl Group {
     }
 
     /// Counts a published failover, unless an operator caused it.
-    pub(super) fn count_switch(&mut self, old_master: Option<RunId>, scribe: &Scribe<'_>) {
+    pub(super) fn count_switch(&mut self, old_master: Option<RunId>, writer: &EventWriter<'_>) {
         let Some(switched) = &self.failover else { return };
         if !switched.cause.planned() && !switched.uncounted {
-            let (at_ms, was_flapping) = (scribe.at_ms, self.policy.flapping);
+            let (at_ms, was_flapping) = (writer.at_ms, self.policy.flapping);
             self.policy.count(at_ms, &self.settings.policy);
-            if scribe.level >= IDENTITY_LEVEL {
+            if writer.level >= IDENTITY_LEVEL {
                 let members = self.sync_set().members.len();
                 self.policy.recovery = Some(Recovery { at_ms, old_master, members, was_flapping });
             }
@@ -301,7 +301,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_window_bears_so_many_failovers_and_then_one() {
+    fn reaching_the_limit_allows_one_failover_per_window() {
         let limits = Limits { failovers_max: 3, failovers_window_ms: 1000, ..Limits::default() };
         let mut policy = Policy::default();
         policy.count(100, &limits);

@@ -1,7 +1,7 @@
 //! The problems that are open in the ledger. The event history is too short to tell, so webhooks that keep
 //! alerts open need this list after a restart or a snapshot.
 
-use super::scribe::{Scribe, detail};
+use super::scribe::{EventWriter, detail};
 use super::{Group, IDENTITY_LEVEL, Ledger};
 use crate::model::event::{EventKind, Subject};
 use crate::model::problem_id::OpenProblems;
@@ -10,38 +10,38 @@ impl Ledger {
     /// The ledger does not keep when each problem began, so the events are dated `now_ms`.
     pub(crate) fn open_problems(&self, now_ms: u64) -> OpenProblems {
         let level = self.feature_level();
-        let mut scribe =
-            Scribe { at_ms: now_ms, level, leader: String::new(), last_id: &mut 0, out: Vec::new() };
+        let mut writer =
+            EventWriter { at_ms: now_ms, level, leader: String::new(), last_id: &mut 0, out: Vec::new() };
         for group in self.groups.values() {
-            group.list_problems(&mut scribe);
+            group.list_problems(&mut writer);
             for node in &group.silent {
                 let Some(voter) = self.voters.get(node) else { continue };
                 let (Some(address), run_id) = (&voter.address, &voter.run_id) else { continue };
                 let subject =
                     Subject::Sentinel { run_id, address, group: &group.name, master: &group.master };
                 detail(
-                    scribe.tell(EventKind::SDown, group, Some(address), subject.to_string()),
+                    writer.emit(EventKind::SDown, group, Some(address), subject.to_string()),
                     "sentinel",
                     node,
                 );
             }
         }
         if let Some(held) = self.held.as_ref().filter(|held| !held.acknowledged) {
-            scribe.fleet(EventKind::FailoversHeld, held.reason.clone());
+            writer.fleet(EventKind::FailoversHeld, held.reason.clone());
         }
-        for (name, care) in &self.webhook_cares {
-            if let Some(why) = &care.disabled {
-                detail(scribe.fleet(EventKind::WebhookDisabled, name.clone()), "reason", why);
+        for (name, state) in &self.webhook_cares {
+            if let Some(reason) = &state.disabled {
+                detail(writer.fleet(EventKind::WebhookDisabled, name.clone()), "reason", reason);
             }
         }
-        let mut events = scribe.out;
+        let mut events = writer.out;
         events.iter_mut().for_each(|event| event.id = 0);
         OpenProblems { as_of: self.last_event_id, events, fleet_upgraded: level >= IDENTITY_LEVEL }
     }
 }
 
 impl Group {
-    fn list_problems(&self, scribe: &mut Scribe<'_>) {
+    fn list_problems(&self, writer: &mut EventWriter<'_>) {
         for (open, kind) in [
             (self.odown, EventKind::ODown),
             (self.unreachable, EventKind::Unreachable),
@@ -49,25 +49,25 @@ impl Group {
             (self.other_sentinels, EventKind::OtherSentinels),
         ] {
             if open {
-                scribe.master(kind, self, &self.master, "");
+                writer.master(kind, self, &self.master, "");
             }
         }
         if let Some(held) = &self.policy.held {
-            let event = scribe.master(EventKind::FailoverHeld, self, &self.master, held.guard.name());
+            let event = writer.master(EventKind::FailoverHeld, self, &self.master, held.guard.name());
             detail(event, "reason", &held.reason);
         }
         for server in &self.down {
-            scribe.instance(EventKind::SDown, self, server, "");
+            writer.instance(EventKind::SDown, self, server, "");
         }
         for server in &self.foreign {
-            scribe.instance(EventKind::ForeignData, self, server, "");
+            writer.instance(EventKind::ForeignData, self, server, "");
         }
         for (server, text) in &self.refusing {
-            scribe.instance(EventKind::CommandRefused, self, server, text);
+            writer.instance(EventKind::CommandRefused, self, server, text);
         }
         for (server, record) in &self.servers {
             if let Some(error) = &record.apply_error {
-                let event = scribe.instance(EventKind::ApplyError, self, server, &format!("#error {error}"));
+                let event = writer.instance(EventKind::ApplyError, self, server, &format!("#error {error}"));
                 detail(event, "reason", error);
             }
         }
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
     use crate::model::Address;
     use crate::model::event::CATALOGUE;
-    use crate::model::problem::Turn;
+    use crate::model::problem::ProblemTransition;
     use crate::model::problem_id::ProblemId;
     use crate::sentinel::decision::{Decision, Entry};
     use crate::sentinel::settings::Settings;
@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn every_kind_of_problem_is_listed() {
-        let kinds = CATALOGUE.iter().map(|row| row.kind).filter(|kind| kind.turn() == Turn::Begins);
+        let kinds = CATALOGUE.iter().map(|row| row.kind).filter(|kind| kind.turn() == ProblemTransition::Begins);
         assert_eq!(kinds.collect::<BTreeSet<_>>(), OpenProblems::KINDS.iter().copied().collect());
     }
 
@@ -118,7 +118,7 @@ mod tests {
         let mut ledger = Ledger::default();
         let events = ledger.apply(1, &Entry { at_ms: 1, by: 1, decisions });
         let ids = |events: &[crate::model::event::Event]| -> BTreeSet<ProblemId> {
-            let opening = events.iter().filter(|event| event.kind.turn() == Turn::Begins);
+            let opening = events.iter().filter(|event| event.kind.turn() == ProblemTransition::Begins);
             opening.map(|event| ProblemId::new(event.kind, event)).collect()
         };
         let open = ledger.open_problems(2);

@@ -5,7 +5,7 @@
 //! has compared it with its servers (`recovery::catch_up`), because a server with a higher epoch is how a missed
 //! failover shows.
 
-use super::scribe::{Scribe, detail};
+use super::scribe::{EventWriter, detail};
 use super::{EVENTS_MAX, Group, IDENTITY_LEVEL, Ledger, Member, MemberDecision, Voter};
 use crate::model::event::EventKind;
 use crate::model::{Address, Epoch, NodeId, ReplId, recovery};
@@ -91,15 +91,15 @@ impl Ledger {
 
         let epoch_floor = self.epoch_at(index);
         let (mut last_id, level) = (self.last_event_id, self.feature_level());
-        let mut scribe =
-            Scribe { at_ms, level, leader: String::new(), last_id: &mut last_id, out: Vec::new() };
+        let mut writer =
+            EventWriter { at_ms, level, leader: String::new(), last_id: &mut last_id, out: Vec::new() };
         for group in self.groups.values_mut() {
-            group.recover(epoch_floor, &mut scribe);
+            group.recover(epoch_floor, &mut writer);
         }
         // Last, so that the events of many groups cannot push it out.
         let text = format!("{id} is the only sentinel now; decisions that it had not received are lost");
-        detail(scribe.fleet(EventKind::FleetRecovered, text), "sentinel", id);
-        self.events.extend(scribe.out);
+        detail(writer.fleet(EventKind::FleetRecovered, text), "sentinel", id);
+        self.events.extend(writer.out);
         self.last_event_id = last_id;
         self.events.drain(..self.events.len().saturating_sub(EVENTS_MAX));
         // A webhook counts the ids between its cursor and the oldest event as dropped; the skipped ids were no events.
@@ -109,12 +109,12 @@ impl Ledger {
     }
 
     /// Called after every change of membership: lowered quorums rise again as the fleet grows.
-    pub(super) fn track_regrowth(&mut self, scribe: &mut Scribe<'_>) {
+    pub(super) fn track_regrowth(&mut self, writer: &mut EventWriter<'_>) {
         let Some(recovery) = &mut self.recovery else { return };
         let voters: BTreeSet<NodeId> = self.membership.voters().collect();
         recovery.lost.retain(|id| !self.membership.used.contains(id));
         for group in self.groups.values_mut() {
-            group.fit_quorum(voters.len(), scribe);
+            group.fit_quorum(voters.len(), writer);
         }
     }
 }
@@ -136,7 +136,7 @@ fn close_failover(group: &Group) -> Option<Decision> {
 }
 
 impl Group {
-    fn recover(&mut self, epoch_floor: Epoch, scribe: &mut Scribe<'_>) {
+    fn recover(&mut self, epoch_floor: Epoch, writer: &mut EventWriter<'_>) {
         // Servers that took part in an interrupted failover then show an epoch above the group's.
         self.last_epoch = self.epoch;
         self.refused = None;
@@ -148,16 +148,16 @@ impl Group {
         let quorum = Some(lowered.unwrap_or(self.settings.quorum));
         let (history, sync_set_version) = (self.history.clone(), self.sync_set().version);
         self.recovered = Some(GroupRecovery { epoch_floor, history, sync_set_version, quorum });
-        self.fit_quorum(1, scribe);
+        self.fit_quorum(1, writer);
     }
 
-    fn fit_quorum(&mut self, voters: usize, scribe: &mut Scribe<'_>) {
+    fn fit_quorum(&mut self, voters: usize, writer: &mut EventWriter<'_>) {
         let Some(recovered) = &mut self.recovered else { return };
         let Some(wanted) = recovered.quorum else { return };
         let quorum = wanted.min(voters.max(1));
         recovered.quorum = (quorum < wanted).then_some(wanted);
         if std::mem::replace(&mut self.settings.quorum, quorum) != quorum {
-            scribe.master(EventKind::Set, self, &self.master, &format!("quorum {quorum}"));
+            writer.master(EventKind::Set, self, &self.master, &format!("quorum {quorum}"));
         }
     }
 

@@ -5,7 +5,7 @@ use crate::model::Address;
 use crate::model::event::{Event, EventKind, Subject};
 
 /// Collects the events of one entry.
-pub(super) struct Scribe<'a> {
+pub(super) struct EventWriter<'a> {
     pub(super) at_ms: u64,
     /// The ledger's feature level, which selects the apply rules.
     pub(super) level: u16,
@@ -15,8 +15,8 @@ pub(super) struct Scribe<'a> {
     pub(super) out: Vec<Event>,
 }
 
-impl Scribe<'_> {
-    pub(super) fn tell(
+impl EventWriter<'_> {
+    pub(super) fn emit(
         &mut self,
         kind: EventKind,
         group: &Group,
@@ -65,7 +65,7 @@ impl Scribe<'_> {
         extra: &str,
     ) -> &mut Event {
         let subject = Subject::Master { group: &group.name, address: master };
-        self.tell(kind, group, Some(master), with(subject.to_string(), extra))
+        self.emit(kind, group, Some(master), append_extra(subject.to_string(), extra))
     }
 
     pub(super) fn replica(
@@ -76,7 +76,7 @@ impl Scribe<'_> {
         extra: &str,
     ) -> &mut Event {
         let subject = Subject::Replica { address: replica, group: &group.name, master: &group.master };
-        self.tell(kind, group, Some(replica), with(subject.to_string(), extra))
+        self.emit(kind, group, Some(replica), append_extra(subject.to_string(), extra))
     }
 
     pub(super) fn instance(
@@ -94,7 +94,7 @@ impl Scribe<'_> {
     }
 }
 
-fn with(mut subject: String, extra: &str) -> String {
+fn append_extra(mut subject: String, extra: &str) -> String {
     if !extra.is_empty() {
         subject.push(' ');
         subject.push_str(extra);

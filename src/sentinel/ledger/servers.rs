@@ -2,7 +2,7 @@
 //! date (`servers::records`), so that they outlive a restart of every sentinel.
 
 use super::Group;
-use super::scribe::{Scribe, detail};
+use super::scribe::{EventWriter, detail};
 use crate::model::event::EventKind;
 use crate::model::{Address, Offset, RunId};
 use serde::{Deserialize, Serialize};
@@ -56,15 +56,15 @@ impl Group {
         record.and_then(|record| record.listed_as.as_ref()).unwrap_or(address)
     }
 
-    pub(super) fn set_record(&mut self, address: &Address, record: ServerRecord, scribe: &mut Scribe<'_>) {
+    pub(super) fn set_record(&mut self, address: &Address, record: ServerRecord, writer: &mut EventWriter<'_>) {
         let had_error = self.servers.remove(address).is_some_and(|old| old.apply_error.is_some());
         match (&record.apply_error, had_error) {
             (Some(error), false) => {
-                let event = scribe.instance(EventKind::ApplyError, self, address, &format!("#error {error}"));
+                let event = writer.instance(EventKind::ApplyError, self, address, &format!("#error {error}"));
                 detail(event, "reason", error);
             }
             (None, true) => {
-                scribe.instance(EventKind::ApplyErrorEnd, self, address, "");
+                writer.instance(EventKind::ApplyErrorEnd, self, address, "");
             }
             _ => {}
         }

@@ -1,7 +1,7 @@
 //! Applies the switch to a new master: resets the old master's state and carries over the rest.
 
 use super::group::ANCESTORS_MAX;
-use super::scribe::Scribe;
+use super::scribe::EventWriter;
 use super::{Ancestor, Group, IDENTITY_LEVEL, Phase};
 use crate::model::event::EventKind;
 use crate::model::{Epoch, ReplId, RunId};
@@ -13,7 +13,7 @@ impl Group {
         run_id: &RunId,
         history: &ReplId,
         bundled: bool,
-        scribe: &mut Scribe<'_>,
+        writer: &mut EventWriter<'_>,
     ) {
         let Some(failover) = self.open(epoch, Phase::Promoted) else { return };
         let Some(successor) = failover.successor.clone() else { return };
@@ -22,25 +22,25 @@ impl Group {
         let (up_to, apart) = (failover.offset, failover.apart);
         let mut equals = std::mem::take(&mut failover.equals);
         let cause = failover.cause;
-        scribe.replica(EventKind::PromotedReplica, self, &successor, "");
-        scribe.master(EventKind::ReconfReplicas, self, &old, "");
+        writer.replica(EventKind::PromotedReplica, self, &successor, "");
+        writer.master(EventKind::ReconfReplicas, self, &old, "");
         // Emit recovery events for the old master's problems, so that open alerts are closed.
         if std::mem::take(&mut self.odown) {
-            scribe.master(EventKind::ODownEnd, self, &old, "");
+            writer.master(EventKind::ODownEnd, self, &old, "");
         }
         if std::mem::take(&mut self.unreachable) {
-            scribe.master(EventKind::UnreachableEnd, self, &old, "");
+            writer.master(EventKind::UnreachableEnd, self, &old, "");
         }
         if std::mem::take(&mut self.lease_lost) {
-            scribe.master(EventKind::LeaseBack, self, &old, "#switched");
+            writer.master(EventKind::LeaseBack, self, &old, "#switched");
         }
         self.replicas.remove(&successor);
         self.replicas.insert(old.clone());
-        if scribe.level >= IDENTITY_LEVEL {
+        if writer.level >= IDENTITY_LEVEL {
             self.servers.entry(old.clone()).or_default().was_master = true;
         }
         if apart {
-            self.part_with_histories();
+            self.detach_replication_ids();
         }
         if let Some(history) = self.history.take() {
             self.ancestors.push_front(Ancestor::new(history, up_to));
@@ -58,18 +58,18 @@ impl Group {
         self.gone_since.remove(&successor);
         self.odd_roles.clear();
         self.failovers += 1;
-        self.count_switch(old_run_id, scribe);
-        self.last_switch_ms = Some(scribe.at_ms);
+        self.count_switch(old_run_id, writer);
+        self.last_switch_ms = Some(writer.at_ms);
         // Every write acknowledged by WAIT is on the new master and on replicas with an equal offset. Other
         // replicas count once they have caught up.
         equals.remove(&successor);
-        self.restart_sets(equals, scribe.level);
+        self.restart_sets(equals, writer.level);
         self.note_members_present();
-        self.tell_switch(&old, cause, Some(up_to), scribe);
+        self.emit_switch_master(&old, cause, Some(up_to), writer);
         // The earlier `+sdown` described it as a master. Clients that track replicas for reads need it again
         // for the replica.
         if self.down.contains(&old) {
-            scribe.replica(EventKind::SDown, self, &old, "");
+            writer.replica(EventKind::SDown, self, &old, "");
         }
     }
 }

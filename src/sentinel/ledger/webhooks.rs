@@ -3,7 +3,7 @@
 
 use super::Ledger;
 use crate::model::event::Event;
-use crate::model::webhook::{DEAD_MAX, DeadLetter, Office};
+use crate::model::webhook::{DEAD_LETTERS_MAX, DeadLetter, WebhookAssignment};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,7 +12,7 @@ pub(super) const WEBHOOKS_MAX: usize = 256;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Care {
+pub struct WebhookState {
     /// Why delivery is disabled. Set when the receiver answers 410 Gone.
     pub disabled: Option<String>,
     /// Oldest first.
@@ -24,17 +24,17 @@ pub struct Care {
 }
 
 impl Ledger {
-    pub fn webhook_office(&self, name: &str) -> Office {
-        let care = self.webhook_cares.get(name);
-        Office {
+    pub fn webhook_office(&self, name: &str) -> WebhookAssignment {
+        let state = self.webhook_cares.get(name);
+        WebhookAssignment {
             from: self.webhooks.get(name).map_or(1, |cursor| cursor + 1),
-            disabled: care.and_then(|care| care.disabled.clone()),
-            replay: care.map(|care| care.replay.clone()).unwrap_or_default(),
+            disabled: state.and_then(|state| state.disabled.clone()),
+            replay: state.map(|state| state.replay.clone()).unwrap_or_default(),
             wake: false,
         }
     }
 
-    fn care_for(&mut self, name: &str) -> Option<&mut Care> {
+    fn webhook_state_mut(&mut self, name: &str) -> Option<&mut WebhookState> {
         if !self.webhook_cares.contains_key(name) && self.webhook_cares.len() >= WEBHOOKS_MAX {
             return None;
         }
@@ -42,42 +42,42 @@ impl Ledger {
     }
 
     /// `dropped` counts all abandoned events. `dead` holds those whose content was still available.
-    pub(super) fn care(
+    pub(super) fn record_deliveries(
         &mut self,
         dropped: &BTreeMap<String, u64>,
         dead: &BTreeMap<String, Vec<DeadLetter>>,
         replayed: &BTreeMap<String, Vec<u64>>,
     ) {
         for (name, count) in dropped {
-            if let Some(care) = self.care_for(name) {
-                care.given_up += count;
+            if let Some(state) = self.webhook_state_mut(name) {
+                state.given_up += count;
             }
         }
         for (name, letters) in dead {
-            let Some(care) = self.care_for(name) else { continue };
+            let Some(state) = self.webhook_state_mut(name) else { continue };
             for letter in letters {
-                care.dead.retain(|known| known.event.id != letter.event.id);
-                care.dead.push_back(letter.clone());
+                state.dead.retain(|known| known.event.id != letter.event.id);
+                state.dead.push_back(letter.clone());
             }
-            while care.dead.len() > DEAD_MAX {
-                care.dead.pop_front();
+            while state.dead.len() > DEAD_LETTERS_MAX {
+                state.dead.pop_front();
             }
         }
         for (name, ids) in replayed {
-            if let Some(care) = self.webhook_cares.get_mut(name) {
-                care.replay.retain(|event| !ids.contains(&event.id));
+            if let Some(state) = self.webhook_cares.get_mut(name) {
+                state.replay.retain(|event| !ids.contains(&event.id));
             }
         }
     }
 
     /// Returns whether the webhook was enabled before.
-    pub(super) fn disable_webhook(&mut self, name: &str, why: &str) -> bool {
-        let Some(care) = self.care_for(name) else { return false };
-        care.disabled.replace(why.to_owned()).is_none()
+    pub(super) fn disable_webhook(&mut self, name: &str, reason: &str) -> bool {
+        let Some(state) = self.webhook_state_mut(name) else { return false };
+        state.disabled.replace(reason.to_owned()).is_none()
     }
 
     pub(super) fn enable_webhook(&mut self, name: &str) -> bool {
-        self.webhook_cares.get_mut(name).is_some_and(|care| care.disabled.take().is_some())
+        self.webhook_cares.get_mut(name).is_some_and(|state| state.disabled.take().is_some())
     }
 
     pub(super) fn replay_webhook(&mut self, name: &str, from: Option<u64>) {
@@ -90,16 +90,16 @@ impl Ledger {
                 self.events.iter().filter(range).cloned().collect()
             }
         };
-        let Some(care) = self.care_for(name) else { return };
+        let Some(state) = self.webhook_state_mut(name) else { return };
         let wanted = |letter: &DeadLetter| from.is_none_or(|from| letter.event.id >= from);
-        let (rise, rest): (VecDeque<DeadLetter>, VecDeque<DeadLetter>) =
-            std::mem::take(&mut care.dead).into_iter().partition(wanted);
-        care.dead = rest;
-        for event in rise.into_iter().map(|letter| letter.event).chain(again) {
-            if !care.replay.iter().any(|known| known.id == event.id) {
-                care.replay.push(event);
+        let (to_replay, rest): (VecDeque<DeadLetter>, VecDeque<DeadLetter>) =
+            std::mem::take(&mut state.dead).into_iter().partition(wanted);
+        state.dead = rest;
+        for event in to_replay.into_iter().map(|letter| letter.event).chain(again) {
+            if !state.replay.iter().any(|known| known.id == event.id) {
+                state.replay.push(event);
             }
         }
-        care.replay.sort_by_key(|event| event.id);
+        state.replay.sort_by_key(|event| event.id);
     }
 }

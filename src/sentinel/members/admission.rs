@@ -103,13 +103,13 @@ impl Sentinel {
             // This process may not have had the time to connect.
             None => recent(self.started_at),
         });
-        id == self.config.id || linked || self.care.requests.admitted.get(&id).is_some_and(|at| recent(*at))
+        id == self.config.id || linked || self.membership_jobs.requests.admitted.get(&id).is_some_and(|at| recent(*at))
     }
 
     /// The first membership change for a request. Only the leader's own assessment counts.
     pub(in crate::sentinel) fn admit(&mut self, now: Now, request: &JoinRequest, actions: &mut Vec<Action>) {
         let id = request.id;
-        if id == 0 || !self.in_office() {
+        if id == 0 || !self.is_active_leader() {
             return;
         }
         match self.assess(now.mono, request) {
@@ -131,7 +131,7 @@ impl Sentinel {
                 }
             }
         }
-        let admitted = &mut self.care.requests.admitted;
+        let admitted = &mut self.membership_jobs.requests.admitted;
         admitted.retain(|_, at| now.mono.since(*at) < LIVENESS);
         let peer = self.peers.get_mut(&id);
         if peer.as_ref().is_none_or(|peer| !peer.connected || peer.uuid != request.uuid) {
@@ -145,18 +145,18 @@ impl Sentinel {
 
     /// From now on the link shows whether this incarnation runs.
     pub(in crate::sentinel) fn note_linked(&mut self, id: NodeId) {
-        self.care.requests.admitted.remove(&id);
+        self.membership_jobs.requests.admitted.remove(&id);
     }
 
     /// A sentinel started with `bootstrap-expect` has no id. It gets that of a member that is down, preferably one with
     /// its address, or else a new one.
     fn assign_id(&mut self, now: Instant, request: &JoinRequest) -> JoinVerdict {
-        if !self.in_office() {
+        if !self.is_active_leader() {
             let leader = self.consensus.leader().and_then(|id| self.ledger.membership.address(id));
             return leader.map_or(JoinVerdict::NoMajority, |at| JoinVerdict::AskLeader(at.clone()));
         }
-        self.care.requests.reserved.retain(|_, (_, at)| now.since(*at) < RESERVATION);
-        let (membership, reserved) = (&self.ledger.membership, &self.care.requests.reserved);
+        self.membership_jobs.requests.reserved.retain(|_, (_, at)| now.since(*at) < RESERVATION);
+        let (membership, reserved) = (&self.ledger.membership, &self.membership_jobs.requests.reserved);
         let earlier = reserved.iter().find(|(_, (uuid, _))| *uuid == request.uuid).map(|(id, _)| *id);
         let has_address = |id: &NodeId| membership.address(*id) == Some(&request.address);
         let same_address = membership.members.keys().copied().find(has_address);
@@ -168,13 +168,13 @@ impl Sentinel {
             return JoinVerdict::Full;
         }
         let id = earlier.or(same_address).or(vacant).unwrap_or(unused);
-        self.care.requests.reserved.insert(id, (request.uuid.clone(), now));
+        self.membership_jobs.requests.reserved.insert(id, (request.uuid.clone(), now));
         JoinVerdict::UseId(id)
     }
 
     /// The leader's next change for admitted members. An open failover does not delay it: the next pod of a rolling
     /// restart does not wait either.
-    pub(in crate::sentinel) fn tend_admissions(&mut self, now: Now, actions: &mut Vec<Action>) {
+    pub(in crate::sentinel) fn advance_admissions(&mut self, now: Now, actions: &mut Vec<Action>) {
         let admissions = &self.ledger.admissions;
         let mut admitted = admissions.rejoining.iter().chain(&admissions.non_voters);
         if let Some((change, decision)) = admitted.find_map(|id| self.next_change(*id, now.mono)) {

@@ -26,9 +26,9 @@ enum Mode {
     Probing,
     /// No fleet is known: it votes among its configured peers.
     #[default]
-    Founding,
+    Bootstrapping,
     /// A fleet exists and counts it as a voter: it votes for that fleet's members only.
-    LateFounder,
+    LateInitialVoter,
     /// A fleet exists: it waits for that fleet's snapshot.
     Joining,
 }
@@ -40,7 +40,7 @@ pub(super) struct Applicant {
     since: Option<Instant>,
     next_request: Option<Instant>,
     /// The peers to bootstrap a fleet with. Empty with `--join`.
-    cofounders: BTreeMap<NodeId, Address>,
+    bootstrap_peers: BTreeMap<NodeId, Address>,
     /// The latest reply from each address; `None`: unreachable.
     replies: BTreeMap<Address, Option<JoinReply>>,
     /// Why it is not admitted, and since when.
@@ -48,9 +48,9 @@ pub(super) struct Applicant {
 }
 
 impl Applicant {
-    fn new(now: Instant, cofounders: BTreeMap<NodeId, Address>, joins: bool) -> Self {
+    fn new(now: Instant, bootstrap_peers: BTreeMap<NodeId, Address>, joins: bool) -> Self {
         let mode = if joins { Mode::Joining } else { Mode::Probing };
-        let mut this = Applicant { mode, since: Some(now), cofounders, ..Applicant::default() };
+        let mut this = Applicant { mode, since: Some(now), bootstrap_peers, ..Applicant::default() };
         this.update_mode(now);
         this
     }
@@ -73,7 +73,7 @@ impl Applicant {
 
     fn update_mode(&mut self, now: Instant) {
         use JoinVerdict::{Founder, NoFleet, Unsupported};
-        let replies = || self.cofounders.values().map(|address| self.replies.get(address));
+        let replies = || self.bootstrap_peers.values().map(|address| self.replies.get(address));
         let all_without_fleet = replies().all(|reply| matches!(reply, Some(Some(r)) if r.verdict == NoFleet));
         let all_answered = replies().all(|reply| matches!(reply, Some(Some(_))));
         let waited = self.since.is_some_and(|since| now.since(since) >= UNREACHABLE_WAIT);
@@ -84,10 +84,10 @@ impl Applicant {
             }
             Mode::Probing if !probed => Mode::Probing,
             // Every directory is lost, so there is no state left to protect.
-            _ if all_without_fleet && !self.cofounders.is_empty() => Mode::Founding,
+            _ if all_without_fleet && !self.bootstrap_peers.is_empty() => Mode::Bootstrapping,
             Mode::Joining => Mode::Joining,
-            _ if self.has_verdict(|verdict| *verdict != NoFleet) => Mode::LateFounder,
-            Mode::Probing => Mode::Founding,
+            _ if self.has_verdict(|verdict| *verdict != NoFleet) => Mode::LateInitialVoter,
+            Mode::Probing => Mode::Bootstrapping,
             mode => mode,
         };
     }
@@ -96,12 +96,12 @@ impl Applicant {
     pub(super) fn accepts(&self, from: NodeId, class: MessageClass) -> bool {
         match self.mode {
             Mode::Probing => false,
-            Mode::Founding => true,
-            Mode::LateFounder => {
+            Mode::Bootstrapping => true,
+            Mode::LateInitialVoter => {
                 let has_fleet =
                     |reply: &JoinReply| reply.from == from && reply.verdict != JoinVerdict::NoFleet;
                 let in_fleet =
-                    !self.cofounders.contains_key(&from) || self.replies.values().flatten().any(has_fleet);
+                    !self.bootstrap_peers.contains_key(&from) || self.replies.values().flatten().any(has_fleet);
                 in_fleet && class != MessageClass::Response
             }
             Mode::Joining => class == MessageClass::Replication,
@@ -123,9 +123,9 @@ impl Sentinel {
     /// with an empty log votes at once.
     pub fn enable_joining(&mut self, now: Instant) {
         let (own, joins) = (self.config.id, self.config.joins());
-        let cofounders = self.config.peers.iter().filter(|peer| peer.id != own && !joins);
-        let cofounders = cofounders.map(|peer| (peer.id, peer.address.clone())).collect();
-        self.care.applicant = Applicant::new(now, cofounders, joins);
+        let bootstrap_peers = self.config.peers.iter().filter(|peer| peer.id != own && !joins);
+        let bootstrap_peers = bootstrap_peers.map(|peer| (peer.id, peer.address.clone())).collect();
+        self.membership_jobs.applicant = Applicant::new(now, bootstrap_peers, joins);
     }
 
     pub(super) fn has_empty_log(&self) -> bool {
@@ -134,7 +134,7 @@ impl Sentinel {
 
     /// It knows that a fleet exists and has not received its state, so it cannot know that fleet's members.
     pub fn awaits_admission(&self) -> bool {
-        self.has_empty_log() && self.care.applicant.mode == Mode::Joining
+        self.has_empty_log() && self.membership_jobs.applicant.mode == Mode::Joining
     }
 
     /// Returns the requests that are due. Pass each result to [`Self::join_replied`]. The Raft timer wakes
@@ -143,7 +143,7 @@ impl Sentinel {
         let (id, empty_log) = (self.config.id, self.has_empty_log());
         // The leader cannot tell a non-voter that it has expired, because that happens while it is unreachable.
         let may_have_expired = !self.consensus.members().voters.contains(&id) && !self.is_fresh(now);
-        if self.removed || !(empty_log || may_have_expired) || !self.care.applicant.take_turn(now) {
+        if self.removed || !(empty_log || may_have_expired) || !self.membership_jobs.applicant.take_turn(now) {
             return Vec::new();
         }
         let configured = self.config.announce_ip.as_deref();
@@ -164,22 +164,22 @@ impl Sentinel {
         };
         let targets: BTreeSet<Address> =
             self.reach().into_values().flatten().chain(self.config.join.clone()).collect();
-        self.care.applicant.replies.retain(|address, _| targets.contains(address));
+        self.membership_jobs.applicant.replies.retain(|address, _| targets.contains(address));
         targets.into_iter().map(|target| (target, request.clone())).collect()
     }
 
     /// `None`: no sentinel answered at this address.
     pub fn join_replied(&mut self, now: Instant, address: Address, reply: Option<JoinReply>) {
         let waited = self.awaits_admission();
-        self.care.applicant.note_reply(now, address, reply);
+        self.membership_jobs.applicant.note_reply(now, address, reply);
         if waited != self.awaits_admission() {
-            self.care.version += 1;
+            self.membership_jobs.version += 1;
         }
     }
 
     /// Why this sentinel has not been admitted, with the remedy.
     pub fn join_obstacle(&self, now: Instant) -> Option<String> {
-        let (verdict, since) = self.care.applicant.obstacle.as_ref()?;
+        let (verdict, since) = self.membership_jobs.applicant.obstacle.as_ref()?;
         if !self.has_empty_log() || self.removed || now.since(*since) < REPORT_AFTER {
             return None;
         }
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_survivor_prevents_founding_until_it_is_empty_too() {
+    fn survivor_prevents_bootstrap_until_it_is_empty_too() {
         let mut applicant = third_of_three();
         reply(&mut applicant, 10, 2, Some(JoinVerdict::NoFleet));
         reply(&mut applicant, 10, 1, Some(JoinVerdict::NoMajority));
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_founder_votes_only_for_members_of_the_fleet() {
+    fn late_initial_voter_votes_only_for_fleet_members() {
         let mut applicant = third_of_three();
         reply(&mut applicant, 10, 1, Some(JoinVerdict::Founder));
         reply(&mut applicant, 10, 2, Some(JoinVerdict::NoFleet));

@@ -89,7 +89,7 @@ impl Sentinel {
         }
         let class = MessageClass::of(bytes);
         if self.has_empty_log() {
-            return !peer.rejected && self.care.applicant.accepts(from, class);
+            return !peer.rejected && self.membership_jobs.applicant.accepts(from, class);
         }
         class != MessageClass::Response && !self.ledger.admissions.is_replaced(&peer.uuid)
     }
@@ -98,10 +98,10 @@ impl Sentinel {
     /// when a link comes up can be lost, or the link can be older than the membership.
     pub(in crate::sentinel) fn update_member_records(&mut self, now: Now, actions: &mut Vec<Action>) {
         let in_flight = self.consensus.applied() != self.consensus.last_index();
-        if in_flight || self.care.next_record_check.is_some_and(|at| now.mono < at) {
+        if in_flight || self.membership_jobs.next_record_check.is_some_and(|at| now.mono < at) {
             return;
         }
-        self.care.next_record_check = Some(now.mono + RECORD_CHECK_INTERVAL);
+        self.membership_jobs.next_record_check = Some(now.mono + RECORD_CHECK_INTERVAL);
         let outdated = self.ledger.membership.members.iter().filter_map(|(id, member)| {
             let peer = self.peers.get(id).filter(|peer| peer.connected && !peer.rejected)?;
             let reported = self.moved_to(*id).or_else(|| peer.announced.clone());

@@ -101,7 +101,7 @@ impl PeerCommand {
         if membership.job.as_ref() == Some(&job) {
             return Ok(Vec::new());
         }
-        if let Some(fault) = fault(ledger, &job) {
+        if let Some(fault) = job_error(ledger, &job) {
             return Err(format!("ERR {fault}"));
         }
         Ok(vec![Decision::Member(MemberDecision::Begin { job })])
@@ -109,7 +109,7 @@ impl PeerCommand {
 }
 
 /// Returns the reason if the committed state does not allow this job.
-fn fault(ledger: &Ledger, job: &Job) -> Option<String> {
+fn job_error(ledger: &Ledger, job: &Job) -> Option<String> {
     let membership = &ledger.membership;
     let undoes = |open: &Job| matches!(job, Job::Remove { id } if open.adds(*id));
     if let Some(open) = membership.job.as_ref().filter(|open| !undoes(open)) {
@@ -125,7 +125,7 @@ fn fault(ledger: &Ledger, job: &Job) -> Option<String> {
             failover.epoch
         ));
     }
-    let goes = match job {
+    let leaving = match job {
         Job::Add { id, address, replaces } => {
             let next = membership.next_id();
             if *id == 0 || *id >= 1 << 32 {
@@ -150,20 +150,20 @@ fn fault(ledger: &Ledger, job: &Job) -> Option<String> {
         }
         Job::Remove { id } => Some(*id),
     }?;
-    if membership.job.as_ref().is_some_and(|open| open.adds(goes)) {
+    if membership.job.as_ref().is_some_and(|open| open.adds(leaving)) {
         return None;
     }
-    let Some(member) = membership.members.get(&goes) else {
+    let Some(member) = membership.members.get(&leaving) else {
         let known: Vec<String> = membership.members.keys().map(NodeId::to_string).collect();
-        return Some(format!("there is no sentinel {goes}; the fleet is {}", known.join(", ")));
+        return Some(format!("there is no sentinel {leaving}; the fleet is {}", known.join(", ")));
     };
     if matches!(job, Job::Add { .. }) {
-        return member.learner.then(|| format!("sentinel {goes} has no vote yet; remove it instead"));
+        return member.learner.then(|| format!("sentinel {leaving} has no vote yet; remove it instead"));
     }
     if member.learner {
         return None;
     }
-    let left = membership.voters().filter(|id| *id != goes).count();
+    let left = membership.voters().filter(|id| *id != leaving).count();
     if left == 0 {
         return Some("the last sentinel cannot be removed".to_owned());
     }
@@ -180,7 +180,7 @@ fn fault(ledger: &Ledger, job: &Job) -> Option<String> {
 impl Sentinel {
     /// Returns an error if the command would leave too few connected voters for a majority.
     pub(in crate::sentinel) fn too_few_left(&self, command: &PeerCommand) -> Option<String> {
-        let goes = match command {
+        let leaving = match command {
             PeerCommand::Remove { id } => *id,
             PeerCommand::Replace { old, .. } => *old,
             PeerCommand::Add { .. } | PeerCommand::Duplicate { .. } | PeerCommand::Failing { .. } => {
@@ -188,13 +188,13 @@ impl Sentinel {
             }
         };
         let voters: BTreeSet<NodeId> = self.ledger.membership.voters().collect();
-        if !voters.contains(&goes) {
+        if !voters.contains(&leaving) {
             return None;
         }
         let up = |id: &NodeId| {
             *id == self.config.id || self.peers.get(id).is_some_and(|peer| peer.connected && !peer.rejected)
         };
-        let live = voters.iter().filter(|id| **id != goes && up(id)).count();
+        let live = voters.iter().filter(|id| **id != leaving && up(id)).count();
         let votes = match command {
             PeerCommand::Remove { .. } => voters.len() - 1,
             _ => voters.len(),
@@ -202,7 +202,7 @@ impl Sentinel {
         let needed = tally::majority(votes);
         (live < needed).then(|| {
             format!(
-                "ERR without sentinel {goes} only {live} of the {votes} voters are up and {needed} are needed: \
+                "ERR without sentinel {leaving} only {live} of the {votes} voters are up and {needed} are needed: \
                  the fleet would lose its quorum; bring the others up first"
             )
         })

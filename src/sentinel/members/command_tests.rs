@@ -19,9 +19,9 @@ fn decide(ledger: &mut Ledger, decision: Decision) {
     ledger.apply(ledger.applied + 1, &entry);
 }
 
-fn refusal(ledger: &Ledger, words: &str) -> String {
-    let words: Vec<&str> = words.split(' ').collect();
-    match PeerCommand::parse(&words).expect("a command").decisions(ledger) {
+fn refusal(ledger: &Ledger, args: &str) -> String {
+    let args: Vec<&str> = args.split(' ').collect();
+    match PeerCommand::parse(&args).expect("a command").decisions(ledger) {
         Ok(decisions) if decisions.is_empty() => "nothing to do".to_owned(),
         Ok(_) => "agreed".to_owned(),
         Err(error) => error,
@@ -29,7 +29,7 @@ fn refusal(ledger: &Ledger, words: &str) -> String {
 }
 
 #[test]
-fn words_read_back() {
+fn commands_round_trip() {
     for command in [
         PeerCommand::Add { id: 4, address: at(4) },
         PeerCommand::Remove { id: 4 },
@@ -37,27 +37,27 @@ fn words_read_back() {
         PeerCommand::Duplicate { id: 2 },
         PeerCommand::Failing { id: 2 },
     ] {
-        let words = command.words();
-        let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        assert_eq!(PeerCommand::parse(&words), Some(command));
+        let args = command.words();
+        let args: Vec<&str> = args.iter().map(String::as_str).collect();
+        assert_eq!(PeerCommand::parse(&args), Some(command));
     }
     assert_eq!(PeerCommand::parse(&["ADD", "x", "h:1"]), None);
     assert_eq!(PeerCommand::parse(&["ADD", "4"]), None);
 }
 
 #[test]
-fn a_refusal_says_why_and_what_to_do() {
+fn refusals_give_reason_and_remedy() {
     let mut ledger = ledger();
     assert_eq!(refusal(&ledger, "ADD 4 10.0.0.1:4"), "agreed");
     assert_eq!(refusal(&ledger, "ADD 3 10.0.0.1:3"), "nothing to do");
-    for (words, why) in [
+    for (args, why) in [
         ("ADD 3 10.0.0.1:9", "used before, and ids are never used again; the next free one is 4"),
         ("ADD 0 10.0.0.1:9", "0 is not a valid id"),
         ("ADD 4 10.0.0.1:3", "10.0.0.1:3 is the address of sentinel 3"),
         ("REMOVE 9", "there is no sentinel 9; the fleet is 1, 2, 3"),
         ("REPLACE 9 10 10.0.0.1:9", "there is no sentinel 9"),
     ] {
-        assert!(refusal(&ledger, words).contains(why), "{words}: {}", refusal(&ledger, words));
+        assert!(refusal(&ledger, args).contains(why), "{args}: {}", refusal(&ledger, args));
     }
     assert_eq!(refusal(&ledger, "REPLACE 3 4 10.0.0.1:3"), "agreed", "a replacement may reuse the address");
 

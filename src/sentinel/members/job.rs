@@ -9,19 +9,19 @@ use crate::sentinel::node::Sentinel;
 use crate::stdx::time::{Duration, Now};
 
 /// A learner must stay caught up for this long before it becomes a voter.
-const STEADY: Duration = Duration::from_secs(1);
+const CAUGHT_UP_PERIOD: Duration = Duration::from_secs(1);
 /// Delay before a failed step is retried.
 const RETRY: Duration = Duration::from_millis(500);
 
 impl Sentinel {
     /// Takes the next step of the current job, if one is possible.
-    pub(in crate::sentinel) fn tend_members(&mut self, now: Now, actions: &mut Vec<Action>) {
+    pub(in crate::sentinel) fn advance_membership_job(&mut self, now: Now, actions: &mut Vec<Action>) {
         let Some(job) = self.ledger.membership.job.clone() else {
-            self.care.steady_since = None;
+            self.membership_jobs.steady_since = None;
             return;
         };
         let failing_over = self.ledger.groups.values().any(|group| group.failover.is_some());
-        if failing_over || self.care.not_before.is_some_and(|at| now.mono < at) {
+        if failing_over || self.membership_jobs.not_before.is_some_and(|at| now.mono < at) {
             return;
         }
         let members = self.consensus.members().clone();
@@ -30,8 +30,8 @@ impl Sentinel {
             Job::Add { id, address, .. } if !members.contains(id) => {
                 // It may have come back with a new directory, at another address than the operator gave.
                 let address = self.ledger.membership.address(id).cloned().unwrap_or(address);
-                let told = MemberDecision::Learner { id, address };
-                self.change(now, Change::AddLearner(id), told, actions);
+                let decision = MemberDecision::Learner { id, address };
+                self.propose_member_step(now, Change::AddLearner(id), decision, actions);
             }
             Job::Add { id, replaces, .. } if members.learners.contains(&id) => {
                 let bound = self.ledger.voters.contains_key(&id);
@@ -40,46 +40,46 @@ impl Sentinel {
                     return self.bind(now, id, actions);
                 }
                 if !bound || !connected || !self.consensus.has_caught_up(id) {
-                    self.care.steady_since = None;
+                    self.membership_jobs.steady_since = None;
                     return;
                 }
-                let since = *self.care.steady_since.get_or_insert(now.mono);
-                if now.mono.since(since) < STEADY {
+                let since = *self.membership_jobs.steady_since.get_or_insert(now.mono);
+                if now.mono.since(since) < CAUGHT_UP_PERIOD {
                     return;
                 }
                 // If the old member has already left, this is a plain addition.
                 let leaves = replaces.filter(|old| members.voters.contains(old));
                 if leaves == Some(own) {
-                    return self.step_aside(now, actions);
+                    return self.transfer_leadership_for_job(now, actions);
                 }
                 let change = match leaves {
                     Some(leaves) => Change::Replace { joins: id, leaves },
                     None => Change::Promote(id),
                 };
-                self.change(now, change, MemberDecision::Voter { id, replaced: leaves }, actions);
+                self.propose_member_step(now, change, MemberDecision::Voter { id, replaced: leaves }, actions);
             }
-            Job::Remove { id } if id == own => self.step_aside(now, actions),
+            Job::Remove { id } if id == own => self.transfer_leadership_for_job(now, actions),
             Job::Remove { id } if members.contains(id) => {
-                self.change(now, Change::Remove(id), MemberDecision::Gone { id }, actions);
+                self.propose_member_step(now, Change::Remove(id), MemberDecision::Gone { id }, actions);
             }
             // Its old incarnation has left Raft and no new one has been added.
             Job::Remove { id } if self.ledger.membership.members.contains_key(&id) => {
-                self.care.not_before = Some(now.mono + RETRY);
+                self.membership_jobs.not_before = Some(now.mono + RETRY);
                 let _ = self.propose(now, vec![Decision::Member(MemberDecision::Gone { id })], actions);
             }
             // The job is already complete.
             Job::Add { .. } | Job::Remove { .. } => {
-                self.care.not_before = Some(now.mono + RETRY);
+                self.membership_jobs.not_before = Some(now.mono + RETRY);
                 let _ = self.propose(now, vec![Decision::Member(MemberDecision::End)], actions);
             }
         }
     }
 
-    fn change(&mut self, now: Now, change: Change, told: MemberDecision, actions: &mut Vec<Action>) {
+    fn propose_member_step(&mut self, now: Now, change: Change, decision: MemberDecision, actions: &mut Vec<Action>) {
         // Back off unless the proposal is accepted. The next check sees the resulting state either way.
-        self.care.not_before = Some(now.mono + RETRY);
-        if self.propose_change(now, change, vec![Decision::Member(told)], actions) {
-            self.care.not_before = Some(now.mono);
+        self.membership_jobs.not_before = Some(now.mono + RETRY);
+        if self.propose_change(now, change, vec![Decision::Member(decision)], actions) {
+            self.membership_jobs.not_before = Some(now.mono);
         }
     }
 
@@ -95,13 +95,13 @@ impl Sentinel {
         let Ok(data) = entry.encode() else { return false };
         let mut out = Vec::new();
         let taken = self.consensus.change_members(now, change, &data, &mut out);
-        self.carry_out(now, out, false, actions);
+        self.handle_consensus_actions(now, out, false, actions);
         taken.is_ok()
     }
 
     /// Binds the data directory of a peer that connected before the log listed it.
     fn bind(&mut self, now: Now, id: NodeId, actions: &mut Vec<Action>) {
-        self.care.not_before = Some(now.mono + RETRY);
+        self.membership_jobs.not_before = Some(now.mono + RETRY);
         let decision = self
             .peers
             .get(&id)
@@ -111,8 +111,8 @@ impl Sentinel {
         }
     }
 
-    fn step_aside(&mut self, now: Now, actions: &mut Vec<Action>) {
-        self.care.not_before = Some(now.mono + RETRY);
+    fn transfer_leadership_for_job(&mut self, now: Now, actions: &mut Vec<Action>) {
+        self.membership_jobs.not_before = Some(now.mono + RETRY);
         self.hand_over(now, actions);
     }
 }

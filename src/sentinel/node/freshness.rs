@@ -15,24 +15,24 @@ impl Sentinel {
         if self.bugs.stale_answers {
             return true;
         }
-        let leads = || self.consensus.leads_and_is_current() && self.beat.leads(now, self.leader_limit());
+        let leads = || self.consensus.leads_and_is_current() && self.heartbeats.leads(now, self.leader_limit());
         let applied = if self.bugs.behind_is_fresh { u64::MAX } else { self.consensus.applied() };
         (self.consensus.role() != Role::Leader || leads())
-            && self.beat.follows(now, self.staleness_limit(), applied)
+            && self.heartbeats.follows(now, self.staleness_limit(), applied)
     }
 
     /// How long a confirmation by the majority lets the leader act. It is one round trip old when it arrives. Leases do
     /// not rely on this limit: each is shortened by the age of the confirmation.
     pub(in crate::sentinel) fn leader_limit(&self) -> Duration {
         let floor = Duration::from_millis(self.config.raft.election_milliseconds_min);
-        self.capped(floor.max(self.beat.round_trip() * 2 + floor / 2))
+        self.capped(floor.max(self.heartbeats.round_trip() * 2 + floor / 2))
     }
 
     /// How old the newest applied state that a majority confirmed may be.
     fn staleness_limit(&self) -> Duration {
         let floor = Duration::from_millis(self.config.raft.election_milliseconds_max);
         let slack = Duration::from_millis(self.config.raft.election_milliseconds_min);
-        self.capped(floor.max(self.beat.lag() + slack))
+        self.capped(floor.max(self.heartbeats.lag() + slack))
     }
 
     /// Guarantee P7 (no stale answers without quorum contact) has a fixed bound, whatever latency is

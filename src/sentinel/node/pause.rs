@@ -7,7 +7,7 @@ use crate::stdx::time::{Duration, Instant};
 impl Sentinel {
     /// If this process was paused, discards its outdated observations. The pause must not count as silence of
     /// an instance or another sentinel.
-    pub(super) fn notice_own_pause(&mut self, now: Instant) {
+    pub(super) fn detect_own_pause(&mut self, now: Instant) {
         let Some(late) = self.next_wakeup().map(|due| now.since(due)) else { return };
         if late < Duration::from_millis(50) {
             return;

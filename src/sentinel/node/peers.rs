@@ -6,9 +6,9 @@
 use super::{Sentinel, Timer};
 use crate::consensus::{self, Role};
 use crate::model::{Address, NodeId};
-use crate::sentinel::lease::Stamped;
+use crate::sentinel::lease::LeaseReply;
 use crate::sentinel::peer::View;
-use crate::sentinel::relay::ToRelay;
+use crate::sentinel::relay::RelayRequest;
 use crate::sentinel::{Action, PeerMessage, propose};
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeSet;
@@ -41,7 +41,7 @@ impl Sentinel {
         }
     }
 
-    pub(super) fn peer_says(
+    pub(super) fn on_peer_message(
         &mut self,
         now: Now,
         from: NodeId,
@@ -55,15 +55,15 @@ impl Sentinel {
         let Some(peer) = self.peers.get_mut(&from).filter(|peer| is_raft || !peer.rejected) else { return };
         peer.heard_at = Some(now.mono);
         match message {
-            PeerMessage::Raft(bytes) => self.drive(now, consensus::Input::Message { from, bytes }, actions),
+            PeerMessage::Raft(bytes) => self.step_consensus(now, consensus::Input::Message { from, bytes }, actions),
             PeerMessage::Beat { term, sequence, confirmed_ms_ago, commit, echo_us } => {
                 if term == self.consensus.term() && self.consensus.leader() == Some(from) {
                     // A stamp from before a reboot can lie in the future, and would keep this sentinel fresh until then.
-                    self.beat.heard(echo_us.min(now.mono.as_micros()), confirmed_ms_ago, commit);
-                    self.beat.measure_lag(now.mono);
+                    self.heartbeats.heard(echo_us.min(now.mono.as_micros()), confirmed_ms_ago, commit);
+                    self.heartbeats.measure_lag(now.mono);
                     // Each of the two round trips in the lag also waits for the next heartbeat.
                     let heartbeat = Duration::from_millis(self.config.raft.heartbeat_milliseconds);
-                    self.consensus.set_round_trip((self.beat.lag() / 2).saturating_sub(heartbeat));
+                    self.consensus.set_round_trip((self.heartbeats.lag() / 2).saturating_sub(heartbeat));
                     let stamp_us = now.mono.as_micros();
                     let views = self.views(now.mono);
                     let message = PeerMessage::BeatAck { term, sequence, stamp_us, views };
@@ -81,11 +81,11 @@ impl Sentinel {
                 };
                 // Dated by the heartbeat's send time, because the acknowledgement may have been queued in a
                 // socket.
-                let confirmed_before = self.beat.confirmed_at();
-                let made_at = self.beat.acknowledged(from, sequence, stamp_us, is_majority);
-                if self.beat.confirmed_at() > confirmed_before {
-                    self.beat.measure_round_trip(now.mono);
-                    self.consensus.set_round_trip(self.beat.round_trip());
+                let confirmed_before = self.heartbeats.confirmed_at();
+                let made_at = self.heartbeats.acknowledged(from, sequence, stamp_us, is_majority);
+                if self.heartbeats.confirmed_at() > confirmed_before {
+                    self.heartbeats.measure_round_trip(now.mono);
+                    self.consensus.set_round_trip(self.heartbeats.round_trip());
                 }
                 let Some(made_at) = made_at else { return };
                 if peer.views_at.is_some_and(|known| known > made_at) {
@@ -101,15 +101,15 @@ impl Sentinel {
                 self.compare_state(now, from, applied, digest, actions);
             }
             PeerMessage::Forward { id, argv } => {
-                self.take_forwarded(now, from, id, &argv, actions);
+                self.on_forwarded_command(now, from, id, &argv, actions);
             }
             PeerMessage::RelayLease { group, run_id, generation, argv } => {
-                let asked = ToRelay { group: &group, run_id: &run_id, generation, argv };
+                let asked = RelayRequest { group: &group, run_id: &run_id, generation, argv };
                 self.relay_lease(now.mono, from, asked, actions);
             }
             PeerMessage::Relayed { group, instance, generation, stamp, vouched, version } => {
                 if let Some(own) = self.groups.get_mut(&group) {
-                    let stamped = Stamped { stamp, vouched, carried: false, version };
+                    let stamped = LeaseReply { stamp, vouched, renewed_by_replicas: false, version };
                     own.lease.relayed(now.mono, &instance, from, generation, stamped);
                     self.schedule.sooner(&Timer::Group(group), now.mono);
                 }

@@ -6,15 +6,15 @@ use super::{Identity, Peer, Sentinel};
 use crate::config::sentinel::SentinelConfig;
 use crate::consensus::{self, Consensus};
 use crate::model::{Address, NodeId};
-use crate::sentinel::beat::Beat;
-use crate::sentinel::bugs::Bugs;
-use crate::sentinel::commits::Commits;
+use crate::sentinel::beat::HeartbeatTracker;
+use crate::sentinel::bugs::InjectedBugs;
+use crate::sentinel::commits::CommitLatency;
 use crate::sentinel::credentials::Credentials;
-use crate::sentinel::drill::Rehearsal;
+use crate::sentinel::drill::Preflight;
 use crate::sentinel::errands::Done;
 use crate::sentinel::guard::FleetGuard;
 use crate::sentinel::ledger::{BadSnapshot, Ledger};
-use crate::sentinel::members::Care;
+use crate::sentinel::members::MembershipJobState;
 use crate::sentinel::registry::Registry;
 use crate::sentinel::schedule::Schedule;
 use crate::sentinel::webhooks::Reports;
@@ -64,10 +64,10 @@ impl Sentinel {
             }
             None => return Err(StartError::NotAPeer(config.id)),
         };
-        let founders = config.peers.iter().filter(|_| !config.joins()).map(|peer| peer.id);
+        let initial_voters = config.peers.iter().filter(|_| !config.joins()).map(|peer| peer.id);
         let settings = consensus::Settings {
             id: config.id,
-            voters: founders.collect(),
+            voters: initial_voters.collect(),
             heartbeat_ms: config.raft.heartbeat_milliseconds,
             election_ms_min: config.raft.election_milliseconds_min,
             election_ms_max: config.raft.election_milliseconds_max,
@@ -80,50 +80,50 @@ impl Sentinel {
             identity,
             address,
             credentials: Credentials::new(auth),
-            bugs: Bugs::default(),
+            bugs: InjectedBugs::default(),
             releases: Default::default(),
             started_at: now.mono,
             consensus,
             ledger: Ledger::default(),
-            told: 0,
-            beat: Beat::default(),
-            next_beat: now.mono,
-            next_state: now.mono,
+            last_emitted_event: 0,
+            heartbeats: HeartbeatTracker::default(),
+            next_heartbeat: now.mono,
+            next_digest: now.mono,
             leader_since: None,
-            office_term: 0,
-            offered_at: None,
+            announced_term: 0,
+            leadership_offered_at: None,
             peers: peers
                 .map(|peer| (peer.id, Peer { address: Some(peer.address.clone()), ..Peer::default() }))
                 .collect(),
             registry: Registry::default(),
             groups: BTreeMap::new(),
-            agenda: Vec::new(),
+            proposal_batch: Vec::new(),
             schedule: Schedule::default(),
             next_request: 1,
             pending: BTreeMap::new(),
             forwarded: BTreeMap::new(),
             next_forward: 1,
             failover_replies: Default::default(),
-            held: VecDeque::new(),
+            queued_commands: VecDeque::new(),
             unreadable: None,
             webhooks: Reports::default(),
-            errands_done: Done::default(),
-            errands_told: Vec::new(),
-            next_errands: None,
+            hook_progress: Done::default(),
+            pending_hook_events: Vec::new(),
+            next_hook_commit: None,
             simulated_failures: 0,
             guard: FleetGuard::default(),
-            commits: Commits::default(),
-            care: Care::default(),
+            commits: CommitLatency::default(),
+            membership_jobs: MembershipJobState::default(),
             removed: false,
             ended: false,
-            outgrown: None,
-            next_roll_call: now.mono,
-            next_drill_look: now.mono,
+            snapshot_too_large: None,
+            next_peer_check: now.mono,
+            next_drill_check: now.mono,
             drill_card: None,
-            rehearsal: Rehearsal::default(),
+            drill_preflight: Preflight::default(),
         };
         let mut actions = Vec::new();
-        this.carry_out(now, first, true, &mut actions);
+        this.handle_consensus_actions(now, first, true, &mut actions);
         let fatal = actions.iter().find_map(|action| match action {
             Action::Fatal { message, rejoin } => Some((message.clone(), *rejoin)),
             _ => None,

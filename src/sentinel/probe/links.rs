@@ -2,11 +2,11 @@
 //!
 //! Invariant: a link that this sentinel closed itself proves nothing.
 
-use super::{DIAL_PACE_MAX, DIAL_PACE_MIN, calm_pace};
+use super::{DIAL_PACE_MAX, DIAL_PACE_MIN, healthy_ping_interval};
 use crate::model::Address;
 use crate::sentinel::LinkError;
 use crate::sentinel::node::Sentinel;
-use crate::sentinel::registry::{Complaint, Link};
+use crate::sentinel::registry::{PingError, Link};
 use crate::stdx::time::{Duration, Instant};
 
 /// A link that ends sooner, or before any reply, counts as a failed connection attempt.
@@ -59,9 +59,9 @@ impl Sentinel {
                 // The server is alive and the problem is authentication, TLS or admission. A promotion would
                 // not fix that.
                 instance.complaint = Some(match why {
-                    LinkError::Tls(fault) => Complaint::Tls(fault),
-                    LinkError::Rejected(rejection) => Complaint::Rejected(rejection),
-                    _ => Complaint::AuthRefused,
+                    LinkError::Tls(fault) => PingError::Tls(fault),
+                    LinkError::Rejected(rejection) => PingError::Rejected(rejection),
+                    _ => PingError::AuthRefused,
                 });
                 instance.valid_at = now;
                 instance.answered_at = Some(now);
@@ -75,7 +75,7 @@ impl Sentinel {
             Duration::ZERO
         } else if let (LinkError::Rejected(_), Some(group)) = (why, self.ledger.group(&instance.group)) {
             // Each rejection is a sign of life, so it takes the place of a PING.
-            calm_pace(group, self.ledger.fleet.ping_period())
+            healthy_ping_interval(group, self.ledger.fleet.ping_period())
         } else {
             let growth = DIAL_PACE_MIN * 2u32.saturating_pow(instance.dial_failures.min(8) / 4);
             instance.dial_failures = instance.dial_failures.saturating_add(1);

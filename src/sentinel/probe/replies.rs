@@ -6,13 +6,13 @@
 use crate::model::Address;
 use crate::resp::Reply;
 use crate::sentinel::Action;
-use crate::sentinel::facts::{Facts, Role};
+use crate::sentinel::facts::{InstanceInfo, Role};
 use crate::sentinel::first_master::is_displaced;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::node::Sentinel;
-use crate::sentinel::other_sentinels::{counted, greeted};
+use crate::sentinel::other_sentinels::{on_numsub_reply, on_hello_reply};
 use crate::sentinel::rebooting;
-use crate::sentinel::registry::{Asked, Complaint, Instance};
+use crate::sentinel::registry::{PendingRequest, PingError, Instance};
 use crate::sentinel::request::Request;
 use crate::stdx::time::Instant;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use std::sync::Arc;
 const INFO_BYTES_KEPT: usize = 32 * 1024;
 
 impl Sentinel {
-    pub(in crate::sentinel) fn replied(
+    pub(in crate::sentinel) fn on_reply(
         &mut self,
         now: Instant,
         address: &Address,
@@ -36,35 +36,35 @@ impl Sentinel {
         instance.answered_at = Some(now);
         instance.latency.record(now, now.since(asked.at));
         let group = instance.group.clone();
-        if let Some(own) = self.groups.get_mut(&group) {
-            own.refusals.note(address, &asked.request, reply);
+        if let Some(runtime) = self.groups.get_mut(&group) {
+            runtime.refusals.note(address, &asked.request, reply);
         }
-        let mut news;
+        let mut changed;
         match asked.request {
             Request::Ping => {
                 instance.probe.round_trip_us = Some(now.since(asked.at).as_micros() as u64);
                 let as_master = self.ledger.group(&group).filter(|group| group.master == *address);
-                news = pong(instance, now, reply, as_master);
+                changed = on_ping_reply(instance, now, reply, as_master);
             }
             Request::Info => {
-                news = informed(instance, &asked, reply, now);
-                news |= self.identify_servers(now, &group, actions);
+                changed = on_info_reply(instance, &asked, reply, now);
+                changed |= self.identify_servers(now, &group, actions);
             }
             Request::ListClients => {
                 self.note_clients(now, address, reply);
-                news = self.identify_servers(now, &group, actions);
+                changed = self.identify_servers(now, &group, actions);
             }
-            Request::Hello { .. } => news = greeted(instance, reply),
-            Request::CountListeners => news = counted(instance, reply),
+            Request::Hello { .. } => changed = on_hello_reply(instance, reply),
+            Request::CountListeners => changed = on_numsub_reply(instance, reply),
             Request::RelayedLease { to, .. } => {
-                news = false;
+                changed = false;
                 self.relay_answer(to, &group, address, reply, actions);
             }
-            request => news = self.command_answered(now, &group, address, &request, reply),
+            request => changed = self.command_answered(now, &group, address, &request, reply),
         }
         // During a failover, the next step may be waiting for this reply.
-        news |= self.ledger.group(&group).is_some_and(|group| group.failing_over());
-        if news {
+        changed |= self.ledger.group(&group).is_some_and(|group| group.failing_over());
+        if changed {
             self.wake_group(&group, now);
         }
     }
@@ -72,34 +72,34 @@ impl Sentinel {
 
 /// Records a reply to PING and returns whether anything changed. `as_master`: the group, if the instance is
 /// its committed master.
-fn pong(instance: &mut Instance, now: Instant, reply: &Reply, as_master: Option<&Group>) -> bool {
+fn on_ping_reply(instance: &mut Instance, now: Instant, reply: &Reply, as_master: Option<&Group>) -> bool {
     let before = instance.complaint;
-    let complaint = match reply.error() {
-        None => as_master.filter(|group| is_displaced(group, instance)).map(|_| Complaint::NotMaster),
+    let ping_error = match reply.error() {
+        None => as_master.filter(|group| is_displaced(group, instance)).map(|_| PingError::NotMaster),
         Some(error) => match error.split(' ').next().unwrap_or_default() {
-            "LOADING" => Some(Complaint::Loading),
-            "BUSY" => Some(Complaint::Busy),
-            "MISCONF" => Some(Complaint::CannotPersist),
-            "NOAUTH" | "WRONGPASS" | "NOPERM" => Some(Complaint::AuthRefused),
+            "LOADING" => Some(PingError::Loading),
+            "BUSY" => Some(PingError::Busy),
+            "MISCONF" => Some(PingError::CannotPersist),
+            "NOAUTH" | "WRONGPASS" | "NOPERM" => Some(PingError::AuthRefused),
             // A replica that lost its master is still alive.
             "MASTERDOWN" => None,
-            _ => Some(Complaint::Other),
+            _ => Some(PingError::Other),
         },
     };
-    instance.complaint = complaint;
-    instance.note_loading(complaint, now);
-    let valid = match complaint {
+    instance.complaint = ping_error;
+    instance.note_loading(ping_error, now);
+    let valid = match ping_error {
         None
-        | Some(Complaint::AuthRefused | Complaint::Tls(_) | Complaint::Other | Complaint::Rejected(_)) => {
+        | Some(PingError::AuthRefused | PingError::Tls(_) | PingError::Other | PingError::Rejected(_)) => {
             true
         }
         // A replica may load for any time. A master that serves no clients for down-after has failed.
-        Some(Complaint::Loading) => {
+        Some(PingError::Loading) => {
             as_master.is_none_or(|group| rebooting::counts_as_answer(instance, group, now))
         }
         // A replica still holds its master's data even if its disk fails.
-        Some(Complaint::CannotPersist) => as_master.is_none(),
-        Some(Complaint::Busy | Complaint::NotMaster) => false,
+        Some(PingError::CannotPersist) => as_master.is_none(),
+        Some(PingError::Busy | PingError::NotMaster) => false,
     };
     // A reply from a foreign server does not show that ours is alive.
     let valid = valid && instance.ownership.counts_as_alive();
@@ -108,21 +108,21 @@ fn pong(instance: &mut Instance, now: Instant, reply: &Reply, as_master: Option<
     if valid {
         instance.valid_at = now;
         instance.ever_valid = true;
-        if complaint != Some(Complaint::Loading) && as_master.is_some_and(|group| reigns(instance, group)) {
+        if ping_error != Some(PingError::Loading) && as_master.is_some_and(|group| is_committed_master(instance, group)) {
             instance.reigned_at = Some(now);
         }
     }
-    before != complaint || first
+    before != ping_error || first
 }
 
 /// Whether the instance is the committed master process and has the master role. A restarted server answers
 /// PING long before that is true.
-pub(in crate::sentinel) fn reigns(instance: &Instance, group: &Group) -> bool {
+pub(in crate::sentinel) fn is_committed_master(instance: &Instance, group: &Group) -> bool {
     instance.current().is_some_and(|facts| facts.is_master() && facts.run_id == group.run_id)
 }
 
 /// Truncates INFO text to the size that is cached.
-fn kept(text: &str) -> Arc<str> {
+fn truncate_info(text: &str) -> Arc<str> {
     let mut end = text.len().min(INFO_BYTES_KEPT);
     while !text.is_char_boundary(end) {
         end -= 1;
@@ -131,12 +131,12 @@ fn kept(text: &str) -> Arc<str> {
 }
 
 /// Records an INFO reply. Returns whether it shows a change that needs an immediate check.
-fn informed(instance: &mut Instance, asked: &Asked, reply: &Reply, now: Instant) -> bool {
-    let facts = reply.as_str().and_then(|text| Facts::read(text, asked.at, instance.generation));
+fn on_info_reply(instance: &mut Instance, asked: &PendingRequest, reply: &Reply, now: Instant) -> bool {
+    let facts = reply.as_str().and_then(|text| InstanceInfo::read(text, asked.at, instance.generation));
     let Some(facts) = facts else { return false };
     let before = instance.facts.take();
     if instance.whole_info.is_some_and(|(id, _)| id == asked.id) {
-        instance.info = reply.as_str().map(kept);
+        instance.info = reply.as_str().map(truncate_info);
     }
     if before.as_ref().is_some_and(|old| old.run_id.is_some() && old.run_id != facts.run_id) {
         instance.rebooted = true;
@@ -150,10 +150,10 @@ fn informed(instance: &mut Instance, asked: &Asked, reply: &Reply, now: Instant)
         });
         // Data arrived after the previous INFO was requested, or at the reported time before this one.
         let by_growth = grown.map(|old| old.asked_at);
-        let by_word = facts.silence.map(|silence| facts.asked_at.earlier_by(silence));
-        instance.streamed_at = instance.streamed_at.max(by_growth).max(by_word);
+        let by_report = facts.silence.map(|silence| facts.asked_at.earlier_by(silence));
+        instance.streamed_at = instance.streamed_at.max(by_growth).max(by_report);
     }
-    let news = before.as_ref().is_none_or(|old| {
+    let changed = before.as_ref().is_none_or(|old| {
         old.generation != facts.generation
             || old.role != facts.role
             || old.run_id != facts.run_id
@@ -166,5 +166,5 @@ fn informed(instance: &mut Instance, asked: &Asked, reply: &Reply, now: Instant)
                 != facts.bundled.as_ref().map(|b| (b.epoch, b.role, b.set_version))
     });
     instance.facts = Some(facts);
-    news
+    changed
 }

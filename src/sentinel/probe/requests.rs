@@ -2,14 +2,14 @@
 
 use crate::model::Address;
 use crate::sentinel::Action;
-use crate::sentinel::facts::Facts;
+use crate::sentinel::facts::InstanceInfo;
 use crate::sentinel::ledger::Group;
-use crate::sentinel::registry::{Asked, Instance};
+use crate::sentinel::registry::{PendingRequest, Instance};
 use crate::sentinel::request::Request;
 use crate::stdx::time::{Duration, Instant};
 
 /// Limit on unanswered requests per link.
-const ASKED_MAX: usize = 64;
+const PENDING_MAX: usize = 64;
 /// The same interval as Redis Sentinel's INFO.
 const WHOLE_INFO_EVERY: Duration = Duration::from_secs(10);
 
@@ -25,7 +25,7 @@ pub(in crate::sentinel) fn send(
     actions: &mut Vec<Action>,
 ) -> bool {
     if !instance.up()
-        || instance.asked.len() >= ASKED_MAX
+        || instance.asked.len() >= PENDING_MAX
         || !(request.is_probe() || instance.ownership.is_ours())
     {
         return false;
@@ -33,8 +33,8 @@ pub(in crate::sentinel) fn send(
     let id = *next_request;
     *next_request += 1;
     instance.probe.asked += 1;
-    let mut argv = if request == Request::Info { info_words(instance, id, now) } else { request.words() };
-    if request.is_bundled_order() {
+    let mut argv = if request == Request::Info { info_args(instance, id, now) } else { request.words() };
+    if request.is_vedette_command() {
         let bundled = instance.current().and_then(|facts| facts.bundled.as_ref());
         let sets_timeouts =
             matches!(request, Request::Lease { .. } | Request::RelayedLease { .. } | Request::Follow { .. });
@@ -48,14 +48,14 @@ pub(in crate::sentinel) fn send(
     }
     group.settings.renames.apply(&mut argv);
     actions.push(Action::Send { instance: address.clone(), request: id, argv });
-    instance.asked.push_back(Asked { id, request, at: now });
+    instance.asked.push_back(PendingRequest { id, request, at: now });
     true
 }
 
 /// Requests only the sections that health checks need, which costs a third as much to send and parse. The
 /// full INFO is requested periodically for SENTINEL INFO-CACHE, and from servers that are not known yet.
-fn info_words(instance: &mut Instance, id: u64, now: Instant) -> Vec<Vec<u8>> {
-    let sections = instance.answering().and_then(Facts::sections);
+fn info_args(instance: &mut Instance, id: u64, now: Instant) -> Vec<Vec<u8>> {
+    let sections = instance.latest_info().and_then(InstanceInfo::sections);
     let recent = instance.whole_info.is_some_and(|(_, at)| now.since(at) < WHOLE_INFO_EVERY);
     if let Some(sections) = sections.filter(|_| recent) {
         return std::iter::once("INFO").chain(sections.iter().copied()).map(Vec::from).collect();

@@ -2,7 +2,7 @@
 //! whether an instance is down.
 
 use crate::model::Address;
-use crate::sentinel::facts::Facts;
+use crate::sentinel::facts::InstanceInfo;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::node::Sentinel;
 use crate::sentinel::peer::View;
@@ -15,7 +15,7 @@ impl Sentinel {
     /// Reports only degraded groups, so that healthy groups cost nothing.
     pub(in crate::sentinel) fn views(&self, now: Instant) -> Vec<View> {
         let mut views = Vec::new();
-        for (name, _) in self.groups.iter().filter(|(_, own)| own.uneasy) {
+        for (name, _) in self.groups.iter().filter(|(_, runtime)| runtime.degraded) {
             let Some(group) = self.ledger.group(name) else { continue };
             for address in group.instances() {
                 let Some(instance) = self.registry.get(address) else { continue };
@@ -32,7 +32,7 @@ fn view(name: &str, address: &Address, instance: &Instance, group: &Group, now: 
     let facts = instance.current();
     let run_id = facts.and_then(|facts| facts.run_id.as_ref());
     // What a replica receives from another replica says nothing about the master.
-    let is_chained = |facts: &Facts| facts.master.as_ref().is_some_and(|from| group.replicas.contains(from));
+    let is_chained = |facts: &InstanceInfo| facts.master.as_ref().is_some_and(|from| group.replicas.contains(from));
     View {
         group: name.to_owned(),
         instance: address.clone(),

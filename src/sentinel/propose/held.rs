@@ -4,60 +4,60 @@
 use super::NO_LEADER;
 use crate::consensus::Role;
 use crate::sentinel::command::Command;
-use crate::sentinel::node::{Asker, FORWARD_LIMIT, Sentinel};
+use crate::sentinel::node::{ReplyTo, FORWARD_LIMIT, Sentinel};
 use crate::sentinel::{Action, PeerMessage, peer_codec};
 use crate::stdx::time::{Duration, Instant, Now};
 
 const TOO_LONG: &str = "ERR the command is too long to forward to the leader: split it into several commands";
 /// Limit on queued commands. Further ones are refused at once.
-const HELD_MAX: usize = 128;
+const QUEUED_MAX: usize = 128;
 
 /// A command that waits for a leader.
 #[derive(Debug)]
-pub(in crate::sentinel) struct Held {
-    asker: Asker,
+pub(in crate::sentinel) struct QueuedCommand {
+    reply_to: ReplyTo,
     command: Command,
     pub(in crate::sentinel) until: Instant,
 }
 
 impl Sentinel {
     /// Executes or forwards a command, or queues it until there is a leader.
-    pub(in crate::sentinel) fn take(
+    pub(in crate::sentinel) fn submit_command(
         &mut self,
         now: Now,
-        asker: Asker,
+        reply_to: ReplyTo,
         command: Command,
         actions: &mut Vec<Action>,
     ) {
-        let Err(command) = self.hand_on(now, asker, command, actions) else { return };
-        if self.held.len() >= HELD_MAX {
-            return self.answer(asker, Some(NO_LEADER), actions);
+        let Err(command) = self.route_command(now, reply_to, command, actions) else { return };
+        if self.queued_commands.len() >= QUEUED_MAX {
+            return self.answer(reply_to, Some(NO_LEADER), actions);
         }
         // Two election timeouts, because the first election may fail.
         let limit =
             self.commit_timeout(Duration::from_millis(self.config.raft.election_milliseconds_max) * 2);
-        self.held.push_back(Held { asker, command, until: now.mono + limit });
+        self.queued_commands.push_back(QueuedCommand { reply_to, command, until: now.mono + limit });
     }
 
     /// Returns the command if there is no leader to decide it.
-    fn hand_on(
+    fn route_command(
         &mut self,
         now: Now,
-        asker: Asker,
+        reply_to: ReplyTo,
         command: Command,
         actions: &mut Vec<Action>,
     ) -> Result<(), Command> {
         // A new leader's first entry imports its configured groups, and the command may refer to one of them.
         if self.consensus.leads_and_is_current() && self.ledger.leader == Some(self.config.id) {
-            self.decide(now, asker, &command, actions);
+            self.decide(now, reply_to, &command, actions);
             return Ok(());
         }
-        let session = match asker {
-            Asker::Session(session) => session,
-            Asker::Peer { .. } if self.consensus.role() == Role::Leader => return Err(command),
+        let session = match reply_to {
+            ReplyTo::Session(session) => session,
+            ReplyTo::Peer { .. } if self.consensus.role() == Role::Leader => return Err(command),
             // The sender learns of the next leader by itself.
-            Asker::Peer { .. } => {
-                self.answer(asker, Some(NO_LEADER), actions);
+            ReplyTo::Peer { .. } => {
+                self.answer(reply_to, Some(NO_LEADER), actions);
                 return Ok(());
             }
         };
@@ -65,7 +65,7 @@ impl Sentinel {
         let Some(to) = leader else { return Err(command) };
         let argv = command.words();
         if !peer_codec::fits(&argv) {
-            self.answer(asker, Some(TOO_LONG), actions);
+            self.answer(reply_to, Some(TOO_LONG), actions);
             return Ok(());
         }
         let id = self.next_forward;
@@ -77,20 +77,20 @@ impl Sentinel {
     }
 
     /// Retries queued commands, and refuses those that have waited too long for a leader.
-    pub(in crate::sentinel) fn tend_held(&mut self, now: Now, actions: &mut Vec<Action>) {
-        for Held { asker, command, until } in std::mem::take(&mut self.held) {
-            match self.hand_on(now, asker, command, actions) {
+    pub(in crate::sentinel) fn retry_queued_commands(&mut self, now: Now, actions: &mut Vec<Action>) {
+        for QueuedCommand { reply_to, command, until } in std::mem::take(&mut self.queued_commands) {
+            match self.route_command(now, reply_to, command, actions) {
                 Ok(()) => {}
-                Err(command) if now.mono < until => self.held.push_back(Held { asker, command, until }),
-                Err(_) => self.answer(asker, Some(NO_LEADER), actions),
+                Err(command) if now.mono < until => self.queued_commands.push_back(QueuedCommand { reply_to, command, until }),
+                Err(_) => self.answer(reply_to, Some(NO_LEADER), actions),
             }
         }
     }
 
     /// Refuses all queued commands, when this sentinel can no longer route them.
-    pub(in crate::sentinel) fn refuse_held(&mut self, why: &str, actions: &mut Vec<Action>) {
-        for held in std::mem::take(&mut self.held) {
-            self.answer(held.asker, Some(why), actions);
+    pub(in crate::sentinel) fn refuse_queued_commands(&mut self, error: &str, actions: &mut Vec<Action>) {
+        for held in std::mem::take(&mut self.queued_commands) {
+            self.answer(held.reply_to, Some(error), actions);
         }
     }
 }

@@ -6,7 +6,7 @@
 
 use crate::model::Address;
 use crate::sentinel::decision::{Cause, Decision};
-use crate::sentinel::facts::Facts;
+use crate::sentinel::facts::InstanceInfo;
 use crate::sentinel::lead::Work;
 use crate::sentinel::ledger::{Failover, Phase};
 use crate::sentinel::registry::Instance;
@@ -25,7 +25,7 @@ impl Work<'_> {
             return false;
         }
         if self.group.instances().any(|address| self.is_unread(address)) {
-            self.next = self.next.min(self.now + RECHECK);
+            self.next_check = self.next_check.min(self.now + RECHECK);
             return true;
         }
         let group = self.group.name.clone();
@@ -63,7 +63,7 @@ impl Work<'_> {
             && self.registry.get(address).is_some_and(|server| server.ownership.is_ours())
     }
 
-    fn facts_of(&self, address: &Address) -> Option<&Facts> {
+    fn info_of(&self, address: &Address) -> Option<&InstanceInfo> {
         self.registry.get(address).and_then(Instance::current)
     }
 
@@ -79,31 +79,31 @@ impl Work<'_> {
     /// Starts a new epoch if the master matches the ledger. That also starts a new sync set, without the lost
     /// servers.
     fn renew_epoch(&self) -> Option<Decision> {
-        let epochs = self.group.instances().filter_map(|address| self.facts_of(address)?.bundled.as_ref());
+        let epochs = self.group.instances().filter_map(|address| self.info_of(address)?.bundled.as_ref());
         let above = self.group.last_epoch;
         let current = epochs.map(|bundled| bundled.epoch).all(|epoch| epoch <= above);
         let renewal = Decision::EpochFloor { group: self.group.name.clone(), above, displaced: false };
-        (current && self.master_is_sound()).then_some(renewal)
+        (current && self.master_matches_ledger()).then_some(renewal)
     }
 
     /// A stock replica that became master and is to be the group's master. While the ledger's master still serves, the
     /// other replicas decide between the two.
     fn missed_master(&self) -> Option<Address> {
         let followers = |master: &Address| {
-            let all = self.group.instances().filter_map(|address| self.facts_of(address));
+            let all = self.group.instances().filter_map(|address| self.info_of(address));
             all.filter(|facts| facts.link_up && facts.follows(master)).count()
         };
         let promoted = self.group.replicas.iter().filter_map(|address| {
-            let facts = self.facts_of(address).filter(|facts| self.was_promoted(facts))?;
+            let facts = self.info_of(address).filter(|facts| self.was_promoted(facts))?;
             let ours = self.registry.get(address)?.ownership.is_ours();
             ours.then(|| (followers(address), facts.offset, address))
         });
         let (followed_by, _, address) = promoted.max()?;
-        (!self.master_is_sound() || followed_by > followers(&self.group.master)).then(|| address.clone())
+        (!self.master_matches_ledger() || followed_by > followers(&self.group.master)).then(|| address.clone())
     }
 
     /// A stock master under a replication ID that the ledger never saw, which continues the group's data.
-    fn was_promoted(&self, facts: &Facts) -> bool {
+    fn was_promoted(&self, facts: &InstanceInfo) -> bool {
         let (Some(run_id), Some(history), Some(previous)) = (&facts.run_id, &facts.history, &facts.history2)
         else {
             return false;
@@ -120,7 +120,7 @@ impl Work<'_> {
 
     /// A stock master that the lost majority may have promoted, and that has taken writes. `rogue` leaves it alone,
     /// also when it only answers again after another master was chosen.
-    pub(in crate::sentinel) fn holds_missed_writes(&self, facts: &Facts) -> bool {
+    pub(in crate::sentinel) fn holds_missed_writes(&self, facts: &InstanceInfo) -> bool {
         let known = self.group.recovered.as_ref().and_then(|recovered| recovered.history.as_ref());
         known.is_some()
             && facts.bundled.is_none()
@@ -132,7 +132,7 @@ impl Work<'_> {
 
     /// A stock replica of ours streams newer data from a server that joined the group after the survivor's log ends.
     fn unknown_upstream(&self) -> Option<Address> {
-        let all = self.group.instances().filter_map(|address| self.facts_of(address));
+        let all = self.group.instances().filter_map(|address| self.info_of(address));
         all.filter(|facts| facts.bundled.is_none() && facts.link_up)
             .filter(|facts| facts.history2.is_some() && facts.history2 == self.group.history)
             .filter_map(|facts| facts.master.clone())
@@ -141,7 +141,7 @@ impl Work<'_> {
 
     /// Commits the promotion without freezing any server, because the new master is already serving clients.
     fn adopt(&self, failover: &Failover, address: &Address) -> Vec<Decision> {
-        let Some(facts) = self.facts_of(address) else { return Vec::new() };
+        let Some(facts) = self.info_of(address) else { return Vec::new() };
         let (Some(run_id), Some(history)) = (facts.run_id.clone(), facts.history.clone()) else {
             return Vec::new();
         };

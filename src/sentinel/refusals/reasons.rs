@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_that_show_the_right_is_there_are_no_refusals() {
+    fn errors_that_prove_permission_are_not_refusals() {
         for (right, error) in [
             ("config|rewrite", "ERR The server is running without a config file"),
             ("client|kill", "ERR Unknown client type 'acl-check'"),

@@ -5,7 +5,7 @@
 //! another.
 
 use crate::model::Address;
-use crate::sentinel::facts::Facts;
+use crate::sentinel::facts::InstanceInfo;
 use crate::sentinel::ledger::{Group, IDENTITY_LEVEL};
 use crate::sentinel::registry::{Instance, Registry};
 
@@ -15,7 +15,7 @@ pub(super) fn same_process<'a>(
     registry: &'a Registry,
     address: &'a Address,
 ) -> impl Iterator<Item = &'a Address> {
-    let run_id = |address: &Address| registry.get(address)?.answering()?.run_id.as_ref();
+    let run_id = |address: &Address| registry.get(address)?.latest_info()?.run_id.as_ref();
     let own = run_id(address);
     group.instances().filter(move |other| {
         own.is_some() && *other != address && run_id(other) == own && !(address.is_ip() && other.is_ip())
@@ -25,7 +25,7 @@ pub(super) fn same_process<'a>(
 /// Another address of the same process is the one to use: the master's, else a host name, which survives the next change
 /// of address. Below the identity level the ledger cannot say how the master lists a name, so the listed address wins.
 pub(super) fn is_alias(group: &Group, registry: &Registry, replica: &Address, level: u16) -> bool {
-    let master = registry.get(&group.master).and_then(Instance::answering);
+    let master = registry.get(&group.master).and_then(Instance::latest_info);
     let rank = |address: &Address| {
         let listed = master.is_some_and(|facts| facts.lists(address));
         let by_name = level >= IDENTITY_LEVEL && !address.is_ip();
@@ -35,7 +35,7 @@ pub(super) fn is_alias(group: &Group, registry: &Registry, replica: &Address, le
 }
 
 /// Rewrites the master address of replicas that follow the master under another of its names.
-pub(super) fn see_through_names(group: &Group, registry: &mut Registry) {
+pub(super) fn resolve_master_aliases(group: &Group, registry: &mut Registry) {
     let agreed = &group.master;
     let Some(master) = registry.get(agreed).and_then(Instance::current).filter(|f| f.is_master()) else {
         return;
@@ -66,16 +66,16 @@ pub(super) fn see_through_names(group: &Group, registry: &mut Registry) {
 /// after a partial one.
 pub(super) fn complete_lineage(group: &Group, registry: &mut Registry) {
     for address in group.instances() {
-        let Some(facts) = registry.get(address).and_then(Instance::answering) else { continue };
+        let Some(facts) = registry.get(address).and_then(Instance::latest_info) else { continue };
         if facts.is_master() || facts.history.as_ref().is_none_or(|history| group.has_had(history)) {
             continue;
         }
-        let tells = |other: &&Facts| {
+        let knows_origin = |other: &&InstanceInfo| {
             let same_parent = facts.history2.is_none() || other.history2 == facts.history2;
             other.history == facts.history && other.history2.is_some() && same_parent
         };
         let all = group.instances().filter_map(|other| registry.get(other)?.facts.as_ref());
-        let origin = all.filter(tells).max_by_key(|other| other.offset2);
+        let origin = all.filter(knows_origin).max_by_key(|other| other.offset2);
         let before = origin.map(|origin| (origin.history2.clone(), origin.offset2));
         let facts = registry.get_mut(address).and_then(|instance| instance.facts.as_mut());
         if let Some((facts, before)) = facts.zip(before) {

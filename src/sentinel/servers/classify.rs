@@ -9,7 +9,7 @@
 use super::aliases;
 use super::ownership::Verdict;
 use crate::model::{Address, GroupId, ReplId};
-use crate::sentinel::facts::{Bundled, Facts};
+use crate::sentinel::facts::{Bundled, InstanceInfo};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::registry::{Instance, Registry};
 use crate::sentinel::request::Request;
@@ -19,7 +19,7 @@ use crate::stdx::time::{Duration, Instant};
 /// Time for a new server of another installation to get its master, its replicas or its sentinels.
 const PROBATION: Duration = Duration::from_secs(10);
 
-pub(super) struct Judged {
+pub(super) struct Classification {
     pub verdict: Verdict,
     /// It shows the group's id or one of its replication IDs.
     pub proven: bool,
@@ -27,13 +27,13 @@ pub(super) struct Judged {
     pub needs_clients: bool,
 }
 
-impl From<Verdict> for Judged {
+impl From<Verdict> for Classification {
     fn from(verdict: Verdict) -> Self {
-        Judged { verdict, proven: false, needs_clients: false }
+        Classification { verdict, proven: false, needs_clients: false }
     }
 }
 
-fn foreign(reason: String) -> Judged {
+fn foreign(reason: String) -> Classification {
     Verdict::Foreign(reason).into()
 }
 
@@ -43,25 +43,25 @@ pub(super) fn classify<'a>(
     registry: &Registry,
     level: u16,
     now: Instant,
-) -> Vec<(&'a Address, Judged)> {
-    let shown = || registry.get(&group.master)?.answering()?.bundled.as_ref()?.group_id.as_ref();
+) -> Vec<(&'a Address, Classification)> {
+    let shown = || registry.get(&group.master)?.latest_info()?.bundled.as_ref()?.group_id.as_ref();
     let mut rules =
         Rules { group, registry, now, id: group.id.as_ref().or_else(shown), master: Verdict::Ours };
     let mut verdicts = Vec::new();
     for address in group.instances() {
         let Some(instance) = registry.get(address) else { continue };
-        let mut judged = match (instance.answering(), instance.ownership.foreign()) {
-            (Some(facts), _) => rules.judge(address, instance, facts),
+        let mut classification = match (instance.latest_info(), instance.ownership.foreign()) {
+            (Some(facts), _) => rules.classify_server(address, instance, facts),
             // It stays foreign across a reconnect, until INFO shows another server.
             (None, Some(reason)) => foreign(reason.to_owned()),
             (None, None) => Verdict::Ours.into(),
         };
         if *address == group.master {
-            rules.master = judged.verdict.clone();
-        } else if judged.verdict == Verdict::Ours && aliases::is_alias(group, registry, address, level) {
-            judged.verdict = Verdict::Alias;
+            rules.master = classification.verdict.clone();
+        } else if classification.verdict == Verdict::Ours && aliases::is_alias(group, registry, address, level) {
+            classification.verdict = Verdict::Alias;
         }
-        verdicts.push((address, judged));
+        verdicts.push((address, classification));
     }
     verdicts
 }
@@ -77,8 +77,8 @@ struct Rules<'a> {
 }
 
 impl Rules<'_> {
-    fn judge(&self, address: &Address, instance: &Instance, facts: &Facts) -> Judged {
-        let proven = Judged { proven: true, ..Verdict::Ours.into() };
+    fn classify_server(&self, address: &Address, instance: &Instance, facts: &InstanceInfo) -> Classification {
+        let proven = Classification { proven: true, ..Verdict::Ours.into() };
         let supervised = facts.supervised();
         if let Some((ours, theirs)) = self.id.zip(supervised.and_then(|bundled| bundled.group_id.as_ref())) {
             return match ours == theirs {
@@ -100,23 +100,23 @@ impl Rules<'_> {
         }
         let known = instance.ownership.was_proven(facts) || self.is_committed(facts);
         match (known, supervised) {
-            (true, _) => self.judge_known(address, instance, facts),
-            (false, Some(bundled)) => self.judge_supervised(facts, bundled),
-            (false, None) => self.judge_unsupervised(address, instance, facts),
+            (true, _) => self.classify_known(address, instance, facts),
+            (false, Some(bundled)) => self.classify_supervised(facts, bundled),
+            (false, None) => self.classify_unsupervised(address, instance, facts),
         }
     }
 
-    fn has_our_history(&self, address: &Address, facts: &Facts) -> bool {
+    fn has_our_history(&self, address: &Address, facts: &InstanceInfo) -> bool {
         let last = facts.bundled.as_ref().and_then(|bundled| bundled.last_history.as_ref());
         let mut own = facts.history.iter().chain(&facts.history2).chain(last);
-        let master = self.registry.get(&self.group.master).and_then(Instance::answering);
+        let master = self.registry.get(&self.group.master).and_then(Instance::latest_info);
         let master = master.filter(|_| self.master == Verdict::Ours && *address != self.group.master);
         let of_master = |id: &ReplId| master.is_some_and(|master| master.history.as_ref() == Some(id));
         own.any(|id| self.group.has_had(id) || of_master(id))
     }
 
     /// The ledger names this process, or the node that it runs.
-    fn is_committed(&self, facts: &Facts) -> bool {
+    fn is_committed(&self, facts: &InstanceInfo) -> bool {
         let Some(run_id) = &facts.run_id else { return false };
         let mut members = self.group.sets.iter().flat_map(|set| set.members.values());
         let mut nodes = self.group.servers.values().filter_map(|record| record.node.as_deref());
@@ -128,7 +128,7 @@ impl Rules<'_> {
     /// Classifies one of our servers that now holds other data. A replica that was pointed elsewhere by
     /// mistake is reclaimed, as Redis Sentinel does. One that was moved to a group with its own sentinels is
     /// left alone.
-    fn judge_known(&self, address: &Address, instance: &Instance, facts: &Facts) -> Judged {
+    fn classify_known(&self, address: &Address, instance: &Instance, facts: &InstanceInfo) -> Classification {
         match self.outside_master(facts).filter(|_| facts.link_up && *address != self.group.master) {
             Some(_) => self.unless_other_fleet(instance, facts, Verdict::Ours),
             None => Verdict::Ours.into(),
@@ -136,7 +136,7 @@ impl Rules<'_> {
     }
 
     /// A bundled server of a group with our name, where ids cannot be compared: it or the fleet is of an older version.
-    fn judge_supervised(&self, facts: &Facts, bundled: &Bundled) -> Judged {
+    fn classify_supervised(&self, facts: &InstanceInfo, bundled: &Bundled) -> Classification {
         if let Some(reason) = self.outside_link(facts) {
             return foreign(reason);
         }
@@ -149,7 +149,7 @@ impl Rules<'_> {
     }
 
     /// A stock server, or a bundled one without a state file.
-    fn judge_unsupervised(&self, address: &Address, instance: &Instance, facts: &Facts) -> Judged {
+    fn classify_unsupervised(&self, address: &Address, instance: &Instance, facts: &InstanceInfo) -> Classification {
         if let Some(upstream) = facts.master.as_ref().filter(|master| self.is_inside(master)) {
             // It gets the same verdict as its upstream server, so that one is classified first.
             let unseen = facts.link_up
@@ -186,7 +186,7 @@ impl Rules<'_> {
             Some(_) if replaced => facts.keys > 0,
             Some(_) => !migrated && !instance.ownership.began_empty(facts),
             None => {
-                !was_master && facts.keys > 0 && (replaced || self.leads_a_pair(address, instance, facts))
+                !was_master && facts.keys > 0 && (replaced || self.is_master_of_foreign_pair(address, instance, facts))
             }
         };
         if unexplained {
@@ -201,8 +201,8 @@ impl Rules<'_> {
 
     /// It loaded data and has a replica, while our master runs on. A replica of ours that restarts has no replicas, so
     /// another installation has taken two of our addresses.
-    fn leads_a_pair(&self, address: &Address, instance: &Instance, facts: &Facts) -> bool {
-        let master = self.registry.get(&self.group.master).and_then(Instance::answering);
+    fn is_master_of_foreign_pair(&self, address: &Address, instance: &Instance, facts: &InstanceInfo) -> bool {
+        let master = self.registry.get(&self.group.master).and_then(Instance::latest_info);
         *address != self.group.master
             && master.is_some_and(|master| master.run_id == self.group.run_id)
             && facts.replicas.iter().any(|listed| self.group.knows(&listed.address))
@@ -212,7 +212,7 @@ impl Rules<'_> {
     /// Whether the unknown replicas of a restarted master may be ours at new addresses: an append-only file carries no
     /// replication ID that could tell. That is accepted at the master's address and under a host name, for as many replicas
     /// as are missing, and under a host name from which every member streams. `None`: the old addresses may still answer.
-    fn may_have_moved_replicas(&self, address: &Address, facts: &Facts) -> Option<bool> {
+    fn may_have_moved_replicas(&self, address: &Address, facts: &InstanceInfo) -> Option<bool> {
         if !facts.is_master() || (*address != self.group.master && address.is_ip()) {
             return Some(false);
         }
@@ -221,12 +221,12 @@ impl Rules<'_> {
             self.group.replicas.iter().filter(|other| *other != address && !self.group.is_replaced(other));
         let silent: Vec<&Instance> = others
             .filter_map(|other| self.registry.get(other))
-            .filter(|other| other.answering().is_none())
+            .filter(|other| other.latest_info().is_none())
             .collect();
         let missing = silent.iter().filter(|other| subjective::suspect(other, self.group, self.now)).count();
         let members = &self.group.sync_set().members;
         let streams = |member: &Address| {
-            let shown = self.registry.get(member).and_then(Instance::answering);
+            let shown = self.registry.get(member).and_then(Instance::latest_info);
             shown.is_some_and(|shown| shown.history == facts.history)
         };
         // Stock replicas resync from whatever takes their master's IP address, so only a host name makes that a sign.
@@ -237,7 +237,7 @@ impl Rules<'_> {
         (unknown > silent.len()).then_some(false)
     }
 
-    fn unless_other_fleet(&self, instance: &Instance, facts: &Facts, verdict: Verdict) -> Judged {
+    fn unless_other_fleet(&self, instance: &Instance, facts: &InstanceInfo, verdict: Verdict) -> Classification {
         if self.group.other_sentinels {
             // They watch our own servers too, so their presence says nothing.
             return verdict.into();
@@ -248,11 +248,11 @@ impl Rules<'_> {
             Some(false) => verdict,
             None => Verdict::Pending,
         };
-        Judged { verdict, proven: false, needs_clients }
+        Classification { verdict, proven: false, needs_clients }
     }
 
     /// It streams from, or is followed by, a server that is not the group's.
-    fn outside_link(&self, facts: &Facts) -> Option<String> {
+    fn outside_link(&self, facts: &InstanceInfo) -> Option<String> {
         if let Some(master) = self.outside_master(facts).filter(|_| facts.link_up) {
             return Some(format!("it follows {master}, which is not in this group"));
         }
@@ -261,7 +261,7 @@ impl Rules<'_> {
         outside.map(|listed| format!("it is followed by {}, which is not in this group", listed.address))
     }
 
-    fn outside_master<'f>(&self, facts: &'f Facts) -> Option<&'f Address> {
+    fn outside_master<'f>(&self, facts: &'f InstanceInfo) -> Option<&'f Address> {
         facts.master.as_ref().filter(|master| !self.is_inside(master) && **master != Request::frozen_master())
     }
 

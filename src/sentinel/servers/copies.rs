@@ -4,28 +4,28 @@
 
 use crate::model::{Address, Offset};
 use crate::sentinel::ledger::Group;
-use crate::sentinel::successor::Frozen;
+use crate::sentinel::successor::FrozenReplica;
 use std::collections::BTreeMap;
 
 /// The replicas that were not read.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(in crate::sentinel) struct Unread {
+pub(in crate::sentinel) struct UnreadReplicas {
     /// They may be the only ones with an acknowledged write.
     pub awaited: Vec<Address>,
     /// They are not waited for, but may hold more than any server that was read.
     pub given_up: Vec<Address>,
 }
 
-impl Unread {
+impl UnreadReplicas {
     /// `master`: the state read at the master's address. `replicas`: the states read at the other addresses.
-    pub fn of(group: &Group, master: Option<&Frozen>, replicas: &BTreeMap<Address, Frozen>) -> Self {
+    pub fn of(group: &Group, master: Option<&FrozenReplica>, replicas: &BTreeMap<Address, FrozenReplica>) -> Self {
         let copies = || master.into_iter().chain(replicas.values());
         let best = copies().filter_map(|copy| copy.holds(group)).max().unwrap_or(0);
         // A stock server that loaded an append-only file has its data and no offset to compare.
         let incomparable = !group.bundled && best == 0 && copies().any(|copy| copy.keys > 0);
         let may_hold_more = |up_to: Offset| best < up_to && !incomparable;
         let has_volume = master.is_some_and(|master| master.keys > 0 && !master.began_empty);
-        let mut unread = Unread::default();
+        let mut unread = UnreadReplicas::default();
         for address in group.replicas.iter().filter(|address| !was_read(group, address, master, replicas)) {
             match group.absence(address).filter(|_| !group.in_open_set(address)) {
                 Some(absence) if !may_hold_more(absence.up_to) => {}
@@ -49,7 +49,7 @@ impl Unread {
 }
 
 /// The committed master, a bundled server, was restarted at the address of one of these replicas.
-pub(in crate::sentinel) fn master_moved(group: &Group, replicas: &BTreeMap<Address, Frozen>) -> bool {
+pub(in crate::sentinel) fn master_moved(group: &Group, replicas: &BTreeMap<Address, FrozenReplica>) -> bool {
     let node = node_of(group, &group.master);
     node.is_some() && replicas.values().any(|copy| copy.node.as_deref() == node)
 }
@@ -57,8 +57,8 @@ pub(in crate::sentinel) fn master_moved(group: &Group, replicas: &BTreeMap<Addre
 fn was_read(
     group: &Group,
     address: &Address,
-    master: Option<&Frozen>,
-    replicas: &BTreeMap<Address, Frozen>,
+    master: Option<&FrozenReplica>,
+    replicas: &BTreeMap<Address, FrozenReplica>,
 ) -> bool {
     let mut members = group.sets.iter().filter_map(|set| set.members.get(address));
     if members.any(|member| replicas.values().any(|copy| copy.run_id == *member)) {

@@ -14,13 +14,13 @@ pub(in crate::sentinel) fn choose(group: &Group, registry: &Registry, now: Insta
     let master = registry.get(&group.master)?.current()?;
     let history = group.history.as_ref()?;
     let all = group.instances().filter_map(|address| registry.get(address).and_then(Instance::current));
-    let mut kin = all.filter(|facts| facts.history.as_ref() == Some(history));
-    if let Some(id) = kin.find_map(|facts| facts.bundled.as_ref()?.group_id.clone()) {
+    let mut same_history = all.filter(|facts| facts.history.as_ref() == Some(history));
+    if let Some(id) = same_history.find_map(|facts| facts.bundled.as_ref()?.group_id.clone()) {
         return Some(id);
     }
     // A bundled master gets the id first, so only the replicas of a stock master can have one that it lacks.
     let unheard =
-        |replica: &Instance| replica.answering().is_none() && !subjective::suspect(replica, group, now);
+        |replica: &Instance| replica.latest_info().is_none() && !subjective::suspect(replica, group, now);
     let waits = master.replicas.iter().any(|listed| registry.get(&listed.address).is_some_and(unheard));
     if master.bundled.is_none() && waits {
         return None;

@@ -39,12 +39,12 @@ impl Sentinel {
         aliases::complete_lineage(group, &mut self.registry);
         let verdicts = classify::classify(group, &self.registry, self.ledger.feature_level(), now);
         let mut changed = false;
-        for (address, judged) in verdicts {
+        for (address, classification) in verdicts {
             let Some(instance) = self.registry.get_mut(address) else { continue };
-            let facts = instance.facts.as_ref().filter(|_| instance.answering().is_some());
+            let facts = instance.facts.as_ref().filter(|_| instance.latest_info().is_some());
             let was_alive = instance.ownership.counts_as_alive();
-            let foreign = matches!(judged.verdict, Verdict::Foreign(_));
-            changed |= instance.ownership.update(facts, judged.verdict, judged.proven);
+            let foreign = matches!(classification.verdict, Verdict::Foreign(_));
+            changed |= instance.ownership.update(facts, classification.verdict, classification.proven);
             let answers = facts.is_some();
             if foreign && answers {
                 // As certain as a refused connection: our server is not there.
@@ -58,12 +58,12 @@ impl Sentinel {
                 instance.next_ping = now;
                 self.schedule.sooner(&Timer::Instance(address.clone()), now);
             }
-            if judged.needs_clients && !instance.awaits(|request| *request == Request::ListClients) {
+            if classification.needs_clients && !instance.awaits(|request| *request == Request::ListClients) {
                 let next_request = &mut self.next_request;
                 probe::send(instance, address, now, Request::ListClients, group, next_request, actions);
             }
         }
-        aliases::see_through_names(group, &mut self.registry);
+        aliases::resolve_master_aliases(group, &mut self.registry);
         changed
     }
 

@@ -2,10 +2,10 @@
 //! moment, or is held back.
 
 use crate::model::Address;
-use crate::sentinel::facts::Facts;
+use crate::sentinel::facts::InstanceInfo;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::registry::Registry;
-use crate::sentinel::successor::Frozen;
+use crate::sentinel::successor::FrozenReplica;
 
 /// Why the master's address is withheld from clients, if it is.
 pub(in crate::sentinel) fn withheld(group: &Group, registry: &Registry) -> Option<&'static str> {
@@ -25,7 +25,7 @@ pub(in crate::sentinel) fn is_emptied(group: &Group, registry: &Registry) -> boo
         return false;
     }
     let holds =
-        |facts: &Facts| Frozen::from_facts(facts).and_then(|copy| copy.holds(group)).is_some_and(|n| n > 0);
+        |facts: &InstanceInfo| FrozenReplica::from_facts(facts).and_then(|copy| copy.holds(group)).is_some_and(|n| n > 0);
     // Keys that clients wrote since an empty start do not count. Those from an append-only file come without an offset.
     let loaded = master.bundled.is_none() && master.keys > 0 && master.began_empty.is_none();
     if loaded || holds(master) {

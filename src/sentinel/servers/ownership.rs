@@ -1,7 +1,7 @@
 //! The ownership verdict for the server at one address, and the per-process state needed to update it.
 
 use crate::model::RunId;
-use crate::sentinel::facts::Facts;
+use crate::sentinel::facts::InstanceInfo;
 use crate::stdx::time::{Duration, Instant};
 
 /// A process that started empty this recently holds only writes that were meant for its predecessor at the address.
@@ -59,31 +59,31 @@ impl Ownership {
         }
     }
 
-    fn describes(&self, facts: &Facts) -> bool {
+    fn describes(&self, facts: &InstanceInfo) -> bool {
         self.run_id.is_some() && self.run_id == facts.run_id
     }
 
-    pub(super) fn was_proven(&self, facts: &Facts) -> bool {
+    pub(super) fn was_proven(&self, facts: &InstanceInfo) -> bool {
         self.describes(facts) && self.proven
     }
 
-    pub(super) fn was_foreign(&self, facts: &Facts) -> bool {
+    pub(super) fn was_foreign(&self, facts: &InstanceInfo) -> bool {
         self.describes(facts) && self.foreign().is_some()
     }
 
-    pub(super) fn began_empty(&self, facts: &Facts) -> bool {
+    pub(super) fn began_empty(&self, facts: &InstanceInfo) -> bool {
         let now_empty = facts.keys == 0 && !facts.loading;
         let is_new = facts.began_empty.is_some_and(|age| age < NEW_FOR);
         now_empty || is_new || (self.describes(facts) && self.seen_empty)
     }
 
     /// How long this process has been answering here.
-    pub(super) fn watched_for(&self, facts: &Facts, now: Instant) -> Duration {
+    pub(super) fn watched_for(&self, facts: &InstanceInfo, now: Instant) -> Duration {
         self.first_seen.filter(|_| self.describes(facts)).map_or(Duration::ZERO, |at| now.since(at))
     }
 
     /// Whether sentinels of another fleet are connected (`None`: not known yet), and whether to ask now.
-    pub(super) fn other_fleet(&self, facts: &Facts, now: Instant) -> (Option<bool>, bool) {
+    pub(super) fn other_fleet(&self, facts: &InstanceInfo, now: Instant) -> (Option<bool>, bool) {
         let known = self.describes(facts);
         let too_many = facts.connected_clients.map(|clients| clients > CLIENTS_LISTED_MAX);
         if facts.run_id.is_none() || too_many.unwrap_or(known && self.too_many_clients) {
@@ -100,7 +100,7 @@ impl Ownership {
     }
 
     /// `facts`: `None` while nothing answers. Returns whether the verdict changed.
-    pub(super) fn update(&mut self, facts: Option<&Facts>, verdict: Verdict, proven: bool) -> bool {
+    pub(super) fn update(&mut self, facts: Option<&InstanceInfo>, verdict: Verdict, proven: bool) -> bool {
         let changed = std::mem::discriminant(&self.verdict) != std::mem::discriminant(&verdict);
         if let Some(facts) = facts {
             if !self.describes(facts) {

@@ -2,7 +2,7 @@
 
 use super::aliases;
 use crate::model::{Address, Offset};
-use crate::sentinel::facts::Facts;
+use crate::sentinel::facts::InstanceInfo;
 use crate::sentinel::ledger::{Absence, Group, ServerRecord};
 use crate::sentinel::registry::{Instance, Registry};
 use crate::sentinel::subjective;
@@ -14,7 +14,7 @@ use crate::stdx::time::Instant;
 pub(in crate::sentinel) fn changed(
     group: &Group,
     registry: &Registry,
-    master: Option<&Facts>,
+    master: Option<&InstanceInfo>,
     now: Instant,
 ) -> Vec<(Address, ServerRecord)> {
     let mut changed = Vec::new();
@@ -81,7 +81,7 @@ fn note_identity(
     group: &Group,
     registry: &Registry,
     address: &Address,
-    facts: &Facts,
+    facts: &InstanceInfo,
     record: &mut ServerRecord,
 ) {
     let mut members = group.sets.iter().filter_map(|set| set.members.get(address));
@@ -100,7 +100,7 @@ fn absence(
     group: &Group,
     address: &Address,
     instance: &Instance,
-    master: &Facts,
+    master: &InstanceInfo,
     now: Instant,
 ) -> Option<Absence> {
     if group.in_open_set(address) {
@@ -122,7 +122,7 @@ fn absence(
 }
 
 /// Pings and acknowledgement requests after the last write raise the offset and are no data.
-fn last_write(master: &Facts) -> Offset {
+fn last_write(master: &InstanceInfo) -> Offset {
     master
         .bundled
         .as_ref()

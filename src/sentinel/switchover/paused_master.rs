@@ -6,7 +6,7 @@
 
 use crate::model::Offset;
 use crate::sentinel::Action;
-use crate::sentinel::failover::Conduct;
+use crate::sentinel::failover::FailoverAttempt;
 use crate::sentinel::lead::Work;
 use crate::sentinel::request::Request;
 use crate::stdx::time::{Duration, Instant};
@@ -69,21 +69,21 @@ impl Work<'_> {
 
     /// The master runs, answers nothing and takes no writes. Its replicas then have all that it has, and it can be
     /// replaced like a failed master.
-    pub(super) fn is_paused_entirely(&self, conduct: &mut Conduct) -> bool {
+    pub(super) fn is_paused_entirely(&self, attempt: &mut FailoverAttempt) -> bool {
         let answered = self.master().and_then(|master| master.answered_at);
         // It may merely be unreachable. Then only `min-replicas-to-write` stops it when its replicas leave.
         let needs_replicas =
             self.group.managed.get(&self.group.master).is_some_and(|set| set.value.count > 0);
-        if !needs_replicas || answered.is_some_and(|at| at > conduct.since) {
+        if !needs_replicas || answered.is_some_and(|at| at > attempt.since) {
             return false;
         }
-        let replicas = self.group.replicas.iter().filter_map(|a| self.registry.get(a)?.since(conduct.since));
+        let replicas = self.group.replicas.iter().filter_map(|a| self.registry.get(a)?.since(attempt.since));
         let streaming = replicas.filter(|facts| {
             facts.link_up && facts.follows(&self.group.master) && facts.history == self.group.history
         });
         let Some(offset) = streaming.map(|facts| facts.offset).max() else { return false };
-        conduct.planned.stream.note(self.now, offset);
-        conduct.planned.stream.is_idle(self.now)
+        attempt.switchover.stream.note(self.now, offset);
+        attempt.switchover.stream.is_idle(self.now)
     }
 }
 

@@ -6,7 +6,7 @@ use crate::model::event::{Event, EventKind};
 use crate::model::status::FAILOVER_GIVEN_UP;
 use crate::sentinel::Action;
 use crate::sentinel::decision::{Cause, Decision};
-use crate::sentinel::node::{Asker, Sentinel};
+use crate::sentinel::node::{ReplyTo, Sentinel};
 use crate::stdx::time::{Duration, Instant};
 
 /// A follower waits 5 s for the leader's reply. A switchover that is still under way after this time is answered with OK.
@@ -16,7 +16,7 @@ const WAIT_LIMIT: Duration = Duration::from_millis(4500);
 struct Waiting {
     group: String,
     epoch: Epoch,
-    asker: Asker,
+    reply_to: ReplyTo,
     until: Instant,
     error: Option<String>,
 }
@@ -45,7 +45,7 @@ impl Sentinel {
     pub(in crate::sentinel) fn answer_applied(
         &mut self,
         now: Instant,
-        asker: Asker,
+        reply_to: ReplyTo,
         decisions: &[Decision],
         actions: &mut Vec<Action>,
     ) {
@@ -55,10 +55,10 @@ impl Sentinel {
             }
             _ => None,
         });
-        let Some((group, epoch)) = begun else { return self.answer(asker, None, actions) };
+        let Some((group, epoch)) = begun else { return self.answer(reply_to, None, actions) };
         // The follower's wait also covers this commit and a round trip, which takes no longer.
         let until = now + WAIT_LIMIT.saturating_sub(self.commits.latest() * 2);
-        let waiting = Waiting { group, epoch, asker, until, error: None };
+        let waiting = Waiting { group, epoch, reply_to, until, error: None };
         self.failover_replies.waiting.push(waiting);
     }
 
@@ -70,7 +70,7 @@ impl Sentinel {
             if open && now < waiting.until {
                 self.failover_replies.waiting.push(waiting);
             } else {
-                self.answer(waiting.asker, waiting.error.as_deref(), actions);
+                self.answer(waiting.reply_to, waiting.error.as_deref(), actions);
             }
         }
     }

@@ -3,7 +3,7 @@
 
 use crate::model::{Address, Offset, RunId};
 use crate::sentinel::decision::{AbortKind, Cause, Decision};
-use crate::sentinel::failover::Conduct;
+use crate::sentinel::failover::FailoverAttempt;
 use crate::sentinel::lead::Work;
 use crate::sentinel::ledger::{Failover, StandBy};
 use crate::sentinel::registry::Instance;
@@ -12,13 +12,13 @@ use crate::sentinel::{subjective, successor};
 use crate::stdx::time::{Duration, Instant};
 
 /// How long to wait for all replicas to answer before choosing among them.
-const EVERYBODY: Duration = Duration::from_millis(100);
+const ALL_REPLICAS_WAIT: Duration = Duration::from_millis(100);
 
 impl Work<'_> {
     /// Chooses the standby and proposes it, before writes are paused. Returns false when a forced switchover
     /// stops waiting for a candidate.
-    pub(super) fn name_standby(&mut self, failover: &Failover, conduct: &mut Conduct) -> bool {
-        let waited = self.now.since(conduct.since);
+    pub(super) fn choose_standby(&mut self, failover: &Failover, attempt: &mut FailoverAttempt) -> bool {
+        let waited = self.now.since(attempt.since);
         let candidates: Vec<Address> = match &failover.target {
             Some(target) => vec![target.clone()],
             None => self.group.replicas.iter().cloned().collect(),
@@ -27,7 +27,7 @@ impl Work<'_> {
         let mut obstacles = Vec::new();
         let mut silent = false;
         for address in candidates {
-            let fitness = self.fitness(&address, conduct.since).and_then(|fit| {
+            let fitness = self.check_eligibility(&address, attempt.since).and_then(|fit| {
                 let replica = self.registry.get(&address).and_then(Instance::current);
                 let caught_up = replica.is_some_and(|facts| self.caught_up(facts.asked_at, facts.offset));
                 let saves = replica.is_some_and(|facts| !facts.cannot_persist);
@@ -51,15 +51,15 @@ impl Work<'_> {
                     obstacles.push(format!("{address} {obstacle}"));
                     let Some(replica) = self.registry.get(&address) else { continue };
                     // Polled until eligible, because its offset may have been read before the master's.
-                    silent |= replica.up() && replica.since(conduct.since).is_none();
+                    silent |= replica.up() && replica.since(attempt.since).is_none();
                     if replica.up() && !replica.awaits(|request| *request == Request::Info) {
-                        self.ask(&address);
+                        self.request_info(&address);
                     }
                 }
             }
         }
         match best {
-            Some((_, standby)) if !silent || waited > conduct.timeout(EVERYBODY, 3) => {
+            Some((_, standby)) if !silent || waited > attempt.timeout(ALL_REPLICAS_WAIT, 3) => {
                 self.decisions.push(Decision::StandBy {
                     group: self.group.name.clone(),
                     epoch: failover.epoch,
@@ -67,20 +67,20 @@ impl Work<'_> {
                     run_id: standby.run_id,
                 });
             }
-            None if failover.cause == Cause::Forced && waited > conduct.timeout(EVERYBODY, 3) => {
-                conduct.planned.unplanned = true;
+            None if failover.cause == Cause::Forced && waited > attempt.timeout(ALL_REPLICAS_WAIT, 3) => {
+                attempt.switchover.unplanned = true;
             }
-            None if waited > failover.pause_limit(conduct) => {
+            None if waited > failover.pause_limit(attempt) => {
                 let reason = format!("no replica could take over: {}", obstacles.join("; "));
-                self.abort(failover, conduct, AbortKind::RolledBack, reason);
+                self.abort(failover, attempt, AbortKind::RolledBack, reason);
             }
             _ => {}
         }
-        !conduct.planned.unplanned
+        !attempt.switchover.unplanned
     }
 
     /// The replica's run id, priority and offset if it can take over, or the reason why it cannot.
-    pub(in crate::sentinel) fn fitness(
+    pub(in crate::sentinel) fn check_eligibility(
         &self,
         address: &Address,
         since: Instant,

@@ -36,7 +36,7 @@ pub(super) fn command(
         b"info" if argv.len() > 2 => {
             out.array(argv.len() - 2);
             for name in &argv[2..] {
-                let name = server.name_meant(&String::from_utf8_lossy(name).to_lowercase());
+                let name = server.original_command_name(&String::from_utf8_lossy(name).to_lowercase());
                 let name = name.as_deref().unwrap_or_default();
                 match (server.table.spec_of(name.as_bytes()), interface::find(name)) {
                     (Some(spec), _) => row(spec, out),
@@ -124,8 +124,8 @@ fn keys_of(
     let spec = *server.table.spec_of(argv[0]).ok_or_else(unknown)?;
     let is_container = interface::subcommands(spec.name).next().is_some();
     let line = match argv.get(1) {
-        Some(word) if is_container => {
-            let name = format!("{}|{}", spec.name, String::from_utf8_lossy(word).to_lowercase());
+        Some(arg) if is_container => {
+            let name = format!("{}|{}", spec.name, String::from_utf8_lossy(arg).to_lowercase());
             Some(interface::find(&name).ok_or_else(unknown)?)
         }
         _ => interface::find(spec.name),
@@ -222,7 +222,7 @@ fn docs(server: &Server, names: &[&[u8]], out: &mut Writer<'_>) {
         let has = |name: &String| {
             server.table.spec_of(name.as_bytes()).is_some() || interface::find(name).is_some()
         };
-        names.filter_map(|name| server.name_meant(&name)).filter(has).collect()
+        names.filter_map(|name| server.original_command_name(&name)).filter(has).collect()
     };
     out.map(names.len());
     for name in names {

@@ -27,7 +27,7 @@ pub type Edit<'a> = dyn Fn(&str, &Reader<'_>) -> Result<String, String> + 'a;
 /// Applies the settings that live outside the server core: ports, certificates, the process and the
 /// configuration file. It is called synchronously instead of through an action, because the reply must report
 /// the outcome, even inside a transaction.
-pub trait Surroundings: Send + Sync {
+pub trait ConfigApplier: Send + Sync {
     /// Applies the external part of a change. On failure, changes nothing and returns the rejected directive
     /// and the reason.
     fn adjust(&self, change: &Change<'_>) -> Result<(), (&'static str, String)>;
@@ -72,9 +72,9 @@ pub(super) fn config(
         }
         b"rewrite" if argv.len() != 2 => arity("rewrite"),
         b"rewrite" => {
-            let surroundings = server.surroundings.clone().filter(|_| server.config.file.is_some());
-            let surroundings = surroundings.ok_or("ERR The server is running without a config file")?;
-            server.rewrite_config(&*surroundings)?;
+            let applier = server.config_applier.clone().filter(|_| server.config.file.is_some());
+            let applier = applier.ok_or("ERR The server is running without a config file")?;
+            server.rewrite_config(&*applier)?;
             out.ok();
             Ok(())
         }
@@ -100,7 +100,7 @@ fn get(server: &Server, patterns: &[&[u8]], out: &mut Writer<'_>) {
         found.extend(names.into_iter().flatten().filter(|name| matches(name)).map(|name| (name, row)));
     }
     out.map(found.len());
-    let config = server.config_in_force();
+    let config = server.effective_config();
     for (name, row) in found {
         out.bulk(name.as_bytes());
         out.bulk((row.get)(&config).as_bytes());
@@ -108,14 +108,14 @@ fn get(server: &Server, patterns: &[&[u8]], out: &mut Writer<'_>) {
 }
 
 fn set(server: &mut Server, now: Now, pairs: &[&[u8]]) -> Done {
-    let failed = |name: &str, why: &str| {
-        CommandError::Text(format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {why}"))
+    let failed = |name: &str, reason: &str| {
+        CommandError::Text(format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}"))
     };
     let mut next = server.config.clone();
     let mut seen: Vec<&str> = Vec::new();
     for pair in pairs.chunks_exact(2) {
         let name = String::from_utf8_lossy(pair[0]);
-        let fail = |why: &str| failed(&name, why);
+        let fail = |reason: &str| failed(&name, reason);
         let row = directives::find(&name).ok_or_else(|| {
             CommandError::Text(format!("ERR Unknown option or number of arguments for CONFIG SET - '{name}'"))
         })?;
@@ -132,41 +132,41 @@ fn set(server: &mut Server, now: Now, pairs: &[&[u8]]) -> Done {
         let value = String::from_utf8_lossy(pair[1]).into_owned();
         // A password may contain spaces. Any other value with spaces is a list.
         let secret = row.name == "requirepass" || row.name.starts_with("master");
-        let words = if value.contains(' ') && !secret {
+        let values = if value.contains(' ') && !secret {
             value.split_whitespace().map(str::to_owned).collect()
         } else {
             vec![value]
         };
-        (row.set)(&mut next, &words).map_err(|why| fail(&why))?;
+        (row.set)(&mut next, &values).map_err(|reason| fail(&reason))?;
     }
-    if let Some(surroundings) = &server.surroundings {
+    if let Some(applier) = &server.config_applier {
         let is_replica = server.replication.is_replica();
         let change = Change { old: &server.config, new: &next, is_replica };
-        surroundings.adjust(&change).map_err(|(name, why)| failed(name, &why))?;
+        applier.adjust(&change).map_err(|(name, reason)| failed(name, &reason))?;
     }
-    server.take_config(now, next);
+    server.apply_config(now, next);
     Ok(())
 }
 
 impl Server {
     /// Sets the `ConfigApplier`. Without one, a configuration change affects only the server core.
-    pub fn set_surroundings(&mut self, surroundings: Arc<dyn Surroundings>) {
-        self.surroundings = Some(surroundings);
+    pub fn set_surroundings(&mut self, applier: Arc<dyn ConfigApplier>) {
+        self.config_applier = Some(applier);
     }
 
-    pub(in crate::server) fn take_secrets(&mut self, now: Now, news: NewSecrets) {
+    pub(in crate::server) fn apply_secrets(&mut self, now: Now, secrets: NewSecrets) {
         let mut next = self.config.clone();
-        if news.requirepass.is_some() {
-            next.requirepass = news.requirepass;
+        if secrets.requirepass.is_some() {
+            next.requirepass = secrets.requirepass;
         }
-        if news.masterauth.is_some() {
-            next.masterauth = news.masterauth;
+        if secrets.masterauth.is_some() {
+            next.masterauth = secrets.masterauth;
         }
-        self.take_config(now, next);
+        self.apply_config(now, next);
     }
 
     /// Installs a configuration and updates the components that keep copies of its values.
-    fn take_config(&mut self, now: Now, next: ServerConfig) {
+    fn apply_config(&mut self, now: Now, next: ServerConfig) {
         let old = std::mem::replace(&mut self.config, next);
         let config = &self.config;
         // Only on a change: an ACL file or ACL SETUSER may have changed or removed the default user's

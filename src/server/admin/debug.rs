@@ -9,7 +9,7 @@ use crate::session::Session;
 use crate::session::client::help as answer;
 use crate::stdx::number::{parse_f64, parse_i64};
 use crate::stdx::time::{Duration, Now};
-use crate::store::access::Used;
+use crate::store::access::KeyUsage;
 use crate::store::{Keyspace, Str, Value};
 
 type Done = Result<(), CommandError>;
@@ -63,8 +63,8 @@ pub(super) fn debug(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], o
             reload(s, now)?;
             out.ok();
         }
-        (b"set-active-expire", [word]) => {
-            s.admin.active_expire_off = word == b"0";
+        (b"set-active-expire", [arg]) => {
+            s.admin.active_expire_off = arg == b"0";
             out.ok();
         }
         (b"help", []) => answer(out, help::DEBUG),
@@ -83,7 +83,7 @@ fn object(s: &Server, now: Now, db: usize, key: &[u8]) -> Result<String, Command
     let entry = s.keyspace.at(place).ok_or(CommandError::NoSuchKey)?;
     let now_s = (now.wall.as_millis() / 1000) as u32;
     let idle_s = match s.keyspace.used(place, now_s) {
-        Some(Used::IdleS(idle_s)) => idle_s,
+        Some(KeyUsage::IdleS(idle_s)) => idle_s,
         _ => 0,
     };
     let value = entry.value();
@@ -105,13 +105,13 @@ fn object(s: &Server, now: Now, db: usize, key: &[u8]) -> Result<String, Command
 
 /// DEBUG POPULATE. As in Redis, the keys are not propagated and existing keys are left unchanged.
 fn populate(s: &mut Server, db: usize, count: &[u8], rest: &[&[u8]], out: &mut Writer<'_>) -> Done {
-    let positive = |word: &[u8]| {
-        let value = parse_i64(word).and_then(|value| u32::try_from(value).ok());
+    let positive = |arg: &[u8]| {
+        let value = parse_i64(arg).and_then(|value| u32::try_from(value).ok());
         value.ok_or(CommandError::from("ERR value is out of range, must be positive"))
     };
     let count = positive(count)?;
     let prefix = rest.first().copied().unwrap_or(b"key");
-    let size = rest.get(1).map(|word| positive(word)).transpose()?;
+    let size = rest.get(1).map(|arg| positive(arg)).transpose()?;
     if u64::from(size.unwrap_or(0)) > s.config.proto_max_bulk_bytes {
         return Err("ERR string exceeds maximum allowed size (proto-max-bulk-len)".into());
     }
@@ -131,15 +131,15 @@ fn populate(s: &mut Server, db: usize, count: &[u8], rest: &[&[u8]], out: &mut W
 
 /// DEBUG PROTOCOL: a sample reply of the given type, with the same contents as in Redis.
 fn protocol(name: &[u8], out: &mut Writer<'_>) -> Done {
-    let is_newer = out.protocol() == Protocol::Resp3;
+    let is_resp3 = out.protocol() == Protocol::Resp3;
     match name.to_ascii_lowercase().as_slice() {
         b"string" => out.bulk(b"Hello World"),
         b"integer" => out.integer(12345),
-        b"double" => match is_newer {
+        b"double" => match is_resp3 {
             true => out.raw(b",3.141\r\n"),
             false => out.bulk(b"3.141"),
         },
-        b"bignum" => match is_newer {
+        b"bignum" => match is_resp3 {
             true => out.raw(b"(1234567999999999999999999999999999999\r\n"),
             false => out.bulk(b"1234567999999999999999999999999999999"),
         },
@@ -160,12 +160,12 @@ fn protocol(name: &[u8], out: &mut Writer<'_>) -> Done {
             }
         }
         b"attrib" => {
-            if is_newer {
+            if is_resp3 {
                 out.raw(b"|1\r\n$14\r\nkey-popularity\r\n*2\r\n$7\r\nkey:123\r\n:90\r\n");
             }
             out.bulk(b"Some real reply following the attribute");
         }
-        b"push" if is_newer => {
+        b"push" if is_resp3 => {
             out.push(2);
             out.bulk(b"server-cpu-usage");
             out.integer(42);

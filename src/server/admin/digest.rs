@@ -48,7 +48,7 @@ fn mix_entry(digest: &mut Digest, entry: &Entry) {
     };
     match value {
         Value::Str(text) => digest.mix(&text.to_vec()),
-        Value::List(list) => list.iter().for_each(|word| digest.mix(word.as_slice())),
+        Value::List(list) => list.iter().for_each(|element| digest.mix(element.as_slice())),
         Value::Set(set) => set.iter().for_each(|member| digest.add(&member)),
         Value::Hash(hash) => {
             hash.iter().for_each(|(name, value)| pair(digest, name.as_slice(), value.as_slice()));

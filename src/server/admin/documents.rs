@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_is_found_by_its_whole_name() {
+    fn lookup_matches_full_name() {
         let set = Document::find("set");
         assert_eq!(set.cost, "O(1)");
         assert_eq!(set.history().first(), Some(&("2.6.12", "`EX`, `PX`, `NX`, `XX`.")));
@@ -41,7 +41,7 @@ mod tests {
     }
 
     #[test]
-    fn every_line_is_found() {
+    fn lines_are_sorted_by_name() {
         assert!(TEXT.lines().is_sorted_by_key(|line| line.split('\t').next()));
     }
 }

@@ -20,7 +20,7 @@ pub(super) fn cluster(_: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], _
         return Err(unknown_subcommand("cluster", argv).into());
     }
     // For fixed-arity subcommands, the arity error takes precedence.
-    let words = match name.as_str() {
+    let arity = match name.as_str() {
         "bumpepoch" | "flushslots" | "help" | "info" | "links" | "myid" | "myshardid" | "nodes"
         | "saveconfig" | "shards" | "slots" => Some(2),
         "keyslot"
@@ -34,7 +34,7 @@ pub(super) fn cluster(_: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], _
         "getkeysinslot" => Some(4),
         _ => None,
     };
-    if words.is_some_and(|words| words != argv.len()) {
+    if arity.is_some_and(|arity| arity != argv.len()) {
         return Err(CommandError::Arity(format!("cluster|{name}")));
     }
     Err(NO_CLUSTER.into())

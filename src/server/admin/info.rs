@@ -38,8 +38,8 @@ pub(super) fn info(
     out: &mut Writer<'_>,
 ) -> Result<(), CommandError> {
     let wanted: Vec<String> =
-        argv[1..].iter().map(|word| String::from_utf8_lossy(word).to_lowercase()).collect();
-    let asked = |name: &str| wanted.iter().any(|word| word == name);
+        argv[1..].iter().map(|arg| String::from_utf8_lossy(arg).to_lowercase()).collect();
+    let asked = |name: &str| wanted.iter().any(|arg| arg == name);
     let all = asked("all") || asked("everything");
     let defaults = wanted.is_empty() || asked("default");
     server.count_replica_bytes();

@@ -35,12 +35,12 @@ pub fn subcommands(name: &str) -> impl Iterator<Item = Interface<'static>> {
 
 fn read(row: &str) -> Interface<'_> {
     let mut columns = [""; COLUMNS];
-    columns.iter_mut().zip(row.split('\t')).for_each(|(column, word)| *column = word);
+    columns.iter_mut().zip(row.split('\t')).for_each(|(column, arg)| *column = arg);
     Interface { columns }
 }
 
-fn words(column: &str, separator: char) -> Vec<&str> {
-    column.split(separator).filter(|word| !word.is_empty()).collect()
+fn split_column(column: &str, separator: char) -> Vec<&str> {
+    column.split(separator).filter(|arg| !arg.is_empty()).collect()
 }
 
 fn number(text: &str) -> i64 {
@@ -64,11 +64,11 @@ impl<'a> Interface<'a> {
     }
 
     pub fn categories(&self) -> Vec<&'a str> {
-        words(self.columns[4], ' ')
+        split_column(self.columns[4], ' ')
     }
 
     pub fn key_specs(&self) -> Vec<KeySpec<'a>> {
-        words(self.columns[6], '|').into_iter().filter_map(KeySpec::parse).collect()
+        split_column(self.columns[6], '|').into_iter().filter_map(KeySpec::parse).collect()
     }
 
     /// One entry of COMMAND INFO.
@@ -80,10 +80,10 @@ impl<'a> Interface<'a> {
         out.array(10);
         out.bulk(self.name().as_bytes());
         out.integer(number(self.columns[1]));
-        names(words(self.columns[2], ' '), "", out);
+        names(split_column(self.columns[2], ' '), "", out);
         self.columns[3].split(',').for_each(|place| out.integer(number(place)));
         names(self.categories(), "@", out);
-        let tips = words(self.columns[5], ';');
+        let tips = split_column(self.columns[5], ';');
         out.set(tips.len());
         tips.iter().for_each(|tip| out.bulk(tip.as_bytes()));
         let specs = self.key_specs();
@@ -106,7 +106,7 @@ impl<'a> Interface<'a> {
         let subcommands: Vec<_> =
             if self.name().contains('|') { Vec::new() } else { subcommands(self.name()).collect() };
         let [.., group, since, deprecated, flags, replaced, _] = self.columns;
-        let flags = words(flags, ' ');
+        let flags = split_column(flags, ' ');
         let document = Document::find(self.name());
         let history = document.history();
         let optional = [
@@ -176,10 +176,10 @@ pub struct KeySpec<'a> {
 impl<'a> KeySpec<'a> {
     fn parse(text: &'a str) -> Option<Self> {
         let mut parts = text.split(' ');
-        let flags = words(parts.next()?, ',');
+        let flags = split_column(parts.next()?, ',');
         let mut step = || {
             let (kind, values) = parts.next()?.split_once(':')?;
-            Some((kind, words(values, ',')))
+            Some((kind, split_column(values, ',')))
         };
         Some(KeySpec { flags, begin: step()?, find: step()? })
     }
@@ -223,8 +223,8 @@ impl<'a> KeySpec<'a> {
     pub fn is_counted_loosely(&self, argv: &[&[u8]]) -> bool {
         let place = |values: &[&str]| values.first().map_or(0, |text| number(text));
         let at = usize::try_from(place(&self.begin.1) + place(&self.find.1)).ok();
-        let word = at.and_then(|at| argv.get(at));
-        self.is_counted() && word.is_some_and(|word| parse_i64(word).is_none())
+        let arg = at.and_then(|at| argv.get(at));
+        self.is_counted() && arg.is_some_and(|arg| parse_i64(arg).is_none())
     }
 
     /// Key positions in `argv`, or `None` if the spec cannot determine them.
@@ -234,8 +234,8 @@ impl<'a> KeySpec<'a> {
         let first = match self.begin.0 {
             "index" => value(&self.begin.1, 0),
             "keyword" => {
-                let (word, from) = (self.begin.1.first()?, value(&self.begin.1, 1));
-                let is = |at: &i64| argv[*at as usize].eq_ignore_ascii_case(word.as_bytes());
+                let (arg, from) = (self.begin.1.first()?, value(&self.begin.1, 1));
+                let is = |at: &i64| argv[*at as usize].eq_ignore_ascii_case(arg.as_bytes());
                 let found = if from > 0 { (from..count).find(is) } else { (1..=count + from).rev().find(is) };
                 match found {
                     Some(at) => at + 1,
@@ -258,8 +258,8 @@ impl<'a> KeySpec<'a> {
             "keynum" => {
                 let (at, skip, step) =
                     (value(&self.find.1, 0), value(&self.find.1, 1), value(&self.find.1, 2));
-                let count_word = argv.get(usize::try_from(first + at).ok()?)?;
-                let keys = i64::try_from(leading_number(count_word)).unwrap_or(i64::MAX);
+                let count_arg = argv.get(usize::try_from(first + at).ok()?)?;
+                let keys = i64::try_from(leading_number(count_arg)).unwrap_or(i64::MAX);
                 (first + skip, (first + skip).checked_add(keys.checked_sub(1)?.checked_mul(step)?)?, step)
             }
             _ => return None,
@@ -294,7 +294,7 @@ impl Argument {
 
     fn write(&self, out: &mut Writer<'_>) {
         let words: Vec<&str> = self.head.split(' ').collect();
-        let value = |mark: &str| words[2..].iter().find_map(|word| word.strip_prefix(mark));
+        let value = |mark: &str| words[2..].iter().find_map(|arg| arg.strip_prefix(mark));
         let (key, token, since) = (value("k="), value("t="), value("s="));
         let (deprecated, flags) = (value("d="), value("f="));
         let optional = [key, token, since, deprecated, flags].iter().flatten().count();
@@ -315,7 +315,7 @@ impl Argument {
             }
         }
         if let Some(flags) = flags {
-            let flags = words_of(flags);
+            let flags = split_flags(flags);
             out.bulk(b"flags");
             out.set(flags.len());
             flags.iter().for_each(|flag| out.simple(flag));
@@ -328,8 +328,8 @@ impl Argument {
     }
 }
 
-fn words_of(flags: &str) -> Vec<&str> {
-    words(flags, ',')
+fn split_flags(flags: &str) -> Vec<&str> {
+    split_column(flags, ',')
 }
 
 #[cfg(test)]
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn every_line_is_whole() {
+    fn every_line_has_all_columns() {
         for line in TEXT.lines() {
             assert_eq!(line.split('\t').count(), COLUMNS, "{line}");
         }

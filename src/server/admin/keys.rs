@@ -15,22 +15,22 @@ pub fn positions(spec: &CommandSpec, argv: &[&[u8]]) -> Vec<usize> {
             return spec.keys.positions(argv.len()).chain(stored(spec.name, argv)).collect();
         }
         "memory" => {
-            let usage = argv.get(1).is_some_and(|word| word.eq_ignore_ascii_case(b"usage"));
+            let usage = argv.get(1).is_some_and(|arg| arg.eq_ignore_ascii_case(b"usage"));
             return if usage && argv.len() > 2 { vec![2] } else { Vec::new() };
         }
         "migrate" => return crate::server::migrate::key_positions(argv),
         "xread" | "xreadgroup" => return crate::commands::stream_read::key_positions(argv).collect(),
         _ => return spec.keys.positions(argv.len()).collect(),
     };
-    let count = argv.get(count_at).map_or(0, |word| leading_number(word));
+    let count = argv.get(count_at).map_or(0, |arg| leading_number(arg));
     let end = (count_at + 1).saturating_add(count).min(argv.len());
     destination.into_iter().chain(count_at + 1..end).collect()
 }
 
 /// Parses a key count as Redis does, with C's `atoi`: anything after the digits is ignored. The command
 /// itself is stricter.
-pub(super) fn leading_number(word: &[u8]) -> usize {
-    let digits = word.trim_ascii_start();
+pub(super) fn leading_number(arg: &[u8]) -> usize {
+    let digits = arg.trim_ascii_start();
     let digits = digits.strip_prefix(b"+").unwrap_or(digits);
     let value = digits.iter().take_while(|byte| byte.is_ascii_digit());
     value.fold(0usize, |number, digit| number.saturating_mul(10).saturating_add(usize::from(digit - b'0')))
@@ -39,7 +39,7 @@ pub(super) fn leading_number(word: &[u8]) -> usize {
 /// Index of the STORE destination, parsed as the command parses it: the last STORE wins.
 pub fn stored(name: &str, argv: &[&[u8]]) -> Option<usize> {
     let is = |at: usize, names: &[&str]| {
-        argv.get(at).is_some_and(|word| names.iter().any(|name| word.eq_ignore_ascii_case(name.as_bytes())))
+        argv.get(at).is_some_and(|arg| names.iter().any(|name| arg.eq_ignore_ascii_case(name.as_bytes())))
     };
     let (mut at, stores): (usize, &[&str]) = match name {
         "sort" => (2, &["store"]),
@@ -67,7 +67,7 @@ mod tests {
     use crate::resp::spec::{Arity, NO_KEYS};
 
     #[test]
-    fn counted_keys_are_bounded_by_the_words_there_are() {
+    fn key_count_is_bounded_by_argument_count() {
         let spec = |name| CommandSpec {
             name,
             arity: Arity::AtLeast(1),
@@ -86,7 +86,7 @@ mod tests {
 
     /// ACL key rules depend on this position, and GETKEYS must agree with Redis.
     #[test]
-    fn memory_usage_names_a_key_and_its_siblings_none() {
+    fn only_memory_usage_has_a_key() {
         let spec = CommandSpec {
             name: "memory",
             arity: Arity::AtLeast(2),
@@ -95,13 +95,13 @@ mod tests {
             category: "",
             summary: "",
         };
-        let of = |words: &[&[u8]]| positions(&spec, words);
+        let of = |args: &[&[u8]]| positions(&spec, args);
         assert_eq!(of(&[b"MEMORY", b"Usage", b"k", b"SAMPLES", b"0"]), [2]);
         assert!(of(&[b"MEMORY", b"DOCTOR"]).is_empty() && of(&[b"MEMORY", b"USAGE"]).is_empty());
     }
 
     #[test]
-    fn results_of_sorts_and_searches_have_a_key() {
+    fn store_destination_is_a_key() {
         let spec = |name| CommandSpec {
             name,
             arity: Arity::AtLeast(1),

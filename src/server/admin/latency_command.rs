@@ -13,7 +13,7 @@ type Done = Result<(), CommandError>;
 
 const OFF: &str = "Latency monitoring is disabled: latency-monitor-threshold is 0. Enable it with CONFIG SET \
      latency-monitor-threshold <milliseconds>.\n";
-const NOTHING: &str =
+const NO_SPIKES: &str =
     "No event has reached latency-monitor-threshold since it was set, or since LATENCY RESET.\n";
 const GRAPH_COLUMNS: usize = 80;
 const GRAPH_ROWS: u64 = 4;
@@ -64,7 +64,7 @@ pub(super) fn latency(
             let text = if server.config.latency.threshold_ms == 0 {
                 OFF.to_owned()
             } else if server.latency.events.is_empty() {
-                NOTHING.to_owned()
+                NO_SPIKES.to_owned()
             } else {
                 diagnosis(server)
             };

@@ -15,7 +15,7 @@ type Done = Result<(), CommandError>;
 /// Default number of elements that MEMORY USAGE samples.
 const SAMPLES: usize = 5;
 /// MEMORY DOCTOR gives no diagnosis below this usage, as in Redis.
-const TELLING_BYTES: u64 = 5 << 20;
+const DOCTOR_BYTES_MIN: u64 = 5 << 20;
 
 const HELP: &[&str] = &[
     "MEMORY <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
@@ -35,7 +35,7 @@ const HELP: &[&str] = &[
 ];
 
 /// Memory usage by component, in bytes.
-struct Account {
+struct MemoryUsage {
     used: u64,
     peak: u64,
     startup: u64,
@@ -49,7 +49,7 @@ struct Account {
     keys: u64,
 }
 
-impl Account {
+impl MemoryUsage {
     fn of(server: &Server) -> Self {
         let used = server.used_bytes();
         let waiting = |class: fn(Class) -> bool| {
@@ -60,7 +60,7 @@ impl Account {
                 .map(|s| (s.memory_bytes() - size_of::<Session>()) as u64)
                 .sum::<u64>()
         };
-        Account {
+        MemoryUsage {
             used,
             peak: server.eviction.peak_bytes.max(used),
             startup: server.eviction.startup_bytes,
@@ -117,7 +117,7 @@ fn human(bytes: u64) -> String {
 }
 
 pub(super) fn info(server: &Server, _: Now, out: &mut InfoWriter) {
-    let account = Account::of(server);
+    let account = MemoryUsage::of(server);
     let machine = server.eviction.machine_bytes;
     let max = server.config.memory.max_bytes;
     let garbage = server.keyspace.garbage_counters();
@@ -190,10 +190,10 @@ pub(super) fn memory(
         b"usage" => return usage(s, c, now, argv, out),
         b"stats" if argv.len() == 2 => stats(s, out),
         b"stats" => return arity("stats"),
-        b"doctor" if argv.len() == 2 => out.verbatim("txt", doctor(&Account::of(s))),
+        b"doctor" if argv.len() == 2 => out.verbatim("txt", doctor(&MemoryUsage::of(s))),
         b"doctor" => return arity("doctor"),
         b"malloc-stats" if argv.len() == 2 => {
-            let account = Account::of(s);
+            let account = MemoryUsage::of(s);
             let text = format!(
                 "mimalloc\nallocated bytes: {}\nallocated at the start: {}\npeak of allocated bytes: {}\nresident bytes: {}\n",
                 account.used, account.startup, account.peak, account.resident
@@ -236,7 +236,7 @@ fn usage(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Wr
 }
 
 fn stats(s: &Server, out: &mut Writer<'_>) {
-    let account = Account::of(s);
+    let account = MemoryUsage::of(s);
     let per_key = account.used.saturating_sub(account.startup) / account.keys.max(1);
     let (_, texts, lua) = s.scripting.sizes();
     let (_, functions_lua) = s.functions.sizes();
@@ -293,8 +293,8 @@ fn stats(s: &Server, out: &mut Writer<'_>) {
 }
 
 /// The MEMORY DOCTOR report, most costly issue first.
-fn doctor(account: &Account) -> String {
-    if account.used < TELLING_BYTES {
+fn doctor(account: &MemoryUsage) -> String {
+    if account.used < DOCTOR_BYTES_MIN {
         return "Too little memory is in use for a diagnosis (less than 5 MB).".into();
     }
     let mut text = String::new();
@@ -330,7 +330,7 @@ mod tests {
     use super::human;
 
     #[test]
-    fn sizes_read_as_in_redis() {
+    fn human_sizes_match_redis() {
         assert_eq!([0, 1023, 1024, 1 << 20, 3 << 29].map(human), ["0B", "1023B", "1.00K", "1.00M", "1.50G"]);
     }
 }

@@ -29,7 +29,7 @@ use crate::stdx::time::{Duration, Now};
 
 /// Details of the process and its host, reported by INFO.
 #[derive(Clone, Debug, Default)]
-pub struct Place {
+pub struct ProcessInfo {
     pub os: String,
     pub executable: String,
     /// Empty if the server runs without a configuration file.
@@ -44,11 +44,11 @@ pub struct Place {
 pub struct Admin {
     pub slowlog: slowlog::Slowlog,
     pub snapshot: snapshot::Snapshot,
-    pub ending: shutdown::Ending,
+    pub ending: shutdown::ShutdownState,
     /// DEBUG SET-ACTIVE-EXPIRE 0.
     pub active_expire_off: bool,
     pub process_id: u32,
-    pub place: Place,
+    pub place: ProcessInfo,
     /// Keys read by the last load. `loaded_expired` counts the keys that had expired.
     pub loaded_keys: u64,
     pub loaded_expired: u64,
@@ -126,7 +126,7 @@ pub const COMMANDS: &[&[ServerCommand]] = &[&[
 
 impl Server {
     /// Records a finished command in the stats, the latency monitor and the slow log.
-    pub(in crate::server) fn note_call(
+    pub(in crate::server) fn record_call(
         &mut self,
         now: Now,
         session: &Session,

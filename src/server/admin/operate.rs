@@ -23,7 +23,7 @@ pub(super) fn slowlog(s: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], o
         b"get" if argv.len() <= 3 => {
             let count = match argv.get(2) {
                 None => 10,
-                Some(word) => match parse_i64(word) {
+                Some(arg) => match parse_i64(arg) {
                     Some(-1) => usize::MAX,
                     Some(count) if count >= 0 => count as usize,
                     _ => return Err("ERR count should be greater than or equal to -1".into()),
@@ -37,7 +37,7 @@ pub(super) fn slowlog(s: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], o
                 out.integer((entry.at.as_millis() / 1000) as i64);
                 out.integer(entry.took.as_micros() as i64);
                 out.array(entry.words.len());
-                entry.words.iter().for_each(|word| out.bulk(word));
+                entry.words.iter().for_each(|arg| out.bulk(arg));
                 out.bulk(entry.peer.as_bytes());
                 out.bulk(entry.name.as_bytes());
             }

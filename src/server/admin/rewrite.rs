@@ -1,9 +1,9 @@
 //! CONFIG REWRITE: determines the effective configuration to persist. `config::server::rewrite` edits the
 //! text, and the `ConfigApplier` replaces the file.
 
-use super::config::Surroundings;
+use super::config::ConfigApplier;
 use crate::commands::CommandError;
-use crate::config::server::rewrite::word;
+use crate::config::server::rewrite::quote_argument;
 use crate::config::server::{Reader, ServerConfig};
 use crate::server::replication::Role;
 use crate::server::{Level, Server};
@@ -24,7 +24,7 @@ fn users_of(config: &ServerConfig) -> Result<(String, String), String> {
 
 impl Server {
     /// The effective configuration: `replicaof` reflects the current role, which can change at run time.
-    pub(in crate::server) fn config_in_force(&self) -> Cow<'_, ServerConfig> {
+    pub(in crate::server) fn effective_config(&self) -> Cow<'_, ServerConfig> {
         let replicaof = match &self.replication.role {
             Role::Master => None,
             Role::Replica(upstream) => Some(&upstream.master),
@@ -37,41 +37,41 @@ impl Server {
     }
 
     fn rewritten(&self, text: &str, read: &Reader<'_>) -> Result<String, String> {
-        let config = self.config_in_force();
+        let config = self.effective_config();
         // Use the effective password, wherever it was set.
-        let mut said = ServerConfig::said_by(text, read);
-        said.requirepass.clone_from(&config.requirepass);
+        let mut from_file = ServerConfig::said_by(text, read);
+        from_file.requirepass.clone_from(&config.requirepass);
         let acl = &self.hub.auth.acl;
-        let in_force = acl.text();
-        let users: Option<Vec<String>> = match users_of(&said) {
+        let effective_acl = acl.text();
+        let users: Option<Vec<String>> = match users_of(&from_file) {
             _ if config.aclfile.is_some() => None,
-            Ok((text, _)) if text == in_force => None,
+            Ok((text, _)) if text == effective_acl => None,
             known => {
                 let plain = known.map_or_else(|_| String::new(), |(_, plain)| plain);
-                let lines = in_force.lines().filter(|line| !plain.lines().any(|known| known == *line));
-                Some(lines.map(|line| line.split(' ').map(word).collect::<Vec<_>>().join(" ")).collect())
+                let lines = effective_acl.lines().filter(|line| !plain.lines().any(|known| known == *line));
+                Some(lines.map(|line| line.split(' ').map(quote_argument).collect::<Vec<_>>().join(" ")).collect())
             }
         };
         let new = config.rewrite(text, read, users.as_deref())?;
         // Users from an included file would be defined twice.
         match users_of(&ServerConfig::said_by(&new, read)) {
-            Err(why) if users.is_some() => Err(format!("{why}; keep users in one file")),
+            Err(reason) if users.is_some() => Err(format!("{reason}; keep users in one file")),
             _ => Ok(new),
         }
     }
 
-    pub(super) fn rewrite_config(&mut self, surroundings: &dyn Surroundings) -> Result<(), CommandError> {
-        let edited = surroundings.edit_file(&|text: &str, read: &Reader<'_>| self.rewritten(text, read));
+    pub(super) fn rewrite_config(&mut self, applier: &dyn ConfigApplier) -> Result<(), CommandError> {
+        let edited = applier.edit_file(&|text: &str, read: &Reader<'_>| self.rewritten(text, read));
         match edited {
             Ok(()) => {
                 self.log(Level::Info, "CONFIG REWRITE: the configuration file was updated");
-                let replicaof = self.config_in_force().replicaof.clone();
+                let replicaof = self.effective_config().replicaof.clone();
                 self.actions.push(crate::server::Action::RoleConfigured(replicaof));
                 Ok(())
             }
-            Err(why) => {
-                self.log(Level::Warning, format!("CONFIG REWRITE failed: {why}"));
-                Err(CommandError::Text(format!("ERR Rewriting config file: {why}")))
+            Err(reason) => {
+                self.log(Level::Warning, format!("CONFIG REWRITE failed: {reason}"));
+                Err(CommandError::Text(format!("ERR Rewriting config file: {reason}")))
             }
         }
     }

@@ -18,26 +18,26 @@ const FAILED: &str = "ERR Errors trying to SHUTDOWN. Check logs.";
 
 /// State of a pending shutdown.
 #[derive(Debug, Default)]
-pub struct Ending {
+pub struct ShutdownState {
     /// While waiting for replicas: the deadline, and whether to save afterwards.
-    awaits: Option<(Instant, Option<bool>)>,
+    replica_wait: Option<(Instant, Option<bool>)>,
     /// While waiting for a switchover: the wait state, and whether to save afterwards.
     switchover: Option<(SwitchoverWait, Option<bool>)>,
     /// FORCE: exit even if the final snapshot fails.
     pub(in crate::server) force: bool,
     /// Sessions that sent SHUTDOWN.
-    asked: Vec<SessionId>,
+    requesters: Vec<SessionId>,
 }
 
-impl Ending {
+impl ShutdownState {
     pub fn is_waiting(&self) -> bool {
-        self.awaits.is_some()
+        self.replica_wait.is_some()
     }
 
     /// Time left to wait for replicas or a switchover, in milliseconds.
     pub fn left_ms(&self, now: Instant) -> Option<u128> {
         let switchover = self.switchover.as_ref().map(|(wait, _)| wait.deadline());
-        self.awaits.map(|(until, _)| until).or(switchover).map(|until| until.since(now).as_millis())
+        self.replica_wait.map(|(until, _)| until).or(switchover).map(|until| until.since(now).as_millis())
     }
 
     pub(in crate::server) fn awaits_switchover(&self) -> bool {
@@ -50,8 +50,8 @@ impl Ending {
         }
     }
 
-    pub(in crate::server) fn was_asked_by(&self, id: SessionId) -> bool {
-        self.asked.contains(&id)
+    pub(in crate::server) fn was_requested_by(&self, id: SessionId) -> bool {
+        self.requesters.contains(&id)
     }
 
     pub fn is_forced(&self) -> bool {
@@ -60,18 +60,18 @@ impl Ending {
 }
 
 #[derive(Default)]
-struct Words {
+struct ShutdownOptions {
     save: Option<bool>,
     now: bool,
     force: bool,
     abort: bool,
 }
 
-impl Words {
-    fn parse(words: &[&[u8]]) -> Result<Words, CommandError> {
-        let mut all = Words::default();
-        for word in words {
-            match word.to_ascii_lowercase().as_slice() {
+impl ShutdownOptions {
+    fn parse(args: &[&[u8]]) -> Result<ShutdownOptions, CommandError> {
+        let mut all = ShutdownOptions::default();
+        for arg in args {
+            match arg.to_ascii_lowercase().as_slice() {
                 b"nosave" if all.save != Some(true) => all.save = Some(false),
                 b"save" if all.save != Some(false) => all.save = Some(true),
                 b"now" => all.now = true,
@@ -94,22 +94,22 @@ pub(super) fn shutdown(
     argv: &[&[u8]],
     out: &mut Writer<'_>,
 ) -> Done {
-    let words = Words::parse(&argv[1..])?;
-    if words.abort {
+    let args = ShutdownOptions::parse(&argv[1..])?;
+    if args.abort {
         if !s.is_ending() {
             return Err("ERR No shutdown in progress.".into());
         }
         s.log(Level::Info, format!("shutdown aborted by {}", c.peer_text()));
-        s.take_back_shutdown(now);
+        s.abort_shutdown(now);
         out.ok();
         return Ok(());
     }
     s.log(Level::Info, format!("SHUTDOWN requested by {}", c.peer_text()));
     // No reply: the connection closes when the process exits.
     s.block(c);
-    s.admin.ending.asked.push(c.id);
-    s.admin.ending.force |= words.force;
-    s.begin_ending(now, words.save, words.now);
+    s.admin.ending.requesters.push(c.id);
+    s.admin.ending.force |= args.force;
+    s.begin_shutdown(now, args.save, args.now);
     Ok(())
 }
 
@@ -122,7 +122,7 @@ impl Server {
     }
 
     /// Starts a shutdown. With `at_once`, waits neither for replicas nor for a switchover.
-    pub(in crate::server) fn begin_ending(&mut self, now: Now, save: Option<bool>, at_once: bool) {
+    pub(in crate::server) fn begin_shutdown(&mut self, now: Now, save: Option<bool>, at_once: bool) {
         let is_first = !self.is_ending();
         if is_first {
             self.announce_stopping();
@@ -149,14 +149,14 @@ impl Server {
         self.admin.ending.switchover = None;
         let waits = may_wait && self.has_replicas_behind();
         if !waits || self.admin.snapshot.is_ending() {
-            self.admin.ending.awaits = None;
+            self.admin.ending.replica_wait = None;
             return self.shut_down(now, save);
         }
         if self.admin.ending.is_waiting() {
             return;
         }
         let until = now.mono + timeout;
-        self.admin.ending.awaits = Some((until, save));
+        self.admin.ending.replica_wait = Some((until, save));
         // Pause slightly past the deadline, so that there is no gap before the next step pauses writes again.
         self.hub.pause(until + Duration::from_secs(1), true);
         self.log(
@@ -174,14 +174,14 @@ impl Server {
     }
 
     /// Advances a pending shutdown. Call it several times per second.
-    pub(in crate::server) fn go_on_ending(&mut self, now: Now) {
+    pub(in crate::server) fn tick_shutdown(&mut self, now: Now) {
         if let Some((mut wait, save)) = self.admin.ending.switchover.take() {
             match self.await_switchover(now.mono, &mut wait) {
                 true => self.admin.ending.switchover = Some((wait, save)),
                 false => self.shut_down(now, save),
             }
         }
-        let Some((until, save)) = self.admin.ending.awaits else { return };
+        let Some((until, save)) = self.admin.ending.replica_wait else { return };
         let behind = self.has_replicas_behind();
         if behind && now.mono < until {
             return;
@@ -189,29 +189,29 @@ impl Server {
         if behind {
             self.log(Level::Warning, "a replica has not caught up; shutting down anyway");
         }
-        self.admin.ending.awaits = None;
+        self.admin.ending.replica_wait = None;
         self.shut_down(now, save);
     }
 
-    fn take_back_shutdown(&mut self, now: Now) {
-        self.admin.ending.awaits = None;
+    fn abort_shutdown(&mut self, now: Now) {
+        self.admin.ending.replica_wait = None;
         self.admin.snapshot.forget_ending();
         // During a switchover the sentinels own the pause.
         if !self.admin.ending.awaits_switchover() {
             self.hub.end_pause(None);
         }
-        self.ending_failed();
+        self.shutdown_failed();
         self.serve_ready(now);
     }
 
     /// Cancels the shutdown and sends an error to the sessions that requested it.
-    pub(in crate::server) fn ending_failed(&mut self) {
+    pub(in crate::server) fn shutdown_failed(&mut self) {
         let mut reply = Vec::new();
         Writer::new(&mut reply, Protocol::Resp2).error(FAILED);
         let reply = Bytes::from(reply);
         self.replication.is_stopping = false;
         let ending = std::mem::take(&mut self.admin.ending);
-        for id in ending.asked {
+        for id in ending.requesters {
             self.unblock(id, reply.clone(), None);
         }
     }
@@ -228,15 +228,15 @@ mod tests {
     use std::sync::Arc;
 
     #[test]
-    fn nothing_is_written_between_the_last_word_and_the_end() {
+    fn writes_block_once_exit_is_decided() {
         let now = Now::at_millis(1_000_000);
         let config = ServerConfig { save: Vec::new(), ..ServerConfig::default() };
         let mut server = Server::new(config, 1, now);
         let at = SocketAddr::from((Ipv4Addr::LOCALHOST, 5));
         let (id, _) = server.open(now, at, at, Arc::new(Outbox::default())).unwrap();
-        let send = |server: &mut Server, words: &[&[u8]]| {
+        let send = |server: &mut Server, args: &[&[u8]]| {
             let mut request = Vec::new();
-            encode::command(&mut request, words);
+            encode::command(&mut request, args);
             let mut batch = Batch::default();
             batch.fill(&mut Parser::default(), &request, &Limits::AFTER_AUTH, usize::MAX).unwrap();
             let mut out = Vec::new();
@@ -253,10 +253,10 @@ mod tests {
     }
 
     #[test]
-    fn words_go_together_as_redis_has_them() {
+    fn option_combinations_match_redis() {
         let fits = |line: &str| {
-            let words: Vec<&[u8]> = line.split_whitespace().map(str::as_bytes).collect();
-            Words::parse(&words).is_ok()
+            let args: Vec<&[u8]> = line.split_whitespace().map(str::as_bytes).collect();
+            ShutdownOptions::parse(&args).is_ok()
         };
         for line in ["", "nosave", "SAVE", "nosave nosave", "now force save", "abort"] {
             assert!(fits(line), "{line}");

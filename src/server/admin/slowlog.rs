@@ -6,8 +6,8 @@ use crate::session::Session;
 use crate::stdx::time::{Duration, Wall};
 use std::collections::VecDeque;
 
-const WORDS_MAX: usize = 32;
-const WORD_BYTES_MAX: usize = 128;
+const ARGS_MAX: usize = 32;
+const ARG_BYTES_MAX: usize = 128;
 
 #[derive(Debug, Default)]
 pub struct Slowlog {
@@ -52,15 +52,15 @@ impl Slowlog {
         let hidden = secrets(argv);
         let mut words: Vec<Vec<u8>> = Vec::new();
         for (index, word) in argv.iter().enumerate() {
-            if index == WORDS_MAX - 1 && argv.len() > WORDS_MAX {
+            if index == ARGS_MAX - 1 && argv.len() > ARGS_MAX {
                 words.push(format!("... ({} more arguments)", argv.len() - index).into_bytes());
                 break;
             }
             words.push(match word.len() {
                 _ if hidden.contains(&index) => b"(redacted)".to_vec(),
-                len if len > WORD_BYTES_MAX => {
-                    let mut cut = word[..WORD_BYTES_MAX].to_vec();
-                    cut.extend(format!("... ({} more bytes)", len - WORD_BYTES_MAX).into_bytes());
+                len if len > ARG_BYTES_MAX => {
+                    let mut cut = word[..ARG_BYTES_MAX].to_vec();
+                    cut.extend(format!("... ({} more bytes)", len - ARG_BYTES_MAX).into_bytes());
                     cut
                 }
                 _ => word.to_vec(),

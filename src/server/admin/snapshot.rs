@@ -9,7 +9,7 @@ mod flushed;
 
 use super::super::{Action, Level, Server};
 use crate::commands::CommandError;
-use crate::rdb::{ImageWriter, Manner, PART_BYTES};
+use crate::rdb::{RdbWriter, RdbWriteOptions, PART_BYTES};
 use crate::resp::Writer;
 use crate::server::aof::base::FileWriter;
 use crate::server::lull::{self, Pace};
@@ -24,7 +24,7 @@ type Done = Result<(), CommandError>;
 /// Work per tick: a few tens of microseconds.
 const TICK_SLICE: SliceSize = SliceSize::of_entries(500);
 /// Length of the write pause before exit, long enough for any final snapshot.
-const ENDING_MAX: Duration = Duration::from_secs(24 * 3600);
+const SHUTDOWN_PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Delay before an automatic retry after a failed snapshot.
 const RETRY: Duration = Duration::from_secs(5);
 
@@ -121,16 +121,16 @@ impl Snapshot {
 
 impl Server {
     /// The configured options for writing RDB files.
-    pub(in crate::server) fn image_manner(&self) -> Manner {
-        Manner { compress: self.config.rdb_compression, sum: self.config.rdb_checksum }
+    pub(in crate::server) fn rdb_write_options(&self) -> RdbWriteOptions {
+        RdbWriteOptions { compress: self.config.rdb_compression, sum: self.config.rdb_checksum }
     }
 
     /// Starts a snapshot. The `waiting` session gets its reply when the file is on disk.
     fn begin_save(&mut self, now: Now, waiting: Option<SessionId>) -> Result<(), CommandError> {
         let created_s = now.wall.as_millis() / 1000;
         let position = self.replication.position();
-        let image = ImageWriter::new(self.image_manner(), position.as_ref(), created_s);
-        let sink = Box::new(FileWriter::Image(Box::new(self.image_with_functions(image))));
+        let image = RdbWriter::new(self.rdb_write_options(), position.as_ref(), created_s);
+        let sink = Box::new(FileWriter::Image(Box::new(self.rdb_with_functions(image))));
         if self.admin.snapshot.running.as_ref().is_some_and(|running| running.is_base) {
             return Err("ERR Background append only file rewriting in progress: can't save right now. Use BGSAVE SCHEDULE in order to schedule a BGSAVE whenever possible.".into());
         }
@@ -188,10 +188,10 @@ impl Server {
 
     /// Serializes a slice during an idle period and returns whether it did. Ticks are postponed even while
     /// the disk is behind, because they would be no faster.
-    pub(in crate::server) fn save_in_lull(&mut self, now: Now) -> bool {
+    pub(in crate::server) fn save_when_idle(&mut self, now: Now) -> bool {
         let is_due = !self.is_save_awaited()
             && self.admin.snapshot.running.as_mut().is_some_and(|running| {
-                !running.walked && running.pace.take_lull(now.mono) && running.ahead_bytes == 0
+                !running.walked && running.pace.take_idle_slice(now.mono) && running.ahead_bytes == 0
             });
         if is_due {
             self.save_slice(lull::SLICE, lull::SLICE.bytes);
@@ -257,8 +257,8 @@ impl Server {
         self.admin.snapshot.last_tried = Some(now.mono);
         // As in Redis, a failure that is reported to a waiting client has no further effect. Writes are
         // refused only after a failure that would otherwise go unnoticed.
-        let is_heard = !running.waiting.is_empty() || self.admin.snapshot.then_exit;
-        self.admin.snapshot.failing = result.is_err() && (self.admin.snapshot.failing || !is_heard);
+        let is_reported = !running.waiting.is_empty() || self.admin.snapshot.then_exit;
+        self.admin.snapshot.failing = result.is_err() && (self.admin.snapshot.failing || !is_reported);
         // A snapshot that began before writes were paused lacks the latest writes, so the next tick starts
         // another.
         let then_exit = self.admin.snapshot.then_exit && (running.is_last || result.is_err());
@@ -271,17 +271,17 @@ impl Server {
                 self.log(Level::Info, format!("snapshot is on disk after {} ms", took.as_millis()));
                 Bytes::from_static(b"+OK\r\n")
             }
-            Err(why) => {
-                self.log(Level::Error, format!("snapshot failed: {why}"));
+            Err(reason) => {
+                self.log(Level::Error, format!("snapshot failed: {reason}"));
                 let mut reply = Vec::new();
-                Writer::new(&mut reply, crate::resp::Protocol::Resp2).error(&format!("ERR {why}"));
+                Writer::new(&mut reply, crate::resp::Protocol::Resp2).error(&format!("ERR {reason}"));
                 Bytes::from(reply)
             }
         };
         for id in running.waiting {
             self.unblock(id, reply.clone(), None);
         }
-        self.answer_flushers(running.flushers);
+        self.reply_to_flushers(running.flushers);
         match (then_exit, result) {
             (true, Ok(())) => self.actions.push(Action::Exit { code: 0 }),
             (true, Err(_)) if self.admin.ending.is_forced() => {
@@ -295,7 +295,7 @@ impl Server {
                     Level::Error,
                     "not shutting down: the snapshot failed; use SHUTDOWN NOSAVE to exit without one",
                 );
-                self.ending_failed();
+                self.shutdown_failed();
             }
             (false, _) => {}
         }
@@ -308,19 +308,19 @@ impl Server {
             let _ = self.begin_save(now, None);
             return;
         }
-        let resting =
+        let backing_off =
             snapshot.failing && snapshot.last_tried.is_some_and(|tried| now.mono.since(tried) < RETRY);
         // Writes are refused until one succeeds, so the next save point would never come.
         let again = snapshot.failing && !self.config.save.is_empty();
-        if snapshot.is_walking() || resting || (self.stats.dirty == 0 && !again) {
+        if snapshot.is_walking() || backing_off || (self.stats.dirty == 0 && !again) {
             return;
         }
         let since_s = now.wall.as_millis().saturating_sub(snapshot.last_saved.as_millis()) / 1000;
         let dirty = self.stats.dirty;
         let reached = self.config.save.iter().any(|point| dirty >= point.changes && since_s >= point.seconds);
         if (reached || again) && self.begin_save(now, None).is_ok() {
-            let why = if again { "the last snapshot failed" } else { "a save point is reached" };
-            self.log(Level::Info, format!("{dirty} changes in {since_s} seconds, {why}: saving"));
+            let reason = if again { "the last snapshot failed" } else { "a save point is reached" };
+            self.log(Level::Info, format!("{dirty} changes in {since_s} seconds, {reason}: saving"));
         }
     }
 
@@ -332,7 +332,7 @@ impl Server {
         if !save || self.loading {
             // Connections are still served briefly. New writes would be neither persisted nor acknowledged,
             // but other clients could read them and then find them missing after the restart.
-            self.hub.pause(now.mono + ENDING_MAX, true);
+            self.hub.pause(now.mono + SHUTDOWN_PAUSE_MAX, true);
             self.actions.push(Action::Exit { code: 0 });
             return;
         }
@@ -343,9 +343,9 @@ impl Server {
         self.log(Level::Info, "writes are paused; the process exits when the snapshot is on disk");
         // Writes acknowledged from here on would be missing from the snapshot, and replicas would be ahead of
         // it.
-        self.hub.pause(now.mono + ENDING_MAX, true);
+        self.hub.pause(now.mono + SHUTDOWN_PAUSE_MAX, true);
         let waiting = self.abandon_unfinished();
-        self.abandon_image();
+        self.abort_full_sync();
         // If an earlier snapshot is still being written out, the next tick retries.
         if self.begin_save(now, None).is_ok()
             && let Some(running) = &mut self.admin.snapshot.running
@@ -358,7 +358,7 @@ impl Server {
     /// lacks.
     pub(in crate::server) fn keep_final_pause(&mut self, now: Now) {
         if self.admin.snapshot.is_ending() && self.hub.pause.is_none() {
-            self.hub.pause(now.mono + ENDING_MAX, true);
+            self.hub.pause(now.mono + SHUTDOWN_PAUSE_MAX, true);
         }
     }
 

@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_is_found_wherever_it_stands() {
+    fn finds_rows_at_every_position() {
         let text = "append\t3\nclient\t-2\nclient|id\t2\nclient|kill\t-3\nget\t2\nübrig\t1";
         for line in text.lines() {
             let name = name_of(line);

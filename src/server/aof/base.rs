@@ -4,9 +4,9 @@
 //! The output does not depend on when it is loaded: all times are absolute. The replication ID and offset
 //! come last, so they apply only if the file is complete.
 
-use crate::rdb::{ImageWriter, Part, Position};
+use crate::rdb::{RdbWriter, Part, Position};
 use crate::resp::encode;
-use crate::store::access::Used;
+use crate::store::access::KeyUsage;
 use crate::store::stream_group::Group;
 use crate::store::{SnapshotSink, Stream, StreamId, Value};
 use std::collections::BTreeSet;
@@ -16,7 +16,7 @@ const ITEMS_MAX: usize = 64;
 
 /// Output format of a snapshot that is written to a file.
 pub enum FileWriter {
-    Image(Box<ImageWriter>),
+    Image(Box<RdbWriter>),
     Commands(Box<CommandWriter>),
 }
 
@@ -45,7 +45,7 @@ impl SnapshotSink for FileWriter {
         key: &[u8],
         value: &mut Value,
         expire_at_ms: Option<u64>,
-        used: Option<Used>,
+        used: Option<KeyUsage>,
     ) {
         match self {
             FileWriter::Image(image) => image.entry(db, key, value, expire_at_ms, used),
@@ -100,13 +100,13 @@ impl CommandWriter {
         self.out
     }
 
-    fn put(&mut self, words: &[&[u8]]) {
-        encode::command(&mut self.out, words);
+    fn put(&mut self, args: &[&[u8]]) {
+        encode::command(&mut self.out, args);
     }
 
     /// Splits `args` over several commands. Each item consists of `width` arguments.
-    fn pieces(&mut self, name: &[u8], key: &[u8], words: &[Vec<u8>], width: usize) {
-        for piece in words.chunks(ITEMS_MAX * width) {
+    fn put_chunked(&mut self, name: &[u8], key: &[u8], args: &[Vec<u8>], width: usize) {
+        for piece in args.chunks(ITEMS_MAX * width) {
             let mut argv = vec![name, key];
             argv.extend(piece.iter().map(Vec::as_slice));
             self.put(&argv);
@@ -124,13 +124,13 @@ impl CommandWriter {
                 self.put(&[b"XADD", key, id.to_string().as_bytes(), b"x", b"y"]);
             }
             let id = entry.id.to_string();
-            let mut words: Vec<Vec<u8>> = Vec::new();
+            let mut args: Vec<Vec<u8>> = Vec::new();
             for (field, value) in entry.pairs() {
-                words.push(field.bytes(&mut itoa::Buffer::new()).to_vec());
-                words.push(value.bytes(&mut itoa::Buffer::new()).to_vec());
+                args.push(field.bytes(&mut itoa::Buffer::new()).to_vec());
+                args.push(value.bytes(&mut itoa::Buffer::new()).to_vec());
             }
             let mut argv: Vec<&[u8]> = vec![b"XADD", key, id.as_bytes()];
-            argv.extend(words.iter().map(Vec::as_slice));
+            argv.extend(args.iter().map(Vec::as_slice));
             self.put(&argv);
         }
         for id in absent {
@@ -204,7 +204,7 @@ impl SnapshotSink for CommandWriter {
         key: &[u8],
         value: &mut Value,
         expire_at_ms: Option<u64>,
-        _: Option<Used>,
+        _: Option<KeyUsage>,
     ) {
         if self.db != Some(db) {
             self.put(&[b"SELECT", db.to_string().as_bytes()]);
@@ -213,25 +213,25 @@ impl SnapshotSink for CommandWriter {
         match value {
             Value::Str(string) => self.put(&[b"SET", key, string.bytes(&mut itoa::Buffer::new())]),
             Value::List(list) => {
-                let words: Vec<_> = list.iter().map(|item| item.to_vec()).collect();
-                self.pieces(b"RPUSH", key, &words, 1);
+                let args: Vec<_> = list.iter().map(|item| item.to_vec()).collect();
+                self.put_chunked(b"RPUSH", key, &args, 1);
             }
             Value::Set(set) => {
-                let words: Vec<_> = set.iter().map(|member| member.to_vec()).collect();
-                self.pieces(b"SADD", key, &words, 1);
+                let args: Vec<_> = set.iter().map(|member| member.to_vec()).collect();
+                self.put_chunked(b"SADD", key, &args, 1);
             }
             Value::Hash(hash) => {
-                let words: Vec<_> =
+                let args: Vec<_> =
                     hash.iter().flat_map(|(field, value)| [field.to_vec(), value.to_vec()]).collect();
-                self.pieces(b"HSET", key, &words, 2);
+                self.put_chunked(b"HSET", key, &args, 2);
             }
             Value::ZSet(zset) => {
-                let mut words = Vec::new();
+                let mut args = Vec::new();
                 zset.visit(0..zset.len(), &mut |scored| {
-                    words.push(crate::stdx::number::format_f64(scored.score).into_bytes());
-                    words.push(scored.member.to_vec());
+                    args.push(crate::stdx::number::format_f64(scored.score).into_bytes());
+                    args.push(scored.member.to_vec());
                 });
-                self.pieces(b"ZADD", key, &words, 2);
+                self.put_chunked(b"ZADD", key, &args, 2);
             }
             Value::Stream(stream) => self.stream(key, stream),
         }

@@ -73,9 +73,9 @@ impl Aof {
     }
 
     /// Resets per-file state, so that a new file repeats SELECT and the replication ID.
-    pub(super) fn forget_reader(&mut self) {
+    pub(super) fn reset_file_state(&mut self) {
         self.selected = None;
-        self.history = None;
+        self.replid = None;
     }
 
     /// The highest replication offset known to be fsynced.
@@ -111,8 +111,8 @@ impl Server {
         let ends = self.actions.iter().any(|action| matches!(action, Action::Exit { .. })) && aof.is_fed();
         if !aof.fresh.is_empty() || ends {
             if stream.is_active() {
-                if aof.history.as_ref() != Some(stream.replid()) {
-                    aof.history = Some(stream.replid().clone());
+                if aof.replid.as_ref() != Some(stream.replid()) {
+                    aof.replid = Some(stream.replid().clone());
                     aof.line(format_args!("#H:{}", stream.replid()));
                 }
                 let db = self.replication.stream_db();
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_stands_between_multi_and_exec_and_a_database_is_named_once() {
+    fn transaction_is_wrapped_and_select_is_not_repeated() {
         let mut aof = Aof { state: State::On, ..Aof::default() };
         aof.feed(0, &[b"DEL", b"a"], false);
         aof.feed(0, &[b"DEL", b"b"], true);
@@ -155,13 +155,13 @@ mod tests {
             text(&aof).split(' ').filter(|word| !word.starts_with(['*', '$'])).map(str::to_owned).collect();
         assert_eq!(words.join(" ").trim(), "SELECT 0 DEL a MULTI DEL b SELECT 2 DEL c EXEC",);
         assert_eq!(aof.position(), aof.fresh.len() as u64);
-        aof.forget_reader();
+        aof.reset_file_state();
         aof.feed(2, &[b"DEL", b"c"], false);
         assert_eq!(text(&aof).matches("SELECT").count(), 3, "a new file begins with one");
     }
 
     #[test]
-    fn nothing_is_written_down_that_the_base_to_come_will_hold() {
+    fn nothing_is_appended_before_the_first_rewrite_starts() {
         let mut aof = Aof::default();
         aof.feed(0, &[b"DEL", b"a"], false);
         aof.state = State::Waiting;

@@ -17,14 +17,14 @@ pub mod rewrite;
 mod standstill;
 pub mod waits;
 
-use super::gate::Proof;
+use super::gate::Durability;
 use super::{Level, Server, ServerCommand};
 use crate::commands::CommandError;
 use crate::config::server::aof::Fsync;
 use crate::model::{Offset, ReplId};
 use crate::session::outbox::Hold;
 use crate::stdx::time::{Duration, Instant, Now};
-use pace::{Pace, Positions, Turn};
+use pace::{DiskMonitor, Positions, DiskTransition};
 use queue::{Policy, Queue};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ pub enum State {
 
 /// An event reported by the AOF writer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Told {
+pub enum AofWriterEvent {
     /// A write failed with this error and will be retried.
     Trouble(String),
     Recovered,
@@ -72,15 +72,15 @@ pub struct Aof {
     /// Inside EXEC: MULTI was written.
     opened: bool,
     /// The replication ID last written to the current file.
-    history: Option<ReplId>,
+    replid: Option<ReplId>,
     stamped_s: u64,
     /// Pairs of AOF position and the replication offset it covers, oldest first.
     stamps: VecDeque<(u64, Offset)>,
     synced_offset: Offset,
     rewrite: rewrite::Rewrites,
     /// The error for which writes are refused.
-    trouble: Option<String>,
-    pace: Pace,
+    error: Option<String>,
+    pace: DiskMonitor,
     pub waits: waits::Waits,
 }
 
@@ -94,13 +94,13 @@ impl Default for Aof {
             selected: None,
             has_gap: false,
             opened: false,
-            history: None,
+            replid: None,
             stamped_s: 0,
             stamps: VecDeque::new(),
             synced_offset: 0,
             rewrite: rewrite::Rewrites::default(),
-            trouble: None,
-            pace: Pace::default(),
+            error: None,
+            pace: DiskMonitor::default(),
             waits: waits::Waits::default(),
         }
     }
@@ -126,8 +126,8 @@ impl Aof {
         if self.state == State::Off {
             return None;
         }
-        let why = self.trouble.clone().or_else(|| self.pace.complaint(self.queue.waiting_bytes()))?;
-        Some(CommandError::Text(format!("MISCONF Errors writing to the AOF file: {why}")))
+        let reason = self.error.clone().or_else(|| self.pace.refusal_reason(self.queue.waiting_bytes()))?;
+        Some(CommandError::Text(format!("MISCONF Errors writing to the AOF file: {reason}")))
     }
 
     /// Whether the queued bytes exceed their limit.
@@ -168,14 +168,14 @@ impl Server {
         let policy = Policy { fsync: config.fsync, paused, keeps_history: config.keep_history, slow_ms };
         self.aof.queue.set_policy(policy);
         // An AOF invalidated by a disk error must keep holding back unacknowledged replies.
-        let counts = self.aof.is_on() || (self.aof.state == State::Waiting && self.aof.trouble.is_some());
+        let counts = self.aof.is_on() || (self.aof.state == State::Waiting && self.aof.error.is_some());
         self.gate.require(match config.fsync {
-            _ if !counts => Proof::Nothing,
+            _ if !counts => Durability::Nothing,
             // As in Redis, `no-appendfsync-on-rewrite` trades durability for latency, but not after a disk
             // error.
-            Fsync::Always if paused && self.aof.is_on() => Proof::Written,
-            Fsync::Always => Proof::Synced,
-            Fsync::EverySecond | Fsync::Never => Proof::Written,
+            Fsync::Always if paused && self.aof.is_on() => Durability::Written,
+            Fsync::Always => Durability::Synced,
+            Fsync::EverySecond | Fsync::Never => Durability::Written,
         });
     }
 
@@ -188,7 +188,7 @@ impl Server {
         match (self.config.aof.enabled, self.aof.state) {
             (true, State::Off) => {
                 self.aof.state = State::Waiting;
-                self.aof.trouble = None;
+                self.aof.error = None;
                 // A manual rewrite that is already running lacks the writes made since it started.
                 self.aof.rewrite.void();
                 self.aof.rewrite.retry_at = Instant::ZERO;
@@ -200,7 +200,7 @@ impl Server {
                 self.aof.state = State::Off;
                 self.aof.rewrite.void();
                 self.aof.rewrite.scheduled = false;
-                self.aof.trouble = None;
+                self.aof.error = None;
                 self.aof.queue.close();
                 self.log(Level::Info, "append-only file: off");
             }
@@ -210,7 +210,7 @@ impl Server {
     }
 
     /// Starts a rewrite because the AOF on disk may no longer match the data set.
-    pub(in crate::server) fn give_log_up(&mut self, now: Now) {
+    pub(in crate::server) fn invalidate_aof(&mut self, now: Now) {
         if self.aof.state == State::Off {
             return;
         }
@@ -222,43 +222,43 @@ impl Server {
         self.consider_rewrite(now);
     }
 
-    pub(in crate::server) fn log_told(&mut self, now: Now, told: Told) {
-        match told {
-            Told::Trouble(why) => {
+    pub(in crate::server) fn handle_aof_event(&mut self, now: Now, writer_event: AofWriterEvent) {
+        match writer_event {
+            AofWriterEvent::Trouble(reason) => {
                 // The writer retries several times per second; log each error once.
-                if self.aof.trouble.as_ref() != Some(&why) {
+                if self.aof.error.as_ref() != Some(&reason) {
                     self.log(
                         Level::Error,
-                        format!("append-only file: {why}; writes are refused until it works again"),
+                        format!("append-only file: {reason}; writes are refused until it works again"),
                     );
                 }
-                self.aof.trouble = Some(why);
+                self.aof.error = Some(reason);
             }
-            Told::Recovered => {
+            AofWriterEvent::Recovered => {
                 // If the base file is missing, only a rewrite clears the error.
-                if self.aof.is_on() && self.aof.trouble.take().is_some() {
+                if self.aof.is_on() && self.aof.error.take().is_some() {
                     self.log(Level::Warning, "append-only file: write error resolved; accepting writes again");
                 }
             }
-            Told::Poisoned(why) => {
+            AofWriterEvent::Poisoned(reason) => {
                 self.log(
                     Level::Error,
-                    format!("append-only file: {why}; writes are refused until a new base is on the disk"),
+                    format!("append-only file: {reason}; writes are refused until a new base is on the disk"),
                 );
                 if self.aof.state != State::Off {
-                    self.aof.trouble = Some(why);
+                    self.aof.error = Some(reason);
                     self.aof.rewrite.retry_later(now.mono);
-                    self.give_log_up(now);
+                    self.invalidate_aof(now);
                 }
             }
-            Told::RotateFailed(why) => {
-                self.log(Level::Error, format!("append-only file: cannot start the rewrite: {why}"));
+            AofWriterEvent::RotateFailed(reason) => {
+                self.log(Level::Error, format!("append-only file: cannot start the rewrite: {reason}"));
                 self.aof.rewrite.void();
                 self.aof.rewrite.failed(now.mono);
             }
-            Told::Rewritten(result) => self.rewrite_adopted(now, result),
-            Told::Synced => {}
-            Told::Slow { event, took } => self.latency.note(now, event, took),
+            AofWriterEvent::Rewritten(result) => self.rewrite_adopted(now, result),
+            AofWriterEvent::Synced => {}
+            AofWriterEvent::Slow { event, took } => self.latency.note(now, event, took),
         }
         self.log_policy_changed();
         self.end_log_waits(now);
@@ -272,26 +272,26 @@ impl Server {
         let handed = self.aof.fed - self.aof.fresh.len() as u64;
         let taken = handed.saturating_sub(self.aof.queue.waiting_bytes());
         let at = Positions { handed, taken, confirmed, counts: self.aof.is_on() };
-        match self.aof.pace.look(now.mono, &at) {
-            Some(Turn::StandsStill) => self.log(
+        match self.aof.pace.check(now.mono, &at) {
+            Some(DiskTransition::Stalled) => self.log(
                 Level::Error,
                 "append-only file: disk I/O is stalled; writes are refused until it resumes",
             ),
-            Some(Turn::WorksAgain) => {
+            Some(DiskTransition::Recovered) => {
                 self.log(Level::Warning, "append-only file: disk I/O has resumed");
             }
             None => {}
         }
         if self.replication.is_replica() && self.aof.is_overdue() {
-            let resting = self.aof.state == State::Waiting && self.aof.rewrite.is_void();
-            if !resting {
+            let awaiting_retry = self.aof.state == State::Waiting && self.aof.rewrite.is_void();
+            if !awaiting_retry {
                 self.log(
                     Level::Error,
                     "append-only file: the disk cannot keep up; abandoning the current file and scheduling \
                      a rewrite",
                 );
                 self.aof.rewrite.retry_later(now.mono);
-                self.give_log_up(now);
+                self.invalidate_aof(now);
             }
         }
         self.consider_rewrite(now);

@@ -1,6 +1,6 @@
 //! Detects a disk that cannot keep up with the AOF. A hung disk reports no error, so progress is monitored.
 
-use super::standstill::Standstill;
+use super::standstill::StallTimer;
 use crate::stdx::time::{Duration, Instant};
 
 /// Limit on queued bytes while the disk is stalled. Above it, a master refuses writes, and a replica abandons
@@ -27,10 +27,10 @@ pub(super) struct Positions {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Pace {
-    taken: Standstill,
+pub(super) struct DiskMonitor {
+    taken: StallTimer,
     is_stalled: bool,
-    confirmed: Standstill,
+    confirmed: StallTimer,
     is_unconfirmed: bool,
     /// Number of times that `UNCONFIRMED_MAX` was exceeded.
     pub delays: u64,
@@ -38,28 +38,28 @@ pub(super) struct Pace {
 
 /// State change since the previous check.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Turn {
-    StandsStill,
-    WorksAgain,
+pub(super) enum DiskTransition {
+    Stalled,
+    Recovered,
 }
 
-impl Pace {
+impl DiskMonitor {
     /// Updates the state. Called several times per second.
-    pub(super) fn look(&mut self, now: Instant, at: &Positions) -> Option<Turn> {
-        self.is_stalled = self.taken.look(now, at.taken, at.taken < at.handed) >= STALL;
+    pub(super) fn check(&mut self, now: Instant, at: &Positions) -> Option<DiskTransition> {
+        self.is_stalled = self.taken.update(now, at.taken, at.taken < at.handed) >= STALL;
         let is_due = at.counts && at.confirmed < at.handed;
-        let is_unconfirmed = self.confirmed.look(now, at.confirmed, is_due) >= UNCONFIRMED_MAX;
+        let is_unconfirmed = self.confirmed.update(now, at.confirmed, is_due) >= UNCONFIRMED_MAX;
         match (std::mem::replace(&mut self.is_unconfirmed, is_unconfirmed), is_unconfirmed) {
             (false, true) => {
                 self.delays += 1;
-                Some(Turn::StandsStill)
+                Some(DiskTransition::Stalled)
             }
-            (true, false) => Some(Turn::WorksAgain),
+            (true, false) => Some(DiskTransition::Recovered),
             _ => None,
         }
     }
 
-    pub(super) fn confirms_nothing(&self) -> bool {
+    pub(super) fn is_unresponsive(&self) -> bool {
         self.is_unconfirmed
     }
 
@@ -69,7 +69,7 @@ impl Pace {
     }
 
     /// The reason to refuse writes, if any.
-    pub(super) fn complaint(&self, waiting: u64) -> Option<String> {
+    pub(super) fn refusal_reason(&self, waiting: u64) -> Option<String> {
         if self.is_unconfirmed {
             let seconds = UNCONFIRMED_MAX.as_secs();
             return Some(format!("the disk has not confirmed a write for more than {seconds} seconds"));

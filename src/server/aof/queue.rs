@@ -85,7 +85,7 @@ impl Queue {
     pub fn push(&self, bytes: &[u8]) {
         self.waiting.fetch_add(bytes.len() as u64, Ordering::AcqRel);
         let eager = |inner: &Inner| inner.eager;
-        self.change_and_call_if(eager, |inner| {
+        self.change_and_wake_if(eager, |inner| {
             inner.end += bytes.len() as u64;
             let position = inner.end;
             match inner.items.back_mut() {
@@ -94,9 +94,9 @@ impl Queue {
                     *end = position;
                 }
                 _ => {
-                    let mut room = std::mem::take(&mut inner.spare);
-                    room.extend_from_slice(bytes);
-                    inner.items.push_back(Item::Bytes { bytes: room, end: position });
+                    let mut buffer = std::mem::take(&mut inner.spare);
+                    buffer.extend_from_slice(bytes);
+                    inner.items.push_back(Item::Bytes { bytes: buffer, end: position });
                 }
             }
         });
@@ -188,14 +188,14 @@ impl Queue {
     }
 
     fn change(&self, edit: impl FnOnce(&mut Inner)) {
-        self.change_and_call_if(|_| true, edit);
+        self.change_and_wake_if(|_| true, edit);
     }
 
-    fn change_and_call_if(&self, calls: impl FnOnce(&Inner) -> bool, edit: impl FnOnce(&mut Inner)) {
+    fn change_and_wake_if(&self, should_wake: impl FnOnce(&Inner) -> bool, edit: impl FnOnce(&mut Inner)) {
         let waker = {
             let mut inner = self.inner.lock();
             edit(&mut inner);
-            if calls(&inner) { inner.waker.take() } else { None }
+            if should_wake(&inner) { inner.waker.take() } else { None }
         };
         if let Some(waker) = waker {
             waker.wake();
@@ -208,7 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_joined_but_never_across_a_mark() {
+    fn bytes_are_merged_but_not_across_control_items() {
         let queue = Queue::default();
         queue.push(b"ab");
         queue.push(b"c");

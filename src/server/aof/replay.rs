@@ -63,9 +63,9 @@ pub struct Replay {
     /// File offset of the start of `buffer`.
     before: u64,
     multi: Option<Multi>,
-    history: Option<ReplId>,
+    replid: Option<ReplId>,
     /// Replication offset and database of the replayed data. `None` if commands followed the last `#P` line.
-    place: Option<(u64, usize)>,
+    offset_and_db: Option<(u64, usize)>,
     pub commands: u64,
     /// A script excluded writes from the AOF being replayed.
     has_gaps: bool,
@@ -84,8 +84,8 @@ impl Replay {
             used: 0,
             before: 0,
             multi: None,
-            history: None,
-            place: None,
+            replid: None,
+            offset_and_db: None,
             commands: 0,
             has_gaps: false,
             failed: 0,
@@ -94,8 +94,8 @@ impl Replay {
 
     /// Sets the replication position of the loaded base file.
     pub fn base(&mut self, position: Option<&Position>) {
-        self.history = position.and_then(|position| ReplId::parse(&position.replid));
-        self.place = position.map(|position| (position.offset, position.stream_db));
+        self.replid = position.and_then(|position| ReplId::parse(&position.replid));
+        self.offset_and_db = position.map(|position| (position.offset, position.stream_db));
     }
 
     /// Starts a new file. `skipped` is the length of its RDB preamble, which was loaded separately.
@@ -110,8 +110,8 @@ impl Replay {
 
     /// Replication position of the data set, if the AOF records one after its last command.
     pub fn position(&self) -> Option<Position> {
-        let (offset, stream_db) = self.place?;
-        let replid = self.history.as_ref()?.to_string();
+        let (offset, stream_db) = self.offset_and_db?;
+        let replid = self.replid.as_ref()?.to_string();
         Some(Position { replid, offset, stream_db })
     }
 
@@ -129,10 +129,10 @@ impl Replay {
         if text == "#G" {
             self.has_gaps = true;
         } else if let Some(id) = text.strip_prefix("#H:") {
-            self.history = ReplId::parse(id);
+            self.replid = ReplId::parse(id);
         } else if let Some(place) = text.strip_prefix("#P:") {
             let place = place.split_once(':');
-            self.place = place.and_then(|(offset, db)| Some((offset.parse().ok()?, db.parse().ok()?)));
+            self.offset_and_db = place.and_then(|(offset, db)| Some((offset.parse().ok()?, db.parse().ok()?)));
         }
     }
 }
@@ -240,7 +240,7 @@ impl Server {
         let id = id.ok_or_else(|| ReplayFault::Unknown { at, name: name() })?;
         let super::super::table::Entry { spec, run, .. } = self.table.entry(id);
         let (spec, run) = (*spec, *run);
-        let failed = |why: &str| ReplayFault::Failed { at, name: name(), why: why.to_owned() };
+        let failed = |reason: &str| ReplayFault::Failed { at, name: name(), why: reason.to_owned() };
         if !spec.arity.accepts(argv.len()) {
             return Err(failed("wrong number of arguments"));
         }
@@ -269,7 +269,7 @@ impl Server {
                 );
             }
         }
-        replay.place = None;
+        replay.offset_and_db = None;
         replay.commands += 1;
         Ok(())
     }
@@ -312,7 +312,7 @@ mod tests {
         (server, replay, Ok(end))
     }
 
-    const STORY: &[&str] = &[
+    const SAMPLE_AOF: &[&str] = &[
         "#TS:1700000000",
         "SELECT 0",
         "SET a 1",
@@ -328,14 +328,14 @@ mod tests {
     ];
 
     #[test]
-    fn a_log_cut_at_any_byte_gives_what_was_whole_and_says_where_that_ends() {
-        let bytes = log(STORY);
+    fn truncated_aof_loads_valid_prefix_and_reports_its_length() {
+        let bytes = log(SAMPLE_AOF);
         // End offsets of all complete commands and transactions.
         let mut whole = vec![0];
-        for lines in 1..=STORY.len() {
-            let open = STORY[..lines].contains(&"MULTI") && !STORY[..lines].contains(&"EXEC");
+        for lines in 1..=SAMPLE_AOF.len() {
+            let open = SAMPLE_AOF[..lines].contains(&"MULTI") && !SAMPLE_AOF[..lines].contains(&"EXEC");
             if !open {
-                whole.push(log(&STORY[..lines]).len());
+                whole.push(log(&SAMPLE_AOF[..lines]).len());
             }
         }
         for cut in 0..=bytes.len() {
@@ -355,15 +355,15 @@ mod tests {
 
     /// redis-server starts from such an AOF, so this server must too.
     #[test]
-    fn what_leans_on_writes_that_a_script_kept_out_of_the_log_may_fail() {
+    fn commands_may_fail_after_a_gap_annotation() {
         let (server, replay, end) = run(&log(&["SET a 1", "#G", "RENAME nothing b", "SET c 1"]), 9);
         assert!(!end.unwrap().is_torn);
         assert_eq!((server.keyspace.total_len(), replay.failed), (2, 1));
     }
 
     #[test]
-    fn a_place_in_history_holds_only_if_nothing_came_after_it() {
-        let mut bytes = log(STORY);
+    fn position_is_cleared_by_a_later_command() {
+        let mut bytes = log(SAMPLE_AOF);
         bytes.extend(log(&["#TS:1700000001"]));
         assert!(run(&bytes, 100).1.position().is_some());
         bytes.extend(log(&["SET b 1"]));
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_in_the_middle_is_named_with_its_place() {
+    fn corruption_is_reported_with_its_byte_offset() {
         for (lines, text) in [
             (&["SET a 1", "FROBNICATE a"][..], "'FROBNICATE'"),
             (&["SET a 1", "LPUSH a x"], "WRONGTYPE"),

@@ -18,7 +18,7 @@ impl Server {
             .field("aof_last_bgrewrite_status", status(rewrite.failing))
             .field("aof_rewrites", rewrite.count)
             .field("aof_rewrites_consecutive_failures", rewrite.failures)
-            .field("aof_last_write_status", status(aof.trouble.is_some() || aof.pace.confirms_nothing()));
+            .field("aof_last_write_status", status(aof.error.is_some() || aof.pace.is_unresponsive()));
         if aof.state != State::Off {
             let pending = aof.position() > self.gate.durable();
             out.field("aof_current_size", aof.queue.files_bytes())

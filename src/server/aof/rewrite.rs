@@ -7,7 +7,7 @@
 use super::base::{CommandWriter, FileWriter};
 use super::{Aof, State};
 use crate::commands::CommandError;
-use crate::rdb::ImageWriter;
+use crate::rdb::RdbWriter;
 use crate::resp::Writer;
 use crate::resp::spec::{ADMIN, Arity, CommandSpec, NO_KEYS};
 use crate::server::{Level, Server, ServerCommand};
@@ -109,8 +109,8 @@ impl Server {
         let position = self.replication.position();
         let sink = if self.config.aof.rdb_preamble {
             let created_s = now.wall.as_millis() / 1000;
-            let image = ImageWriter::base(self.image_manner(), position.as_ref(), created_s);
-            FileWriter::Image(Box::new(self.image_with_functions(image)))
+            let image = RdbWriter::base(self.rdb_write_options(), position.as_ref(), created_s);
+            FileWriter::Image(Box::new(self.rdb_with_functions(image)))
         } else {
             FileWriter::Commands(Box::new(CommandWriter::new(position, self.functions.texts())))
         };
@@ -119,7 +119,7 @@ impl Server {
         }
         let aof = &mut self.aof;
         aof.queue.rotate(aof.state != State::On);
-        aof.forget_reader();
+        aof.reset_file_state();
         aof.rewrite.running = Some(Running { began: now.mono, void: false });
         aof.rewrite.scheduled = false;
         self.log(Level::Info, "append-only file: rewrite started");
@@ -158,7 +158,7 @@ impl Server {
                 rewrites.count += 1;
                 if self.aof.state == State::Waiting && !running.void {
                     self.aof.state = State::On;
-                    self.aof.trouble = None;
+                    self.aof.error = None;
                 }
                 // A manual rewrite with the AOF disabled: keep the base file, but append nothing.
                 if self.aof.state == State::Off {
@@ -187,7 +187,7 @@ fn bgrewriteaof(
     if server.aof.rewrite.is_running() {
         return Err("ERR Background append only file rewriting already in progress".into());
     }
-    if let Some(surroundings) = &server.surroundings {
+    if let Some(surroundings) = &server.config_applier {
         surroundings.claim_log(&server.config).map_err(|why| CommandError::Text(format!("ERR {why}")))?;
     }
     if server.propagation.in_exec || !server.begin_rewrite(now) {
@@ -216,7 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn grows_by_percent_of_what_it_was_after_the_last_base() {
+    fn growth_is_relative_to_size_after_last_rewrite() {
         let mut aof = Aof::default();
         aof.rewrite.base_bytes = 1000;
         for (bytes, percentage, min_bytes, due) in

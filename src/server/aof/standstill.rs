@@ -7,19 +7,19 @@ use crate::stdx::time::{Duration, Instant};
 const STEP_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
-pub(super) struct Standstill {
+pub(super) struct StallTimer {
     at: u64,
-    looked: Option<Instant>,
-    lasts: Duration,
+    last_check: Option<Instant>,
+    stalled_for: Duration,
 }
 
-impl Standstill {
+impl StallTimer {
     /// Records position `at` and returns the stall duration. `is_due` is set if work is pending.
-    pub(super) fn look(&mut self, now: Instant, at: u64, is_due: bool) -> Duration {
-        let step = self.looked.replace(now).map_or(Duration::ZERO, |looked| now.since(looked).min(STEP_MAX));
+    pub(super) fn update(&mut self, now: Instant, at: u64, is_due: bool) -> Duration {
+        let step = self.last_check.replace(now).map_or(Duration::ZERO, |looked| now.since(looked).min(STEP_MAX));
         let moves = std::mem::replace(&mut self.at, at) != at;
-        self.lasts = if moves || !is_due { Duration::ZERO } else { self.lasts + step };
-        self.lasts
+        self.stalled_for = if moves || !is_due { Duration::ZERO } else { self.stalled_for + step };
+        self.stalled_for
     }
 }
 
@@ -28,9 +28,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_time_in_which_somebody_looked_counts() {
-        let mut standstill = Standstill::default();
-        let mut look = |s: u64, at, is_due| standstill.look(Instant::from_millis(s * 1000), at, is_due);
+    fn long_gaps_between_checks_are_capped() {
+        let mut standstill = StallTimer::default();
+        let mut look = |s: u64, at, is_due| standstill.update(Instant::from_millis(s * 1000), at, is_due);
         assert_eq!(look(1, 5, true), Duration::ZERO);
         assert_eq!(look(2, 5, true), Duration::from_secs(1));
         assert_eq!(look(60, 5, true), Duration::from_secs(2), "the machine slept");

@@ -3,7 +3,7 @@
 use super::*;
 use crate::config::server::ServerConfig;
 use crate::server::{Action, Input};
-use crate::session::Passage;
+use crate::session::GateDecision;
 use crate::stdx::time::Wall;
 use queue::Item;
 use std::task::Waker;
@@ -13,7 +13,7 @@ fn at(ms: u64) -> Now {
 }
 
 #[test]
-fn after_a_failed_sync_only_a_new_base_lets_anything_out_or_in() {
+fn failed_fsync_blocks_writes_and_replies_until_rewrite() {
     let mut config = ServerConfig::default();
     config.aof.enabled = true;
     config.aof.fsync = Fsync::Always;
@@ -23,8 +23,8 @@ fn after_a_failed_sync_only_a_new_base_lets_anything_out_or_in() {
     server.feed(0, &[b"DEL", b"a"]);
     let hold = server.hold();
     let gate = server.gate();
-    let passes = || gate.passage(hold, || Instant::ZERO) == Passage::Open;
-    server.handle(at(2), Input::Log(Told::Poisoned("input/output error".into())), &mut actions);
+    let passes = || gate.passage(hold, || Instant::ZERO) == GateDecision::Open;
+    server.handle(at(2), Input::Log(AofWriterEvent::Poisoned("input/output error".into())), &mut actions);
     assert!(server.aof.refuse_write().is_some_and(|why| why.to_string().starts_with("MISCONF")));
     // The rewrite starts after a delay, with a new incremental file.
     let mut now = 2;
@@ -44,9 +44,9 @@ fn after_a_failed_sync_only_a_new_base_lets_anything_out_or_in() {
     let (items, _) = server.log_queue().take(Waker::noop());
     assert!(items.iter().any(|item| matches!(item, Item::Rotate { fresh: true, .. })), "{items:?}");
     assert_eq!(items.back(), Some(&Item::BaseReady));
-    server.handle(at(now), Input::Log(Told::Recovered), &mut actions);
+    server.handle(at(now), Input::Log(AofWriterEvent::Recovered), &mut actions);
     assert!(server.aof.refuse_write().is_some() && !passes(), "a successful write must not clear an fsync failure");
-    server.handle(at(now), Input::Log(Told::Rewritten(Ok(50))), &mut actions);
+    server.handle(at(now), Input::Log(AofWriterEvent::Rewritten(Ok(50))), &mut actions);
     assert!(server.aof.is_on() && server.aof.refuse_write().is_none());
     gate.disk_reached(hold.logged);
     assert!(passes());
@@ -54,7 +54,7 @@ fn after_a_failed_sync_only_a_new_base_lets_anything_out_or_in() {
 
 /// One large value (33 MB, for example) must not make concurrent writes fail.
 #[test]
-fn much_may_wait_for_a_disk_that_works_and_less_for_one_that_stands_still() {
+fn queue_limit_is_lower_for_a_stalled_disk() {
     let mut config = ServerConfig::default();
     config.aof.enabled = true;
     let mut server = Server::new(config, 7, at(1));
@@ -81,7 +81,7 @@ fn much_may_wait_for_a_disk_that_works_and_less_for_one_that_stands_still() {
 }
 
 #[test]
-fn while_syncing_pauses_replies_leave_and_nothing_counts_as_on_the_disk() {
+fn paused_fsync_releases_replies_without_marking_them_durable() {
     let mut config = ServerConfig::default();
     config.aof.enabled = true;
     config.aof.fsync = Fsync::Always;
@@ -90,7 +90,7 @@ fn while_syncing_pauses_replies_leave_and_nothing_counts_as_on_the_disk() {
     server.log_opened(100);
     server.feed(0, &[b"DEL", b"a"]);
     let (hold, gate, queue) = (server.hold(), server.gate(), server.log_queue());
-    let passes = || gate.passage(hold, || Instant::ZERO) == Passage::Open;
+    let passes = || gate.passage(hold, || Instant::ZERO) == GateDecision::Open;
     gate.kernel_reached(hold.logged);
     assert!(!passes());
     server.aof.rewrite.scheduled = true;
@@ -102,7 +102,7 @@ fn while_syncing_pauses_replies_leave_and_nothing_counts_as_on_the_disk() {
 }
 
 #[test]
-fn a_base_of_data_that_was_replaced_meanwhile_does_not_count() {
+fn rewrite_is_discarded_if_the_data_set_was_replaced() {
     let mut config = ServerConfig::default();
     config.aof.enabled = true;
     let mut server = Server::new(config, 7, at(1));
@@ -110,7 +110,7 @@ fn a_base_of_data_that_was_replaced_meanwhile_does_not_count() {
     server.aof.rewrite.scheduled = true;
     server.consider_rewrite(at(2));
     assert!(server.aof.rewrite.is_valid());
-    server.give_log_up(at(3));
+    server.invalidate_aof(at(3));
     server.base_written(at(4), Ok(()));
     let (items, _) = server.log_queue().take(Waker::noop());
     assert!(!items.contains(&Item::BaseReady), "{items:?}");
@@ -119,7 +119,7 @@ fn a_base_of_data_that_was_replaced_meanwhile_does_not_count() {
 
 /// Otherwise clients get no replies while the sentinels see a healthy master.
 #[test]
-fn a_disk_that_confirms_nothing_is_one_that_fails() {
+fn hung_disk_is_treated_as_failed() {
     for fsync in [Fsync::Always, Fsync::EverySecond] {
         let mut config = ServerConfig::default();
         config.aof.enabled = true;

@@ -117,8 +117,8 @@ fn waitaof(
     // Waits for the writes of all clients, which include this session's.
     let (position, offset) = (server.aof.position(), server.replication.stream.offset());
     let have = (server.local_count(position), server.replication.count_synced(offset));
-    let waits_not = session.multi.is_some() || server.propagation.in_exec;
-    if (have.0 >= local && have.1 >= replicas) || waits_not {
+    let cannot_block = session.multi.is_some() || server.propagation.in_exec;
+    if (have.0 >= local && have.1 >= replicas) || cannot_block {
         out.array(2);
         out.integer(have.0 as i64);
         out.integer(have.1 as i64);

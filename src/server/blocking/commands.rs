@@ -1,6 +1,6 @@
 //! Handlers for BLPOP and related commands. Each locates the timeout and keys among its arguments.
 
-use super::{Asked, Done, Kind};
+use super::{BlockingRequest, Done, Kind};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, BLOCKING, CommandSpec, DENYOOM, Flags, KEY_1_2, Keys, NO_KEYS, WRITE};
 use crate::server::{Server, ServerCommand};
@@ -10,7 +10,7 @@ use crate::stdx::time::Now;
 
 fn bpop(kind: Kind, s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
     let last = argv.len() - 1;
-    s.wait_or_reply(c, now, Asked { kind, argv, timeout: argv[last], keys: &argv[1..last] }, out)
+    s.wait_or_reply(c, now, BlockingRequest { kind, argv, timeout: argv[last], keys: &argv[1..last] }, out)
 }
 
 fn blpop(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
@@ -32,7 +32,7 @@ fn bzpopmax(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut
 /// BLMOVE and BRPOPLPUSH.
 fn bmove(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
     let timeout = argv[argv.len() - 1];
-    s.wait_or_reply(c, now, Asked { kind: Kind::Move, argv, timeout, keys: &argv[1..2] }, out)
+    s.wait_or_reply(c, now, BlockingRequest { kind: Kind::Move, argv, timeout, keys: &argv[1..2] }, out)
 }
 
 fn many(kind: Kind, s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
@@ -40,7 +40,7 @@ fn many(kind: Kind, s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], o
     let count = count.ok_or("ERR numkeys should be greater than 0")?;
     // If arguments are missing, the non-blocking command reports the error.
     let keys = argv.get(3..3usize.saturating_add(count)).unwrap_or(&[]);
-    s.wait_or_reply(c, now, Asked { kind, argv, timeout: argv[1], keys }, out)
+    s.wait_or_reply(c, now, BlockingRequest { kind, argv, timeout: argv[1], keys }, out)
 }
 
 fn blmpop(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {

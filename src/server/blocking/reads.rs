@@ -3,14 +3,14 @@
 
 use super::{Done, Kind, Server, Waiting};
 use crate::commands::CommandError;
-use crate::commands::stream_read::{self, Asked};
+use crate::commands::stream_read::{self, ReadRequest};
 use crate::resp::{Protocol, Writer};
 use crate::session::Session;
 use crate::stdx::time::{Duration, Now};
 use crate::store::{Entry, StreamId, Value};
 
 /// Handlers that replace the non-blocking data commands of the same names.
-pub const INSTEAD: &[(&str, crate::server::Handler)] = &[("xread", xread), ("xreadgroup", xreadgroup)];
+pub const OVERRIDES: &[(&str, crate::server::Handler)] = &[("xread", xread), ("xreadgroup", xreadgroup)];
 
 fn xread(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
     s.read_streams(c, now, false, argv, out)
@@ -29,7 +29,7 @@ impl Server {
         argv: &[&[u8]],
         out: &mut Writer<'_>,
     ) -> Done {
-        let asked = Asked::parse(argv, group)?;
+        let asked = ReadRequest::parse(argv, group)?;
         if self.attempt_read(now, session.db, group, argv, out)? {
             return Ok(());
         }
@@ -37,7 +37,7 @@ impl Server {
             out.null_array();
             return Ok(());
         };
-        let argv = stream_read::fixed_words(argv, |key| self.last_id(now, session.db, key));
+        let argv = stream_read::resolve_last_ids(argv, |key| self.last_id(now, session.db, key));
         let timeout = (block_ms > 0).then(|| Duration::from_millis(block_ms));
         let waiting = Waiting { kind: Kind::Read { group }, argv, keys: asked.keys, timeout };
         self.wait(session, now, waiting, out);
@@ -55,7 +55,7 @@ impl Server {
     }
 
     /// The error for a consumer whose group or stream was deleted while it was blocked.
-    pub(super) fn why_group_is_gone(&self, db: usize, key: &[u8]) -> &'static str {
+    pub(super) fn missing_group_error(&self, db: usize, key: &[u8]) -> &'static str {
         match self.keyspace.entry(db, key).map(Entry::value) {
             Some(Value::Stream(_)) => {
                 "NOGROUP the consumer group this client was blocked on no longer exists"

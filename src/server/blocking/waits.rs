@@ -62,10 +62,10 @@ impl Blocking {
 
     /// Number of keys whose deletion unblocks a client, that is, keys with a blocked XREADGROUP.
     pub fn keys_missed(&self) -> usize {
-        let hears = |waiter: &Waiter| {
+        let is_group_reader = |waiter: &Waiter| {
             self.waits.get(&waiter.id).is_some_and(|wait| wait.kind == Kind::Read { group: true })
         };
-        self.by_key.values().filter(|queue| queue.iter().any(hears)).count()
+        self.by_key.values().filter(|queue| queue.iter().any(is_group_reader)).count()
     }
 
     /// Each blocked client and its command.

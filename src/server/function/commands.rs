@@ -1,6 +1,6 @@
 //! FUNCTION, FCALL and FCALL_RO.
 
-use super::load::Patience;
+use super::load::LoadBudget;
 use super::{Functions, help, register};
 use crate::commands::CommandError;
 use crate::rdb;
@@ -16,22 +16,22 @@ use mlua::MultiValue;
 
 type Done = Result<(), CommandError>;
 
-fn error(why: String) -> CommandError {
-    CommandError::Text(format!("ERR {why}"))
+fn error(reason: String) -> CommandError {
+    CommandError::Text(format!("ERR {reason}"))
 }
 
 impl Server {
     /// Whether the command comes from the master or the AOF, and so was already admitted at its origin.
-    fn obeys(&self, session: &Session) -> bool {
+    fn is_replayed(&self, session: &Session) -> bool {
         self.loading || session.id == 0
     }
 
     /// Returns an error if libraries cannot be changed right now.
     fn refuse_library_change(&self, session: &Session, now: Now, grows: bool) -> Done {
-        if self.obeys(session) {
+        if self.is_replayed(session) {
             return Ok(());
         }
-        let refusal = self.refuses_by_disk().or_else(|| self.replication.refuse_write(now));
+        let refusal = self.disk_write_refusal().or_else(|| self.replication.refuse_write(now));
         match refusal {
             Some(refusal) => Err(refusal),
             None if grows && self.is_out_of_memory() => {
@@ -41,8 +41,8 @@ impl Server {
         }
     }
 
-    fn patience(&self, session: &Session) -> Patience {
-        if self.obeys(session) { Patience::unlimited() } else { Patience::limited(self.scripting.clock()) }
+    fn load_budget(&self, session: &Session) -> LoadBudget {
+        if self.is_replayed(session) { LoadBudget::unlimited() } else { LoadBudget::limited(self.scripting.clock()) }
     }
 
     /// Counts a library change and propagates it to replicas and the AOF.
@@ -63,10 +63,10 @@ impl Server {
             }
             replace = true;
         }
-        let patience = self.patience(session);
-        let mut said = Vec::new();
-        let result = self.functions.load(text, replace, patience, &mut said);
-        self.tell_said(said);
+        let budget = self.load_budget(session);
+        let mut log_lines = Vec::new();
+        let result = self.functions.load(text, replace, budget, &mut log_lines);
+        self.emit_library_logs(log_lines);
         let name = result.map_err(error)?;
         self.library_changed(session, argv);
         out.bulk(name.as_bytes());
@@ -86,19 +86,19 @@ impl Server {
             }
         };
         let payload = argv.get(2).copied().unwrap_or_default();
-        let texts = rdb::restore_functions(payload).map_err(|why| error(why.to_owned()))?;
-        let mut said = Vec::new();
-        let patience = || match self.loading || session.id == 0 {
-            true => Patience::unlimited(),
-            false => Patience::limited(self.scripting.clock()),
+        let texts = rdb::restore_functions(payload).map_err(|reason| error(reason.to_owned()))?;
+        let mut log_lines = Vec::new();
+        let budget = || match self.loading || session.id == 0 {
+            true => LoadBudget::unlimited(),
+            false => LoadBudget::limited(self.scripting.clock()),
         };
         let result = {
             let mut functions = std::mem::take(&mut self.functions);
-            let result = functions.join(&texts, replace, flush, patience, &mut said);
+            let result = functions.join(&texts, replace, flush, budget, &mut log_lines);
             self.functions = functions;
             result
         };
-        self.tell_said(said);
+        self.emit_library_logs(log_lines);
         result.map_err(error)?;
         self.library_changed(session, argv);
         out.ok();
@@ -141,20 +141,20 @@ impl Server {
         })();
         let call = match call {
             Ok(call) => call,
-            Err(why) => {
+            Err(reason) => {
                 self.functions.machine = Some(machine);
-                return Err(error(why.to_string()));
+                return Err(error(reason.to_string()));
             }
         };
-        self.functions.request = argv.iter().map(|&word| word.into()).collect();
+        self.functions.request = argv.iter().map(|&arg| arg.into()).collect();
         self.run_script(session, now, machine, call, out)
     }
 }
 
 fn function(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
-    let word = argv[1].to_ascii_lowercase();
+    let arg = argv[1].to_ascii_lowercase();
     let arity = |least: usize, most: usize| {
-        let name = String::from_utf8_lossy(&word).into_owned();
+        let name = String::from_utf8_lossy(&arg).into_owned();
         match argv.len() {
             count if (least..=most).contains(&count) => Ok(()),
             _ => Err(CommandError::Arity(format!("function|{name}"))),
@@ -162,12 +162,12 @@ fn function(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut
     };
     // Redis's error for an unexpected extra argument.
     let surplus = || {
-        let word = String::from_utf8_lossy(argv[1]);
+        let arg = String::from_utf8_lossy(argv[1]);
         CommandError::Text(format!(
-            "ERR unknown subcommand or wrong number of arguments for '{word}'. Try FUNCTION HELP."
+            "ERR unknown subcommand or wrong number of arguments for '{arg}'. Try FUNCTION HELP."
         ))
     };
-    match word.as_slice() {
+    match arg.as_slice() {
         b"load" => {
             arity(3, usize::MAX)?;
             s.refuse_library_change(c, now, true)?;

@@ -12,16 +12,16 @@ type Done = Result<(), CommandError>;
 impl Server {
     pub(super) fn list_functions(&self, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
         let (mut pattern, mut with_code) = (None, false);
-        let mut words = argv.iter().skip(2);
-        while let Some(word) = words.next() {
-            if !with_code && word.eq_ignore_ascii_case(b"withcode") {
+        let mut args = argv.iter().skip(2);
+        while let Some(arg) = args.next() {
+            if !with_code && arg.eq_ignore_ascii_case(b"withcode") {
                 with_code = true;
-            } else if pattern.is_none() && word.eq_ignore_ascii_case(b"libraryname") {
-                let given = words.next().ok_or("ERR library name argument was not given")?;
+            } else if pattern.is_none() && arg.eq_ignore_ascii_case(b"libraryname") {
+                let given = args.next().ok_or("ERR library name argument was not given")?;
                 pattern = Some(given.to_ascii_lowercase());
             } else {
-                let word = String::from_utf8_lossy(word);
-                return Err(CommandError::Text(format!("ERR Unknown argument {word}")));
+                let arg = String::from_utf8_lossy(arg);
+                return Err(CommandError::Text(format!("ERR Unknown argument {arg}")));
             }
         }
         let is_wanted = |library: &&Library| {
@@ -39,8 +39,8 @@ impl Server {
 
     /// FUNCTION STATS: the running function, and library and function counts.
     pub(super) fn function_stats(&self, out: &mut Writer<'_>) -> Done {
-        let standing = self.scripting.standing();
-        if let Some((Kind::Eval, ..)) = standing {
+        let running = self.scripting.standing();
+        if let Some((Kind::Eval, ..)) = running {
             return Err(
                 "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."
                     .into(),
@@ -48,7 +48,7 @@ impl Server {
         }
         out.map(2);
         out.bulk(b"running_script");
-        match standing {
+        match running {
             None => out.null(),
             Some((_, name, took)) => {
                 out.map(3);
@@ -56,8 +56,8 @@ impl Server {
                 out.bulk(name.as_bytes());
                 out.bulk(b"command");
                 out.array(self.functions.request.len());
-                for word in &self.functions.request {
-                    out.bulk(word);
+                for arg in &self.functions.request {
+                    out.bulk(arg);
                 }
                 out.bulk(b"duration_ms");
                 out.integer(took.as_millis() as i64);

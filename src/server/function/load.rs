@@ -2,9 +2,9 @@
 //! loaded libraries atomically.
 
 use super::library::Library;
-use super::register::{self, Collector, Names};
+use super::register::{self, Collector, LibraryEnv};
 use super::{Functions, metadata};
-use crate::server::script::link::{Answer, Ask};
+use crate::server::script::link::{ScriptResponse, ScriptRequest};
 use crate::server::script::machine::{Outcome, Step};
 use crate::server::script::{Machine, build};
 use crate::stdx::time::{Duration, Instant};
@@ -14,37 +14,37 @@ use mlua::MultiValue;
 const LOAD_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// Time limit for loading a library.
-pub struct Patience {
+pub struct LoadBudget {
     clock: Option<fn() -> Instant>,
     end: Option<Instant>,
-    breaths_left: u32,
+    yields_left: u32,
 }
 
-impl Patience {
+impl LoadBudget {
     /// Without a clock, each instruction-hook yield counts as 1 ms.
     pub fn limited(clock: Option<fn() -> Instant>) -> Self {
         let end = clock.map(|clock| clock() + LOAD_TIME_MAX);
-        Patience { clock, end, breaths_left: LOAD_TIME_MAX.as_millis() as u32 }
+        LoadBudget { clock, end, yields_left: LOAD_TIME_MAX.as_millis() as u32 }
     }
 
     /// No time limit, for libraries from a master, an RDB file or the AOF.
     pub fn unlimited() -> Self {
-        Patience { clock: None, end: None, breaths_left: u32::MAX }
+        LoadBudget { clock: None, end: None, yields_left: u32::MAX }
     }
 
-    fn is_over(&mut self) -> bool {
+    fn is_exhausted(&mut self) -> bool {
         match (self.clock, self.end) {
             (Some(clock), Some(end)) => clock() > end,
             _ => {
-                self.breaths_left = self.breaths_left.saturating_sub(1);
-                self.breaths_left == 0
+                self.yields_left = self.yields_left.saturating_sub(1);
+                self.yields_left == 0
             }
         }
     }
 }
 
 /// Level and text of the lines that a library logged while loading.
-pub type Said = Vec<(u8, Vec<u8>)>;
+pub type LogLines = Vec<(u8, Vec<u8>)>;
 
 impl Functions {
     /// Returns the Lua machine, creating it if needed. If a running function holds the machine when libraries
@@ -59,7 +59,7 @@ impl Functions {
                 .map_err(|error| format!("cannot allocate the stack for functions: {error}"))?;
             self.machine = Some(Box::new(machine));
             for (name, library) in std::mem::take(&mut self.libraries) {
-                let moved = self.read(&library.text, Patience::unlimited(), &mut Vec::new())?;
+                let moved = self.evaluate(&library.text, LoadBudget::unlimited(), &mut Vec::new())?;
                 self.libraries.insert(name, moved);
             }
         }
@@ -71,17 +71,17 @@ impl Functions {
         &mut self,
         text: &[u8],
         replace: bool,
-        patience: Patience,
-        said: &mut Said,
+        budget: LoadBudget,
+        log_lines: &mut LogLines,
     ) -> Result<String, String> {
         let (name, _) = metadata::parse(text)?;
         if self.libraries.contains_key(&name) && !replace {
             return Err(format!("Library '{name}' already exists"));
         }
-        let library = self.read(text, patience, said)?;
-        if let Err(why) = self.fits(&library, &name) {
+        let library = self.evaluate(text, budget, log_lines)?;
+        if let Err(reason) = self.check_conflicts(&library, &name) {
             self.drop_callbacks(&library);
-            return Err(why);
+            return Err(reason);
         }
         if let Some(old) = self.libraries.insert(name.clone(), library) {
             self.drop_callbacks(&old);
@@ -95,20 +95,20 @@ impl Functions {
         texts: &[Vec<u8>],
         replace: bool,
         flush: bool,
-        patience: impl Fn() -> Patience,
-        said: &mut Said,
+        budget: impl Fn() -> LoadBudget,
+        log_lines: &mut LogLines,
     ) -> Result<(), String> {
         let mut others = Functions::default();
         // Load them on the same machine, because their callbacks are kept on success.
         std::mem::swap(&mut others.machine, &mut self.machine);
-        let loaded = texts.iter().try_for_each(|text| others.load(text, false, patience(), said).map(drop));
+        let loaded = texts.iter().try_for_each(|text| others.load(text, false, budget(), log_lines).map(drop));
         std::mem::swap(&mut others.machine, &mut self.machine);
-        let fits = loaded.and_then(|()| if flush { Ok(()) } else { self.all_fit(&others, replace) });
-        if let Err(why) = fits {
+        let fits = loaded.and_then(|()| if flush { Ok(()) } else { self.check_all_conflicts(&others, replace) });
+        if let Err(reason) = fits {
             for library in others.libraries.values() {
                 self.drop_callbacks(library);
             }
-            return Err(why);
+            return Err(reason);
         }
         if flush {
             for library in std::mem::take(&mut self.libraries).values() {
@@ -123,7 +123,7 @@ impl Functions {
         Ok(())
     }
 
-    fn all_fit(&self, others: &Functions, replace: bool) -> Result<(), String> {
+    fn check_all_conflicts(&self, others: &Functions, replace: bool) -> Result<(), String> {
         if !replace
             && let Some(name) = others.libraries.keys().find(|name| self.libraries.contains_key(*name))
         {
@@ -140,7 +140,7 @@ impl Functions {
     }
 
     /// Fails if a function of `library` already exists in a library other than `replaced`.
-    fn fits(&self, library: &Library, replaced: &str) -> Result<(), String> {
+    fn check_conflicts(&self, library: &Library, replaced: &str) -> Result<(), String> {
         let others = || self.libraries.values().filter(|other| other.name != replaced);
         match library.functions.iter().find(|function| others().any(|other| other.has(&function.name))) {
             Some(function) => Err(format!("Function {} already exists", function.name)),
@@ -164,42 +164,42 @@ impl Functions {
     }
 
     /// Runs a library's source. Its callbacks are stored in the machine, but the library is not added yet.
-    fn read(&mut self, text: &[u8], mut patience: Patience, said: &mut Said) -> Result<Library, String> {
+    fn evaluate(&mut self, text: &[u8], mut budget: LoadBudget, log_lines: &mut LogLines) -> Result<Library, String> {
         let (name, code) = metadata::parse(text)?;
         let machine = self.machine()?;
         let program = machine
             .compile("@user_function", code)
-            .map_err(|why| format!("Error compiling function: {why}"))?;
+            .map_err(|reason| format!("Error compiling function: {reason}"))?;
         let failed = |error: mlua::Error| format!("Error registering functions: ERR {error}");
         let lua = machine.world().lua.clone();
-        let names = Names::new(&lua).map_err(failed)?;
+        let names = LibraryEnv::new(&lua).map_err(failed)?;
         program.set_environment(names.table.clone()).map_err(failed)?;
         if let Some(mut collector) = lua.app_data_mut::<Collector>() {
             collector.is_open = true;
             collector.functions.clear();
         }
         let mut step = machine.start(program, MultiValue::new());
-        let mut given_up = false;
+        let mut timed_out = false;
         let outcome = loop {
             let asks = match step {
                 Ok(Step::Ends(outcome)) => break Ok(outcome),
                 Ok(Step::Asks(ask)) => ask,
-                Err(why) => break Err(why),
+                Err(reason) => break Err(reason),
             };
-            given_up |= matches!(asks, Ask::Breath) && patience.is_over();
-            step = Ok(machine.resume(if given_up { Answer::Die } else { Answer::Yes }));
+            timed_out |= matches!(asks, ScriptRequest::Breath) && budget.is_exhausted();
+            step = Ok(machine.resume(if timed_out { ScriptResponse::Die } else { ScriptResponse::Yes }));
         };
         let mut functions = Vec::new();
         if let Some(mut collector) = lua.app_data_mut::<Collector>() {
             collector.is_open = false;
             functions = std::mem::take(&mut collector.functions);
-            said.append(&mut collector.said);
+            log_lines.append(&mut collector.said);
         }
         let opened = names.open(&machine.world().globals).map_err(failed);
         let library = Library { name, text: text.to_vec(), functions };
         let problem = match outcome {
-            Err(why) => Some(why),
-            _ if given_up => Some("Error registering functions: ERR FUNCTION LOAD timeout".to_owned()),
+            Err(reason) => Some(reason),
+            _ if timed_out => Some("Error registering functions: ERR FUNCTION LOAD timeout".to_owned()),
             Ok(Outcome::Failed(failure)) => Some(format!("Error registering functions: {}", failure.text)),
             Ok(Outcome::Returned(_)) if library.functions.is_empty() => {
                 Some("No functions registered".to_owned())
@@ -208,9 +208,9 @@ impl Functions {
         };
         match problem {
             None => Ok(library),
-            Some(why) => {
+            Some(reason) => {
                 self.drop_callbacks(&library);
-                Err(why)
+                Err(reason)
             }
         }
     }

@@ -13,18 +13,18 @@ pub fn parse(text: &[u8]) -> Result<(String, &[u8]), String> {
     let end = memchr::memchr(b'\n', searched).ok_or("Invalid library metadata")?;
     let (line, code) = text.split_at(end);
     let line = std::str::from_utf8(line).map_err(|_| "Invalid library metadata")?;
-    let words = words(line).ok_or("Invalid library metadata")?;
-    let mut words = words.iter();
-    let engine = words.next().and_then(|word| word.strip_prefix("#!")).unwrap_or_default();
+    let tokens = tokenize(line).ok_or("Invalid library metadata")?;
+    let mut tokens = tokens.iter();
+    let engine = tokens.next().and_then(|token| token.strip_prefix("#!")).unwrap_or_default();
     let mut name = None;
-    for word in words {
-        match word.split_at_checked(5) {
+    for token in tokens {
+        match token.split_at_checked(5) {
             Some((mark, value)) if mark.eq_ignore_ascii_case("name=") => {
                 if name.replace(value).is_some() {
                     return Err("Invalid metadata value, name argument was given multiple times".into());
                 }
             }
-            _ => return Err(format!("Invalid metadata value given: {word}")),
+            _ => return Err(format!("Invalid metadata value given: {token}")),
         }
     }
     let name = name.ok_or("Library name was not given")?;
@@ -38,11 +38,11 @@ pub fn parse(text: &[u8]) -> Result<(String, &[u8]), String> {
 }
 
 /// Splits the line into tokens, with the quoting rules of a configuration file.
-fn words(line: &str) -> Option<Vec<String>> {
-    let mut words = Vec::new();
+fn tokenize(line: &str) -> Option<Vec<String>> {
+    let mut tokens = Vec::new();
     let mut rest = line.trim_start();
     while !rest.is_empty() {
-        let mut word = String::new();
+        let mut token = String::new();
         let mut characters = rest.char_indices();
         let mut quote = None;
         let mut end = rest.len();
@@ -62,17 +62,17 @@ fn words(line: &str) -> Option<Vec<String>> {
                     }
                     break;
                 }
-                (Some('"'), '\\') => word.push(characters.next()?.1),
-                (_, other) => word.push(other),
+                (Some('"'), '\\') => token.push(characters.next()?.1),
+                (_, other) => token.push(other),
             }
         }
         if quote.is_some() {
             return None;
         }
-        words.push(word);
+        tokens.push(token);
         rest = rest[end..].trim_start();
     }
-    (!words.is_empty()).then_some(words)
+    (!tokens.is_empty()).then_some(tokens)
 }
 
 #[cfg(test)]

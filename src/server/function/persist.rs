@@ -1,8 +1,8 @@
 //! Persistence and replication of libraries, which are stored as source text.
 
 use super::Functions;
-use super::load::Patience;
-use crate::rdb::ImageWriter;
+use super::load::LoadBudget;
+use crate::rdb::RdbWriter;
 use crate::server::{Level, Server};
 
 impl Functions {
@@ -14,7 +14,7 @@ impl Functions {
 
 impl Server {
     /// Writes the libraries ahead of the keys in an RDB snapshot.
-    pub(in crate::server) fn image_with_functions(&self, image: ImageWriter) -> ImageWriter {
+    pub(in crate::server) fn rdb_with_functions(&self, image: RdbWriter) -> RdbWriter {
         image.with_functions(self.functions.texts())
     }
 
@@ -23,16 +23,16 @@ impl Server {
     pub fn take_functions(&mut self, texts: &[Vec<u8>]) {
         self.functions = Functions::default();
         for text in texts {
-            let mut said = Vec::new();
-            let result = self.functions.load(text, false, Patience::unlimited(), &mut said);
-            self.tell_said(said);
-            if let Err(why) = result {
+            let mut log_lines = Vec::new();
+            let result = self.functions.load(text, false, LoadBudget::unlimited(), &mut log_lines);
+            self.emit_library_logs(log_lines);
+            if let Err(reason) = result {
                 self.functions.is_incomplete = true;
                 let first = text.split(|&byte| byte == b'\n').next().unwrap_or_default();
                 let first = String::from_utf8_lossy(&first[..first.len().min(100)]).into_owned();
                 self.log(
                     Level::Error,
-                    format!("skipped a function library ({first}): {why}; fix it and reload it with FUNCTION LOAD"),
+                    format!("skipped a function library ({first}): {reason}; fix it and reload it with FUNCTION LOAD"),
                 );
             }
         }
@@ -41,16 +41,16 @@ impl Server {
     /// Loads the libraries of a master's snapshot beside the current ones. A replica needs every one of them,
     /// because it acknowledges the offset of the snapshot.
     pub(in crate::server) fn load_all_functions(&mut self, texts: &[Vec<u8>]) -> Result<Functions, String> {
-        let (mut functions, mut said) = (Functions::default(), Vec::new());
+        let (mut functions, mut log_lines) = (Functions::default(), Vec::new());
         let result = texts
             .iter()
-            .try_for_each(|text| functions.load(text, false, Patience::unlimited(), &mut said).map(drop));
-        self.tell_said(said);
+            .try_for_each(|text| functions.load(text, false, LoadBudget::unlimited(), &mut log_lines).map(drop));
+        self.emit_library_logs(log_lines);
         result.map(|()| functions)
     }
 
-    pub(super) fn tell_said(&mut self, said: super::load::Said) {
-        for (level, message) in said {
+    pub(super) fn emit_library_logs(&mut self, log_lines: super::load::LogLines) {
+        for (level, message) in log_lines {
             let level = match level {
                 0 | 1 => Level::Debug,
                 2 => Level::Info,

@@ -39,13 +39,13 @@ pub fn forget(lua: &Lua, number: u64) {
 }
 
 /// The global environment of one library, restricted while the library loads.
-pub struct Names {
+pub struct LibraryEnv {
     /// The library's environment.
     pub table: Table,
     meta: Table,
 }
 
-impl Names {
+impl LibraryEnv {
     pub fn new(lua: &Lua) -> mlua::Result<Self> {
         let redis = lua.create_table()?;
         for (name, level) in [("LOG_DEBUG", 0), ("LOG_VERBOSE", 1), ("LOG_NOTICE", 2), ("LOG_WARNING", 3)] {
@@ -56,12 +56,12 @@ impl Names {
         redis.raw_set("REDIS_VERSION_NUM", number.fold(0, |sum, part| sum << 8 | part))?;
         redis.raw_set("register_function", function(lua, register)?)?;
         redis.raw_set("log", function(lua, log)?)?;
-        close(lua, &redis)?;
+        forbid_missing_names(lua, &redis)?;
         let visible = lua.create_table()?;
-        visible.raw_set("redis", face(lua, &redis)?.0)?;
-        close(lua, &visible)?;
-        let (table, meta) = face(lua, &visible)?;
-        Ok(Names { table, meta })
+        visible.raw_set("redis", readonly_proxy(lua, &redis)?.0)?;
+        forbid_missing_names(lua, &visible)?;
+        let (table, meta) = readonly_proxy(lua, &visible)?;
+        Ok(LibraryEnv { table, meta })
     }
 
     /// Resolves names in `globals` from now on.
@@ -71,7 +71,7 @@ impl Names {
 }
 
 /// Makes reading an undefined name an error.
-fn close(lua: &Lua, table: &Table) -> mlua::Result<()> {
+fn forbid_missing_names(lua: &Lua, table: &Table) -> mlua::Result<()> {
     let missing = function(lua, |_, arguments| -> Result<(), Failure> {
         let name = match arguments.string(2) {
             Ok(name) => name.to_string_lossy(),
@@ -86,16 +86,16 @@ fn close(lua: &Lua, table: &Table) -> mlua::Result<()> {
 }
 
 /// Returns a read-only proxy table for `real`, and the proxy's metatable.
-fn face(lua: &Lua, real: &Table) -> mlua::Result<(Table, Table)> {
+fn readonly_proxy(lua: &Lua, real: &Table) -> mlua::Result<(Table, Table)> {
     let refuse =
         function(lua, |_, _| -> Result<(), Failure> { message("Attempt to modify a readonly table") })?;
     let meta = lua.create_table()?;
     meta.raw_set("__index", real)?;
     meta.raw_set("__newindex", refuse)?;
     meta.raw_set("__metatable", false)?;
-    let face = lua.create_table()?;
-    face.set_metatable(Some(meta.clone()))?;
-    Ok((face, meta))
+    let proxy = lua.create_table()?;
+    proxy.set_metatable(Some(meta.clone()))?;
+    Ok((proxy, meta))
 }
 
 /// Raises an error table, as Redis's built-in functions do.
@@ -117,12 +117,12 @@ fn log(lua: &Lua, arguments: &Arguments<'_>) -> Result<(), Failure> {
     let Some(level) = u8::try_from(level).ok().filter(|level| *level <= 3) else {
         return fail(lua, "Invalid debug level.");
     };
-    let words = (2..=arguments.len()).filter_map(|position| arguments.string(position).ok());
-    let words: Vec<Vec<u8>> = words.map(|word| word.as_bytes().to_vec()).collect();
+    let parts = (2..=arguments.len()).filter_map(|position| arguments.string(position).ok());
+    let parts: Vec<Vec<u8>> = parts.map(|word| word.as_bytes().to_vec()).collect();
     if let Some(mut collector) = lua.app_data_mut::<Collector>()
         && collector.said.len() < LINES_MAX
     {
-        collector.said.push((level, words.join(&b' ')));
+        collector.said.push((level, parts.join(&b' ')));
     }
     Ok(())
 }
@@ -161,14 +161,14 @@ fn register(lua: &Lua, arguments: &Arguments<'_>) -> Result<(), Failure> {
     Ok(())
 }
 
-struct Given {
+struct Registration {
     name: Vec<u8>,
     description: Option<Vec<u8>>,
     flags: Flags,
     callback: mlua::Function,
 }
 
-fn positional(lua: &Lua, arguments: &Arguments<'_>) -> Result<Given, Failure> {
+fn positional(lua: &Lua, arguments: &Arguments<'_>) -> Result<Registration, Failure> {
     let Ok(name) = arguments.string(1) else {
         return fail(lua, "first argument to redis.register_function must be a string");
     };
@@ -176,10 +176,10 @@ fn positional(lua: &Lua, arguments: &Arguments<'_>) -> Result<Given, Failure> {
         return fail(lua, "second argument to redis.register_function must be a function");
     };
     let name = name.as_bytes().to_vec();
-    Ok(Given { name, description: None, flags: Flags::NONE, callback: callback.clone() })
+    Ok(Registration { name, description: None, flags: Flags::NONE, callback: callback.clone() })
 }
 
-fn named(lua: &Lua, arguments: &Arguments<'_>) -> Result<Given, Failure> {
+fn named(lua: &Lua, arguments: &Arguments<'_>) -> Result<Registration, Failure> {
     let Some(Value::Table(table)) = arguments.get(1) else {
         return fail(
             lua,
@@ -241,7 +241,7 @@ fn named(lua: &Lua, arguments: &Arguments<'_>) -> Result<Given, Failure> {
     let Some(callback) = callback else {
         return fail(lua, "redis.register_function must get a callback argument");
     };
-    Ok(Given { name, description, flags, callback })
+    Ok(Registration { name, description, flags, callback })
 }
 
 /// Converts a string or a number to a string.

@@ -9,12 +9,12 @@ use crate::commands::Effects;
 use crate::commands::effects::Note;
 use crate::config::server::notify::{Classes, GENERIC, KEYEVENT, KEYSPACE, MISSED, NEW};
 use crate::session::Class;
-pub use rules::{Event, Happened};
+pub use rules::{Event, ExecutedWrite};
 
 impl Server {
     /// Whether any feature needs to know which keys change.
     #[inline]
-    pub(in crate::server) fn is_noting(&self) -> bool {
+    pub(in crate::server) fn tracks_key_changes(&self) -> bool {
         self.config.notify_events != 0
             || !self.transactions.nothing_watched()
             || !self.blocking.is_empty()
@@ -23,24 +23,24 @@ impl Server {
 
     /// Publishes a keyspace event if its class is enabled.
     pub(in crate::server) fn notify(&self, class: Classes, event: &str, db: usize, key: &[u8]) {
-        let asked = self.config.notify_events;
-        if asked & class == 0 {
+        let enabled = self.config.notify_events;
+        if enabled & class == 0 {
             return;
         }
         let bytes_max = self.hub.settings.output_bytes_max(Class::PubSub);
-        if asked & KEYSPACE != 0 {
+        if enabled & KEYSPACE != 0 {
             let mut channel = format!("__keyspace@{db}__:").into_bytes();
             channel.extend_from_slice(key);
             self.hub.pubsub.publish(&channel, event.as_bytes(), bytes_max);
         }
-        if asked & KEYEVENT != 0 {
+        if enabled & KEYEVENT != 0 {
             let channel = format!("__keyevent@{db}__:{event}");
             self.hub.pubsub.publish(channel.as_bytes(), key, bytes_max);
         }
     }
 
     /// Reports the key changes made by the command `argv`.
-    pub(super) fn tell_changes(&mut self, db: usize, argv: &[&[u8]], effects: &Effects) {
+    pub(super) fn notify_changes(&mut self, db: usize, argv: &[&[u8]], effects: &Effects) {
         for note in &effects.notes {
             if let Note::Missed(db, key) = note {
                 self.notify(MISSED, "keymiss", *db, key);
@@ -57,17 +57,17 @@ impl Server {
         let mut events = Vec::new();
         let keyspace = &self.keyspace;
         let exists = |db: usize, key: &[u8]| keyspace.entry(db, key).is_some();
-        let happened = Happened { name: spec.name, db, argv, effects };
+        let happened = ExecutedWrite { name: spec.name, db, argv, effects };
         if !happened.events(&exists, &mut |event| events.push(event)) {
             // No rule for this command: mark all its keys as modified, without an event.
             for position in admin::keys::positions(&spec, argv) {
                 self.touch(db, argv[position]);
             }
         }
-        let mut news: Vec<(usize, &[u8])> = Vec::new();
+        let mut new_keys: Vec<(usize, &[u8])> = Vec::new();
         for note in &effects.notes {
             match note {
-                Note::New(db, key) => news.push((*db, key)),
+                Note::New(db, key) => new_keys.push((*db, key)),
                 Note::Deleted(db, key) => events.push(Event { class: GENERIC, name: "del", db: *db, key }),
                 _ => {}
             }
@@ -76,7 +76,7 @@ impl Server {
         let at_once = matches!(spec.name, "rename" | "renamenx" | "move");
         for event in events {
             let mut is_new = false;
-            news.retain(|&(db, key)| {
+            new_keys.retain(|&(db, key)| {
                 let is_due = at_once || (db, key) == (event.db, event.key);
                 if is_due {
                     is_new = true;

@@ -24,7 +24,7 @@ impl Event<'_> {
 }
 
 /// A command that changed something.
-pub struct Happened<'a> {
+pub struct ExecutedWrite<'a> {
     /// Lowercase name from the command table.
     pub name: &'static str,
     pub db: usize,
@@ -103,104 +103,104 @@ const XGROUP: &[(&str, &str)] = &[
     ("setid", "xgroup-setid"),
 ];
 
-fn is(word: &[u8], name: &str) -> bool {
-    word.eq_ignore_ascii_case(name.as_bytes())
+fn is(arg: &[u8], name: &str) -> bool {
+    arg.eq_ignore_ascii_case(name.as_bytes())
 }
 
-impl<'a> Happened<'a> {
+impl<'a> ExecutedWrite<'a> {
     /// Emits the command's events and returns whether it has a rule. Keys noted as created or deleted are
     /// reported by the caller.
-    pub fn events(&self, exists: &dyn Fn(usize, &[u8]) -> bool, tell: &mut dyn FnMut(Event<'a>)) -> bool {
+    pub fn events(&self, exists: &dyn Fn(usize, &[u8]) -> bool, emit: &mut dyn FnMut(Event<'a>)) -> bool {
         let (argv, db) = (self.argv, self.db);
         let Some(&first) = argv.get(1) else { return false };
-        let mut say = |class, name, key: &'a [u8]| tell(Event { class, name, db, key });
+        let mut emit_event = |class, name, key: &'a [u8]| emit(Event { class, name, db, key });
         if let Some((_, class, event)) = ONE_KEY.iter().find(|(name, ..)| *name == self.name) {
-            say(*class, event, first);
+            emit_event(*class, event, first);
             if !exists(db, first) {
-                say(GENERIC, "del", first);
+                emit_event(GENERIC, "del", first);
             }
             return true;
         }
         if let Some((_, at, class, event)) = RESULTS.iter().find(|(name, ..)| *name == self.name) {
             if exists(db, argv[*at]) {
-                say(*class, event, argv[*at]);
+                emit_event(*class, event, argv[*at]);
             }
             return true;
         }
         match self.name {
             "set" | "setex" | "psetex" => {
-                say(STRING, "set", first);
-                let timed = |word: &&[u8]| ["ex", "px", "exat", "pxat"].iter().any(|name| is(word, name));
+                emit_event(STRING, "set", first);
+                let timed = |arg: &&[u8]| ["ex", "px", "exat", "pxat"].iter().any(|name| is(arg, name));
                 if self.name != "set" || argv[3..].iter().any(timed) {
-                    say(GENERIC, "expire", first);
+                    emit_event(GENERIC, "expire", first);
                 }
             }
-            "mset" | "msetnx" => argv[1..].iter().step_by(2).for_each(|key| say(STRING, "set", key)),
-            "getdel" => say(GENERIC, "del", first),
+            "mset" | "msetnx" => argv[1..].iter().step_by(2).for_each(|key| emit_event(STRING, "set", key)),
+            "getdel" => emit_event(GENERIC, "del", first),
             "expire" | "pexpire" | "expireat" | "pexpireat" | "getex" => {
                 let event = match self.effects.propagate {
-                    Propagate::Rewritten(ref as_told) if is(&as_told[0][0], "del") => "del",
-                    Propagate::Rewritten(ref as_told) if is(&as_told[0][0], "persist") => "persist",
+                    Propagate::Rewritten(ref rewritten) if is(&rewritten[0][0], "del") => "del",
+                    Propagate::Rewritten(ref rewritten) if is(&rewritten[0][0], "persist") => "persist",
                     _ => "expire",
                 };
-                say(GENERIC, event, first);
+                emit_event(GENERIC, event, first);
             }
             // Each deleted key is already in the effect notes.
             "del" | "unlink" => {}
             // PFCOUNT updates the cached cardinality, for which Redis has no event.
-            "pfcount" => argv[1..].iter().for_each(|key| say(0, "", key)),
+            "pfcount" => argv[1..].iter().for_each(|key| emit_event(0, "", key)),
             "zadd" => {
                 let option =
-                    |word: &&&[u8]| ["nx", "xx", "gt", "lt", "ch", "incr"].iter().any(|name| is(word, name));
-                let adds_up = argv[2..].iter().take_while(option).any(|word| is(word, "incr"));
-                say(ZSET, if adds_up { "zincr" } else { "zadd" }, first);
+                    |arg: &&&[u8]| ["nx", "xx", "gt", "lt", "ch", "incr"].iter().any(|name| is(arg, name));
+                let increments = argv[2..].iter().take_while(option).any(|arg| is(arg, "incr"));
+                emit_event(ZSET, if increments { "zincr" } else { "zadd" }, first);
             }
             "xadd" => {
-                say(STREAM, "xadd", first);
+                emit_event(STREAM, "xadd", first);
                 if self.effects.notes.iter().any(|note| matches!(note, Note::Trimmed(_))) {
-                    say(STREAM, "xtrim", first);
+                    emit_event(STREAM, "xtrim", first);
                 }
             }
             "lmove" | "rpoplpush" if argv.len() > 2 => {
-                let side = |at: usize, default| argv.get(at).map_or(default, |word| is(word, "left"));
+                let side = |at: usize, default| argv.get(at).map_or(default, |arg| is(arg, "left"));
                 let (from_left, to_left) = (side(3, false), side(4, true));
-                say(LIST, if to_left { "lpush" } else { "rpush" }, argv[2]);
-                say(LIST, if from_left { "lpop" } else { "rpop" }, first);
+                emit_event(LIST, if to_left { "lpush" } else { "rpush" }, argv[2]);
+                emit_event(LIST, if from_left { "lpop" } else { "rpop" }, first);
                 if !exists(db, first) {
-                    say(GENERIC, "del", first);
+                    emit_event(GENERIC, "del", first);
                 }
             }
-            "lmpop" | "zmpop" => return self.taken_from_the_first(exists, tell),
+            "lmpop" | "zmpop" => return self.multi_pop_events(exists, emit),
             "smove" if argv.len() > 2 => {
-                say(SET, "srem", first);
+                emit_event(SET, "srem", first);
                 if !exists(db, first) {
-                    say(GENERIC, "del", first);
+                    emit_event(GENERIC, "del", first);
                 }
                 if self.effects.dirty > 1 {
-                    say(SET, "sadd", argv[2]);
+                    emit_event(SET, "sadd", argv[2]);
                 }
             }
             "rename" | "renamenx" if argv.len() > 2 => {
-                say(GENERIC, "rename_from", first);
-                say(GENERIC, "rename_to", argv[2]);
+                emit_event(GENERIC, "rename_from", first);
+                emit_event(GENERIC, "rename_to", argv[2]);
             }
-            "move" | "copy" => return self.other_database(tell),
+            "move" | "copy" => return self.move_or_copy_events(emit),
             "sort" | "georadius" | "georadiusbymember" => {
                 if let Some(target) = crate::server::admin::keys::stored(self.name, argv)
                     && exists(db, argv[target])
                 {
                     let (class, event) =
                         if self.name == "sort" { (LIST, "sortstore") } else { (ZSET, "georadiusstore") };
-                    say(class, event, argv[target]);
+                    emit_event(class, event, argv[target]);
                 }
             }
             "xgroup" if argv.len() > 2 => {
                 if let Some((_, event)) = XGROUP.iter().find(|(name, _)| is(first, name)) {
-                    say(STREAM, event, argv[2]);
+                    emit_event(STREAM, event, argv[2]);
                 }
             }
             // Changes to a group do not modify the key. Only the creation of a consumer emits an event.
-            "xreadgroup" | "xclaim" | "xautoclaim" => self.met(tell),
+            "xreadgroup" | "xclaim" | "xautoclaim" => self.new_consumer_events(emit),
             "xack" => {}
             _ => return false,
         }
@@ -208,41 +208,41 @@ impl<'a> Happened<'a> {
     }
 
     /// LMPOP and ZMPOP: the propagated command names the key that was popped.
-    fn taken_from_the_first(
+    fn multi_pop_events(
         &self,
         exists: &dyn Fn(usize, &[u8]) -> bool,
-        tell: &mut dyn FnMut(Event<'a>),
+        emit: &mut dyn FnMut(Event<'a>),
     ) -> bool {
-        let Propagate::Rewritten(as_told) = &self.effects.propagate else { return false };
-        let Some([command, key, ..]) = as_told.first().map(Vec::as_slice) else { return false };
+        let Propagate::Rewritten(rewritten) = &self.effects.propagate else { return false };
+        let Some([command, key, ..]) = rewritten.first().map(Vec::as_slice) else { return false };
         let rule = ONE_KEY.iter().find(|(name, ..)| is(command, name));
         let Some((_, class, event)) = rule else { return false };
-        tell(Event { class: *class, name: event, db: self.db, key });
+        emit(Event { class: *class, name: event, db: self.db, key });
         if !exists(self.db, key) {
-            tell(Event { class: GENERIC, name: "del", db: self.db, key });
+            emit(Event { class: GENERIC, name: "del", db: self.db, key });
         }
         true
     }
 
-    fn other_database(&self, tell: &mut dyn FnMut(Event<'a>)) -> bool {
+    fn move_or_copy_events(&self, emit: &mut dyn FnMut(Event<'a>)) -> bool {
         let [_, key, target, ..] = *self.argv else { return false };
-        let number = |word: &[u8]| parse_i64(word).and_then(|db| usize::try_from(db).ok());
+        let number = |arg: &[u8]| parse_i64(arg).and_then(|db| usize::try_from(db).ok());
         if self.name == "move" {
             let Some(db) = number(target) else { return false };
-            tell(Event { class: GENERIC, name: "move_from", db: self.db, key });
-            tell(Event { class: GENERIC, name: "move_to", db, key });
+            emit(Event { class: GENERIC, name: "move_from", db: self.db, key });
+            emit(Event { class: GENERIC, name: "move_to", db, key });
         } else {
-            let named = self.argv[3..].iter().position(|word| is(word, "db"));
-            let db = named.and_then(|at| self.argv.get(at + 4)).and_then(|word| number(word));
-            tell(Event { class: GENERIC, name: "copy_to", db: db.unwrap_or(self.db), key: target });
+            let named = self.argv[3..].iter().position(|arg| is(arg, "db"));
+            let db = named.and_then(|at| self.argv.get(at + 4)).and_then(|arg| number(arg));
+            emit(Event { class: GENERIC, name: "copy_to", db: db.unwrap_or(self.db), key: target });
         }
         true
     }
 
-    fn met(&self, tell: &mut dyn FnMut(Event<'a>)) {
+    fn new_consumer_events(&self, emit: &mut dyn FnMut(Event<'a>)) {
         for note in &self.effects.notes {
             if let Note::Met(key) = note {
-                tell(Event { class: STREAM, name: "xgroup-createconsumer", db: self.db, key });
+                emit(Event { class: STREAM, name: "xgroup-createconsumer", db: self.db, key });
             }
         }
     }

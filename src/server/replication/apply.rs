@@ -111,18 +111,18 @@ impl Server {
                 }
                 // Validate the whole transaction first, because a reconnect resumes at its start.
                 for index in progress.done..end {
-                    self.recognise(&batch.argv(index, buffer))?;
+                    self.resolve_replicated_command(&batch.argv(index, buffer))?;
                 }
             }
             let (checkpoint, writes, db) = (self.aof.checkpoint(), self.propagation.writes, session.db);
             for index in progress.done..end {
-                self.look_ahead_in(session.db, batch, index, buffer);
+                self.prefetch_batch(session.db, batch, index, buffer);
                 let argv = batch.argv(index, buffer);
                 match self.apply_one(now, session, &argv, &mut scratch, progress) {
                     Ok(None) => {}
                     Ok(Some(command)) => {
                         let done_at = clock();
-                        self.note_call(now, session, command, done_at.since(lap), &argv);
+                        self.record_call(now, session, command, done_at.since(lap), &argv);
                         lap = done_at;
                     }
                     Err(fault) => {
@@ -141,7 +141,7 @@ impl Server {
 
     /// Looks up the command and checks that it is allowed in a replication stream. Returns `None` for control
     /// commands (PING, REPLCONF, MULTI, EXEC).
-    fn recognise(&self, argv: &Argv<'_>) -> Result<Option<CommandId>, LinkFault> {
+    fn resolve_replicated_command(&self, argv: &Argv<'_>) -> Result<Option<CommandId>, LinkFault> {
         let Some(&name) = argv.first() else { return Ok(None) };
         let is = |word: &[u8]| name.eq_ignore_ascii_case(word);
         // MULTI or EXEC with an option fails the arity check below: ignoring the option could change the result.
@@ -183,7 +183,7 @@ impl Server {
         progress: &mut Progress,
     ) -> Result<Option<CommandId>, LinkFault> {
         let Some(&name) = argv.first() else { return Ok(None) };
-        let Some(id) = self.recognise(argv)? else {
+        let Some(id) = self.resolve_replicated_command(argv)? else {
             // Keep the transaction atomic in the AOF as well.
             if name.eq_ignore_ascii_case(b"multi") {
                 self.begin_exec();
@@ -258,7 +258,7 @@ mod tests {
 
     /// Otherwise the first half of the transaction would be applied again on every reconnect.
     #[test]
-    fn a_transaction_with_an_unknown_command_is_not_begun() {
+    fn transaction_with_unknown_command_is_not_started() {
         let now = Now::at_millis(1_000_000);
         let mut server = Server::new(ServerConfig::default(), 1, now);
         server.become_replica(now, Address::new("127.0.0.1", 1), false);
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_database_that_is_not_here_ends_the_link_before_anything_is_done() {
+    fn missing_database_ends_the_link_before_any_write() {
         let now = Now::at_millis(1_000_000);
         let mut server = Server::new(ServerConfig { databases: 20, ..ServerConfig::default() }, 1, now);
         server.become_replica(now, Address::new("127.0.0.1", 1), false);
@@ -291,15 +291,15 @@ mod tests {
     }
 
     #[test]
-    fn a_command_of_a_million_words_is_taken_in_pieces_and_looked_at_once() {
+    fn command_with_a_million_args_is_parsed_incrementally() {
         // SPOP on a large set is propagated as an SREM like this.
-        const WORDS: usize = 1_100_000;
+        const ARG_COUNT: usize = 1_100_000;
         let now = Now::at_millis(1_000_000);
         let mut server = Server::new(ServerConfig::default(), 1, now);
         server.become_replica(now, Address::new("127.0.0.1", 1), false);
         let generation = server.replication.generation;
-        let mut stream = format!("*{}\r\n$4\r\nSREM\r\n$1\r\na\r\n", WORDS + 2).into_bytes();
-        stream.extend(b"$1\r\nx\r\n".repeat(WORDS));
+        let mut stream = format!("*{}\r\n$4\r\nSREM\r\n$1\r\na\r\n", ARG_COUNT + 2).into_bytes();
+        stream.extend(b"$1\r\nx\r\n".repeat(ARG_COUNT));
         stream.extend(b"*3\r\n$3\r\nSET\r\n$1\r\nb\r\n$1\r\n1\r\n");
         let mut buffer = Vec::new();
         for piece in stream.chunks(64 * 1024) {

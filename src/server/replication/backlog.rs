@@ -39,16 +39,16 @@ impl Backlog {
             self.blocks.push_back(last);
             self.len += fits.len();
             rest = more;
-            self.forget_oldest();
+            self.evict_oldest();
         }
     }
 
     pub fn resize(&mut self, bytes_max: usize) {
         self.bytes_max = bytes_max.max(1);
-        self.forget_oldest();
+        self.evict_oldest();
     }
 
-    fn forget_oldest(&mut self) {
+    fn evict_oldest(&mut self) {
         let over = self.len.saturating_sub(self.bytes_max);
         self.len -= over;
         self.passed += over;
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn serves_what_it_still_holds_and_refuses_the_rest() {
+    fn serves_only_offsets_in_range() {
         let mut backlog = Backlog::new(8, 100);
         assert_eq!(backlog.since(100), Some(vec![]));
         assert_eq!(backlog.since(99), None);
@@ -113,7 +113,7 @@ mod tests {
 
     /// A single growing buffer used up to 262 MB for a 105 MB backlog.
     #[test]
-    fn it_takes_no_more_room_than_its_size_and_holds_what_a_plain_tail_would() {
+    fn memory_is_bounded_and_content_matches_stream_tail() {
         let size = 5 * BLOCK_BYTES / 2;
         let mut backlog = Backlog::new(size, 0);
         let mut all = Vec::new();

@@ -9,7 +9,7 @@ use crate::resp::Writer;
 use crate::resp::spec::{
     ADMIN, Arity, BLOCKING, CommandSpec, FAST, Flags, LOADING, NO_KEYS, NO_MULTI, STALE,
 };
-use crate::server::supervised::{GroupIdentity, Told};
+use crate::server::supervised::{GroupIdentity, AssignedRole};
 use crate::server::{Action, Level, Server, ServerCommand};
 use crate::session::{Class, Session};
 use crate::stdx::number::parse_i64;
@@ -149,14 +149,14 @@ fn replconf(
                 replica.reads_image_only = parse_i64(value).ok_or(CommandError::NotInteger)? == 1;
             }
             b"rdb-filter-only" => {
-                let words = split_words(value).ok_or("ERR Missing rdb-filter-only values")?;
-                if let Some(other) = words.iter().find(|word| !word.eq_ignore_ascii_case(b"functions")) {
+                let filters = split_words(value).ok_or("ERR Missing rdb-filter-only values")?;
+                if let Some(other) = filters.iter().find(|word| !word.eq_ignore_ascii_case(b"functions")) {
                     let other = text(other);
                     return Err(CommandError::Text(format!(
                         "ERR Unsupported rdb-filter-only option: {other}"
                     )));
                 }
-                let functions = !words.is_empty();
+                let functions = !filters.is_empty();
                 replica.without_keys =
                     Some(if functions { WithoutKeys::Functions } else { WithoutKeys::Nothing });
             }
@@ -250,7 +250,7 @@ fn role(server: &mut Server, _: &mut Session, _: Now, _: &[&[u8]], out: &mut Wri
     Ok(())
 }
 
-const STANDS_STILL: &str = "NOMASTERLINK Can't SYNC while not connected with my master";
+const NO_MASTER_LINK: &str = "NOMASTERLINK Can't SYNC while not connected with my master";
 
 impl Server {
     /// Replies to clients whose WAIT is satisfied or has timed out.
@@ -271,7 +271,7 @@ impl Server {
     /// resync; other requests are refused.
     pub(in crate::server) fn is_fenced_with_data(&self) -> bool {
         let replication = &self.replication;
-        let fenced = replication.supervision.told == Some(Told::Still);
+        let fenced = replication.supervision.told == Some(AssignedRole::Still);
         fenced && replication.synced && replication.stream.is_active()
     }
 
@@ -281,13 +281,13 @@ impl Server {
         if let Some(replica) = self.replication.replicas.get_mut(session.id) {
             replica.check_group(own_group.as_ref())?;
         }
-        let still = self.is_fenced_with_data();
+        let is_fenced = self.is_fenced_with_data();
         let is_supplying = self.replication.supervision.is_supplying();
         match &self.replication.role {
             Role::Master => {}
             Role::Replica(upstream) if upstream.is_up() => {}
-            _ if still => {}
-            _ => return Err(STANDS_STILL.into()),
+            _ if is_fenced => {}
+            _ => return Err(NO_MASTER_LINK.into()),
         }
         let came_from = peer_address(session);
         let own_epoch = self.replication.supervision.epoch;
@@ -312,10 +312,10 @@ impl Server {
         let sent = replica.epoch.is_some_and(|epoch| epoch > 0);
         let is_supplied = is_supplying && replica.epoch.is_none_or(|epoch| epoch == own_epoch);
         if !is_supplied && demoted && sent && resume == Resume::Full {
-            return Err(STANDS_STILL.into());
+            return Err(NO_MASTER_LINK.into());
         }
-        if !is_supplied && still && (replica.epoch != Some(own_epoch) || resume == Resume::Full) {
-            return Err(STANDS_STILL.into());
+        if !is_supplied && is_fenced && (replica.epoch != Some(own_epoch) || resume == Resume::Full) {
+            return Err(NO_MASTER_LINK.into());
         }
         session.class = Class::Replica;
         replica.heard_at = now.mono;
@@ -324,7 +324,7 @@ impl Server {
         let address = replica.address.clone();
         if let Some(holds) = without_keys {
             self.stats.sync_full += 1;
-            self.serve_image_without_keys(session.id, holds, now);
+            self.serve_keyless_snapshot(session.id, holds, now);
             return Ok(());
         }
         match resume {
@@ -347,7 +347,7 @@ impl Server {
                 // A first sync has no replication ID, so it is not a failed partial resync.
                 self.stats.sync_partial_err += u64::from(wanted.is_some_and(|(replid, _)| replid != "?"));
                 self.log(Level::Info, format!("replica {address}: full resynchronization requested"));
-                self.pump_image(now);
+                self.advance_full_sync(now);
             }
         }
         self.blocking.stirred = true;

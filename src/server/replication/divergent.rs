@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_between_servers_are_no_writes() {
+    fn control_commands_are_not_counted_as_writes() {
         let mut stream = Vec::new();
         encode::command(&mut stream, &["PING"]);
         encode::command(&mut stream, &["REPLCONF", "GETACK", "*"]);

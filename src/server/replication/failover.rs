@@ -21,7 +21,7 @@ type Done = Result<(), CommandError>;
 /// Effectively unlimited: writes stay paused until the failover ends.
 const PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Interval of the catch-up check, which also runs on each acknowledgement.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The error that a master returns for `PSYNC ... FAILOVER`.
 const IS_MASTER: &str = "PSYNC FAILOVER can't be sent to a master";
 
@@ -35,7 +35,7 @@ struct Running {
     deadline: Option<Instant>,
     force: bool,
     /// The target was asked to take over. Until then, this server waits for it to catch up.
-    handing: bool,
+    is_promoting: bool,
 }
 
 impl Failover {
@@ -45,28 +45,28 @@ impl Failover {
 
     /// Whether the link's next PSYNC carries the FAILOVER option.
     pub fn is_handing(&self) -> bool {
-        self.0.as_ref().is_some_and(|running| running.handing)
+        self.0.as_ref().is_some_and(|running| running.is_promoting)
     }
 
     /// The state as shown in INFO.
     pub fn state(&self) -> &'static str {
         match &self.0 {
             None => "no-failover",
-            Some(running) if running.handing => "failover-in-progress",
+            Some(running) if running.is_promoting => "failover-in-progress",
             Some(_) => "waiting-for-sync",
         }
     }
 
     pub fn next_wakeup(&self, now: Instant) -> Option<Instant> {
-        let running = self.0.as_ref().filter(|running| !running.handing)?;
-        Some(running.deadline.map_or(now + LOOK, |deadline| deadline.min(now + LOOK)))
+        let running = self.0.as_ref().filter(|running| !running.is_promoting)?;
+        Some(running.deadline.map_or(now + POLL_INTERVAL, |deadline| deadline.min(now + POLL_INTERVAL)))
     }
 }
 
 impl Running {
-    fn parse(words: &[&[u8]], now: Instant) -> Result<Running, CommandError> {
+    fn parse(args: &[&[u8]], now: Instant) -> Result<Running, CommandError> {
         let (mut target, mut deadline, mut force) = (None, None, false);
-        let mut rest = words;
+        let mut rest = args;
         loop {
             rest = match rest {
                 [] => break,
@@ -91,7 +91,7 @@ impl Running {
                 _ => return Err(CommandError::Syntax),
             };
         }
-        Ok(Running { target, deadline, force, handing: false })
+        Ok(Running { target, deadline, force, is_promoting: false })
     }
 
     fn check(&self, replicas: &Replicas) -> Done {
@@ -169,7 +169,7 @@ impl Server {
 
     /// Checks whether a replica has caught up or the timeout has expired.
     pub(in crate::server) fn tick_failover(&mut self, now: Now) {
-        let Some(running) = self.replication.failover.0.as_mut().filter(|running| !running.handing) else {
+        let Some(running) = self.replication.failover.0.as_mut().filter(|running| !running.is_promoting) else {
             return;
         };
         let offset = self.replication.stream.offset();
@@ -186,7 +186,7 @@ impl Server {
             },
         };
         if let Some(running) = &mut self.replication.failover.0 {
-            running.handing = true;
+            running.is_promoting = true;
         }
         self.log(Level::Warning, format!("failover: asking {target} to take over at offset {offset}"));
         self.become_replica(now, target, false);
@@ -195,7 +195,7 @@ impl Server {
     fn abort_failover(&mut self, why: &str) {
         let Some(running) = self.replication.failover.0.take() else { return };
         self.log(Level::Warning, format!("failover aborted: {why}"));
-        if running.handing {
+        if running.is_promoting {
             self.become_master();
         }
         self.hub.end_pause(None);

@@ -5,7 +5,7 @@
 //! an older generation is told to stop.
 
 use super::apply_error::describe_snapshot;
-use super::handshake::{Membership, Terms};
+use super::handshake::{Membership, HandshakeParams};
 use super::upstream::{LinkFault, LinkPhase};
 use crate::model::{Address, Offset, ReplId};
 use crate::rdb::{Loaded, RdbError};
@@ -15,13 +15,13 @@ use crate::stdx::text::one_line;
 use crate::stdx::time::{Duration, Now};
 use crate::store::Keyspace;
 
-const TOLD_AGAIN: Duration = Duration::from_secs(10);
+const REPEAT_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// With a shorter limit, one TCP retransmission would end a healthy link.
 const STREAM_SILENCE_MIN: Duration = Duration::from_secs(1);
 
 impl Server {
     /// Load options, including the hash seed, for a snapshot that is decoded outside the engine.
-    pub fn link_seed(&mut self) -> crate::rdb::Ground {
+    pub fn link_seed(&mut self) -> crate::rdb::LoadOptions {
         self.hash_seed()
     }
 
@@ -50,7 +50,7 @@ impl Server {
     }
 
     /// Parameters for the link task's next attempt, or `None` if the task must stop.
-    pub fn link_terms(&mut self, generation: u64) -> Option<Terms> {
+    pub fn link_terms(&mut self, generation: u64) -> Option<HandshakeParams> {
         let config = &self.config;
         let announce_port = config.announced_port();
         let (user, password) = (config.masteruser.clone(), config.masterauth.clone());
@@ -61,7 +61,7 @@ impl Server {
         let position = (stream.is_active() && may_resume).then(|| (stream.replid().clone(), stream.offset()));
         let epoch = self.replication.supervision.epoch;
         let hands_over = self.replication.failover.is_handing();
-        let common = Terms {
+        let common = HandshakeParams {
             master: Address::new("", 0),
             source,
             user,
@@ -75,10 +75,10 @@ impl Server {
             hands_over,
             position,
         };
-        if self.replication.shows_itself(generation) {
+        if self.replication.is_presence_link(generation) {
             let presence_in = Some(self.replication.supervision.group.clone());
             let master = self.replication.presence.as_ref()?.at()?.clone();
-            return Some(Terms { master, presence_in, ..common });
+            return Some(HandshakeParams { master, presence_in, ..common });
         }
         let group = self.replication.supervision.group.clone();
         let upstream = self.replication.current(generation).ok()?;
@@ -86,15 +86,15 @@ impl Server {
         upstream.parser = Parser::default();
         // The master was demoted, and the sentinels that know this may not know this replica, so announce it
         // there.
-        let stranded = std::mem::take(&mut upstream.stranded) && !group.is_empty();
-        upstream.shows = stranded;
+        let stranded = std::mem::take(&mut upstream.should_announce) && !group.is_empty();
+        upstream.is_announcing = stranded;
         let (presence_in, is_brief) = (stranded.then_some(group), stranded);
         let (master, stock_master) = (upstream.master.clone(), upstream.stock);
-        Some(Terms { master, stock_master, presence_in, is_brief, ..common })
+        Some(HandshakeParams { master, stock_master, presence_in, is_brief, ..common })
     }
 
     pub fn link_phase(&mut self, now: Now, generation: u64, phase: LinkPhase) -> Result<(), LinkFault> {
-        if self.replication.shows_itself(generation) {
+        if self.replication.is_presence_link(generation) {
             return Ok(());
         }
         let upstream = self.replication.current(generation)?;
@@ -116,7 +116,7 @@ impl Server {
 
     /// Records that the link was lost or could not be established. It will be retried.
     pub fn link_down(&mut self, now: Now, generation: u64, why: &str) -> Result<(), LinkFault> {
-        if self.replication.shows_itself(generation) {
+        if self.replication.is_presence_link(generation) {
             if let Some(peer) = self.presence_peers(generation).first() {
                 self.presence_failed(generation, peer, why);
             }
@@ -134,16 +134,16 @@ impl Server {
         let upstream = self.replication.current(generation)?;
         upstream.phase = LinkPhase::Down;
         upstream.down_since.get_or_insert(now.mono);
-        if std::mem::take(&mut upstream.shows) || is_recorded {
+        if std::mem::take(&mut upstream.is_announcing) || is_recorded {
             return Ok(());
         }
-        upstream.stranded = why.contains("NOMASTERLINK");
+        upstream.should_announce = why.contains("NOMASTERLINK");
         let message = format!("link to master {}: {why}", upstream.master);
         // The link is retried every second, so repeats of the same error are rate-limited.
         let known =
-            upstream.told.as_ref().is_some_and(|(told, at)| told == why && now.mono.since(*at) < TOLD_AGAIN);
+            upstream.last_logged.as_ref().is_some_and(|(told, at)| told == why && now.mono.since(*at) < REPEAT_LOG_INTERVAL);
         if !known {
-            upstream.told = Some((why.to_owned(), now.mono));
+            upstream.last_logged = Some((why.to_owned(), now.mono));
         }
         self.log(if known { Level::Debug } else { Level::Warning }, message);
         Ok(())
@@ -254,12 +254,12 @@ impl Server {
         // The stream may continue in this database without a SELECT.
         upstream.select(self.keyspace.database(stream_db as u64)?);
         self.replication.replicas.close_where(|_| true);
-        self.abandon_image();
+        self.abort_full_sync();
         self.keyspace.replace_data(data);
         self.replication.stream.adopt(replid, offset);
         self.replication.synced = true;
         // The AOF on disk describes the old data set.
-        self.give_log_up(now);
+        self.invalidate_aof(now);
         self.touch_databases(&Vec::from_iter(0..self.keyspace.databases()));
         self.link_is_up(now, generation)?;
         self.log(Level::Info, format!("full resynchronization done: {} keys", self.keyspace.total_len()));
@@ -274,7 +274,7 @@ impl Server {
         let upstream = self.replication.current(generation)?;
         upstream.phase = LinkPhase::Up;
         upstream.down_since = None;
-        upstream.told = None;
+        upstream.last_logged = None;
         upstream.last_io = Some(now.mono);
         Ok(())
     }

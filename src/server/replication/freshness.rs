@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_acknowledgement_is_as_old_as_the_byte_and_not_as_its_arrival() {
+    fn ack_is_dated_by_production_time_not_arrival() {
         let mut freshness = Freshness::default();
         freshness.stamp(Instant::from_millis(100), 10);
         freshness.stamp(Instant::from_millis(200), 10);

@@ -3,10 +3,10 @@
 //!
 //! Ticks produce slices in bursts, unless idle periods are doing the work and defer the ticks.
 
-use super::image::{Image, MARK_BYTES};
+use super::image::{SyncSnapshot, MARK_BYTES};
 use super::replica::{Phase, Replica, WithoutKeys};
-use super::{IMAGE_PERIOD, Role, Settings};
-use crate::rdb::{ImageWriter, Manner};
+use super::{FULL_SYNC_PERIOD, Role, Settings};
+use crate::rdb::{RdbWriter, RdbWriteOptions};
 use crate::server::lull;
 use crate::server::{Level, Server};
 use crate::session::SessionId;
@@ -21,7 +21,7 @@ const TICK_SLICE: SliceSize = SliceSize::of_entries(512);
 const SLICES: usize = 8;
 /// The stream is buffered until the snapshot is sent. Ticks are deferred only if the snapshot grows at least
 /// this many times as fast as that buffer.
-const IMAGE_PER_STREAM_MIN: u64 = 10;
+const SNAPSHOT_PER_STREAM_MIN: u64 = 10;
 /// Ticks are also not deferred if the projected buffer exceeds the replica output limit divided by this,
 /// because a disconnected replica restarts its sync.
 const LIMIT_PER_STREAM_MIN: u64 = 2;
@@ -31,57 +31,57 @@ const STREAM_BYTES_IGNORED: u64 = 256 * 1024;
 impl Server {
     /// Produces a slice during an idle period and returns whether it did. Ticks are also deferred while
     /// replicas lag behind, since ticks would be no faster.
-    pub(in crate::server) fn feed_image_in_lull(&mut self, now: Now) -> bool {
+    pub(in crate::server) fn advance_full_sync_when_idle(&mut self, now: Now) -> bool {
         let Some(mut image) = self.replication.image.take() else { return false };
         let is_due = !self.is_urgent(&image)
-            && self.replication.image_pace.take_lull(now.mono)
-            && self.is_wanted_further(&image);
+            && self.replication.full_sync_pace.take_idle_slice(now.mono)
+            && self.needs_more_data(&image);
         if is_due {
-            self.walk_on(&mut image, lull::SLICE);
+            self.produce_snapshot_slice(&mut image, lull::SLICE);
         }
-        self.hand_out(image);
+        self.send_snapshot_chunks(image);
         is_due
     }
 
-    fn is_urgent(&self, image: &Image) -> bool {
+    fn is_urgent(&self, image: &SyncSnapshot) -> bool {
         let held_bytes = self.replication.stream.offset().saturating_sub(image.offset + STREAM_BYTES_IGNORED);
         let written = self.keyspace.snapshot_written().max(1) as u64;
         let final_bytes = held_bytes.saturating_mul(written.max(self.keyspace.total_len() as u64)) / written;
-        held_bytes > image.produced_bytes() / IMAGE_PER_STREAM_MIN
+        held_bytes > image.produced_bytes() / SNAPSHOT_PER_STREAM_MIN
             || final_bytes > self.replication.settings.limit.bytes_max() as u64 / LIMIT_PER_STREAM_MIN
     }
 
-    fn is_wanted_further(&self, image: &Image) -> bool {
+    fn needs_more_data(&self, image: &SyncSnapshot) -> bool {
         image.is_hungry(self.replication.replicas.is_whole_image_needed())
     }
 
     /// Starts, advances and finishes the full sync at the pace of its replicas.
-    pub(in crate::server) fn pump_image(&mut self, now: Now) {
+    pub(in crate::server) fn advance_full_sync(&mut self, now: Now) {
         if self.replication.image.is_none() && !self.replication.replicas.is_any_waiting() {
             return;
         }
-        if now.mono < self.replication.image_pace.next_tick {
+        if now.mono < self.replication.full_sync_pace.next_tick {
             return;
         }
-        self.replication.image_pace.next_tick = now.mono + IMAGE_PERIOD;
+        self.replication.full_sync_pace.next_tick = now.mono + FULL_SYNC_PERIOD;
         if self.admin.snapshot.is_ending() {
             // The server is shutting down and could not finish the sync.
             return;
         }
-        self.join_or_begin_image(now);
+        self.start_full_sync_if_due(now);
         let Some(mut image) = self.replication.image.take() else { return };
-        if self.is_wanted_further(&image) {
-            self.walk_on(&mut image, TICK_SLICE);
-            self.replication.image_slices += 1;
-            if !self.replication.image_slices.is_multiple_of(SLICES) {
-                self.replication.image_pace.next_tick = now.mono;
+        if self.needs_more_data(&image) {
+            self.produce_snapshot_slice(&mut image, TICK_SLICE);
+            self.replication.full_sync_slices += 1;
+            if !self.replication.full_sync_slices.is_multiple_of(SLICES) {
+                self.replication.full_sync_pace.next_tick = now.mono;
             }
         }
-        self.hand_out(image);
+        self.send_snapshot_chunks(image);
     }
 
     /// Sends each replica as much as it can accept, and keeps the snapshot while any replica needs it.
-    fn hand_out(&mut self, mut image: Image) {
+    fn send_snapshot_chunks(&mut self, mut image: SyncSnapshot) {
         let limit = self.replication.settings.limit;
         if image.is_beyond_whole() {
             self.replication.replicas.close_where(|replica| {
@@ -94,14 +94,14 @@ impl Server {
             self.replication.image = Some(image);
         } else if !image.is_complete() {
             self.replication.image = Some(image);
-            self.abandon_image();
+            self.abort_full_sync();
             self.log(Level::Warning, "full sync aborted: no replica is receiving it");
         } else {
             self.log(Level::Info, "full sync: snapshot sent");
         }
     }
 
-    fn join_or_begin_image(&mut self, now: Now) {
+    fn start_full_sync_if_due(&mut self, now: Now) {
         if !self.replication.replicas.is_any_waiting() {
             return;
         }
@@ -120,19 +120,19 @@ impl Server {
             None => {
                 let position = self.replication.position();
                 let writer =
-                    ImageWriter::new(self.sync_manner(), position.as_ref(), now.wall.as_millis() / 1000);
-                let writer = self.image_with_functions(writer);
+                    RdbWriter::new(self.sync_rdb_options(), position.as_ref(), now.wall.as_millis() / 1000);
+                let writer = self.rdb_with_functions(writer);
                 self.keyspace.begin_snapshot(Box::new(writer));
-                let mark = self.image_mark();
+                let mark = self.new_eof_mark();
                 let transit = self.replication.image_transit.clone();
                 let stream = &mut self.replication.stream;
                 if matches!(self.replication.role, Role::Master) {
                     stream.forget_selected();
                 }
                 let announce = format!("+FULLRESYNC {} {}\r\n", stream.replid(), stream.offset());
-                self.replication.image = Some(Image::new(stream.offset(), mark, transit));
+                self.replication.image = Some(SyncSnapshot::new(stream.offset(), mark, transit));
                 // Pause after the first slice, so that idle periods can take over.
-                self.replication.image_slices = SLICES - 1;
+                self.replication.full_sync_slices = SLICES - 1;
                 self.replication.replicas.join_image(&Bytes::from(announce), &limit);
                 self.log(
                     Level::Info,
@@ -144,25 +144,25 @@ impl Server {
 
     /// Strings are not compressed: compression would delay clients for most of the sync, and a network
     /// between servers is faster than the compressor.
-    fn sync_manner(&self) -> Manner {
-        Manner { compress: false, ..self.image_manner() }
+    fn sync_rdb_options(&self) -> RdbWriteOptions {
+        RdbWriteOptions { compress: false, ..self.rdb_write_options() }
     }
 
     /// A random EOF mark for the snapshot.
-    fn image_mark(&mut self) -> [u8; MARK_BYTES] {
+    fn new_eof_mark(&mut self) -> [u8; MARK_BYTES] {
         std::array::from_fn(|_| b"0123456789abcdef"[self.rng.usize(0..16)])
     }
 
     /// A snapshot without keys needs no keyspace scan, so it is sent immediately.
-    pub(super) fn serve_image_without_keys(&mut self, session: SessionId, holds: WithoutKeys, now: Now) {
+    pub(super) fn serve_keyless_snapshot(&mut self, session: SessionId, holds: WithoutKeys, now: Now) {
         let position = self.replication.position();
-        let writer = ImageWriter::new(self.sync_manner(), position.as_ref(), now.wall.as_millis() / 1000);
+        let writer = RdbWriter::new(self.sync_rdb_options(), position.as_ref(), now.wall.as_millis() / 1000);
         let mut writer = match holds {
-            WithoutKeys::Functions => self.image_with_functions(writer),
+            WithoutKeys::Functions => self.rdb_with_functions(writer),
             WithoutKeys::Nothing => writer,
         };
         let transit = self.replication.image_transit.clone();
-        let mut image = Image::new(self.replication.stream.offset(), self.image_mark(), transit);
+        let mut image = SyncSnapshot::new(self.replication.stream.offset(), self.new_eof_mark(), transit);
         image.push(writer.drain());
         image.push(writer.finish());
         image.finish();
@@ -178,16 +178,16 @@ impl Server {
         }
     }
 
-    fn walk_on(&mut self, image: &mut Image, size: SliceSize) {
+    fn produce_snapshot_slice(&mut self, image: &mut SyncSnapshot, size: SliceSize) {
         let done = self.keyspace.step_snapshot(size);
         let sink = self.keyspace.snapshot_sink().map(|sink| sink as &mut dyn Any);
-        if let Some(writer) = sink.and_then(|sink| sink.downcast_mut::<ImageWriter>()) {
+        if let Some(writer) = sink.and_then(|sink| sink.downcast_mut::<RdbWriter>()) {
             image.push(writer.drain());
         }
         if done {
             let sink: Option<Box<dyn Any>> =
                 self.keyspace.take_snapshot_sink().map(|sink: Box<dyn SnapshotSink>| sink as Box<dyn Any>);
-            if let Some(writer) = sink.and_then(|sink| sink.downcast::<ImageWriter>().ok()) {
+            if let Some(writer) = sink.and_then(|sink| sink.downcast::<RdbWriter>().ok()) {
                 image.push(writer.finish());
             }
             image.finish();
@@ -195,7 +195,7 @@ impl Server {
     }
 
     /// Aborts the running full sync, because its data set was replaced or its replicas are gone.
-    pub(in crate::server) fn abandon_image(&mut self) {
+    pub(in crate::server) fn abort_full_sync(&mut self) {
         if let Some(image) = self.replication.image.take()
             && !image.is_complete()
         {

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 /// Inputs of the handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Terms {
+pub struct HandshakeParams {
     pub master: Address,
     /// Source address of the link. `None` lets the OS choose.
     pub source: Option<IpAddr>,
@@ -91,13 +91,13 @@ enum Step {
 
 #[derive(Debug)]
 pub struct Handshake {
-    terms: Terms,
+    terms: HandshakeParams,
     membership: Option<Membership>,
     step: Step,
 }
 
 impl Handshake {
-    pub fn new(terms: Terms) -> Self {
+    pub fn new(terms: HandshakeParams) -> Self {
         Handshake { terms, membership: None, step: Step::Start }
     }
 
@@ -109,7 +109,7 @@ impl Handshake {
 
     pub fn start(&mut self) -> Outcome {
         self.step = Step::Ping;
-        words(&["PING"])
+        send_command(&["PING"])
     }
 
     /// Processes the master's reply to the last command, given without its line ending.
@@ -131,7 +131,7 @@ impl Handshake {
                 _ => self.auth(),
             },
             Step::Auth => match error {
-                Some(why) => Outcome::Failed(Fault::Auth(refusal(why))),
+                Some(why) => Outcome::Failed(Fault::Auth(describe_auth_error(why))),
                 None => self.port(),
             },
             // Older Redis versions lack some of these options, so errors are ignored.
@@ -139,7 +139,7 @@ impl Handshake {
             Step::Ip => self.capabilities(),
             Step::Capabilities => {
                 self.step = Step::Version;
-                words(&["REPLCONF", "version", env!("CARGO_PKG_VERSION")])
+                send_command(&["REPLCONF", "version", env!("CARGO_PKG_VERSION")])
             }
             Step::Version => self.group(),
             Step::Group => match self.other_group(&text) {
@@ -148,7 +148,7 @@ impl Handshake {
             },
             Step::Epoch if self.terms.presence_in.is_some() => {
                 self.step = Step::Presence;
-                words(&["REPLCONF", "vedette-awaits", self.terms.presence_in.as_deref().unwrap_or_default()])
+                send_command(&["REPLCONF", "vedette-awaits", self.terms.presence_in.as_deref().unwrap_or_default()])
             }
             Step::Presence => match error {
                 Some(why) => Outcome::Failed(Fault::Presence(why.to_owned())),
@@ -165,28 +165,28 @@ impl Handshake {
     fn auth(&mut self) -> Outcome {
         self.step = Step::Auth;
         match (&self.terms.user, &self.terms.password) {
-            (Some(user), Some(password)) => words(&["AUTH", user, password.expose()]),
-            (None, Some(password)) => words(&["AUTH", password.expose()]),
+            (Some(user), Some(password)) => send_command(&["AUTH", user, password.expose()]),
+            (None, Some(password)) => send_command(&["AUTH", password.expose()]),
             (_, None) => self.port(),
         }
     }
 
     fn port(&mut self) -> Outcome {
         self.step = Step::Port;
-        words(&["REPLCONF", "listening-port", &self.terms.announce_port.to_string()])
+        send_command(&["REPLCONF", "listening-port", &self.terms.announce_port.to_string()])
     }
 
     fn ip(&mut self) -> Outcome {
         self.step = Step::Ip;
         match &self.terms.announce_ip {
-            Some(ip) => words(&["REPLCONF", "ip-address", ip]),
+            Some(ip) => send_command(&["REPLCONF", "ip-address", ip]),
             None => self.capabilities(),
         }
     }
 
     fn capabilities(&mut self) -> Outcome {
         self.step = Step::Capabilities;
-        words(&["REPLCONF", "capa", "eof", "capa", "psync2"])
+        send_command(&["REPLCONF", "capa", "eof", "capa", "psync2"])
     }
 
     fn group(&mut self) -> Outcome {
@@ -196,7 +196,7 @@ impl Handshake {
         if let Some(id) = &group.id {
             command.extend(["vedette-group-id", id.as_str()]);
         }
-        words(&command)
+        send_command(&command)
     }
 
     /// Any other error means a stock server or an older version, which cannot be checked.
@@ -210,7 +210,7 @@ impl Handshake {
 
     fn epoch(&mut self) -> Outcome {
         self.step = Step::Epoch;
-        words(&["REPLCONF", "vedette-epoch", &self.terms.epoch.to_string()])
+        send_command(&["REPLCONF", "vedette-epoch", &self.terms.epoch.to_string()])
     }
 
     /// A supervised replica never syncs from a master of an older epoch (guarantee P4). Otherwise a master
@@ -223,17 +223,17 @@ impl Handshake {
         self.step = Step::Psync;
         match &self.terms.position {
             Some((replid, offset)) if self.terms.hands_over => {
-                words(&["PSYNC", replid.as_str(), &(offset + 1).to_string(), "FAILOVER"])
+                send_command(&["PSYNC", replid.as_str(), &(offset + 1).to_string(), "FAILOVER"])
             }
-            Some((replid, offset)) => words(&["PSYNC", replid.as_str(), &(offset + 1).to_string()]),
-            None => words(&["PSYNC", "?", "-1"]),
+            Some((replid, offset)) => send_command(&["PSYNC", replid.as_str(), &(offset + 1).to_string()]),
+            None => send_command(&["PSYNC", "?", "-1"]),
         }
     }
 }
 
 /// Describes an AUTH failure by its error code only. A server without AUTH echoes the arguments, including
 /// the password, and this text is logged.
-fn refusal(why: &str) -> String {
+fn describe_auth_error(why: &str) -> String {
     if why.starts_with("ERR AUTH <password> called without any password") {
         return "it has no password; remove masterauth here or set requirepass there".to_owned();
     }
@@ -264,16 +264,16 @@ fn psync_answer(text: &str) -> Outcome {
     }
 }
 
-fn words(words: &[&str]) -> Outcome {
-    Outcome::Send(words.iter().map(|word| word.as_bytes().to_vec()).collect())
+fn send_command(args: &[&str]) -> Outcome {
+    Outcome::Send(args.iter().map(|word| word.as_bytes().to_vec()).collect())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn terms(epoch: Epoch) -> Terms {
-        Terms {
+    fn terms(epoch: Epoch) -> HandshakeParams {
+        HandshakeParams {
             master: Address::new("127.0.0.1", 6379),
             source: None,
             user: None,
@@ -290,38 +290,38 @@ mod tests {
     }
 
     /// Runs a handshake against scripted replies. Returns the commands sent and the outcome.
-    fn run(terms: Terms, answers: &[&str]) -> (Vec<String>, Outcome) {
+    fn run(terms: HandshakeParams, answers: &[&str]) -> (Vec<String>, Outcome) {
         let mut handshake = Handshake::new(terms);
-        let mut said = Vec::new();
+        let mut sent = Vec::new();
         let mut outcome = handshake.start();
         let mut answers = answers.iter();
-        while let Outcome::Send(words) = &outcome {
-            said.push(String::from_utf8(words.join(&b' ')).unwrap());
+        while let Outcome::Send(args) = &outcome {
+            sent.push(String::from_utf8(args.join(&b' ')).unwrap());
             let Some(answer) = answers.next() else { break };
             outcome = handshake.answer(answer.as_bytes());
         }
-        (said, outcome)
+        (sent, outcome)
     }
 
     #[test]
-    fn a_refusal_never_repeats_the_password() {
+    fn auth_error_never_contains_the_password() {
         for answer in [
             "-WRONGPASS invalid username-password pair or user is disabled.",
             "-ERR unknown command 'AUTH', with args beginning with: 'secret'",
             "-secret",
         ] {
-            let (said, outcome) = run(terms(0), &["-NOAUTH Authentication required.", answer]);
-            assert_eq!(said[1], "AUTH secret");
+            let (sent, outcome) = run(terms(0), &["-NOAUTH Authentication required.", answer]);
+            assert_eq!(sent[1], "AUTH secret");
             let Outcome::Failed(fault) = outcome else { panic!("{outcome:?}") };
             assert!(!fault.to_string().contains("secret"), "{fault}");
         }
-        assert!(refusal("WRONGPASS x").contains("WRONGPASS"));
+        assert!(describe_auth_error("WRONGPASS x").contains("WRONGPASS"));
         assert!(!format!("{:?}", Handshake::new(terms(0))).contains("secret"));
     }
 
     #[test]
-    fn a_replica_introduces_itself_and_goes_on_where_it_stopped() {
-        let (said, outcome) = run(
+    fn handshake_ends_in_partial_resync() {
+        let (sent, outcome) = run(
             terms(0),
             &[
                 "-NOAUTH Authentication required.",
@@ -333,32 +333,32 @@ mod tests {
                 "+CONTINUE",
             ],
         );
-        assert_eq!(said[1], "AUTH secret");
-        assert_eq!(said[2], "REPLCONF listening-port 6380");
-        assert_eq!(said.last().unwrap(), "PSYNC abc 42");
+        assert_eq!(sent[1], "AUTH secret");
+        assert_eq!(sent[2], "REPLCONF listening-port 6380");
+        assert_eq!(sent.last().unwrap(), "PSYNC abc 42");
         assert_eq!(outcome, Outcome::Continue { replid: None });
     }
 
     #[test]
-    fn a_supervised_replica_takes_nothing_from_an_older_reign() {
+    fn supervised_replica_refuses_an_older_epoch() {
         let answers = |epoch| ["+PONG", "+OK", "+OK", "+OK", "+OK", epoch, "+FULLRESYNC abc 7"];
-        let (said, outcome) = run(terms(4), &answers(":3"));
+        let (sent, outcome) = run(terms(4), &answers(":3"));
         assert_eq!(outcome, Outcome::Failed(Fault::Epoch { shown: Some(3), own: 4 }));
-        assert!(!said.iter().any(|words| words.starts_with("PSYNC")));
+        assert!(!sent.iter().any(|args| args.starts_with("PSYNC")));
         let (_, outcome) = run(terms(4), &answers("-ERR Unrecognized REPLCONF option: vedette-epoch"));
         assert_eq!(outcome, Outcome::Failed(Fault::Epoch { shown: None, own: 4 }));
         let (_, outcome) = run(terms(4), &answers(":4"));
         assert_eq!(outcome, Outcome::Full { replid: ReplId::parse("abc").unwrap(), offset: 7 });
-        let stock = Terms { stock_master: true, ..terms(4) };
+        let stock = HandshakeParams { stock_master: true, ..terms(4) };
         let (_, outcome) = run(stock, &answers("-ERR Unrecognized"));
         assert!(matches!(outcome, Outcome::Full { .. }));
     }
 
     #[test]
-    fn one_that_waits_for_a_role_is_listed_and_takes_nothing() {
-        let waits = || Terms { presence_in: Some("orders".into()), ..terms(4) };
-        let (said, outcome) = run(waits(), &["+PONG", "+OK", "+OK", "+OK", "+OK", ":2", "+OK"]);
-        assert_eq!(said.last().unwrap(), "REPLCONF vedette-awaits orders");
+    fn server_awaiting_a_role_is_listed_without_syncing() {
+        let waits = || HandshakeParams { presence_in: Some("orders".into()), ..terms(4) };
+        let (sent, outcome) = run(waits(), &["+PONG", "+OK", "+OK", "+OK", "+OK", ":2", "+OK"]);
+        assert_eq!(sent.last().unwrap(), "REPLCONF vedette-awaits orders");
         assert_eq!(outcome, Outcome::Listed);
         let stock = "-ERR Unrecognized REPLCONF option: vedette-awaits";
         let (_, outcome) = run(waits(), &["+PONG", "+OK", "+OK", "+OK", "+OK", ":2", stock]);
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn hostile_answers_end_the_handshake() {
+    fn malformed_replies_fail_the_handshake() {
         for bad in ["+FULLRESYNC", "+FULLRESYNC x y", "what", ""] {
             let (_, outcome) = run(terms(0), &["+PONG", "+OK", "+OK", "+OK", "+OK", ":0", bad]);
             assert!(matches!(outcome, Outcome::Failed(_)), "{bad}");

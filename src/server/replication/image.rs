@@ -21,7 +21,7 @@ const WHOLE_BYTES: usize = 256 * 1024 * 1024;
 pub const MARK_BYTES: usize = 40;
 
 #[derive(Debug)]
-pub struct Image {
+pub struct SyncSnapshot {
     /// The replication offset of the snapshot.
     pub offset: Offset,
     mark: [u8; MARK_BYTES],
@@ -35,9 +35,9 @@ pub struct Image {
     complete: bool,
 }
 
-impl Image {
+impl SyncSnapshot {
     pub fn new(offset: Offset, mark: [u8; MARK_BYTES], transit: Transit) -> Self {
-        Image {
+        SyncSnapshot {
             offset,
             mark,
             transit,
@@ -142,8 +142,8 @@ mod tests {
     /// Under write load, a single chunk could exceed the replica output limit, which would disconnect every
     /// replica and restart its sync.
     #[test]
-    fn what_comes_at_once_goes_in_pieces() {
-        let mut image = Image::new(0, [b'x'; MARK_BYTES], Transit::default());
+    fn large_push_is_split_into_chunks() {
+        let mut image = SyncSnapshot::new(0, [b'x'; MARK_BYTES], Transit::default());
         image.push(vec![1; 3 * CHUNK_BYTES_MAX + 1]);
         image.push(Vec::new());
         let lengths: Vec<usize> = image.chunks.iter().map(Bytes::len).collect();

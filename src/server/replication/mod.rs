@@ -30,7 +30,7 @@ pub mod stream;
 pub mod upstream;
 pub mod waits;
 
-use super::supervised::{self, Supervision, Told};
+use super::supervised::{self, Supervision, AssignedRole};
 use super::{Gate, Server, ServerCommand};
 use crate::commands::CommandError;
 use crate::config::server::ServerConfig;
@@ -47,7 +47,7 @@ use stream::Stream;
 pub use upstream::Upstream;
 
 /// Tick interval during a full sync.
-const IMAGE_PERIOD: Duration = Duration::from_millis(1);
+const FULL_SYNC_PERIOD: Duration = Duration::from_millis(1);
 /// Interval at which a supervised master requests acknowledgements, which renew its write lease.
 const GETACK_PERIOD: Duration = Duration::from_millis(100);
 /// Limits and timeouts are checked this often.
@@ -109,7 +109,7 @@ pub struct Replication {
     pub replicas: replicas::Replicas,
     pub role: Role,
     pub supervision: Supervision,
-    pub image: Option<image::Image>,
+    pub image: Option<image::SyncSnapshot>,
     /// Memory held by snapshot chunks, including those queued on connections.
     pub image_transit: Transit,
     pub waits: waits::Waits,
@@ -144,9 +144,9 @@ pub struct Replication {
     next_ping: Instant,
     next_getack: Instant,
     next_check: Instant,
-    image_pace: Pace,
+    full_sync_pace: Pace,
     /// Slices produced by ticks, which gives the position within a burst.
-    image_slices: usize,
+    full_sync_slices: usize,
     /// Send GETACK at the end of this batch, for example after WAIT.
     getack_wanted: bool,
 }
@@ -184,8 +184,8 @@ impl Replication {
             next_ping: Instant::ZERO,
             next_getack: Instant::ZERO,
             next_check: Instant::ZERO,
-            image_pace: Pace::default(),
-            image_slices: 0,
+            full_sync_pace: Pace::default(),
+            full_sync_slices: 0,
             getack_wanted: false,
         }
     }
@@ -315,7 +315,7 @@ impl Replication {
 
     pub fn next_wakeup(&self) -> Option<Instant> {
         if self.image.is_some() || self.replicas.is_any_waiting() {
-            return Some(self.next_check.min(self.image_pace.next_tick).min(self.next_getack_due()));
+            return Some(self.next_check.min(self.full_sync_pace.next_tick).min(self.next_getack_due()));
         }
         let busy = self.stream.is_active() || self.supervision.is_supervised();
         let mut wakeup = busy.then_some(self.next_check.min(self.next_getack_due()));
@@ -344,7 +344,7 @@ impl Replication {
 
     /// Updates the gate with the expiry of this master's write lease.
     pub fn refresh_gate(&mut self) {
-        if !self.supervision.is_supervised() || self.supervision.told != Some(Told::Master) {
+        if !self.supervision.is_supervised() || self.supervision.told != Some(AssignedRole::Master) {
             return;
         }
         let until = self.supervision.vouched_until(&self.fresh_members());
@@ -389,7 +389,7 @@ impl Replication {
 
 impl Server {
     pub(in crate::server) fn tick_replication(&mut self, now: Now) {
-        self.pump_image(now);
+        self.advance_full_sync(now);
         self.tick_failover(now);
         let is_held = self.stream_is_held();
         let replication = &mut self.replication;
@@ -414,15 +414,15 @@ impl Server {
                 self.log(super::Level::Warning, format!("replica {} disconnected: it {}", cut.address, cut.why));
             }
         }
-        self.forget_stream_if_alone(now);
+        self.expire_unused_backlog(now);
         self.replication.refresh_gate();
-        self.call_for_lease(now.mono);
+        self.request_lease_if_due(now.mono);
         self.end_waits(now);
     }
 
     /// Frees the backlog of a master that has had no replicas for `repl-backlog-ttl`. Later replicas need a
     /// full sync.
-    fn forget_stream_if_alone(&mut self, now: Now) {
+    fn expire_unused_backlog(&mut self, now: Now) {
         let replication = &mut self.replication;
         let ttl = replication.settings.backlog_ttl;
         let keeps = !matches!(replication.role, Role::Master)

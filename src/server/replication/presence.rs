@@ -28,14 +28,14 @@ impl Presence {
 
 impl Replication {
     /// Whether the link of this generation only announces this server.
-    pub(super) fn shows_itself(&self, generation: u64) -> bool {
+    pub(super) fn is_presence_link(&self, generation: u64) -> bool {
         self.presence.is_some() && self.generation == generation
     }
 }
 
 impl Server {
     /// Starts announcing this server to its peers, if it awaits a role after startup.
-    pub(in crate::server) fn show_itself(&mut self) {
+    pub(in crate::server) fn announce_presence(&mut self) {
         let supervision = &self.replication.supervision;
         let mut peers = [supervision.peers.as_slice(), &supervision.known].concat();
         peers.extend(self.config.replicaof.clone().filter(|master| !peers.contains(master)));

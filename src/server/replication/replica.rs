@@ -105,8 +105,8 @@ pub struct Replica {
     pub fresh_at: Option<Instant>,
     over_soft_since: Option<Instant>,
     /// Snapshot bytes it had read at its last progress, and the time of that progress.
-    taken: (u64, Instant),
-    image_bytes: u64,
+    last_progress: (u64, Instant),
+    snapshot_bytes: u64,
     /// Bytes queued on its connection since the last statistics update.
     pub sent_bytes: u64,
     pub is_closed: bool,
@@ -137,8 +137,8 @@ impl Replica {
             heard_at: now,
             fresh_at: None,
             over_soft_since: None,
-            taken: (0, now),
-            image_bytes: 0,
+            last_progress: (0, now),
+            snapshot_bytes: 0,
             sent_bytes: 0,
             is_closed: false,
         }
@@ -199,18 +199,18 @@ impl Replica {
 
     /// Queues a snapshot chunk on its connection.
     pub fn send_image(&mut self, bytes: Bytes, limit: &OutputLimit) {
-        self.image_bytes += bytes.len() as u64;
+        self.snapshot_bytes += bytes.len() as u64;
         self.send(bytes, limit);
     }
 
     /// Whether it has read none of its queued snapshot data for `timeout`.
     pub fn is_stuck(&mut self, now: Instant, timeout: Duration) -> bool {
         let waiting = self.outbox.len() as u64;
-        let taken = self.image_bytes.saturating_sub(waiting);
-        if !matches!(self.phase, Phase::Image { .. }) || waiting == 0 || taken != self.taken.0 {
-            self.taken = (taken, now);
+        let taken = self.snapshot_bytes.saturating_sub(waiting);
+        if !matches!(self.phase, Phase::Image { .. }) || waiting == 0 || taken != self.last_progress.0 {
+            self.last_progress = (taken, now);
         }
-        now - self.taken.1 > timeout
+        now - self.last_progress.1 > timeout
     }
 
     /// Sends stream bytes, or buffers them until the snapshot has been sent.
@@ -288,7 +288,7 @@ mod tests {
 
     /// A replica that hangs during a full sync would otherwise block all other snapshots and syncs.
     #[test]
-    fn who_takes_nothing_of_its_image_for_the_whole_timeout_is_stuck() {
+    fn replica_is_stuck_after_timeout_without_snapshot_progress() {
         let outbox = Arc::new(Outbox::default());
         let start = Instant::ZERO;
         let mut replica = Replica::new(1, outbox.clone(), Address::new("h", 1), start);

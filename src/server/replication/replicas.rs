@@ -1,7 +1,7 @@
 //! The replicas of this server, their acknowledged offsets, and their pending output.
 
 use super::freshness::Freshness;
-use super::image::Image;
+use super::image::SyncSnapshot;
 use super::replica::{OutputLimit, Phase, Progress, Replica};
 use crate::model::{Address, Epoch, Offset};
 use crate::session::{Outbox, SessionId};
@@ -11,20 +11,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Larger than the maximum size of a sync set.
-const PARTED_MAX: usize = 256;
+const DISCONNECTED_MAX: usize = 256;
 
 #[derive(Debug, Default)]
 pub struct Replicas {
     by_session: BTreeMap<SessionId, Replica>,
     /// Last acknowledgements of disconnected replicas. They remain valid, so a master does not lose its write
     /// lease the moment a replica disconnects.
-    parted: Vec<Parted>,
+    disconnected: Vec<DisconnectedReplica>,
     /// Bytes sent to disconnected replicas and not yet counted in the statistics.
-    parted_sent_bytes: u64,
+    disconnected_sent_bytes: u64,
 }
 
 #[derive(Debug)]
-struct Parted {
+struct DisconnectedReplica {
     address: Address,
     epoch: Epoch,
     fresh_at: Instant,
@@ -51,12 +51,12 @@ impl Replicas {
     /// Removes a replica whose connection was closed.
     pub fn remove(&mut self, session: SessionId) -> Option<Replica> {
         let replica = self.by_session.remove(&session)?;
-        self.parted_sent_bytes += replica.sent_bytes;
+        self.disconnected_sent_bytes += replica.sent_bytes;
         if let (Some(epoch), Some(fresh_at)) = (replica.epoch, replica.fresh_at) {
-            self.parted.retain(|parted| parted.address != replica.address || parted.fresh_at > fresh_at);
-            self.parted.push(Parted { address: replica.address.clone(), epoch, fresh_at });
-            if self.parted.len() > PARTED_MAX {
-                self.parted.remove(0);
+            self.disconnected.retain(|parted| parted.address != replica.address || parted.fresh_at > fresh_at);
+            self.disconnected.push(DisconnectedReplica { address: replica.address.clone(), epoch, fresh_at });
+            if self.disconnected.len() > DISCONNECTED_MAX {
+                self.disconnected.remove(0);
             }
         }
         Some(replica)
@@ -65,7 +65,7 @@ impl Replicas {
     /// Bytes sent to all replicas since the last call.
     pub fn take_sent_bytes(&mut self) -> u64 {
         let sent = self.by_session.values_mut().map(|replica| std::mem::take(&mut replica.sent_bytes));
-        sent.sum::<u64>() + std::mem::take(&mut self.parted_sent_bytes)
+        sent.sum::<u64>() + std::mem::take(&mut self.disconnected_sent_bytes)
     }
 
     /// Replicas that have requested a sync, in connection order.
@@ -154,7 +154,7 @@ impl Replicas {
                 .filter(|replica| replica.epoch == Some(epoch) && replica.address == *member)
                 .filter_map(|replica| replica.fresh_at);
             let gone = self
-                .parted
+                .disconnected
                 .iter()
                 .filter(|parted| parted.epoch == epoch && parted.address == *member)
                 .map(|parted| parted.fresh_at);
@@ -181,7 +181,7 @@ impl Replicas {
     }
 
     /// Sends snapshot chunks to syncing replicas and drops the chunks that all of them have.
-    pub fn serve_image(&mut self, image: &mut Image, limit: &OutputLimit) {
+    pub fn serve_image(&mut self, image: &mut SyncSnapshot, limit: &OutputLimit) {
         let mut slowest = None;
         for replica in self.by_session.values_mut().filter(|replica| !replica.is_closed) {
             image.serve(replica, limit);
@@ -228,7 +228,7 @@ impl Replicas {
 
     /// Disconnects replicas that timed out or read too slowly. A replica that is loading a snapshot may be
     /// silent.
-    pub fn check_limits(&mut self, now: Instant, timeout: Duration, limit: &OutputLimit) -> Vec<Cut> {
+    pub fn check_limits(&mut self, now: Instant, timeout: Duration, limit: &OutputLimit) -> Vec<ReplicaDisconnect> {
         let mut cuts = Vec::new();
         for replica in self.by_session.values_mut().filter(|replica| replica.is_attached()) {
             let silent =
@@ -239,7 +239,7 @@ impl Replicas {
             let slow = !silent && replica.check_soft_limit(now, limit);
             if silent || slow {
                 let why = if silent { "was silent for repl-timeout" } else { "does not read fast enough" };
-                cuts.push(Cut { address: replica.address.clone(), why });
+                cuts.push(ReplicaDisconnect { address: replica.address.clone(), why });
             }
         }
         cuts
@@ -266,7 +266,7 @@ impl Replicas {
 
 /// A disconnected replica and the reason, for logging.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Cut {
+pub struct ReplicaDisconnect {
     pub address: Address,
     pub why: &'static str,
 }

@@ -4,7 +4,7 @@ use super::upstream::LinkPhase;
 use super::{Replication, Role, Settings};
 use crate::model::info::InfoWriter;
 use crate::resp::Writer;
-use crate::server::supervised::VouchedBy;
+use crate::server::supervised::LeaseSource;
 use crate::server::supervised::record::list;
 use crate::stdx::time::{Instant, Now};
 
@@ -114,7 +114,7 @@ impl Replication {
         let supervised = supervision.is_supervised();
         let vouched_by = match supervised && matches!(self.role, Role::Master) {
             true => supervision.vouched_by(now, &self.fresh_members()),
-            false => VouchedBy::Nobody,
+            false => LeaseSource::Nobody,
         };
         out.section("Vedette");
         out.field("vedette_version", env!("CARGO_PKG_VERSION"));
@@ -136,16 +136,16 @@ impl Replication {
             "vedette_vouched",
             match (supervised, vouched_by) {
                 (false, _) => "unsupervised",
-                (_, VouchedBy::Nobody) => "no",
+                (_, LeaseSource::Nobody) => "no",
                 _ => "yes",
             },
         );
         out.field(
             "vedette_vouched_by",
             match vouched_by {
-                VouchedBy::Lease => "lease",
-                VouchedBy::Replicas => "replicas",
-                VouchedBy::Nobody => "none",
+                LeaseSource::Lease => "lease",
+                LeaseSource::Replicas => "replicas",
+                LeaseSource::Nobody => "none",
             },
         );
         out.field("vedette_lease_ms_left", supervision.lease_until.since(now).as_millis());

@@ -11,12 +11,12 @@ use crate::stdx::Rng;
 use crate::stdx::time::{Duration, Now};
 
 /// Maximum time for which clients of a fenced master stay connected while waiting for the new master.
-const FAREWELL_MAX: Duration = Duration::from_secs(1);
+const DISCONNECT_DELAY_MAX: Duration = Duration::from_secs(1);
 /// For this long after a demotion, clients may still be sent here by a sentinel with stale information.
-const STRAYS_FOR: Duration = Duration::from_secs(1);
+const MISDIRECTED_CLIENT_WINDOW: Duration = Duration::from_secs(1);
 
 /// Time after a promotion by which sentinels list the other servers as replicas instead of this one.
-const READERS_STAY: Duration = Duration::from_millis(500);
+const READER_DISCONNECT_DELAY: Duration = Duration::from_millis(500);
 
 /// A random uuid, version 4.
 pub fn new_uuid(rng: &mut Rng) -> String {
@@ -32,7 +32,7 @@ impl Server {
         self.become_master();
         if has_partial_write {
             // The append-only file lacks that part, and the writes that follow may depend on it.
-            self.give_log_up(now);
+            self.invalidate_aof(now);
         }
     }
 
@@ -114,7 +114,7 @@ impl Server {
         self.replication.flush(now);
         self.unblock_all(cut_off_clients);
         self.resume_held_writes(cut_off_clients);
-        self.abandon_image();
+        self.abort_full_sync();
         // A planned switchover waits until the standby has reached the offset that this master reported.
         self.replication.replicas.finish();
         if cut_off_clients {
@@ -128,11 +128,11 @@ impl Server {
     /// After a promotion, disconnects clients that connected to read from a replica, so that they do not stay
     /// on the master forever. Redis Sentinel does the same, but this waits until a replica is available and
     /// spares clients that have since written.
-    pub(in crate::server) fn send_readers_away(&mut self, now: Now) {
+    pub(in crate::server) fn disconnect_replica_readers(&mut self, now: Now) {
         let Some(promoted_at) = self.replication.supervision.promoted_at else { return };
         let is_master = matches!(self.replication.role, Role::Master);
         let has_replica = self.replication.replicas.online().next().is_some();
-        if is_master && (now.mono.since(promoted_at) < READERS_STAY || !has_replica) {
+        if is_master && (now.mono.since(promoted_at) < READER_DISCONNECT_DELAY || !has_replica) {
             return;
         }
         self.replication.supervision.promoted_at = None;
@@ -148,13 +148,13 @@ impl Server {
     /// new master is known.
     pub(in crate::server) fn disconnect_clients(&mut self, now: Now) {
         let supervisors = &self.replication.supervision.supervisors;
-        let until = now.mono + FAREWELL_MAX;
+        let until = now.mono + DISCONNECT_DELAY_MAX;
         // A client that sent SHUTDOWN takes the end of its connection for the end of the process.
         let ending = &self.admin.ending;
         self.hub.send_away(until, |session| {
             session.class != Class::Replica
                 && !supervisors.contains(&session.id)
-                && !ending.was_asked_by(session.id)
+                && !ending.was_requested_by(session.id)
         });
     }
 
@@ -169,16 +169,16 @@ impl Server {
 
     /// Whether the client was probably sent here by a sentinel that did not yet know the new master. It would
     /// get READONLY errors forever.
-    pub(in crate::server) fn is_stray(&self, session: &Session) -> bool {
+    pub(in crate::server) fn is_misdirected(&self, session: &Session) -> bool {
         let demoted_at = self.replication.supervision.demoted_at;
-        demoted_at.is_some_and(|at| session.created <= at + STRAYS_FOR)
+        demoted_at.is_some_and(|at| session.created <= at + MISDIRECTED_CLIENT_WINDOW)
     }
 }
 
 #[cfg(test)]
 mod tests {
     #[test]
-    fn uuids_have_their_shape() {
+    fn uuid_has_version_4_format() {
         let uuid = super::new_uuid(&mut crate::stdx::Rng::with_seed(1));
         let parts: Vec<usize> = uuid.split('-').map(str::len).collect();
         assert_eq!(parts, [8, 4, 4, 4, 12]);

@@ -267,7 +267,7 @@ mod tests {
 
     /// With one allocation per batch, a syncing replica would cost twice the memory of its buffered bytes.
     #[test]
-    fn pieces_lie_side_by_side() {
+    fn batches_are_packed_contiguously() {
         let mut stream = active();
         let pieces: Vec<Bytes> = (0..100)
             .map(|_| {
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lone_server_records_nothing_and_is_renamed_when_somebody_asks() {
+    fn inactive_stream_records_nothing_and_activates_with_new_replid() {
         let mut stream = Stream::new(id('a'), 1000);
         stream.command(0, &["SET", "a", "1"]);
         assert_eq!(stream.offset(), 0);
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_promotion_the_old_history_counts_only_up_to_the_fork() {
+    fn old_replid_is_valid_only_up_to_the_promotion() {
         let mut stream = active();
         stream.command(0, &["SET", "a", "1"]);
         let fork = stream.offset();

@@ -34,11 +34,11 @@ pub struct Upstream {
     pub down_since: Option<Instant>,
     pub last_io: Option<Instant>,
     /// The master replied NOMASTERLINK, so the next attempt only asks it to list this server.
-    pub(super) stranded: bool,
+    pub(super) should_announce: bool,
     /// The current attempt only announces this server, briefly.
-    pub(super) shows: bool,
+    pub(super) is_announcing: bool,
     /// The last link error that was logged, and when.
-    pub(super) told: Option<(String, Instant)>,
+    pub(super) last_logged: Option<(String, Instant)>,
     /// The session in which the master's commands run. It holds the selected database.
     pub(super) session: Session,
     /// Keeps the parse state of an incomplete command.
@@ -76,9 +76,9 @@ impl Upstream {
             phase: LinkPhase::Down,
             down_since: Some(now),
             last_io: None,
-            stranded: false,
-            shows: false,
-            told: None,
+            should_announce: false,
+            is_announcing: false,
+            last_logged: None,
             session,
             parser: Parser::default(),
         }

@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ends_by_count_or_by_time_and_tells_the_count() {
+    fn wait_ends_on_count_or_timeout_and_returns_the_count() {
         let mut waits = Waits::default();
         let at = Instant::from_millis;
         waits.add(1, 100, 1, None);

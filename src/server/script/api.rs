@@ -2,7 +2,7 @@
 
 use super::convert;
 use super::exchange::{self, NOT_RUNNING};
-use super::link::{Answer, Ask, Link};
+use super::link::{ScriptResponse, ScriptRequest, Link};
 use super::native::raising;
 use crate::server::REDIS_VERSION;
 use crate::stdx::sha1;
@@ -34,8 +34,8 @@ pub fn table(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Table> {
     redis.raw_set("REDIS_VERSION_NUM", version_number())?;
     redis.raw_set("call", exchange::function(lua, link, true)?)?;
     redis.raw_set("pcall", exchange::function(lua, link, false)?)?;
-    redis.raw_set("error_reply", single(lua, "err")?)?;
-    redis.raw_set("status_reply", single(lua, "ok")?)?;
+    redis.raw_set("error_reply", reply_constructor(lua, "err")?)?;
+    redis.raw_set("status_reply", reply_constructor(lua, "ok")?)?;
     redis.raw_set("sha1hex", raising(lua, sha1hex)?)?;
     redis.raw_set("log", log(lua, link)?)?;
     redis.raw_set("setresp", setresp(lua, link)?)?;
@@ -60,21 +60,21 @@ fn one(value: Value) -> Raised {
     Ok(Ok(MultiValue::from_vec(vec![value])))
 }
 
-fn ask_with_words(
+fn ask_with_args(
     link: &Link,
     args: &MultiValue,
-    ask: impl FnOnce(Vec<Vec<u8>>) -> Ask,
-) -> Result<Answer, &'static str> {
+    ask: impl FnOnce(Vec<Vec<u8>>) -> ScriptRequest,
+) -> Result<ScriptResponse, &'static str> {
     if args.is_empty() {
         return Err("ERR Please specify at least one argument for this redis lib call");
     }
     let argv =
-        convert::words(args).ok_or("ERR Lua redis lib command arguments must be strings or integers")?;
+        convert::command_args(args).ok_or("ERR Lua redis lib command arguments must be strings or integers")?;
     link.ask(ask(argv)).ok_or(NOT_RUNNING)
 }
 
 /// `redis.error_reply` and `redis.status_reply`.
-fn single(lua: &Lua, field: &'static str) -> mlua::Result<Function> {
+fn reply_constructor(lua: &Lua, field: &'static str) -> mlua::Result<Function> {
     raising(lua, move |lua, args| {
         let table = lua.create_table_with_capacity(0, 1)?;
         let text = match args.front() {
@@ -126,13 +126,13 @@ fn log(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Function> {
         let Some(level) = u8::try_from(level).ok().filter(|&level| level <= 3) else {
             return fail(lua, "ERR Invalid debug level.");
         };
-        let mut words = Vec::new();
+        let mut parts = Vec::new();
         for value in args.iter().skip(1) {
             if let Some(text) = lua.coerce_string(value.clone())? {
-                words.push(text.as_bytes().to_vec());
+                parts.push(text.as_bytes().to_vec());
             }
         }
-        link.ask(Ask::Log { level, message: words.join(&b' ') });
+        link.ask(ScriptRequest::Log { level, message: parts.join(&b' ') });
         Ok(Ok(MultiValue::new()))
     })
 }
@@ -154,7 +154,7 @@ fn setresp(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Function> {
         } else {
             return fail(lua, "ERR RESP version must be 2 or 3.");
         };
-        link.ask(Ask::Protocol { version });
+        link.ask(ScriptRequest::Protocol { version });
         Ok(Ok(MultiValue::new()))
     })
 }
@@ -171,7 +171,7 @@ fn set_repl(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Function> {
         };
         match u8::try_from(targets) {
             Ok(targets) if targets & !(TO_AOF | TO_REPLICAS) == 0 => {
-                link.ask(Ask::Replicate { targets });
+                link.ask(ScriptRequest::Replicate { targets });
                 Ok(Ok(MultiValue::new()))
             }
             _ => {
@@ -183,9 +183,9 @@ fn set_repl(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Function> {
 
 fn acl_check_cmd(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Function> {
     let link = link.clone();
-    raising(lua, move |lua, args| match ask_with_words(&link, &args, |argv| Ask::Permitted { argv }) {
-        Ok(Answer::Yes) => one(Value::Boolean(true)),
-        Ok(Answer::Refused(text)) => fail(lua, &text),
+    raising(lua, move |lua, args| match ask_with_args(&link, &args, |argv| ScriptRequest::Permitted { argv }) {
+        Ok(ScriptResponse::Yes) => one(Value::Boolean(true)),
+        Ok(ScriptResponse::Refused(text)) => fail(lua, &text),
         Ok(_) => one(Value::Boolean(false)),
         Err(text) => fail(lua, text),
     })

@@ -2,7 +2,7 @@
 //! resumes it for one slice. Its partial writes are in the data set but not yet propagated, so no operation
 //! that reads the whole data set may start meanwhile.
 
-use super::link::Answer;
+use super::link::ScriptResponse;
 use super::machine::Outcome;
 use super::manners;
 use super::run::{Kind, Run};
@@ -10,7 +10,7 @@ use crate::commands::CommandError;
 use crate::resp::Writer;
 use crate::resp::spec::Flags;
 use crate::server::replication::Role;
-use crate::server::transaction::Rest;
+use crate::server::transaction::PendingExec;
 use crate::server::{Level, Server};
 use crate::session::{Session, SessionId};
 use crate::stdx::time::{Duration, Now};
@@ -20,7 +20,7 @@ use bytes::Bytes;
 const SLICE: Duration = Duration::from_millis(2);
 
 impl Server {
-    pub(super) fn leave_standing(&mut self, run: Box<Run>) {
+    pub(super) fn suspend_script(&mut self, run: Box<Run>) {
         let ms = self.config.scripts.busy_reply_threshold_ms;
         self.log(
             Level::Warning,
@@ -30,7 +30,7 @@ impl Server {
                 run.name
             ),
         );
-        self.scripting.standing = Some(run);
+        self.scripting.suspended = Some(run);
     }
 
     /// Whether this is a sentinel request that is served while a script is suspended. The write lease must
@@ -38,23 +38,23 @@ impl Server {
     /// was blocked. FOLLOW is excluded, because it would replace the data under the script.
     pub(in crate::server) fn is_supervision(&self, session: &Session, name: &str, argv: &[&[u8]]) -> bool {
         match name {
-            "vedette" => argv.get(1).is_some_and(|word| !word.eq_ignore_ascii_case(b"follow")),
+            "vedette" => argv.get(1).is_some_and(|arg| !arg.eq_ignore_ascii_case(b"follow")),
             "info" | "role" => self.replication.supervision.supervisors.contains(&session.id),
             _ => false,
         }
     }
 
     /// The BUSY error, unless the request is allowed while a script is running.
-    pub(in crate::server) fn refuses_while_busy(
+    pub(in crate::server) fn busy_refusal(
         &self,
         name: &str,
         flags: Flags,
         argv: &[&[u8]],
     ) -> Option<CommandError> {
-        if manners::is_answered_while_busy(name, flags, argv) {
+        if manners::is_allowed_while_busy(name, flags, argv) {
             return None;
         }
-        let kind = self.scripting.standing.as_ref().map_or(Kind::Eval, |run| run.kind);
+        let kind = self.scripting.suspended.as_ref().map_or(Kind::Eval, |run| run.kind);
         Some(match kind {
             Kind::Eval => {
                 "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."
@@ -73,7 +73,7 @@ impl Server {
         kind: Kind,
         out: &mut Writer<'_>,
     ) -> Result<(), CommandError> {
-        let run = self.scripting.standing.as_mut().ok_or("NOTBUSY No scripts in execution right now.")?;
+        let run = self.scripting.suspended.as_mut().ok_or("NOTBUSY No scripts in execution right now.")?;
         if run.obeys {
             return Err("UNKILLABLE The busy script was sent by a master instance in the context of replication and cannot be killed.".into());
         }
@@ -97,24 +97,24 @@ impl Server {
     }
 
     /// Resumes the suspended script for one slice. Returns whether a script is still suspended.
-    pub(in crate::server) fn go_on_with_script(&mut self, now: Now) -> bool {
-        let Some(mut run) = self.scripting.standing.take() else { return false };
-        let answer = if run.doomed { Answer::Die } else { Answer::Yes };
+    pub(in crate::server) fn resume_script(&mut self, now: Now) -> bool {
+        let Some(mut run) = self.scripting.suspended.take() else { return false };
+        let answer = if run.doomed { ScriptResponse::Die } else { ScriptResponse::Yes };
         let slice_end = self.script_time(&run) + SLICE;
         let step = run.machine.resume(answer);
         let Some(outcome) = self.drive(&mut run, step, Some(slice_end)) else {
-            self.scripting.standing = Some(run);
+            self.scripting.suspended = Some(run);
             return true;
         };
         self.replication.outlives_reign = !run.obeys && matches!(self.replication.role, Role::Awaiting);
-        let stands = self.end_standing(now, *run, outcome);
+        let is_suspended = self.finish_suspended_script(now, *run, outcome);
         self.replication.outlives_reign = false;
-        stands
+        is_suspended
     }
 
     /// Completes a script that was suspended. Returns whether a later script of the same transaction is now
     /// suspended.
-    fn end_standing(&mut self, now: Now, mut run: Run, outcome: Outcome) -> bool {
+    fn finish_suspended_script(&mut self, now: Now, mut run: Run, outcome: Outcome) -> bool {
         let (caller, protocol) = (run.caller, run.protocol);
         let mut wrote = run.wrote;
         let rest = run.rest.take();
@@ -139,13 +139,13 @@ impl Server {
     }
 
     /// Runs the commands queued after the script, even if the client has disconnected.
-    fn finish_transaction(&mut self, now: Now, caller: SessionId, rest: Rest, out: &mut Writer<'_>) {
+    fn finish_transaction(&mut self, now: Now, caller: SessionId, rest: PendingExec, out: &mut Writer<'_>) {
         if let Some(mut session) = self.hub.take(caller) {
             self.exec_queue(&mut session, now, rest, 0, out);
             self.hub.put_back(session);
         } else {
-            let mut stand_in = super::nobody();
-            if let Some(speaker) = &self.scripting.speaker {
+            let mut stand_in = super::detached_session();
+            if let Some(speaker) = &self.scripting.script_session {
                 stand_in.user.clone_from(&speaker.user);
             }
             stand_in.db = rest.db();
@@ -154,8 +154,8 @@ impl Server {
     }
 
     /// On shutdown, kills a script that has not written. A script that has written must finish first.
-    pub(in crate::server) fn script_is_to_end(&mut self) {
-        if let Some(run) = &mut self.scripting.standing
+    pub(in crate::server) fn kill_script_for_shutdown(&mut self) {
+        if let Some(run) = &mut self.scripting.suspended
             && !run.wrote
         {
             run.doomed = true;

@@ -2,18 +2,18 @@
 //! their effects until the script ends.
 
 use super::api;
-use super::link::Answer;
+use super::link::ScriptResponse;
 use super::run::{Call, Run};
 use super::sandbox::MEMORY_BYTES_MAX;
-use super::words::Words;
+use super::words::PackedArgs;
 use crate::commands::CommandError;
 use crate::resp::spec::{DENYOOM, MAY_REPLICATE, NO_SCRIPT, READONLY, STALE, WRITE};
 use crate::resp::{Argv, Writer};
 use crate::server::Server;
 use crate::server::admin::keys;
-use crate::server::permissions::sorts;
+use crate::server::permissions::is_sort;
 use crate::server::replication::READ_ONLY;
-use crate::server::table::Misfit;
+use crate::server::table::LookupError;
 use crate::session::acl::selector::Denied;
 use crate::stdx::time::{Instant, Now};
 use std::borrow::Cow;
@@ -22,13 +22,13 @@ use std::borrow::Cow;
 #[derive(Debug)]
 pub struct Captured {
     db: usize,
-    words: Words,
+    args: PackedArgs,
     targets: u8,
 }
 
 impl Captured {
     pub fn new(db: usize, argv: &[&[u8]], targets: u8) -> Self {
-        Captured { db, words: Words::of(argv), targets }
+        Captured { db, args: PackedArgs::of(argv), targets }
     }
 }
 
@@ -41,9 +41,9 @@ pub struct Capture {
 
 impl Server {
     /// The error that prevents a script from starting, if any.
-    pub(super) fn refuses_script(&self, now: Now, obeys: bool, call: &Call) -> Option<CommandError> {
+    pub(super) fn script_start_refusal(&self, now: Now, is_replayed: bool, call: &Call) -> Option<CommandError> {
         let flags = call.flags;
-        if obeys {
+        if is_replayed {
             return None;
         }
         if let Some(refusal) = self.replication.refuse_read() {
@@ -61,7 +61,7 @@ impl Server {
             if self.replication.is_replica() {
                 return Some(READ_ONLY.into());
             }
-            if let Some(refusal) = self.refuses_by_disk() {
+            if let Some(refusal) = self.disk_write_refusal() {
                 return Some(refusal);
             }
             if call.read_only {
@@ -83,16 +83,16 @@ impl Server {
         reply: &mut Vec<u8>,
     ) -> Result<(), Cow<'static, str>> {
         let mut argv = Argv::from_slice(argv);
-        let is_there = self.renames.translate(&mut argv);
-        let Some(id) = self.table.find(argv[0]).filter(|_| is_there) else {
+        let is_enabled = self.renames.translate(&mut argv);
+        let Some(id) = self.table.find(argv[0]).filter(|_| is_enabled) else {
             return Err("ERR Unknown Redis command called from script".into());
         };
         match self.table.takes(id, &argv) {
             Ok(()) => {}
-            Err(Misfit::Arity(..)) => {
+            Err(LookupError::Arity(..)) => {
                 return Err("ERR Wrong number of args calling Redis command from script".into());
             }
-            Err(Misfit::UnknownSubcommand) => {
+            Err(LookupError::UnknownSubcommand) => {
                 return Err("ERR Unknown Redis command called from script".into());
             }
         }
@@ -100,16 +100,16 @@ impl Server {
         if spec.has(NO_SCRIPT) {
             return Err("ERR This Redis command is not allowed from script".into());
         }
-        if let Some(refusal) = self.refuses_in_script(run, spec.flags) {
+        if let Some(refusal) = self.script_command_refusal(run, spec.flags) {
             return Err(refusal.to_string().into());
         }
         if !run.obeys
-            && let Some(text) = self.script_forbids(run, id, &argv)
+            && let Some(text) = self.script_acl_refusal(run, id, &argv)
         {
             return Err(text.into());
         }
         if !run.obeys
-            && sorts(spec.name)
+            && is_sort(spec.name)
             && let Some(text) = self.hub.refuses_sort(&run.speaker, &argv, || keys::positions(&spec, &argv))
         {
             return Err(text.into());
@@ -127,18 +127,18 @@ impl Server {
         let clock = self.scripting.clock().unwrap_or(|| Instant::ZERO);
         let began = clock();
         self.call(run.now, &mut run.speaker, id, &argv, &mut out);
-        self.note_call(run.now, &run.speaker, id, clock().since(began), &argv);
+        self.record_call(run.now, &run.speaker, id, clock().since(began), &argv);
         self.propagation.in_exec = in_exec;
         // The caller may cache the result even if the script did not declare the key.
         if spec.has(READONLY) && self.hub.tracking.remembers(run.caller) {
             let keys = keys::positions(&spec, &argv);
             self.hub.keys_were_read(run.caller, keys.into_iter().map(|at| argv[at]));
         }
-        let is_cut = out.is_full();
+        let is_truncated = out.is_full();
         if let Some(capture) = self.propagation.capture.take() {
             run.effects = capture.effects;
         }
-        if is_cut { Err("ERR the reply exceeds the memory limit for scripts".into()) } else { Ok(()) }
+        if is_truncated { Err("ERR the reply exceeds the memory limit for scripts".into()) } else { Ok(()) }
     }
 
     /// Counts a rejected script command like a rejected client command.
@@ -151,7 +151,7 @@ impl Server {
 
     /// Checks a script's command against the server state. Once the script has written, it is allowed to
     /// continue.
-    fn refuses_in_script(&self, run: &Run, flags: crate::resp::spec::Flags) -> Option<CommandError> {
+    fn script_command_refusal(&self, run: &Run, flags: crate::resp::spec::Flags) -> Option<CommandError> {
         // `allow-stale` lets the script start, but each command must itself be allowed on stale data.
         if !run.obeys && flags & STALE == 0 && self.replication.refuse_read().is_some() {
             return Some("ERR Can not execute the command on a stale replica".into());
@@ -166,7 +166,7 @@ impl Server {
             if self.replication.is_replica() {
                 return self.replication.refuse_write(run.now);
             }
-            if let Some(refusal) = self.refuses_by_disk() {
+            if let Some(refusal) = self.disk_write_refusal() {
                 return Some(refusal);
             }
             if let Some(refusal) = self.replication.refuse_write(run.now) {
@@ -177,7 +177,7 @@ impl Server {
             .then(|| "OOM command not allowed when used memory > 'maxmemory'.".into())
     }
 
-    fn script_forbids(&mut self, run: &mut Run, id: usize, argv: &[&[u8]]) -> Option<&'static str> {
+    fn script_acl_refusal(&mut self, run: &mut Run, id: usize, argv: &[&[u8]]) -> Option<&'static str> {
         let spec = self.table.entry(id).spec;
         let denied = self.hub.denies(&mut run.speaker, run.now, argv, || keys::positions(&spec, argv))?;
         Some(match denied {
@@ -193,10 +193,10 @@ impl Server {
     }
 
     /// `redis.acl_check_cmd`: checks permissions without writing to the ACL log.
-    pub(super) fn script_may(&mut self, run: &mut Run, argv: &[Vec<u8>]) -> Answer {
+    pub(super) fn script_acl_check(&mut self, run: &mut Run, argv: &[Vec<u8>]) -> ScriptResponse {
         let mut argv: Argv<'_> = argv.iter().map(Vec::as_slice).collect();
-        let is_there = self.renames.translate(&mut argv);
-        let Some(id) = self.table.find(argv[0]).filter(|_| is_there) else {
+        let is_enabled = self.renames.translate(&mut argv);
+        let Some(id) = self.table.find(argv[0]).filter(|_| is_enabled) else {
             return refused("ERR Invalid command passed to redis.acl_check_cmd()");
         };
         let spec = self.table.entry(id).spec;
@@ -204,18 +204,18 @@ impl Server {
         let allowed = self.hub.auth.acl.user(&run.speaker.user).is_some_and(|user| {
             user.is_unlimited() || user.denies(index, &argv, &keys::positions(&spec, &argv)).is_none()
         });
-        if allowed { Answer::Yes } else { Answer::No }
+        if allowed { ScriptResponse::Yes } else { ScriptResponse::No }
     }
 
     /// Propagates a script's effects atomically.
-    pub(super) fn release_effects(&mut self, effects: Vec<Captured>) {
+    pub(super) fn propagate_script_effects(&mut self, effects: Vec<Captured>) {
         let Some(last) = effects.last() else { return };
         let db = last.db;
-        let alone = effects.len() > 1 && !self.propagation.in_exec;
-        if alone {
+        let needs_multi = effects.len() > 1 && !self.propagation.in_exec;
+        if needs_multi {
             self.begin_exec();
         }
-        for Captured { db, words, targets } in &effects {
+        for Captured { db, args: words, targets } in &effects {
             let argv = words.argv();
             if targets & api::TO_REPLICAS != 0 {
                 self.feed_replicas(*db, &argv);
@@ -224,14 +224,14 @@ impl Server {
                 self.feed_log(*db, &argv);
             }
         }
-        if alone {
+        if needs_multi {
             self.end_exec(db);
         }
     }
 }
 
-fn refused(text: &str) -> Answer {
-    Answer::Refused(text.to_owned())
+fn refused(text: &str) -> ScriptResponse {
+    ScriptResponse::Refused(text.to_owned())
 }
 
 /// Whether an XREAD or XREADGROUP request has BLOCK before STREAMS.

@@ -20,14 +20,14 @@ pub fn install(lua: &Lua, math: &Table) -> mlua::Result<Rc<Cell<u64>>> {
     let state = Rc::new(Cell::new(START));
     let kept = state.clone();
     let seeded = state.clone();
-    let random = super::native::placed(
+    let random = super::native::with_error_location(
         lua,
         lua.create_function(move |_, args: mlua::MultiValue| {
             let fraction = next(&state);
             let (low, high) = match args.len() {
                 0 => return Ok(fraction),
-                1 => (1.0, whole("random", 1, args.front())?),
-                2 => (whole("random", 1, args.front())?, whole("random", 2, args.get(1))?),
+                1 => (1.0, integer_arg("random", 1, args.front())?),
+                2 => (integer_arg("random", 1, args.front())?, integer_arg("random", 2, args.get(1))?),
                 _ => return Err(mlua::Error::runtime("wrong number of arguments")),
             };
             if low > high {
@@ -41,15 +41,15 @@ pub fn install(lua: &Lua, math: &Table) -> mlua::Result<Rc<Cell<u64>>> {
     )?;
     math.raw_set("random", random)?;
     let randomseed = lua.create_function(move |_, args: mlua::MultiValue| {
-        let seed = whole("randomseed", 1, args.front())? as i64 as u32;
+        let seed = integer_arg("randomseed", 1, args.front())? as i64 as u32;
         seeded.set(u64::from(seed) << 16 | 0x330E);
         Ok(())
     })?;
-    math.raw_set("randomseed", super::native::placed(lua, randomseed)?)?;
+    math.raw_set("randomseed", super::native::with_error_location(lua, randomseed)?)?;
     Ok(kept)
 }
 
-fn whole(function: &str, at: usize, value: Option<&Value>) -> mlua::Result<f64> {
+fn integer_arg(function: &str, at: usize, value: Option<&Value>) -> mlua::Result<f64> {
     let number = match value {
         Some(Value::Number(value)) => Some(*value),
         Some(Value::Integer(value)) => Some(*value as f64),

@@ -54,7 +54,7 @@ unsafe fn write(state: *mut lua_State, script: Protocol, out: &mut Writer<'_>, d
             LUA_TSTRING => out.bulk(text(state).unwrap_or_default()),
             LUA_TBOOLEAN if script == Protocol::Resp3 => out.boolean(is_true()),
             LUA_TBOOLEAN if is_true() => out.integer(1),
-            LUA_TNUMBER => out.integer(whole(lua_tonumber(state, -1))),
+            LUA_TNUMBER => out.integer(truncate_to_i64(lua_tonumber(state, -1))),
             LUA_TTABLE => write_table(state, script, out, depth),
             _ => out.null(),
         }
@@ -62,7 +62,7 @@ unsafe fn write(state: *mut lua_State, script: Protocol, out: &mut Writer<'_>, d
 }
 
 /// Converts like a C cast on x86: out-of-range values become `i64::MIN`.
-fn whole(value: f64) -> i64 {
+fn truncate_to_i64(value: f64) -> i64 {
     const LIMIT: f64 = 9_223_372_036_854_775_808.0;
     if (-LIMIT..LIMIT).contains(&value) { value as i64 } else { i64::MIN }
 }
@@ -217,7 +217,7 @@ unsafe fn write_verbatim(state: *mut lua_State, out: &mut Writer<'_>) -> bool {
 
 /// Converts the arguments of `redis.call`: strings unchanged, numbers at full precision. Returns `None` for
 /// any other type.
-pub fn words(args: &MultiValue) -> Option<Vec<Vec<u8>>> {
+pub fn command_args(args: &MultiValue) -> Option<Vec<Vec<u8>>> {
     args.iter()
         .map(|value| match value {
             Value::String(text) => Some(text.as_bytes().to_vec()),
@@ -277,7 +277,7 @@ mod tests {
 
     /// `mlua` can hold only 8000 values; longer replies must not be silently truncated.
     #[test]
-    fn a_reply_of_any_length_is_whole() {
+    fn long_replies_are_not_truncated() {
         let lua = Lua::new();
         let cases = [
             ("local t = {} for i = 1, 30000 do t[i] = 'v' .. i end return t", 30_000),
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_that_holds_itself_has_an_end() {
+    fn cyclic_table_hits_depth_limit() {
         let lua = Lua::new();
         let value: Value = lua.load("local t = {} t[1] = t return t").eval().unwrap();
         let mut out = Vec::new();

@@ -43,7 +43,7 @@ impl Machine {
         let (flags, code) = shebang::parse(text).map_err(CommandError::Text)?;
         let function = self
             .compile("@user_script", code)
-            .map_err(|why| CommandError::Text(format!("ERR Error compiling script (new function): {why}")))?;
+            .map_err(|reason| CommandError::Text(format!("ERR Error compiling script (new function): {reason}")))?;
         let key = self.world().lua.create_registry_value(&function).map_err(failed)?;
         self.programs.insert(digest.into(), Program { function: key, flags, text_bytes: text.len() });
         Ok((function, flags))
@@ -76,18 +76,18 @@ impl Server {
 impl Server {
     /// The command's flags, without `MAY_REPLICATE` if the script or function declares `no-writes`.
     pub(in crate::server) fn flags_of_request(&self, spec: &CommandSpec, argv: &[&[u8]]) -> CommandFlags {
-        let word = argv.get(1).copied().unwrap_or_default();
-        let said = match spec.name {
-            "eval" => shebang::parse(word).ok().map(|(flags, _)| flags),
+        let arg = argv.get(1).copied().unwrap_or_default();
+        let declared = match spec.name {
+            "eval" => shebang::parse(arg).ok().map(|(flags, _)| flags),
             "evalsha" => {
-                let digest = String::from_utf8_lossy(word).to_ascii_lowercase();
+                let digest = String::from_utf8_lossy(arg).to_ascii_lowercase();
                 let machine = self.scripting.machine.as_ref();
                 machine.and_then(|machine| machine.programs.get(digest.as_str())).map(|known| known.flags)
             }
-            "fcall" => self.functions.flags_of(word),
+            "fcall" => self.functions.flags_of(arg),
             _ => None,
         };
-        match said {
+        match declared {
             Some(flags) if flags.no_writes => spec.flags & !MAY_REPLICATE,
             _ => spec.flags,
         }
@@ -95,10 +95,10 @@ impl Server {
 }
 
 /// A slice of a request's arguments.
-pub type Words<'a> = &'a [&'a [u8]];
+pub type Args<'a> = &'a [&'a [u8]];
 
 /// Splits `numkeys key ... arg ...`, starting at the third argument.
-pub fn split_keys<'a>(argv: &'a [&'a [u8]]) -> Result<(Words<'a>, Words<'a>), CommandError> {
+pub fn split_keys<'a>(argv: &'a [&'a [u8]]) -> Result<(Args<'a>, Args<'a>), CommandError> {
     let count = parse_i64(argv[2]).ok_or(CommandError::NotInteger)?;
     if count > argv.len() as i64 - 3 {
         return Err("ERR Number of keys can't be greater than number of args".into());

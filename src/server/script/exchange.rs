@@ -4,9 +4,9 @@
 //! As in `native`, a function that can raise a Lua error must own nothing that needs dropping. The arguments
 //! and the reply therefore stay in the [`Link`] while Lua may run out of memory.
 
-use super::link::{Answer, Ask, Link};
+use super::link::{ScriptResponse, ScriptRequest, Link};
 use super::native::closure;
-use super::words::Words;
+use super::words::PackedArgs;
 use crate::stdx::number::{format_f64, parse_f64, parse_i64};
 use mlua::ffi::*;
 use mlua::{Function, LightUserData, Lua};
@@ -16,7 +16,7 @@ use std::rc::Rc;
 /// The arguments and the reply of one `redis.call`.
 #[derive(Debug, Default)]
 pub struct Exchange {
-    pub words: Words,
+    pub words: PackedArgs,
     pub reply: Vec<u8>,
 }
 
@@ -29,8 +29,8 @@ impl Exchange {
     }
 }
 
-const NO_WORDS: &str = "ERR Please specify at least one argument for this redis lib call";
-const NO_WORD: &str = "ERR Lua redis lib command arguments must be strings or integers";
+const NO_ARGS: &str = "ERR Please specify at least one argument for this redis lib call";
+const BAD_ARG_TYPE: &str = "ERR Lua redis lib command arguments must be strings or integers";
 /// The error for a call made outside a running script.
 pub const NOT_RUNNING: &str = "ERR redis.call/pcall can only be called inside a script invocation";
 
@@ -68,8 +68,8 @@ unsafe fn ask(state: *mut lua_State, link: &Link) {
             exchange.refuse(text);
             exchange
         }
-        None => match link.ask(Ask::Call(exchange)) {
-            Some(Answer::Called(exchange)) => exchange,
+        None => match link.ask(ScriptRequest::Call(exchange)) {
+            Some(ScriptResponse::Called(exchange)) => exchange,
             // The script is being killed, so there is no reply.
             Some(_) => Exchange::default(),
             None => {
@@ -83,22 +83,22 @@ unsafe fn ask(state: *mut lua_State, link: &Link) {
 }
 
 /// Reads the arguments: strings unchanged, numbers at full precision.
-unsafe fn read(state: *mut lua_State, words: &mut Words) -> Result<(), &'static str> {
+unsafe fn read(state: *mut lua_State, args: &mut PackedArgs) -> Result<(), &'static str> {
     // SAFETY: a string at an index of the stack lives as long as it stays there, and is read without a change.
     unsafe {
         let count = lua_gettop(state);
         if count == 0 {
-            return Err(NO_WORDS);
+            return Err(NO_ARGS);
         }
         for index in 1..=count {
             match lua_type(state, index) {
                 LUA_TSTRING => {
                     let mut length = 0;
                     let bytes = lua_tolstring(state, index, &raw mut length).cast::<u8>();
-                    words.push(std::slice::from_raw_parts(bytes, length));
+                    args.push(std::slice::from_raw_parts(bytes, length));
                 }
-                LUA_TNUMBER => words.push(format_f64(lua_tonumber(state, index)).as_bytes()),
-                _ => return Err(NO_WORD),
+                LUA_TNUMBER => args.push(format_f64(lua_tonumber(state, index)).as_bytes()),
+                _ => return Err(BAD_ARG_TYPE),
             }
         }
         Ok(())

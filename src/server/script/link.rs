@@ -8,7 +8,7 @@ use std::cell::{Cell, UnsafeCell};
 
 /// A request from a running script.
 #[derive(Debug)]
-pub enum Ask {
+pub enum ScriptRequest {
     /// `redis.call`: run this command. The response is `Called`.
     Call(Exchange),
     /// `redis.acl_check_cmd`; answered by `Yes`, `No` or `Refused`.
@@ -25,7 +25,7 @@ pub enum Ask {
 
 /// The server's response to a `ScriptRequest`.
 #[derive(Debug)]
-pub enum Answer {
+pub enum ScriptResponse {
     /// The command's reply, in the script's protocol.
     Called(Exchange),
     /// The text of an error, with its code.
@@ -36,37 +36,37 @@ pub enum Answer {
     Die,
 }
 
-pub type Voice = Yielder<Answer, Ask>;
+pub type ScriptYielder = Yielder<ScriptResponse, ScriptRequest>;
 
 /// Shared by all native functions of one Lua state.
 #[derive(Debug, Default)]
 pub struct Link {
-    voice: Cell<Option<*const Voice>>,
+    yielder: Cell<Option<*const ScriptYielder>>,
     /// The script was killed. Every further instruction fails, so that `pcall` cannot keep it running.
-    dying: Cell<bool>,
+    killed: Cell<bool>,
     /// Buffers of the last call, reused by the next one.
     exchange: UnsafeCell<Exchange>,
 }
 
 impl Link {
     /// Sends requests through `yielder` for the duration of `run`.
-    pub fn during<T>(&self, voice: &Voice, run: impl FnOnce() -> T) -> T {
-        self.dying.set(false);
-        self.voice.set(Some(std::ptr::from_ref(voice)));
+    pub fn during<T>(&self, yielder: &ScriptYielder, run: impl FnOnce() -> T) -> T {
+        self.killed.set(false);
+        self.yielder.set(Some(std::ptr::from_ref(yielder)));
         let result = run();
-        self.voice.set(None);
+        self.yielder.set(None);
         result
     }
 
     /// Suspends the script until the server responds to `ask`. Returns `None` if no script is running, as
     /// while a library loads.
-    pub fn ask(&self, ask: Ask) -> Option<Answer> {
-        let voice = self.voice.get()?;
+    pub fn ask(&self, ask: ScriptRequest) -> Option<ScriptResponse> {
+        let yielder = self.yielder.get()?;
         // SAFETY: set only by `during`, which holds the reference and takes the pointer back before it
         // returns; Lua's errors do not jump past it, for `run` is a protected call.
-        let answer = unsafe { &*voice }.suspend(ask);
-        if matches!(answer, Answer::Die) {
-            self.dying.set(true);
+        let answer = unsafe { &*yielder }.suspend(ask);
+        if matches!(answer, ScriptResponse::Die) {
+            self.killed.set(true);
         }
         Some(answer)
     }
@@ -89,6 +89,6 @@ impl Link {
     }
 
     pub fn is_dying(&self) -> bool {
-        self.dying.get()
+        self.killed.get()
     }
 }

@@ -4,8 +4,8 @@
 //!
 //! This module does not depend on keys, sessions or clocks.
 
-use super::link::{Answer, Ask};
-use super::sandbox::World;
+use super::link::{ScriptResponse, ScriptRequest};
+use super::sandbox::Sandbox;
 use corosensei::stack::DefaultStack;
 use corosensei::{Coroutine, CoroutineResult};
 use mlua::{Function, MultiValue, Table, Value};
@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 /// The same size as a main thread's stack. Untouched pages use no memory.
 const STACK_BYTES: usize = 8 << 20;
 
-type Running = Coroutine<Answer, Ask, Outcome, DefaultStack>;
+type Running = Coroutine<ScriptResponse, ScriptRequest, Outcome, DefaultStack>;
 
 /// How a script ended.
 pub enum Outcome {
@@ -35,12 +35,12 @@ pub struct Failure {
 
 /// What a script does next.
 pub enum Step {
-    Asks(Ask),
+    Asks(ScriptRequest),
     Ends(Outcome),
 }
 
 pub struct Machine {
-    world: World,
+    world: Sandbox,
     stack: Option<DefaultStack>,
     running: Option<Running>,
     /// Scripts of EVAL by their digest.
@@ -53,7 +53,7 @@ pub struct Machine {
 unsafe impl Send for Machine {}
 
 impl Machine {
-    pub fn new(world: World) -> std::io::Result<Self> {
+    pub fn new(world: Sandbox) -> std::io::Result<Self> {
         Ok(Machine {
             world,
             stack: Some(DefaultStack::new(STACK_BYTES)?),
@@ -62,7 +62,7 @@ impl Machine {
         })
     }
 
-    pub fn world(&self) -> &World {
+    pub fn world(&self) -> &Sandbox {
         &self.world
     }
 
@@ -94,15 +94,15 @@ impl Machine {
         };
         let (guard, handler) = (self.world.guard.clone(), self.world.handler.clone());
         let link = self.world.link.clone();
-        let running = Coroutine::with_stack(stack, move |voice: &super::link::Voice, _: Answer| {
-            outcome(link.during(voice, || guard.call::<MultiValue>((handler, function, args))))
+        let running = Coroutine::with_stack(stack, move |yielder: &super::link::ScriptYielder, _: ScriptResponse| {
+            outcome(link.during(yielder, || guard.call::<MultiValue>((handler, function, args))))
         });
         self.running = Some(running);
-        Ok(self.resume(Answer::Yes))
+        Ok(self.resume(ScriptResponse::Yes))
     }
 
     /// Resumes the script with the response to its last request.
-    pub fn resume(&mut self, answer: Answer) -> Step {
+    pub fn resume(&mut self, answer: ScriptResponse) -> Step {
         let Some(mut running) = self.running.take() else {
             return Step::Ends(Outcome::Failed(Failure {
                 text: "ERR no script is running".to_owned(),
@@ -158,9 +158,9 @@ fn outcome(result: mlua::Result<MultiValue>) -> Outcome {
             return Outcome::Failed(Failure { text, place: None, is_counted: false });
         }
     };
-    let fine = matches!(values.pop_front(), Some(Value::Boolean(true)));
+    let succeeded = matches!(values.pop_front(), Some(Value::Boolean(true)));
     let value = values.pop_front().unwrap_or(Value::Nil);
-    if fine {
+    if succeeded {
         return Outcome::Returned(value);
     }
     Outcome::Failed(match value {

@@ -70,7 +70,7 @@ pub fn flags_of(name: &str) -> Flags {
 }
 
 /// Whether a request is served while a script is busy.
-pub fn is_answered_while_busy(name: &str, flags: Flags, argv: &[&[u8]]) -> bool {
+pub fn is_allowed_while_busy(name: &str, flags: Flags, argv: &[&[u8]]) -> bool {
     let word = |words: &[&str]| {
         argv.get(1).is_some_and(|given| words.iter().any(|word| given.eq_ignore_ascii_case(word.as_bytes())))
     };

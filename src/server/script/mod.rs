@@ -32,11 +32,11 @@ pub use eval::COMMANDS;
 pub(in crate::server) use eval::row;
 pub use machine::Machine;
 pub use run::{Call, Kind, Run};
-pub use sandbox::{World, build};
+pub use sandbox::{Sandbox, build};
 pub use shebang::Flags;
 
 use super::Server;
-use super::transaction::Rest;
+use super::transaction::PendingExec;
 use crate::commands::CommandError;
 use crate::session::{Outbox, Session};
 use crate::stdx::time::{Duration, Instant};
@@ -48,34 +48,34 @@ pub struct Scripting {
     /// Built when it is first needed.
     machine: Option<Box<Machine>>,
     /// The busy script, while it is suspended.
-    standing: Option<Box<Run>>,
+    suspended: Option<Box<Run>>,
     /// The internal session that runs a script's commands. It has no connection.
-    speaker: Option<Box<Session>>,
+    script_session: Option<Box<Session>>,
     /// Real-time clock. Without one, each instruction-hook yield counts as 1 ms.
     clock: Option<fn() -> Instant>,
     /// The last script called a command that reads.
     pub has_read: bool,
     /// State of `math.random` when the cache was last flushed.
-    chance: u64,
+    random_state: u64,
 }
 
 impl Default for Scripting {
     fn default() -> Self {
-        let mut speaker = nobody();
-        speaker.in_script = true;
+        let mut script_session = detached_session();
+        script_session.in_script = true;
         Scripting {
             machine: None,
-            standing: None,
-            speaker: Some(speaker),
+            suspended: None,
+            script_session: Some(script_session),
             clock: None,
             has_read: false,
-            chance: chance::START,
+            random_state: chance::START,
         }
     }
 }
 
 /// A session without a connection.
-fn nobody() -> Box<Session> {
+fn detached_session() -> Box<Session> {
     let nowhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let mut session = Session::new(0, nowhere, nowhere, Arc::new(Outbox::default()), Instant::ZERO);
     session.authenticated = true;
@@ -85,7 +85,7 @@ fn nobody() -> Box<Session> {
 impl Scripting {
     /// Whether a script is suspended, so that other clients get BUSY.
     pub fn is_busy(&self) -> bool {
-        self.standing.is_some()
+        self.suspended.is_some()
     }
 
     pub fn clock(&self) -> Option<fn() -> Instant> {
@@ -94,14 +94,14 @@ impl Scripting {
 
     /// Kind, name and elapsed time of the suspended script.
     pub fn standing(&self) -> Option<(Kind, &str, Duration)> {
-        let run = self.standing.as_deref()?;
-        let breaths = Duration::from_millis(u64::from(run.breaths));
-        Some((run.kind, &run.name, self.clock.map_or(breaths, |clock| clock().since(run.began))))
+        let run = self.suspended.as_deref()?;
+        let estimated = Duration::from_millis(u64::from(run.breaths));
+        Some((run.kind, &run.name, self.clock.map_or(estimated, |clock| clock().since(run.began))))
     }
 
     /// Stores the remainder of the transaction, which resumes when the script ends.
-    pub fn leave_rest(&mut self, rest: Rest) {
-        if let Some(run) = &mut self.standing {
+    pub fn leave_rest(&mut self, rest: PendingExec) {
+        if let Some(run) = &mut self.suspended {
             run.rest = Some(rest);
         }
     }
@@ -109,7 +109,7 @@ impl Scripting {
     /// Drops all cached scripts. The `math.random` sequence continues, as in Redis.
     fn forget_machine(&mut self) {
         if let Some(machine) = self.machine.take() {
-            self.chance = machine.world().chance.get();
+            self.random_state = machine.world().chance.get();
         }
     }
 
@@ -119,7 +119,7 @@ impl Scripting {
             let world = sandbox::build(|_, _| Ok(())).map_err(|error| {
                 CommandError::Text(format!("ERR cannot initialize Lua for scripts: {}", native::text_of(&error)))
             })?;
-            world.chance.set(self.chance);
+            world.chance.set(self.random_state);
             let machine = Machine::new(world).map_err(|error| {
                 CommandError::Text(format!("ERR cannot allocate the stack for scripts: {error}"))
             })?;

@@ -13,7 +13,7 @@ mod patches;
 use super::libraries::native::{Failure, failing};
 pub use breath::{reset_hook, set_hook};
 pub use entry::{guard, list, set_lists};
-pub use faces::{Faces, nonexistent_global};
+pub use faces::{ReadonlyProxies, nonexistent_global};
 use mlua::ffi::*;
 use mlua::{Function, Lua, MultiValue, Value};
 pub use patches::patch;
@@ -42,7 +42,7 @@ pub fn text_of(error: &mlua::Error) -> String {
 }
 
 /// Wraps a library function so that its Rust errors become strings prefixed with the caller's location.
-pub fn placed(lua: &Lua, function: Function) -> mlua::Result<Function> {
+pub fn with_error_location(lua: &Lua, function: Function) -> mlua::Result<Function> {
     failing(lua, move |_, args| function.call(args).map_err(|error| Failure::Message(text_of(&error))))
 }
 

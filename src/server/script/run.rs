@@ -1,12 +1,12 @@
 //! Runs one script, from its first instruction to its reply.
 
 use super::calls::Captured;
-use super::link::{Answer, Ask};
+use super::link::{ScriptResponse, ScriptRequest};
 use super::machine::{Failure, Machine, Outcome, Step, is_counted};
 use super::{Flags, api, convert};
 use crate::commands::CommandError;
 use crate::resp::{Protocol, Writer};
-use crate::server::transaction::Rest;
+use crate::server::transaction::PendingExec;
 use crate::server::{Level, Server};
 use crate::session::{Session, SessionId};
 use crate::stdx::time::{Duration, Instant, Now};
@@ -59,7 +59,7 @@ pub struct Run {
     /// The script cannot be suspended, because the AOF or the replication stream is waiting for it.
     pub in_one_go: bool,
     /// The remainder of the enclosing transaction, if any.
-    pub rest: Option<Rest>,
+    pub rest: Option<PendingExec>,
     pub speaker: Box<Session>,
     pub machine: Box<Machine>,
 }
@@ -75,24 +75,24 @@ impl Server {
         call: Call,
         out: &mut Writer<'_>,
     ) -> Result<(), CommandError> {
-        let obeys = self.loading || session.id == 0;
-        if let Some(refusal) = self.refuses_script(now, obeys, &call) {
+        let is_replayed = self.loading || session.id == 0;
+        if let Some(refusal) = self.script_start_refusal(now, is_replayed, &call) {
             self.put_machine_back(call.kind, machine);
             return Err(refusal);
         }
-        let Some(mut speaker) = self.scripting.speaker.take() else {
+        let Some(mut script_session) = self.scripting.script_session.take() else {
             self.put_machine_back(call.kind, machine);
             return Err("ERR a script is already running".into());
         };
         self.scripting.has_read = false;
-        speaker.id = session.id;
-        speaker.peer = session.peer;
-        speaker.local = session.local;
-        speaker.unix.clone_from(&session.unix);
-        speaker.user.clone_from(&session.user);
-        speaker.unlimited_at = session.unlimited_at;
-        speaker.db = session.db;
-        speaker.protocol = Protocol::Resp2;
+        script_session.id = session.id;
+        script_session.peer = session.peer;
+        script_session.local = session.local;
+        script_session.unix.clone_from(&session.unix);
+        script_session.user.clone_from(&session.user);
+        script_session.unlimited_at = session.unlimited_at;
+        script_session.db = session.db;
+        script_session.protocol = Protocol::Resp2;
         let Call { kind, name, function, args, flags, read_only } = call;
         let first = machine.start(function, args);
         let run = Run {
@@ -105,14 +105,14 @@ impl Server {
             breaths: 0,
             read_only: read_only || flags.no_writes,
             allow_oom: flags.allow_oom,
-            obeys,
+            obeys: is_replayed,
             wrote: false,
             doomed: false,
             targets: api::TO_AOF | api::TO_REPLICAS,
             effects: Vec::new(),
-            in_one_go: obeys,
+            in_one_go: is_replayed,
             rest: None,
-            speaker,
+            speaker: script_session,
             machine,
         };
         let mut run = Box::new(run);
@@ -126,7 +126,7 @@ impl Server {
                 self.block(session);
                 // Client tracking is not updated again when the script ends, so assume that it reads.
                 self.scripting.has_read = true;
-                self.leave_standing(run);
+                self.suspend_script(run);
             }
         }
         Ok(())
@@ -147,7 +147,7 @@ impl Server {
                 Step::Asks(ask) => ask,
             };
             let answer = match ask {
-                Ask::Call(mut exchange) => {
+                ScriptRequest::Call(mut exchange) => {
                     exchange.reply.clear();
                     exchange.reply.shrink_to(REPLY_BYTES_KEPT);
                     let refusal = self.script_call(run, &exchange.words.argv(), &mut exchange.reply).err();
@@ -156,31 +156,31 @@ impl Server {
                         exchange.refuse(&text);
                     }
                     self.propagation.script_call_failed |= exchange.reply.first() == Some(&b'-');
-                    Answer::Called(exchange)
+                    ScriptResponse::Called(exchange)
                 }
-                Ask::Permitted { argv } => self.script_may(run, &argv),
-                Ask::Log { level, message } => {
-                    self.script_says(level, &message);
-                    Answer::Yes
+                ScriptRequest::Permitted { argv } => self.script_acl_check(run, &argv),
+                ScriptRequest::Log { level, message } => {
+                    self.log_from_script(level, &message);
+                    ScriptResponse::Yes
                 }
-                Ask::Protocol { version } => {
+                ScriptRequest::Protocol { version } => {
                     run.speaker.protocol = if version == 3 { Protocol::Resp3 } else { Protocol::Resp2 };
-                    Answer::Yes
+                    ScriptResponse::Yes
                 }
-                Ask::Replicate { targets } => {
+                ScriptRequest::Replicate { targets } => {
                     if targets & api::TO_AOF == 0 {
                         self.aof.leaves_gaps();
                     }
                     run.targets = targets;
-                    Answer::Yes
+                    ScriptResponse::Yes
                 }
-                Ask::Breath if run.doomed => Answer::Die,
-                Ask::Breath => {
+                ScriptRequest::Breath if run.doomed => ScriptResponse::Die,
+                ScriptRequest::Breath => {
                     run.breaths += 1;
-                    if self.is_long(run, slice_end) {
+                    if self.should_suspend(run, slice_end) {
                         return None;
                     }
-                    Answer::Yes
+                    ScriptResponse::Yes
                 }
             };
             step = run.machine.resume(answer);
@@ -195,7 +195,7 @@ impl Server {
         }
     }
 
-    fn is_long(&self, run: &Run, slice_end: Option<Instant>) -> bool {
+    fn should_suspend(&self, run: &Run, slice_end: Option<Instant>) -> bool {
         let threshold_ms = self.config.scripts.busy_reply_threshold_ms;
         if run.in_one_go || threshold_ms == 0 {
             return false;
@@ -204,7 +204,7 @@ impl Server {
         self.script_time(run) >= end
     }
 
-    fn script_says(&mut self, level: u8, message: &[u8]) {
+    fn log_from_script(&mut self, level: u8, message: &[u8]) {
         let level = match level {
             0 | 1 => Level::Debug,
             2 => Level::Info,
@@ -216,11 +216,11 @@ impl Server {
 
     /// Writes the reply, propagates the effects, and returns the machine and the script session.
     pub(super) fn finish_script(&mut self, run: Run, outcome: Outcome, out: &mut Writer<'_>) {
-        let Run { kind, name, effects, speaker, machine, .. } = run;
+        let Run { kind, name, effects, speaker: script_session, machine, .. } = run;
         match outcome {
             Outcome::Returned(value) => {
                 let mark = out.len();
-                convert::to_reply(&machine.world().lua, &value, speaker.protocol, out);
+                convert::to_reply(&machine.world().lua, &value, script_session.protocol, out);
                 let is_new = value.as_table().is_some_and(|table| !is_counted(table));
                 if let Some(text) = out.since(mark).strip_prefix(b"-").filter(|_| is_new) {
                     self.stats.error(String::from_utf8_lossy(text).trim_end());
@@ -237,8 +237,8 @@ impl Server {
                 }
             }
         }
-        self.release_effects(effects);
-        self.scripting.speaker = Some(speaker);
+        self.propagate_script_effects(effects);
+        self.scripting.script_session = Some(script_session);
         self.put_machine_back(kind, machine);
     }
 

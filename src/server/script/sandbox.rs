@@ -2,7 +2,7 @@
 //! change the environment of the next.
 
 use super::link::Link;
-use super::native::{self, Faces};
+use super::native::{self, ReadonlyProxies};
 use super::{api, chance, libraries};
 use mlua::{Lua, LuaOptions, StdLib, Table, Value};
 use std::cell::Cell;
@@ -44,7 +44,7 @@ const BASE: &[&str] = &[
 const LIBRARIES: [&str; 4] = ["bit", "cjson", "cmsgpack", "struct"];
 
 /// A sandboxed Lua state.
-pub struct World {
+pub struct Sandbox {
     pub lua: Lua,
     /// The real globals table behind the read-only proxy. KEYS and ARGV are set here.
     pub globals: Table,
@@ -58,7 +58,7 @@ pub struct World {
 }
 
 /// Builds a sandbox. `more` adds the entries of the `redis` table that only one kind of script has.
-pub fn build(more: impl FnOnce(&Lua, &Table) -> mlua::Result<()>) -> mlua::Result<World> {
+pub fn build(more: impl FnOnce(&Lua, &Table) -> mlua::Result<()>) -> mlua::Result<Sandbox> {
     // A Rust panic is a server bug and must not look like a script error.
     let options = LuaOptions::new().catch_rust_panics(false);
     let lua = Lua::new_with(StdLib::TABLE | StdLib::STRING | StdLib::MATH, options)?;
@@ -67,53 +67,53 @@ pub fn build(more: impl FnOnce(&Lua, &Table) -> mlua::Result<()>) -> mlua::Resul
     let chance = chance::install(&lua, &stock.raw_get("math")?)?;
     native::patch(&lua, &stock)?;
     libraries::install(&lua)?;
-    let faces = Faces::new(&lua)?;
-    faces.guard(&lua, &stock)?;
+    let proxies = ReadonlyProxies::new(&lua)?;
+    proxies.guard(&lua, &stock)?;
 
     let globals = lua.create_table()?;
     for &name in BASE {
         let value: Value = stock.raw_get(name)?;
-        globals.raw_set(name, behind_face(&lua, &faces, value)?)?;
+        globals.raw_set(name, proxy_if_table(&lua, &proxies, value)?)?;
     }
     let redis = api::table(&lua, &link)?;
     more(&lua, &redis)?;
-    globals.raw_set("redis", faces.face(&lua, &redis)?)?;
+    globals.raw_set("redis", proxies.face(&lua, &redis)?)?;
     for name in LIBRARIES {
         if let Value::Table(library) = stock.raw_get(name)? {
-            globals.raw_set(name, faces.face(&lua, &library)?)?;
+            globals.raw_set(name, proxies.face(&lua, &library)?)?;
         }
     }
     let handler = api::error_handler(&lua)?;
     globals.raw_set("__redis__err__handler", &handler)?;
 
-    let face = faces.face(&lua, &globals)?;
-    globals.raw_set("_G", &face)?;
+    let proxy = proxies.face(&lua, &globals)?;
+    globals.raw_set("_G", &proxy)?;
     let missing = lua.create_table()?;
     missing.raw_set("__index", native::nonexistent_global(&lua)?)?;
-    faces.metas.raw_set(&face, faces.face(&lua, &missing)?)?;
+    proxies.metas.raw_set(&proxy, proxies.face(&lua, &missing)?)?;
     globals.set_metatable(Some(missing))?;
-    close_strings(&lua, &faces, &globals.raw_get("string")?)?;
-    lua.set_globals(face)?;
+    protect_string_metatable(&lua, &proxies, &globals.raw_get("string")?)?;
+    lua.set_globals(proxy)?;
 
     native::set_hook(&lua, &link)?;
     lua.set_memory_limit(MEMORY_BYTES_MAX)?;
     let guard = native::guard(&lua)?;
-    Ok(World { lua, globals, guard, handler, link, chance })
+    Ok(Sandbox { lua, globals, guard, handler, link, chance })
 }
 
-fn behind_face(lua: &Lua, faces: &Faces, value: Value) -> mlua::Result<Value> {
+fn proxy_if_table(lua: &Lua, proxies: &ReadonlyProxies, value: Value) -> mlua::Result<Value> {
     match value {
-        Value::Table(table) => faces.face(lua, &table).map(Value::Table),
+        Value::Table(table) => proxies.face(lua, &table).map(Value::Table),
         other => Ok(other),
     }
 }
 
 /// All strings share one metatable, so a change by one script would affect all others (CVE-2025-46818).
-fn close_strings(lua: &Lua, faces: &Faces, string: &Table) -> mlua::Result<()> {
+fn protect_string_metatable(lua: &Lua, proxies: &ReadonlyProxies, string: &Table) -> mlua::Result<()> {
     let getmetatable: mlua::Function = lua.load("return function(s) return getmetatable(s) end").eval()?;
     let meta: Table = getmetatable.call("")?;
     meta.raw_set("__index", string)?;
     let shown = lua.create_table()?;
     shown.raw_set("__index", string)?;
-    meta.raw_set("__metatable", faces.face(lua, &shown)?)
+    meta.raw_set("__metatable", proxies.face(lua, &shown)?)
 }

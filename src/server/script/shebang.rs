@@ -45,16 +45,16 @@ pub fn parse(body: &[u8]) -> Result<(Flags, &[u8]), String> {
     }
     let end = memchr::memchr(b'\n', body).ok_or("ERR Invalid script shebang")?;
     let (line, rest) = body.split_at(end);
-    let mut words = line.split(|&byte| byte == b' ').filter(|word| !word.is_empty());
-    let engine = words.next().unwrap_or_default();
+    let mut tokens = line.split(|&byte| byte == b' ').filter(|token| !token.is_empty());
+    let engine = tokens.next().unwrap_or_default();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     if engine != b"#!lua" {
         return Err(format!("ERR Unexpected engine in script shebang: {}", text(engine)));
     }
     let mut flags = Flags::NONE;
-    for word in words {
-        let Some(names) = word.strip_prefix(b"flags=") else {
-            return Err(format!("ERR Unknown lua shebang option: {}", text(word)));
+    for token in tokens {
+        let Some(names) = token.strip_prefix(b"flags=") else {
+            return Err(format!("ERR Unknown lua shebang option: {}", text(token)));
         };
         if names.is_empty() {
             continue;

@@ -7,16 +7,16 @@ use crate::server::{Action, Input};
 use crate::session::{SessionId, Stop};
 use crate::stdx::time::{Duration, Now};
 
-struct Bench {
+struct Fixture {
     server: Server,
     now: Now,
 }
 
-impl Bench {
+impl Fixture {
     fn new() -> Self {
         let config = ServerConfig::default();
         let now = Now::at_millis(1_000_000);
-        Bench { server: Server::new(config, 1, now), now }
+        Fixture { server: Server::new(config, 1, now), now }
     }
 
     fn connect(&mut self) -> SessionId {
@@ -24,9 +24,9 @@ impl Bench {
         self.server.open(self.now, address, address, Arc::new(Outbox::default())).unwrap().0
     }
 
-    fn send(&mut self, id: SessionId, words: &[&[u8]]) -> (String, Stop) {
+    fn send(&mut self, id: SessionId, args: &[&[u8]]) -> (String, Stop) {
         let mut request = Vec::new();
-        encode::command(&mut request, words);
+        encode::command(&mut request, args);
         let mut batch = Batch::default();
         batch.fill(&mut Parser::default(), &request, &Limits::AFTER_AUTH, usize::MAX).unwrap();
         let mut out = Vec::new();
@@ -55,8 +55,8 @@ impl Bench {
 }
 
 #[test]
-fn nothing_reaches_out_of_the_sandbox_and_nothing_stays_changed() {
-    let mut bench = Bench::new();
+fn sandbox_is_isolated_and_immutable() {
+    let mut bench = Fixture::new();
     let id = bench.connect();
     for (script, want) in [
         // CVE-2022-0543: the package library leads to the system.
@@ -123,8 +123,8 @@ fn nothing_reaches_out_of_the_sandbox_and_nothing_stays_changed() {
 
 /// CVE-2025-49844 and CVE-2024-46981: garbage collection forced during parsing.
 #[test]
-fn the_collector_may_be_pushed_at_any_moment() {
-    let mut bench = Bench::new();
+fn forced_garbage_collection_is_safe() {
+    let mut bench = Fixture::new();
     let id = bench.connect();
     let script = "
         collectgarbage('stop') collectgarbage('setpause', 1) collectgarbage('setstepmul', 1000000)
@@ -146,8 +146,8 @@ fn the_collector_may_be_pushed_at_any_moment() {
 }
 
 #[test]
-fn a_long_script_is_left_standing_and_others_are_told_busy() {
-    let mut bench = Bench::new();
+fn long_script_is_suspended_and_others_get_busy() {
+    let mut bench = Fixture::new();
     bench.server.config.scripts.busy_reply_threshold_ms = 5;
     let (caller, other) = (bench.connect(), bench.connect());
     let script = b"local n = 0 while true do pcall(function() n = n + 1 end) end";
@@ -172,8 +172,8 @@ fn a_long_script_is_left_standing_and_others_are_told_busy() {
 }
 
 #[test]
-fn a_script_that_wrote_is_not_killed_and_its_end_is_answered() {
-    let mut bench = Bench::new();
+fn script_that_wrote_is_unkillable_and_completes() {
+    let mut bench = Fixture::new();
     bench.server.config.scripts.busy_reply_threshold_ms = 5;
     let (caller, other) = (bench.connect(), bench.connect());
     let script = b"redis.call('set', 'a', 1) for i = 1, 3e6 do end redis.call('incr', 'a') return 'done'";
@@ -192,7 +192,7 @@ fn a_script_that_wrote_is_not_killed_and_its_end_is_answered() {
 
 #[test]
 fn errors_name_script_and_line() {
-    let mut bench = Bench::new();
+    let mut bench = Fixture::new();
     let id = bench.connect();
     let digest = crate::stdx::sha1::hex(b"\n\nreturn redis.call('nope')");
     assert_eq!(
@@ -205,8 +205,8 @@ fn errors_name_script_and_line() {
 }
 
 #[test]
-fn a_set_comes_to_a_script_in_one_order() {
-    let mut bench = Bench::new();
+fn sort_by_nosort_is_deterministic_in_scripts() {
+    let mut bench = Fixture::new();
     let id = bench.connect();
     bench.send(id, &[b"SADD", b"s", b"pear", b"apple", b"fig"]);
     let all = "*3\r\n$5\r\napple\r\n$3\r\nfig\r\n$4\r\npear\r\n";
@@ -217,7 +217,7 @@ fn a_set_comes_to_a_script_in_one_order() {
 /// The expected counts are those of redis-server 7.0.15.
 #[test]
 fn errors_of_scripts_are_counted_once() {
-    let mut bench = Bench::new();
+    let mut bench = Fixture::new();
     let id = bench.connect();
     let mut counts = |script: &str| {
         bench.send(id, &[b"CONFIG", b"RESETSTAT"]);
@@ -239,8 +239,8 @@ fn errors_of_scripts_are_counted_once() {
 
 /// The cache must not be limited by the 8000 references that `mlua` can hold.
 #[test]
-fn any_number_of_scripts_is_cached_and_each_is_found_again() {
-    let mut bench = Bench::new();
+fn script_cache_has_no_entry_limit() {
+    let mut bench = Fixture::new();
     let id = bench.connect();
     for number in 0..9000 {
         assert_eq!(bench.eval(id, &format!("return {number}")), format!(":{number}\r\n"));

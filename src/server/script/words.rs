@@ -4,33 +4,33 @@ use crate::resp::Argv;
 use smallvec::SmallVec;
 
 #[derive(Debug, Default)]
-pub struct Words {
+pub struct PackedArgs {
     bytes: Vec<u8>,
     /// End offset of each argument.
     ends: SmallVec<[usize; 4]>,
 }
 
-impl Words {
+impl PackedArgs {
     pub fn of(argv: &[&[u8]]) -> Self {
-        let mut words = Words::default();
-        words.bytes.reserve_exact(argv.iter().map(|word| word.len()).sum());
-        argv.iter().for_each(|word| words.push(word));
-        words
+        let mut args = PackedArgs::default();
+        args.bytes.reserve_exact(argv.iter().map(|arg| arg.len()).sum());
+        argv.iter().for_each(|arg| args.push(arg));
+        args
     }
 
-    pub fn push(&mut self, word: &[u8]) {
-        self.bytes.extend_from_slice(word);
+    pub fn push(&mut self, arg: &[u8]) {
+        self.bytes.extend_from_slice(arg);
         self.ends.push(self.bytes.len());
     }
 
     pub fn argv(&self) -> Argv<'_> {
         let mut begin = 0;
-        let word = |end: &usize| {
-            let word = &self.bytes[begin..*end];
+        let arg = |end: &usize| {
+            let arg = &self.bytes[begin..*end];
             begin = *end;
-            word
+            arg
         };
-        self.ends.iter().map(word).collect()
+        self.ends.iter().map(arg).collect()
     }
 
     /// Clears the arguments, keeping enough capacity for a typical command.
@@ -46,11 +46,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_come_back_as_they_were() {
+    fn arguments_round_trip() {
         let all: [&[u8]; 4] = [b"SET", b"", b"a b", b"\0"];
-        let mut words = Words::of(&all);
-        assert_eq!(&words.argv()[..], all);
-        words.clear();
-        assert!(words.argv().is_empty());
+        let mut args = PackedArgs::of(&all);
+        assert_eq!(&args.argv()[..], all);
+        args.clear();
+        assert!(args.argv().is_empty());
     }
 }

@@ -37,11 +37,11 @@ impl Server {
     }
 
     /// Requests a lease if the current one is about to expire. Runs 10 times per second.
-    pub(in crate::server) fn call_for_lease(&mut self, now: Instant) {
+    pub(in crate::server) fn request_lease_if_due(&mut self, now: Instant) {
         let replication = &self.replication;
         let Some(lessor) = replication.supervision.lessor else { return };
         let lasts = replication.vouched_until().since(now);
-        if replication.is_replica() || lasts >= vouching::notice(replication.supervision.ttl) {
+        if replication.is_replica() || lasts >= vouching::lease_request_threshold(replication.supervision.ttl) {
             return;
         }
         let Some(session) = self.hub.session_mut(lessor) else { return };
@@ -50,13 +50,13 @@ impl Server {
         let mut out = Writer::new(&mut bytes, Protocol::Resp3);
         out.push(5);
         out.bulk(CALL.as_bytes());
-        self.write_vouching(now, &mut out);
+        self.write_lease_status(now, &mut out);
         outbox.push(Bytes::from(bytes), self.hub.settings.output_bytes_max(Class::Normal));
     }
 
     /// Writes the timestamp, the epoch, the lease state (0: none, 1: held, 2: backed by replicas) and the
     /// sync set version.
-    pub(in crate::server) fn write_vouching(&self, now: Instant, out: &mut Writer<'_>) {
+    pub(in crate::server) fn write_lease_status(&self, now: Instant, out: &mut Writer<'_>) {
         let replication = &self.replication;
         let supervision = &replication.supervision;
         out.integer(now.as_millis() as i64);

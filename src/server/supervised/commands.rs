@@ -8,7 +8,7 @@
 use super::identity::is_valid_name;
 pub use super::orders::Orders;
 use super::orders::{Order, Pending};
-use super::{Grant, GroupIdentity, Record, Refusal, Told};
+use super::{Grant, GroupIdentity, Record, Refusal, AssignedRole};
 use crate::commands::CommandError;
 use crate::model::{Address, EPOCH_MAX, Epoch, GroupId, ReplId};
 use crate::resp::Writer;
@@ -33,14 +33,14 @@ fn refused(refusal: Refusal) -> CommandError {
     CommandError::Text(refusal.to_string())
 }
 
-type Words<'a, 'b> = &'a [&'b [u8]];
+type Args<'a, 'b> = &'a [&'b [u8]];
 
 /// Splits a trailing `<name> <value>` off a command of at least four arguments.
-fn split_option<'a, 'b>(argv: Words<'a, 'b>, name: &[u8]) -> (Words<'a, 'b>, Option<&'b str>) {
+fn split_option<'a, 'b>(argv: Args<'a, 'b>, name: &[u8]) -> (Args<'a, 'b>, Option<&'b str>) {
     // The argument before the port of FOLLOW is always a host, even if it looks like an option.
-    let fixed_words = if argv[1].eq_ignore_ascii_case(b"FOLLOW") { 6 } else { 4 };
+    let fixed_args = if argv[1].eq_ignore_ascii_case(b"FOLLOW") { 6 } else { 4 };
     match argv {
-        [rest @ .., keyword, value] if rest.len() >= fixed_words && keyword.eq_ignore_ascii_case(name) => {
+        [rest @ .., keyword, value] if rest.len() >= fixed_args && keyword.eq_ignore_ascii_case(name) => {
             (rest, Some(std::str::from_utf8(value).unwrap_or_default()))
         }
         _ => (argv, None),
@@ -172,7 +172,7 @@ fn vedette(
         }
     };
     server.replication.releases.check(now.mono, &group, group_id.as_ref(), epoch).map_err(refused)?;
-    let asked = Pending {
+    let request = Pending {
         session: session.id,
         protocol: session.protocol,
         group,
@@ -181,7 +181,7 @@ fn vedette(
         order,
         down_after,
     };
-    server.take_order(session, now, asked, out)
+    server.take_order(session, now, request, out)
 }
 
 impl Server {
@@ -208,26 +208,26 @@ impl Server {
         }))
     }
 
-    fn take_order(&mut self, session: &mut Session, now: Now, asked: Pending, out: &mut Writer<'_>) -> Done {
-        let must_keep = self.must_keep(&asked)?;
-        self.replication.orders.check(asked.epoch, asked.order.told()).map_err(refused)?;
-        if !must_keep {
-            if self.adopt_group_id(&asked) {
+    fn take_order(&mut self, session: &mut Session, now: Now, request: Pending, out: &mut Writer<'_>) -> Done {
+        let must_persist = self.must_persist(&request)?;
+        self.replication.orders.check(request.epoch, request.order.assigned_role()).map_err(refused)?;
+        if !must_persist {
+            if self.adopt_group_id(&request) {
                 // Only a LEASE gets here with a new id. It is answered at once, so that a slow disk cannot let the lease expire.
                 self.replication.orders.group_id_write_at = Some(now.mono);
             }
-            self.carry_out_order(now, &asked);
-            out.raw(&self.order_reply(now, &asked));
+            self.execute_order(now, &request);
+            out.raw(&self.order_reply(now, &request));
             return Ok(());
         }
-        if matches!(asked.order, Order::Fence) && matches!(self.replication.role, Role::Master) {
+        if matches!(request.order, Order::Fence) && matches!(self.replication.role, Role::Master) {
             // Stop acknowledging writes immediately, without waiting for the disk.
             self.become_awaiting(now);
         }
-        let (told, peers) = (asked.order.told(), self.peers_after(&asked.order));
-        let record = self.replication.supervision.record_of(&asked.group, asked.epoch, told, peers);
-        let ticket = self.write_record(record, asked.group_id.clone());
-        self.replication.orders.pending.insert(ticket, asked);
+        let (role, peers) = (request.order.assigned_role(), self.peers_after(&request.order));
+        let record = self.replication.supervision.record_of(&request.group, request.epoch, role, peers);
+        let ticket = self.write_record(record, request.group_id.clone());
+        self.replication.orders.pending.insert(ticket, request);
         self.block(session);
         Ok(())
     }
@@ -243,29 +243,29 @@ impl Server {
     }
 
     /// Whether the order changes the state file. Fails if the order must be refused.
-    fn must_keep(&self, asked: &Pending) -> Result<bool, CommandError> {
+    fn must_persist(&self, request: &Pending) -> Result<bool, CommandError> {
         let supervision = &self.replication.supervision;
-        supervision.check(&asked.group, asked.epoch).map_err(refused)?;
-        if let Order::Lease { .. } = asked.order {
+        supervision.check(&request.group, request.epoch).map_err(refused)?;
+        if let Order::Lease { .. } = request.order {
             // An unsupervised master accepts the first sentinel that contacts it. Any other server must
             // already be a master, of the lease's epoch or an earlier one.
             let is_master = matches!(self.replication.role, Role::Master);
             return if is_master {
-                Ok(asked.epoch > supervision.epoch)
+                Ok(request.epoch > supervision.epoch)
             } else {
                 Err(refused(Refusal::NotMaster))
             };
         }
-        if let Order::Supply = asked.order {
-            self.check_supply(asked.epoch)?;
+        if let Order::Supply = request.order {
+            self.check_supply(request.epoch)?;
         }
         let id_is_stored =
             supervision.group_id.is_some() && self.replication.orders.group_id_write_at.is_none();
-        let brings_id = asked.group_id.is_some() && !id_is_stored;
-        let new = supervision.check_order(&asked.group, asked.epoch, asked.order.told()).map_err(refused)?;
-        let told = Some(asked.order.told());
-        let elsewhere = asked.order.peers().is_some_and(|peers| supervision.peers != peers);
-        Ok(brings_id || (new && (asked.epoch > supervision.epoch || supervision.told != told || elsewhere)))
+        let brings_id = request.group_id.is_some() && !id_is_stored;
+        let new = supervision.check_order(&request.group, request.epoch, request.order.assigned_role()).map_err(refused)?;
+        let role = Some(request.order.assigned_role());
+        let peers_changed = request.order.peers().is_some_and(|peers| supervision.peers != peers);
+        Ok(brings_id || (new && (request.epoch > supervision.epoch || supervision.told != role || peers_changed)))
     }
 
     fn check_supply(&self, epoch: Epoch) -> Done {
@@ -283,11 +283,11 @@ impl Server {
     }
 
     /// Handles the result of a state file write, then executes and answers the pending order.
-    pub(in crate::server) fn order_kept(&mut self, now: Now, ticket: u64, result: Result<(), String>) {
+    pub(in crate::server) fn on_state_persisted(&mut self, now: Now, ticket: u64, result: Result<(), String>) {
         if self.release_stored(ticket, &result) {
             return;
         }
-        let Some(asked) = self.replication.orders.pending.remove(&ticket) else {
+        let Some(request) = self.replication.orders.pending.remove(&ticket) else {
             self.retry_group_id_if(result.is_err(), now);
             if let Err(why) = result {
                 self.log(Level::Error, format!("cannot write the state file: {why}"));
@@ -311,32 +311,32 @@ impl Server {
                     self.log(Level::Error, text);
                 }
                 // A newer order may have superseded this one during the write.
-                self.must_keep(&asked).map(|_| {
-                    self.adopt_group_id(&asked);
-                    self.carry_out_order(now, &asked);
+                self.must_persist(&request).map(|_| {
+                    self.adopt_group_id(&request);
+                    self.execute_order(now, &request);
                     self.retry_group_id_if(result.is_err(), now);
-                    self.order_reply(now, &asked)
+                    self.order_reply(now, &request)
                 })
             }
         };
         let bytes = reply.unwrap_or_else(|error| {
             let mut bytes = Vec::new();
-            Writer::new(&mut bytes, asked.protocol).error(&error.to_string());
+            Writer::new(&mut bytes, request.protocol).error(&error.to_string());
             bytes
         });
-        self.unblock(asked.session, Bytes::from(bytes), None);
+        self.unblock(request.session, Bytes::from(bytes), None);
     }
 
     /// Returns whether the id is new to this server.
-    fn adopt_group_id(&mut self, asked: &Pending) -> bool {
+    fn adopt_group_id(&mut self, request: &Pending) -> bool {
         let supervision = &mut self.replication.supervision;
-        let is_new = supervision.group_id.is_none() && asked.group_id.is_some();
+        let is_new = supervision.group_id.is_none() && request.group_id.is_some();
         if is_new {
-            supervision.group_id.clone_from(&asked.group_id);
+            supervision.group_id.clone_from(&request.group_id);
         }
         if is_new || supervision.group.is_empty() {
             // These servers were accepted while there was nothing to compare their group with.
-            let own = GroupIdentity { name: asked.group.clone(), id: asked.group_id.clone() };
+            let own = GroupIdentity { name: request.group.clone(), id: request.group_id.clone() };
             self.replication.replicas.close_where(|replica| replica.belongs_to_other_group(&own));
         }
         is_new
@@ -348,35 +348,35 @@ impl Server {
         }
     }
 
-    fn carry_out_order(&mut self, now: Now, asked: &Pending) {
+    fn execute_order(&mut self, now: Now, request: &Pending) {
         self.cancel_failover();
-        let (group, epoch) = (asked.group.as_str(), asked.epoch);
+        let (group, epoch) = (request.group.as_str(), request.epoch);
         let supervision = &mut self.replication.supervision;
         supervision.last_order_at = now.mono;
-        supervision.down_after = asked.down_after.unwrap_or(supervision.down_after);
-        let same = supervision.epoch == epoch && supervision.told == Some(asked.order.told());
-        match &asked.order {
+        supervision.down_after = request.down_after.unwrap_or(supervision.down_after);
+        let same = supervision.epoch == epoch && supervision.told == Some(request.order.assigned_role());
+        match &request.order {
             Order::Lease { grant, on_call } => {
                 let first = supervision.epoch == 0;
                 // Both features were added in the same release.
-                supervision.leader_can_switch_over = asked.down_after.is_some();
+                supervision.leader_can_switch_over = request.down_after.is_some();
                 if !same {
                     self.enter_master(group, epoch);
                 }
                 self.replication.supervision.renew(now.mono, grant.clone());
-                self.know_peers(now);
+                self.persist_peers(now);
                 if first {
                     // Until now this server acknowledged writes without a lease. The first sentinel has no
                     // earlier lease to wait for, so the lease starts at once and clients see no pause.
                     self.replication.supervision.lease_until = now.mono + grant.ttl;
                 }
-                self.replication.supervision.lessor = on_call.then_some(asked.session);
+                self.replication.supervision.lessor = on_call.then_some(request.session);
                 self.replication.refresh_gate();
             }
             Order::Fence if same => {}
             Order::Fence => {
                 self.become_awaiting(now);
-                self.replication.supervision.enter(group, epoch, Told::Still);
+                self.replication.supervision.enter(group, epoch, AssignedRole::Still);
                 self.replication.silence();
                 self.log(Level::Warning, format!("fenced at epoch {epoch} of '{group}'"));
             }
@@ -404,7 +404,7 @@ impl Server {
                 }
                 // Leave the current role under the old epoch, and start the link under the new one.
                 self.become_awaiting(now);
-                self.replication.supervision.enter(group, epoch, Told::Replica);
+                self.replication.supervision.enter(group, epoch, AssignedRole::Replica);
                 self.replication.supervision.know(vec![master.clone()]);
                 self.replication.silence();
                 self.become_replica(now, master.clone(), *stock);
@@ -439,7 +439,7 @@ impl Server {
 
     /// Persists the sync set for sentinels that have lost their state. The lease does not wait for this
     /// write.
-    fn know_peers(&mut self, now: Now) {
+    fn persist_peers(&mut self, now: Now) {
         let peers = self.peers_of_master();
         let history = Some(self.replication.stream.replid().clone());
         let supervision = &mut self.replication.supervision;
@@ -452,7 +452,7 @@ impl Server {
         }
         supervision.know(peers);
         supervision.history = history;
-        let record = supervision.record_of(&supervision.group, supervision.epoch, Told::Master, None);
+        let record = supervision.record_of(&supervision.group, supervision.epoch, AssignedRole::Master, None);
         let group_id = supervision.group_id.clone();
         self.write_record(record, group_id);
     }
@@ -460,22 +460,22 @@ impl Server {
     /// Starts this server's epoch as master, with no write lease yet.
     fn enter_master(&mut self, group: &str, epoch: Epoch) {
         let fresh_id = crate::model::ReplId::random(&mut self.rng);
-        self.replication.supervision.enter(group, epoch, Told::Master);
+        self.replication.supervision.enter(group, epoch, AssignedRole::Master);
         self.replication.stream.activate(|| fresh_id);
         self.replication.synced = true;
         self.replication.close_gate();
         self.replication.refresh_gate();
     }
 
-    fn order_reply(&self, now: Now, asked: &Pending) -> Vec<u8> {
+    fn order_reply(&self, now: Now, request: &Pending) -> Vec<u8> {
         let mut bytes = Vec::new();
-        let mut out = Writer::new(&mut bytes, asked.protocol);
+        let mut out = Writer::new(&mut bytes, request.protocol);
         let replication = &self.replication;
         let supervision = &replication.supervision;
-        match &asked.order {
+        match &request.order {
             Order::Lease { .. } => {
                 out.array(4);
-                self.write_vouching(now.mono, &mut out);
+                self.write_lease_status(now.mono, &mut out);
             }
             Order::Fence => {
                 let (replid2, second) = match replication.stream.replid2() {

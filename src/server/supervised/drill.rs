@@ -19,7 +19,7 @@ pub(super) fn drill(
     session: &Session,
     group: &str,
     epoch: Epoch,
-    words: &[&str],
+    args: &[&str],
 ) -> Result<(), CommandError> {
     let allowed = match server.config.enable_drill_command.as_str() {
         "yes" => true,
@@ -31,13 +31,13 @@ pub(super) fn drill(
              or local (loopback clients) and restart the server".into());
     }
     let supervision = &server.replication.supervision;
-    let reigns = matches!(server.replication.role, Role::Master)
+    let is_current_master = matches!(server.replication.role, Role::Master)
         && supervision.epoch == epoch
         && supervision.group == group;
-    if !reigns {
+    if !is_current_master {
         return Err(CommandError::Text(format!("ERR not the master of '{group}' at epoch {epoch}")));
     }
-    let action = match words {
+    let action = match args {
         [verb] if verb.eq_ignore_ascii_case("CRASH") => Action::Crash,
         [verb, ms] if verb.eq_ignore_ascii_case("HANG") => {
             let ms = ms.parse().ok().filter(|ms| (1..=HANG_MAX_MS).contains(ms));
@@ -48,7 +48,7 @@ pub(super) fn drill(
         }
         _ => return Err("ERR expected CRASH or HANG <milliseconds>".into()),
     };
-    server.log(Level::Warning, format!("failover drill started: {}", words.join(" ")));
+    server.log(Level::Warning, format!("failover drill started: {}", args.join(" ")));
     server.actions.push(action);
     Ok(())
 }

@@ -20,7 +20,7 @@ use crate::model::{Address, Epoch, GroupId, ReplId, vouching};
 use crate::session::SessionId;
 use crate::stdx::time::{Duration, Instant};
 pub use identity::GroupIdentity;
-pub use record::{Record, Told};
+pub use record::{Record, AssignedRole};
 pub(crate) use release::Releases;
 pub use released_role::ReleasedRole;
 use std::collections::BTreeSet;
@@ -30,7 +30,7 @@ const DOWN_AFTER_DEFAULT: Duration = Duration::from_secs(5);
 
 /// The current source of the write lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum VouchedBy {
+pub enum LeaseSource {
     Lease,
     Replicas,
     Nobody,
@@ -46,9 +46,9 @@ pub struct Supervision {
     supply_epoch: Option<Epoch>,
     /// 0 if the server is not supervised.
     pub epoch: Epoch,
-    pub told: Option<Told>,
+    pub told: Option<AssignedRole>,
     /// The role recorded before the restart. Cleared by the first role assignment.
-    pub told_before: Option<Told>,
+    pub told_before: Option<AssignedRole>,
     /// The last write of the state file failed.
     pub is_forgetful: bool,
     /// Other servers of the group: the master for a replica, the sync set for a master.
@@ -147,7 +147,7 @@ impl Supervision {
     }
 
     pub(crate) fn is_fenced_at(&self, epoch: Epoch) -> bool {
-        self.epoch == epoch && self.told == Some(Told::Still)
+        self.epoch == epoch && self.told == Some(AssignedRole::Still)
     }
 
     /// Whether this fenced server may serve full syncs and stock replicas (`VEDETTE SUPPLY`).
@@ -181,24 +181,24 @@ impl Supervision {
 
     /// Checks an assignment of `role` at `epoch`. Returns `Ok(false)` if it is already in effect. A server
     /// gets one role per epoch, so a delayed FENCE or a repeated PROMOTE changes nothing.
-    pub fn check_order(&self, group: &str, epoch: Epoch, told: Told) -> Result<bool, Refusal> {
+    pub fn check_order(&self, group: &str, epoch: Epoch, role: AssignedRole) -> Result<bool, Refusal> {
         self.check(group, epoch)?;
         if epoch > self.epoch {
             return Ok(true);
         }
-        match (self.told, told) {
-            (None | Some(Told::Still), _) => Ok(self.told != Some(told)),
-            (Some(Told::Master), Told::Master) => Ok(false),
+        match (self.told, role) {
+            (None | Some(AssignedRole::Still), _) => Ok(self.told != Some(role)),
+            (Some(AssignedRole::Master), AssignedRole::Master) => Ok(false),
             // The order may name a different master, so it is executed again.
-            (Some(Told::Replica), Told::Replica) => Ok(true),
-            (Some(_), Told::Still) => Err(Refusal::Stale(self.epoch)),
+            (Some(AssignedRole::Replica), AssignedRole::Replica) => Ok(true),
+            (Some(_), AssignedRole::Still) => Err(Refusal::Stale(self.epoch)),
             (Some(_), _) => Err(Refusal::Taken(self.epoch)),
         }
     }
 
     /// Enters a role and epoch. If either changes, the previous lease and sync set are discarded.
-    pub fn enter(&mut self, group: &str, epoch: Epoch, told: Told) {
-        if epoch > self.epoch || self.told != Some(told) {
+    pub fn enter(&mut self, group: &str, epoch: Epoch, role: AssignedRole) {
+        if epoch > self.epoch || self.told != Some(role) {
             self.lease_until = Instant::ZERO;
             self.quorum = 0;
             self.set.clear();
@@ -208,19 +208,19 @@ impl Supervision {
         }
         self.group = group.to_owned();
         self.epoch = epoch;
-        self.told = Some(told);
+        self.told = Some(role);
         self.told_before = None;
-        if told == Told::Replica {
+        if role == AssignedRole::Replica {
             self.history = None;
         }
     }
 
     /// The record to persist for the state after [`Supervision::enter`].
-    pub fn record_of(&self, group: &str, epoch: Epoch, told: Told, peers: Option<Vec<Address>>) -> Record {
+    pub fn record_of(&self, group: &str, epoch: Epoch, role: AssignedRole, peers: Option<Vec<Address>>) -> Record {
         let (node, group) = (self.node.clone(), group.to_owned());
         let (old, known) = (self.peers.clone(), self.known.clone());
-        let history = self.history.clone().filter(|_| told != Told::Replica);
-        let record = Record { node, group, epoch, told, peers: old, known, history };
+        let history = self.history.clone().filter(|_| role != AssignedRole::Replica);
+        let record = Record { node, group, epoch, told: role, peers: old, known, history };
         match peers {
             Some(peers) => record.with_peers(peers),
             None => record,
@@ -229,7 +229,7 @@ impl Supervision {
 
     /// Replaces the peers and moves the former ones to `known`.
     pub fn know(&mut self, peers: Vec<Address>) {
-        let record = self.record_of("", 0, Told::Still, Some(peers));
+        let record = self.record_of("", 0, AssignedRole::Still, Some(peers));
         (self.peers, self.known) = (record.peers, record.known);
     }
 
@@ -260,16 +260,16 @@ impl Supervision {
         self.quorum
             .checked_sub(1)
             .and_then(|last| fresh.get(last))
-            .map_or(Instant::ZERO, |&moment| moment + vouching::of_replicas(self.ttl))
+            .map_or(Instant::ZERO, |&moment| moment + vouching::ack_validity(self.ttl))
     }
 
-    pub fn vouched_by(&self, now: Instant, fresh: &[Instant]) -> VouchedBy {
+    pub fn vouched_by(&self, now: Instant, fresh: &[Instant]) -> LeaseSource {
         if now < self.lease_until {
-            VouchedBy::Lease
+            LeaseSource::Lease
         } else if now < self.vouched_until(fresh) {
-            VouchedBy::Replicas
+            LeaseSource::Replicas
         } else {
-            VouchedBy::Nobody
+            LeaseSource::Nobody
         }
     }
 }
@@ -295,19 +295,19 @@ mod tests {
 
     fn master() -> Supervision {
         let mut state = Supervision::new("node".into());
-        state.enter("orders", 3, Told::Master);
+        state.enter("orders", 3, AssignedRole::Master);
         state
     }
 
     #[test]
-    fn a_grant_counts_from_the_stamp_it_echoes_and_never_from_its_arrival() {
+    fn lease_runs_from_the_echoed_timestamp() {
         let mut state = master();
         state.renew(Instant::from_millis(10_000), grant(9_000, 1, 0));
         assert_eq!(state.lease_until, Instant::from_millis(9_500));
-        assert_eq!(state.vouched_by(Instant::from_millis(10_000), &[]), VouchedBy::Nobody);
+        assert_eq!(state.vouched_by(Instant::from_millis(10_000), &[]), LeaseSource::Nobody);
         state.renew(Instant::from_millis(10_000), grant(9_900, 1, 0));
-        assert_eq!(state.vouched_by(Instant::from_millis(10_399), &[]), VouchedBy::Lease);
-        assert_eq!(state.vouched_by(Instant::from_millis(10_400), &[]), VouchedBy::Nobody);
+        assert_eq!(state.vouched_by(Instant::from_millis(10_399), &[]), LeaseSource::Lease);
+        assert_eq!(state.vouched_by(Instant::from_millis(10_400), &[]), LeaseSource::Nobody);
         state.renew(Instant::from_millis(10_000), grant(50_000, 1, 0));
         assert_eq!(state.lease_until, Instant::from_millis(10_400), "a future timestamp is ignored");
         state.renew(Instant::from_millis(10_000), grant(0, 1, 0));
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_vouch_only_as_many_as_the_quorum_and_as_long_as_they_were_fresh() {
+    fn replica_lease_needs_a_quorum_of_fresh_acks() {
         let mut state = master();
         state.renew(Instant::from_millis(1), grant(0, 1, 2));
         let at = Instant::from_millis;
@@ -326,28 +326,28 @@ mod tests {
     }
 
     #[test]
-    fn an_older_set_does_not_replace_a_newer_one_and_a_new_reign_begins_with_none() {
+    fn older_sync_set_is_ignored_and_new_epoch_clears_it() {
         let mut state = master();
         state.renew(Instant::from_millis(10), grant(5, 7, 1));
         state.renew(Instant::from_millis(10), grant(5, 6, 2));
         assert_eq!((state.set_version, state.quorum), (7, 1));
-        state.enter("orders", 4, Told::Master);
+        state.enter("orders", 4, AssignedRole::Master);
         assert_eq!((state.has_set, state.lease_until), (false, Instant::ZERO));
     }
 
     #[test]
     fn one_epoch_gives_one_role() {
         let mut state = Supervision::new("node".into());
-        assert_eq!(state.check_order("orders", 1, Told::Still), Ok(true));
-        state.enter("orders", 1, Told::Still);
-        assert_eq!(state.check_order("orders", 1, Told::Still), Ok(false));
-        assert_eq!(state.check_order("orders", 1, Told::Master), Ok(true));
-        state.enter("orders", 1, Told::Master);
-        assert_eq!(state.check_order("orders", 1, Told::Master), Ok(false));
-        assert_eq!(state.check_order("orders", 1, Told::Still), Err(Refusal::Stale(1)));
-        assert_eq!(state.check_order("orders", 1, Told::Replica), Err(Refusal::Taken(1)));
-        assert_eq!(state.check_order("orders", 0, Told::Still), Err(Refusal::Stale(1)));
-        assert_eq!(state.check_order("other", 2, Told::Still), Err(Refusal::OtherGroup("orders".into())));
-        assert_eq!(state.check_order("orders", 2, Told::Still), Ok(true));
+        assert_eq!(state.check_order("orders", 1, AssignedRole::Still), Ok(true));
+        state.enter("orders", 1, AssignedRole::Still);
+        assert_eq!(state.check_order("orders", 1, AssignedRole::Still), Ok(false));
+        assert_eq!(state.check_order("orders", 1, AssignedRole::Master), Ok(true));
+        state.enter("orders", 1, AssignedRole::Master);
+        assert_eq!(state.check_order("orders", 1, AssignedRole::Master), Ok(false));
+        assert_eq!(state.check_order("orders", 1, AssignedRole::Still), Err(Refusal::Stale(1)));
+        assert_eq!(state.check_order("orders", 1, AssignedRole::Replica), Err(Refusal::Taken(1)));
+        assert_eq!(state.check_order("orders", 0, AssignedRole::Still), Err(Refusal::Stale(1)));
+        assert_eq!(state.check_order("other", 2, AssignedRole::Still), Err(Refusal::OtherGroup("orders".into())));
+        assert_eq!(state.check_order("orders", 2, AssignedRole::Still), Ok(true));
     }
 }

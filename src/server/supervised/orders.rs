@@ -1,6 +1,6 @@
 //! Orders from sentinels, and the queue of those that wait for the state file to be written.
 
-use super::{Grant, Refusal, Told};
+use super::{Grant, Refusal, AssignedRole};
 use crate::model::{Address, Epoch, GroupId};
 use crate::resp::Protocol;
 use crate::server::replication::divergent::Fork;
@@ -26,11 +26,11 @@ pub(super) enum Order {
 }
 
 impl Order {
-    pub(super) fn told(&self) -> Told {
+    pub(super) fn assigned_role(&self) -> AssignedRole {
         match self {
-            Order::Lease { .. } | Order::Promote => Told::Master,
-            Order::Fence | Order::Supply => Told::Still,
-            Order::Follow { .. } => Told::Replica,
+            Order::Lease { .. } | Order::Promote => AssignedRole::Master,
+            Order::Fence | Order::Supply => AssignedRole::Still,
+            Order::Follow { .. } => AssignedRole::Replica,
         }
     }
 
@@ -85,12 +85,12 @@ impl Orders {
 
     /// Refuses an order that conflicts with a pending one, so that the state file ends up with the latest
     /// epoch.
-    pub(super) fn check(&self, epoch: Epoch, told: Told) -> Result<(), Refusal> {
+    pub(super) fn check(&self, epoch: Epoch, role: AssignedRole) -> Result<(), Refusal> {
         match self.pending.values().max_by_key(|pending| pending.epoch) {
             Some(newest) if newest.epoch > epoch => Err(Refusal::Stale(newest.epoch)),
-            Some(newest) if newest.epoch == epoch => match newest.order.told() {
-                Told::Still => Ok(()),
-                same if same == told => Ok(()),
+            Some(newest) if newest.epoch == epoch => match newest.order.assigned_role() {
+                AssignedRole::Still => Ok(()),
+                same if same == role => Ok(()),
                 _ => Err(Refusal::Taken(epoch)),
             },
             _ => Ok(()),

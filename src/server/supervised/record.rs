@@ -4,19 +4,19 @@ use crate::model::{Address, Epoch, GroupId, ReplId};
 
 /// The role that a sentinel last assigned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Told {
+pub enum AssignedRole {
     Master,
     Replica,
     /// Fenced: neither accepts writes nor replicates.
     Still,
 }
 
-impl Told {
+impl AssignedRole {
     pub fn name(self) -> &'static str {
         match self {
-            Told::Master => "master",
-            Told::Replica => "replica",
-            Told::Still => "still",
+            AssignedRole::Master => "master",
+            AssignedRole::Replica => "replica",
+            AssignedRole::Still => "still",
         }
     }
 }
@@ -26,7 +26,7 @@ pub struct Record {
     pub node: String,
     pub group: String,
     pub epoch: Epoch,
-    pub told: Told,
+    pub told: AssignedRole,
     /// Other servers of the group: the master for a replica, the sync set for a master.
     pub peers: Vec<Address>,
     /// Former peers, most recent first.
@@ -98,9 +98,9 @@ impl Record {
         let group = field("group")?;
         let epoch = field("epoch")?.parse().ok()?;
         let told = match field("role")?.as_str() {
-            "master" => Told::Master,
-            "replica" => Told::Replica,
-            "still" => Told::Still,
+            "master" => AssignedRole::Master,
+            "replica" => AssignedRole::Replica,
+            "still" => AssignedRole::Still,
             _ => return None,
         };
         // Older versions did not write these fields.
@@ -124,12 +124,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn comes_back_whole_or_not_at_all() {
+    fn record_round_trips_and_rejects_truncation() {
         for peers in [Vec::new(), vec![Address::new("::1", 6380), Address::new("h", 6381)]] {
             let (node, group) = ("n-1".to_owned(), "orders".to_owned());
             let history = ReplId::parse("abc");
             let record =
-                Record { node, group, epoch: 7, told: Told::Still, peers, known: Vec::new(), history };
+                Record { node, group, epoch: 7, told: AssignedRole::Still, peers, known: Vec::new(), history };
             let text = record.encode();
             assert_eq!(Record::decode(&text), Some(record.clone()));
             let later = record.with_peers(vec![Address::new("new", 1)]);

@@ -3,7 +3,7 @@
 //! Sentinels send it with the group's last epoch after `SENTINEL REMOVE`; an operator sends it without one. It takes effect
 //! in memory at once and is answered when the state file is gone.
 
-use super::{Refusal, Supervision, Told};
+use super::{Refusal, Supervision, AssignedRole};
 use crate::commands::CommandError;
 use crate::model::{Address, Epoch, GroupId};
 use crate::resp::{Protocol, Writer};
@@ -116,7 +116,7 @@ impl Server {
     fn master_after_release(&self) -> Option<Address> {
         let supervision = &self.replication.supervision;
         match (&self.replication.role, supervision.told_before) {
-            (Role::Master, _) | (Role::Awaiting, Some(Told::Master)) => None,
+            (Role::Master, _) | (Role::Awaiting, Some(AssignedRole::Master)) => None,
             (Role::Replica(upstream), _) => Some(upstream.master.clone()),
             // Fenced: only a former master has a recorded replication ID, and a former replica's peer is its
             // master.

@@ -190,11 +190,11 @@ fn dry_run(hub: &Hub, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
     }
     let known = hub.settings.port.knows.is_none_or(|knows| knows(&name));
     // The first argument of a container command is always its subcommand.
-    let mistaken = |index: usize| {
+    let is_unknown_subcommand = |index: usize| {
         let is_subcommand = catalogue::entries()[index].name.contains('|');
         argv.len() > 1 && !is_subcommand && catalogue::subcommands(index).next().is_some()
     };
-    let index = catalogue::of_request(argv).filter(|index| known && !mistaken(*index));
+    let index = catalogue::of_request(argv).filter(|index| known && !is_unknown_subcommand(*index));
     let index = index.ok_or_else(|| error(format!("Command '{}' not found", text(argv[0]))))?;
     let keys = match hub.settings.port.keys {
         Some(keys) => keys(argv).map_err(SessionError::Text)?,
@@ -204,7 +204,7 @@ fn dry_run(hub: &Hub, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
         None => out.ok(),
         Some(denied) => {
             let shown = |at: usize| argv.get(at).map(|word| text(word)).unwrap_or_default();
-            let said = match denied {
+            let message = match denied {
                 Denied::Command => format!(
                     "This user has no permissions to run the '{}' command",
                     catalogue::entries()[index].name
@@ -214,7 +214,7 @@ fn dry_run(hub: &Hub, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
                     format!("This user has no permissions to access the '{}' channel", shown(at))
                 }
             };
-            out.bulk(said.as_bytes());
+            out.bulk(message.as_bytes());
         }
     }
     Ok(())

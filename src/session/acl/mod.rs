@@ -211,14 +211,14 @@ fn apply_all(user: &mut User, rules: &[Vec<u8>], what: &str) -> Result<(), Strin
             RuleError::Syntax if what == RULE_OF_FILE => {
                 format!("rule {} is not valid: {error}; a password begins with >", index + 1)
             }
-            error => format!("Error in {what} '{}': {error}", shown(rule)),
+            error => format!("Error in {what} '{}': {error}", redacted(rule)),
         })?;
     }
     Ok(())
 }
 
 /// Formats a rule for error messages, with passwords redacted.
-fn shown(rule: &[u8]) -> String {
+fn redacted(rule: &[u8]) -> String {
     match rule {
         [mark @ (b'>' | b'<'), ..] => format!("{}(redacted)", char::from(*mark)),
         rule => String::from_utf8_lossy(rule).chars().take(128).collect(),

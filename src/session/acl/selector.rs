@@ -142,11 +142,11 @@ impl Selector {
         let name = text[1..].to_ascii_lowercase();
         if let Some(category) = name.strip_prefix('@') {
             catalogue::category(category).ok_or(RuleError::Unknown)?;
-            self.say(adds, &name);
+            self.add_command_rule(adds, &name);
             return Ok(());
         }
         if catalogue::find(&name).is_some() {
-            self.say(adds, &name);
+            self.add_command_rule(adds, &name);
             return Ok(());
         }
         // The first argument of a command that has no subcommand of that name.
@@ -167,12 +167,12 @@ impl Selector {
         if !adds || argument.is_empty() {
             return Err(RuleError::Syntax);
         }
-        self.say(true, &name);
+        self.add_command_rule(true, &name);
         Ok(())
     }
 
     /// Appends a command rule, dropping earlier rules that it overrides. A rule without effect is not stored.
-    fn say(&mut self, adds: bool, name: &str) {
+    fn add_command_rule(&mut self, adds: bool, name: &str) {
         self.rules.retain(|rule| {
             let known = &rule[1..];
             known != name && !known.strip_prefix(name).is_some_and(|rest| rest.starts_with('|'))
@@ -340,7 +340,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patterns_of_sort_are_found() {
+    fn finds_sort_options_with_patterns() {
         let at = |line: &str| names_keys_by_pattern(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
         assert_eq!(at("SORT l LIMIT 0 1 GET secret_*"), Some("GET"));
         assert_eq!(at("SORT l BY w_*->f"), Some("BY"));

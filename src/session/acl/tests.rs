@@ -34,7 +34,7 @@ fn commands_are_allowed_by_name_category_and_subcommand() {
 }
 
 #[test]
-fn keys_are_read_or_written_by_pattern_and_selectors_stand_beside() {
+fn key_access_follows_patterns_and_selectors() {
     let one = user("+@all %R~in:* %W~out:* ~both:* (+get ~extra)");
     for allowed in [
         "get in:1",
@@ -66,7 +66,7 @@ fn keys_are_read_or_written_by_pattern_and_selectors_stand_beside() {
 }
 
 #[test]
-fn channels_match_and_a_pattern_must_be_ours_word_for_word() {
+fn channels_match_globs_and_patterns_match_literally() {
     let one = user("+@all &news:* &exact");
     assert_eq!(denied(&one, "subscribe news:1 exact"), None);
     assert_eq!(denied(&one, "subscribe news:1 other"), Some(Denied::Channel(2)));
@@ -76,7 +76,7 @@ fn channels_match_and_a_pattern_must_be_ours_word_for_word() {
 }
 
 #[test]
-fn what_is_written_reads_back_the_same() {
+fn rules_round_trip_through_text() {
     for rules in [
         "off resetchannels -@all",
         "on nopass ~* &* +@all",
@@ -94,7 +94,7 @@ fn what_is_written_reads_back_the_same() {
 }
 
 #[test]
-fn an_acl_file_is_taken_whole_or_not_at_all() {
+fn acl_file_loads_atomically() {
     let mut acl = Acl::default();
     acl.load("# team\nuser default off\nuser ann on >a ~* +@all\n", "users.acl").unwrap();
     assert!(acl.default_needs_password());

@@ -39,11 +39,11 @@ impl User {
     pub fn begin_with_channels(&mut self, open: bool, is_fresh: bool) {
         self.channels_open = open;
         if is_fresh {
-            self.root = self.first_rules();
+            self.root = self.initial_selector();
         }
     }
 
-    fn first_rules(&self) -> Selector {
+    fn initial_selector(&self) -> Selector {
         if self.channels_open { Selector::with_channels() } else { Selector::default() }
     }
 
@@ -100,7 +100,7 @@ impl User {
                 [b'<', password @ ..] => self.remove(&hash(password))?,
                 [b'!', hex @ ..] => self.remove(&read_hash(hex)?)?,
                 [b'(', inner @ .., b')'] => {
-                    let mut selector = self.first_rules();
+                    let mut selector = self.initial_selector();
                     for word in inner.split(|byte| *byte == b' ').filter(|word| !word.is_empty()) {
                         selector.apply(word)?;
                     }

@@ -15,9 +15,9 @@ fn is(word: &[u8], name: &str) -> bool {
 }
 
 /// CLIENT TRACKING. `args` starts with ON or OFF.
-pub fn tracking(hub: &mut Hub, session: &mut Session, words: &[&[u8]], out: &mut Writer<'_>) -> Done {
+pub fn tracking(hub: &mut Hub, session: &mut Session, args: &[&[u8]], out: &mut Writer<'_>) -> Done {
     let (mut mode, mut redirect, mut prefixes) = (Mode::default(), None, Vec::new());
-    let mut rest = &words[1..];
+    let mut rest = &args[1..];
     while let Some((option, more)) = rest.split_first() {
         rest = more;
         if is(option, "bcast") {
@@ -49,13 +49,13 @@ pub fn tracking(hub: &mut Hub, session: &mut Session, words: &[&[u8]], out: &mut
             return Err(SessionError::Syntax);
         }
     }
-    if is(words[0], "off") {
+    if is(args[0], "off") {
         hub.tracking.forget(session.id);
         session.tracks = false;
         out.ok();
         return Ok(());
     }
-    if !is(words[0], "on") {
+    if !is(args[0], "on") {
         return Err(SessionError::Syntax);
     }
     if !mode.broadcast && !prefixes.is_empty() {

@@ -48,7 +48,7 @@ pub struct Tracking {
     table: BTreeMap<Key, Vec<SessionId>>,
     items: usize,
     /// The last evicted key. Eviction continues after it.
-    hand: Key,
+    eviction_cursor: Key,
     prefixes: BTreeMap<Key, BTreeSet<SessionId>>,
     /// Keys changed since the last broadcast, and the session that changed each.
     changed: BTreeMap<Key, Option<SessionId>>,
@@ -61,7 +61,7 @@ impl Default for Tracking {
             trackers: BTreeMap::new(),
             table: BTreeMap::new(),
             items: 0,
-            hand: Key::default(),
+            eviction_cursor: Key::default(),
             prefixes: BTreeMap::new(),
             changed: BTreeMap::new(),
         }
@@ -218,10 +218,10 @@ impl Hub {
                 return;
             }
             let table = &self.tracking.table;
-            let next = table.range(self.tracking.hand.clone()..).next().or_else(|| table.iter().next());
+            let next = table.range(self.tracking.eviction_cursor.clone()..).next().or_else(|| table.iter().next());
             let Some(key) = next.map(|(key, _)| key.clone()) else { return };
-            self.tell_readers(&key, None);
-            self.tracking.hand = key;
+            self.invalidate_key(&key, None);
+            self.tracking.eviction_cursor = key;
         }
     }
 
@@ -233,10 +233,10 @@ impl Hub {
         {
             self.tracking.changed.insert(key.into(), by);
         }
-        self.tell_readers(key, by);
+        self.invalidate_key(key, by);
     }
 
-    fn tell_readers(&mut self, key: &[u8], by: Option<SessionId>) {
+    fn invalidate_key(&mut self, key: &[u8], by: Option<SessionId>) {
         let Some(readers) = self.tracking.table.remove(key) else { return };
         self.tracking.items -= readers.len();
         let keys = keys_bytes(&[key]);
@@ -296,7 +296,7 @@ impl Hub {
     }
 
     /// `payload` is the last element of the message, already RESP-encoded.
-    fn push_invalidation(&mut self, id: SessionId, what: &[u8]) {
+    fn push_invalidation(&mut self, id: SessionId, payload: &[u8]) {
         let bytes_max = self.settings.output_bytes_max(super::Class::PubSub);
         let Some(tracker) = self.tracking.trackers.get_mut(&id) else { return };
         let (outbox, protocol, listens) = match &tracker.redirect {
@@ -328,7 +328,7 @@ impl Hub {
                 }
             }
         };
-        let mut bytes = Vec::with_capacity(what.len() + 48);
+        let mut bytes = Vec::with_capacity(payload.len() + 48);
         let mut writer = Writer::new(&mut bytes, protocol);
         if protocol == Protocol::Resp3 {
             writer.push(2);
@@ -340,7 +340,7 @@ impl Hub {
         } else {
             return;
         }
-        writer.raw(what);
+        writer.raw(payload);
         outbox.push(Bytes::from(bytes), bytes_max);
     }
 }

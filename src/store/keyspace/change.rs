@@ -16,7 +16,7 @@ impl Keyspace {
     fn before_change(&mut self, place: Place) {
         if let (Some(snapshot), Some(bucket)) = (&mut self.snapshot, place.spot.bucket) {
             let db = &mut self.dbs[place.db];
-            snapshot.write_early(db.image_db, db.table.segment_mut(place.spot.segment), bucket);
+            snapshot.write_early(db.snapshot_db, db.table.segment_mut(place.spot.segment), bucket);
         }
     }
 
@@ -56,7 +56,7 @@ impl Keyspace {
         }
         let spot = db.table.insert_at(place.spot, entry);
         if let (Some(snapshot), Some(bucket)) = (&self.snapshot, spot.bucket) {
-            snapshot.pass_over(db.table.segment_mut(spot.segment), bucket);
+            snapshot.skip_new_entry(db.table.segment_mut(spot.segment), bucket);
         }
         if expire_at_ms != NEVER {
             db.expires += 1;

@@ -61,7 +61,7 @@ impl Keyspace {
         }
         let old = std::mem::replace(&mut self.dbs[db].table, Table::new(self.seed.clone()));
         let removed = old.len();
-        let image_db = self.dbs[db].image_db;
+        let image_db = self.dbs[db].snapshot_db;
         self.dbs[db].expires = 0;
         self.discard(image_db, old);
         self.mark_written(db);
@@ -115,8 +115,8 @@ impl Keyspace {
         self.loaded_s = self.clock_s;
         self.garbage.append(&mut garbage);
         for (db, old) in old.into_iter().enumerate() {
-            self.discard(old.image_db, old.table);
-            self.dbs[db].image_db = db;
+            self.discard(old.snapshot_db, old.table);
+            self.dbs[db].snapshot_db = db;
             // Snapshot generations from the other keyspace are not valid here.
             self.mark_written(db);
         }

@@ -13,7 +13,7 @@ impl Keyspace {
         }
         self.generation = self.generation.wrapping_add(1);
         for (number, db) in self.dbs.iter_mut().enumerate() {
-            db.image_db = number;
+            db.snapshot_db = number;
         }
         let generation = self.generation;
         let ages = self.tells_uses.then(|| self.ages(self.clock_s));
@@ -43,7 +43,7 @@ impl Keyspace {
             // Segments created during the snapshot are appended and track which of their entries are written.
             if snapshot.segment >= db.table.segment_count() {
                 (snapshot.db, snapshot.segment) = (snapshot.db + 1, 0);
-            } else if snapshot.write(db.image_db, db.table.segment_mut(snapshot.segment), &mut slice) {
+            } else if snapshot.write(db.snapshot_db, db.table.segment_mut(snapshot.segment), &mut slice) {
                 snapshot.segment += 1;
             } else {
                 return false;

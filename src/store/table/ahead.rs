@@ -32,28 +32,28 @@ impl<T: Keyed, M: SegmentMark> Table<T, M> {
         mut look: impl FnMut(usize, Spot, &'t T),
     ) {
         let Some(any) = self.segments.first() else { return };
-        let (mut ways, mut count) = ([(0, 0, 0, any); AHEAD_MAX], 0);
-        for (way, (number, key)) in ways.iter_mut().zip(keys) {
+        let (mut lookups, mut count) = ([(0, 0, 0, any); AHEAD_MAX], 0);
+        for (lookup, (number, key)) in lookups.iter_mut().zip(keys) {
             let hash = self.seed.hash(key);
             let which = self.directory[self.slot_of(hash)] as usize;
             let segment = &self.segments[which];
             prefetch(segment);
-            *way = (number, hash, which, segment);
+            *lookup = (number, hash, which, segment);
             count += 1;
         }
-        let ways = &ways[..count];
-        for &(_, hash, _, segment) in ways {
+        let lookups = &lookups[..count];
+        for &(_, hash, _, segment) in lookups {
             segment.index.prefetch(hash);
             segment.entries.prefetch();
         }
         // Collect all candidates. For 1 key in 20 the first is wrong, and that key would otherwise take two
         // serial cache misses.
         let (mut found, mut count) = ([None; CANDIDATES_MAX], 0);
-        for (way, &(_, hash, _, segment)) in ways.iter().enumerate() {
+        for (lookup, &(_, hash, _, segment)) in lookups.iter().enumerate() {
             segment.index.find(hash, |at| {
                 // For 1 hash in 128, empty slots match the tag.
                 if let (Some(entry), Some(free)) = (segment.get(at), found.get_mut(count)) {
-                    *free = Some((way as u16, at as u16, entry));
+                    *free = Some((lookup as u16, at as u16, entry));
                     count += 1;
                 }
                 false
@@ -62,8 +62,8 @@ impl<T: Keyed, M: SegmentMark> Table<T, M> {
         let found = found[..count].iter().flatten();
         // Use a separate loop, because a TLB miss stalls everything beyond roughly the next 100 instructions.
         found.clone().for_each(|(_, _, entry)| prefetch(*entry));
-        for &(way, at, entry) in found {
-            let (number, hash, segment, _) = ways[usize::from(way)];
+        for &(lookup, at, entry) in found {
+            let (number, hash, segment, _) = lookups[usize::from(lookup)];
             look(number, Spot { hash, segment, bucket: Some(at.into()) }, entry);
         }
     }
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_seen_misleads_nobody_after_the_table_has_changed() {
+    fn stale_hints_give_correct_results() {
         let name = |n: usize| format!("key:{n}").into_bytes();
         let mut table: Table<Name> = Table::new(HashSeed::new(5));
         for n in 0..5000 {

@@ -82,7 +82,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(100))]
 
         #[test]
-        fn all_that_stays_is_returned_while_the_table_grows_and_shrinks(
+        fn scan_returns_all_stable_keys_during_changes(
             seed in any::<u64>(),
             staying in 0..3000u32,
             // Number of other keys to insert (or remove, if negative) before each page.

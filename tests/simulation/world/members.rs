@@ -7,7 +7,7 @@ use crate::simulation::network::Host;
 use crate::simulation::schedule::{Fault, Kind};
 use vedette::sentinel::members::PeerCommand;
 use vedette::sentinel::policy::PolicyCommand;
-use vedette::sentinel::{Command, Input, Sentinel, Switchover, Wish};
+use vedette::sentinel::{Command, Input, Sentinel, Switchover, FailoverRequest};
 
 /// Links are dialled again and again; here all that are missing, together.
 const REDIAL_US: u64 = 500 * MS;
@@ -57,7 +57,7 @@ impl World {
             Kind::Switchover => {
                 let (coordinated, force) = (fault.size == 1, fault.size == 2);
                 let how = Switchover { to: instance, coordinated, force, timeout_ms: 0 };
-                Command::Failover { name, wish: Wish::Now(how) }
+                Command::Failover { name, wish: FailoverRequest::Now(how) }
             }
             Kind::Set => {
                 let (option, value) = [

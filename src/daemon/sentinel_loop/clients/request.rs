@@ -3,7 +3,7 @@
 //! The discovery commands that clients send on every new connection are answered without building a status
 //! snapshot. Does not depend on sockets or on other requests.
 
-use super::{PUBSUB_BYTES_MAX, Source, Wish};
+use super::{PUBSUB_BYTES_MAX, Source, ClientRequest};
 use crate::resp::Writer;
 use crate::resp::spec::NO_AUTH;
 use crate::sentinel::REMOVED;
@@ -27,7 +27,7 @@ pub(super) struct Request<'a> {
     pub(super) hub: &'a mut Hub,
     pub(super) session: &'a mut Session,
     pub(super) now: Now,
-    pub(super) wishes: &'a mut Vec<Wish>,
+    pub(super) requests: &'a mut Vec<ClientRequest>,
 }
 
 impl Request<'_> {
@@ -51,9 +51,9 @@ impl Request<'_> {
             reply.error(&refusal);
             return None;
         }
-        if self.session.is_in_subscribe_mode() && !subscribe::may_listener_ask(argv[0]) {
+        if self.session.is_in_subscribe_mode() && !subscribe::is_allowed_while_subscribed(argv[0]) {
             let name: String = String::from_utf8_lossy(argv[0]).chars().take(64).collect();
-            reply.error(&subscribe::refusal_to_listener(&name.to_ascii_lowercase()));
+            reply.error(&subscribe::subscribe_mode_error(&name.to_ascii_lowercase()));
             return None;
         }
         if let Some(row) = row {
@@ -68,7 +68,7 @@ impl Request<'_> {
                 reply.error(&error.to_string());
             }
             let order = self.hub.auth.acl.order.take()?;
-            self.wishes.push(Wish::AclFile { session: self.session.id, order });
+            self.requests.push(ClientRequest::AclFile { session: self.session.id, order });
             return Some(Waiting::Answer { count: None });
         }
         self.session.last_command = "sentinel";
@@ -81,7 +81,7 @@ impl Request<'_> {
         let facts = source.facts();
         if let Some(changes) = api::settings::set_in_steps(facts, argv) {
             let mut rest = changes.commands.into_iter();
-            self.wishes.push(Wish::Submit { session: self.session.id, command: rest.next()? });
+            self.requests.push(ClientRequest::Submit { session: self.session.id, command: rest.next()? });
             return Some(Waiting::Sequence { rest, log_level: changes.log_level });
         }
         match api::execute(facts, argv, &mut reply) {
@@ -95,11 +95,11 @@ impl Request<'_> {
                 None
             }
             Outcome::Simulate { flags } => {
-                self.wishes.push(Wish::Simulate { flags });
+                self.requests.push(ClientRequest::Simulate { flags });
                 None
             }
-            Outcome::LogLevel(word) => {
-                self.wishes.push(Wish::LogLevel(word));
+            Outcome::LogLevel(arg) => {
+                self.requests.push(ClientRequest::LogLevel(arg));
                 None
             }
             Outcome::Status => {
@@ -139,12 +139,12 @@ impl Request<'_> {
                 None
             }
             Outcome::Shutdown => {
-                self.wishes.push(Wish::Shutdown { session: self.session.id });
+                self.requests.push(ClientRequest::Shutdown { session: self.session.id });
                 self.session.close = true;
                 None
             }
             Outcome::Submit { command, count } => {
-                self.wishes.push(Wish::Submit { session: self.session.id, command });
+                self.requests.push(ClientRequest::Submit { session: self.session.id, command });
                 Some(Waiting::Answer { count })
             }
         }
@@ -156,17 +156,17 @@ const MASTER_ADDRESS: &[&str] =
     &["GET-MASTER-ADDR-BY-NAME", "GET-PRIMARY-ADDR-BY-NAME", "GET-MASTER-ADDR", "GET-PRIMARY-ADDR"];
 const GROUP_STATE: &[&str] = &["MASTER", "PRIMARY", "REPLICAS", "SLAVES", "SENTINELS"];
 
-fn is(word: &[u8], names: &[&str]) -> bool {
-    names.iter().any(|name| word.eq_ignore_ascii_case(name.as_bytes()))
+fn is(arg: &[u8], names: &[&str]) -> bool {
+    names.iter().any(|name| arg.eq_ignore_ascii_case(name.as_bytes()))
 }
 
 /// Discovery commands wait out an election, because some clients never ask a second sentinel.
 fn awaits_majority(argv: &[&[u8]], source: &dyn Source) -> bool {
     is(argv[0], &["SENTINEL"])
         && match argv[1..] {
-            [word] => is(word, MASTERS) && source.awaits_majority(None),
-            [word, group] => {
-                (is(word, MASTER_ADDRESS) || is(word, GROUP_STATE)) && source.awaits_majority(Some(group))
+            [arg] => is(arg, MASTERS) && source.awaits_majority(None),
+            [arg, group] => {
+                (is(arg, MASTER_ADDRESS) || is(arg, GROUP_STATE)) && source.awaits_majority(Some(group))
             }
             _ => false,
         }
@@ -179,11 +179,11 @@ fn answer_frequent(argv: &[&[u8]], source: &mut dyn Source, reply: &mut Writer<'
         [name, ..] if is(name, &["PING"]) => {
             api::execute(&Facts::default(), argv, reply);
         }
-        [name, word] if is(name, &["SENTINEL"]) && is(word, MASTERS) => {
+        [name, arg] if is(name, &["SENTINEL"]) && is(arg, MASTERS) => {
             let protocol = reply.protocol();
             reply.raw(source.masters(protocol));
         }
-        [name, word, group] if is(name, &["SENTINEL"]) && is(word, MASTER_ADDRESS) => {
+        [name, arg, group] if is(name, &["SENTINEL"]) && is(arg, MASTER_ADDRESS) => {
             api::write_address(source.master_of(group).as_deref(), reply);
         }
         _ => return false,

@@ -11,24 +11,24 @@ use tokio::time::timeout;
 /// Maximum concurrent clients. Further connections are closed immediately.
 const CLIENTS_MAX: usize = 256;
 /// Idle clients are closed so that they cannot hold all the slots.
-const PATIENCE: Duration = Duration::from_secs(30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) struct Door {
+pub(super) struct BootstrapListener {
     /// Dropped when bootstrap completes, so these clients must reconnect.
     clients: JoinSet<()>,
     refusal: Arc<str>,
 }
 
-impl Door {
+impl BootstrapListener {
     pub(super) fn new(expect: usize) -> Self {
         let refusal = format!(
             "-ERR this sentinel knows no master yet: bootstrap completes when {expect} sentinels see each \
              other (bootstrap-expect); its log lists the missing ones\r\n"
         );
-        Door { clients: JoinSet::new(), refusal: refusal.into() }
+        BootstrapListener { clients: JoinSet::new(), refusal: refusal.into() }
     }
 
-    pub(super) fn take(&mut self, stream: Stream) {
+    pub(super) fn accept(&mut self, stream: Stream) {
         while self.clients.try_join_next().is_some() {}
         if self.clients.len() >= CLIENTS_MAX {
             return;
@@ -58,9 +58,9 @@ async fn serve(mut stream: Stream, refusal: &str) -> std::io::Result<()> {
                 }
             };
             let (answer, last) = {
-                let mut words = smallvec::SmallVec::new();
-                parser.words(&buffer, &mut words);
-                answer(&words, refusal)
+                let mut args = smallvec::SmallVec::new();
+                parser.words(&buffer, &mut args);
+                answer(&args, refusal)
             };
             out.extend_from_slice(answer.as_bytes());
             buffer.drain(..used);
@@ -76,19 +76,19 @@ async fn serve(mut stream: Stream, refusal: &str) -> std::io::Result<()> {
         if ends {
             return stream.shutdown().await;
         }
-        if !matches!(timeout(PATIENCE, stream.read_buf(&mut buffer)).await, Ok(Ok(1..))) {
+        if !matches!(timeout(IDLE_TIMEOUT, stream.read_buf(&mut buffer)).await, Ok(Ok(1..))) {
             return Ok(());
         }
     }
 }
 
 /// Returns the reply and whether to close the connection.
-fn answer<'a>(words: &[&[u8]], refusal: &'a str) -> (&'a str, bool) {
+fn answer<'a>(args: &[&[u8]], refusal: &'a str) -> (&'a str, bool) {
     let is =
-        |at: usize, name: &str| words.get(at).is_some_and(|word| word.eq_ignore_ascii_case(name.as_bytes()));
-    if words.is_empty() {
+        |at: usize, name: &str| args.get(at).is_some_and(|word| word.eq_ignore_ascii_case(name.as_bytes()));
+    if args.is_empty() {
         ("", false)
-    } else if is(0, "PING") && words.len() == 1 {
+    } else if is(0, "PING") && args.len() == 1 {
         ("+PONG\r\n", false)
     } else if is(0, "QUIT") {
         ("+OK\r\n", true)
@@ -105,18 +105,18 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn it_lives_knows_no_master_and_says_why() {
+    async fn answers_ping_and_reports_no_master_during_bootstrap() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let mut client = tokio::net::TcpStream::connect(("127.0.0.1", port)).await.unwrap();
-        let mut door = Door::new(3);
-        door.take(listener.accept().await.unwrap().0.into());
+        let mut bootstrap_listener = BootstrapListener::new(3);
+        bootstrap_listener.accept(listener.accept().await.unwrap().0.into());
         let asked =
             b"PING\r\n*3\r\n$8\r\nsentinel\r\n$23\r\nget-master-addr-by-name\r\n$1\r\nm\r\nINFO\r\nQUIT\r\n";
         client.write_all(asked).await.unwrap();
-        let mut said = String::new();
-        client.read_to_string(&mut said).await.unwrap();
-        assert!(said.starts_with("+PONG\r\n*-1\r\n-ERR this sentinel knows no master yet"), "{said}");
-        assert!(said.ends_with("+OK\r\n"), "{said}");
+        let mut replies = String::new();
+        client.read_to_string(&mut replies).await.unwrap();
+        assert!(replies.starts_with("+PONG\r\n*-1\r\n-ERR this sentinel knows no master yet"), "{replies}");
+        assert!(replies.ends_with("+OK\r\n"), "{replies}");
     }
 }

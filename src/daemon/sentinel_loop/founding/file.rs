@@ -3,7 +3,7 @@
 
 use super::Fatal;
 use crate::disk::{atomic_file, raft_log};
-use crate::sentinel::founding::{FILE, Kept};
+use crate::sentinel::founding::{FILE, BootstrapState};
 use crate::stdx::version;
 use rustix::fs::{FlockOperation, flock};
 use std::fs::{DirBuilder, File};
@@ -38,11 +38,11 @@ impl Directory {
     }
 
     /// Whether a Raft log exists, which means that this sentinel already belongs to a fleet.
-    pub(super) fn holds_a_log(&self) -> bool {
+    pub(super) fn has_raft_log(&self) -> bool {
         raft_log::exists(&self.path)
     }
 
-    pub(super) fn keep(&self, kept: &Kept) -> Result<(), String> {
+    pub(super) fn save(&self, kept: &BootstrapState) -> Result<(), String> {
         let path = self.path.join(FILE);
         let text = serde_json::to_vec_pretty(kept).unwrap_or_default();
         atomic_file::replace(&path, &text)
@@ -51,7 +51,7 @@ impl Directory {
 }
 
 /// Returns `None` if this sentinel has never started a bootstrap.
-pub(in super::super) fn read(dir: &Path) -> Result<Option<Kept>, Fatal> {
+pub(in super::super) fn read(dir: &Path) -> Result<Option<BootstrapState>, Fatal> {
     let path = dir.join(FILE);
     let bytes = atomic_file::read(&path, BYTES_MAX)
         .map_err(|error| Fatal::Failed(format!("{} cannot be read: {error}", path.display())))?;
@@ -76,17 +76,17 @@ pub(in super::super) fn read(dir: &Path) -> Result<Option<Kept>, Fatal> {
 mod tests {
     use super::*;
     use crate::model::Address;
-    use crate::sentinel::founding::Founder;
+    use crate::sentinel::founding::BootstrapPeer;
 
     #[test]
-    fn what_was_promised_is_read_back_and_damage_is_no_fresh_start() {
+    fn state_round_trips_and_corrupt_file_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(read(dir.path()).unwrap(), None);
         let directory = Directory::open(dir.path()).unwrap();
         assert!(Directory::open(dir.path()).err().unwrap().contains("in use by another process"));
-        let promised = vec![Founder { run_id: "a".into(), address: Address::new("h", 1) }];
-        let kept = Kept { run_id: "a".into(), promised, founded: true };
-        directory.keep(&kept).unwrap();
+        let promised = vec![BootstrapPeer { run_id: "a".into(), address: Address::new("h", 1) }];
+        let kept = BootstrapState { run_id: "a".into(), promised, founded: true };
+        directory.save(&kept).unwrap();
         assert_eq!(read(dir.path()).unwrap(), Some(kept));
         std::fs::write(dir.path().join(FILE), "{").unwrap();
         assert!(read(dir.path()).unwrap_err().to_string().contains("damaged"));

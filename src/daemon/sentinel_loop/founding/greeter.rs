@@ -2,19 +2,19 @@
 //! those of the others. The channel is not used once the peers are known.
 
 use crate::model::Address;
-use crate::net::client::{Client, Trouble};
+use crate::net::client::{Client, ClientError};
 use crate::net::dial::DialError;
 use crate::net::link::Route;
 use crate::resp::Reply;
 use crate::sentinel::Auth;
-use crate::sentinel::founding::{Founder, hello};
+use crate::sentinel::founding::{BootstrapPeer, hello};
 use std::net::IpAddr;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep};
 
 const CHANNEL: &str = "__sentinel__:hello";
-const SPEAK_EVERY: Duration = Duration::from_secs(1);
+const PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
 const REDIAL: Duration = Duration::from_secs(1);
 const DEADLINE: Duration = Duration::from_secs(3);
 
@@ -26,24 +26,24 @@ pub(super) struct Master {
 }
 
 #[derive(Debug)]
-pub(super) enum Heard {
+pub(super) enum HelloEvent {
     /// The local IP address of the connection to the master.
-    From(IpAddr),
+    LocalAddress(IpAddr),
     /// Another sentinel announced this address.
-    At(Address),
+    PeerAddress(Address),
     /// The channel's state changed. `error` is `None` if it works.
-    State { group: String, trouble: Option<String> },
+    State { group: String, error: Option<String> },
 }
 
 /// Runs until the event receiver is dropped. Publishes nothing until `own` is known.
-pub(super) async fn greet(master: Master, own: watch::Receiver<Option<Founder>>, heard: mpsc::Sender<Heard>) {
-    let mut told = None;
+pub(super) async fn run_hello_channel(master: Master, own: watch::Receiver<Option<BootstrapPeer>>, events: mpsc::Sender<HelloEvent>) {
+    let mut last_state = None;
     loop {
-        let Err(why) = talk(&master, &own, &heard, &mut told).await else { return };
+        let Err(why) = exchange_hellos(&master, &own, &events, &mut last_state).await else { return };
         let state = Some(format!("the master {} ({}): {why}", master.address, master.group));
-        if told.as_ref() != Some(&state) {
-            told = Some(state.clone());
-            if heard.send(Heard::State { group: master.group.clone(), trouble: state }).await.is_err() {
+        if last_state.as_ref() != Some(&state) {
+            last_state = Some(state.clone());
+            if events.send(HelloEvent::State { group: master.group.clone(), error: state }).await.is_err() {
                 return;
             }
         }
@@ -52,49 +52,49 @@ pub(super) async fn greet(master: Master, own: watch::Receiver<Option<Founder>>,
 }
 
 /// Returns `Ok` when the event receiver is dropped.
-async fn talk(
+async fn exchange_hellos(
     master: &Master,
-    own: &watch::Receiver<Option<Founder>>,
-    heard: &mpsc::Sender<Heard>,
-    told: &mut Option<Option<String>>,
+    own: &watch::Receiver<Option<BootstrapPeer>>,
+    events: &mpsc::Sender<HelloEvent>,
+    last_state: &mut Option<Option<String>>,
 ) -> Result<(), String> {
-    let (mut listening, local) = connect(master).await?;
-    let (mut speaking, _) = connect(master).await?;
-    if heard.send(Heard::From(local)).await.is_err() {
+    let (mut subscriber, local) = connect(master).await?;
+    let (mut publisher, _) = connect(master).await?;
+    if events.send(HelloEvent::LocalAddress(local)).await.is_err() {
         return Ok(());
     }
-    let said = listening.call(&["SUBSCRIBE", CHANNEL], DEADLINE).await.map_err(|e| e.to_string())?;
-    refused("SUBSCRIBE", &said)?;
-    let mut speak_at = Instant::now();
+    let reply = subscriber.call(&["SUBSCRIBE", CHANNEL], DEADLINE).await.map_err(|e| e.to_string())?;
+    refused("SUBSCRIBE", &reply)?;
+    let mut publish_at = Instant::now();
     loop {
         let founder = own.borrow().clone();
         if let Some(founder) = founder
-            && speak_at <= Instant::now()
+            && publish_at <= Instant::now()
         {
-            speak_at = Instant::now() + SPEAK_EVERY;
+            publish_at = Instant::now() + PUBLISH_INTERVAL;
             let line = hello::line(&founder, &master.group, &master.address);
-            let said =
-                speaking.call(&["PUBLISH", CHANNEL, &line], DEADLINE).await.map_err(|e| e.to_string())?;
-            refused("PUBLISH", &said)?;
-            if told.as_ref() != Some(&None) {
-                *told = Some(None);
-                let state = Heard::State { group: master.group.clone(), trouble: None };
-                if heard.send(state).await.is_err() {
+            let reply =
+                publisher.call(&["PUBLISH", CHANNEL, &line], DEADLINE).await.map_err(|e| e.to_string())?;
+            refused("PUBLISH", &reply)?;
+            if last_state.as_ref() != Some(&None) {
+                *last_state = Some(None);
+                let state = HelloEvent::State { group: master.group.clone(), error: None };
+                if events.send(state).await.is_err() {
                     return Ok(());
                 }
             }
         }
-        match listening.read(SPEAK_EVERY / 4).await {
+        match subscriber.read(PUBLISH_INTERVAL / 4).await {
             Ok(message) => {
                 let line = message.as_array().and_then(|words| words.get(2)).and_then(Reply::as_str);
                 if let Some(address) = line.and_then(hello::address)
-                    && heard.send(Heard::At(address)).await.is_err()
+                    && events.send(HelloEvent::PeerAddress(address)).await.is_err()
                 {
                     return Ok(());
                 }
             }
-            Err(Trouble::Late) if heard.is_closed() => return Ok(()),
-            Err(Trouble::Late) => {}
+            Err(ClientError::Late) if events.is_closed() => return Ok(()),
+            Err(ClientError::Late) => {}
             Err(error) => return Err(error.to_string()),
         }
     }
@@ -104,7 +104,7 @@ async fn connect(master: &Master) -> Result<(Client, IpAddr), String> {
     let dial = master.route.ways.dial(&master.address, master.route.tls.as_deref());
     let stream = tokio::time::timeout(DEADLINE, dial).await.map_err(|_| "no answer in time".to_owned())?;
     let stream = stream.map_err(|error| match error {
-        DialError::Io(error) => Trouble::from(error).to_string(),
+        DialError::Io(error) => ClientError::from(error).to_string(),
         other => other.to_string(),
     })?;
     let local = stream.local_addr().map_err(|error| error.to_string())?.ip();

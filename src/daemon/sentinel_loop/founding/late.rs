@@ -5,7 +5,7 @@ use super::{Fatal, file, port};
 use crate::config::sentinel::{PeerConfig, SentinelConfig};
 use crate::disk::raft_log::{self, OpenError};
 use crate::model::{Address, NodeId};
-use crate::net::peer_link::{self, PeerIdentity, PeerWay, Secret};
+use crate::net::peer_link::{self, PeerIdentity, PeerTransport, Secret};
 use crate::sentinel::members::{JoinRequest, JoinVerdict};
 use std::path::Path;
 
@@ -30,7 +30,7 @@ pub(super) fn configure(config: &mut SentinelConfig, id: NodeId, host: Option<St
 /// The assigned id, and the address of the leader that assigned it.
 pub(super) async fn request_id(
     member: &Address,
-    way: &PeerWay,
+    way: &PeerTransport,
     identity: &PeerIdentity,
     secret: &Secret,
     announced: bool,

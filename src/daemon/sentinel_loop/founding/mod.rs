@@ -13,8 +13,8 @@ mod search;
 
 pub(super) use search::PeerSearch;
 
-use super::connection::Newcomer;
-use super::material::Material;
+use super::connection::NewClient;
+use super::material::TlsContext;
 use super::secrets::Secrets;
 use super::{Fatal, start};
 use crate::config::sentinel::{PeerConfig, SentinelConfig};
@@ -22,15 +22,15 @@ use crate::daemon::clock;
 use crate::daemon::shutdown::Shutdown;
 use crate::daemon::systemd::Notifier;
 use crate::model::{Address, NodeId};
-use crate::net::peer_link::{self, PeerIdentity, PeerWay, Refusal};
+use crate::net::peer_link::{self, PeerIdentity, PeerTransport, Refusal};
 use crate::net::stream::Stream;
 use crate::sentinel::Sentinel;
 use crate::sentinel::decision::LOG_VERSION;
 use crate::sentinel::founding::statement::VERSION;
-use crate::sentinel::founding::{Action, Founder, Founding, Input, Kept, Stage, Statement};
-use door::Door;
+use crate::sentinel::founding::{Action, BootstrapPeer, Bootstrap, Input, BootstrapState, Stage, Statement};
+use door::BootstrapListener;
 use file::Directory;
-use greeter::{Heard, Master};
+use greeter::{HelloEvent, Master};
 use slog::{Logger, info, warn};
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,11 +40,11 @@ use tokio::task::JoinSet;
 const TICK: Duration = Duration::from_millis(100);
 const QUEUE: usize = 256;
 /// Maximum concurrent queries from other sentinels.
-const ASKERS_MAX: usize = 32;
+const INCOMING_QUERIES_MAX: usize = 32;
 
 /// The connections, signals and systemd notifier used during bootstrap.
-pub(super) struct Doors<'a> {
-    pub clients: &'a mut mpsc::Receiver<Newcomer>,
+pub(super) struct BootstrapIo<'a> {
+    pub clients: &'a mut mpsc::Receiver<NewClient>,
     pub peers: &'a mut mpsc::Receiver<Stream>,
     pub shutdown: &'a mut Shutdown,
     pub notifier: &'a mut Notifier,
@@ -52,11 +52,11 @@ pub(super) struct Doors<'a> {
 
 /// Waits for bootstrap to complete and fills in `id` and `peers`. Returns false if shutdown is requested
 /// first.
-pub(super) async fn found(
+pub(super) async fn bootstrap(
     config: &mut SentinelConfig,
-    material: &Material,
+    material: &TlsContext,
     secrets: &Secrets,
-    doors: Doors<'_>,
+    io: BootstrapIo<'_>,
     logger: &Logger,
 ) -> Result<bool, Fatal> {
     let Some(expect) = config.bootstrap_expect.filter(|_| config.founds()) else { return Ok(true) };
@@ -68,7 +68,7 @@ pub(super) async fn found(
     let directory = Directory::open(&config.dir).map_err(Fatal::Failed)?;
     let kept = match file::read(&config.dir)? {
         Some(kept) => kept,
-        None if directory.holds_a_log() => {
+        None if directory.has_raft_log() => {
             return Err(Fatal::Failed(format!(
                 "{} holds the log of a sentinel whose fleet already exists, so there is nothing to \
                  bootstrap: start it with its --id, and with --peers or --join, instead of \
@@ -77,16 +77,16 @@ pub(super) async fn found(
             )));
         }
         None => {
-            let kept = Kept { run_id: new_run_id()?, ..Kept::default() };
-            directory.keep(&kept).map_err(Fatal::Failed)?;
+            let kept = BootstrapState { run_id: new_run_id()?, ..BootstrapState::default() };
+            directory.save(&kept).map_err(Fatal::Failed)?;
             kept
         }
     };
     let kept = if kept.founded {
         kept
     } else {
-        let phase = Phase::start(config, expect, material, secrets, kept, directory, logger)?;
-        match phase.run(doors).await? {
+        let phase = BootstrapPhase::start(config, expect, material, secrets, kept, directory, logger)?;
+        match phase.run(io).await? {
             Outcome::Founded(kept) => kept,
             Outcome::Joins { id, member, own } => {
                 info!(logger, "found an existing fleet; joining it"; "id" => id, "member" => %member);
@@ -109,7 +109,7 @@ pub(super) async fn found(
 
 /// Fills in `id` and `peers` of a `bootstrap-expect` sentinel from its directory, without contacting other
 /// sentinels.
-pub(super) fn recall(config: &mut SentinelConfig) -> Result<(), Fatal> {
+pub(super) fn load_stored_membership(config: &mut SentinelConfig) -> Result<(), Fatal> {
     if !config.founds() {
         return Ok(());
     }
@@ -121,7 +121,7 @@ pub(super) fn recall(config: &mut SentinelConfig) -> Result<(), Fatal> {
     Ok(())
 }
 
-fn take_voters(config: &mut SentinelConfig, kept: &Kept) -> Result<(), Fatal> {
+fn take_voters(config: &mut SentinelConfig, kept: &BootstrapState) -> Result<(), Fatal> {
     let Some((id, voters)) = kept.voters() else {
         return Err(Fatal::Failed(format!(
             "{}: founding.json does not list this sentinel",
@@ -142,7 +142,7 @@ pub(super) fn statement(core: &Sentinel) -> Vec<u8> {
     let stage = kept.map_or(Stage::Stands, |kept| Stage::Founded { set: kept.promised });
     let statement = Statement {
         version: VERSION,
-        who: Founder { run_id, address: core.address().clone() },
+        who: BootstrapPeer { run_id, address: core.address().clone() },
         expect: config.bootstrap_expect.unwrap_or(config.peers.len()),
         groups: Vec::new(),
         next_id: Some(next.max(config.peers.iter().map(|peer| peer.id + 1).max().unwrap_or(0))),
@@ -152,11 +152,11 @@ pub(super) fn statement(core: &Sentinel) -> Vec<u8> {
 }
 
 fn new_run_id() -> Result<String, Fatal> {
-    let mut rng = crate::stdx::Rng::with_seed(dice()?);
+    let mut rng = crate::stdx::Rng::with_seed(random_u64()?);
     Ok(crate::model::RunId::random(&mut rng).to_string())
 }
 
-fn dice() -> Result<u64, Fatal> {
+fn random_u64() -> Result<u64, Fatal> {
     getrandom::u64().map_err(|error| Fatal::Failed(format!("the system has no entropy: {error}")))
 }
 
@@ -171,7 +171,7 @@ fn port(config: &SentinelConfig) -> u16 {
 }
 
 enum Outcome {
-    Founded(Kept),
+    Founded(BootstrapState),
     /// A fleet exists, and its leader `member` assigned this id.
     Joins {
         id: NodeId,
@@ -181,7 +181,7 @@ enum Outcome {
     Stopped,
 }
 
-enum News {
+enum QueryEvent {
     IdAssigned {
         id: NodeId,
         member: Address,
@@ -196,38 +196,38 @@ enum News {
     },
 }
 
-struct Phase {
+struct BootstrapPhase {
     expect: usize,
     config: SentinelConfig,
-    kept: Kept,
+    kept: BootstrapState,
     directory: Directory,
     logger: Logger,
-    way: PeerWay,
+    way: PeerTransport,
     secret: peer_link::Secret,
     identity: PeerIdentity,
-    core: Option<Founding>,
+    core: Option<Bootstrap>,
     /// The reply to bootstrap queries. It is updated only after the state is on disk.
-    said: watch::Sender<Vec<u8>>,
-    own: watch::Sender<Option<Founder>>,
-    heard: mpsc::Receiver<Heard>,
-    news: mpsc::Receiver<News>,
-    to_news: mpsc::Sender<News>,
-    askers: Arc<Semaphore>,
+    statement: watch::Sender<Vec<u8>>,
+    own: watch::Sender<Option<BootstrapPeer>>,
+    hello_events: mpsc::Receiver<HelloEvent>,
+    query_events: mpsc::Receiver<QueryEvent>,
+    query_sender: mpsc::Sender<QueryEvent>,
+    query_permits: Arc<Semaphore>,
     tasks: JoinSet<()>,
 }
 
-impl Phase {
+impl BootstrapPhase {
     fn start(
         config: &SentinelConfig,
         expect: usize,
-        material: &Material,
+        material: &TlsContext,
         secrets: &Secrets,
-        kept: Kept,
+        kept: BootstrapState,
         directory: Directory,
         logger: &Logger,
     ) -> Result<Self, Fatal> {
         let (own, _) = watch::channel(None);
-        let (to_heard, heard) = mpsc::channel(QUEUE);
+        let (hello_sender, heard) = mpsc::channel(QUEUE);
         let (to_news, news) = mpsc::channel(QUEUE);
         let mut tasks = JoinSet::new();
         for master in &config.masters {
@@ -238,11 +238,11 @@ impl Phase {
                 route: material.route(&group),
                 group,
             };
-            tasks.spawn(greeter::greet(master, own.subscribe(), to_heard.clone()));
+            tasks.spawn(greeter::run_hello_channel(master, own.subscribe(), hello_sender.clone()));
         }
         let identity = PeerIdentity {
             cluster: String::new(),
-            id: peer_link::id_of_asker(dice()?),
+            id: peer_link::id_of_asker(random_u64()?),
             uuid: kept.run_id.clone(),
             run_id: kept.run_id.clone(),
             address: None,
@@ -250,7 +250,7 @@ impl Phase {
         };
         info!(logger, "bootstrapping: waiting until {} sentinels of these masters see each other", expect;
             "run_id" => &kept.run_id);
-        Ok(Phase {
+        Ok(BootstrapPhase {
             expect,
             config: config.clone(),
             kept,
@@ -260,19 +260,19 @@ impl Phase {
             secret: start::cluster_secret(secrets)?,
             identity,
             core: None,
-            said: watch::channel(Vec::new()).0,
+            statement: watch::channel(Vec::new()).0,
             own,
-            heard,
-            news,
-            to_news,
-            askers: Arc::new(Semaphore::new(ASKERS_MAX)),
+            hello_events: heard,
+            query_events: news,
+            query_sender: to_news,
+            query_permits: Arc::new(Semaphore::new(INCOMING_QUERIES_MAX)),
             tasks,
         })
     }
 
-    async fn run(mut self, doors: Doors<'_>) -> Result<Outcome, Fatal> {
-        let Doors { clients, peers, shutdown, notifier } = doors;
-        let mut door = Door::new(self.expect);
+    async fn run(mut self, io: BootstrapIo<'_>) -> Result<Outcome, Fatal> {
+        let BootstrapIo { clients, peers, shutdown, notifier } = io;
+        let mut listener = BootstrapListener::new(self.expect);
         let mut tick = tokio::time::interval(TICK);
         notifier.ready("bootstrapping: waiting for the other sentinels");
         if let Some(host) = configured_host(&self.config) {
@@ -286,18 +286,18 @@ impl Phase {
                     info!(self.logger, "stopping"; "reason" => name);
                     return Ok(Outcome::Stopped);
                 }
-                Some(newcomer) = clients.recv() => door.take(newcomer.stream),
-                Some(stream) = peers.recv() => self.take_question(stream),
-                Some(heard) = self.heard.recv() => self.hear(heard)?,
-                Some(news) = self.news.recv() => match news {
-                    News::Answered { address, answer } => self.input(Input::Answered { address, answer })?,
-                    News::IdAssigned { id, member } => {
+                Some(newcomer) = clients.recv() => listener.accept(newcomer.stream),
+                Some(stream) = peers.recv() => self.answer_query(stream),
+                Some(heard) = self.hello_events.recv() => self.handle_hello_event(heard)?,
+                Some(news) = self.query_events.recv() => match news {
+                    QueryEvent::Answered { address, answer } => self.input(Input::Answered { address, answer })?,
+                    QueryEvent::IdAssigned { id, member } => {
                         // A sentinel that has made a bootstrap promise gets its ID from that bootstrap.
                         if let Some(own) = self.identity.address.clone().filter(|_| self.kept.promised.is_empty()) {
                             return Ok(Outcome::Joins { id, member, own });
                         }
                     }
-                    News::Asked { address } => self.input(Input::Hello { address })?,
+                    QueryEvent::Asked { address } => self.input(Input::Hello { address })?,
                 },
                 _ = tick.tick() => self.input(Input::Tick)?,
             }
@@ -307,26 +307,26 @@ impl Phase {
 
     fn begin(&mut self, address: Address) {
         let groups = self.config.masters.iter().map(|master| master.name.clone()).collect();
-        let core = Founding::new(address, self.expect, groups, self.kept.clone(), clock::now().mono);
+        let core = Bootstrap::new(address, self.expect, groups, self.kept.clone(), clock::now().mono);
         self.identity.address = Some(core.own().address.clone());
-        self.said.send_replace(core.statement().encode());
+        self.statement.send_replace(core.statement().encode());
         self.own.send_replace(Some(core.own().clone()));
         self.core = Some(core);
     }
 
-    fn hear(&mut self, heard: Heard) -> Result<(), Fatal> {
+    fn handle_hello_event(&mut self, heard: HelloEvent) -> Result<(), Fatal> {
         match heard {
-            Heard::From(ip) if self.core.is_none() => {
+            HelloEvent::LocalAddress(ip) if self.core.is_none() => {
                 self.begin(Address::new(self.config.bind.reached_by(ip), port(&self.config)));
                 Ok(())
             }
-            Heard::From(_) => Ok(()),
-            Heard::At(address) => self.input(Input::Hello { address }),
-            Heard::State { group, trouble: None } => {
+            HelloEvent::LocalAddress(_) => Ok(()),
+            HelloEvent::PeerAddress(address) => self.input(Input::Hello { address }),
+            HelloEvent::State { group, error: None } => {
                 info!(self.logger, "looking for other sentinels at the master of {}", group);
                 Ok(())
             }
-            Heard::State { trouble: Some(trouble), .. } => {
+            HelloEvent::State { error: Some(trouble), .. } => {
                 warn!(self.logger, "cannot look for other sentinels at {}", trouble);
                 Ok(())
             }
@@ -340,7 +340,7 @@ impl Phase {
         for action in actions {
             match action {
                 Action::Keep(kept) => {
-                    self.directory.keep(&kept).map_err(Fatal::Failed)?;
+                    self.directory.save(&kept).map_err(Fatal::Failed)?;
                     self.kept = kept;
                 }
                 Action::Tell(sentence) => warn!(self.logger, "{}", sentence),
@@ -349,17 +349,17 @@ impl Phase {
             }
         }
         if let Some(core) = &self.core {
-            self.said.send_replace(core.statement().encode());
+            self.statement.send_replace(core.statement().encode());
         }
         Ok(())
     }
 
     fn ask(&mut self, address: Address) {
         let (way, identity, secret) = (self.way.clone(), self.identity.clone(), self.secret.clone());
-        let (said, news) = (self.said.subscribe(), self.to_news.clone());
+        let (statement, news) = (self.statement.subscribe(), self.query_sender.clone());
         let (may_join, announced) = (self.kept.promised.is_empty(), self.config.announce_ip.is_some());
         self.tasks.spawn(async move {
-            let ours = said.borrow().clone();
+            let ours = statement.borrow().clone();
             let answer = match peer_link::ask(&address, &way, &identity, &secret, &ours).await {
                 Ok(bytes) => Statement::decode(&bytes),
                 Err(error) => Err(error.to_string()),
@@ -370,35 +370,35 @@ impl Phase {
                 && let Some((id, member)) =
                     late::request_id(&address, &way, &identity, &secret, announced).await
             {
-                let _ = news.send(News::IdAssigned { id, member }).await;
+                let _ = news.send(QueryEvent::IdAssigned { id, member }).await;
                 return;
             }
-            let _ = news.send(News::Answered { address, answer }).await;
+            let _ = news.send(QueryEvent::Answered { address, answer }).await;
         });
     }
 
     /// Answers the query of another bootstrapping sentinel. A fleet member is refused until bootstrap
     /// completes.
-    fn take_question(&mut self, stream: Stream) {
-        let Ok(place) = Arc::clone(&self.askers).try_acquire_owned() else { return };
+    fn answer_query(&mut self, stream: Stream) {
+        let Ok(permit) = Arc::clone(&self.query_permits).try_acquire_owned() else { return };
         if self.core.is_none() || (self.way.tls.is_some() && !stream.is_tls()) {
             return;
         }
         let (identity, secret) = (self.identity.clone(), self.secret.clone());
-        let (said, news) = (self.said.subscribe(), self.to_news.clone());
+        let (statement, news) = (self.statement.subscribe(), self.query_sender.clone());
         self.tasks.spawn(async move {
             let check = |peer: &peer_link::Hello| match peer_link::asks(peer) {
                 true => Ok(()),
                 false => Err(Refusal::NotFounded),
             };
             let Ok(connection) = peer_link::accept(stream, &identity, &secret, &check).await else { return };
-            let ours = said.borrow().clone();
+            let ours = statement.borrow().clone();
             let asked = peer_link::answer(connection, &ours).await;
-            drop(place);
+            drop(permit);
             if let Some(address) =
                 asked.ok().and_then(|bytes| Some(Statement::decode(&bytes).ok()?.who.address))
             {
-                let _ = news.send(News::Asked { address }).await;
+                let _ = news.send(QueryEvent::Asked { address }).await;
             }
         });
     }

@@ -2,13 +2,13 @@
 //! addresses, they find each other on the masters' hello channel, as they did during bootstrap.
 
 use super::configured_host;
-use super::greeter::{self, Heard, Master};
+use super::greeter::{self, HelloEvent, Master};
 use crate::config::sentinel::SentinelConfig;
-use crate::daemon::sentinel_loop::material::Material;
+use crate::daemon::sentinel_loop::material::TlsContext;
 use crate::daemon::sentinel_loop::secrets::Secrets;
 use crate::model::Address;
 use crate::sentinel::Sentinel;
-use crate::sentinel::founding::Founder;
+use crate::sentinel::founding::BootstrapPeer;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
@@ -27,14 +27,14 @@ const QUEUE: usize = 64;
 /// Searches until it is dropped.
 pub(in super::super) struct PeerSearch {
     own: Address,
-    heard: mpsc::Receiver<Heard>,
+    hello_events: mpsc::Receiver<HelloEvent>,
     _tasks: JoinSet<()>,
 }
 
 impl PeerSearch {
     pub(in super::super) fn start_if_moved(
         core: &Sentinel,
-        material: &Material,
+        material: &TlsContext,
         secrets: &Secrets,
     ) -> Option<Self> {
         let (config, ledger) = (core.config(), core.ledger());
@@ -47,7 +47,7 @@ impl PeerSearch {
         let committed = ledger.groups.values().map(|group| (&group.name, &group.master));
         let servers: BTreeSet<_> = configured.chain(committed).collect();
         let (_, founder) =
-            watch::channel(Some(Founder { run_id: core.identity().run_id.clone(), address: own.clone() }));
+            watch::channel(Some(BootstrapPeer { run_id: core.identity().run_id.clone(), address: own.clone() }));
         let (sender, heard) = mpsc::channel(QUEUE);
         let mut tasks = JoinSet::new();
         for (group, address) in servers.into_iter().take(SERVERS_MAX) {
@@ -56,17 +56,17 @@ impl PeerSearch {
             let (founder, sender) = (founder.clone(), sender.clone());
             tasks.spawn(async move {
                 tokio::time::sleep(SEARCH_DELAY).await;
-                greeter::greet(master, founder, sender).await;
+                greeter::run_hello_channel(master, founder, sender).await;
             });
         }
-        Some(PeerSearch { own, heard, _tasks: tasks })
+        Some(PeerSearch { own, hello_events: heard, _tasks: tasks })
     }
 
     /// Addresses of other sentinels that were published since the last call.
     pub(in super::super) fn hints(&mut self) -> impl Iterator<Item = Address> {
         let mut hints = BTreeSet::new();
-        while let Ok(heard) = self.heard.try_recv() {
-            if let Heard::At(address) = heard {
+        while let Ok(heard) = self.hello_events.try_recv() {
+            if let HelloEvent::PeerAddress(address) = heard {
                 hints.insert(address);
             }
         }

@@ -1,6 +1,6 @@
 //! The lifecycle of one peer link: admission, traffic and closing.
 
-use super::{LinkEvent, Live, Shared};
+use super::{LinkEvent, ActiveLink, Shared};
 use crate::model::NodeId;
 use crate::net::peer_link::frame::FrameError;
 use crate::net::peer_link::handshake::PeerConnection;
@@ -14,14 +14,14 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 /// A keepalive is sent after this long without other output. A link that receives nothing for `IDLE_TIMEOUT`
 /// is closed.
-const LIFE: Duration = Duration::from_millis(250);
-const SILENCE: Duration = Duration::from_secs(2);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(250);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A link that received data within this time counts as active when a duplicate connects.
 const ALIVE: Duration = Duration::from_secs(1);
 const WRITE_BATCH: usize = 256 * 1024;
 
 impl Shared {
-    pub(super) fn judge(&self, peer: &Hello) -> Result<(), Refusal> {
+    pub(super) fn check_peer(&self, peer: &Hello) -> Result<(), Refusal> {
         if question::asks(peer) {
             return Ok(());
         }
@@ -35,12 +35,12 @@ impl Shared {
             (self.check)(peer)?;
             return Err(Refusal::UnknownPeer);
         }
-        let rival = self
+        let is_duplicate = self
             .live
             .lock()
             .get(&peer.id)
-            .is_some_and(|link| link.peer.run_id != peer.run_id && link.heard.lock().elapsed() < ALIVE);
-        if rival {
+            .is_some_and(|link| link.peer.run_id != peer.run_id && link.last_received.lock().elapsed() < ALIVE);
+        if is_duplicate {
             // Best effort: the peer retries within 1 s.
             let _ = self.events.try_send(LinkEvent::Duplicate { id: peer.id });
             return Err(Refusal::Duplicate);
@@ -48,11 +48,11 @@ impl Shared {
         (self.check)(peer)
     }
 
-    pub(super) async fn failed(&self, id: NodeId, whom: String, error: &HandshakeError) {
+    pub(super) async fn report_failure(&self, id: NodeId, whom: String, error: &HandshakeError) {
         let text = error.to_string();
         let fatal = error.fatal();
         // All inbound failures share ID 0, so a port scan produces one log line instead of thousands.
-        let known = self.told.lock().insert(id, text.clone());
+        let known = self.last_failures.lock().insert(id, text.clone());
         if fatal.is_some() || known.as_deref() != Some(&text) {
             let _ = self.events.send(LinkEvent::Failed { whom, error: text, fatal }).await;
         }
@@ -70,20 +70,20 @@ impl Shared {
     }
 
     /// Runs a link until it closes.
-    pub(super) async fn carry(&self, connection: PeerConnection) {
+    pub(super) async fn run_link(&self, connection: PeerConnection) {
         let PeerConnection { peer, mut reader, mut writer } = connection;
         let id = peer.id;
         let number = self.numbers.fetch_add(1, Ordering::Relaxed);
-        let live = Live {
+        let live = ActiveLink {
             number,
             peer: peer.clone(),
-            heard: Arc::new(Mutex::new(Instant::now())),
+            last_received: Arc::new(Mutex::new(Instant::now())),
             queue: Arc::default(),
             close: Arc::default(),
-            lasts: watch::Sender::default(),
+            closed: watch::Sender::default(),
         };
-        let (heard, queue, close) =
-            (Arc::clone(&live.heard), Arc::clone(&live.queue), Arc::clone(&live.close));
+        let (last_received, queue, close) =
+            (Arc::clone(&live.last_received), Arc::clone(&live.queue), Arc::clone(&live.close));
         {
             let _order = self.order.lock().await;
             let older = self.live.lock().insert(id, live);
@@ -92,23 +92,23 @@ impl Shared {
                 let why = "a newer connection of the same peer took over".to_owned();
                 let _ = self.events.send(LinkEvent::Down { id, why }).await;
             }
-            self.told.lock().remove(&id);
+            self.last_failures.lock().remove(&id);
             if self.events.send(LinkEvent::Up { peer }).await.is_err() {
                 return;
             }
         }
         let reading = async {
             loop {
-                match reader.read_noting(|| *heard.lock() = Instant::now()).await {
+                match reader.read_noting(|| *last_received.lock() = Instant::now()).await {
                     Ok(message) => {
-                        *heard.lock() = Instant::now();
+                        *last_received.lock() = Instant::now();
                         let Some(message) = message else { continue };
                         if self.events.send(LinkEvent::Message { from: id, message }).await.is_err() {
                             return "this process is shutting down".to_owned();
                         }
                         // Restart the timer: time spent waiting for the local core must not count against the
                         // peer.
-                        *heard.lock() = Instant::now();
+                        *last_received.lock() = Instant::now();
                     }
                     Err(FrameError::Io(error)) if error.kind() == std::io::ErrorKind::UnexpectedEof => {
                         return "the peer closed the connection".to_owned();
@@ -118,15 +118,15 @@ impl Shared {
             }
         };
         let writing = async {
-            let mut life = tokio::time::interval(LIFE);
-            life.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            let mut keepalive = tokio::time::interval(KEEPALIVE_INTERVAL);
+            keepalive.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
                 tokio::select! {
                     frames = queue.take(WRITE_BATCH) => {
                         frames.iter().for_each(|frame| writer.put(frame));
-                        life.reset();
+                        keepalive.reset();
                     }
-                    _ = life.tick() => writer.put(&[]),
+                    _ = keepalive.tick() => writer.put(&[]),
                 }
                 if let Err(error) = writer.flush().await {
                     return error.to_string();
@@ -135,11 +135,11 @@ impl Shared {
         };
         let silence = async {
             loop {
-                let last = *heard.lock();
-                if last.elapsed() >= SILENCE {
-                    return format!("nothing was received for {} seconds", SILENCE.as_secs());
+                let last = *last_received.lock();
+                if last.elapsed() >= IDLE_TIMEOUT {
+                    return format!("nothing was received for {} seconds", IDLE_TIMEOUT.as_secs());
                 }
-                tokio::time::sleep_until(last + SILENCE).await;
+                tokio::time::sleep_until(last + IDLE_TIMEOUT).await;
             }
         };
         // Reading comes first, so that data that arrived during a process pause is seen before the idle

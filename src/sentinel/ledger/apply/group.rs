@@ -4,37 +4,37 @@ use crate::model::event::EventKind;
 use crate::model::{Address, Epoch};
 use crate::sentinel::decision::Decision;
 use crate::sentinel::ledger::group::ANCESTORS_MAX;
-use crate::sentinel::ledger::scribe::{Scribe, detail};
+use crate::sentinel::ledger::scribe::{EventWriter, detail};
 use crate::sentinel::ledger::{Ancestor, Failover, Group, IDENTITY_LEVEL, Phase, StandBy, SyncSet};
 use std::collections::BTreeMap;
 
 impl Group {
-    pub(in crate::sentinel::ledger) fn decide(
+    pub(in crate::sentinel::ledger) fn apply_decision(
         &mut self,
         epoch: Epoch,
         decision: &Decision,
-        scribe: &mut Scribe<'_>,
+        writer: &mut EventWriter<'_>,
     ) {
         match decision {
-            Decision::Set { options, .. } => self.set(options, scribe),
+            Decision::Set { options, .. } => self.set(options, writer),
             Decision::Reset { forget, .. } => {
-                scribe.master(EventKind::ResetMaster, self, &self.master, "");
+                writer.master(EventKind::ResetMaster, self, &self.master, "");
                 for replica in forget {
                     if self.is_expendable(replica) {
-                        self.forget(replica, scribe);
+                        self.forget(replica, writer);
                     }
                 }
             }
-            Decision::Gone { replica, gone, .. } => self.mark_gone(replica, *gone, scribe.at_ms),
+            Decision::Gone { replica, gone, .. } => self.mark_gone(replica, *gone, writer.at_ms),
             Decision::Dismiss { replicas, reason, .. } => {
                 for replica in replicas {
                     if self.is_expendable(replica) {
-                        let event = self.forget(replica, scribe);
+                        let event = self.forget(replica, writer);
                         detail(event, "reason", reason);
                     }
                 }
             }
-            Decision::Forget { replica, since_ms, .. } => self.forget_gone(replica, *since_ms, scribe),
+            Decision::Forget { replica, since_ms, .. } => self.forget_gone(replica, *since_ms, writer),
             Decision::Identity { epoch, run_id, history, bundled, before, .. } => {
                 // A published master may change its replication ID while replicas are still being
                 // reconfigured.
@@ -47,7 +47,7 @@ impl Group {
                             let branches = self.branches.iter_mut();
                             branches.for_each(|branch| branch.up_to = branch.up_to.min(before.up_to));
                         }
-                        None => self.part_with_histories(),
+                        None => self.detach_replication_ids(),
                     }
                     self.run_id = Some(run_id.clone());
                     self.history = Some(history.clone());
@@ -55,9 +55,9 @@ impl Group {
                     self.confirm = false;
                 }
             }
-            Decision::Relocate { to, .. } => self.relocate(epoch, to, scribe),
+            Decision::Relocate { to, .. } => self.relocate(epoch, to, writer),
             Decision::Flag { instance, kind, text, reason, .. } => {
-                self.flag(instance, *kind, text, reason.as_deref(), scribe);
+                self.flag(instance, *kind, text, reason.as_deref(), writer);
             }
             Decision::SyncSet { epoch, version, quorum, members, .. } => {
                 let next = self.sync_set().version + 1;
@@ -71,13 +71,13 @@ impl Group {
                     let quorum_before = self.sync_set().quorum;
                     self.sets.push(set);
                     let extra = format!("#version {next} members {} quorum {quorum}", names.len());
-                    let event = scribe.master(EventKind::SyncSet, self, &self.master, &extra);
+                    let event = writer.master(EventKind::SyncSet, self, &self.master, &extra);
                     detail(event, "members", names.join(","));
                     detail(event, "quorum", quorum);
-                    if scribe.level >= IDENTITY_LEVEL {
+                    if writer.level >= IDENTITY_LEVEL {
                         self.note_members_present();
                         self.policy.check_recovery(members);
-                        self.warn_of_raised_quorum(quorum_before, scribe);
+                        self.warn_of_raised_quorum(quorum_before, writer);
                     }
                 }
             }
@@ -86,7 +86,7 @@ impl Group {
             }
             Decision::Server { epoch, address, record, .. } => {
                 if self.epoch == *epoch && self.knows(address) {
-                    self.set_record(address, record.clone(), scribe);
+                    self.set_record(address, record.clone(), writer);
                 }
             }
             Decision::Branch { branch, .. } => {
@@ -116,7 +116,7 @@ impl Group {
                     target: target.clone(),
                     timeout_ms: *timeout_ms,
                     standby: None,
-                    started_ms: scribe.at_ms,
+                    started_ms: writer.at_ms,
                     phase: Phase::Begun,
                     old_master: self.master.clone(),
                     successor: None,
@@ -127,18 +127,18 @@ impl Group {
                     equals: BTreeMap::new(),
                     stages: BTreeMap::new(),
                 });
-                scribe.tell(EventKind::NewEpoch, self, None, epoch.to_string());
-                let event = scribe.master(EventKind::TryFailover, self, &self.master, "");
+                writer.emit(EventKind::NewEpoch, self, None, epoch.to_string());
+                let event = writer.master(EventKind::TryFailover, self, &self.master, "");
                 detail(event, "cause", cause.name());
-                let vote = format!("{} {epoch}", scribe.leader);
-                scribe.tell(EventKind::VoteForLeader, self, None, vote);
-                scribe.master(EventKind::ElectedLeader, self, &self.master, "");
-                scribe.master(EventKind::SelectReplica, self, &self.master, "");
+                let vote = format!("{} {epoch}", writer.leader);
+                writer.emit(EventKind::VoteForLeader, self, None, vote);
+                writer.master(EventKind::ElectedLeader, self, &self.master, "");
+                writer.master(EventKind::SelectReplica, self, &self.master, "");
             }
             Decision::Manage { .. }
             | Decision::Unmanage { .. }
             | Decision::Schedule { .. }
-            | Decision::Unschedule { .. } => self.plan(decision, scribe),
+            | Decision::Unschedule { .. } => self.apply_plan(decision, writer),
             Decision::StandBy { epoch, successor, run_id, .. } => {
                 let known = self.replicas.contains(successor);
                 if let Some(failover) =
@@ -150,13 +150,13 @@ impl Group {
             Decision::Refused { reason, .. } => {
                 if self.failover.is_none() && self.refused.as_ref() != Some(reason) {
                     self.refused = Some(reason.clone());
-                    let event = scribe.master(EventKind::AbortNoGoodReplica, self, &self.master, "");
+                    let event = writer.master(EventKind::AbortNoGoodReplica, self, &self.master, "");
                     detail(event, "reason", reason);
                 }
             }
             Decision::Abort { epoch: of, kind, reason, untouched, .. } => {
-                let reign = (!untouched).then_some(epoch);
-                self.abort(epoch, reign, *of, *kind, reason, scribe);
+                let master_epoch = (!untouched).then_some(epoch);
+                self.abort(epoch, master_epoch, *of, *kind, reason, writer);
             }
             Decision::Promote {
                 epoch,
@@ -188,24 +188,24 @@ impl Group {
                     self.branches.truncate(ANCESTORS_MAX);
                 }
                 if risk.is_some() {
-                    let stands =
+                    let is_frozen =
                         |at: &Address| at == successor || offsets.iter().any(|(frozen, _)| frozen == at);
-                    self.unheard = self.instances().filter(|at| !stands(at)).cloned().collect();
+                    self.unheard = self.instances().filter(|at| !is_frozen(at)).cloned().collect();
                 }
                 let offsets: Vec<String> = offsets.iter().map(|(a, o)| format!("{a}={o}")).collect();
-                let event = scribe.replica(EventKind::SelectedReplica, self, successor, "");
+                let event = writer.replica(EventKind::SelectedReplica, self, successor, "");
                 detail(event, "offsets", offsets.join(","));
                 if let Some(risk) = risk {
-                    let event = scribe.master(EventKind::DataLossRisk, self, &self.master, "");
+                    let event = writer.master(EventKind::DataLossRisk, self, &self.master, "");
                     detail(event, "data_loss_risk", "true");
                     detail(event, "reason", risk);
                     detail(event, "offsets", offsets.join(","));
                 }
-                scribe.replica(EventKind::SendReplicaOfNoOne, self, successor, "");
-                scribe.replica(EventKind::WaitPromotion, self, successor, "");
+                writer.replica(EventKind::SendReplicaOfNoOne, self, successor, "");
+                writer.replica(EventKind::WaitPromotion, self, successor, "");
             }
             Decision::Switch { epoch, run_id, history, bundled, .. } => {
-                self.switch(*epoch, run_id, history, *bundled, scribe);
+                self.switch(*epoch, run_id, history, *bundled, writer);
             }
             Decision::Repoint { epoch, stages, .. } => {
                 for (replica, stage) in stages {
@@ -220,7 +220,7 @@ impl Group {
                         crate::sentinel::decision::Stage::InProgress => EventKind::ReconfInProgress,
                         crate::sentinel::decision::Stage::Done => EventKind::ReconfDone,
                     };
-                    scribe.replica(kind, self, replica, "");
+                    writer.replica(kind, self, replica, "");
                 }
             }
             Decision::End { epoch, timeout, .. } => {
@@ -229,9 +229,9 @@ impl Group {
                 }
                 let Some(done) = self.failover.take() else { return };
                 if *timeout {
-                    scribe.master(EventKind::FailoverEndTimeout, self, &done.old_master, "");
+                    writer.master(EventKind::FailoverEndTimeout, self, &done.old_master, "");
                 }
-                scribe.master(EventKind::FailoverEnd, self, &done.old_master, "");
+                writer.master(EventKind::FailoverEnd, self, &done.old_master, "");
             }
             Decision::Reconfirm { epoch: of, run_id, reason, lost, risk, .. } => {
                 let ours = self.failover.as_ref().is_some_and(|f| f.epoch == *of && f.phase == Phase::Begun);
@@ -239,17 +239,17 @@ impl Group {
                     return;
                 }
                 self.failover = None;
-                self.new_reign(epoch);
+                self.advance_master_epoch(epoch);
                 self.run_id = Some(run_id.clone());
                 // Replicas may have restarted too: each is admitted again once it caught up.
-                self.restart_sets(BTreeMap::new(), scribe.level);
-                let event = scribe.master(EventKind::Reconfirmed, self, &self.master, "");
+                self.restart_sets(BTreeMap::new(), writer.level);
+                let event = writer.master(EventKind::Reconfirmed, self, &self.master, "");
                 detail(event, "reason", reason);
                 if let Some(lost) = lost {
                     detail(event, "lost_bytes", lost);
                 }
                 if let Some(risk) = risk {
-                    let event = scribe.master(EventKind::DataLossRisk, self, &self.master, "");
+                    let event = writer.master(EventKind::DataLossRisk, self, &self.master, "");
                     detail(event, "data_loss_risk", "true");
                     detail(event, "kept", "true");
                     detail(event, "reason", risk);
@@ -279,7 +279,7 @@ impl Group {
     }
 
     /// Applications that wait for the old count lose their guarantee without any change on their side.
-    fn warn_of_raised_quorum(&self, before: usize, scribe: &mut Scribe<'_>) {
+    fn warn_of_raised_quorum(&self, before: usize, writer: &mut EventWriter<'_>) {
         let quorum = self.sync_set().quorum;
         if quorum > before && self.settings.policy.sync_quorum.is_none() {
             let text = format!(
@@ -287,20 +287,20 @@ impl Group {
                  SENTINEL SET {} sync-quorum {before} keeps the old count",
                 self.name
             );
-            let event = scribe.master(EventKind::SyncQuorumRaised, self, &self.master, &text);
+            let event = writer.master(EventKind::SyncQuorumRaised, self, &self.master, &text);
             detail(event, "quorum", quorum);
             detail(event, "previous", before);
         }
     }
 
-    fn set(&mut self, options: &[(String, String)], scribe: &mut Scribe<'_>) {
+    fn set(&mut self, options: &[(String, String)], writer: &mut EventWriter<'_>) {
         for (name, value) in options {
             if self.settings.set(name, value).is_ok() {
                 if name.eq_ignore_ascii_case("quorum") {
                     self.keep_quorum();
                 }
-                let told = crate::sentinel::settings::told(name, value);
-                scribe.master(EventKind::Set, self, &self.master, &told);
+                let payload = crate::sentinel::settings::event_text(name, value);
+                writer.master(EventKind::Set, self, &self.master, &payload);
             }
         }
     }
@@ -311,7 +311,7 @@ impl Group {
         kind: EventKind,
         text: &str,
         reason: Option<&str>,
-        scribe: &mut Scribe<'_>,
+        writer: &mut EventWriter<'_>,
     ) {
         if !self.knows(instance) {
             return;
@@ -340,9 +340,9 @@ impl Group {
         };
         if changed {
             if matches!(kind, EventKind::SDown | EventKind::SDownEnd) {
-                self.mark_gone(instance, kind == EventKind::SDown, scribe.at_ms);
+                self.mark_gone(instance, kind == EventKind::SDown, writer.at_ms);
             }
-            let event = scribe.instance(kind, self, instance, text);
+            let event = writer.instance(kind, self, instance, text);
             if let Some(reason) = reason {
                 detail(event, "reason", reason);
             }
@@ -350,12 +350,12 @@ impl Group {
     }
 
     /// Emits an event if an old master returned with writes that no other server has.
-    pub(super) fn returned(
+    pub(super) fn emit_divergent_writes(
         &self,
         instance: &Address,
         bytes: Option<u64>,
         saved: Option<&str>,
-        scribe: &mut Scribe<'_>,
+        writer: &mut EventWriter<'_>,
     ) {
         let Some(bytes) = bytes.filter(|bytes| *bytes > 0 && self.knows(instance)) else { return };
         let kind = if saved.is_some() { EventKind::DivergentSaved } else { EventKind::DivergentWrites };
@@ -363,7 +363,7 @@ impl Group {
         if let Some(file) = saved {
             extra.push_str(&format!(" file {file}"));
         }
-        let event = scribe.instance(kind, self, instance, &extra);
+        let event = writer.instance(kind, self, instance, &extra);
         detail(event, "bytes", bytes);
         if let Some(file) = saved {
             detail(event, "file", file);

@@ -18,13 +18,13 @@ pub struct Flushed {
 
 impl Server {
     /// Called after a command has emptied all databases.
-    pub(in crate::server) fn all_was_flushed(&mut self) {
+    pub(in crate::server) fn on_flushall(&mut self) {
         self.admin.snapshot.flushed.is_due |= !self.loading && !self.config.save.is_empty();
     }
 
     /// Blocks the session until the flush is persisted, and returns whether it did. Not needed when the AOF
     /// records the flush.
-    pub(in crate::server) fn answers_flush_later(&mut self, session: &mut Session) -> bool {
+    pub(in crate::server) fn defer_flush_reply(&mut self, session: &mut Session) -> bool {
         let flushed = &mut self.admin.snapshot.flushed;
         let later = flushed.is_due && !self.aof.is_on() && session.reply_mode == ReplyMode::On;
         if later {
@@ -58,12 +58,12 @@ impl Server {
         // A full sync can take as long as its slowest replica, so reply without waiting for it.
         self.admin.snapshot.scheduled = true;
         let flushers = std::mem::take(&mut self.admin.snapshot.flushed.waiting);
-        self.answer_flushers(flushers);
+        self.reply_to_flushers(flushers);
     }
 
     /// Replies OK even if the snapshot failed, because the data is gone from memory. The failure appears in
     /// the log and in INFO.
-    pub(super) fn answer_flushers(&mut self, flushers: Vec<SessionId>) {
+    pub(super) fn reply_to_flushers(&mut self, flushers: Vec<SessionId>) {
         for id in flushers {
             let hold = self.hold();
             self.unblock(id, Bytes::from_static(b"+OK\r\n"), Some(hold));
@@ -81,26 +81,26 @@ mod tests {
     use std::net::{Ipv4Addr, SocketAddr};
     use std::sync::Arc;
 
-    struct Bench {
+    struct Fixture {
         server: Server,
         now: Now,
         client: SessionId,
         outbox: Arc<Outbox>,
     }
 
-    impl Bench {
+    impl Fixture {
         fn new(config: ServerConfig) -> Self {
             let now = Now::at_millis(1_000_000);
             let mut server = Server::new(config, 1, now);
             let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 5));
             let outbox = Arc::new(Outbox::default());
             let client = server.open(now, address, address, outbox.clone()).unwrap().0;
-            Bench { server, now, client, outbox }
+            Fixture { server, now, client, outbox }
         }
 
-        fn send(&mut self, words: &[&[u8]]) -> (String, Stop) {
+        fn send(&mut self, args: &[&[u8]]) -> (String, Stop) {
             let (mut request, mut batch, mut out) = (Vec::new(), Batch::default(), Vec::new());
-            encode::command(&mut request, words);
+            encode::command(&mut request, args);
             batch.fill(&mut Parser::default(), &request, &Limits::AFTER_AUTH, usize::MAX).unwrap();
             let now = self.now;
             let turn = self.server.execute_batch(now, self.client, &batch, &request, &|| now.mono, &mut out);
@@ -108,7 +108,7 @@ mod tests {
         }
 
         /// Collects snapshot actions until a snapshot ends, for at most 100 ticks.
-        fn orders(&mut self) -> Vec<&'static str> {
+        fn snapshot_steps(&mut self) -> Vec<&'static str> {
             let (mut orders, mut actions) = (Vec::new(), self.server.take_actions());
             for _ in 0..100 {
                 for action in std::mem::take(&mut actions) {
@@ -140,49 +140,49 @@ mod tests {
     const HELD_BACK: (String, Stop) = (String::new(), Stop::Blocked);
 
     #[test]
-    fn who_flushes_is_answered_when_the_old_snapshot_is_gone() {
-        let mut bench = Bench::new(ServerConfig::default());
+    fn flushall_replies_after_snapshot_is_replaced() {
+        let mut bench = Fixture::new(ServerConfig::default());
         bench.send(&[b"SET", b"a", b"1"]);
         assert_eq!(bench.send(&[b"FLUSHALL"]), HELD_BACK);
-        assert_eq!(bench.orders(), ["begin", "end"]);
+        assert_eq!(bench.snapshot_steps(), ["begin", "end"]);
         assert_eq!(bench.snapshot_ends(Ok(())), "+OK\r\n");
         assert_eq!(bench.server.stats.dirty, 0);
-        assert_eq!(bench.orders(), [""; 0], "one is enough");
+        assert_eq!(bench.snapshot_steps(), [""; 0], "one is enough");
         assert!(bench.send(&[b"FLUSHALL", b"now"]).0.starts_with("-ERR syntax"));
         // A disk failure must not leave the client blocked.
         assert_eq!(bench.send(&[b"FLUSHALL"]), HELD_BACK);
-        bench.orders();
+        bench.snapshot_steps();
         assert_eq!(bench.snapshot_ends(Err("no space left on device".into())), "+OK\r\n");
     }
 
     #[test]
-    fn a_snapshot_of_what_was_flushed_is_given_up_or_replaced() {
-        let mut bench = Bench::new(ServerConfig::default());
+    fn flushall_abandons_or_replaces_running_snapshot() {
+        let mut bench = Fixture::new(ServerConfig::default());
         bench.send(&[b"SET", b"a", b"1"]);
         bench.send(&[b"BGSAVE"]);
         assert_eq!(bench.send(&[b"FLUSHALL"]), HELD_BACK);
-        assert_eq!(bench.orders(), ["begin", "begin", "end"]);
+        assert_eq!(bench.snapshot_steps(), ["begin", "begin", "end"]);
         assert_eq!(bench.snapshot_ends(Ok(())), "+OK\r\n");
         // This snapshot is fully serialized and is being renamed into place.
         bench.send(&[b"SET", b"a", b"1"]);
         bench.send(&[b"BGSAVE"]);
-        assert_eq!(bench.orders(), ["begin", "end"]);
+        assert_eq!(bench.snapshot_steps(), ["begin", "end"]);
         assert_eq!(bench.send(&[b"FLUSHALL"]), HELD_BACK);
-        assert_eq!(bench.orders(), [""; 0]);
+        assert_eq!(bench.snapshot_steps(), [""; 0]);
         assert_eq!(bench.snapshot_ends(Ok(())), "", "that was the old data");
         assert_eq!(bench.server.admin.snapshot.running.as_ref().map(|running| running.keys), Some(0));
     }
 
     #[test]
-    fn without_save_points_the_disk_is_left_alone() {
-        let mut bench = Bench::new(ServerConfig { save: Vec::new(), ..ServerConfig::default() });
+    fn flushall_without_save_points_writes_no_snapshot() {
+        let mut bench = Fixture::new(ServerConfig { save: Vec::new(), ..ServerConfig::default() });
         assert_eq!(bench.send(&[b"FLUSHALL"]), ("+OK\r\n".into(), Stop::No));
-        assert_eq!(bench.orders(), [""; 0]);
+        assert_eq!(bench.snapshot_steps(), [""; 0]);
     }
 
     #[test]
-    fn a_transaction_is_answered_at_once_and_saved_after() {
-        let mut bench = Bench::new(ServerConfig::default());
+    fn flushall_in_transaction_replies_before_saving() {
+        let mut bench = Fixture::new(ServerConfig::default());
         bench.send(&[b"MULTI"]);
         bench.send(&[b"FLUSHALL"]);
         bench.send(&[b"SET", b"a", b"1"]);

@@ -83,21 +83,21 @@ pub fn table(lua: &Lua) -> mlua::Result<Table> {
     option("encode_sparse_array", |settings, arguments| {
         at_most(arguments, 3)?;
         let convert = on_or_off(arguments, &mut settings.sparse_convert)?;
-        let ratio = whole(arguments, 2, &mut settings.sparse_ratio, 0, i32::MAX)?;
-        let safe = whole(arguments, 3, &mut settings.sparse_safe, 0, i32::MAX)?;
+        let ratio = integer_option(arguments, 2, &mut settings.sparse_ratio, 0, i32::MAX)?;
+        let safe = integer_option(arguments, 3, &mut settings.sparse_safe, 0, i32::MAX)?;
         Ok(vec![convert, ratio, safe])
     })?;
     option("encode_max_depth", |settings, arguments| {
         at_most(arguments, 1)?;
-        Ok(vec![whole(arguments, 1, &mut settings.encode_depth_max, 1, i32::MAX)?])
+        Ok(vec![integer_option(arguments, 1, &mut settings.encode_depth_max, 1, i32::MAX)?])
     })?;
     option("decode_max_depth", |settings, arguments| {
         at_most(arguments, 1)?;
-        Ok(vec![whole(arguments, 1, &mut settings.decode_depth_max, 1, i32::MAX)?])
+        Ok(vec![integer_option(arguments, 1, &mut settings.decode_depth_max, 1, i32::MAX)?])
     })?;
     option("encode_number_precision", |settings, arguments| {
         at_most(arguments, 1)?;
-        Ok(vec![whole(arguments, 1, &mut settings.precision, 1, 14)?])
+        Ok(vec![integer_option(arguments, 1, &mut settings.precision, 1, 14)?])
     })?;
     option("encode_keep_buffer", |settings, arguments| {
         at_most(arguments, 1)?;
@@ -162,7 +162,7 @@ fn on_or_off(arguments: &Arguments<'_>, setting: &mut bool) -> Result<Value, Fai
     Ok(Value::Boolean(*setting))
 }
 
-fn whole(
+fn integer_option(
     arguments: &Arguments<'_>,
     position: usize,
     setting: &mut i32,

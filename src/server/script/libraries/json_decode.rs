@@ -5,7 +5,7 @@
 use super::STACK_SLOTS;
 use super::json::Settings;
 use super::native::{Failure, message};
-use super::recipe::{Place, Recipe};
+use super::recipe::{TableHandle, ValueBuilder};
 use crate::stdx::c_number;
 use mlua::{Lua, Value};
 
@@ -48,7 +48,7 @@ impl Token {
 
 /// A table being decoded: its position in the builder and its entry count so far.
 struct Open {
-    place: Place,
+    place: TableHandle,
     entries: usize,
     is_array: bool,
 }
@@ -58,11 +58,11 @@ pub fn decode(settings: &Settings, lua: &Lua, text: &[u8]) -> Result<Value, Fail
         return message("JSON parser does not support UTF-16 or UTF-32");
     }
     let mut reader =
-        Reader { settings, text, at: 0, begun: 0, buffer: Vec::new(), recipe: Recipe::default() };
+        Reader { settings, text, at: 0, token_start: 0, buffer: Vec::new(), builder: ValueBuilder::default() };
     reader.document()?;
     match reader.next() {
-        Token::End => Ok(reader.recipe.make_one(lua)?),
-        other => reader.complain("the end", &other),
+        Token::End => Ok(reader.builder.make_one(lua)?),
+        other => reader.unexpected_token("the end", &other),
     }
 }
 
@@ -71,9 +71,9 @@ struct Reader<'a> {
     text: &'a [u8],
     at: usize,
     /// Offset where the last token started, or where its error was found.
-    begun: usize,
+    token_start: usize,
     buffer: Vec<u8>,
-    recipe: Recipe,
+    builder: ValueBuilder,
 }
 
 impl Reader<'_> {
@@ -84,13 +84,13 @@ impl Reader<'_> {
         let mut token = self.next();
         loop {
             match token {
-                Token::String => self.recipe.text(&self.buffer)?,
-                Token::Number(number) => self.recipe.number(number)?,
-                Token::Boolean(value) => self.recipe.boolean(value)?,
-                Token::Null => self.recipe.null()?,
+                Token::String => self.builder.text(&self.buffer)?,
+                Token::Number(number) => self.builder.number(number)?,
+                Token::Boolean(value) => self.builder.boolean(value)?,
+                Token::Null => self.builder.null()?,
                 Token::ArrayBegin => {
                     self.descend(open.len() + 1, slots + 2)?;
-                    let place = self.recipe.list()?;
+                    let place = self.builder.list()?;
                     token = self.next();
                     if token != Token::ArrayEnd {
                         slots += 1;
@@ -100,7 +100,7 @@ impl Reader<'_> {
                 }
                 Token::ObjectBegin => {
                     self.descend(open.len() + 1, slots + 3)?;
-                    let place = self.recipe.map()?;
+                    let place = self.builder.map()?;
                     token = self.next();
                     if token != Token::ObjectEnd {
                         self.key(&token)?;
@@ -110,7 +110,7 @@ impl Reader<'_> {
                         continue;
                     }
                 }
-                other => return self.complain("value", &other),
+                other => return self.unexpected_token("value", &other),
             }
             // A completed value may also complete its enclosing tables.
             loop {
@@ -129,11 +129,11 @@ impl Reader<'_> {
                     }
                     Token::ArrayEnd if is_array => slots -= 1,
                     Token::ObjectEnd if !is_array => slots -= 2,
-                    other if is_array => return self.complain("comma or array end", &other),
-                    other => return self.complain("comma or object end", &other),
+                    other if is_array => return self.unexpected_token("comma or array end", &other),
+                    other => return self.unexpected_token("comma or object end", &other),
                 }
                 if let Some(done) = open.pop() {
-                    self.recipe.close(done.place, done.entries);
+                    self.builder.close(done.place, done.entries);
                 }
             }
         }
@@ -148,8 +148,8 @@ impl Reader<'_> {
         self.text.get(self.at..).unwrap_or_default()
     }
 
-    fn complain<T>(&self, expected: &str, found: &Token) -> Result<T, Failure> {
-        message(format!("Expected {expected} but found {} at character {}", found.name(), self.begun + 1))
+    fn unexpected_token<T>(&self, expected: &str, found: &Token) -> Result<T, Failure> {
+        message(format!("Expected {expected} but found {} at character {}", found.name(), self.token_start + 1))
     }
 
     fn descend(&self, depth: usize, slots: usize) -> Result<(), Failure> {
@@ -163,12 +163,12 @@ impl Reader<'_> {
     /// Consumes `token` as an object key, and the colon after it.
     fn key(&mut self, token: &Token) -> Result<(), Failure> {
         if *token != Token::String {
-            return self.complain("object key string", token);
+            return self.unexpected_token("object key string", token);
         }
-        self.recipe.text(&self.buffer)?;
+        self.builder.text(&self.buffer)?;
         match self.next() {
             Token::Colon => Ok(()),
-            other => self.complain("colon", &other),
+            other => self.unexpected_token("colon", &other),
         }
     }
 
@@ -176,7 +176,7 @@ impl Reader<'_> {
         while matches!(self.byte(0), b' ' | b'\t' | b'\n' | b'\r') {
             self.at += 1;
         }
-        self.begun = self.at;
+        self.token_start = self.at;
         let single = match self.byte(0) {
             b'{' => Token::ObjectBegin,
             b'}' => Token::ObjectEnd,
@@ -188,22 +188,22 @@ impl Reader<'_> {
             b'"' => return self.string(),
             b'-' | b'0'..=b'9' => {
                 if !self.settings.decode_invalid && self.is_invalid_number() {
-                    return self.wrong("invalid number");
+                    return self.error_token("invalid number");
                 }
                 return self.number();
             }
-            _ => return self.word(),
+            _ => return self.literal(),
         };
         self.at += 1;
         single
     }
 
-    fn wrong(&mut self, what: &'static str) -> Token {
-        self.begun = self.at;
+    fn error_token(&mut self, what: &'static str) -> Token {
+        self.token_start = self.at;
         Token::Error(what)
     }
 
-    fn word(&mut self) -> Token {
+    fn literal(&mut self) -> Token {
         let words =
             [(&b"true"[..], Token::Boolean(true)), (b"false", Token::Boolean(false)), (b"null", Token::Null)];
         for (word, token) in words {
@@ -216,7 +216,7 @@ impl Reader<'_> {
         if numeric && self.settings.decode_invalid && self.is_invalid_number() {
             return self.number();
         }
-        self.wrong("invalid token")
+        self.error_token("invalid token")
     }
 
     /// Whether the input is a number that C accepts but JSON does not.
@@ -241,7 +241,7 @@ impl Reader<'_> {
                 self.at += length;
                 Token::Number(number)
             }
-            None => self.wrong("invalid number"),
+            None => self.error_token("invalid number"),
         }
     }
 
@@ -251,7 +251,7 @@ impl Reader<'_> {
         loop {
             let byte = match self.byte(0) {
                 b'"' => break,
-                0 => return self.wrong("unexpected end of string"),
+                0 => return self.error_token("unexpected end of string"),
                 b'\\' => {
                     let escaped = match self.byte(1) {
                         byte @ (b'"' | b'\\' | b'/') => byte,
@@ -262,11 +262,11 @@ impl Reader<'_> {
                         b'r' => b'\r',
                         b'u' => {
                             if !self.unicode_escape() {
-                                return self.wrong("invalid unicode escape code");
+                                return self.error_token("invalid unicode escape code");
                             }
                             continue;
                         }
-                        _ => return self.wrong("invalid escape code"),
+                        _ => return self.error_token("invalid escape code"),
                     };
                     self.at += 1;
                     escaped

@@ -126,7 +126,7 @@ unsafe fn put_table(state: *mut lua_State, out: &mut Vec<u8>, level: usize) -> b
     // traversal sees them unchanged.
     unsafe {
         luaL_checkstack(state, 4, c"in function mp_encode_lua_table".as_ptr());
-        let (count, is_array) = survey(state);
+        let (count, is_array) = table_shape(state);
         if is_array {
             put_count(out, count, 0x90, 0xdc);
             for index in (1..).take(count) {
@@ -157,7 +157,7 @@ unsafe fn put_table(state: *mut lua_State, out: &mut Vec<u8>, level: usize) -> b
 }
 
 /// How many entries the table on top of the stack has, and whether their keys are 1 to that number.
-unsafe fn survey(state: *mut lua_State) -> (usize, bool) {
+unsafe fn table_shape(state: *mut lua_State) -> (usize, bool) {
     let mut count: usize = 0;
     let mut largest: usize = 0;
     let mut whole = true;

@@ -3,7 +3,7 @@
 
 use super::STACK_SLOTS;
 use super::native::{Arguments, Failure, message};
-use super::recipe::Recipe;
+use super::recipe::ValueBuilder;
 use mlua::{Lua, MultiValue, Value};
 
 pub fn unpack(lua: &Lua, arguments: &Arguments<'_>) -> Result<MultiValue, Failure> {
@@ -48,14 +48,14 @@ fn unpack_some(
     };
     let limit = if all { i64::from(i32::MAX) } else { i64::from(limit as i32) };
     let limit = usize::try_from(limit).unwrap_or(0);
-    let mut reader = Reader { rest, slots, recipe: Recipe::default() };
+    let mut reader = Reader { rest, slots, builder: ValueBuilder::default() };
     let mut count = 0;
     while !reader.rest.is_empty() && count < limit {
         reader.value()?;
         reader.slots += 1;
         count += 1;
     }
-    let mut results = reader.recipe.make(lua)?;
+    let mut results = reader.builder.make(lua)?;
     if !all {
         let at = if reader.rest.is_empty() { -1 } else { (length - reader.rest.len()) as i64 };
         results.push_front(Value::Integer(at));
@@ -67,7 +67,7 @@ struct Reader<'a> {
     rest: &'a [u8],
     /// Stack slots that the C library would be using.
     slots: usize,
-    recipe: Recipe,
+    builder: ValueBuilder,
 }
 
 /// A table whose contents are being read.
@@ -81,7 +81,7 @@ struct Open {
 }
 
 /// The item that a type marker introduces.
-enum Found<'a> {
+enum Item<'a> {
     Nil,
     Boolean(bool),
     Number(f64),
@@ -98,20 +98,20 @@ impl<'a> Reader<'a> {
         loop {
             let found = self.mark()?;
             let mut key_fault = match found {
-                Found::Nil => Some("table index is nil"),
-                Found::Number(number) if number.is_nan() => Some("table index is NaN"),
+                Item::Nil => Some("table index is nil"),
+                Item::Number(number) if number.is_nan() => Some("table index is NaN"),
                 _ => None,
             };
             let mut is_complete = true;
             match found {
-                Found::Nil => self.recipe.nil()?,
-                Found::Boolean(value) => self.recipe.boolean(value)?,
-                Found::Number(value) => self.recipe.number(value)?,
-                Found::Text(text) => self.recipe.text(text)?,
-                Found::Array(count) | Found::Map(count) => {
-                    let is_array = matches!(found, Found::Array(_));
-                    let place = if is_array { self.recipe.list()? } else { self.recipe.map()? };
-                    self.recipe.close(place, count);
+                Item::Nil => self.builder.nil()?,
+                Item::Boolean(value) => self.builder.boolean(value)?,
+                Item::Number(value) => self.builder.number(value)?,
+                Item::Text(text) => self.builder.text(text)?,
+                Item::Array(count) | Item::Map(count) => {
+                    let is_array = matches!(found, Item::Array(_));
+                    let place = if is_array { self.builder.list()? } else { self.builder.map()? };
+                    self.builder.close(place, count);
                     self.slots += 1;
                     if is_array && self.slots + 1 > STACK_SLOTS {
                         return message("stack overflow (in function mp_decode_to_lua_array)");
@@ -149,7 +149,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn mark(&mut self) -> Result<Found<'a>, Failure> {
+    fn mark(&mut self) -> Result<Item<'a>, Failure> {
         let mark = *self.peek(1)?.first().unwrap_or(&0);
         if self.slots + 1 > STACK_SLOTS {
             return message(
@@ -163,26 +163,26 @@ impl<'a> Reader<'a> {
             }
             0x80..=0x8f => {
                 self.take(1)?;
-                Found::Map(usize::from(mark & 15))
+                Item::Map(usize::from(mark & 15))
             }
             0x90..=0x9f => {
                 self.take(1)?;
-                Found::Array(usize::from(mark & 15))
+                Item::Array(usize::from(mark & 15))
             }
             0xa0..=0xbf => self.string(1, usize::from(mark & 31))?,
             0xc0 => {
                 self.take(1)?;
-                Found::Nil
+                Item::Nil
             }
             0xc2 | 0xc3 => {
                 self.take(1)?;
-                Found::Boolean(mark == 0xc3)
+                Item::Boolean(mark == 0xc3)
             }
             0xca => {
                 let bits = self.unsigned(4)? as u32;
-                Found::Number(f64::from(f32::from_bits(bits)))
+                Item::Number(f64::from(f32::from_bits(bits)))
             }
-            0xcb => Found::Number(f64::from_bits(self.unsigned(8)?)),
+            0xcb => Item::Number(f64::from_bits(self.unsigned(8)?)),
             0xcc => integer(self.unsigned(1)? as i64),
             0xcd => integer(self.unsigned(2)? as i64),
             0xce => integer(self.unsigned(4)? as i64),
@@ -203,10 +203,10 @@ impl<'a> Reader<'a> {
                 let length = self.length(4)?;
                 self.string(5, length)?
             }
-            0xdc => Found::Array(self.unsigned(2)? as usize),
-            0xdd => Found::Array(self.unsigned(4)? as usize),
-            0xde => Found::Map(self.unsigned(2)? as usize),
-            0xdf => Found::Map(self.unsigned(4)? as usize),
+            0xdc => Item::Array(self.unsigned(2)? as usize),
+            0xdd => Item::Array(self.unsigned(4)? as usize),
+            0xde => Item::Map(self.unsigned(2)? as usize),
+            0xdf => Item::Map(self.unsigned(4)? as usize),
             _ => return message("Bad data format in input."),
         })
     }
@@ -237,11 +237,11 @@ impl<'a> Reader<'a> {
         Ok(found.iter().fold(0, |number, byte| (number << 8) | usize::from(*byte)))
     }
 
-    fn string(&mut self, head: usize, length: usize) -> Result<Found<'a>, Failure> {
-        Ok(Found::Text(self.take(head + length)?.get(head..).unwrap_or_default()))
+    fn string(&mut self, head: usize, length: usize) -> Result<Item<'a>, Failure> {
+        Ok(Item::Text(self.take(head + length)?.get(head..).unwrap_or_default()))
     }
 }
 
-fn integer(number: i64) -> Found<'static> {
-    Found::Number(number as f64)
+fn integer(number: i64) -> Item<'static> {
+    Item::Number(number as f64)
 }

@@ -61,7 +61,7 @@ pub fn failing(
     run: impl Fn(&Lua, MultiValue) -> Result<MultiValue, Failure> + 'static,
 ) -> mlua::Result<Function> {
     let inner = lua.create_function(move |lua, values: MultiValue| {
-        let (how, mut results) = match run(lua, values) {
+        let (status, mut results) = match run(lua, values) {
             Ok(results) => (DONE, results),
             Err(Failure::Argument { position, message }) => {
                 let position = i64::try_from(position).unwrap_or(0);
@@ -75,7 +75,7 @@ pub fn failing(
             }
             Err(Failure::Lua(error)) => return Err(error),
         };
-        results.push_front(Value::Integer(how));
+        results.push_front(Value::Integer(status));
         Ok(results)
     })?;
     // SAFETY: runs protected with `inner` as the one value on the stack, which it replaces by the closure.

@@ -29,22 +29,22 @@ enum Step {
 }
 
 #[derive(Debug, Default)]
-pub struct Recipe {
+pub struct ValueBuilder {
     steps: Vec<Step>,
     texts: Vec<u8>,
 }
 
 /// Position of a table whose length is not known yet.
 #[derive(Clone, Copy, Debug)]
-pub struct Place(usize);
+pub struct TableHandle(usize);
 
-impl Recipe {
-    fn put(&mut self, step: Step) -> Result<Place, Failure> {
+impl ValueBuilder {
+    fn put(&mut self, step: Step) -> Result<TableHandle, Failure> {
         if self.steps.len() >= STEPS_MAX {
             return Err(Failure::Bare("not enough memory".to_owned()));
         }
         self.steps.push(step);
-        Ok(Place(self.steps.len() - 1))
+        Ok(TableHandle(self.steps.len() - 1))
     }
 
     pub fn nil(&mut self) -> Result<(), Failure> {
@@ -69,17 +69,17 @@ impl Recipe {
     }
 
     /// Starts an array. Its values follow.
-    pub fn list(&mut self) -> Result<Place, Failure> {
+    pub fn list(&mut self) -> Result<TableHandle, Failure> {
         self.put(Step::List(0))
     }
 
     /// Starts a map. Its keys and values follow alternately.
-    pub fn map(&mut self) -> Result<Place, Failure> {
+    pub fn map(&mut self) -> Result<TableHandle, Failure> {
         self.put(Step::Map(0))
     }
 
     /// Sets a table's entry count.
-    pub fn close(&mut self, place: Place, entries: usize) {
+    pub fn close(&mut self, place: TableHandle, entries: usize) {
         let entries = c_int::try_from(entries).unwrap_or(c_int::MAX);
         if let Some(Step::List(count) | Step::Map(count)) = self.steps.get_mut(place.0) {
             *count = entries;

@@ -12,7 +12,7 @@ fn shown(lua: &Lua, snippet: &str) -> String {
 }
 
 #[test]
-fn libraries_answer_as_recorded() {
+fn libraries_match_recorded_output() {
     let mut different = Vec::new();
     let mut lines = include_str!("recorded.txt").lines();
     while let (Some(snippet), Some(answer)) = (lines.next(), lines.next()) {

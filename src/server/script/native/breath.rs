@@ -3,14 +3,14 @@
 //!
 //! Invariant: a killed script makes no further progress, even if it catches the error.
 
-use crate::server::script::link::{Answer, Ask, Link};
+use crate::server::script::link::{ScriptResponse, ScriptRequest, Link};
 use mlua::Lua;
 use mlua::ffi::*;
 use std::ffi::{c_int, c_void};
 use std::rc::Rc;
 
 /// Instructions between two hook calls.
-const BREATH_INSTRUCTIONS: c_int = 100_000;
+const HOOK_INSTRUCTIONS: c_int = 100_000;
 
 /// The address of this static is the link's registry key.
 static LINK_KEY: u8 = 0;
@@ -28,7 +28,7 @@ pub fn set_hook(lua: &Lua, link: &Rc<Link>) -> mlua::Result<()> {
             lua_pushlightuserdata(state, link_key());
             lua_pushlightuserdata(state, link.cast_mut().cast());
             lua_rawset(state, LUA_REGISTRYINDEX);
-            lua_sethook(state, Some(hook), LUA_MASKCOUNT, BREATH_INSTRUCTIONS);
+            lua_sethook(state, Some(hook), LUA_MASKCOUNT, HOOK_INSTRUCTIONS);
         })
     }
 }
@@ -39,7 +39,7 @@ pub fn reset_hook(lua: &Lua) -> mlua::Result<()> {
     // SAFETY: nothing but the call.
     unsafe {
         lua.exec_raw::<()>((), |state| {
-            lua_sethook(state, Some(hook), LUA_MASKCOUNT, BREATH_INSTRUCTIONS);
+            lua_sethook(state, Some(hook), LUA_MASKCOUNT, HOOK_INSTRUCTIONS);
             lua_gc(state, LUA_GCRESTART, 0);
         })
     }
@@ -55,7 +55,7 @@ unsafe extern "C-unwind" fn hook(state: *mut lua_State, _: *mut lua_Debug) {
         if link.is_null() {
             return;
         }
-        if must_die(&*link) {
+        if is_killed(&*link) {
             lua_sethook(state, Some(hook), LUA_MASKCOUNT, 1);
             lua_createtable(state, 0, 1);
             lua_pushstring(state, c"err".as_ptr());
@@ -67,6 +67,6 @@ unsafe extern "C-unwind" fn hook(state: *mut lua_State, _: *mut lua_Debug) {
 }
 
 /// A separate function, so that its temporaries are dropped before the hook raises an error.
-fn must_die(link: &Link) -> bool {
-    link.is_dying() || matches!(link.ask(Ask::Breath), Some(Answer::Die))
+fn is_killed(link: &Link) -> bool {
+    link.is_dying() || matches!(link.ask(ScriptRequest::Breath), Some(ScriptResponse::Die))
 }

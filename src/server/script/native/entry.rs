@@ -15,17 +15,17 @@ unsafe extern "C-unwind" fn guarded(state: *mut lua_State) -> c_int {
     // SAFETY: the handler stays at the bottom of the stack until the call returns, and the results are above
     // it.
     unsafe {
-        let fine = lua_pcall(state, lua_gettop(state) - 2, LUA_MULTRET, 1) == LUA_OK;
-        lua_pushboolean(state, fine.into());
+        let succeeded = lua_pcall(state, lua_gettop(state) - 2, LUA_MULTRET, 1) == LUA_OK;
+        lua_pushboolean(state, succeeded.into());
         lua_replace(state, 1);
         lua_gettop(state)
     }
 }
 
 /// Builds a Lua array from request arguments.
-pub fn list(lua: &Lua, words: &[&[u8]]) -> mlua::Result<Table> {
+pub fn list(lua: &Lua, args: &[&[u8]]) -> mlua::Result<Table> {
     // SAFETY: what is pushed is what is returned.
-    unsafe { lua.exec_raw((), |state| push_list(state, words)) }
+    unsafe { lua.exec_raw((), |state| push_list(state, args)) }
 }
 
 /// Builds two such arrays and stores them as fields of `table`.
@@ -33,9 +33,9 @@ pub fn set_lists(lua: &Lua, table: &Table, lists: [(&CStr, &[&[u8]]); 2]) -> mlu
     // SAFETY: the table is at index 1, and each field is complete before the next.
     unsafe {
         lua.exec_raw(table, |state| {
-            for (name, words) in lists {
+            for (name, args) in lists {
                 lua_pushstring(state, name.as_ptr());
-                push_list(state, words);
+                push_list(state, args);
                 lua_rawset(state, 1);
             }
             lua_settop(state, 0);
@@ -43,12 +43,12 @@ pub fn set_lists(lua: &Lua, table: &Table, lists: [(&CStr, &[&[u8]]); 2]) -> mlu
     }
 }
 
-unsafe fn push_list(state: *mut lua_State, words: &[&[u8]]) {
+unsafe fn push_list(state: *mut lua_State, args: &[&[u8]]) {
     // SAFETY: Lua copies each argument, and one stack slot is enough for all of them.
     unsafe {
-        lua_createtable(state, c_int::try_from(words.len()).unwrap_or(0), 0);
-        for (index, word) in (1..).zip(words) {
-            lua_pushlstring(state, word.as_ptr().cast(), word.len());
+        lua_createtable(state, c_int::try_from(args.len()).unwrap_or(0), 0);
+        for (index, arg) in (1..).zip(args) {
+            lua_pushlstring(state, arg.as_ptr().cast(), arg.len());
             lua_rawseti(state, -2, index);
         }
     }

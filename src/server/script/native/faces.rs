@@ -12,36 +12,36 @@ const READONLY: &CStr = c"Attempt to modify a readonly table";
 
 /// Registry of read-only proxies: empty tables that forward reads to a real table. `faces` maps a proxy to
 /// its real table, and `metas` maps it to the value that `getmetatable` returns.
-pub struct Faces {
+pub struct ReadonlyProxies {
     pub faces: Table,
     pub metas: Table,
 }
 
-impl Faces {
+impl ReadonlyProxies {
     pub fn new(lua: &Lua) -> mlua::Result<Self> {
-        Ok(Faces { faces: lua.create_table()?, metas: lua.create_table()? })
+        Ok(ReadonlyProxies { faces: lua.create_table()?, metas: lua.create_table()? })
     }
 
     /// Creates a read-only proxy for `real`.
     pub fn face(&self, lua: &Lua, real: &Table) -> mlua::Result<Table> {
-        let face = lua.create_table()?;
+        let proxy = lua.create_table()?;
         let meta = lua.create_table()?;
         meta.raw_set("__index", real)?;
         meta.raw_set("__newindex", closure(lua, refuse_change, ())?)?;
         meta.raw_set("__metatable", false)?;
-        face.set_metatable(Some(meta))?;
-        self.faces.raw_set(&face, real)?;
-        Ok(face)
+        proxy.set_metatable(Some(meta))?;
+        self.faces.raw_set(&proxy, real)?;
+        Ok(proxy)
     }
 
     /// Wraps the stock functions that could modify a proxy or would see it as empty.
     pub fn guard(&self, lua: &Lua, base: &Table) -> mlua::Result<()> {
         let table: Table = base.raw_get("table")?;
         for (home, name) in [(base, "rawset"), (base, "setmetatable")] {
-            self.wrap(lua, home, name, refuse_face)?;
+            self.wrap(lua, home, name, reject_proxy)?;
         }
         for name in ["insert", "remove", "sort", "setn"] {
-            self.wrap(lua, &table, name, refuse_face)?;
+            self.wrap(lua, &table, name, reject_proxy)?;
         }
         for name in ["rawget", "next"] {
             self.wrap(lua, base, name, read_through)?;
@@ -64,7 +64,7 @@ impl Faces {
 }
 
 /// Whether argument 1 is a proxy. If so, pushes its real table.
-unsafe fn is_face(state: *mut lua_State) -> bool {
+unsafe fn is_proxy(state: *mut lua_State) -> bool {
     // SAFETY: in every caller, upvalue 2 is the table of proxies.
     unsafe {
         if lua_type(state, 1) != LUA_TTABLE {
@@ -80,10 +80,10 @@ unsafe fn is_face(state: *mut lua_State) -> bool {
     }
 }
 
-unsafe extern "C-unwind" fn refuse_face(state: *mut lua_State) -> c_int {
+unsafe extern "C-unwind" fn reject_proxy(state: *mut lua_State) -> c_int {
     // SAFETY: stack work only.
     unsafe {
-        if is_face(state) {
+        if is_proxy(state) {
             lua_pushstring(state, READONLY.as_ptr());
             lua_error(state);
         }
@@ -94,7 +94,7 @@ unsafe extern "C-unwind" fn refuse_face(state: *mut lua_State) -> c_int {
 unsafe extern "C-unwind" fn read_through(state: *mut lua_State) -> c_int {
     // SAFETY: stack work only. The real table is handed to functions that return its fields, never itself.
     unsafe {
-        if is_face(state) {
+        if is_proxy(state) {
             lua_replace(state, 1);
         }
         stock(state)
@@ -104,7 +104,7 @@ unsafe extern "C-unwind" fn read_through(state: *mut lua_State) -> c_int {
 unsafe extern "C-unwind" fn read_copy(state: *mut lua_State) -> c_int {
     // SAFETY: stack work only.
     unsafe {
-        if is_face(state) {
+        if is_proxy(state) {
             let real = lua_gettop(state);
             lua_newtable(state);
             lua_pushnil(state);
@@ -123,7 +123,7 @@ unsafe extern "C-unwind" fn read_copy(state: *mut lua_State) -> c_int {
 unsafe extern "C-unwind" fn pairs_of(state: *mut lua_State) -> c_int {
     // SAFETY: stack work only; upvalue 3 is the `next` that reads through.
     unsafe {
-        if is_face(state) {
+        if is_proxy(state) {
             lua_pushvalue(state, lua_upvalueindex(3));
             lua_pushvalue(state, 1);
             lua_pushnil(state);
@@ -141,7 +141,7 @@ unsafe extern "C-unwind" fn pairs_of(state: *mut lua_State) -> c_int {
 unsafe extern "C-unwind" fn meta_of(state: *mut lua_State) -> c_int {
     // SAFETY: stack operations only. Upvalue 3 maps proxies to their visible metatables.
     unsafe {
-        if is_face(state) {
+        if is_proxy(state) {
             lua_pushvalue(state, 1);
             lua_rawget(state, lua_upvalueindex(3));
             return 1;

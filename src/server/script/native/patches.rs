@@ -147,25 +147,25 @@ unsafe extern "C-unwind" fn load(state: *mut lua_State) -> c_int {
 unsafe extern "C-unwind" fn reader(state: *mut lua_State) -> c_int {
     // SAFETY: stack work only; the string is on the stack while its first byte is read.
     unsafe {
-        let (script, standing) = (lua_upvalueindex(1), lua_upvalueindex(2));
-        if lua_type(state, standing) == LUA_TSTRING {
-            lua_pushvalue(state, standing);
+        let (script, progress) = (lua_upvalueindex(1), lua_upvalueindex(2));
+        if lua_type(state, progress) == LUA_TSTRING {
+            lua_pushvalue(state, progress);
             lua_pushboolean(state, 1);
-            lua_replace(state, standing);
+            lua_replace(state, progress);
             return 1;
         }
         lua_pushvalue(state, script);
         lua_call(state, 0, 1);
-        if lua_toboolean(state, standing) == 0 {
+        if lua_toboolean(state, progress) == 0 {
             let mut length = 0;
             let is_text = lua_type(state, -1) == LUA_TSTRING;
             if is_text && *lua_tolstring(state, -1, &raw mut length) == 0x1b {
-                lua_replace(state, standing);
+                lua_replace(state, progress);
                 lua_pushstring(state, c" ".as_ptr());
                 return 1;
             }
             lua_pushboolean(state, 1);
-            lua_replace(state, standing);
+            lua_replace(state, progress);
         }
         1
     }
@@ -175,12 +175,12 @@ unsafe extern "C-unwind" fn reader(state: *mut lua_State) -> c_int {
 unsafe extern "C-unwind" fn collectgarbage(state: *mut lua_State) -> c_int {
     // SAFETY: stack work only.
     unsafe {
-        let word = if lua_type(state, 1) <= LUA_TNIL {
+        let option = if lua_type(state, 1) <= LUA_TNIL {
             c"collect"
         } else {
             CStr::from_ptr(luaL_checklstring(state, 1, std::ptr::null_mut()))
         };
-        let result = match word.to_bytes() {
+        let result = match option.to_bytes() {
             b"collect" => f64::from(lua_gc(state, LUA_GCCOLLECT, 0)),
             b"count" => {
                 let bytes = f64::from(lua_gc(state, LUA_GCCOUNTB, 0));
