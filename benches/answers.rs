@@ -1,9 +1,9 @@
-//! Where an answer of a Redis-protocol server ends: what a client needs at the least, so that it costs little beside the server.
+//! Finds RESP reply boundaries with minimal parsing, so that the load generator uses little CPU.
 
-/// The length of the first answer in `bytes`, or none while its end has not arrived.
+/// Returns the length of the first reply in `bytes`, or `None` if it is incomplete.
 ///
 /// # Panics
-/// On an error: a measurement of refusals is worth nothing.
+/// On an error reply, because it would invalidate the measurement.
 pub fn answer(bytes: &[u8]) -> Option<usize> {
     let line = memchr::memchr(b'\n', bytes)? + 1;
     let number =

@@ -1,6 +1,8 @@
-//! Fifty clients that each send so many requests at once and, when all are answered, the next: the tests of redis-benchmark, by a
-//! client that takes a fraction of its processor time, so that the server is what ends the rate. `benches/throughput` runs it.
-//! Usage: `closed_load PORT TEST PIPELINE REQUESTS`; prints requests a second.
+//! Closed-loop load generator: 50 clients each send a pipeline and wait for all replies before the next. Runs
+//! the redis-benchmark tests with far less CPU, so that the server is the bottleneck. Used by
+//! `benches/throughput`.
+//!
+//! Usage: `closed_load PORT TEST PIPELINE REQUESTS`; prints requests per second.
 
 #![expect(clippy::expect_used, clippy::panic, reason = "a measurement that cannot set up may fail loudly")]
 
@@ -16,7 +18,7 @@ use std::time::Instant;
 const CONNECTIONS: usize = 50;
 const KEYS: u64 = 100_000;
 const VALUE_BYTES: usize = 64;
-/// What stands for a random number, as in redis-benchmark.
+/// Placeholder for a random number, as in redis-benchmark.
 const NUMBER: &[u8] = b"000000000000";
 
 /// `#` is a random number below [`KEYS`], `@` a value.
@@ -34,7 +36,7 @@ const TESTS: [(&str, &str); 11] = [
     ("LRANGE_100", "LRANGE mylist 0 99"),
 ];
 
-/// The bytes of one request, again and again, and where its random numbers stand.
+/// One request repeated to fill a pipeline, and the offsets of its random numbers.
 struct Batch {
     bytes: Vec<u8>,
     numbers: Vec<usize>,

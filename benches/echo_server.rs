@@ -1,6 +1,7 @@
-//! The floor of a request: one thread, one epoll, the same answer to every request that arrives, and nothing else.
-//! What it costs is the kernel's share, which no server gets below. `benches/throughput` runs it beside
-//! the servers. Usage: `echo_server PORT [BYTES]`; the answer is `+OK`, or a string of so many bytes.
+//! Baseline server: one thread, one epoll and a fixed reply to every request. It measures the kernel's cost
+//! per request, a lower bound for any server. Used by `benches/throughput`.
+//!
+//! Usage: `echo_server PORT [BYTES]`; the reply is `+OK`, or a bulk string of `BYTES` bytes.
 
 #![expect(clippy::expect_used, clippy::panic, reason = "a measurement that cannot set up may fail loudly")]
 
@@ -13,7 +14,7 @@ use std::os::fd::AsFd;
 
 const LISTENER: u64 = 0;
 
-/// Requests in what was read: a `*` at the start of a line. Redis-benchmark's values have none.
+/// Counts requests by the `*` at the start of a line. The values of redis-benchmark contain none.
 fn requests(bytes: &[u8]) -> usize {
     let starts = |at: usize| bytes[at] == b'*' && (at == 0 || bytes[at - 1] == b'\n');
     (0..bytes.len()).filter(|&at| starts(at)).count()

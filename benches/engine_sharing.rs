@@ -18,7 +18,7 @@ use vedette::session::{Outbox, SessionId};
 use vedette::stdx::time::Now;
 
 const RUN: Duration = Duration::from_millis(1500);
-/// Connections of one thread that are ready together: what a queue may overlap.
+/// Connections per thread that are ready at once, which bounds the requests in flight in the queue.
 const READY: usize = 16;
 
 /// A connection's buffers, as an I/O thread holds them.

@@ -1,9 +1,9 @@
-//! So many requests a second, half GET and half SET of random keys, sent when they are due whatever the
-//! server does: how long each took since it was due. `benches/big_dataset` runs it beside snapshots and
-//! full syncs. Usage: `paced_load PORT REQUESTS_PER_SECOND KEYS VALUE_BYTES TICK_US overwrite|churn`. The
-//! requests of one tick are due together at its begin; with `churn` a third of the writes delete a key and a
-//! third make a new one. Prints a line when it begins, ends when its input does and prints one line of JSON,
-//! in microseconds.
+//! Open-loop load generator: sends GET and SET (half each, random keys) at a fixed rate and measures latency
+//! from each request's scheduled time. `benches/big_dataset` runs it during snapshots and full syncs.
+//!
+//! Usage: `paced_load PORT REQUESTS_PER_SECOND KEYS VALUE_BYTES TICK_US overwrite|churn`. All requests of a
+//! tick are due at its start. With `churn`, a third of the writes delete a key and a third create one. Prints
+//! a line on start, stops at EOF on stdin, then prints one JSON line with latencies in microseconds.
 
 #![expect(clippy::expect_used, clippy::panic, reason = "a measurement that cannot set up may fail loudly")]
 
@@ -23,7 +23,7 @@ const CONNECTIONS: usize = 50;
 
 struct Connection {
     stream: TcpStream,
-    /// When those without an answer were due.
+    /// Scheduled times of the requests that await a reply.
     due: VecDeque<Instant>,
     unparsed: Vec<u8>,
 }
@@ -53,7 +53,7 @@ fn main() {
     };
     let (port, rate, keys, value_bytes, tick_us) = (number(), number(), number(), number(), number());
     let churns = words.next().is_some_and(|word| word == "churn");
-    // Other keys each time: those of the run before are deleted or made already.
+    // Use a new seed, because the previous run already deleted or created its keys.
     let mut random = fastrand::Rng::new();
     let value: Vec<u8> = (0..value_bytes).map(|_| random.u8(..)).collect();
     let ended = Arc::new(AtomicBool::new(false));
@@ -68,7 +68,7 @@ fn main() {
     for index in 0..CONNECTIONS {
         let stream = TcpStream::connect(("127.0.0.1", port as u16)).expect("the server listens");
         stream.set_nodelay(true).expect("nodelay");
-        // To be accepted is no part of a request's time.
+        // Wait for the accept here so that it does not count as request latency.
         (&stream).write_all(b"PING\r\n").expect("the server takes it");
         (&stream).read_exact(&mut [0; b"+PONG\r\n".len()]).expect("the server answers");
         let data = epoll::EventData::new_u64(index as u64);
@@ -89,7 +89,7 @@ fn main() {
         }
         events.clear();
         let patience = Timespec::try_from(due_at(sent).saturating_duration_since(Instant::now())).ok();
-        // The time limit of epoll itself is rounded up to a millisecond, which every request would be late by.
+        // epoll rounds its timeout up to 1 ms, which would delay every request.
         let _ = rustix::event::poll(&mut [PollFd::new(&poll, PollFlags::IN)], patience.as_ref());
         match epoll::wait(&poll, rustix::buffer::spare_capacity(&mut events), Some(&Timespec::default())) {
             Ok(_) | Err(Errno::INTR) => {}

@@ -1,4 +1,4 @@
-//! What a person sees who types something wrong, or asks a fleet that is not there.
+//! CLI error output for invalid input and unreachable sentinels.
 
 use std::process::{Command, Output};
 
@@ -57,7 +57,7 @@ fn check_says_everything_that_is_wrong_at_once() {
     for part in ["id 7", "a b", "quorum"] {
         assert!(said(&output).contains(part), "{part} is missing: {}", said(&output));
     }
-    // A file that the start would miss.
+    // A referenced file that is missing would make startup fail.
     let text = "id: 1\ndir: x\npeers:\n  - { id: 1, address: \"127.0.0.1:26379\" }\nrequirepass-file: /no/such/file\n";
     std::fs::write(&file, text).unwrap();
     let output = vedette(&["check", file.to_str().unwrap()]);
@@ -69,7 +69,7 @@ fn check_says_everything_that_is_wrong_at_once() {
     assert_eq!(output.status.code(), Some(0), "{}", said(&output));
 }
 
-/// "Good" was said of files that no sentinel starts with, and systemd started it again and again.
+/// If `check` accepted a file that fails at startup, systemd would restart the sentinel in a loop.
 #[test]
 fn what_no_start_gets_over_is_said_by_the_check_and_by_the_start() {
     let dir = tempfile::tempdir().unwrap();
@@ -80,7 +80,7 @@ fn what_no_start_gets_over_is_said_by_the_check_and_by_the_start() {
         (format!("aclfile: {}", users.display()), "users.acl:1: user 'app': "),
         ("bind: 300.1.1.1".to_owned(), "line 5 column 1: bind: '300.1.1.1' is no address"),
         // No resolver has to be asked to know that there is no such name.
-        ("bind: \"no!host\"".to_owned(), "line 5 column 1: bind: no address is known for the name 'no!host'"),
+        ("bind: \"no!host\"".to_owned(), "line 5 column 1: bind: cannot resolve the name 'no!host'"),
     ] {
         let home = dir.path().join("home");
         let text = format!(
@@ -125,7 +125,7 @@ fn a_child_does_not_outlive_the_parent_it_names() {
     assert!(said(&output).contains("parent process 1 is gone"), "{}", said(&output));
 }
 
-/// Variables of the environment are for commands that say nothing themselves.
+/// Environment variables apply only when the command line gives no alternative.
 #[test]
 fn servers_in_the_environment_do_not_forbid_groups() {
     let output = Command::new(env!("CARGO_BIN_EXE_vedette"))
@@ -136,7 +136,7 @@ fn servers_in_the_environment_do_not_forbid_groups() {
     assert_eq!(output.status.code(), Some(69), "nobody answers: {}", said(&output));
 }
 
-/// It was read as YAML, and the complaint repeated the whole file with its passwords.
+/// Parsing it as YAML would echo the whole file, including passwords, in the error.
 #[test]
 fn a_sentinel_conf_is_known_under_any_name() {
     let dir = tempfile::tempdir().unwrap();

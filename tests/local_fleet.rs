@@ -1,4 +1,4 @@
-//! `vedette up` from outside: it comes up, survives the death of its master, and leaves nothing behind.
+//! End-to-end tests of `vedette up`: startup, failover and cleanup.
 
 use crate::support::fleet_port_base;
 use std::collections::BTreeMap;
@@ -53,7 +53,7 @@ impl Up {
         }
     }
 
-    /// `server-1` -> (role, port, pid), as the summary tells.
+    /// Parses the summary into `server-1` -> (role, port, pid).
     fn summary(&mut self) -> BTreeMap<String, (String, u16, i32)> {
         self.wait_for("The fleet is up");
         self.wait_for("status page");
@@ -104,14 +104,14 @@ fn ask(port: u16, words: &[&str]) -> redis::RedisResult<String> {
 #[test]
 fn a_killed_master_is_replaced_and_ctrl_c_leaves_nothing() {
     let dir = tempfile::tempdir().unwrap();
-    // Somebody holds the first port: the fleet says so and moves.
+    // The first port is occupied, so the fleet must report that and use other ports.
     let base = fleet_port_base();
     let holder = TcpListener::bind(("127.0.0.1", base));
     let mut up = Up::start(dir.path(), base);
     let fleet = up.summary();
     assert_eq!(fleet.len(), 6, "{fleet:?}");
     let (_, old_port, old_pid) = fleet.values().find(|node| node.0 == "master").unwrap().clone();
-    // Whether this test holds it or somebody else does.
+    // It does not matter which process holds the port.
     assert!(up.heard.iter().any(|line| line.contains(&format!("port {base} is taken"))), "{:?}", up.heard);
     drop(holder);
 
@@ -145,11 +145,11 @@ fn a_killed_master_is_replaced_and_ctrl_c_leaves_nothing() {
     assert_eq!(leftovers(dir.path()), Vec::<i32>::new());
 }
 
-/// With its output in a pipe it went on for ever.
+/// Must also stop when its output is a pipe.
 #[test]
 fn a_closed_terminal_stops_it_and_leaves_no_directory() {
     let temporary = tempfile::tempdir().unwrap();
-    // Whoever runs the tests may have SIGHUP ignored, as nohup does.
+    // The test runner may ignore SIGHUP, for example under nohup.
     let mut command = Command::new("env");
     command.args(["--default-signal=HUP", env!("CARGO_BIN_EXE_vedette"), "up", "--port-base"]);
     command.arg(fleet_port_base().to_string()).env("TMPDIR", temporary.path());
@@ -184,7 +184,7 @@ fn a_directory_keeps_the_data_however_the_fleet_ended() {
         let (_, port, pid) = fleet.values().find(|node| node.0 == "master").unwrap().clone();
         (up, fleet, port, pid)
     };
-    // WAITed for: what no replica has yet dies with its master.
+    // Use WAIT, because an unreplicated write is lost with its master.
     let written = |port: u16, key: &str| {
         let client = redis::Client::open(format!("redis://127.0.0.1:{port}/")).unwrap();
         wait_until("a replica has the write", || {
@@ -253,7 +253,7 @@ fn leftovers(dir: &Path) -> Vec<i32> {
         .collect()
 }
 
-/// A drill on it: the scorecard on stdout, its verdict as the exit status, and nothing left behind.
+/// A drill prints its scorecard, exits with its verdict and leaves no process behind.
 #[test]
 fn a_drill_on_it_ends_with_its_verdict() {
     let drill = |more: &[&str]| {
@@ -269,7 +269,7 @@ fn a_drill_on_it_ends_with_its_verdict() {
     };
     let (code, told) = drill(&[]);
     assert!(code == Some(0) && told.contains("PASSED  planned"), "{code:?} {told}");
-    // Nobody writes without any pause.
+    // A write gap of 0 ms cannot be met.
     let (code, told) = drill(&["--slo-gap-ms", "0"]);
     assert!(code == Some(1) && told.contains("SLO MISSED"), "{code:?} {told}");
 }

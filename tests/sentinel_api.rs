@@ -1,8 +1,8 @@
-//! The SENTINEL family word for word: scripts of requests and the bytes that answer them.
+//! Golden tests of the SENTINEL commands.
 //!
-//! A script line `> words` is asked in RESP2, `3> words` in RESP3, `= name` chooses the facts; what
-//! follows is the reply with its CRLFs as line ends. `VEDETTE_BLESS=1` writes the replies as they are
-//! now, for a person to read before they are committed.
+//! A script line `> args` is sent in RESP2 and `3> args` in RESP3; `= name` selects the state snapshot. The
+//! reply follows, with CRLF shown as line ends. `VEDETTE_BLESS=1` rewrites the replies; review them before
+//! committing.
 
 use std::path::Path;
 use vedette::config::sentinel::Mode;
@@ -228,8 +228,7 @@ fn scripts_hold() {
     assert!(count > 60, "only {count} requests were found");
 }
 
-/// Every command of this port, by the product's own list, with words that its help names and some that nobody
-/// expects.
+/// Sends every command in the product's own list, with arguments from its help and unexpected ones.
 #[test]
 fn no_request_can_panic_it() {
     let facts = healthy();

@@ -1,7 +1,7 @@
-//! A fleet of three real sentinels over stock Redis: ready within seconds from nothing, every client
-//! told of the new master when the old one is killed, and a sentinel that lost its log refused.
+//! Three real sentinels over stock Redis: they bootstrap within seconds, announce the new master to every
+//! client after a crash, and handle a sentinel that lost its log.
 //!
-//! Needs `redis-server` on the PATH and fails without it.
+//! Requires `redis-server` on the PATH.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -91,7 +91,7 @@ impl Fleet {
         self.dir.path().join(format!("{index}.log"))
     }
 
-    /// Waits until `good` holds on every sentinel; the logs are shown when it does not come.
+    /// Waits until `good` holds on every sentinel. Prints the logs on timeout.
     fn wait_for(&self, what: &str, good: impl Fn(u16) -> bool) {
         let started = Instant::now();
         while !self.ports.iter().all(|port| good(*port)) {
@@ -105,7 +105,7 @@ impl Fleet {
     }
 }
 
-/// The raw reply to one inline command; empty while nobody listens.
+/// The raw reply to one inline command, or empty if the port is closed.
 fn ask(port: u16, line: &str) -> String {
     let Ok(mut stream) = TcpStream::connect(("127.0.0.1", port)) else { return String::new() };
     stream.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
@@ -168,7 +168,7 @@ fn three_sentinels_tell_every_client_of_the_new_master() {
         });
         assert_eq!(message.trim_end(), expected);
     }
-    // Whoever heard of the switch is told of the new master, or of none while a leader is elected.
+    // After the switch event, clients get the new master, or none during a leader election.
     fleet.wait_for("the new master's address", |port| {
         assert!(!master_is(port, master), "the old master is named after the switch");
         master_is(port, replica)
@@ -207,7 +207,7 @@ fn a_sentinel_that_lost_its_log_gets_its_vote_back() {
         std::fs::read_to_string(fleet.log(0)).unwrap().contains("+sentinel-voter 3")
     });
 
-    // And a second process on a port that is taken says so.
+    // A second process reports that the port is in use.
     let taken = fleet.run(2, &fleet.dir.path().join("0.yaml"));
     let mut taken = taken;
     assert_eq!(taken.0.wait().unwrap().code(), Some(1));

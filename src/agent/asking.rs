@@ -1,4 +1,4 @@
-//! What the agent asks the server and the sentinels, how often, and what it makes of the answers.
+//! The agent's polling of the server and the sentinels, and handling of their replies.
 
 use super::{Action, Agent, Asked, DIAL_PACE, Question, Whom};
 use crate::agent::trouble::Trouble;
@@ -6,8 +6,8 @@ use crate::model::Address;
 use crate::resp::Reply;
 use crate::stdx::time::{Duration, Instant};
 
-/// How long a fence stands without being renewed: long enough for systemd to start a dead agent
-/// again, short enough that a server without an agent is not lost.
+/// Duration of a fence that is not renewed: long enough for systemd to restart a dead agent, short enough
+/// that a server without an agent recovers.
 const FENCE: Duration = Duration::from_secs(60);
 
 impl Agent {
@@ -30,7 +30,7 @@ impl Agent {
             return;
         }
         if line.asked.first().is_some_and(|asked| now.since(asked.at) >= patience) {
-            // A peer that is gone without a word.
+            // The peer vanished without closing the connection.
             line.asked.clear();
             line.up = false;
             line.next_dial = now + DIAL_PACE;
@@ -100,7 +100,7 @@ impl Agent {
             Question::Fence | Question::Release => {
                 let fences = asked.question == Question::Fence;
                 if let Some(error) = reply.error() {
-                    let text = format!("the server refuses CLIENT PAUSE: {error}; it cannot be fenced");
+                    let text = format!("the server rejects CLIENT PAUSE: {error}; it cannot be fenced");
                     self.tell_once(whom, text, actions);
                 } else if !fences {
                     self.held_until = None;
@@ -108,7 +108,7 @@ impl Agent {
                     self.held_until = Some(asked.at + FENCE);
                     if !std::mem::replace(&mut self.fence_told, true) {
                         let text = format!(
-                            "nobody vouches for {}: its writes wait{}",
+                            "no sentinel grants a lease to {}: its writes are paused{}",
                             self.plan.announced,
                             self.reasons()
                         );

@@ -5,11 +5,12 @@ use crate::resp::Reply;
 use crate::stdx::time::{Duration, Instant};
 
 const FENCE_AGAIN: Duration = Duration::from_secs(1);
-/// How often a server that is not guarded is spoken of.
+/// Interval between warnings that the server is not guarded.
 const SAID_AGAIN: Duration = Duration::from_secs(60);
 
 impl Agent {
-    /// `master` or `other` or `undecided`, the group's epoch, its down-after in milliseconds.
+    /// Handles a `SENTINEL VOUCH` reply: the verdict (`master`, `other` or `undecided`), the group's epoch,
+    /// and its down-after in milliseconds.
     pub(super) fn vouched(
         &mut self,
         now: Instant,
@@ -30,8 +31,8 @@ impl Agent {
         self.epoch = epoch;
         match word {
             "master" => {
-                // Over before the sentinels give the master up: whoever is cut off from them is as
-                // long cut off as they are from it.
+                // The lease must expire before the sentinels declare the master down. Both sides see a
+                // partition for the same time.
                 let lease = self.plan.lease.min(Duration::from_millis(down_after_ms) / 2);
                 self.lease_until = self.lease_until.max(asked_at + lease);
                 self.ever_vouched = true;
@@ -41,7 +42,8 @@ impl Agent {
                 if !self.replica {
                     let mut text = format!("another server is master at epoch {epoch}");
                     if !self.ever_vouched {
-                        text.push_str("; if it is this one, set `announced` to the address they know it by");
+                        text.push_str("; if that is this server, set `announced` to the address that the sentinels \
+                             use for it");
                     }
                     actions.push(Action::Tell { warning: true, text });
                 }
@@ -50,8 +52,8 @@ impl Agent {
         }
     }
 
-    /// Fences a master that nobody vouches for; releases it as soon as somebody does, or when it is a
-    /// replica, whose clients are told READONLY instead of waiting.
+    /// Fences a master that has no lease. Lifts the fence when the lease is renewed or the server becomes a
+    /// replica, so that its clients get READONLY instead of blocking.
     pub(super) fn guard(&mut self, now: Instant, actions: &mut Vec<Action>) {
         let free = self.replica || self.is_vouched(now);
         if free {
@@ -63,7 +65,7 @@ impl Agent {
             if released && self.server.up {
                 self.ask(now, Whom::Server, Question::Release, actions);
                 if self.fenced {
-                    let why = if self.replica { "it is a replica now" } else { "it is vouched for again" };
+                    let why = if self.replica { "it is a replica now" } else { "its lease was renewed" };
                     let text = format!("released: {why}");
                     actions.push(Action::Tell { warning: false, text });
                 }
@@ -72,12 +74,15 @@ impl Agent {
             return;
         }
         if self.is_set_up_wrongly() {
-            // A fence that stands runs out: it may be that of an agent before, which knew better.
+            // Let an existing fence expire instead of lifting it: a previous, correctly configured agent may
+            // have set it.
             self.fenced = false;
             if self.unguarded.is_none_or(|again| again <= now) {
                 self.unguarded = Some(now + SAID_AGAIN);
                 let text = format!(
-                    "{} is NOT GUARDED: no sentinel ever vouched for it, and those that can be reached refuse{}. Compare `group`, `sentinels` and `sentinel-pass-file` with the sentinels' configuration",
+                    "{} is NOT GUARDED: no sentinel has ever granted it a lease, and all reachable \
+                     sentinels refuse this agent{}. Compare `group`, `sentinels` and `sentinel-pass-file` \
+                     with the sentinels' configuration",
                     self.plan.announced,
                     self.reasons()
                 );

@@ -1,12 +1,10 @@
-//! The host agent of a stock server as a state machine: it holds for the server the lease that a
-//! bundled one holds itself, and makes the server hold writes back while nobody vouches for it.
+//! State machine of the host agent for a stock Redis server. It holds the write lease that a bundled server
+//! holds itself, and pauses the server's writes while there is no lease.
 //!
-//! Promises: what a sentinel says counts from when it was *asked*, on a clock that counts suspension,
-//! so after a pause of the machine the first thing that happens is the fence; only a sentinel in
-//! touch with the majority vouches; a fence is a pause that ends by itself, so a dead agent cannot
-//! stop a server for ever. An agent for which nobody ever vouched, because the sentinels that it reaches
-//! refuse its questions, is set up wrongly: it says so and fences nothing. Has never heard of a socket, a
-//! file or a clock it was not handed.
+//! A lease counts from the time of the *request*, on a clock that includes suspension, so a resumed machine
+//! is fenced first. Only a sentinel with quorum contact grants a lease. A fence expires by itself, so a dead
+//! agent cannot block a server forever. If the agent never had a lease because all reachable sentinels reject
+//! it, it is misconfigured: it logs that and does not fence. Performs no I/O and reads no clock.
 
 mod asking;
 mod guard;
@@ -46,14 +44,14 @@ pub enum Action {
         id: u64,
         argv: Vec<Vec<u8>>,
     },
-    /// For people: something changed.
+    /// A log message about a state change.
     Tell {
         warning: bool,
         text: String,
     },
 }
 
-/// What the agent is for.
+/// The agent's configuration.
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub group: String,
@@ -86,13 +84,13 @@ struct Line {
     next_dial: Instant,
     next_ask: Instant,
     asked: Vec<Asked>,
-    /// Why it is of no use now.
+    /// Why the link is currently unusable.
     trouble: Option<Trouble>,
-    /// Whether its last answer was that it will not speak with an agent like this one.
+    /// Whether the peer's last reply rejected this agent's configuration.
     refused: Option<bool>,
-    /// Connections in a row that it took and closed.
+    /// Consecutive connections that the peer accepted and then closed.
     hang_ups: u32,
-    /// What was said about it last, until it is well again.
+    /// The last message logged about this link; cleared on recovery.
     told: Option<String>,
 }
 
@@ -100,23 +98,23 @@ pub struct Agent {
     plan: Plan,
     server: Line,
     sentinels: Vec<Line>,
-    /// Vouched for until then.
+    /// Expiry time of the write lease.
     lease_until: Instant,
-    /// The newest epoch any sentinel spoke of: an older word is no word.
+    /// Highest epoch reported by any sentinel. Replies with an older epoch are ignored.
     epoch: Epoch,
     /// The server says that it is a replica: it takes no writes anyway.
     replica: bool,
     fenced: bool,
     next_fence: Instant,
-    /// The server said that it holds writes back, until then.
+    /// End of the write pause that the server has confirmed.
     held_until: Option<Instant>,
-    /// That its writes wait was said.
+    /// Whether the current fence has been logged.
     fence_told: bool,
-    /// A sentinel vouched for it since the agent began.
+    /// Whether any sentinel has granted a lease since the agent started.
     ever_vouched: bool,
-    /// Not guarded, for the agent is set up wrongly: when that is said again.
+    /// Time of the next warning that the agent is misconfigured and the server unguarded.
     unguarded: Option<Instant>,
-    /// When the lease runs out that it has now.
+    /// Expiry time of the current lease, if there is one.
     lapses: Option<Instant>,
     /// A predecessor may have fenced it.
     inherited: bool,
@@ -148,26 +146,27 @@ impl Agent {
         }
     }
 
-    /// In a few words, for whoever looks at the service.
+    /// A short status line for the service manager.
     pub fn standing(&self, now: Instant) -> &'static str {
         if self.unguarded.is_some() {
             "NOT GUARDED: the sentinels refuse this agent, see its log"
         } else if self.fenced && self.fence_told {
-            "fenced: nobody vouches for the server, its writes wait"
+            "fenced: the server has no lease, its writes are paused"
         } else if self.fenced {
-            "nobody vouches for the server, and it does not answer"
+            "the server has no lease and does not respond"
         } else if self.is_vouched(now) {
-            "the server is vouched for"
+            "the server has a valid lease"
         } else {
             "the server is a replica"
         }
     }
 
-    /// When the agent is asked to stop: what it leaves behind.
+    /// The shutdown message, if a fence remains in effect.
     pub fn last_words(&self, now: Instant) -> Option<String> {
         let left = self.held_until.filter(|until| *until > now)?.since(now);
         Some(format!(
-            "writes to {0} go on waiting for up to {1} s: the fence runs out by itself; CLIENT UNPAUSE at {0} ends it at once",
+            "writes to {0} stay paused for up to {1} s, until the fence expires; run CLIENT UNPAUSE on {0} \
+             to end it now",
             self.plan.server,
             left.as_millis().div_ceil(1000)
         ))
@@ -186,7 +185,7 @@ impl Agent {
                 line.asked.clear();
                 if whom == Whom::Server {
                     (line.trouble, line.told) = (None, None);
-                    // Another process, perhaps, which holds nothing back.
+                    // The server may have restarted and lost the pause.
                     self.next_fence = now;
                 }
             }

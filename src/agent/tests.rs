@@ -10,7 +10,7 @@ fn down(whom: Whom) -> Input {
 struct Story {
     agent: Agent,
     now: u64,
-    /// What each sentinel says; `None`: nothing; below epoch 0: an error.
+    /// Each sentinel's reply. `None` is no reply; a negative epoch is an error reply.
     says: Vec<Option<(&'static str, i64)>>,
     role: &'static str,
     reachable: bool,
@@ -144,7 +144,7 @@ fn a_newer_epoch_revokes_at_once_and_an_older_word_gives_nothing_back() {
     story.says = vec![Some(("master", 5)), Some(("master", 5)), Some(("other", 6))];
     story.run(1500);
     assert!(!story.writes(), "{:?}", story.told);
-    // Made a replica: its clients are told so instead of waiting.
+    // After demotion clients get READONLY instead of blocking.
     story.role = "slave";
     story.run(1000);
     assert_eq!(story.paused_until, 0);
@@ -192,7 +192,7 @@ fn an_agent_that_is_set_up_wrongly_says_so_and_fences_nothing() {
     let said = |story: &Story, words: &str| story.told.iter().filter(|text| text.contains(words)).count();
     assert_eq!(said(&story, "refuses: ERR No such master"), 2, "once for each: {:?}", story.told);
     assert_eq!(said(&story, "NOT GUARDED"), 2, "and again after a minute: {:?}", story.told);
-    // They start anew, which is no better and no worse.
+    // A restart of the sentinels changes nothing.
     story.says = vec![None; 3];
     story.run(10_000);
     assert_eq!(story.paused_until, 0, "{:?}", story.told);
@@ -205,7 +205,7 @@ fn an_agent_that_is_set_up_wrongly_says_so_and_fences_nothing() {
     assert!(!story.writes(), "vouched for once, a server is fenced whatever the sentinels say then");
 }
 
-/// Found by a reviewer: without `tls-sentinels` a healthy master was fenced two seconds after the agent's first start.
+/// A missing `tls-sentinels` setting must not get a healthy master fenced.
 #[test]
 fn sentinels_that_close_every_connection_refuse() {
     let mut story = Story::new();
@@ -228,7 +228,7 @@ fn sentinels_out_of_touch_are_no_mistake_of_the_configuration() {
         story.says = says;
         story.run(2000);
         assert!(!story.writes());
-        let told = story.told.iter().find(|text| text.contains("its writes wait")).unwrap();
+        let told = story.told.iter().find(|text| text.contains("its writes are paused")).unwrap();
         assert!(told.contains("10.0.0.3:26379: "), "with the reasons: {told}");
         let words = story.agent.last_words(Instant::from_millis(story.now)).unwrap();
         assert!(words.contains("60 s") && words.contains("CLIENT UNPAUSE"), "{words}");

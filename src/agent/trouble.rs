@@ -1,4 +1,4 @@
-//! Why a link of the agent is of no use, and what people are told of it.
+//! Errors on the agent's links, and how they are logged.
 
 use super::{Action, Agent, Whom};
 
@@ -6,16 +6,17 @@ use super::{Action, Agent, Whom};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trouble {
     pub text: String,
-    /// It is there, and will not speak with an agent that is set up like this one.
+    /// The peer is reachable but rejects this agent's configuration.
     pub refuses: bool,
-    /// It took the connection and closed it: a process that ends does that once, one that wants TLS each time.
+    /// The peer accepted the connection and closed it. An exiting process does that once; one that requires
+    /// TLS does it every time.
     pub hangs_up: bool,
 }
 
-/// So often in a row is no coincidence.
+/// This many consecutive closed connections count as a rejection.
 const HANG_UPS_MAX: u32 = 3;
 
-/// What a sentinel says that would answer at another time.
+/// Prefixes of transient errors.
 const PASSING: [&str; 3] = ["NOQUORUM", "LOADING", "BUSY"];
 
 impl Trouble {
@@ -30,14 +31,14 @@ impl Trouble {
 }
 
 impl Agent {
-    /// Nobody ever vouched, and each sentinel that ever answered refuses. Where none answers, this host may
-    /// be cut off: that is no mistake of the configuration.
+    /// True if no lease was ever granted and every sentinel that replied rejects the agent. If none replies,
+    /// this host may be partitioned, which is not a misconfiguration.
     pub(super) fn is_set_up_wrongly(&self) -> bool {
         let answers = |refused: bool| self.sentinels.iter().any(|line| line.refused == Some(refused));
         !self.ever_vouched && answers(true) && !answers(false)
     }
 
-    /// Takes note of it. Said at once is what somebody must mend; sentinels come and go.
+    /// Records a link error. Logs only errors that need an operator, because sentinel outages are routine.
     pub(super) fn suffer(&mut self, whom: Whom, trouble: Trouble, actions: &mut Vec<Action>) {
         let Trouble { text, refuses, hangs_up } = trouble.clone();
         let line = self.line(whom);

@@ -19,7 +19,7 @@ pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
         "severity": event.kind.row().severity,
         "data": words::object(event, letter.cluster),
     });
-    // A subject must not be empty: what concerns the fleet has none.
+    // The subject must not be empty, so fleet-wide events omit it.
     if !event.group.is_empty() {
         envelope["subject"] = match &event.instance {
             Some(instance) => format!("{}/{instance}", event.group),

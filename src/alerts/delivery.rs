@@ -1,12 +1,11 @@
-//! What is still to be delivered, as data: `(state, now, input) -> actions`.
+//! Webhook delivery as a state machine: `(state, now, input) -> actions`.
 //!
-//! All webhooks read one bounded ring of recent events, each from its own cursor, one request in
-//! flight each: so the order holds, memory is bounded, and a dead receiver delays nobody. A new owner
-//! starts at the committed cursor, so what the last owner delivered but could not commit comes again,
-//! under the same id.
+//! All webhooks read one bounded ring of recent events, each with its own cursor and one request in flight.
+//! This keeps order, bounds memory and isolates a dead receiver. A new owner starts at the committed cursor,
+//! so events that the previous owner delivered but did not commit are resent with the same id.
 //!
-//! The ring must be fed on every node, with replayed events too, before [`Input::Own`]: events from
-//! `from` on that it does not hold count as dropped, since nobody can deliver them any more.
+//! Every node must feed the ring, including replayed events, before [`Input::Own`]: events from `from` on
+//! that are not in the ring count as dropped.
 
 mod answer;
 mod dead_letters;
@@ -24,8 +23,8 @@ use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeMap;
 use webhook::Webhook;
 
-/// Events remembered at most. When there are more, the older half goes at once, so that a webhook
-/// that falls behind is one notice and not one per event.
+/// Capacity of the event ring. On overflow the older half is dropped at once, so a lagging webhook causes one
+/// notice instead of one per event.
 pub const RING: usize = 2048;
 
 #[derive(Debug)]
@@ -34,13 +33,13 @@ pub enum Input {
     Named { cluster: String },
     /// The moment named by `next_wakeup` has come.
     Tick,
-    /// An agreed event, in the order of ids, replayed ones too.
+    /// A committed event, in id order. Includes replayed events.
     Event(Event),
-    /// Deliveries of this webhook are ours; said again when an operator changed something.
+    /// This node now delivers this webhook. Repeated after an operator's change.
     Own { webhook: String, office: WebhookAssignment },
-    /// They are another node's.
+    /// Another node now delivers this webhook.
     Disown { webhook: String },
-    /// The content of its secret file, when it has changed: signs what is sent from now on.
+    /// New content of the webhook's secret file, used to sign later requests.
     Renew { webhook: String, secret: crate::config::Secret },
     /// The one answer to the one request in flight.
     Answered { webhook: String, answer: Answer },
@@ -68,7 +67,7 @@ pub enum Action {
         webhook: String,
         request: HttpRequest,
     },
-    /// For the log that the fleet agrees on.
+    /// Progress to commit to the Raft log.
     Progress(Progress),
     /// For this node's log, at severity warning.
     Notice {
@@ -158,7 +157,8 @@ impl Delivery {
             }
             Input::Answered { webhook, answer } => self.answered(now, &webhook, answer, actions),
         }
-        // Without the name an id would be another one after a restart, and a repeat not be known as one.
+        // Message ids contain the cluster name. Without it, receivers could not recognize a duplicate after a
+        // restart.
         if self.cluster.is_empty() {
             return;
         }
@@ -176,7 +176,7 @@ impl Delivery {
         owned.filter_map(Webhook::next_wakeup).chain(renewals).min()
     }
 
-    /// Of the webhooks that are ours; what others deliver, only they know.
+    /// Status of the webhooks that this node delivers.
     pub fn status(&self) -> Vec<WebhookStatus> {
         let owned = self.webhooks.iter().filter(|webhook| webhook.owned_since.is_some());
         owned.map(|webhook| webhook.status(&self.ring)).collect()
@@ -187,7 +187,7 @@ impl Delivery {
     }
 
     fn remember(&mut self, now: Now, event: Event, actions: &mut Vec<Action>) {
-        // There are as many as the file names, for good.
+        // The set of webhooks is fixed by the configuration file, so no event will be needed later.
         if self.webhooks.is_empty() {
             return;
         }

@@ -55,7 +55,7 @@ fn code(text: &str, most: usize) -> String {
     format!("`{}`", fit(text, most - 2, inside))
 }
 
-/// What Markdown, mentions or links could begin with.
+/// Escapes characters that can start Markdown, a mention or a link.
 fn marked(c: char, out: &mut String) {
     if "\\*_~`|>#[]<@".contains(c) {
         out.push('\\');

@@ -1,11 +1,10 @@
-//! Events told to the world by webhook: what a request says, who is allowed to hear it, and what is
-//! still to be delivered. Pure: a request is built here and carried by `daemon::alert_sender`.
+//! Webhook alerts: request formats, allowed destinations and the delivery queue. Performs no I/O; the daemon
+//! sends the requests.
 //!
-//! Promises: every event at least once and in order per webhook, always under the same id; a dead
-//! receiver delays nobody else; no secret is ever printed. Has never heard of a socket, of Raft, or
-//! of who decided what.
+//! Each event is delivered at least once, in order per webhook, and always with the same id. A dead receiver
+//! does not delay others. Secrets are never printed.
 //!
-//! A vendor is one file with one function and one row in [`FORMATS`].
+//! To add a vendor, add a module with a body function and a row in [`FORMATS`].
 
 mod alertmanager;
 mod cloudevents;
@@ -40,7 +39,7 @@ pub(crate) enum Vendor {
     Other,
 }
 
-/// A way to dress an event.
+/// A webhook body format.
 pub struct Format {
     /// As `format:` of a webhook names it.
     pub name: &'static str,
@@ -70,7 +69,7 @@ pub const FORMATS: &[Format] = &[
     Format { name: "template", content_type: JSON, body: template::body, standard: true },
 ];
 
-/// What a format may know: the event, whose it is, and whom it is for.
+/// The input of a format: the event, its cluster and its target.
 pub struct Letter<'a> {
     pub event: &'a Event,
     pub cluster: &'a str,
@@ -89,8 +88,8 @@ impl Letter<'_> {
     }
 }
 
-/// A POST to the target's endpoint. Header names are lower case. Printed without what it says: a
-/// header may be a password.
+/// A POST to the target's endpoint. Header names are lower case. `Debug` omits the content, because a header
+/// may hold a password.
 #[derive(Clone, PartialEq, Eq)]
 pub struct HttpRequest {
     pub headers: Vec<(String, String)>,
@@ -103,9 +102,9 @@ impl fmt::Debug for HttpRequest {
     }
 }
 
-/// What to send to `target` about `event`. Everything but the timestamp (and so the signature) and
-/// Alertmanager's end times is the same at every try and from every node of the cluster. An event that the
-/// format cannot say (an operator's template stumbles over it) never can be said.
+/// Builds the request for `event`. Apart from the timestamp, the signature and Alertmanager's end times, it
+/// is identical for every attempt and on every node. An error, such as a failing template, is therefore
+/// permanent.
 pub fn request(event: &Event, target: &Target, cluster: &str, at: Wall) -> Result<HttpRequest, String> {
     let letter = Letter { event, cluster, target };
     let body = match target.vendor() {

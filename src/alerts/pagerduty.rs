@@ -1,6 +1,6 @@
-//! PagerDuty's Events API v2. A problem is triggered and resolved under one dedup key (at most 255
-//! characters), so it is one incident however often it is told; a switch of the master resolves what
-//! the dead master had open. A summary holds 1024 characters, an event 512 KB.
+//! PagerDuty Events API v2. A problem is triggered and resolved under one dedup key (at most 255 characters),
+//! so repeats form one incident. A master switch resolves the old master's open alert. Limits: 1024
+//! characters per summary, 512 KB per event.
 
 use super::Letter;
 use super::words::{self, facts, fit, plain};

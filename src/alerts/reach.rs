@@ -1,7 +1,8 @@
-//! Which addresses a webhook may be sent to. The URL is the operator's own, but a *name* in it is
-//! answered by whoever answers DNS, so a name must not lead into the inside of the network unless
-//! the operator said so; and nothing leads to link-local addresses or to a cloud's metadata
-//! service. The rule is about addresses, never about how a name looks.
+//! Restricts the addresses that webhooks may be sent to.
+//!
+//! The URL is trusted but DNS is not, so a host *name* may resolve to a private address only if the operator
+//! allows it. Link-local addresses and cloud metadata services are always refused. The rules apply to
+//! addresses, never to the spelling of a name.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -26,7 +27,7 @@ const METADATA_SERVICES: &[IpAddr] = &[
     IpAddr::V6(Ipv6Addr::new(0xfd00, 0x42, 0, 0, 0, 0, 0, 0x42)),
 ];
 
-/// The host of a URL, as its owner meant it.
+/// The host part of a URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Host {
     Literal(IpAddr),

@@ -1,19 +1,19 @@
-//! What an answer means for the next try.
+//! Classifies HTTP responses for retrying.
 
 use crate::stdx::time::{Duration, Wall};
 
-/// A receiver that asks for more patience than this is asked again all the same.
+/// Upper limit for a receiver's `Retry-After`.
 pub const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 
-/// Why a request was not taken.
+/// The outcome of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Taken,
-    /// It may be taken later.
+    /// A later retry may succeed.
     Later,
-    /// It is this message that is not wanted: trying for a day would only hold up those behind it.
+    /// The receiver rejects this message. Retrying for 24 hours would only block later ones.
     Unfit,
-    /// Nothing is wanted any more.
+    /// The webhook no longer exists.
     Gone,
 }
 
@@ -22,7 +22,7 @@ pub fn verdict(code: u16) -> Verdict {
         200..=299 => Verdict::Taken,
         410 => Verdict::Gone,
         400 | 413 | 415 | 422 => Verdict::Unfit,
-        // Refused, redirected, not found, overloaded: all of it is repaired by people in time.
+        // Authentication errors, redirects, 404 and overload can all be fixed by an operator, so retry.
         _ => Verdict::Later,
     }
 }

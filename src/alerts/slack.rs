@@ -44,7 +44,7 @@ pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
     Ok(body.to_string().into_bytes())
 }
 
-/// Inside code quotes, which a quote or a line feed would end.
+/// Escapes text for a code span, which a backtick or line feed would end.
 fn quoted(c: char, out: &mut String) {
     match c {
         '`' => out.push('\''),

@@ -1,6 +1,5 @@
-//! Where alerts go: an endpoint, a format, a filter, and the secrets that sign. None of its parts
-//! can be printed with what must stay private: URLs show scheme and host only (the path of many a
-//! webhook *is* its password), secrets show nothing.
+//! A webhook target: endpoint, format, filter and signing secrets. Secrets cannot be printed, and URLs print
+//! only scheme and host, because the path often *is* the credential.
 
 use crate::alerts::reach::Host;
 use crate::alerts::template::Template;
@@ -31,7 +30,7 @@ pub struct Target {
     pub allow_private: bool,
 }
 
-/// What the files say that a webhook's configuration names; absent where it names none.
+/// Contents of the files named in a webhook's configuration.
 #[derive(Default)]
 pub struct Files {
     pub url: Option<String>,
@@ -62,7 +61,7 @@ pub enum BadTarget {
 }
 
 impl Target {
-    /// What signs the requests of this webhook, from the content of its secret file.
+    /// Parses the signing secrets from the content of the secret file.
     pub fn read_secrets(name: &str, text: &str) -> Result<Vec<Secret>, BadTarget> {
         Secret::parse_file(text).map_err(|(line, why)| BadTarget::Secret(name.to_owned(), line, why))
     }
@@ -114,7 +113,7 @@ impl Target {
         Ok(target)
     }
 
-    /// A template is tried once before it is needed.
+    /// Renders a sample event so that template errors appear at startup.
     fn rehearse(&self) -> Result<(), BadTarget> {
         let event = Event {
             id: 1,
@@ -144,7 +143,7 @@ impl Target {
     }
 }
 
-/// A password-like word. Has neither `Debug` nor `Display`.
+/// A credential. Implements neither `Debug` nor `Display`, so it cannot be logged.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Token(String);
 
@@ -175,7 +174,7 @@ impl Secret {
         text.lines().position(is_bare).map(|index| index + 1)
     }
 
-    /// One secret a line; empty lines are nothing. At least one, at most two (old and new).
+    /// Parses one secret per line, ignoring empty lines. Accepts 1 or 2 secrets (old and new).
     fn parse_file(text: &str) -> Result<Vec<Secret>, (usize, &'static str)> {
         let mut secrets = Vec::new();
         for (index, line) in text.lines().enumerate() {

@@ -1,6 +1,5 @@
-//! Microsoft Teams, for the webhooks of Workflows: a message with one adaptive card (1.4). A message
-//! may have 28 KB. All text stands in text runs, which Teams shows as it is: a text block would read
-//! Markdown in names that come from outside.
+//! Microsoft Teams Workflows webhooks: one adaptive card (1.4), at most 28 KB. All text uses text runs,
+//! because a text block would interpret Markdown in untrusted names.
 
 use super::words::{self, Tone, fit, plain};
 use super::{Letter, words::facts};

@@ -1,5 +1,6 @@
-//! A body in the operator's own words: Jinja over the generic body's names. Read and tried at start,
-//! so that a mistake is told then, with its line; bounded in steps, memory and length.
+//! Operator-defined bodies: Jinja templates over the fields of the generic body. Templates are parsed and
+//! test-rendered at startup, so errors appear early with a line number. Steps, memory and output size are
+//! limited.
 
 mod budget;
 mod instrument;
@@ -21,14 +22,14 @@ pub struct Template {
 }
 
 impl Template {
-    /// A text that can be read as a template; whether it can also be rendered is for its first try.
+    /// Parses a template. Rendering errors appear only on the first render.
     pub fn parse(text: &str) -> Result<Template, String> {
         if text.len() > TEMPLATE_BYTES_MAX {
             return Err(format!("longer than {TEMPLATE_BYTES_MAX} bytes, the limit; shorten it"));
         }
         let mut environment = Environment::new();
         environment.set_fuel(Some(STEPS_MAX));
-        // A name that does not exist is a mistake and not an empty text.
+        // An undefined name is an error instead of an empty string.
         environment.set_undefined_behavior(UndefinedBehavior::Strict);
         environment.set_auto_escape_callback(|_| minijinja::AutoEscape::None);
         // The built-in test panics for a divisor of zero.

@@ -1,4 +1,4 @@
-//! What receivers get, who may be one, and what is never printed.
+//! Tests of request bodies, allowed destinations and secret redaction.
 
 use super::*;
 use crate::config::webhook::WebhookConfig;

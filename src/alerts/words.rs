@@ -1,5 +1,5 @@
-//! An event in words, and words within a vendor's limits. Lengths are counted in UTF-16 units: no
-//! vendor counts more, and those that count characters count less.
+//! Renders events as text and truncates text to vendor limits. Lengths are counted in UTF-16 units, which is
+//! the strictest measure that any vendor uses.
 
 use crate::model::event::{Event, EventKind, Severity};
 use crate::model::problem::ProblemTransition;
@@ -8,12 +8,12 @@ use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
 use serde_json::{Map, Value, json};
 
-/// How a summary ends whose event has the rest.
+/// Marks a summary whose reason is in the event payload.
 const TEXT_SAYS: &str = "; the text says";
 /// Details shown by a chat message; the generic body has all.
 const DETAILS_SHOWN: usize = 12;
 
-/// How it sounds: decides colours and severities of vendors.
+/// Selects a message's colour and severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Tone {
     Bad,
@@ -37,7 +37,7 @@ pub(super) fn is_bad(kind: EventKind) -> bool {
         || (kind.turn() == ProblemTransition::Moment && kind.also_ends().is_empty() && kind.alarms())
 }
 
-/// One line: the group, what happened, to whom.
+/// One line with the group, the event summary and the instance.
 pub(super) fn headline(event: &Event) -> String {
     if let Some(id) = event.sentinel_in_trouble() {
         let place = event.instance.as_ref().map_or_else(String::new, |at| format!(" ({at})"));
@@ -52,7 +52,7 @@ pub(super) fn headline(event: &Event) -> String {
     let summary = event.kind.row().summary;
     let reason = event.detail("reason").or_else(|| event.detail("summary"));
     let reason = reason.or_else(|| Some(event.payload.split_once(" #")?.1));
-    // A phone shows this line only.
+    // Phone notifications show only this line, so it includes the reason.
     let told = summary.split_once(TEXT_SAYS).and_then(|(what, _)| Some((what, reason?)));
     text.push_str(told.map_or(summary, |(what, _)| what));
     match (event.kind, event.detail("from"), event.detail("to")) {
@@ -79,7 +79,7 @@ pub(super) fn headline(event: &Event) -> String {
     text
 }
 
-/// What is worth a line of its own, as name and value.
+/// The event's fields as name and value pairs.
 pub(super) fn facts(event: &Event, cluster: &str) -> Vec<(String, String)> {
     let mut facts = vec![("event".to_owned(), event.kind.name().to_owned())];
     if !event.group.is_empty() {
@@ -95,7 +95,7 @@ pub(super) fn facts(event: &Event, cluster: &str) -> Vec<(String, String)> {
     facts
 }
 
-/// All of it for machines: the generic body, the data of CloudEvents, what templates see.
+/// The event as JSON, for the generic body, CloudEvents data and templates.
 pub(super) fn object(event: &Event, cluster: &str) -> Value {
     let row = event.kind.row();
     let details: Map<String, Value> =
@@ -115,7 +115,7 @@ pub(super) fn object(event: &Event, cluster: &str) -> Value {
     })
 }
 
-/// One name of four that most vendors know.
+/// The event's severity, in the names that most vendors use.
 pub(super) fn grade(event: &Event) -> &'static str {
     match (tone(event), event.kind.row().severity) {
         (Tone::Bad, Severity::Warning) => match event.kind {
@@ -128,11 +128,11 @@ pub(super) fn grade(event: &Event) -> &'static str {
     }
 }
 
-/// The text with each character as the vendor wants it, cut before it grows beyond `most`.
+/// Escapes `text` and truncates it to `most` UTF-16 units.
 pub(super) fn fit(text: &str, most: usize, escape: impl Fn(char, &mut String)) -> String {
     let width = |text: &str| text.encode_utf16().count();
     let (mut out, mut used) = (String::new(), 0);
-    // Where to cut so that the mark of the cut still fits.
+    // Last position at which the ellipsis still fits.
     let mut cut = 0;
     let mut piece = String::new();
     for c in text.chars() {
@@ -157,7 +157,7 @@ pub(super) fn plain(c: char, out: &mut String) {
     out.push(c);
 }
 
-/// The three characters that begin something in Slack's and Telegram's mark-up.
+/// Escapes the three special characters of Slack and Telegram markup.
 pub(super) fn angles(c: char, out: &mut String) {
     match c {
         '&' => out.push_str("&amp;"),

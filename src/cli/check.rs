@@ -1,5 +1,5 @@
-//! `vedette check FILE`: what is wrong with a sentinel.yaml, without starting anything. All complaints about the text
-//! come at once, then all about what it leads to.
+//! `vedette check FILE`: validates a sentinel.yaml without starting anything. Reports all errors in the text
+//! at once, then all errors in the files and users that it refers to.
 
 use super::{Failure, check_files, print, start_check};
 use crate::config::limits::FILE_BYTES_MAX;
@@ -15,7 +15,7 @@ pub(super) fn run(file: &Path) -> Result<(), Failure> {
         .map_err(|error| Failure::usage(format!("cannot read {shown}: {error}")))?;
     let is_conf = super::daemons::is_conf(file, &text);
     let read = if is_conf {
-        // Who the sentinels are is said where it is started; everything else can be judged here.
+        // Fleet membership is given on the command line at startup, so use a placeholder and check the rest.
         let fleet = Fleet { id: Some(1), join: vec![Address::new("127.0.0.1", 26379)], ..Fleet::default() };
         sentinel_conf::read(&text, &fleet, None).map(|(config, left_out)| {
             left_out.iter().for_each(|line| eprintln!("{shown}: left out: {line}"));
@@ -47,27 +47,27 @@ pub(super) fn run(file: &Path) -> Result<(), Failure> {
             for error in &errors {
                 eprintln!("{shown}: {error}");
             }
-            eprintln!("{shown}: note: the files and users that it names are looked at when this is mended");
+            eprintln!("{shown}: note: referenced files and users are checked once these errors are fixed");
             Err(Failure::said(2))
         }
     }
 }
 
-/// No sentinel.conf says it.
+/// Shown for a sentinel.conf, which does not define fleet membership.
 const NAMED_LATER: &str =
     "a sentinel whose fleet is named when it starts (--id and --peers, or --bootstrap-expect)";
 
-/// Which sentinel of what fleet it is.
+/// Describes this sentinel's membership in its fleet.
 fn place(config: &sentinel::SentinelConfig) -> String {
     match config.bootstrap_expect {
-        Some(expect) if config.founds() => format!("one of {expect} sentinels that found a fleet"),
+        Some(expect) if config.founds() => format!("one of {expect} sentinels that bootstrap a fleet"),
         _ if config.joins() => format!("sentinel {}, which joins a fleet", config.id),
         _ => format!("sentinel {} of {}", config.id, config.peers.len()),
     }
 }
 
-/// Users, names and every file that it names; templates and files of webhooks are read as a start would read them; a
-/// file that only the daemon's user may read is its own affair.
+/// Checks users, host names and all referenced files. Webhook templates and files are read as at startup.
+/// Files that only the daemon's user may read are skipped.
 fn surroundings(config: &sentinel::SentinelConfig, text: &str, shown: &str) -> Result<(), Failure> {
     let mut complaints = start_check::complaints(config);
     complaints.extend(check_files::complaints(config));
@@ -100,6 +100,6 @@ mod tests {
         assert_eq!(said("id: 1\npeers: [{ id: 1, address: \"127.0.0.1:1\" }]"), "sentinel 1 of 1");
         assert_eq!(said("id: 4\njoin: [\"127.0.0.1:1\"]"), "sentinel 4, which joins a fleet");
         let masters = "masters: [{ name: m, address: \"127.0.0.1:6379\" }]";
-        assert_eq!(said(&format!("bootstrap-expect: 3\n{masters}")), "one of 3 sentinels that found a fleet");
+        assert_eq!(said(&format!("bootstrap-expect: 3\n{masters}")), "one of 3 sentinels that bootstrap a fleet");
     }
 }

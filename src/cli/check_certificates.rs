@@ -1,5 +1,6 @@
-//! The notes of `vedette check` on certificates without a subjectAltName. It dials nobody, so it goes by this sentinel's
-//! own certificate: those of its peers and data servers are usually made the same way.
+//! Notes from `vedette check` about certificates without a subjectAltName. The check opens no connections, so
+//! it inspects this sentinel's own certificate: those of peers and data servers are usually issued the same
+//! way.
 
 use crate::config::sentinel::SentinelConfig;
 use crate::config::tls::VerifyName;
@@ -12,7 +13,7 @@ pub(super) fn notes(config: &SentinelConfig) -> Vec<String> {
     if config.tls_verify_name != VerifyName::Yes {
         return Vec::new();
     }
-    // Without groups in the file, those that are added at run time count.
+    // If the file has no groups, check the settings that groups added at run time would use.
     let names = config
         .masters
         .iter()

@@ -1,7 +1,7 @@
-//! The files that a configuration names, looked at before a start or a failover needs them.
+//! Checks the files that a configuration refers to, before a start or a failover needs them.
 //!
-//! A file that this user may not read is the daemon's own affair, and one that systemd hands over is there
-//! only while the unit runs.
+//! Two cases are not errors: a file that this user may not read (the daemon's user may), and a missing
+//! systemd credential (it exists only while the unit runs).
 
 use crate::config::hooks::{HookKind, HooksConfig};
 use crate::config::sentinel::SentinelConfig;
@@ -40,7 +40,7 @@ impl Kind {
     }
 }
 
-/// Each that would be of no use.
+/// Returns one error per unusable file.
 pub(super) fn complaints(config: &SentinelConfig) -> Vec<ConfigError> {
     let mut found = Vec::new();
     let mut look = |key: String, path: Option<&Path>, kind: Kind| {
@@ -103,19 +103,19 @@ fn hooks(key: &str, hooks: &HooksConfig, look: &mut impl FnMut(String, Option<&P
     }
 }
 
-/// What is wrong with it, behind its name.
+/// Describes why the file is unusable. The text is printed after its path.
 fn fault(path: &Path, kind: Kind) -> Option<String> {
     let data = match fs::metadata(path) {
         Ok(data) => data,
         Err(error) if error.kind() == ErrorKind::PermissionDenied => return None,
         Err(error) if error.kind() == ErrorKind::NotFound => {
             let comes = path.starts_with(HANDED_OVER);
-            return (!comes).then(|| "is not there; create it, or correct the path".to_owned());
+            return (!comes).then(|| "does not exist; create it, or correct the path".to_owned());
         }
-        Err(error) => return Some(format!("cannot be looked at: {error}")),
+        Err(error) => return Some(format!("cannot be accessed: {error}")),
     };
     if data.is_dir() {
-        return (kind != Kind::Ca).then(|| "is a directory; name the file".to_owned());
+        return (kind != Kind::Ca).then(|| "is a directory; specify a file".to_owned());
     }
     if kind == Kind::Program {
         let runs = data.permissions().mode() & 0o111 != 0;
@@ -172,11 +172,11 @@ mod tests {
         );
         let found = complaints(&sentinel::parse(&text).unwrap());
         let expected = [
-            ("cluster-secret-file: ", "not there"),
+            ("cluster-secret-file: ", "does not exist"),
             ("requirepass-file: ", "empty"),
-            ("masters[0].notification-script: ", "not there"),
+            ("masters[0].notification-script: ", "does not exist"),
             ("hooks.pre-failover.program: ", "chmod"),
-            ("webhooks[0].ca-file: ", "not there"),
+            ("webhooks[0].ca-file: ", "does not exist"),
             ("webhooks[0].header-files.X-Key: ", "empty"),
         ];
         assert_eq!(found.len(), expected.len(), "{found:?}");

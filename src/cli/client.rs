@@ -1,6 +1,6 @@
-//! One blocking connection to a sentinel, with a deadline on every call.
+//! A blocking connection to a sentinel, with a timeout on every call.
 //!
-//! Errors are sentences for a person: who was asked, what happened, what to try.
+//! Errors are written for users: they name the sentinel, the problem and a remedy.
 
 use super::transport::{TlsOptions, Transport};
 use super::{Failure, SentinelOptions};
@@ -12,16 +12,16 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
 const DEADLINE: Duration = Duration::from_secs(2);
-/// First byte of what a TLS port says to one who speaks plain text.
+/// First byte of the alert that a TLS port sends to a plaintext client.
 const TLS_ALERT: u8 = 0x15;
-/// A status snapshot of a large fleet fits many times.
+/// Far larger than the status snapshot of a large fleet.
 const REPLY_BYTES_MAX: usize = 64 << 20;
 
 pub(super) struct Client {
     address: Address,
     stream: Transport,
     waiting: Vec<u8>,
-    /// Something was answered: it speaks as we do.
+    /// True once a valid reply has arrived, which rules out a TLS mismatch.
     heard: bool,
 }
 
@@ -71,7 +71,7 @@ impl Client {
         self.exchange(words, false)
     }
 
-    /// The same for a command whose reply may take several seconds.
+    /// Like `call`, for a command whose reply may take several seconds.
     pub(super) fn call_slow(&mut self, words: &[&str]) -> Result<Reply, Failure> {
         self.exchange(words, true)
     }
@@ -123,7 +123,8 @@ impl Client {
         let bytes = reply.as_bytes().unwrap_or_default();
         serde_json::from_slice(bytes).map_err(|error| {
             Failure::new(format!(
-                "{} sent a status that this version cannot read ({error}); use the vedette of that sentinel's version",
+                "{} sent a status that this version cannot read ({error}); use the same vedette version as \
+                 that sentinel",
                 self.address
             ))
         })
@@ -139,8 +140,8 @@ impl Client {
         );
         if hung_up && !self.heard && matches!(self.stream, Transport::Plain(_)) {
             return Failure::new(format!(
-                "{} closed the connection without an answer; if that is a TLS port, add --tls --cacert FILE, \
-                 else try another sentinel with --sentinel HOST:PORT",
+                "{} closed the connection without replying; if that is a TLS port, add --tls --cacert \
+                 FILE, otherwise try another sentinel with --sentinel HOST:PORT",
                 self.address
             ));
         }
@@ -158,18 +159,18 @@ impl Client {
     fn explain(&self, error: &str, words: &[&str]) -> Failure {
         let remedy = match error.split(' ').next().unwrap_or("") {
             "NOAUTH" => "; give its password with --password-file FILE",
-            "WRONGPASS" => "; the file given with --password-file holds another password",
+            "WRONGPASS" => "; the password in --password-file is wrong",
             "ERR" if error.contains("unknown command") || error.contains("nknown sentinel subcommand") => {
                 "; is a Vedette sentinel listening there?"
             }
             _ => "",
         };
         if let Some(said) = error.strip_prefix("ERR ").filter(|_| remedy.is_empty()) {
-            // It understood, and does not want to: what it says is for the one who asked.
+            // The sentinel understood the command and refused it. Its reason is meant for the user.
             let said = said.split("; SENTINEL ").next().unwrap_or(said);
             let remedy = match said {
                 "No such master with that name" => "; vedette status lists the groups that it watches",
-                "No such incident" => "; vedette incidents lists those on record",
+                "No such incident" => "; vedette incidents lists the recorded ones",
                 _ => "",
             };
             let message = format!("the sentinel at {} says: {said}{remedy}", self.address);
@@ -181,7 +182,8 @@ impl Client {
     }
 }
 
-/// What was typed names something that the fleet does not know, or a time that is over: the same words will never do.
+/// Whether the error names something unknown to the fleet, or a time in the past, so that a retry cannot
+/// succeed.
 fn is_mistake(said: &str) -> bool {
     const STARTS: &[&str] = &["No such master", "No such incident", "No webhook ", "there is no sentinel "];
     const PARTS: &[&str] = &[" is not a known replica of ", " is the master; pause ", " is over, it is "];
@@ -192,7 +194,7 @@ fn is_mistake(said: &str) -> bool {
 mod tests {
     use super::is_mistake;
 
-    /// In the words of the sentinels.
+    /// The inputs are error texts that sentinels send.
     #[test]
     fn what_names_nothing_is_told_from_what_cannot_be_done_now() {
         for said in [

@@ -1,4 +1,4 @@
-//! `vedette server` and `vedette sentinel`: configuration read, logging started, the daemon run.
+//! `vedette server` and `vedette sentinel`: read the configuration, start logging and run the daemon.
 
 use super::{Failure, ProcessOptions, server_secrets, small_heap};
 use crate::config::limits::{FILE_BYTES_MAX, SERVER_FILES_BYTES_MAX};
@@ -14,7 +14,7 @@ use crate::model::{Address, NodeId};
 use slog::{Level, crit, warn};
 use std::path::{Path, PathBuf};
 
-/// Files as they lie there, and standard input by its name.
+/// Reads configuration files from disk, or from standard input if the path is `-`.
 fn read_source(path: &Path) -> std::io::Result<Vec<ConfigFile>> {
     if path != Path::new(STANDARD_INPUT) {
         return config_files::read(path);
@@ -36,18 +36,20 @@ pub(super) fn server(process: &ProcessOptions, words: &[String]) -> Result<(), F
         let path = config.dir.join(&config.logfile);
         logging::start_in_file(path.clone(), process.log_format, level).map_err(|error| {
             Failure::new(format!(
-                "'logfile': {} cannot be opened ({error}); let this user write there, or say --logfile \"\" for stderr",
+                "'logfile': {} cannot be opened ({error}); give this user write access, or pass --logfile \
+                 \"\" to log to stderr",
                 path.display()
             ))
         })?
     };
     server_secrets::hide(&config, &logger);
-    // Whoever asks for it is told what holds.
+    // `CONFIG GET loglevel` must report the effective level.
     config.loglevel = logging::level_name().to_owned();
     if config.stock.daemonize {
         warn!(
             logger,
-            "daemonize yes: the server stays in the foreground all the same; a service manager, or & in a shell, puts it into the background"
+            "daemonize yes is ignored: the server stays in the foreground; use a service manager, or & in \
+             a shell, to run it in the background"
         );
     }
     server_loop::run(config, logger.clone()).map_err(|error| {
@@ -56,35 +58,37 @@ pub(super) fn server(process: &ProcessOptions, words: &[String]) -> Result<(), F
     })
 }
 
-/// How a sentinel is started: its file, and what takes the place of what stands there.
+/// Startup options of a sentinel: its configuration file and the flags that override it.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct SentinelStart {
-    /// Its sentinel.yaml, or an unmodified sentinel.conf of Redis (then with --id and --peers, or --bootstrap-expect)
+    /// The sentinel.yaml, or an unmodified Redis sentinel.conf (which needs --id and --peers, or
+    /// --bootstrap-expect)
     #[arg(value_name = "FILE", required_unless_present = "config", conflicts_with = "config")]
     file: Option<PathBuf>,
-    /// The same
+    /// Same as the FILE argument
     #[arg(long, short, value_name = "FILE")]
     config: Option<PathBuf>,
     #[command(flatten)]
     fleet: FleetOptions,
-    /// File with the secret by which the sentinels prove themselves to each other
+    /// File with the shared secret that sentinels use to authenticate each other
     #[arg(long, value_name = "FILE")]
     cluster_secret_file: Option<PathBuf>,
 }
 
-/// Who the sentinels are, in place of what the file says.
+/// Fleet membership flags. They override the configuration file.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct FleetOptions {
-    /// Which of them this is
+    /// ID of this sentinel
     #[arg(long, value_name = "N")]
     pub(super) id: Option<NodeId>,
-    /// All that found the fleet, the same list on each
+    /// All initial members of the fleet; use the same list on every sentinel
     #[arg(long, value_name = "N=HOST:PORT,...", value_delimiter = ',', value_parser = peer)]
     pub(super) peers: Vec<(NodeId, Address)>,
-    /// Sentinels of a fleet that stands, which this new one joins (see vedette peer add)
+    /// Sentinels of an existing fleet for this new sentinel to join (see vedette peer add)
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
     pub(super) join: Vec<Address>,
-    /// Found the fleet when N sentinels of the same masters see each other, the same N on each (instead of --peers)
+    /// Bootstrap the fleet once N sentinels that monitor the same masters discover each other; use the same N
+    /// on every sentinel (instead of --peers)
     #[arg(long, value_name = "N", conflicts_with = "peers")]
     pub(super) bootstrap_expect: Option<usize>,
 }
@@ -92,7 +96,7 @@ pub(super) struct FleetOptions {
 fn peer(text: &str) -> Result<(NodeId, Address), String> {
     let parts =
         text.split_once('=').and_then(|(id, address)| Some((id.parse().ok()?, address.parse().ok()?)));
-    parts.ok_or_else(|| "expected N=HOST:PORT, as 1=10.0.0.1:26379".to_owned())
+    parts.ok_or_else(|| "expected N=HOST:PORT, for example 1=10.0.0.1:26379".to_owned())
 }
 
 impl FleetOptions {
@@ -106,15 +110,16 @@ impl FleetOptions {
     }
 }
 
-/// A file of Redis, not of ours; its name says so, or its text, whatever it is called.
+/// Whether this is a Redis sentinel.conf, judged by its extension or else by its content.
 pub(super) fn is_conf(file: &Path, text: &str) -> bool {
     let named = |wanted: &str| file.extension().is_some_and(|extension| extension == wanted);
     named("conf") || (!named("yaml") && !named("yml") && sentinel_conf::is_sentinel_conf(text))
 }
 
-/// The configuration and what a sentinel.conf had that was left out; complaints name the file.
+/// Returns the configuration and the sentinel.conf lines that were ignored. Errors are prefixed with the file
+/// name.
 pub(super) fn read_sentinel(options: &SentinelStart) -> Result<(SentinelConfig, Vec<String>), Failure> {
-    // One of them is there: the command line says so.
+    // clap guarantees that one of the two is set.
     let file = options.file.as_ref().or(options.config.as_ref()).cloned().unwrap_or_default();
     let shown = file.display();
     let text = text_file::read(&file, FILE_BYTES_MAX)
@@ -154,7 +159,7 @@ pub(super) fn read_sentinel(options: &SentinelStart) -> Result<(SentinelConfig, 
     Ok((config, left_out))
 }
 
-/// A sentinel from its `sentinel.yaml`; complaints about the file name it, and all come at once.
+/// Runs a sentinel from its `sentinel.yaml`. All configuration errors are reported at once.
 pub(super) fn sentinel(process: &ProcessOptions, options: &SentinelStart) -> Result<(), Failure> {
     small_heap::ensure();
     let (config, left_out) = read_sentinel(options)?;
@@ -165,12 +170,12 @@ pub(super) fn sentinel(process: &ProcessOptions, options: &SentinelStart) -> Res
     }
     sentinel_loop::run(config, logger.clone()).map_err(|error| {
         crit!(logger, "{error}");
-        // A service manager starts again after 1, and leaves it after 2.
+        // A service manager restarts the process after status 1, but not after status 2.
         Failure::said(if matches!(error, sentinel_loop::Fatal::Failed(_)) { 1 } else { 2 })
     })
 }
 
-/// A host agent from its `agent.yaml`.
+/// Runs a host agent from its `agent.yaml`.
 pub(super) fn agent(process: &ProcessOptions, file: &std::path::Path) -> Result<(), Failure> {
     let shown = file.display();
     let text = text_file::read(file, FILE_BYTES_MAX)
@@ -212,7 +217,7 @@ fn take_process_options(
             process.log_level = Some(value.parse().map_err(Failure::usage)?);
         } else {
             process.log_format = <LogFormat as clap::ValueEnum>::from_str(&value, true)
-                .map_err(|_| Failure::usage(format!("'{value}' is no log format; see vedette --help")))?;
+                .map_err(|_| Failure::usage(format!("'{value}' is not a valid log format; see vedette --help")))?;
         }
     }
     Ok((process, rest))

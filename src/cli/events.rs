@@ -1,5 +1,5 @@
-//! Agreed events as lines, each told once: ids are dense, so "newer than the last one told" is all
-//! that has to be remembered.
+//! Formats committed events as lines and yields each event once. Event IDs are consecutive, so remembering
+//! the last ID is enough.
 
 use crate::model::event::{Event, Severity};
 use crate::model::status::Status;
@@ -7,26 +7,26 @@ use crate::stdx::calendar;
 use crate::stdx::time::Wall;
 use std::time::SystemTime;
 
-/// Remembers the newest event told.
+/// Tracks the ID of the last reported event.
 #[derive(Debug, Default)]
 pub(super) struct Teller {
     told: u64,
 }
 
 impl Teller {
-    /// Nothing that is already in `status` will be told.
+    /// Skips the events that are already in `status`.
     pub(super) fn from_now(status: &Status) -> Self {
         Teller { told: newest(status) }
     }
 
-    /// Nothing that happened before then will be told.
+    /// Skips the events before `at_ms`.
     pub(super) fn since(status: &Status, at_ms: u64) -> Self {
         let old = status.events.iter().filter(|event| event.at_ms < at_ms);
         Teller { told: old.map(|event| event.id).max().unwrap_or(0) }
     }
 
-    /// Events that were not told before, oldest first. A sentinel that lags behind the one asked
-    /// before adds nothing.
+    /// Returns unreported events, oldest first. A sentinel that lags behind the previously queried one yields
+    /// none.
     pub(super) fn news<'a>(&mut self, status: &'a Status) -> Vec<&'a Event> {
         let told = self.told;
         self.told = told.max(newest(status));
@@ -48,7 +48,7 @@ pub(super) fn is_warning(event: &Event) -> bool {
     event.kind.row().severity == Severity::Warning
 }
 
-/// Time of day in UTC from milliseconds since the Unix epoch, with the date where that is not today's.
+/// Formats Unix milliseconds as a UTC time of day, with the date if it is not today.
 pub(super) fn clock(unix_ms: u64) -> String {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     moment(unix_ms, u64::try_from(now.as_millis()).unwrap_or(u64::MAX))

@@ -9,7 +9,8 @@ pub(super) fn ask(client: &mut Client, name: &str) -> Result<Explanation, Failur
     let reply = client.call(&["SENTINEL", "EXPLAIN", name])?;
     serde_json::from_slice(reply.as_bytes().unwrap_or_default()).map_err(|error| {
         Failure::new(format!(
-            "the sentinel sent an explanation that this version cannot read ({error}); use the vedette of its version"
+            "the sentinel sent an explanation that this version cannot read ({error}); use the same \
+             vedette version as that sentinel"
         ))
     })
 }
@@ -28,7 +29,7 @@ fn text(explanation: &Explanation) -> String {
         explanation.group, explanation.master, explanation.situation, explanation.node, explanation.view
     );
     let loss = match (explanation.loss_bytes, explanation.loss_seconds) {
-        (Some(0), _) => "nothing that is known of".to_owned(),
+        (Some(0), _) => "none known".to_owned(),
         (Some(bytes), Some(seconds)) => format!("about {bytes} bytes, {seconds:.1} s of writes"),
         (Some(bytes), None) => format!("about {bytes} bytes"),
         (None, _) => "unknown".to_owned(),
@@ -39,7 +40,7 @@ fn text(explanation: &Explanation) -> String {
             text.push_str(&format!("  expected loss   {loss}\n"));
             if let Some(ms) = explanation.estimated_ms {
                 text.push_str(&format!(
-                    "  estimated time  {ms} ms after a crash, {} ms when it falls silent\n",
+                    "  estimated time  {ms} ms after a crash, {} ms if it stops responding\n",
                     explanation.estimated_silent_ms.unwrap_or(ms)
                 ));
             }
@@ -47,7 +48,7 @@ fn text(explanation: &Explanation) -> String {
                 text.push_str(&format!("  afterwards      handed over to {preferred}, which is preferred\n"));
             }
         }
-        None => text.push_str("If the master were lost now: nobody would be promoted.\n"),
+        None => text.push_str("If the master were lost now: no replica would be promoted.\n"),
     }
     for blocker in &explanation.blockers {
         text.push_str(&format!("  would block     {}: {}\n", blocker.what, blocker.reason));

@@ -1,4 +1,4 @@
-//! `vedette failover NAME`: asks for a switchover and tells every agreed event until it is over.
+//! `vedette failover NAME`: requests a switchover and prints the committed events until it ends.
 
 use super::client::Client;
 use super::events::{self, Teller};
@@ -12,36 +12,38 @@ use crate::stdx::time::Wall;
 use std::time::{Duration, Instant};
 
 const POLL: Duration = Duration::from_millis(100);
-/// An attempt that ended for the next one to succeed is followed by it within this, if the master is gone.
+/// If the master is down, an attempt that was aborted in favour of a new one is followed by it within this
+/// time.
 const ANEW: Duration = Duration::from_secs(2);
-/// With FORCE a refusal that was on its way may be told first, and servers are looked for.
+/// With FORCE, an abort that was already in flight may be reported first, and reaching the servers takes
+/// time.
 const FORCED: Duration = Duration::from_secs(5);
 
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct FailoverOptions {
-    /// The group, as `mymaster`
+    /// Group name, for example `mymaster`
     name: String,
     #[command(flatten)]
     sentinel: SentinelOptions,
-    /// The replica to promote; without it the most suitable one is chosen
+    /// The replica to promote; by default the best one is chosen
     #[arg(long = "to", value_name = "HOST:PORT")]
     successor: Option<Address>,
-    /// Undo it when writes had to wait this long, 10 to 60000 [default: 2000]
+    /// Roll back if writes are paused for this long, 10 to 60000 [default: 2000]
     #[arg(long, value_name = "MILLISECONDS", value_parser = clap::value_parser!(u64).range(10..=60_000))]
     timeout: Option<u64>,
-    /// Not now: at this time, in Unix seconds or as 2026-11-22T03:00:00Z
+    /// Schedule the switchover for this time: Unix seconds, or for example 2026-11-22T03:00:00Z
     #[arg(long, value_name = "TIME", value_parser = moment, conflicts_with = "force")]
     at: Option<String>,
-    /// Cancel the one that is to happen at a time
+    /// Cancel the scheduled switchover
     #[arg(long, conflicts_with_all = ["at", "force", "successor", "timeout"])]
     cancel: bool,
-    /// Show the one that is to happen at a time
+    /// Show the scheduled switchover
     #[arg(long, conflicts_with_all = ["at", "force", "successor", "timeout", "cancel"])]
     scheduled: bool,
-    /// Even when a write that was acknowledged may be lost
+    /// Fail over even if acknowledged writes may be lost
     #[arg(long)]
     force: bool,
-    /// Give up following after this long (the failover itself goes on)
+    /// Stop waiting after this long (the failover itself continues)
     #[arg(long, default_value_t = 180, value_name = "SECONDS")]
     follow: u64,
 }
@@ -82,16 +84,16 @@ pub(super) fn run(options: &FailoverOptions) -> Result<(), Failure> {
         return Err(failure);
     }
     if options.at.is_some() {
-        return print(format!("{name}: agreed; cancel it with: vedette failover {name} --cancel\n"));
+        return print(format!("{name}: scheduled; cancel it with: vedette failover {name} --cancel\n"));
     }
     let timeout = Duration::from_secs(options.follow);
 
     let started = Instant::now();
     let mut switched = false;
-    // When it is over, and why, unless another attempt begins before.
+    // When to report failure, and the reason. Cleared if another attempt starts first.
     let mut given_up: Option<(Instant, String)> = None;
     loop {
-        // A sentinel that stumbles meanwhile is asked again: the failover is in the log, not in it.
+        // Retry on errors: the failover is in the Raft log and does not depend on this sentinel.
         if let Ok(status) = client.status() {
             for event in teller.news(&status).into_iter().filter(|event| event.group == name) {
                 print(events::line(event) + "\n")?;
@@ -114,7 +116,7 @@ pub(super) fn run(options: &FailoverOptions) -> Result<(), Failure> {
             }
             if let Some((_, reason)) = given_up.as_ref().filter(|(at, _)| *at <= Instant::now()) {
                 return Err(Failure::new(format!(
-                    "the failover was given up: {reason}; {old_master} is still the master"
+                    "the failover was aborted: {reason}; {old_master} is still the master"
                 )));
             }
             let group = find(&status, name)?;
@@ -129,7 +131,8 @@ pub(super) fn run(options: &FailoverOptions) -> Result<(), Failure> {
         }
         if started.elapsed() > timeout {
             return Err(Failure::new(format!(
-                "{name}: not finished after {} s; it goes on, follow it with: vedette watch --sentinel {}",
+                "{name}: not finished after {} s; the failover continues, follow it with: vedette watch \
+                 --sentinel {}",
                 timeout.as_secs(),
                 options.sentinel.sentinel
             )));
@@ -138,26 +141,26 @@ pub(super) fn run(options: &FailoverOptions) -> Result<(), Failure> {
     }
 }
 
-/// As the sentinels will read it.
+/// Accepts the same time formats as the sentinels.
 fn moment(text: &str) -> Result<String, String> {
     let is_seconds = text.parse::<f64>().is_ok() && text.bytes().all(|b| b.is_ascii_digit() || b == b'.');
     if is_seconds || chrono::DateTime::parse_from_rfc3339(text).is_ok() {
         return Ok(text.to_owned());
     }
-    Err("give Unix seconds, or a time with Z or an offset, as 2026-11-22T03:00:00Z".to_owned())
+    Err("expected Unix seconds, or a time with Z or an offset, for example 2026-11-22T03:00:00Z".to_owned())
 }
 
 fn check_successor(options: &FailoverOptions, group: &GroupStatus) -> Result<(), Failure> {
     let (name, old_master) = (&group.name, &group.master.address);
     let Some(wanted) = &options.successor else { return Ok(()) };
     if wanted == old_master {
-        return Err(Failure::usage(format!("{old_master} is the master of {name} already")));
+        return Err(Failure::usage(format!("{old_master} is already the master of {name}")));
     }
     if group.replicas.iter().any(|replica| replica.address == *wanted) {
         return Ok(());
     }
     let known: Vec<String> = group.replicas.iter().map(|replica| replica.address.to_string()).collect();
-    Err(Failure::usage(format!("{wanted} is no replica of {name}; choose one of: {}", known.join(", "))))
+    Err(Failure::usage(format!("{wanted} is not a replica of {name}; choose one of: {}", known.join(", "))))
 }
 
 fn scheduled(group: &GroupStatus) -> String {

@@ -1,5 +1,5 @@
-//! `vedette import sentinel.conf`: writes the sentinel.yaml that means the same, and says what was left
-//! out. The file that is read stays as it is.
+//! `vedette import sentinel.conf`: writes an equivalent sentinel.yaml and reports what was left out. The
+//! input file is not modified.
 
 use super::daemons::FleetOptions;
 use super::{Failure, print};
@@ -48,14 +48,15 @@ pub(super) fn run(file: &Path, fleet: &FleetOptions, out: Option<&PathBuf>) -> R
     }
     for (name, _) in &secrets {
         eprintln!(
-            "{}: holds a password; a unit that runs as its own user needs a LoadCredential= line for it",
+            "{}: contains a password; a systemd unit that runs as its own user needs a LoadCredential= \
+             line for it",
             folder.join(name).display()
         );
     }
     print(format!("{}: written; check it with: vedette check {}\n", out.display(), out.display()))
 }
 
-/// File names, and what is to stand in them.
+/// Returns the name and content of each password file.
 fn passwords(import: &Import) -> Vec<(String, String)> {
     let own = import
         .secrets
@@ -69,7 +70,7 @@ fn passwords(import: &Import) -> Vec<(String, String)> {
         .collect()
 }
 
-/// The text with the keys that name those files, each below its group.
+/// Returns the YAML with keys that refer to the password files, each under its group.
 fn with_password_files(import: &Import, out: Option<&Path>) -> String {
     let folder = out.and_then(Path::parent).filter(|folder| !folder.as_os_str().is_empty());
     let folder = folder.map(|folder| std::path::absolute(folder).unwrap_or_else(|_| folder.to_owned()));
@@ -94,8 +95,8 @@ fn with_password_files(import: &Import, out: Option<&Path>) -> String {
     text
 }
 
-/// Whether exactly this stands there already, from another import. What differs is not overwritten: looked at
-/// before anything is written, so that nothing is left half done.
+/// Whether the file already has exactly this content, from an earlier import. Different content is an error.
+/// All files are checked before any is written, so that a refused import writes nothing.
 fn is_there(path: &Path, text: &str, remedy: &str) -> Result<bool, Failure> {
     // One byte more than expected is enough to tell that the file differs.
     let mut found = Vec::new();
@@ -105,7 +106,7 @@ fn is_there(path: &Path, text: &str, remedy: &str) -> Result<bool, Failure> {
         Ok(_) if found == text.as_bytes() => Ok(true),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(false),
         Ok(_) => Err(Failure::new(format!(
-            "{} exists already with another content and is not overwritten; nothing was written: {remedy}",
+            "{} already exists with different content and is not overwritten; nothing was written: {remedy}",
             path.display()
         ))),
         Err(error) => {
@@ -125,8 +126,8 @@ fn write(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
 mod tests {
     use super::*;
 
-    /// The second import into a directory failed over the password files of the first, whatever `-o` named,
-    /// and left a yaml behind that nobody had finished.
+    /// A second import into a directory must accept identical password files from the first, and must not
+    /// leave a YAML file behind if it is refused.
     #[test]
     fn a_directory_takes_several_imports_and_none_is_left_half_done() {
         let dir = tempfile::tempdir().unwrap();

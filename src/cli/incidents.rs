@@ -1,5 +1,5 @@
-//! `vedette incidents` and `vedette incident`: what the fleet remembers of its failovers, as a list and
-//! as one story with its times. Any sentinel gives the same answer.
+//! `vedette incidents` and `vedette incident`: the fleet's failover records, as a list or as one timeline.
+//! Every sentinel returns the same records.
 
 use super::client::Client;
 use super::render::{indent, table};
@@ -31,7 +31,7 @@ pub(super) fn list(options: &SentinelOptions, name: Option<&str>, json: bool) ->
             lost(&incident.receipt),
         ]);
     }
-    print(fitted(format!("{}One of them step by step: vedette incident ID\n", indent(&table))))
+    print(fitted(format!("{}For a timeline, run: vedette incident ID\n", indent(&table))))
 }
 
 pub(super) fn show(options: &SentinelOptions, id: &str, json: bool) -> Result<(), Failure> {
@@ -43,7 +43,8 @@ fn ask<T: serde::de::DeserializeOwned>(options: &SentinelOptions, words: &[&str]
     let reply = Client::connect(options)?.call(words)?;
     serde_json::from_slice(reply.as_bytes().unwrap_or_default()).map_err(|error| {
         Failure::new(format!(
-            "{} sent a record that this version cannot read ({error}); use the vedette of that sentinel's version",
+            "{} sent a record that this version cannot read ({error}); use the same vedette version as \
+             that sentinel",
             options.sentinel
         ))
     })
@@ -62,16 +63,16 @@ fn cause(incident: &Incident) -> String {
 
 fn outcome(outcome: Outcome) -> &'static str {
     match outcome {
-        Outcome::Open => "under way",
-        Outcome::Published => "clients told, replicas to follow",
+        Outcome::Open => "in progress",
+        Outcome::Published => "clients notified, replicas pending",
         Outcome::Ended => "done",
         Outcome::EndedLate => "done, replicas missing",
-        Outcome::Aborted => "given up",
+        Outcome::Aborted => "aborted",
         Outcome::Kept => "master kept",
     }
 }
 
-/// The worst of the verdict, in a few words: the rest is in the story.
+/// Summarizes the worst part of the verdict. The timeline shows all of it.
 fn lost(receipt: &LossReport) -> String {
     if receipt.risk.is_some() {
         return "acknowledged writes may be lost".to_owned();
@@ -94,18 +95,18 @@ fn story(incident: &Incident) -> String {
         text.push_str(&line(step, from));
     }
     if incident.steps_dropped > 0 {
-        text.push_str(&format!("  and {} steps more that found no room\n", incident.steps_dropped));
+        text.push_str(&format!("  and {} more steps that were not recorded\n", incident.steps_dropped));
     }
     text.push('\n');
     let mut fact = |name: &str, value: String| text.push_str(&format!("  {name:<12} {value}\n"));
     if let Some(ms) = incident.outage_ms {
-        let of = if incident.was_lost() { "from the last good answer" } else { "from the beginning" };
+        let of = if incident.was_lost() { "from the last valid reply" } else { "from the beginning" };
         let until =
-            if incident.outcome == Outcome::Kept { "it had its role again" } else { "clients were told" };
+            if incident.outcome == Outcome::Kept { "it was master again" } else { "clients were notified" };
         fact("outage", format!("{ms} ms {of} until {until}"));
     }
     if let Some(ms) = incident.repair_ms {
-        fact("repair", format!("{ms} ms from the beginning until the last replica followed"));
+        fact("repair", format!("{ms} ms from the start until the last replica was reconfigured"));
     }
     fact("lost", incident.receipt.verdict.clone());
     if let Some(reason) = &incident.reason {
@@ -116,19 +117,19 @@ fn story(incident: &Incident) -> String {
     if let Some(evidence) = &incident.evidence {
         let votes: Vec<String> = evidence.votes.iter().map(u64::to_string).collect();
         if !votes.is_empty() {
-            fact("held down by", format!("sentinels {} ({} needed)", votes.join(", "), evidence.needed));
+            fact("down votes", format!("sentinels {} ({} needed)", votes.join(", "), evidence.needed));
         }
         if let Some(complaint) = &evidence.complaint {
             fact("answered", complaint.clone());
         }
         for witness in &evidence.witnesses {
             let link = match (witness.reachable, witness.link_up) {
-                (false, _) => "could not be asked".to_owned(),
-                (true, Some(true)) => "still streamed from the master".to_owned(),
-                (true, Some(false)) => "had lost the master".to_owned(),
+                (false, _) => "was unreachable".to_owned(),
+                (true, Some(true)) => "was still replicating from the master".to_owned(),
+                (true, Some(false)) => "had lost its link to the master".to_owned(),
                 (true, None) => "had not answered yet".to_owned(),
             };
-            let heard = witness.heard_ms_ago.map_or(String::new(), |ms| format!(", heard it {ms} ms before"));
+            let heard = witness.heard_ms_ago.map_or(String::new(), |ms| format!(", last contact {ms} ms earlier"));
             fact("witness", format!("{} {link}{heard}", witness.address));
         }
     }

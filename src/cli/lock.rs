@@ -1,12 +1,12 @@
-//! `vedette lock NAME -- CMD`: a command that runs while a lock is held, with the manners of flock(1).
+//! `vedette lock NAME -- CMD`: runs a command while holding a lock, with the options of flock(1).
 //!
 //! | status | when |
 //! |---|---|
-//! | the command's | it ran, and the lock was held all the time (128 + N: ended by signal N) |
-//! | 1, or `-E N` | somebody else has the lock (`-n`, or `-w` ran out) |
-//! | 2 | the command line is wrong |
-//! | 69 | no majority of the servers could be asked (`-n`, or `-w` ran out) |
-//! | 75 | the lock was lost while the command ran; it was stopped |
+//! | the command's | it ran with the lock held throughout (128 + N: killed by signal N) |
+//! | 1, or `-E N` | another client holds the lock (`-n`, or `-w` expired) |
+//! | 2 | invalid command line |
+//! | 69 | no majority of the servers was reachable (`-n`, or `-w` expired) |
+//! | 75 | the lock was lost while the command ran; the command was stopped |
 //! | 126, 127 | the command could not be run, or was not found |
 
 use super::lock_child::{Child, Signals};
@@ -28,21 +28,23 @@ const UNAVAILABLE: u8 = 69;
 #[command(override_usage = "vedette lock [OPTIONS] NAME -- COMMAND [ARGUMENT...]\n       \
                             vedette lock [OPTIONS] NAME -c 'COMMAND LINE'")]
 pub(super) struct LockOptions {
-    /// What is locked: a key on every server
+    /// Lock name, used as the key on every server
     name: String,
-    /// The command, and its arguments
+    /// The command to run, and its arguments
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "COMMAND")]
     words: Vec<OsString>,
-    /// A command line for the shell ($SHELL, or /bin/sh) instead
+    /// Run this command line with the shell ($SHELL, or /bin/sh) instead
     #[arg(short, long, value_name = "LINE", conflicts_with = "words")]
     command: Option<OsString>,
-    /// Independent masters, three or five of them [env: VEDETTE_LOCK_SERVERS, where neither this nor --group is given]
+    /// Three or five independent masters [env: VEDETTE_LOCK_SERVERS, used if neither this nor --group is
+    /// given]
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', conflicts_with = "group")]
     server: Vec<Address>,
-    /// Instead: groups whose masters are asked for from the sentinels, and followed after a failover
+    /// Use the masters of these groups instead; they are looked up through the sentinels and followed across
+    /// failovers
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     group: Vec<String>,
-    /// Sentinels of those groups
+    /// Sentinels that monitor the groups of --group
     #[arg(
         long,
         short,
@@ -52,29 +54,31 @@ pub(super) struct LockOptions {
         default_value = "127.0.0.1:26379"
     )]
     sentinel: Vec<Address>,
-    /// How long others are kept out when this process and its machine fall silent; renewed every third of it
+    /// Time until the lock expires if this process or its machine stops responding; renewed every third of
+    /// this time
     #[arg(long, default_value = "30", value_name = "SECONDS", value_parser = seconds)]
     ttl: Duration,
-    /// Do not wait when somebody else has it
+    /// Fail instead of waiting if another client holds the lock
     #[arg(short, long, visible_alias = "nb", conflicts_with = "wait")]
     nonblock: bool,
-    /// Wait so long at most; without -w and -n as long as it takes
+    /// Maximum time to wait for the lock; without -w or -n, wait indefinitely
     #[arg(short, long, visible_alias = "timeout", value_name = "SECONDS", value_parser = seconds)]
     wait: Option<Duration>,
-    /// Exit status when somebody else has it
+    /// Exit status if another client holds the lock
     #[arg(short = 'E', long, default_value_t = 1, value_name = "STATUS")]
     conflict_exit_code: u8,
-    /// From SIGTERM to SIGKILL when the lock is about to be lost [default: a sixth of the ttl]
+    /// Time between SIGTERM and SIGKILL when the lock is about to be lost [default: a sixth of the ttl]
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     grace: Option<Duration>,
-    /// A server that started later than this does not count, because it may have forgotten a lock: the longest ttl
-    /// that anybody uses for this name; 0 when no server ever forgets [default: the ttl]
+    /// Ignore servers with less uptime than this, because they may have lost a lock in a restart. Use the
+    /// longest ttl of any client of this lock, or 0 if servers never lose data [default: the ttl]
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     restart_guard: Option<Duration>,
-    /// So many replicas of each server must have the key before it counts [default: 0, with --group 1]
+    /// Number of replicas of each server that must have the key before the server counts [default: 0, or 1
+    /// with --group]
     #[arg(long, value_name = "N")]
     replicas: Option<usize>,
-    /// Say on stderr when the lock is held and given back
+    /// Report on stderr when the lock is acquired and released
     #[arg(short, long)]
     verbose: bool,
     /// File with the password of the servers
@@ -83,7 +87,7 @@ pub(super) struct LockOptions {
     /// Log in to the servers as this user instead of the default one
     #[arg(long, env = "VEDETTE_LOCK_USER", value_name = "NAME", requires = "password_file")]
     user: Option<String>,
-    /// File with the password that the sentinels want
+    /// File with the password of the sentinels
     #[arg(long, env = "VEDETTE_PASSWORD_FILE", value_name = "FILE")]
     sentinel_password_file: Option<PathBuf>,
     /// Log in to the sentinels as this user
@@ -95,7 +99,7 @@ pub(super) struct LockOptions {
 
 /// `30`, `0.5`.
 fn seconds(text: &str) -> Result<Duration, String> {
-    let seconds: f64 = text.parse().map_err(|_| "expected seconds, as 30 or 0.5".to_owned())?;
+    let seconds: f64 = text.parse().map_err(|_| "expected seconds, for example 30 or 0.5".to_owned())?;
     Duration::try_from_secs_f64(seconds)
         .ok()
         .filter(|duration| *duration <= Duration::from_secs(366 * 24 * 3600))
@@ -116,7 +120,8 @@ impl LockOptions {
         }
     }
 
-    /// Those of the command line, else of the environment: what stands there is for commands that say nothing.
+    /// The servers from the command line. The environment applies only if neither `--server` nor `--group` is
+    /// given.
     fn servers(&self, environment: Option<&str>) -> Result<Vec<Address>, Failure> {
         let listed =
             environment.filter(|text| !text.is_empty() && self.server.is_empty() && self.group.is_empty());
@@ -181,7 +186,8 @@ fn login(file: Option<&Path>, user: Option<&str>) -> Result<Option<Auth>, Failur
     Ok(Some(Auth { user: user.map(str::to_owned), password, command: None }))
 }
 
-/// `vedette lock -- COMMAND` would lock the command's name, and run its first argument.
+/// Rejects `vedette lock -- COMMAND`, which would use the command as the lock name and run its first
+/// argument.
 fn check_name(name: &str, words: &[OsString]) -> Result<(), Failure> {
     let Some(dashes) = words.iter().position(|word| word == "--") else { return Ok(()) };
     match words[..dashes].iter().any(|word| word == name) {
@@ -194,7 +200,7 @@ pub(super) fn run(options: &LockOptions) -> Result<(), Failure> {
     check_name(&options.name, &std::env::args_os().collect::<Vec<_>>())?;
     let (argv, access) = (options.argv()?, options.access()?);
     let plan = options.plan(access.places.len())?;
-    // The command ends with the thread that started it: this one, which stays to the end.
+    // The parent-death signal fires when the spawning thread exits, so spawn from the main thread.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let status = runtime.block_on(hold(options, access, plan, &argv))?;
     if status == 0 { Ok(()) } else { Err(Failure::said(status)) }
@@ -204,7 +210,7 @@ async fn hold(options: &LockOptions, access: Access, plan: Plan, argv: &[OsStrin
     let mut signals = Signals::listen()?;
     if let Some(group) = access.unknown_group().await {
         return Err(Failure::usage(format!(
-            "no group named '{group}' is watched there; vedette status lists those that are"
+            "the sentinels watch no group named '{group}'; vedette status lists their groups"
         )));
     }
     let grace = plan.stop_margin;
@@ -231,7 +237,7 @@ async fn hold(options: &LockOptions, access: Access, plan: Plan, argv: &[OsStrin
     if let Some(why) = stopped {
         return Err(lost(options, &format!("{why}; the command was stopped")));
     }
-    options.say("given back");
+    options.say("released");
     Ok(status)
 }
 
@@ -239,7 +245,7 @@ fn lost(options: &LockOptions, how: &str) -> Failure {
     Failure { status: lock_child::LOST, message: format!("the lock {} was lost: {how}", options.name) }
 }
 
-/// Until it is held; or the status to end with.
+/// Waits for the lock. Returns `None` once it is held, or else the exit status.
 async fn wait(
     options: &LockOptions,
     keeper: &mut Keeper,
@@ -248,7 +254,7 @@ async fn wait(
     let mut told: Vec<String> = Vec::new();
     while let State::Waiting(troubles) = keeper.state() {
         for trouble in troubles {
-            // Each once: who waits for long must see why, not how often.
+            // Print each error once, so that a long wait shows its cause without flooding stderr.
             if !options.nonblock && !told.contains(&trouble) && told.len() < 64 {
                 eprintln!("vedette: {}: {trouble}", options.name);
                 told.push(trouble);
@@ -262,7 +268,7 @@ async fn wait(
     match keeper.acquired().await {
         Ok(_) => Ok(None),
         Err(NotHeld::Conflict) => {
-            options.say("somebody else has it");
+            options.say("held by another client");
             Ok(Some(options.conflict_exit_code))
         }
         Err(error @ NotHeld::Unreachable(_)) => {

@@ -1,9 +1,9 @@
-//! The command below a lock: started, told what this process is told, stopped when the lock ends.
+//! The child process of `vedette lock`: starts it, forwards signals to it, and stops it if the lock is lost.
 //!
-//! Promises: it does not outlive this process, even when that is killed by SIGKILL; when the lock is lost
-//! it has got SIGTERM, and SIGKILL before the others may have the lock (as far as this process runs: see
-//! docs/locks.md on pauses). With a terminal it stays in the foreground; without one it is a process group
-//! of its own, and the whole group is signalled.
+//! The child never outlives this process, even after SIGKILL. If the lock is lost, the child gets SIGTERM,
+//! then SIGKILL before another client can acquire the lock (unless this process is paused: see
+//! docs/locks.md). With a terminal the child stays in the foreground. Without one it gets its own process
+//! group, and signals go to the whole group.
 
 use super::Failure;
 use crate::daemon::clock;
@@ -18,12 +18,12 @@ use std::process::ExitStatus;
 use std::time::Duration;
 use tokio::signal::unix::{self, SignalKind, signal};
 
-/// The lock was lost and the command stopped: a later try may do better (EX_TEMPFAIL).
+/// The lock was lost and the command was stopped. A retry may succeed (`EX_TEMPFAIL`).
 pub(super) const LOST: u8 = 75;
 const CANNOT_RUN: u8 = 126;
 const NOT_FOUND: u8 = 127;
 
-/// In the new process: `--parent` has bound it to ours, and now it becomes the command.
+/// Runs in the child: executes the command, after `--parent` has tied this process to its parent.
 pub(super) fn become_command(words: &[OsString]) -> Failure {
     let Some((program, arguments)) = words.split_first() else { return Failure::usage("no command") };
     let error = std::process::Command::new(program).args(arguments).exec();
@@ -31,7 +31,7 @@ pub(super) fn become_command(words: &[OsString]) -> Failure {
     Failure { status, message: format!("cannot run {}: {error}", program.display()) }
 }
 
-/// Those that are for the command.
+/// Signals that are forwarded to the command.
 pub(super) struct Signals {
     terminate: unix::Signal,
     interrupt: unix::Signal,
@@ -87,13 +87,13 @@ impl Child {
         Ok(Child { process, pid, own_group })
     }
 
-    /// To all of it. What has ended meanwhile needs no signal.
+    /// Signals the child or its process group. Errors are ignored because it may already have exited.
     fn signal(&self, signal: Signal) {
         let Some(pid) = self.pid else { return };
         let _ = if self.own_group { kill_process_group(pid, signal) } else { kill_process(pid, signal) };
     }
 
-    /// Ctrl-C on a terminal has reached it already.
+    /// Forwards a signal, unless the terminal already delivered it to the child (as with Ctrl-C).
     fn pass_on(&self, signal: Signal) {
         let from_terminal = !self.own_group && (signal == Signal::INT || signal == Signal::QUIT);
         if !from_terminal {
@@ -102,7 +102,7 @@ impl Child {
     }
 }
 
-/// Until the command ended: its status, and why it was stopped if it was.
+/// Waits for the command to exit. Returns its status and, if it was stopped, how the lock was lost.
 pub(super) async fn watch(
     child: &mut Child,
     keeper: &mut Keeper,
@@ -111,7 +111,7 @@ pub(super) async fn watch(
 ) -> Result<(u8, Option<Loss>), Failure> {
     let mut stopped: Option<Loss> = None;
     let mut kill_at: Option<Instant> = None;
-    // The newest word may have come before the command was started.
+    // The lock state may have changed before the command started.
     let mut state = keeper.state();
     loop {
         match &state {
@@ -137,7 +137,7 @@ pub(super) async fn watch(
         tokio::select! {
             status = child.process.wait() => {
                 if stopped.is_some() && child.own_group {
-                    // What it left behind worked under the same lock.
+                    // Processes left in the group relied on the same lock.
                     child.signal(Signal::KILL);
                 }
                 return Ok((status_of(status?), stopped));
@@ -149,7 +149,7 @@ pub(super) async fn watch(
     }
 }
 
-/// Once killed it is only waited for.
+/// Sleeps until the SIGKILL deadline. Never completes if there is none, or if it has passed.
 async fn until(left: Option<Duration>) {
     match left {
         Some(left) if !left.is_zero() => tokio::time::sleep(left).await,

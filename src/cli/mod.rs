@@ -1,9 +1,9 @@
-//! What a person types: the command line, and what each command prints.
+//! The command line and the output of each command.
 //!
-//! Promises: results go to stdout and everything else to stderr; a failure is one sentence with its
-//! remedy; the exit status is 0 (done), 1 (it could not be done, or the fleet is not well) or 2 (the
-//! command line or a configuration is wrong, also where it names a group, a server, a sentinel or a webhook
-//! that the fleet does not know); `vedette lock` ends as its command did.
+//! Results go to stdout and everything else to stderr. An error is one sentence that includes a remedy. The
+//! exit status is 0 (success), 1 (the operation failed, or the fleet is unhealthy) or 2 (invalid command line
+//! or configuration, including an unknown group, server, sentinel or webhook). `vedette lock` exits with the
+//! status of its command.
 
 mod check;
 mod check_certificates;
@@ -50,13 +50,13 @@ struct Cli {
     command: Command,
 }
 
-/// What every long-running command takes.
+/// Options shared by all long-running commands.
 #[derive(clap::Args, Clone, Debug)]
 struct ProcessOptions {
     /// error, warning, info, debug or trace [default: info]
     #[arg(long, global = true, display_order = 900, env = "VEDETTE_LOG_LEVEL", value_name = "LEVEL")]
     log_level: Option<LogLevel>,
-    /// How log lines are written to stderr
+    /// Format of the log lines on stderr
     #[arg(
         long,
         global = true,
@@ -66,12 +66,13 @@ struct ProcessOptions {
         value_name = "FORMAT"
     )]
     log_format: LogFormat,
-    /// End with this parent process, however it ends
+    /// Exit when this parent process exits, for any reason
     #[arg(long, hide = true, value_name = "PID")]
     parent: Option<i32>,
 }
 
-/// How an operator's command reaches the fleet. Global: a command with subcommands takes them behind those too.
+/// Connection options of operator commands. They are global so that they are also accepted after a
+/// subcommand.
 #[derive(clap::Args, Clone, Debug)]
 struct SentinelOptions {
     /// Any sentinel of the fleet
@@ -84,7 +85,7 @@ struct SentinelOptions {
         value_name = "HOST:PORT"
     )]
     sentinel: Address,
-    /// File with the password that the sentinel wants (requirepass-file)
+    /// File with the sentinel's password (requirepass-file)
     #[arg(long, global = true, env = "VEDETTE_PASSWORD_FILE", value_name = "FILE")]
     password_file: Option<PathBuf>,
     /// Log in as this user instead of the default one
@@ -106,7 +107,7 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true, hide = true)]
         words: Vec<String>,
     },
-    /// Run one sentinel of the fleet: it watches the groups, and agrees with the others who is master
+    /// Run a sentinel: it monitors the groups and agrees with its peers on each group's master
     Sentinel {
         #[command(flatten)]
         options: daemons::SentinelStart,
@@ -116,15 +117,16 @@ enum Command {
         #[command(subcommand)]
         action: peer::PeerAction,
     },
-    /// Rebuild the fleet from one stopped sentinel, after a majority of the sentinels is lost for good
+    /// Rebuild the fleet from one stopped sentinel, after a majority of the sentinels is permanently lost
     ///
-    /// Give it the file and flags that this sentinel is started with. Groups, settings and incidents are kept.
+    /// Pass the same file and flags that this sentinel is started with. Groups, settings and incidents are
+    /// kept.
     Recover(recover::RecoverOptions),
-    /// Show every group, its master and replicas, and the sentinels; status 1 when one is not well
+    /// Show every group, its master and replicas, and the sentinels; exit status 1 if any is unhealthy
     Status {
         #[command(flatten)]
         to: SentinelOptions,
-        /// The whole snapshot for machines
+        /// Print the full status as JSON
         #[arg(long)]
         json: bool,
     },
@@ -133,79 +135,79 @@ enum Command {
         #[command(flatten)]
         to: SentinelOptions,
     },
-    /// Move a group's master to a replica without losing a write, and follow the events to the end
+    /// Promote a replica of a group without losing writes, and print the events until it is done
     Failover(failover::FailoverOptions),
-    /// List the last failovers, newest first: when, from where to where, how long, what was lost
+    /// List recent failovers, newest first: time, old and new master, outage and data loss
     Incidents {
-        /// Only those of this group
+        /// List only the failovers of this group
         name: Option<String>,
         #[command(flatten)]
         to: SentinelOptions,
-        /// The whole records for machines
+        /// Print the full records as JSON
         #[arg(long)]
         json: bool,
     },
-    /// Show one failover step by step: what was seen, who decided, which offsets, what was lost
+    /// Show the timeline of one failover: observations, deciding sentinels, offsets and data loss
     Incident {
-        /// As `vedette incidents` lists it: `mymaster-17`
+        /// Incident ID from `vedette incidents`, for example `mymaster-17`
         id: String,
         #[command(flatten)]
         to: SentinelOptions,
-        /// The whole record for machines
+        /// Print the full record as JSON
         #[arg(long)]
         json: bool,
     },
-    /// Say who would be promoted if the master were lost now, why nobody else, and what would block
+    /// Show which replica would be promoted if the master failed now, why, and what would block the failover
     Explain {
-        /// The group, as `mymaster`
+        /// Group name, for example `mymaster`
         name: String,
         #[command(flatten)]
         to: SentinelOptions,
-        /// For machines
+        /// Print the explanation as JSON
         #[arg(long)]
         json: bool,
     },
-    /// Begin maintenance of a group or a replica: no automatic failover, nothing is re-pointed
+    /// Start maintenance of a group or replica: no automatic failover and no reconfiguration
     Pause(policy::PauseOptions),
     /// End maintenance
     Resume(policy::ResumeOptions),
-    /// Say that a group's failovers are known, or that a held fleet may go on
+    /// Acknowledge a flapping group's failovers, or release a fleet-wide failover hold
     Acknowledge(policy::AcknowledgeOptions),
-    /// Show the webhooks; test one, enable one that was gone, send again what was given up
+    /// List, test and re-enable webhooks, and replay failed deliveries
     Webhooks {
         #[command(flatten)]
         to: SentinelOptions,
         #[command(subcommand)]
         wish: webhooks::Wish,
     },
-    /// Practise a failover and keep the score: on a throw-away fleet, or on one that serves
+    /// Run a failover drill on a temporary or live fleet and print a scorecard
     Drill(drill::DrillOptions),
     /// Run a command while holding a lock on a majority of independent servers; like flock(1), for many machines
     Lock(lock::LockOptions),
-    /// Ends with its parent, and becomes the command.
+    /// Internal: ties this process to its parent, then executes the command.
     #[command(hide = true)]
     LockChild {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true, required = true)]
         words: Vec<std::ffi::OsString>,
     },
-    /// Run beside a stock server: it holds writes back while nobody says that it is master
+    /// Run next to a stock Redis server and pause its writes while it is not confirmed as master
     Agent {
-        /// Its agent.yaml
+        /// The agent.yaml
         #[arg(long, short, value_name = "FILE")]
         config: PathBuf,
     },
-    /// Turn a sentinel.conf of Redis into a sentinel.yaml, and say what was left out
+    /// Convert a Redis sentinel.conf to a sentinel.yaml, and report what was left out
     Import {
-        /// The sentinel.conf; it is only read
+        /// The sentinel.conf; it is not modified
         #[arg(value_name = "FILE")]
         file: PathBuf,
         #[command(flatten)]
         fleet: daemons::FleetOptions,
-        /// Write it here, and passwords into files beside it (mode 0600); without it, to stdout
+        /// Write to this file instead of stdout, and write passwords to files next to it (mode 0600)
         #[arg(long, short, value_name = "FILE")]
         output: Option<PathBuf>,
     },
-    /// Read a sentinel.yaml (or a sentinel.conf) and say what is wrong with it, every mistake with its line
+    /// Validate a sentinel.yaml (or a sentinel.conf) and report every error with its line
     Check {
         /// The sentinel.yaml
         #[arg(value_name = "FILE")]
@@ -219,26 +221,26 @@ enum Command {
     Man,
 }
 
-/// Why a command ends with another status than 0.
+/// An early exit of a command: its status and error message.
 #[derive(Debug)]
 struct Failure {
     status: u8,
-    /// Empty: the output already says it.
+    /// Empty if the error was already printed.
     message: String,
 }
 
 impl Failure {
-    /// It could not be done.
+    /// The operation failed (status 1).
     fn new(message: impl Into<String>) -> Self {
         Failure { status: 1, message: message.into() }
     }
 
-    /// The command line or a file is wrong.
+    /// The command line or a file is invalid (status 2).
     fn usage(message: impl Into<String>) -> Self {
         Failure { status: 2, message: message.into() }
     }
 
-    /// The output already says what is wrong.
+    /// Exits with `status` and no message, because the error was already printed.
     fn said(status: u8) -> Self {
         Failure { status, message: String::new() }
     }
@@ -256,7 +258,7 @@ pub fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             if !failure.message.is_empty() {
-                // A terminal that was closed takes no words, and that is no reason to panic.
+                // `eprintln!` would panic if the terminal was closed.
                 let _ = writeln!(std::io::stderr(), "vedette: {}", failure.message);
             }
             ExitCode::from(failure.status)
@@ -303,11 +305,11 @@ fn run(cli: Cli) -> Result<(), Failure> {
     }
 }
 
-/// The kernel kills this process when its parent ends, even by SIGKILL; a parent that ended before
-/// this line is seen by the changed parent id.
+/// Asks the kernel to kill this process when its parent exits, even by SIGKILL. A parent that has already
+/// exited is detected by the changed parent pid.
 fn die_with(parent: i32) -> Result<(), Failure> {
     rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))
-        .map_err(|error| Failure::new(format!("cannot ask to end with the parent process: {error}")))?;
+        .map_err(|error| Failure::new(format!("cannot set the parent-death signal: {error}")))?;
     let now = rustix::process::getppid().map_or(0, |pid| pid.as_raw_nonzero().get());
     if now == parent {
         Ok(())
@@ -316,11 +318,11 @@ fn die_with(parent: i32) -> Result<(), Failure> {
     }
 }
 
-/// To stdout; a reader that has gone away (`| head`) is no failure.
+/// Writes to stdout. A closed pipe (`| head`) ends the command with status 0.
 fn print(bytes: impl AsRef<[u8]>) -> Result<(), Failure> {
     let mut stdout = std::io::stdout().lock();
     match stdout.write_all(bytes.as_ref()).and_then(|()| stdout.flush()) {
-        // Nobody reads any more: that is how `| head` asks to stop.
+        // The reader closed the pipe, as `| head` does.
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Err(Failure::said(0)),
         other => Ok(other?),
     }

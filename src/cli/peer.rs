@@ -1,5 +1,5 @@
-//! `vedette peer`: the sentinels of the fleet, listed and changed. A change is asked for once, then
-//! followed until the fleet has carried it out.
+//! `vedette peer`: lists and changes fleet membership. A change is requested once, then polled until it
+//! completes.
 
 use super::client::Client;
 use super::{Failure, SentinelOptions, print, print_json};
@@ -8,25 +8,25 @@ use crate::resp::Reply;
 use clap::Subcommand;
 use std::time::{Duration, Instant};
 
-/// One that is being started now needs no advice.
+/// Delays the hint, because the new sentinel may be starting right now.
 const HINT_AFTER: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(200);
-/// An election takes less.
+/// Longer than a leader election takes.
 const ELECTION: Duration = Duration::from_secs(20);
-/// Most are over before anybody wonders.
+/// Delays the retry notice, because most elections finish sooner.
 const TOLD_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Subcommand)]
 pub(super) enum PeerAction {
-    /// Show every sentinel of the fleet, as agreed
+    /// Show the committed membership of the fleet
     List {
         #[command(flatten)]
         to: SentinelOptions,
-        /// For programs
+        /// Print as JSON
         #[arg(long)]
         json: bool,
     },
-    /// Give a vote to a non-voter, or to a new sentinel that is started with `--join`
+    /// Promote a non-voter to voter, or add a new sentinel that is started with `--join`
     Add {
         id: NodeId,
         #[arg(value_name = "HOST:PORT")]
@@ -34,13 +34,13 @@ pub(super) enum PeerAction {
         #[command(flatten)]
         how: How,
     },
-    /// Remove a sentinel for good
+    /// Remove a sentinel permanently
     Remove {
         id: NodeId,
         #[command(flatten)]
         how: How,
     },
-    /// Let a new sentinel take the place of another, which may be dead
+    /// Replace a sentinel, which may be down, with a new one
     Replace {
         #[arg(value_name = "OLD-ID")]
         old: NodeId,
@@ -57,10 +57,10 @@ pub(super) enum PeerAction {
 pub(super) struct How {
     #[command(flatten)]
     to: SentinelOptions,
-    /// Return as soon as the fleet has taken it in hand
+    /// Return as soon as the fleet has accepted the change
     #[arg(long)]
     no_wait: bool,
-    /// Stop following after this long (the change itself goes on)
+    /// Stop waiting after this long (the change itself continues)
     #[arg(long, default_value_t = 120, value_name = "SECONDS")]
     timeout: u64,
 }
@@ -73,7 +73,7 @@ struct Peer {
     state: String,
     leader: bool,
     connected: bool,
-    /// Of the log that it can read; 0: unknown.
+    /// Newest log version that the peer can read, or 0 if unknown.
     log_version: u16,
 }
 
@@ -95,13 +95,13 @@ pub(super) fn run(action: &PeerAction) -> Result<(), Failure> {
     request.extend(words.iter().map(String::as_str));
     ask(&mut client, how, &request)?;
     if how.no_wait {
-        return print("taken in hand; follow it with: vedette peer list\n");
+        return print("accepted; follow it with: vedette peer list\n");
     }
     follow(client, how, &wanted)
 }
 
-/// An election may be under way, all the more where a sentinel just died: then it is asked again. The
-/// same request twice changes nothing.
+/// Sends the request and retries during a leader election, which is likely right after a sentinel died. The
+/// request is idempotent.
 fn ask(client: &mut Client, how: &How, request: &[&str]) -> Result<(), Failure> {
     let started = Instant::now();
     let mut told = false;
@@ -117,7 +117,7 @@ fn ask(client: &mut Client, how: &How, request: &[&str]) -> Result<(), Failure> 
         }
         if started.elapsed() > TOLD_AFTER && !std::mem::replace(&mut told, true) {
             let (why, left) = (&failure.message, (ELECTION - started.elapsed()).as_secs());
-            eprintln!("{why}; asking again for {left} s, Ctrl-C ends it");
+            eprintln!("{why}; retrying for {left} s, Ctrl-C cancels");
         }
         std::thread::sleep(POLL);
         if let Ok(again) = Client::connect(&how.to) {
@@ -126,13 +126,13 @@ fn ask(client: &mut Client, how: &How, request: &[&str]) -> Result<(), Failure> 
     }
 }
 
-/// Until each of them is a voter, or gone.
+/// Polls until each added sentinel is a voter and each removed one is gone.
 fn follow(mut client: Client, how: &How, wanted: &[(NodeId, bool)]) -> Result<(), Failure> {
     let started = Instant::now();
     let mut shown = String::new();
     let mut hinted = false;
     loop {
-        // A sentinel that stumbles meanwhile, or is the one that goes, is asked again.
+        // Reconnect on errors: the queried sentinel may fail briefly, or be the one that is removed.
         if let Ok(peers) = peers(&mut client) {
             let state = |id: NodeId| peers.iter().find(|peer| peer.id == id).map(|peer| peer.state.as_str());
             let done = |(id, stays): &(NodeId, bool)| match stays {
@@ -166,8 +166,9 @@ fn follow(mut client: Client, how: &How, wanted: &[(NodeId, bool)]) -> Result<()
         }
         if started.elapsed() > Duration::from_secs(how.timeout) {
             return Err(Failure::new(format!(
-                "not finished after {} s ({shown}); it goes on: is the new sentinel started with --join, and is its \
-                 address right? Undo an addition with: vedette peer remove ID",
+                "not finished after {} s ({shown}); the change continues. Check that the new sentinel was \
+                 started with --join and that its address is correct. Undo an addition with: vedette peer \
+                 remove ID",
                 how.timeout
             )));
         }

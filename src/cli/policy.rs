@@ -1,4 +1,4 @@
-//! `vedette pause`, `resume`, `acknowledge`: maintenance and holds, agreed by the fleet.
+//! `vedette pause`, `resume` and `acknowledge`: maintenance and failover holds, committed through Raft.
 
 use super::client::Client;
 use super::{Failure, SentinelOptions, events, explain, print};
@@ -7,49 +7,49 @@ use crate::model::status::GroupStatus;
 use std::time::{Duration, Instant};
 
 const HEARD_WITHIN: Duration = Duration::from_secs(2);
-/// Longer ones the sentinels refuse.
+/// Sentinels reject longer pauses.
 const PAUSE_S_MAX: u64 = 366 * 86_400;
 const POLL: Duration = Duration::from_millis(50);
 
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct PauseOptions {
-    /// The group, as `mymaster`
+    /// Group name, for example `mymaster`
     name: String,
     #[command(flatten)]
     to: SentinelOptions,
-    /// Only this replica: never chosen as successor, and no alert when it is silent
+    /// Pause only this replica: it is never promoted, and raises no alert when it is down
     #[arg(long, value_name = "HOST:PORT")]
     instance: Option<Address>,
-    /// End by itself after this long, as 90, 90s, 30m, 2h or 1d; without it: until resumed
+    /// End maintenance after this long, for example 90, 90s, 30m, 2h or 1d; by default it lasts until resumed
     #[arg(long = "for", value_name = "TIME", value_parser = seconds)]
     length: Option<u64>,
-    /// Who is responsible
+    /// Person responsible for the maintenance
     #[arg(long, env = "USER", value_name = "WHO")]
     owner: Option<String>,
-    /// Why, for whoever sees it
+    /// Reason for the maintenance, shown to other operators
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
 }
 
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct ResumeOptions {
-    /// The group, as `mymaster`
+    /// Group name, for example `mymaster`
     name: String,
     #[command(flatten)]
     to: SentinelOptions,
-    /// Only this replica
+    /// Resume only this replica
     #[arg(long, value_name = "HOST:PORT")]
     instance: Option<Address>,
 }
 
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct AcknowledgeOptions {
-    /// The group whose failovers are known; they count no more
+    /// The group whose recent failovers no longer count towards its flapping limit
     #[arg(required_unless_present = "fleet", conflicts_with = "fleet")]
     name: Option<String>,
     #[command(flatten)]
     to: SentinelOptions,
-    /// The hold over the whole fleet, when too many groups lost their master together
+    /// Release the fleet-wide hold that starts when too many groups lose their master at once
     #[arg(long)]
     fleet: bool,
 }
@@ -87,7 +87,7 @@ pub(super) fn resume(options: &ResumeOptions) -> Result<(), Failure> {
     let mut client = Client::connect(&options.to)?;
     call(&mut client, &words)?;
     if let Some(instance) = &options.instance {
-        return print(format!("{instance} of {}: maintenance is over, it counts again\n", options.name));
+        return print(format!("{instance} of {}: maintenance is over, it can be promoted again\n", options.name));
     }
     let left = explained(&mut client, &options.name, "pause");
     print(format!("{}: maintenance is over{}\n", options.name, outlook(&options.name, left)))
@@ -110,17 +110,17 @@ fn call(client: &mut Client, words: &[String]) -> Result<(), Failure> {
     client.call(&words).map(|_| ())
 }
 
-/// The end of the sentence that says what was lifted: what still stands in the way, each on its line. The
-/// command itself is done, whatever can be learned afterwards.
+/// Ends the confirmation message with the remaining failover blockers, one per line. The command has already
+/// succeeded, so a failed lookup is not an error.
 fn outlook(name: &str, left: Result<Vec<String>, Failure>) -> String {
     match left {
-        Ok(left) if left.is_empty() => ", automatic failovers are done again".to_owned(),
+        Ok(left) if left.is_empty() => ", automatic failovers are enabled again".to_owned(),
         Ok(left) => format!(", but automatic failovers are still held back\n  {}", left.join("\n  ")),
-        Err(_) => format!("; whether anything else holds failovers back says: vedette explain {name}"),
+        Err(_) => format!("; to see whether anything else blocks failovers, run: vedette explain {name}"),
     }
 }
 
-/// What would keep an automatic failover of this group from being done, after `lifted` was.
+/// Returns what still blocks automatic failover of this group after the blocker `lifted` is removed.
 fn explained(client: &mut Client, name: &str, lifted: &str) -> Result<Vec<String>, Failure> {
     let explanation =
         settled(|| explain::ask(client, name), |e| e.blockers.iter().all(|blocker| blocker.what != lifted))?;
@@ -128,7 +128,7 @@ fn explained(client: &mut Client, name: &str, lifted: &str) -> Result<Vec<String
     Ok(blockers.map(|blocker| format!("{}: {}", blocker.what, blocker.reason)).collect())
 }
 
-/// The fleet goes on; these groups have a hold of their own.
+/// Returns the holds that remain after the fleet-wide hold is released.
 fn held_groups(client: &mut Client) -> Result<Vec<String>, Failure> {
     let status = settled(|| client.status(), |status| status.held.is_none())?;
     let fleet = status.held.iter().map(|held| format!("the whole fleet: {}", held.reason));
@@ -136,14 +136,14 @@ fn held_groups(client: &mut Client) -> Result<Vec<String>, Failure> {
         let (name, policy) = (&group.name, &group.policy);
         match (&policy.paused, policy.flapping) {
             (Some(_), _) => Some(format!("{name}: in maintenance; vedette resume {name} ends it")),
-            (None, true) => Some(format!("{name}: flapping; vedette acknowledge {name} lets it go on")),
+            (None, true) => Some(format!("{name}: flapping; vedette acknowledge {name} clears it")),
             (None, false) => None,
         }
     });
     Ok(fleet.chain(groups).collect())
 }
 
-/// The sentinel that was asked may hear a moment later than the leader what was agreed.
+/// Polls until the change is visible, because a follower may apply it slightly later than the leader.
 fn settled<T>(mut ask: impl FnMut() -> Result<T, Failure>, heard: impl Fn(&T) -> bool) -> Result<T, Failure> {
     let started = Instant::now();
     loop {
@@ -155,7 +155,7 @@ fn settled<T>(mut ask: impl FnMut() -> Result<T, Failure>, heard: impl Fn(&T) ->
     }
 }
 
-/// What a person must know of a group's maintenance and holds.
+/// Status lines about a group's maintenance and holds.
 pub(super) fn lines(group: &GroupStatus) -> Vec<String> {
     let mut lines = Vec::new();
     if let Some(pause) = &group.policy.paused {
@@ -165,13 +165,13 @@ pub(super) fn lines(group: &GroupStatus) -> Vec<String> {
     }
     if group.policy.flapping {
         lines.push(format!(
-            "Flapping: one automatic failover per {} s from now on. Known? vedette acknowledge {}",
+            "Flapping: limited to one automatic failover per {} s. To clear: vedette acknowledge {}",
             group.policy.failovers_window_ms / 1000,
             group.name
         ));
     }
     if let Some(to) = &group.policy.handover_to {
-        lines.push(format!("Will be handed over to {to}, which is preferred, once it caught up."));
+        lines.push(format!("Will be handed over to the preferred replica {to} once it has caught up."));
     }
     lines
 }
@@ -187,15 +187,15 @@ fn seconds(text: &str) -> Result<u64, String> {
         'm' => 60,
         'h' => 3600,
         'd' => 86_400,
-        _ => return Err("write a number with s, m, h or d behind it, as 30m".to_owned()),
+        _ => return Err("expected a number followed by s, m, h or d, for example 30m".to_owned()),
     };
     let number: u64 =
-        number.parse().map_err(|_| "write a number with s, m, h or d behind it, as 30m".to_owned())?;
+        number.parse().map_err(|_| "expected a number followed by s, m, h or d, for example 30m".to_owned())?;
     match number.checked_mul(factor) {
-        Some(0) => Err("that is no length of time".to_owned()),
+        Some(0) => Err("the duration must be greater than 0".to_owned()),
         Some(seconds) if seconds <= PAUSE_S_MAX => Ok(seconds),
         _ => {
-            Err("that is more than a year; leave it out, and maintenance lasts until vedette resume"
+            Err("the duration is more than a year; omit --for to keep maintenance on until vedette resume"
                 .to_owned())
         }
     }
@@ -217,7 +217,7 @@ mod tests {
 
     #[test]
     fn what_still_holds_failovers_back_is_named() {
-        assert_eq!(outlook("m", Ok(Vec::new())), ", automatic failovers are done again");
+        assert_eq!(outlook("m", Ok(Vec::new())), ", automatic failovers are enabled again");
         let text = outlook("m", Ok(vec!["pause: the group is in maintenance".to_owned()]));
         assert!(text.contains("still held back") && text.contains("in maintenance"), "{text}");
         assert!(outlook("m", Err(Failure::said(1))).contains("vedette explain m"));

@@ -116,7 +116,7 @@ fn confirm() -> Result<(), Failure> {
     }
 }
 
-/// The flags by which other commands reach this sentinel from its own machine.
+/// The flags that other commands need to reach this sentinel from its own machine.
 fn connection_flags(config: &SentinelConfig) -> String {
     let host = config.bind.only().unwrap_or("127.0.0.1");
     match config.port {

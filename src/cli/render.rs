@@ -1,4 +1,4 @@
-//! A status snapshot as text for people: the words and columns that `status`, `watch` and `up` share.
+//! Renders a status snapshot as text. The labels and columns are shared by `status`, `watch` and `up`.
 
 use super::{events, policy};
 use crate::model::recovery::REMEDY;
@@ -10,7 +10,7 @@ const EVENTS_SHOWN: usize = 8;
 pub(super) const INSTANCE_COLUMNS: [&str; 7] =
     ["role", "address", "kind", "state", "offset", "lag", "vouched by"];
 
-/// In touch with the majority, no sentinel is down, and every group is `ok`.
+/// True if this sentinel has quorum contact, no sentinel is down, and every group is `ok`.
 pub(super) fn is_well(status: &Status) -> bool {
     let all_watch = status.peers.iter().all(|peer| !peer.down);
     status.fresh
@@ -22,12 +22,13 @@ pub(super) fn status(status: &Status) -> String {
     let mut text = String::new();
     if status.removed {
         text.push_str(
-            "This sentinel was removed from the fleet and knows nothing new: stop it, and ask another one.\n\n",
+            "This sentinel was removed from the fleet and receives no updates: stop it, and query another \
+             one.\n\n",
         );
     } else if !status.fresh {
         text.push_str(&format!(
-            "This sentinel is out of touch with the majority: what it shows may be old.\n\
-             Start the missing sentinels; {REMEDY}.\n\n"
+            "This sentinel has lost contact with the majority: its status may be stale.\nStart the missing \
+             sentinels; {REMEDY}.\n\n"
         ));
     }
     if let Some(lost) = status.lost_sentinels() {
@@ -35,7 +36,7 @@ pub(super) fn status(status: &Status) -> String {
     }
     if let Some(held) = &status.held {
         text.push_str(&format!(
-            "All automatic failovers are held since {}: {}. Go on with: vedette acknowledge --fleet\n\n",
+            "All automatic failovers are held since {}: {}. Release them with: vedette acknowledge --fleet\n\n",
             events::clock(held.since_ms),
             held.reason
         ));
@@ -55,7 +56,7 @@ pub(super) fn status(status: &Status) -> String {
         text.push_str(&indent(&table));
         text.push('\n');
     }
-    // One that is out of touch, or waits to be added, does not know what the fleet watches.
+    // A sentinel without quorum contact, or one that has not joined yet, does not know the fleet's groups.
     if status.groups.is_empty() && status.fresh {
         text.push_str("No group is watched yet; add one with SENTINEL MONITOR name host port quorum.\n\n");
     }
@@ -133,7 +134,7 @@ fn state(instance: &InstanceStatus, is_master: bool) -> String {
     state
 }
 
-/// `1 leader 127.0.0.1:26379, 2 ...`; the one asked is marked with `*`.
+/// `1 leader 127.0.0.1:26379, 2 ...`; the queried sentinel is marked with `*`.
 pub(super) fn sentinels(status: &Status) -> String {
     let mut peers: Vec<String> = Vec::new();
     for peer in &status.peers {
@@ -256,7 +257,7 @@ pub(super) mod tests {
         assert!(!is_well(&sick));
         assert!(text.contains("(no link)") && text.contains(" down "), "{text}");
 
-        // The groups are well, and with the next sentinel nobody could fail over.
+        // The groups are healthy, but losing one more sentinel would prevent failover.
         let mut thin = healthy();
         thin.peers[2].down = true;
         let text = status(&thin);
@@ -279,8 +280,8 @@ pub(super) mod tests {
         let mut stale = healthy();
         stale.fresh = false;
         assert!(!is_well(&stale));
-        assert!(status(&stale).starts_with("This sentinel is out of touch"));
-        // No majority is left that could agree on who is down.
+        assert!(status(&stale).starts_with("This sentinel has lost contact"));
+        // Without a majority, peers cannot be committed as down.
         stale.peers[0].connected = false;
         stale.peers[1].connected = false;
         stale.peers[2].connected = false;

@@ -1,7 +1,7 @@
-//! The live view on a terminal: groups, sentinels, processes and events on one screen.
+//! The live terminal view: groups, sentinels, processes and events on one screen.
 //!
-//! [`draw`] is a function of a [`View`], so a test can look at it without a terminal; [`Screen`] owns
-//! the terminal and gives it back as it was, also after a panic.
+//! [`draw`] depends only on a [`View`], so tests need no terminal. [`Screen`] owns the terminal and restores
+//! it, even after a panic.
 
 use super::{events, render};
 use crate::model::status::{REPLICA_AWAY, Status};
@@ -15,7 +15,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::io;
 use std::time::Duration;
 
-/// Everything that is to be seen.
+/// All data that the screen shows.
 #[derive(Debug, Default)]
 pub(super) struct View {
     pub(super) title: String,
@@ -24,9 +24,9 @@ pub(super) struct View {
     pub(super) trouble: Option<String>,
     /// Processes of a local fleet; empty for a fleet that is only watched.
     pub(super) processes: Vec<ProcessLine>,
-    /// What happened to the processes, oldest first, each with its time of the Unix epoch in ms.
+    /// Process events, oldest first, each with its Unix time in ms.
     pub(super) notes: Vec<(u64, String)>,
-    /// What keys do and what to try, at the foot.
+    /// Footer text: key bindings and commands to try.
     pub(super) hint: String,
 }
 
@@ -41,7 +41,7 @@ pub(super) struct ProcessLine {
 }
 
 pub(super) struct Screen {
-    /// There until it is dropped.
+    /// `None` only during drop.
     terminal: Option<DefaultTerminal>,
 }
 
@@ -59,7 +59,7 @@ impl Screen {
 impl Drop for Screen {
     fn drop(&mut self) {
         let _ = ratatui::try_restore();
-        // A terminal that was closed takes nothing any more, and ratatui's own end would panic over that.
+        // ratatui's own drop would panic if the terminal was closed.
         if let Some(mut terminal) = self.terminal.take()
             && terminal.show_cursor().is_err()
         {
@@ -68,10 +68,10 @@ impl Drop for Screen {
     }
 }
 
-/// Waits at most `wait` for a key; `q`, Escape and Ctrl-C ask to quit, and so does a terminal that is closed. Other
-/// input wakes early.
+/// Waits up to `wait` for a key. Returns true for `q`, Escape, Ctrl-C or a closed terminal. Other input ends
+/// the wait early.
 pub(super) fn asked_to_quit(wait: Duration) -> io::Result<bool> {
-    // From a closed one the next call would read for ever.
+    // On a closed terminal, `event::poll` would never return.
     let screen = io::stdout();
     let now = Timespec { tv_sec: 0, tv_nsec: 0 };
     if matches!(poll(&mut [PollFd::new(&screen, PollFlags::empty())], Some(&now)), Ok(1..)) {
@@ -120,7 +120,7 @@ fn draw_title(frame: &mut Frame, area: Rect, view: &View) {
     } else if let Some(status) = view.status.as_ref().filter(|status| !status.fresh) {
         let lost = status.lost_sentinels().map_or(String::new(), |lost| format!(": {lost}"));
         spans.push(Span::styled(
-            format!("  out of touch with the majority{lost} (if it is lost for good: vedette recover)"),
+            format!("  lost contact with the majority{lost} (if it is lost permanently: vedette recover)"),
             Style::new().fg(Color::Red),
         ));
     } else if let Some(lost) = view.status.as_ref().and_then(Status::lost_sentinels) {
@@ -179,7 +179,7 @@ fn draw_processes(frame: &mut Frame, area: Rect, processes: &[ProcessLine]) {
     frame.render_widget(Table::new(rows, widths).header(header), area);
 }
 
-/// Agreed events and process notes; the newest that fit, at the foot.
+/// Draws the newest committed events and process notes that fit.
 fn draw_happened(frame: &mut Frame, area: Rect, view: &View) {
     let mut lines: Vec<(u64, Line)> = Vec::new();
     if let Some(status) = &view.status {
@@ -198,8 +198,8 @@ fn draw_happened(frame: &mut Frame, area: Rect, view: &View) {
     frame.render_widget(Paragraph::new(shown), area);
 }
 
-/// As wide as what stands in them: no address is cut for the sake of empty space. Where all do not fit, the last ones
-/// give way.
+/// Sizes each column to its content, so that no address is truncated while space is unused. If the columns do
+/// not fit, the last ones shrink.
 fn widths<const N: usize>(header: &[&str; N], rows: &[[String; N]], room: u16) -> [Constraint; N] {
     let mut widths: [usize; N] = std::array::from_fn(|column| {
         let cells = rows.iter().map(|row| row[column].chars().count());

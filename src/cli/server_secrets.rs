@@ -1,7 +1,8 @@
-//! Passwords that were typed as flags of `vedette server`. Everybody on a machine may read the command line of every
-//! process, so they are overwritten where the kernel shows them from; all other words stay for `ps` and `pgrep`.
+//! Hides passwords given as flags of `vedette server`. Any local user can read a process's command line, so
+//! they are overwritten in process memory. Other arguments stay visible to `ps` and `pgrep`.
 //!
-//! Promise: only what was typed is written over. Where that cannot be found, nothing changes, and the log says so.
+//! Only the original arguments are overwritten. If they cannot be located, nothing changes and a warning is
+//! logged.
 
 use crate::config::server::ServerConfig;
 use crate::config::server::directives::is_secret;
@@ -11,7 +12,7 @@ use std::ops::Range;
 use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::FileExt;
 
-/// Of the fields of `/proc/self/stat` behind the program's name: where the command line begins.
+/// Index of `arg_start` among the fields of `/proc/self/stat` that follow the program name.
 const BEGINS_AT_FIELD: usize = 45;
 
 pub(super) fn hide(config: &ServerConfig, logger: &Logger) {
@@ -27,12 +28,13 @@ pub(super) fn hide(config: &ServerConfig, logger: &Logger) {
     if let Err(why) = result {
         warn!(
             logger,
-            "passwords on the command line stay readable for everybody on this machine ({why}); keep them in files, named by requirepass-file, masterauth-file and aclfile"
+            "passwords on the command line remain readable by all users of this machine ({why}); move them \
+             to files with requirepass-file, masterauth-file and aclfile"
         );
     }
 }
 
-/// Where the values of secret directives stand. Each word ends with a zero byte.
+/// Returns the byte ranges of the values of secret directives. Each argument ends with a zero byte.
 fn secrets(line: &[u8]) -> Vec<Range<usize>> {
     let mut found = Vec::new();
     let (mut begin, mut is_hidden) = (0, false);
@@ -48,18 +50,18 @@ fn secrets(line: &[u8]) -> Vec<Range<usize>> {
     found
 }
 
-/// By way of the kernel: a place that is not ours to write to is an error there, and no crash.
+/// Writes through `/proc/self/mem`, so that a bad address causes an error instead of a crash.
 fn overwrite(line: &[u8], secrets: &[Range<usize>]) -> Result<(), String> {
     let stat = fs::read_to_string("/proc/self/stat").map_err(|error| format!("/proc/self/stat: {error}"))?;
     let fields = stat.rsplit_once(") ").map_or("", |(_, fields)| fields);
     let begin = fields.split(' ').nth(BEGINS_AT_FIELD).and_then(|field| field.parse::<u64>().ok());
-    let begin = begin.ok_or("/proc/self/stat does not say where they are")?;
+    let begin = begin.ok_or("/proc/self/stat has no arg_start field")?;
     let over = || {
         let memory = File::options().read(true).write(true).open("/proc/self/mem")?;
         let mut there = vec![0; line.len()];
         memory.read_exact_at(&mut there, begin)?;
         if there != line {
-            return Err(std::io::Error::other("something else is where they should be"));
+            return Err(std::io::Error::other("the memory at arg_start does not match the command line"));
         }
         secrets.iter().try_for_each(|secret| {
             memory.write_all_at(&vec![b'*'; secret.len()], begin + secret.start as u64)

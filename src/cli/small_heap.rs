@@ -1,13 +1,14 @@
-//! A sentinel is one of many processes on its host and should be small. The allocator reads how it
-//! behaves from the environment, before `main`, so the process puts it there and becomes itself
-//! again: same pid, same arguments, same files.
+//! Keeps a sentinel's memory footprint small, since it shares its host. The allocator reads its options from
+//! the environment before `main`, so the process sets them and re-executes itself with the same pid,
+//! arguments and files.
 //!
-//! Promise: with the variables set already, by us or by the operator, it does nothing; an `exec` that
-//! fails leaves a larger sentinel and no error.
+//! Does nothing if either variable is already set. A failed `exec` is not an error: the sentinel only uses
+//! more memory.
 
 use std::os::unix::process::CommandExt;
 
-/// Give freed pages back at once; ask for no huge pages, of which a few megabytes would fill ten.
+/// Purge freed pages immediately, and disable huge pages, which would inflate a heap of a few MB several
+/// times over.
 const OPTIONS: [(&str, &str); 2] = [("MIMALLOC_PURGE_DELAY", "0"), ("MIMALLOC_ALLOW_THP", "0")];
 
 pub(super) fn ensure() {

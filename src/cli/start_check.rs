@@ -1,5 +1,5 @@
-//! What no start of a sentinel gets over although its file is well formed. `vedette check` says it, and a start
-//! before it begins, so that neither calls good what the other refuses.
+//! Checks for errors that prevent a sentinel from starting although its file is well formed. Both `vedette
+//! check` and startup run them, so that the two agree.
 
 use crate::config::ConfigError;
 use crate::config::bind::Bind;
@@ -14,7 +14,7 @@ pub(super) fn complaints(config: &SentinelConfig) -> Vec<ConfigError> {
         let names = bind.into_iter().flat_map(Bind::names);
         found.extend(names.filter(|name| is_unknown(name)).map(|name| {
             let message = format!(
-                "no address is known for the name '{name}'; correct it, or give an address, as 127.0.0.1"
+                "cannot resolve the name '{name}'; correct it, or use an address such as 127.0.0.1"
             );
             ConfigError::key(key, message)
         }));
@@ -22,10 +22,11 @@ pub(super) fn complaints(config: &SentinelConfig) -> Vec<ConfigError> {
     found
 }
 
-/// Nobody has heard of this name. Where nobody can be asked, as early in a boot, another start may go better.
+/// Whether the name definitely does not resolve. A temporary resolver failure, as early in boot, does not
+/// count because a restart may succeed.
 fn is_unknown(name: &str) -> bool {
     (name, 0).to_socket_addrs().is_err_and(|error| {
-        // The resolver's errors have no kind, only words.
+        // Resolver errors have no `ErrorKind`, only a message.
         error.raw_os_error().is_none() && !error.to_string().contains("Temporary failure")
     })
 }

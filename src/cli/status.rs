@@ -1,4 +1,4 @@
-//! `vedette status`: the fleet once, for a person or (`--json`) for a machine.
+//! `vedette status`: prints the fleet's status once, as text or JSON.
 
 use super::client::Client;
 use super::width::fitted;

@@ -1,4 +1,4 @@
-//! The bytes below an operator's connection: plain, or TLS with the flags that redis-cli has.
+//! Transport for operator commands: plain TCP, or TLS with the same flags as redis-cli.
 
 use super::Failure;
 use crate::config::tls::VerifyName;
@@ -13,22 +13,23 @@ use std::path::PathBuf;
 
 #[derive(clap::Args, Clone, Debug, Default)]
 pub(super) struct TlsOptions {
-    /// Connect by TLS
+    /// Connect with TLS
     #[arg(long, global = true, env = "VEDETTE_TLS", value_parser = clap::builder::FalseyValueParser::new())]
     tls: bool,
-    /// The CA that the sentinel's certificate is signed by (PEM)
+    /// CA certificate that signed the sentinel's certificate (PEM)
     #[arg(long, global = true, env = "VEDETTE_CACERT", value_name = "FILE", requires = "tls")]
     cacert: Option<PathBuf>,
-    /// Our certificate, for a sentinel that wants one (PEM)
+    /// Client certificate, if the sentinel requires one (PEM)
     #[arg(long, global = true, env = "VEDETTE_CERT", value_name = "FILE", requires = "key")]
     cert: Option<PathBuf>,
-    /// The key of --cert (PEM)
+    /// Private key for --cert (PEM)
     #[arg(long, global = true, env = "VEDETTE_KEY", value_name = "FILE", requires = "cert")]
     key: Option<PathBuf>,
-    /// The name to expect in the sentinel's certificate, instead of the host that is dialled
+    /// Name to expect in the sentinel's certificate, instead of the host connected to
     #[arg(long, global = true, value_name = "NAME", requires = "tls")]
     sni: Option<String>,
-    /// Whether that certificate must name the sentinel: yes, optional (only if it has a subjectAltName) or no [default: yes]
+    /// Whether to verify the name in the sentinel's certificate: yes, optional (only if it has a
+    /// subjectAltName) or no [default: yes]
     #[arg(long, global = true, env = "VEDETTE_TLS_VERIFY_NAME", value_name = "MODE", value_parser = VerifyName::parse)]
     tls_verify_name: Option<VerifyName>,
 }
@@ -39,7 +40,7 @@ pub(super) enum Transport {
 }
 
 impl TlsOptions {
-    /// What is to be dialled with, if TLS is wanted.
+    /// Returns the TLS connector, or `None` without `--tls`.
     pub(super) fn connector(&self) -> Result<Option<Connector>, Failure> {
         if self.tls { self.require().map(Some) } else { Ok(None) }
     }
@@ -60,7 +61,7 @@ impl TlsOptions {
             .map_err(|error| Failure::usage(format!("TLS: {error}")))
     }
 
-    /// The connection as these options want it.
+    /// Wraps the stream in TLS if `--tls` is set.
     pub(super) fn dress(&self, stream: TcpStream, to: &Address) -> Result<Transport, Failure> {
         if !self.tls {
             return Ok(Transport::Plain(stream));
@@ -71,13 +72,13 @@ impl TlsOptions {
         let session =
             ClientConnection::new(config, name).map_err(|error| Failure::new(format!("TLS: {error}")))?;
         let mut session = StreamOwned::new(session, stream);
-        // The handshake now, so that what is wrong with it is told as such.
+        // Complete the handshake now, so that its failures are reported as TLS errors.
         session.conn.complete_io(&mut session.sock).map_err(|error| match fault_of(&error) {
             Some(fault) => failure(to, fault),
             None if error.kind() == ErrorKind::UnexpectedEof => failure(to, TlsFault::Broken),
             None if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => Failure::new(format!(
-                "no TLS session with the sentinel at {to}: it does not answer the handshake; if that port speaks plain \
-                 text, leave --tls away"
+                "no TLS session with the sentinel at {to}: it does not answer the handshake; if that is a \
+                 plaintext port, omit --tls"
             )),
             None => Failure::new(format!("no TLS session with the sentinel at {to}: {error}")),
         })?;
@@ -89,12 +90,12 @@ pub(super) fn failure(to: &Address, fault: TlsFault) -> Failure {
     let remedy = match fault {
         TlsFault::UnknownCa => "its certificate is not signed by the CA of --cacert",
         TlsFault::WrongName => {
-            "its certificate is for another name; say which with --sni NAME, or use the name it has"
+            "its certificate is for another name; specify that name with --sni NAME, or connect using it"
         }
         TlsFault::NoAltName => {
             "its certificate has no subjectAltName; add --tls-verify-name optional to accept it by its CA as redis-cli does, or give its common name with --sni NAME"
         }
-        TlsFault::WantsCertificate => "it wants a client certificate: give --cert FILE and --key FILE",
+        TlsFault::WantsCertificate => "it requires a client certificate: pass --cert FILE and --key FILE",
         TlsFault::OursRefused => "it does not accept the certificate of --cert",
         other => other.sentence(),
     };

@@ -31,14 +31,14 @@ fn on_screen(options: &SentinelOptions, client: Client) -> Result<(), Failure> {
             Err(failure) => view.trouble = Some(failure.message),
         }
         screen.draw(&view)?;
-        // By the loop, not by the signal: the terminal is given back as it was.
+        // Exit from the loop rather than in the signal handler, so that the terminal is restored.
         if screen::asked_to_quit(POLL)? || is_to_end.load(Ordering::Relaxed) {
             return Ok(());
         }
     }
 }
 
-/// Becomes true with SIGTERM, SIGINT or SIGHUP.
+/// Returns a flag that is set on SIGTERM, SIGINT or SIGHUP.
 fn ending() -> Result<Arc<AtomicBool>, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut shutdown = {
@@ -51,7 +51,7 @@ fn ending() -> Result<Arc<AtomicBool>, Failure> {
         runtime.block_on(async {
             shutdown.requested().await;
             told.store(true, Ordering::Relaxed);
-            // A second signal ends the process there and then.
+            // Keep the runtime alive so that a second signal exits immediately.
             std::future::pending::<()>().await;
         });
     });
@@ -72,7 +72,7 @@ fn as_lines(options: &SentinelOptions, client: Client) -> Result<(), Failure> {
             }
             Err(failure) if in_touch => {
                 in_touch = false;
-                eprintln!("vedette: {}; trying on", failure.message);
+                eprintln!("vedette: {}; retrying", failure.message);
             }
             Err(_) => {}
         }
@@ -82,7 +82,7 @@ fn as_lines(options: &SentinelOptions, client: Client) -> Result<(), Failure> {
     }
 }
 
-/// Waits so long, or until whoever reads the output has gone, as `| head` does.
+/// Waits up to `wait`. Returns true if the reader closed stdout, as `| head` does.
 fn nobody_reads_within(wait: Duration) -> Result<bool, Failure> {
     let stdout = std::io::stdout();
     let mut asked = [PollFd::new(&stdout, PollFlags::empty())];
@@ -94,7 +94,7 @@ fn nobody_reads_within(wait: Duration) -> Result<bool, Failure> {
     }
 }
 
-/// Asks the connection at hand, or a new one when it broke.
+/// Fetches the status, reconnecting if the previous connection failed.
 fn fetch(
     options: &SentinelOptions,
     client: &mut Option<Client>,

@@ -1,4 +1,4 @@
-//! `vedette webhooks`: how deliveries are, and what an operator can do about them.
+//! `vedette webhooks`: shows delivery status, and tests, replays or re-enables webhooks.
 
 use super::client::Client;
 use super::{Failure, SentinelOptions, print, print_json, render};
@@ -10,44 +10,44 @@ use crate::stdx::time::Wall;
 use std::time::{Duration, Instant};
 
 const POLL: Duration = Duration::from_millis(100);
-/// Most are taken before anybody wonders.
+/// Delays the progress notice, because most deliveries finish sooner.
 const TOLD_AFTER: Duration = Duration::from_secs(2);
 
 #[derive(clap::Subcommand, Clone, Debug)]
 pub(super) enum Wish {
-    /// Every webhook: what waits, what failed, what was given up
+    /// List all webhooks with their state and their pending and failed deliveries
     List {
-        /// For programs
+        /// Print as JSON
         #[arg(long)]
         json: bool,
     },
-    /// Send one test event, and wait until the receiver has taken it
+    /// Send a test event and wait until the receiver accepts it
     Test {
-        /// The webhook
+        /// Webhook name
         name: String,
-        /// Give up waiting after this long
+        /// Stop waiting after this long
         #[arg(long, default_value_t = 30, value_name = "SECONDS")]
         timeout: u64,
     },
-    /// Events that were given up and are kept, each with the reason
+    /// List the events whose delivery failed permanently, with the reasons
     Dead {
-        /// Only of this webhook
+        /// List only the events of this webhook
         name: Option<String>,
-        /// For programs: the webhooks, each with what it gave up
+        /// Print the webhooks and their failed events as JSON
         #[arg(long)]
         json: bool,
     },
-    /// Send again what was given up, under the same ids
+    /// Resend the events whose delivery failed permanently, with their original IDs
     Replay {
-        /// The webhook
+        /// Webhook name
         name: String,
-        /// From this event on, also what was delivered (as far as the fleet remembers it)
+        /// Resend all retained events from this ID on, including delivered ones
         #[arg(long, value_name = "EVENT-ID")]
         from: Option<u64>,
     },
-    /// Send again to a receiver that had answered 410 Gone (Discord: 404)
+    /// Re-enable a webhook whose receiver answered 410 Gone (Discord: 404)
     Enable {
-        /// The webhook
+        /// Webhook name
         name: String,
     },
 }
@@ -61,7 +61,7 @@ pub(super) fn run(options: &SentinelOptions, wish: &Wish) -> Result<(), Failure>
         Wish::Test { name, timeout } => test(&mut client, name, Duration::from_secs(*timeout)),
         Wish::Enable { name } => {
             client.call(&["SENTINEL", "WEBHOOKS", "ENABLE", name])?;
-            print(format!("{name}: enabled; it goes on with the oldest event that still waits\n"))
+            print(format!("{name}: enabled; delivery resumes with the oldest pending event\n"))
         }
         Wish::Replay { name, from } => {
             let before = find(&client.status()?, name)?.pending;
@@ -82,8 +82,8 @@ fn find<'a>(status: &'a Status, name: &str) -> Result<&'a WebhookStatus, Failure
         let known: Vec<&str> = status.webhooks.iter().map(|webhook| webhook.name.as_str()).collect();
         let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
         Failure::usage(format!(
-            "the sentinel knows no webhook '{name}' (it knows: {known}); one that is new in sentinel.yaml counts after a \
-             restart of the sentinels"
+            "the sentinel knows no webhook '{name}' (it knows: {known}); a webhook added to sentinel.yaml \
+             takes effect after a restart of the sentinels"
         ))
     })
 }
@@ -109,13 +109,14 @@ fn list(status: &Status) -> Result<(), Failure> {
         let at = status.peers.iter().find(|peer| peer.id == leader);
         let at = at.map_or_else(|| "HOST:PORT".to_owned(), |peer| peer.address.to_string());
         text.push_str(&format!(
-            "sentinel {leader} leads and delivers; errors only it knows: vedette webhooks list --sentinel {at}\n"
+            "sentinel {leader} is the leader and delivers webhooks; to see its errors, run: vedette \
+             webhooks list --sentinel {at}\n"
         ));
     }
     print(text)
 }
 
-/// Who delivers, if it is another sentinel than the one that was asked.
+/// The leader, which delivers webhooks, unless it is the queried sentinel.
 fn deliverer(status: &Status) -> Option<NodeId> {
     status.raft_leader.filter(|leader| *leader != status.node)
 }
@@ -124,7 +125,7 @@ fn state(status: &Status, webhook: &WebhookStatus) -> String {
     match (&webhook.disabled, &webhook.last_error, deliverer(status)) {
         (Some(why), _, _) => format!("disabled: {why}"),
         (None, Some(error), _) => format!("failing: {error}"),
-        (None, None, Some(leader)) if webhook.pending > 0 => format!("sentinel {leader} knows"),
+        (None, None, Some(leader)) if webhook.pending > 0 => format!("ask sentinel {leader}"),
         (None, None, _) => "ok".to_owned(),
     }
 }
@@ -145,10 +146,11 @@ fn dead(status: &Status, name: Option<&str>, json: bool) -> Result<(), Failure> 
             text.push_str(&format!("{} {id} {at} {kind} {group}: {why}\n", webhook.name));
         }
     }
-    print(if text.is_empty() { "nothing was given up\n".to_owned() } else { text })
+    print(if text.is_empty() { "no failed deliveries\n".to_owned() } else { text })
 }
 
-/// The test is an event like any other, so it also shows that the log, the owner and the order work.
+/// The test event takes the normal path, so it also exercises the Raft log, the delivering sentinel and
+/// ordering.
 fn test(client: &mut Client, name: &str, timeout: Duration) -> Result<(), Failure> {
     let before = client.status()?;
     find(&before, name)?;
@@ -163,7 +165,7 @@ fn test(client: &mut Client, name: &str, timeout: Duration) -> Result<(), Failur
             let (state, left) =
                 (state(&status, webhook), timeout.saturating_sub(started.elapsed()).as_secs());
             eprintln!(
-                "{name}: not taken yet ({state}); waiting {left} s more, Ctrl-C ends only this command"
+                "{name}: not delivered yet ({state}); waiting {left} s more, Ctrl-C ends only this command"
             );
         }
         let ours = |id: u64| id > known;
@@ -173,7 +175,7 @@ fn test(client: &mut Client, name: &str, timeout: Duration) -> Result<(), Failur
             .filter(|event| event.kind == EventKind::WebhookTest && event.payload == name && ours(event.id));
         if let Some(test) = tests.min_by_key(|event| event.id) {
             if let Some(letter) = webhook.dead.iter().find(|letter| letter.id == test.id) {
-                return Err(Failure::new(format!("{name}: the test event was given up: {}", letter.why)));
+                return Err(Failure::new(format!("{name}: delivery of the test event failed permanently: {}", letter.why)));
             }
             if webhook.delivered_up_to >= test.id {
                 return print(format!("{name}: delivered (event {})\n", test.id));
@@ -204,7 +206,7 @@ mod tests {
         status.raft_leader = Some(status.node + 1);
         assert_eq!(state(&status, &webhook), "ok", "nothing waits");
         webhook.pending = 2;
-        assert_eq!(state(&status, &webhook), format!("sentinel {} knows", status.node + 1));
+        assert_eq!(state(&status, &webhook), format!("ask sentinel {}", status.node + 1));
         webhook.last_error = Some("the receiver answered 500".into());
         assert!(state(&status, &webhook).starts_with("failing"));
     }

@@ -1,11 +1,11 @@
-//! Text for people on a terminal: a line that is longer than the terminal is wide goes on in the next one, between words and
-//! a little further in. Elsewhere lines stay whole, for whoever searches them.
+//! Wraps long lines at word boundaries to the terminal's width and indents the continuations. Output that
+//! does not go to a terminal is left unwrapped, so that it can be searched.
 
 use std::io::IsTerminal;
 
-/// Where a line goes on, behind where it began.
+/// Extra indent of continuation lines.
 const FURTHER: usize = 4;
-/// Nobody reads less.
+/// Narrower output would be unreadable.
 const COLUMNS_MIN: usize = 40;
 
 pub(super) fn fitted(text: String) -> String {

@@ -1,4 +1,4 @@
-//! Scorecards as one HTML file that needs nothing from elsewhere: opened from a disk, mailed, printed.
+//! Renders scorecards as one self-contained HTML file.
 
 use super::figure;
 use super::junit::escape;
@@ -100,7 +100,7 @@ fn section(html: &mut String, card: &Scorecard) {
     if !card.events.is_empty() {
         let _ = write!(
             html,
-            "<details><summary>{} agreed events</summary><table class=\"events\">",
+            "<details><summary>{} committed events</summary><table class=\"events\">",
             card.events.len()
         );
         for (at, kind, payload) in &card.events {
@@ -136,7 +136,7 @@ fn figures(html: &mut String, card: &Scorecard) {
             "promised writes lost",
             format!("of {} promised by WAIT", card.writes.promised),
         ),
-        ("", step(card, "published"), "to the new master's name", "+switch-master".to_owned()),
+        ("", step(card, "to publish the new master"), "to the new master's name", "+switch-master".to_owned()),
         ("", step(card, "in-sync"), "to all replicas in sync", format!("{} replicas", card.replicas)),
     ];
     html.push_str("<dl class=\"figures\">");
@@ -152,7 +152,7 @@ fn figures(html: &mut String, card: &Scorecard) {
 }
 
 fn checks(html: &mut String, card: &Scorecard) {
-    html.push_str("<div><h3>What had to hold</h3><ul class=\"checks\">");
+    html.push_str("<div><h3>Checks</h3><ul class=\"checks\">");
     for check in &card.checks {
         let (class, mark, word) = if check.passed { ("ok", "✓", "held") } else { ("no", "✗", "broken") };
         let _ = write!(
@@ -163,7 +163,7 @@ fn checks(html: &mut String, card: &Scorecard) {
         );
     }
     if card.checks.is_empty() {
-        html.push_str("<li>Nothing was judged: the drill was not run to its end.</li>");
+        html.push_str("<li>No checks were evaluated: the drill did not finish.</li>");
     }
     html.push_str("</ul></div>");
 }
@@ -172,7 +172,7 @@ fn facts(html: &mut String, card: &Scorecard) {
     let address = |address: &Option<crate::model::Address>| {
         address.as_ref().map_or("–".to_owned(), |address| address.to_string())
     };
-    let fleet = if card.live { "live" } else { "made for the drill, thrown away" };
+    let fleet = if card.live { "live" } else { "temporary, created for the drill" };
     let mut rows = vec![
         ("fleet", fleet.to_owned()),
         ("group", card.group.clone()),

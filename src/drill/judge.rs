@@ -1,4 +1,4 @@
-//! From a record to a scorecard: the gap that clients saw, the steps behind it, and what had to hold.
+//! Evaluates a drill record into a scorecard: the write gap, the failover steps and the checks.
 
 use super::figure;
 use super::record::{Attempt, Record};
@@ -58,14 +58,14 @@ pub fn judge(record: &Record) -> Scorecard {
     }
 }
 
-/// Whom the sentinels name in the end, if they are of one mind.
+/// The final master, if all sentinels report the same one.
 fn master(record: &Record) -> Option<&Address> {
     let first = record.named.first()?.1.as_ref()?;
     record.named.iter().all(|(_, named)| named.as_ref() == Some(first)).then_some(first)
 }
 
-/// The longest time without an acknowledged write that ended after the fault, and when somebody else
-/// than the old master first acknowledged one.
+/// The longest interval without an acknowledged write that ended after the fault, and the time of the first
+/// write acknowledged by a server other than the old master.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Gap {
     any: Option<u64>,
@@ -91,8 +91,8 @@ impl Gap {
     }
 }
 
-/// Of the times between neighbours that end after `fault`: the longest, and when it ended. `None` when
-/// nothing came after the fault.
+/// Length and end of the longest interval between consecutive times that ends after `fault`. `None` if there
+/// is no time after the fault.
 fn longest(moments: impl Iterator<Item = u64>, fault: u64) -> Option<(u64, u64)> {
     let mut moments: Vec<u64> = moments.collect();
     moments.sort_unstable();
@@ -114,7 +114,7 @@ fn steps(record: &Record, gap: &Gap) -> Vec<Step> {
             .iter()
             .filter(|event| event.kind == kind)
             .filter(|event| !about_master || event.instance.as_ref() == Some(&record.old_master))
-            // Stamped in whole milliseconds: one in the fault's own may read as before it.
+            // Timestamps are whole milliseconds, so an event just after the fault may appear to precede it.
             .map(|event| event.at_ms as i64 - fault_ms)
             .find(|at| *at >= -2)
             .map(|at| at.max(0) * 1000)
@@ -134,7 +134,7 @@ fn steps(record: &Record, gap: &Gap) -> Vec<Step> {
     named.into_iter().filter_map(|(name, at)| at.map(|at_us| Step { name: name.to_owned(), at_us })).collect()
 }
 
-/// The figures, and which promised numbers are not on the master.
+/// Returns the write counts and the promised writes that are missing on the master.
 fn count(record: &Record) -> (WriteCounts, Vec<u64>) {
     let on_master = master(record)
         .and_then(|master| record.servers.iter().position(|server| server == master))
@@ -172,7 +172,7 @@ fn checks(record: &Record, gap: &Gap, writes: &WriteCounts, lost: &[u64]) -> Vec
     check(
         "enough-writes",
         before >= PROMISED_MIN,
-        format!("{before} writes were promised before the fault; {PROMISED_MIN} are needed to mean anything"),
+        format!("{before} writes were promised before the fault; a valid drill needs {PROMISED_MIN}"),
     );
     let readable = master(record).is_some_and(|master| {
         let index = record.servers.iter().position(|server| server == master);
@@ -182,10 +182,10 @@ fn checks(record: &Record, gap: &Gap, writes: &WriteCounts, lost: &[u64]) -> Vec
         "no-loss",
         readable && lost.is_empty(),
         match (readable, lost) {
-            (false, _) => "the master could not be read, so nothing is proven".to_owned(),
+            (false, _) => "the master could not be read, so data loss cannot be ruled out".to_owned(),
             (true, []) => format!("all {} promised writes are on the master", writes.promised),
             (true, lost) => format!(
-                "{} of {} promised writes are gone (numbers {})",
+                "{} of {} promised writes are lost (numbers {})",
                 lost.len(),
                 writes.promised,
                 few(lost.iter())
@@ -206,13 +206,13 @@ fn checks(record: &Record, gap: &Gap, writes: &WriteCounts, lost: &[u64]) -> Vec
         "sentinels-agree",
         named.is_some(),
         match named {
-            Some(address) => format!("all {} sentinels name {address}", record.named.len()),
+            Some(address) => format!("all {} sentinels report {address}", record.named.len()),
             None => format!(
-                "the sentinels name {}",
+                "the sentinels report {}",
                 few(record.named.iter().map(|(sentinel, named)| {
                     format!(
                         "{} (by {sentinel})",
-                        named.as_ref().map_or("nobody".to_owned(), Address::to_string)
+                        named.as_ref().map_or("no master".to_owned(), Address::to_string)
                     )
                 }))
             ),
@@ -235,8 +235,8 @@ fn checks(record: &Record, gap: &Gap, writes: &WriteCounts, lost: &[u64]) -> Vec
             "nobody-wiped",
             short.is_empty(),
             match short.as_slice() {
-                [] => format!("every server still holds the {} keys of before", record.baseline),
-                short => format!("of the {} keys of before, {}", record.baseline, few(short.iter())),
+                [] => format!("every server still holds the {} baseline keys", record.baseline),
+                short => format!("of the {} baseline keys, {}", record.baseline, few(short.iter())),
             },
         );
     }
@@ -259,8 +259,8 @@ fn checks(record: &Record, gap: &Gap, writes: &WriteCounts, lost: &[u64]) -> Vec
             (Some(at), Some(fault)) => {
                 format!("all replicas were in sync {} after the fault", figure(at.saturating_sub(fault)))
             }
-            _ if record.doubts.is_empty() => "the fleet was not whole again in time".to_owned(),
-            _ => format!("the fleet was not whole again in time: {}", record.doubts.join("; ")),
+            _ if record.doubts.is_empty() => "the fleet did not recover in time".to_owned(),
+            _ => format!("the fleet did not recover in time: {}", record.doubts.join("; ")),
         },
     );
     if let Some(returned) = &record.returned {
@@ -272,7 +272,7 @@ fn checks(record: &Record, gap: &Gap, writes: &WriteCounts, lost: &[u64]) -> Vec
     }
     if let Some(slo) = record.slo_gap_ms {
         let met = gap.any.is_some_and(|us| us <= slo * 1000);
-        let measured = gap.any.map_or("without end".to_owned(), figure);
+        let measured = gap.any.map_or("unbounded".to_owned(), figure);
         check("slo-gap", met, format!("the gap was {measured}; the objective is {}", figure(slo * 1000)));
     }
     checks
@@ -283,9 +283,9 @@ fn one_master(record: &Record, named: Option<&Address>, check: &mut impl FnMut(&
         record.holdings.iter().filter(|h| h.is_master).map(|h| server(record, h.server)).collect();
     let only = masters.len() == 1 && masters.first().copied() == named;
     let detail = match masters.as_slice() {
-        [] => "no server says that it is a master".to_owned(),
-        [one] if only => format!("{one} is the only one that says so"),
-        some => format!("masters by their own word: {}", few(some.iter())),
+        [] => "no server reports the master role".to_owned(),
+        [one] if only => format!("only {one} reports the master role"),
+        some => format!("servers that report the master role: {}", few(some.iter())),
     };
     check("one-master", only, detail);
 }
@@ -293,18 +293,18 @@ fn one_master(record: &Record, named: Option<&Address>, check: &mut impl FnMut(&
 fn moved(record: &Record, check: &mut impl FnMut(&str, bool, String)) {
     let switches = record.events.iter().filter(|event| event.kind == EventKind::SwitchMaster).count();
     let (name, right, detail) = if record.scenario.row().switches {
-        ("master-moved", switches > 0, format!("{switches} switch of master was agreed"))
+        ("master-moved", switches > 0, format!("master switches committed: {switches}"))
     } else {
         let detail = match switches {
-            0 => "nobody was promoted, as it should be".to_owned(),
-            n => format!("{n} needless switch of master was agreed"),
+            0 => "no replica was promoted, as expected".to_owned(),
+            n => format!("unnecessary master switches committed: {n}"),
         };
         ("master-stayed", switches == 0, detail)
     };
     check(name, right, detail);
 }
 
-/// After it came to rest every server must hold what the master holds.
+/// After recovery, every server must hold the same data as the master.
 fn same_data(record: &Record, check: &mut impl FnMut(&str, bool, String)) {
     let master = master(record).and_then(|m| record.servers.iter().position(|server| server == m));
     let held =
@@ -338,7 +338,7 @@ fn server(record: &Record, index: usize) -> &Address {
     record.servers.get(index).unwrap_or(&record.old_master)
 }
 
-/// The first of many, for a sentence.
+/// Lists the first 5 items and counts the rest.
 fn few(items: impl ExactSizeIterator<Item = impl ToString>) -> String {
     let count = items.len();
     let mut text = items.take(5).map(|item| item.to_string()).collect::<Vec<_>>().join(", ");
@@ -350,7 +350,7 @@ fn few(items: impl ExactSizeIterator<Item = impl ToString>) -> String {
 
 fn verdict(record: &Record, gap: &Gap, writes: &WriteCounts, checks: &[Check]) -> (Verdict, String) {
     if let Some(trouble) = &record.trouble {
-        return (Verdict::Aborted, format!("not run to its end: {trouble}"));
+        return (Verdict::Aborted, format!("did not finish: {trouble}"));
     }
     let broken: Vec<&Check> =
         checks.iter().filter(|check| !check.passed && check.name != "slo-gap").collect();
@@ -366,7 +366,8 @@ fn verdict(record: &Record, gap: &Gap, writes: &WriteCounts, checks: &[Check]) -
     }
 }
 
-/// The time that matters, cut in equal slots: around the gap, or all of it when nobody was replaced.
+/// Buckets the writes into equal time slots: around the gap, or over the whole drill if the master did not
+/// change.
 fn lane(record: &Record, gap: &Gap, steps: &[Step]) -> Lane {
     let Some(fault) = record.fault_us else { return Lane::default() };
     let relative = |us: u64| us as i64 - fault as i64;

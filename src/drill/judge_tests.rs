@@ -1,4 +1,4 @@
-//! Records with a known story, and the scorecards they must give.
+//! Synthetic drill records and their expected scorecards.
 
 use super::*;
 use crate::drill::record::Holding;
@@ -25,7 +25,7 @@ fn event(id: u64, after_fault_ms: u64, kind: EventKind, about: u16) -> Event {
     }
 }
 
-/// A write every 10 ms; between 1.0 s and 1.4 s nobody answers; then the successor does.
+/// One write every 10 ms, with an outage from 1.0 s to 1.4 s, after which the new master replies.
 pub(in crate::drill) fn killed() -> Record {
     let mut attempts = Vec::new();
     for number in 1..=200u64 {

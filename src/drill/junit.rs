@@ -64,7 +64,7 @@ fn stamp(unix_ms: u64) -> String {
     text.chars().take(19).collect()
 }
 
-/// What XML cannot carry at all is left out.
+/// Escapes text for XML and drops control characters, which XML cannot represent.
 pub(super) fn escape(text: &str) -> String {
     let text: String = text.chars().filter(|c| !c.is_control()).collect();
     let mut out = String::with_capacity(text.len());

@@ -1,14 +1,7 @@
-//! Failover drills, judged: what happened and what clients were told goes in, a scorecard comes out.
+//! Evaluates failover drills and renders their scorecards.
 //!
-//! Promises: the same record gives the same scorecard; a drill that saw too little, or whose canary
-//! lost a write that WAIT had promised, never passes. Has never heard of a socket, a clock, or of how
-//! the fault was brought about.
-//!
-//! | file | one line |
-//! |---|---|
-//! | `record` | what a drill's shell collects |
-//! | `judge` | record to scorecard: gap, steps, checks, verdict |
-//! | `text`, `junit`, `html`, `timeline` | a scorecard for a terminal, for CI, for people |
+//! Evaluation is deterministic and performs no I/O. A drill never passes if it saw too few writes or lost a
+//! write that WAIT had confirmed.
 
 pub mod html;
 pub mod judge;
@@ -20,15 +13,15 @@ mod timeline;
 pub use judge::judge;
 pub use record::{Attempt, Holding, Record};
 
-/// What a command that ran these drills exits with: 0 all passed, 1 a promise or an objective was
-/// missed, 2 one could not be run.
+/// Exit status for these drills: 0 if all passed, 1 if a check or an objective failed, 2 if one could not be
+/// run.
 pub fn exit_status(cards: &[crate::model::drill::Scorecard]) -> u8 {
     use crate::model::drill::Verdict;
     let any = |verdict: Verdict| cards.iter().any(|card| card.verdict == verdict);
     if any(Verdict::Failed) || any(Verdict::SloMissed) { 1 } else { u8::from(any(Verdict::Aborted)) * 2 }
 }
 
-/// `412 ms`, `1.87 s`: three figures are what a reader keeps.
+/// Formats a duration with about 3 significant digits: `412 ms`, `1.87 s`.
 pub fn figure(us: u64) -> String {
     match us {
         0..=999 => format!("{us} µs"),

@@ -1,4 +1,4 @@
-//! What a drill's shell collects, in microseconds since the record began.
+//! Data collected during a drill. Times are microseconds since the start of the record.
 
 use crate::model::Address;
 use crate::model::drill::Scenario;
@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 /// One write of the canary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attempt {
-    /// Unique in the drill; it is what was written. 0: nobody was there to be sent anything.
+    /// The written value, unique within the drill. 0 if no server was available.
     pub number: u64,
     pub sent_us: u64,
-    /// When success was heard.
+    /// When the success reply arrived.
     pub acknowledged_us: Option<u64>,
     /// The place in `Record::servers` of the server that was asked.
     pub server: usize,
@@ -21,7 +21,7 @@ pub struct Attempt {
     pub error: Option<String>,
 }
 
-/// What one data server holds when all is over.
+/// The contents of one data server after the drill.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Holding {
     pub server: usize,
@@ -33,7 +33,7 @@ pub struct Holding {
     pub is_master: bool,
 }
 
-/// Everything there is to judge.
+/// The input of a drill's evaluation.
 #[derive(Clone, Debug)]
 pub struct Record {
     pub id: u64,
@@ -55,21 +55,21 @@ pub struct Record {
     pub servers: Vec<Address>,
     pub old_master: Address,
     pub attempts: Vec<Attempt>,
-    /// Agreed events of the group since the record began; stamped by the leader's wall clock.
+    /// The group's committed events since the record began, with the leader's wall-clock timestamps.
     pub events: Vec<Event>,
-    /// When the fleet was whole again.
+    /// When the fleet had fully recovered.
     pub in_sync_us: Option<u64>,
-    /// Why it is not, when it is not.
+    /// Reasons why the fleet has not recovered.
     pub doubts: Vec<String>,
-    /// Whom each sentinel names in the end.
+    /// The master that each sentinel reports at the end.
     pub named: Vec<(Address, Option<Address>)>,
     pub holdings: Vec<Holding>,
     /// Members written before the drill.
     pub baseline: u64,
-    /// Writes that the old master acknowledged after its successor was published, to a client that
-    /// kept talking to it; `None` when nobody did.
+    /// Writes that the old master acknowledged after its successor was published. `None` if no client kept
+    /// writing to it.
     pub late_acknowledged: Option<u64>,
-    /// Whether the old master got its place back, when that was wanted.
+    /// Result of switching back to the old master, if requested.
     pub returned: Option<Result<(), String>>,
     /// Why the drill could not be run to its end.
     pub trouble: Option<String>,

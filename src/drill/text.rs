@@ -19,7 +19,7 @@ pub fn card(card: &Scorecard) -> String {
         card.down_after_ms
     );
     let objective = card.slo_gap_ms.map_or(String::new(), |ms| format!(" (objective {})", figure(ms * 1000)));
-    let gap = card.gap_us.map_or("without end".to_owned(), figure);
+    let gap = card.gap_us.map_or("unbounded".to_owned(), figure);
     let writes = &card.writes;
     text.push_str(&format!("\n  gap       {gap}{objective}\n"));
     text.push_str(&format!(

@@ -1,5 +1,4 @@
-//! A drill drawn as SVG: what the canary met, and under it one row per step of the failover, all on
-//! one scale, with the objective as a line through it.
+//! Draws a drill as SVG on one time scale: the canary's writes, one row per failover step, and the objective.
 
 use super::figure;
 use super::junit::escape;
@@ -14,7 +13,7 @@ const LANE: f64 = 56.0;
 const ROW: f64 = 25.0;
 const BAR: f64 = 13.0;
 
-/// What a row is called, the step it ends with, and what colours it.
+/// Each row's label, final step and CSS class.
 const ROWS: &[(&str, &str, &str)] = &[
     ("noticed", "suspected", "detect"),
     ("agreed", "agreed", "detect"),

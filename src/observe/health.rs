@@ -1,22 +1,21 @@
-//! Answers for probes and load balancers: a status code, a small JSON body, one sentence.
+//! Health responses for probes and load balancers: a status code and a small JSON body.
 //!
-//! A load balancer asks a *sentinel* about a *data node*, as with Patroni's REST API: it routes to
-//! the node whose question is answered with 200. `/master/NAME` without an address is discovery:
-//! which node is the master.
+//! As with Patroni's REST API, a load balancer asks a *sentinel* about a *data node* and routes to nodes that
+//! get 200. `/master/NAME` without an address returns the current master.
 //!
-//! | question | 200 | otherwise |
+//! | request | 200 | otherwise |
 //! |---|---|---|
-//! | `/healthz` | the process answers | |
-//! | `/readyz` | in touch with the majority, and a leader is known | 503 |
-//! | `/master/G` | the master of G is known and this is fresh | 503 |
-//! | `/master/G?address=H:P` | and it is H:P, says so itself, and is neither held to be down nor without anybody who vouches for it | 503 |
-//! | `/replica/G?address=H:P&lag=BYTES` | H:P is a replica of G, up, streaming, at most so far behind | 503 |
+//! | `/healthz` | the process responds | |
+//! | `/readyz` | has quorum contact and knows the leader | 503 |
+//! | `/master/G` | the master of G is known and the status is fresh | 503 |
+//! | `/master/G?address=H:P` | also, it is H:P, reports that role, is not down and has not lost its lease | 503 |
+//! | `/replica/G?address=H:P&lag=BYTES` | H:P is a streaming replica of G within the lag | 503 |
 //! | `/replica/G` | at least one such replica; all are listed | 503 |
 //!
-//! An unknown group is 404, a question that cannot be read 400. What is not fresh is 503 in `safe`
-//! mode; in `available` mode it is answered from the last agreement and marked `"fresh": false`.
-//! `"certain": false` tells "this sentinel does not know" from "the node is unfit": a load balancer should
-//! close connections only for the second.
+//! An unknown group gives 404 and a malformed request 400. A stale status gives 503 in `safe` mode;
+//! `available` mode answers from the last committed state with `"fresh": false`. `"certain": false`
+//! distinguishes "this sentinel does not know" from "the node is unhealthy": a load balancer should close
+//! connections only for the latter.
 
 use crate::model::Address;
 use crate::model::status::{GroupStatus, InstanceStatus, Status};
@@ -42,7 +41,7 @@ impl Answer {
     }
 }
 
-/// A question about one group, as text from outside.
+/// The unparsed parameters of a health request for one group.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Question<'a> {
     pub group: &'a str,
@@ -57,11 +56,11 @@ pub fn alive(status: &Status) -> Answer {
 
 pub fn ready(status: &Status) -> Answer {
     let (code, text) = match (status.fresh, status.raft_leader) {
-        (true, Some(leader)) => (200, format!("In touch with the majority; sentinel {leader} leads.")),
+        (true, Some(leader)) => (200, format!("This sentinel has quorum contact; sentinel {leader} is the leader.")),
         (false, _) if status.removed => {
             (503, "This sentinel was removed from the fleet; stop it.".to_owned())
         }
-        (false, _) => (503, format!("Out of touch with the majority of the sentinels. {RECOVER}")),
+        (false, _) => (503, format!("No contact with a majority of the sentinels. {RECOVER}")),
         (true, None) => (503, "No leader is known.".to_owned()),
     };
     Answer::new(code, text).with("fresh", status.fresh).with("leader", status.raft_leader)
@@ -81,7 +80,7 @@ pub fn master(status: &Status, question: &Question<'_>) -> Answer {
             Answer::new(503, format!("{asked} is not the master of '{name}'; the master is {master}."))
         }
         (Some(_), Some(why)) => {
-            Answer::new(503, format!("{master} is to be the master of '{name}', but {why}."))
+            Answer::new(503, format!("{master} is the designated master of '{name}', but {why}."))
         }
         (Some(_), None) => Answer::new(200, format!("{master} is the master of '{name}'.")),
     };
@@ -98,7 +97,7 @@ pub fn replica(status: &Status, question: &Question<'_>) -> Answer {
     };
     let lag_max = match question.lag.map(parse_bytes) {
         Some(None) => {
-            return Answer::new(400, "'lag' is a number of bytes, as 1048576, 512k or 1mb.");
+            return Answer::new(400, "'lag' must be a number of bytes, such as 1048576, 512k or 1mb.");
         }
         Some(lag) => lag,
         None => None,
@@ -111,7 +110,7 @@ pub fn replica(status: &Status, question: &Question<'_>) -> Answer {
             }
             None => Answer::new(503, format!("{asked} is not a replica of '{name}'.")),
             Some(replica) => match unfit(replica, lag_max) {
-                None => Answer::new(200, format!("{asked} is a replica of '{name}' and in order.")),
+                None => Answer::new(200, format!("{asked} is a healthy replica of '{name}'.")),
                 Some(why) => Answer::new(503, format!("{asked} is a replica of '{name}', but {why}.")),
             }
             .with("lag_bytes", replica.lag_bytes),
@@ -120,7 +119,7 @@ pub fn replica(status: &Status, question: &Question<'_>) -> Answer {
             let fit = group.replicas.iter().filter(|replica| unfit(replica, lag_max).is_none());
             let fit: Vec<String> = fit.map(|replica| replica.address.to_string()).collect();
             let text =
-                format!("{} of {} replicas of '{name}' are in order.", fit.len(), group.replicas.len());
+                format!("{} of {} replicas of '{name}' are healthy.", fit.len(), group.replicas.len());
             Answer::new(if fit.is_empty() { 503 } else { 200 }, text).with("addresses", fit)
         }
     };
@@ -166,7 +165,7 @@ pub(crate) fn with_host_names(
     answer
 }
 
-/// The group and the address, or the answer that ends it.
+/// Returns the group and the address, or an error response.
 fn read<'a>(
     status: &'a Status,
     question: &Question<'_>,
@@ -178,16 +177,16 @@ fn read<'a>(
     };
     let Some(group) = status.groups.iter().find(|group| group.name == question.group) else {
         let text = if status.fresh {
-            "No group of this name is watched.".to_owned()
+            "No group of this name is monitored.".to_owned()
         } else {
             format!(
-                "No group of this name is known, and this sentinel is out of touch with the majority. {RECOVER}"
+                "No group of this name is known, and this sentinel has no contact with the majority. {RECOVER}"
             )
         };
         return Err(Answer::new(if status.fresh { 404 } else { 503 }, text).with("certain", status.fresh));
     };
     if !status.fresh && group.mode != "available" {
-        let text = format!("Out of touch with the majority of the sentinels; ask another one. {RECOVER}");
+        let text = format!("No contact with a majority of the sentinels; use another sentinel. {RECOVER}");
         return Err(stamp(Answer::new(503, text), status, group));
     }
     Ok((group, asked))
@@ -204,15 +203,15 @@ fn unfit(replica: &InstanceStatus, lag_max: Option<u64>) -> Option<&'static str>
         return Some("this sentinel cannot reach it");
     }
     if replica.role != "slave" {
-        return Some("it does not report to be one");
+        return Some("it does not report the replica role");
     }
     if replica.link_up != Some(true) {
         return Some("its link to the master is not up");
     }
     match (lag_max, replica.lag_bytes) {
         (None, _) => None,
-        (Some(_), None) => Some("how far it is behind is not known"),
-        (Some(most), Some(lag)) if lag > most => Some("it is further behind than allowed"),
+        (Some(_), None) => Some("its lag is unknown"),
+        (Some(most), Some(lag)) if lag > most => Some("its lag exceeds the limit"),
         _ => None,
     }
 }

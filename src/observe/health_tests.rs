@@ -1,4 +1,4 @@
-//! What a load balancer hears, as tables.
+//! Table tests of the health responses.
 
 use super::*;
 use crate::model::status::PUBLISHED;
@@ -18,8 +18,8 @@ fn ask(status: &Status, path: &str) -> u16 {
     code(&if kind == "master" { master(status, &question) } else { replica(status, &question) })
 }
 
-/// One row per question: in a fleet that is well, out of touch in safe mode, and with the master
-/// held to be down while both replicas have lost it.
+/// Each row gives the status code when healthy, without quorum contact in safe mode, and with the master down
+/// and both replica links broken.
 #[test]
 fn what_load_balancers_hear() {
     let well = sample::well();
@@ -50,14 +50,15 @@ fn what_load_balancers_hear() {
     }
 }
 
-/// A load balancer sent clients to a restarted master that waited for its role and answered READONLY.
+/// A restarted master that is waiting for its role replies READONLY, so it must not get clients.
 #[test]
 fn a_master_that_refuses_writes_gets_no_clients() {
     let at_master = |status: &Status| ask(status, "/master/mymaster?address=10.0.0.1:6379");
     for (broken, code) in [
         ((|group: &mut GroupStatus| group.master.role = "slave".into()) as fn(&mut GroupStatus), 503),
         (|group| group.lease_lost = true, 503),
-        // This sentinel has only begun to look, or last looked before the master was published; what was agreed counts.
+        // This sentinel has no observation yet, or one from before the promotion, so the committed state
+        // decides.
         (|group| group.master.role = "unknown".into(), 200),
         (
             |group| {

@@ -1,6 +1,5 @@
-//! A status snapshot shown to people and machines: metrics, JSON, status page, health answers. Pure
-//! text out of plain data; served by `net::http`. Has never heard of a socket, of the sentinel that
-//! made the snapshot, or of the time.
+//! Renders a status snapshot as metrics, JSON, the status page and health responses. Performs no I/O and
+//! reads no clock.
 
 pub mod health;
 pub mod json;
@@ -10,11 +9,11 @@ pub mod view;
 
 use crate::model::status::Status;
 
-/// A snapshot older than this was made by a sentinel whose loop stands still: what it says may have
-/// been overtaken, so it is shown as not fresh. Its maker sends one at least every second.
+/// A snapshot older than this is shown as stale. The sentinel publishes one at least every second, so an
+/// older one means that its event loop is blocked.
 pub const STALE_AFTER_MS: u64 = 3_000;
 
-/// What may be said of a snapshot of this age: a copy that is not fresh, or nothing to change.
+/// Returns a copy marked as not fresh if the snapshot is too old, otherwise `None`.
 pub fn aged(status: &Status, age_ms: u64) -> Option<Status> {
     (status.fresh && age_ms > STALE_AFTER_MS).then(|| Status { fresh: false, ..status.clone() })
 }

@@ -34,7 +34,7 @@ impl EventCounts {
     }
 }
 
-/// `process`: what the shell knows of the process itself.
+/// `process` holds the process-level metrics collected by the caller.
 pub fn text(
     status: &Status,
     events: &EventCounts,
@@ -107,10 +107,10 @@ fn sentinel(m: &Metrics, status: &Status) -> Result<(), prometheus::Error> {
         ["version"],
         [([status.version.clone()], 1.0)],
     )?;
-    m.gauge("vedette_uptime_seconds", "Since this sentinel started.", [], one(seconds(status.uptime_ms)))?;
+    m.gauge("vedette_uptime_seconds", "Time since this sentinel started.", [], one(seconds(status.uptime_ms)))?;
     m.gauge(
         "vedette_fresh",
-        "1 while this sentinel is in touch with the majority of the sentinels.",
+        "1 while this sentinel has contact with a majority of the sentinels.",
         [],
         one(flag(status.fresh)),
     )?;
@@ -125,7 +125,7 @@ fn sentinel(m: &Metrics, status: &Status) -> Result<(), prometheus::Error> {
     m.gauge("vedette_raft_applied_index", "Newest log entry applied.", [], one(status.raft_applied as f64))?;
     m.gauge(
         "vedette_raft_leader_known",
-        "1 while this sentinel knows who leads.",
+        "1 while this sentinel knows the Raft leader.",
         [],
         one(flag(status.raft_leader.is_some())),
     )?;
@@ -137,7 +137,7 @@ fn sentinel(m: &Metrics, status: &Status) -> Result<(), prometheus::Error> {
     )?;
     let heard =
         status.peers.iter().filter_map(|peer| Some(([peer.id.to_string()], seconds(peer.last_heard_ms?))));
-    m.gauge("vedette_peer_silence_seconds", "Since this other sentinel was last heard.", ["peer"], heard)
+    m.gauge("vedette_peer_silence_seconds", "Time since the last message from this peer.", ["peer"], heard)
 }
 
 /// Maintenance and guards.
@@ -153,7 +153,7 @@ fn policy(m: &Metrics, status: &Status) -> Result<(), prometheus::Error> {
     )?;
     m.gauge(
         "vedette_group_held",
-        "1 for what holds back something that is due in the group.",
+        "1 for the guard that is blocking a pending action in the group.",
         ["group", "guard"],
         status
             .groups
@@ -162,7 +162,7 @@ fn policy(m: &Metrics, status: &Status) -> Result<(), prometheus::Error> {
     )?;
     m.gauge(
         "vedette_group_flapping",
-        "1 while automatic failovers are down to one per window.",
+        "1 while automatic failovers are limited to one per window.",
         ["group"],
         each(&|g| flag(g.policy.flapping)),
     )?;
@@ -216,25 +216,25 @@ fn groups(m: &Metrics, status: &Status) -> Result<(), prometheus::Error> {
     )?;
     m.gauge(
         "vedette_group_sync_quorum",
-        "Replicas that must acknowledge before the promise of WAIT holds.",
+        "Replicas that must acknowledge a write for the WAIT guarantee to apply.",
         label,
         each(&|g| g.sync_quorum as f64),
     )?;
     m.gauge(
         "vedette_group_master_odown",
-        "1 while a quorum holds the master to be down.",
+        "1 while a quorum considers the master down.",
         label,
         each(&|g| flag(g.master.odown)),
     )?;
     m.gauge(
         "vedette_group_master_serves",
-        "1 while the master that was agreed has its role: not held to be down, and vouched for.",
+        "1 while the committed master has the master role, is not down and has not lost its lease.",
         label,
         each(&|g| flag(g.why_not_served().is_none())),
     )?;
     m.gauge(
         "vedette_failover_in_progress",
-        "1 while a failover is open.",
+        "1 while a failover is in progress.",
         label,
         each(&|g| flag(g.failover.is_some())),
     )?;
@@ -242,7 +242,7 @@ fn groups(m: &Metrics, status: &Status) -> Result<(), prometheus::Error> {
     let switched = status.groups.iter().filter_map(|g| Some(([g.name.clone()], seconds(g.last_switch_ms?))));
     m.gauge(
         "vedette_last_switch_timestamp_seconds",
-        "When clients were last sent to another master, since the Unix epoch.",
+        "Unix time of the last master switch.",
         label,
         switched,
     )
@@ -263,13 +263,13 @@ fn instances(m: &Metrics, status: &Status) -> Result<(), prometheus::Error> {
     let labels = ["group", "address", "role"];
     m.gauge(
         "vedette_instance_up",
-        "1 while this sentinel reaches it and does not hold it to be down.",
+        "1 while this sentinel can reach the instance and does not consider it down.",
         labels,
         each(&|i| Some(flag(i.reachable && !i.sdown))),
     )?;
     m.gauge(
         "vedette_instance_silence_seconds",
-        "Since its last valid reply.",
+        "Time since the instance's last valid reply.",
         labels,
         each(&|i| i.last_reply_ms.map(seconds)),
     )?;
@@ -299,13 +299,13 @@ fn instances(m: &Metrics, status: &Status) -> Result<(), prometheus::Error> {
     )?;
     m.gauge(
         "vedette_instance_lease_seconds",
-        "What is left of the lease of a bundled master; 0 while its replicas vouch for it.",
+        "Remaining lease time of a bundled master; 0 while replica acknowledgements authorize its writes.",
         labels,
         each(&|i| i.lease_ms.map(seconds)),
     )?;
     m.gauge(
         "vedette_instance_vouched",
-        "1 while a bundled master may acknowledge writes: by the word of its replicas, or by a lease.",
+        "1 while a bundled master may acknowledge writes, authorized by its replicas or by a lease.",
         labels,
         each(&|i| match i.vouched() {
             Vouched::Unknown => None,
@@ -317,7 +317,7 @@ fn instances(m: &Metrics, status: &Status) -> Result<(), prometheus::Error> {
 fn told(m: &Metrics, events: &EventCounts) -> Result<(), prometheus::Error> {
     m.counter(
         "vedette_events_total",
-        "Events agreed since this sentinel started to count.",
+        "Events committed since this sentinel started counting.",
         ["kind"],
         CATALOGUE.iter().map(|row| ([row.name.to_owned()], events.of(row.kind) as f64)),
     )?;

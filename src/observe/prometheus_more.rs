@@ -1,5 +1,4 @@
-//! The metrics of what goes on below the groups: agreement, probes, failovers step by step, and
-//! webhooks.
+//! Metrics for Raft commits, probes, failover steps and webhooks.
 
 use super::{Metrics, flag, seconds};
 use crate::model::incident::{Incident, StepKind};
@@ -15,13 +14,13 @@ pub(super) fn agreement(m: &Metrics, status: &Status) -> Result<(), prometheus::
     let commits = &status.commits;
     m.counter(
         "vedette_raft_commits_total",
-        "Proposals of this sentinel that were agreed while it led.",
+        "Proposals committed while this sentinel was the leader.",
         [],
         one(commits.count as f64),
     )?;
     m.counter(
         "vedette_raft_commit_seconds_total",
-        "Time from proposal to agreement, summed over those proposals.",
+        "Total time from proposal to commit for this sentinel's proposals.",
         [],
         one(micros(commits.total_us)),
     )
@@ -59,21 +58,21 @@ pub(super) fn probes(m: &Metrics, status: &Status) -> Result<(), prometheus::Err
     )?;
     m.counter(
         "vedette_probes_total",
-        "Questions and commands sent to the data server.",
+        "Probes and commands sent to the data server.",
         labels,
         each(&|i| i.probe.asked as f64),
     )?;
     m.counter(
         "vedette_probe_timeouts_total",
-        "Connections given up because an answer did not come in time.",
+        "Connections closed because a reply timed out.",
         labels,
         each(&|i| i.probe.timeouts as f64),
     )?;
     let trips = all().filter_map(|(labels, i)| Some((labels, micros(i.probe.round_trip_us?))));
-    m.gauge("vedette_probe_round_trip_seconds", "From question to answer, of the newest PING.", labels, trips)
+    m.gauge("vedette_probe_round_trip_seconds", "Round-trip time of the latest PING.", labels, trips)
 }
 
-/// Of the newest failover of each group that is over.
+/// Metrics of each group's most recent finished failover.
 pub(super) fn failovers(m: &Metrics, status: &Status) -> Result<(), prometheus::Error> {
     let mut last: BTreeMap<&str, &Incident> = BTreeMap::new();
     for incident in status.incidents.iter().filter(|incident| !incident.outcome.is_open()) {
@@ -87,13 +86,13 @@ pub(super) fn failovers(m: &Metrics, status: &Status) -> Result<(), prometheus::
     };
     m.gauge(
         "vedette_last_failover_outage_seconds",
-        "From the last good answer of the old master until clients were told, in the last failover.",
+        "Time from the old master's last valid reply until the new master was published, in the last failover.",
         ["group"],
         of(&|incident| incident.outage_ms),
     )?;
     m.gauge(
         "vedette_last_failover_repair_seconds",
-        "From its beginning until the last reachable replica followed, in the last failover.",
+        "Time from the start of the last failover until the last reachable replica was reconfigured.",
         ["group"],
         of(&|incident| incident.repair_ms),
     )?;
@@ -110,7 +109,7 @@ pub(super) fn failovers(m: &Metrics, status: &Status) -> Result<(), prometheus::
     });
     m.gauge(
         "vedette_last_failover_step_seconds",
-        "When this step was reached, counted from the beginning of the last failover; before it: negative.",
+        "Time of this step relative to the start of the last failover; negative if before the start.",
         ["group", "step"],
         steps.collect::<Vec<_>>(),
     )
@@ -136,7 +135,7 @@ pub(super) fn webhooks(m: &Metrics, status: &Status) -> Result<(), prometheus::E
     )?;
     m.counter(
         "vedette_webhook_given_up_total",
-        "Events that the fleet gave up.",
+        "Events whose delivery was abandoned.",
         label,
         hooks(&|w| w.given_up as f64),
     )?;
@@ -148,13 +147,13 @@ pub(super) fn webhooks(m: &Metrics, status: &Status) -> Result<(), prometheus::E
     )?;
     m.gauge(
         "vedette_webhook_disabled",
-        "1 while nothing is sent because the receiver said that the webhook is gone.",
+        "1 while delivery is disabled because the receiver reported the webhook as gone.",
         label,
         hooks(&|w| flag(w.disabled.is_some())),
     )?;
     m.gauge(
         "vedette_webhook_delivered_event_id",
-        "Every event up to this id is delivered, unwanted or given up.",
+        "Every event up to this id was delivered, filtered out or abandoned.",
         label,
         hooks(&|w| w.delivered_up_to as f64),
     )

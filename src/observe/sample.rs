@@ -1,4 +1,4 @@
-//! A fleet to look at: one group that is well, one in the middle of a failover.
+//! Sample status snapshots for tests: a healthy fleet, and one during a failover.
 
 use crate::model::Address;
 use crate::model::drill::{

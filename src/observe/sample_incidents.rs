@@ -1,5 +1,4 @@
-//! Failovers to look at: a crash whose master came back, a switchover by hand, and one that was given
-//! up.
+//! Sample incidents: a crash whose master returned, a manual switchover and an aborted failover.
 
 use crate::model::Address;
 use crate::model::incident::{Copy, Evidence, Incident, Outcome, LossReport, Step, StepKind, Witness};

@@ -1,7 +1,5 @@
-//! What the page shows, as a tree of elements: written as HTML for those without scripts, as JSON for
-//! the page that updates itself. One tree, so both show the same; tags and attribute names come from
-//! the source code alone, and whatever came from outside can only become text or an attribute's
-//! value.
+//! The page as an element tree, serialized as HTML or as JSON for live updates. Tags and attribute names are
+//! static, so untrusted input can only become text or an attribute value.
 
 use crate::stdx::markup::escape;
 use serde::ser::{Serialize, SerializeSeq, Serializer};

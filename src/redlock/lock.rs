@@ -1,19 +1,16 @@
-//! The lock itself: acquired in three rounds, renewed every third of its ttl, given back.
+//! The lock: acquired in three rounds, renewed every third of its TTL, then released.
 //!
-//! The rounds of an acquisition, and why the fence holds without any clock:
-//! 1. `Acquire` at all servers. Those that granted are the *electors*; they stay the same from here on.
-//! 2. `ReadFence` at the electors, answered only while our token stands there. The fence is the greatest
-//!    of a majority, plus one.
-//! 3. `Renew` at the electors with that fence, done only while our token stands there. After a majority
-//!    of these the lock is ours.
+//! 1. `Acquire` on all servers. Those that grant it are the *electors* for the remaining rounds.
+//! 2. `ReadFence` on the electors, answered only while they hold our token. The fence is the maximum over a
+//!    majority, plus one.
+//! 3. `Renew` on the electors with that fence, applied only while they hold our token. A majority of these
+//!    completes the acquisition.
 //!
-//! Two holders A and B share an elector s where A raised and B read. Their tokens stood at s one after
-//! the other: if A's first, B read A's fence and has a greater one. Otherwise B's token was gone from s
-//! before A's came, and at the elector t where B raised and A read the same holds the other way round: A's
-//! was gone from t before B's came. But A read t after all of A's electors had granted, so after B's token
-//! was gone from s, so after B had read; and B read after all of B's had granted, so after A's token was
-//! gone from t, so after A had read there: each before the other, which cannot be. So one of the two is
-//! greater, and if A was done before B began it is B's.
+//! Fences are ordered without relying on clocks. Holders A and B share an elector s where A raised and B
+//! read, and an elector t where B raised and A read. If A's token was on s first, B read A's fence and has a
+//! greater one; likewise for B on t. Otherwise B's token left s before A's arrived, and A's left t before B's
+//! arrived. A read t after all its electors had granted, so after B read s; by symmetry B read s after A read
+//! t, a contradiction. So one fence is greater, and if A finished before B began, it is B's.
 
 use super::round::{Round, Said};
 use super::validity::{counts_from, old_enough, valid_until};
@@ -23,7 +20,7 @@ use crate::stdx::tally::{Verdict, majority};
 use crate::stdx::time::Instant;
 use std::time::Duration;
 
-/// Without waiting, when nobody has a majority: so many attempts before it is called a conflict.
+/// Attempts after a split vote before a non-waiting acquisition reports a conflict.
 const SPLIT_ATTEMPTS: u32 = 8;
 
 #[derive(Clone, Debug)]
@@ -33,9 +30,9 @@ enum Phase {
         until: Instant,
     },
     Setting {
-        /// A majority is there; so long the others may still join.
+        /// Once a majority has granted, the deadline for the remaining servers.
         settled_at: Option<Instant>,
-        /// Who has it where.
+        /// The competing token on each server.
         holders: Vec<Option<Vec<u8>>>,
     },
     Reading {
@@ -46,7 +43,7 @@ enum Phase {
         fence: u64,
     },
     Held(Holding),
-    /// What is said when the tokens are deleted.
+    /// Releasing the tokens. `then` is emitted afterwards.
     Returning {
         then: Action,
     },
@@ -58,7 +55,7 @@ struct Holding {
     grant: Grant,
     renew_at: Instant,
     renewing: bool,
-    /// Told to stop.
+    /// Whether `Expiring` has been emitted.
     expiring: bool,
 }
 
@@ -101,8 +98,8 @@ impl Lock {
         (lock, actions)
     }
 
-    /// What stands in the key: another one at every attempt, so that no late answer or late command of
-    /// one attempt is taken for the next.
+    /// The value stored in the key. It differs per attempt, so a late reply or command cannot affect the next
+    /// attempt.
     pub fn token(&self) -> String {
         match self.attempt {
             0 | 1 => self.secret.clone(),
@@ -118,7 +115,7 @@ impl Lock {
         }
     }
 
-    /// Why servers did not count when they were last asked.
+    /// The last error of each server that did not count.
     pub fn troubles(&self) -> Vec<(usize, &str)> {
         let told = self.troubles.iter().enumerate();
         told.filter_map(|(server, trouble)| Some((server, trouble.as_deref()?))).collect()
@@ -149,7 +146,7 @@ impl Lock {
 
     pub fn handle(&mut self, now: Instant, input: Input) -> Vec<Action> {
         let mut actions = Vec::new();
-        // First what time alone has decided: after a pause an answer must not revive what is over.
+        // Check expiry first, so that a reply after a process pause cannot revive an expired lock.
         self.expire(now, &mut actions);
         match input {
             Input::Tick => {}
@@ -197,7 +194,7 @@ impl Lock {
         self.give_back(now, Action::Released, actions);
     }
 
-    /// Deletes the token everywhere, also where nobody answered.
+    /// Deletes the token on all servers, including those that did not reply.
     fn give_back(&mut self, now: Instant, then: Action, actions: &mut Vec<Action>) {
         self.ask(now, &vec![true; self.plan.servers], &Request::Release, actions);
         self.phase = Phase::Returning { then };
@@ -208,7 +205,7 @@ impl Lock {
             return;
         }
         if matches!(self.phase, Phase::Waiting { .. } | Phase::Returning { .. } | Phase::Over) {
-            // How a rollback went changes nothing of why it was needed.
+            // A rollback's result must not overwrite the error that caused it.
             self.round.said[server] = Said::Yes;
             return;
         }
@@ -217,9 +214,9 @@ impl Lock {
         let said = match (&mut self.phase, answer) {
             (Phase::Setting { .. }, Answer::Granted { uptime }) if old_enough(uptime, guard) => Said::Yes,
             (Phase::Setting { .. }, Answer::Granted { .. }) => {
-                // The same words each time: who waits tells each trouble once.
+                // The text is constant because a waiting caller logs each distinct error once.
                 trouble = Some(format!(
-                    "it has not been up for long and may have forgotten a lock: it counts from {} s on",
+                    "it restarted recently and may have lost a lock: it counts once its uptime reaches {} s",
                     counts_from(guard).as_secs()
                 ));
                 Said::No
@@ -234,9 +231,9 @@ impl Lock {
             }
             (Phase::Raising { .. } | Phase::Held(_), Answer::Renewed) => Said::Yes,
             (Phase::Held(_), Answer::NotOurs) => {
-                // It restarted, or was away when the others granted. Taken again it helps from the next
-                // round on; in this one it is no: in between somebody else may have had it.
-                trouble = Some("the key was not there, or not ours".to_owned());
+                // The server restarted or missed the grant. Reacquiring helps from the next round on; this
+                // round cannot count it, because another client may have held the key meanwhile.
+                trouble = Some("the key is missing or held by another client".to_owned());
                 let (id, token) = (self.next_id, self.token());
                 let request = Request::Acquire { ttl: self.plan.ttl };
                 self.next_id += 1;
@@ -253,7 +250,7 @@ impl Lock {
         self.troubles[server] = trouble;
     }
 
-    /// What the round and the time say.
+    /// Advances the state machine based on the current round and time.
     fn proceed(&mut self, now: Instant, actions: &mut Vec<Action>) {
         let verdict = self.round.verdict(now);
         match &mut self.phase {
@@ -370,8 +367,8 @@ impl Lock {
         self.phase = Phase::Waiting { until };
     }
 
-    /// Why it failed, and whether several are at it of whom nobody has a majority. An attempt may end before everybody
-    /// answered: who still may is neither out of reach nor known to be free.
+    /// Returns why the attempt failed and whether the vote was split. Servers that may still reply count as
+    /// neither unreachable nor free.
     fn judge(&self, now: Instant) -> (Refusal, bool) {
         let Phase::Setting { holders, .. } = &self.phase else { return (Refusal::Unreachable, false) };
         let majority = majority(self.plan.servers);

@@ -1,24 +1,23 @@
 //! A lock over N independent masters (RedLock), as a state machine: `(state, now, input) -> actions`.
 //!
-//! Promises: it says [`Action::Acquired`] only after a majority of the servers took its token within the
-//! time that token is valid there, drift accounted; what it holds it says until when; what it did not
-//! get, or no longer wants, it deletes everywhere, also where nobody answered. Every holder has a fencing
+//! [`Action::Acquired`] is emitted only after a majority of the servers accepted the token within its
+//! validity period, allowing for clock drift. Each grant carries its expiry time. A failed or released
+//! lock is deleted on all servers, even those that did not reply. Every holder has a fencing
 //! token that no other holder has, greater than that of every holder before it, **whatever the clocks
-//! do**, as long as a majority of the servers keep their data. Has never heard of a socket, a clock it
-//! was not handed, or a child process.
+//! do**, as long as a majority of the servers keep their data. Performs no I/O and reads no clock.
 //!
 //! ```
 //! use std::time::Duration;
 //! use vedette::redlock::{Action, Answer, Input, Lock, Plan, Request};
 //! use vedette::stdx::time::Instant;
 //!
-//! // One server, to keep the example short; a lock worth its name has three or five.
+//! // One server, to keep the example short; use three or five in production.
 //! let plan = Plan::new(1, Duration::from_secs(30)).unwrap();
 //! let now = Instant::from_millis(1000);
 //! let (mut lock, actions) = Lock::acquire(plan, "0f3b", 1, now);
 //! let Action::Ask { server: 0, id, request: Request::Acquire { .. }, .. } = &actions[0] else { panic!() };
 //!
-//! // The shell sends what is asked for (`redlock::wire` has the commands) and hands in the answers.
+//! // The caller sends the requests (`redlock::wire` builds the commands) and passes in the replies.
 //! let granted = Answer::Granted { uptime: Duration::from_secs(3600) };
 //! let actions = lock.handle(now, Input::Answered { server: 0, id: *id, answer: granted });
 //! let Action::Ask { id, request: Request::ReadFence, .. } = &actions[0] else { panic!() };
@@ -48,9 +47,9 @@ use std::time::Duration;
 pub enum Input {
     /// Time passed; due at [`Lock::next_wake`] at the latest.
     Tick,
-    /// A server said something, or will not: every `Ask` gets exactly one answer, or none.
+    /// A server replied or failed. Each `Ask` gets at most one answer.
     Answered { server: usize, id: u64, answer: Answer },
-    /// No longer wanted, whether it is held or still waited for.
+    /// Releases the lock or cancels the acquisition.
     GiveBack,
 }
 
@@ -59,15 +58,15 @@ pub enum Input {
 pub enum Action {
     /// In this order for each server; the token is [`Lock::token`] at that moment.
     Ask { server: usize, id: u64, token: String, request: Request },
-    /// It is ours until then.
+    /// The lock was acquired.
     Acquired(Grant),
-    /// It is ours for longer.
+    /// The lock was extended.
     Renewed(Grant),
-    /// It could not be renewed so far: stop what it protects, it ends in [`Plan::stop_margin`].
+    /// Renewal has not succeeded. Stop the protected work: the lock expires in [`Plan::stop_margin`].
     Expiring,
     /// It is no longer ours. Whatever it protects must have stopped.
     Lost(Loss),
-    /// It is given up; nothing is left behind where somebody answered.
+    /// Acquisition failed. The token is deleted on every server that replied.
     Refused(Refusal),
     /// Given back.
     Released,
@@ -76,7 +75,7 @@ pub enum Action {
 /// What is asked of one server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// Take the key if nobody has it, for so long; and say how long the server is up.
+    /// Set the key with this TTL if it is free, and report the server's uptime.
     Acquire { ttl: Duration },
     /// If the key is ours, read the fence.
     ReadFence,
@@ -91,7 +90,7 @@ pub enum Answer {
     Granted {
         uptime: Duration,
     },
-    /// Somebody else has it; their token, where it could be read.
+    /// Another client holds the key. `holder` is its token, if readable.
     Taken {
         holder: Vec<u8>,
     },
@@ -100,14 +99,14 @@ pub enum Answer {
     /// The key is not there, or not ours.
     NotOurs,
     Released,
-    /// No answer, an error, a bad one: why, for a person.
+    /// A timeout, error or malformed reply, with a readable description.
     Failed(String),
 }
 
 /// What a holder has.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Grant {
-    /// What stands in the key: unguessable, and of this holder alone.
+    /// The value stored in the key: unguessable and unique to this holder.
     pub token: String,
     /// Greater than that of every holder before. Hand it to what the lock protects.
     pub fence: u64,
@@ -137,7 +136,7 @@ impl std::fmt::Display for Loss {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Loss::Expired => "it could not be renewed on a majority of the servers in time",
-            Loss::Taken => "a majority of the servers says that it is not ours any more",
+            Loss::Taken => "a majority of the servers no longer holds its token",
         })
     }
 }

@@ -1,4 +1,4 @@
-//! What a lock is to be: how many servers, how long, how patient; and what cannot work.
+//! Lock parameters and their validation.
 
 use std::time::Duration;
 
@@ -19,17 +19,17 @@ pub enum Wait {
 pub struct Plan {
     /// Independent masters; a majority of them decides.
     pub servers: usize,
-    /// How long a holder that fell silent keeps the others out.
+    /// How long an unresponsive holder keeps the lock.
     pub ttl: Duration,
-    /// A server that is up for less may have forgotten a lock, and does not count: the longest ttl that
-    /// anybody uses for this name. Zero trusts the servers to have lost nothing.
+    /// Minimum uptime for a server to count, because a restart may lose a lock. Use the longest TTL of any
+    /// client for this name. Zero assumes that servers lose no data.
     pub restart_guard: Duration,
     /// How long one server may take to answer.
     pub patience: Duration,
     pub wait: Wait,
-    /// Between two attempts: somewhere from the first to the second.
+    /// Minimum and maximum delay between attempts.
     pub retry: (Duration, Duration),
-    /// What the lock protects is told to stop so long before the lock ends.
+    /// How long before expiry the protected work is told to stop.
     pub stop_margin: Duration,
 }
 
@@ -37,16 +37,16 @@ pub struct Plan {
 pub enum BadPlan {
     #[error("a lock needs at least one server, and {SERVERS_MAX} at most; name them with --server")]
     Servers,
-    #[error("a ttl stands between 100 milliseconds and 24 hours")]
+    #[error("the ttl must be between 100 milliseconds and 24 hours")]
     Ttl,
-    #[error("stopping may take a third of the ttl ({} ms) at most", .0.as_millis())]
+    #[error("the time to stop must not exceed a third of the ttl ({} ms)", .0.as_millis())]
     StopMargin(Duration),
-    #[error("a server's answer may be waited for a fifth of the ttl ({} ms) at most", .0.as_millis())]
+    #[error("the reply timeout must not exceed a fifth of the ttl ({} ms)", .0.as_millis())]
     Patience(Duration),
 }
 
 impl Plan {
-    /// With everything else as is usual for this ttl.
+    /// Creates a plan with defaults derived from `ttl`.
     pub fn new(servers: usize, ttl: Duration) -> Result<Plan, BadPlan> {
         let plan = Plan {
             servers,

@@ -1,4 +1,4 @@
-//! One question to several servers, and what came back so far.
+//! One request sent to several servers, and the replies so far.
 
 use super::{Action, Request};
 use crate::stdx::tally::{Verdict, majority, verdict};
@@ -18,7 +18,7 @@ pub(super) enum Said {
 pub(super) struct Round {
     pub(super) id: u64,
     pub(super) started: Instant,
-    /// Who is silent then will not be waited for.
+    /// Replies are not awaited beyond this time.
     pub(super) deadline: Instant,
     pub(super) said: Vec<Said>,
 }
@@ -53,7 +53,8 @@ impl Round {
         self.count(Said::Silent)
     }
 
-    /// Against a majority of all servers, asked or not; after the deadline nobody is silent any more.
+    /// The result against a majority of all servers, asked or not. After the deadline, missing replies count
+    /// as no.
     pub(super) fn verdict(&self, now: Instant) -> Verdict {
         let silent = if now >= self.deadline { 0 } else { self.silent() };
         verdict(self.count(Said::Yes), silent, majority(self.said.len()))

@@ -1,4 +1,4 @@
-//! The lock step by step: what it asks, what it makes of the answers, and what it leaves behind.
+//! Tests of the lock's state machine.
 
 use super::*;
 use std::time::Duration;
@@ -120,7 +120,7 @@ fn a_holder_on_a_majority_is_a_conflict_at_once_and_a_split_is_tried_again() {
     assert_eq!(story.lock.token(), "t.2", "a late answer of one attempt is none of the next");
 }
 
-/// Found by a user with one of three servers down: the lock was taken, and "no majority" was said.
+/// With one of three servers down, a held lock must be reported as a conflict, not as a missing majority.
 #[test]
 fn taken_by_the_first_that_answers_is_a_conflict_while_the_others_may_still_say_so() {
     for first in [Answer::Failed("down".into()), taken("x")] {
@@ -168,7 +168,7 @@ fn a_server_that_started_a_moment_ago_does_not_count() {
     story.answer([&young, &granted(), &young]);
     assert_eq!(story.requests(), [&Request::Release; 3]);
     assert!(!story.lock.troubles()[0].1.contains("3 s"), "what changes with time would be told each time");
-    assert!(story.lock.troubles()[0].1.contains("from 12 s on"), "{:?}", story.lock.troubles());
+    assert!(story.lock.troubles()[0].1.contains("uptime reaches 12 s"), "{:?}", story.lock.troubles());
 }
 
 #[test]

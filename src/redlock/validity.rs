@@ -1,4 +1,4 @@
-//! How long a token that was asked for at one moment may be relied on, clocks that drift accounted.
+//! Validity period of a lock, allowing for clock drift.
 
 use crate::stdx::time::Instant;
 use std::time::Duration;
@@ -6,20 +6,19 @@ use std::time::Duration;
 /// For the whole milliseconds in which servers count.
 const GRAIN: Duration = Duration::from_millis(2);
 
-/// What is taken off a ttl: one part in a hundred, which is the difference in pace allowed between our
-/// clock and a server's, and two milliseconds.
+/// The margin subtracted from a TTL: 1% for clock drift between client and server, plus 2 ms.
 pub fn drift(ttl: Duration) -> Duration {
     ttl / 100 + GRAIN
 }
 
-/// Until when a key that was asked for at `asked_at` is certainly there. Counted from the question, not
-/// from the answer: the server began to count somewhere between.
+/// The time until which the key certainly exists. Counted from the request, because the server starts the TTL
+/// before it replies.
 pub fn valid_until(asked_at: Instant, ttl: Duration) -> Instant {
     asked_at + ttl.saturating_sub(drift(ttl))
 }
 
-/// Whether a server that is up for so long can no longer have forgotten a key of `guard`. Servers count
-/// whole seconds, from a start that they round down.
+/// Whether a server has been up long enough that any key with TTL `guard` lost in a restart has expired.
+/// Servers report uptime in whole seconds from a rounded-down start time.
 pub fn old_enough(uptime: Duration, guard: Duration) -> bool {
     guard.is_zero() || uptime >= counts_from(guard)
 }

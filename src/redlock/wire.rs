@@ -1,9 +1,8 @@
-//! What is said to one server: a request of the lock as commands, and its replies as an answer.
+//! Translates lock requests into Redis commands and their replies into answers.
 //!
-//! Promises: whatever is done to a key is done only while it holds our token, in one step at the server:
-//! by a script where the server has them, by WATCH and MULTI where it has not (or its ACL forbids EVAL).
-//! `SET key token NX PX ttl` is what other RedLock clients say too, so they exclude each other. Has never
-//! heard of a socket.
+//! A key is changed atomically and only while it holds our token: by script, or by WATCH and MULTI if the
+//! server lacks scripting or its ACL forbids EVAL. Other Redlock clients also use `SET key token NX PX ttl`,
+//! so they and this client exclude each other. Performs no I/O.
 
 use super::{Answer, Request};
 use crate::resp::Reply;
@@ -16,7 +15,7 @@ const RELEASE: &str =
 const RENEW: &str = "if redis.call('get',KEYS[1])~=ARGV[1] then return 0 end \
 if tonumber(redis.call('get',KEYS[2]) or '0')<tonumber(ARGV[3]) then redis.call('set',KEYS[2],ARGV[3]) end \
 return redis.call('pexpire',KEYS[1],ARGV[2])";
-/// WATCH fails when somebody else touched the key; again then, so often.
+/// Retries after WATCH detects a concurrent change.
 const TRIES: u32 = 3;
 
 /// What is locked: the key, and the key of its fence beside it.
@@ -157,14 +156,14 @@ impl<'a> Exchange<'a> {
     fn taken(&mut self, replies: &[Reply]) -> Step {
         let [info, set, get] = replies else { return odd(replies) };
         match set {
-            // Without its uptime it could be one that has just forgotten everything.
+            // Without the uptime, a recent restart cannot be ruled out.
             Reply::Simple(ok) if ok == "OK" => match uptime(info) {
                 Some(uptime) => {
                     self.uptime = uptime;
                     self.copy()
                 }
                 None => Step::Done(Answer::Failed(format!(
-                    "INFO does not say how long it is up ({})",
+                    "INFO does not report the uptime ({})",
                     info.error().unwrap_or("no uptime_in_seconds")
                 ))),
             },
@@ -183,7 +182,7 @@ impl<'a> Exchange<'a> {
         }
     }
 
-    /// Done here; and at so many replicas?
+    /// Sends WAIT if replicas must acknowledge the change.
     fn copy(&mut self) -> Step {
         let (count, within) = self.replicas;
         if count == 0 {
@@ -269,7 +268,7 @@ impl<'a> Exchange<'a> {
                 self.begin()
             }
             [_, .., Reply::Null] => {
-                Step::Done(Answer::Failed("somebody else keeps changing the key".to_owned()))
+                Step::Done(Answer::Failed("another client keeps changing the key".to_owned()))
             }
             _ => odd(replies),
         }
@@ -301,7 +300,7 @@ fn uptime(info: &Reply) -> Option<Duration> {
 /// The first error among the replies, or that they make no sense.
 fn odd(replies: &[Reply]) -> Step {
     let error = replies.iter().find_map(Reply::error);
-    Step::Done(Answer::Failed(error.unwrap_or("an answer that makes no sense").to_owned()))
+    Step::Done(Answer::Failed(error.unwrap_or("unexpected reply").to_owned()))
 }
 
 fn millis(duration: Duration) -> String {

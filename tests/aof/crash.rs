@@ -26,7 +26,7 @@ fn nothing_that_was_acknowledged_without_syncing_is_lost_by_a_crash_of_the_proce
     nothing_acknowledged_is_lost("no", 2000);
 }
 
-/// A crash after so many acknowledged writes, and whatever the writers come to until it happens.
+/// Kills the server after more than `after` acknowledged writes, while the writers are still running.
 fn nothing_acknowledged_is_lost(fsync: &str, after: u64) {
     let threads = if after.is_multiple_of(200) { "2" } else { "1" };
     let mut server =
@@ -172,7 +172,7 @@ fn a_torn_end_is_cut_off_or_refused_as_configured_and_a_damaged_middle_never_pas
     assert_eq!(std::fs::read(&path).unwrap(), whole, "cut where the last whole command ended");
     let mut wire = server.connect();
     assert_eq!(wire.line("MGET a b").as_array().unwrap().len(), 2);
-    assert_eq!(wire.line("GET a").as_str(), Some("1"), "half a transaction is none");
+    assert_eq!(wire.line("GET a").as_str(), Some("1"), "a partial transaction must be discarded");
     server.kill();
     let mut damaged = whole.clone();
     let middle = damaged.len() / 2;

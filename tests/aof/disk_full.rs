@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 use vedette::resp::Reply;
 
-/// A tmpfs that nobody else sees; it goes with its holder.
+/// A private tmpfs that is unmounted when the holder process exits.
 struct Disk {
     holder: Child,
     dir: tempfile::TempDir,
@@ -121,10 +121,10 @@ fn a_full_disk(fsync: &str) {
     let refused = format!("{:?}", wire.line("SET other 1"));
     assert!(refused.contains("MISCONF Errors writing to the AOF file"), "{refused}");
     assert!(wire.line("GET other").error().is_none(), "reads go on");
-    // By this sentinels learn that it serves no write, and replace it.
+    // The PING error tells sentinels that the master cannot accept writes, so they fail over.
     let pinged = format!("{:?}", wire.line("PING"));
     assert!(pinged.contains("MISCONF"), "{pinged}");
-    // It would fill the disk again before anybody has looked.
+    // Pause the writer, or it would refill the disk before recovery is checked.
     pause.store(true, Ordering::SeqCst);
     std::fs::remove_file(disk.path("ballast")).unwrap();
     eventually("writing works again", || wire.line("SET other 1").is_ok());

@@ -1,4 +1,4 @@
-//! Logs of Redis read here, logs of ours read by Redis, and those of older versions.
+//! AOF compatibility with Redis in both directions, including older formats.
 
 use super::{all_written, check_aof, files, rewrite};
 use crate::replication::{ALL_TYPES, content};
@@ -68,12 +68,12 @@ fn redis_reads_ours_and_we_read_what_redis_made_of_it() {
     // And back, with what Redis appended, and with a base that it wrote.
     tell(&redis, &["SET from redis", "SPOP terms"]);
     let theirs = content(&redis);
-    // It puts writes off while a sync runs: a kill could take an answered one.
+    // Redis postpones AOF writes during an fsync, so SIGKILL could lose an acknowledged write.
     assert_eq!(redis.terminate(), Some(0));
     start_with(&mut server, &redis.path("appendonlydir"));
     assert_eq!(content(&server), theirs);
     start(&mut redis);
-    // A stream that is told as commands does not have all of its inner figures afterwards.
+    // A stream rewritten as commands loses some of its internal counters.
     tell(&redis, &["CONFIG SET aof-use-rdb-preamble no", "DEL stream"]);
     rewrite(&mut redis.connect());
     tell(&redis, &["SET from again"]);
@@ -128,7 +128,7 @@ fn a_snapshot_with_commands_behind_it_is_read_to_its_end() {
     assert_eq!(content(&server), content(&saved));
 }
 
-/// A master before 7, and its log, may hold scripts as they were called.
+/// Redis before 7 may replicate and log scripts verbatim.
 #[test]
 fn scripts_in_a_log_are_run() {
     let mut server = Process::vedette(&["--appendonly", "yes"]);

@@ -1,5 +1,4 @@
-//! The append-only file with real processes: what survives a crash, what Redis makes of it, what a
-//! full disk does.
+//! AOF tests with real processes: crash recovery, Redis compatibility and disk failures.
 
 mod crash;
 mod disk_full;
@@ -34,7 +33,7 @@ fn rewrite(wire: &mut Wire) {
     });
 }
 
-/// Everything is with the kernel: a crash of the process takes none of it.
+/// Waits until the AOF buffer is written to the kernel, so that a process crash loses nothing.
 fn all_written(wire: &mut Wire) {
     eventually("nothing waits to be written", || info(wire, "aof_buffer_length") == "0");
 }

@@ -1,11 +1,11 @@
-//! `aof-use-rdb-preamble no`: the base is commands, which Redis reads and its tool passes; and
-//! `aof-disable-auto-gc`: what a base took the place of stays.
+//! Tests `aof-use-rdb-preamble no` (a base file of commands that Redis and redis-check-aof accept) and
+//! `aof-disable-auto-gc` (superseded files are kept).
 
 use super::{check_aof, files, rewrite};
 use crate::replication::{ALL_TYPES, content};
 use crate::support::{Process, eventually};
 
-/// The first difference, and not all that there is.
+/// Reports only the first difference, to keep the failure output short.
 #[track_caller]
 fn same(found: &[String], wanted: &[String]) {
     for (found, wanted) in found.iter().zip(wanted) {

@@ -1,4 +1,4 @@
-//! A replica's own log: begun anew with each full sync, and good enough to go on from after a crash.
+//! A replica's AOF is recreated on each full sync and allows a partial resync after a crash.
 
 use super::{all_written, check_aof, info};
 use crate::replication::{content, follow, follows, offset};

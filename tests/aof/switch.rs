@@ -1,4 +1,4 @@
-//! Turning it on, off, and letting it rewrite itself.
+//! Enabling and disabling the AOF at runtime, and automatic rewrites.
 
 use super::{all_written, check_aof, info, rewrite, rewrites};
 use crate::replication::content;

@@ -1,5 +1,4 @@
-//! A disk that fails to sync: a library loaded in front of the C library answers EIO for the log's
-//! files while a file of a certain name is there.
+//! Simulates fsync failures: an `LD_PRELOAD` library returns EIO for AOF files while a trigger file exists.
 
 use super::{check_aof, info};
 use crate::support::{Process, Wire, eventually};
@@ -116,8 +115,8 @@ fn a_sync_that_fails_with_everysec_refuses_writes_loses_nothing_and_recovers() {
     a_sync_that_fails("everysec");
 }
 
-/// Found by a reviewer: the new list of files stood on the disk, and the file that it names was deleted because the list
-/// was thought not to.
+/// If the directory fsync fails, the new manifest may still be on disk, so the file it names must not be
+/// deleted.
 #[test]
 fn a_list_of_files_that_may_not_outlive_a_power_cut_names_none_that_is_gone() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,5 +1,5 @@
-//! The chaos run in small, so that it cannot rot: two faults on a fleet of bundled servers, judged by what
-//! its clients recorded. In full it is `tests/chaos/run`.
+//! A short chaos run that keeps the harness working: two faults on bundled servers, checked against the
+//! clients' histories. The full run is `tests/chaos/run`.
 
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -47,7 +47,7 @@ fn a_killed_and_a_cut_off_master_lose_nothing_that_was_promised() {
         format!("{}\n{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     let text = std::fs::read_to_string(&found).unwrap_or_else(|error| panic!("{error}:\n{told}"));
     let rows: Vec<(String, String, Value)> = serde_json::from_str(&text).unwrap();
-    // Where no namespaces may be made there are no cables to cut, and one of the two is left out.
+    // The partition scenario is skipped where network namespaces are not permitted.
     assert!(!rows.is_empty(), "{told}");
     for (scenario, _, figures) in rows {
         assert!(figures["acked"].as_u64() > Some(100), "{scenario}: hardly anything was done\n{told}");
@@ -55,7 +55,7 @@ fn a_killed_and_a_cut_off_master_lose_nothing_that_was_promised() {
         assert!(figures["converged_s"].is_number(), "{scenario}\n{told}");
         let errors = ["refused", "failed"].map(|kind| figures[kind].as_u64());
         assert!(errors.into_iter().sum::<Option<u64>>() > Some(0), "{scenario}: no error counted\n{told}");
-        // How many failovers a starved machine sees is its own affair; these hold on any.
+        // The number of failovers depends on machine load; these invariants do not.
         for nothing in [
             "lost_waited",
             "old_acks",

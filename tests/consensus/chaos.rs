@@ -1,12 +1,12 @@
-//! A dice cup over the fleet: crashes in the middle of a batch, cuts, snapshots, proposals. Whatever
-//! falls, what one node applied every node applies, in the same order, and nothing applied is lost.
+//! Randomized tests: crashes in mid-batch, partitions, snapshots and proposals. All nodes must apply the same
+//! entries in the same order, and no applied entry may be lost.
 
 use super::fleet::Fleet;
 use vedette::consensus::Change;
 use vedette::stdx::Rng;
 
 struct Truth {
-    /// The longest history any node ever showed.
+    /// The longest sequence of values applied by any node.
     agreed: Vec<String>,
 }
 
@@ -66,7 +66,7 @@ fn play(seed: u64) -> Vec<String> {
         assert!(!fleet.story.iter().any(|line| line.contains("ends:") || line.contains("refuses")));
         fleet.story.clear();
     }
-    // Calm again: the fleet must come back, and with all it ever agreed.
+    // Faults end here: the cluster must recover with every committed value.
     fleet.crash = None;
     fleet.cut.clear();
     for id in 1..=size {
@@ -94,10 +94,10 @@ fn whatever_falls_all_apply_one_history() {
     for seed in 0..60 {
         most = most.max(play(seed).len());
     }
-    assert!(most > 30, "the dice must not be so wild that nothing is ever agreed");
+    assert!(most > 30, "the faults are too frequent: too few values were committed");
 }
 
-/// What the dice ask of a fleet whose members change; whoever leads is asked.
+/// Proposes a random membership change to the leader.
 fn change_something(fleet: &mut Fleet, rng: &mut Rng, newest: &mut u64) {
     let Some(leader) = fleet.leader() else { return };
     let known = fleet.members[&leader].consensus.as_ref().map(|node| node.members().clone()).unwrap();
@@ -119,13 +119,13 @@ fn change_something(fleet: &mut Fleet, rng: &mut Rng, newest: &mut u64) {
         _ => return,
     };
     if fleet.change(leader, change).is_ok() && rng.bool() {
-        // The moment when everything could go wrong.
+        // Crash the leader during the change, when the risk is highest.
         fleet.crash = Some((leader, rng.usize(0..9)));
     }
 }
 
-/// Members come and go while nodes crash in the middle of a batch and messages are lost: one history,
-/// two leaders never, and in the end all members of the newest set agree on something new.
+/// Changes membership during crashes and message loss. All nodes must apply the same log, no term may have
+/// two leaders, and the final members must commit a new value.
 fn play_with_members(seed: u64) -> (usize, usize) {
     let mut rng = Rng::with_seed(seed);
     let mut fleet = Fleet::new(3, seed, 8);

@@ -1,5 +1,5 @@
-//! A fleet of consensus nodes in one thread: a network of ordered links one millisecond long, disks
-//! that hold what was persisted, and a clock that moves when told. Everything follows from the seed.
+//! A single-threaded cluster of consensus nodes with ordered 1 ms links, in-memory disks and a manual clock.
+//! The seed determines the run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use vedette::consensus::{
@@ -9,7 +9,8 @@ use vedette::consensus::{
 use vedette::model::NodeId;
 use vedette::stdx::time::Now;
 
-/// What a stored log becomes by one commit, written once more and differently from the node's mirror.
+/// Applies one write to a stored log. Independent of the node's implementation, so that each checks the
+/// other.
 pub fn commit(stored: &mut Stored, persist: &Persist) {
     if let Some(snapshot) = &persist.snapshot {
         stored.entries.retain(|entry| entry.index > snapshot.index);
@@ -26,10 +27,10 @@ pub fn commit(stored: &mut Stored, persist: &Persist) {
 pub struct Member {
     pub consensus: Option<Consensus>,
     pub disk: Stored,
-    /// What the owner made of restores and applies: the values agreed so far.
+    /// The state machine: the committed values restored or applied so far.
     pub values: Vec<String>,
     lives: u64,
-    /// Made after the fleet: it waits to be added.
+    /// Created after bootstrap, so it waits to be added.
     joins: bool,
 }
 
@@ -45,14 +46,14 @@ pub struct Fleet {
     pub members: BTreeMap<NodeId, Member>,
     pub cut: BTreeSet<NodeId>,
     pub trace: bool,
-    /// What happened, a line each; taken by whoever prints it.
+    /// Trace lines, drained by the caller.
     pub story: Vec<String>,
     packets: Vec<Packet>,
     seed: u64,
     compact_after: u64,
     /// A node of this id stops after this many more of its actions, in the middle of a batch.
     pub crash: Option<(NodeId, usize)>,
-    /// Terms and who led them, for the one invariant that is about all of them.
+    /// The leader of each term, to check that no term has two.
     pub led: BTreeMap<u64, NodeId>,
     left: BTreeSet<NodeId>,
 }
@@ -91,13 +92,13 @@ impl Fleet {
         if self.members[&asking].joins { Vec::new() } else { founders.collect() }
     }
 
-    /// A node that nobody knows yet.
+    /// Starts a node that is not yet a member.
     pub fn join(&mut self, id: NodeId) {
         self.members.insert(id, Member { joins: true, ..Member::default() });
         self.start(id);
     }
 
-    /// Asks a node to change the members; the change is also a value of the story.
+    /// Proposes a membership change, which is also applied as a value.
     pub fn change(&mut self, id: NodeId, change: Change) -> Result<u64, ChangeError> {
         let now = self.now();
         let Some(node) = self.members.get_mut(&id).unwrap().consensus.as_mut() else {
@@ -142,7 +143,7 @@ impl Fleet {
         self.tell(id, format!("refuses to start: {error}"));
     }
 
-    /// It read of its own removal.
+    /// Whether the node has applied its own removal.
     pub fn has_left(&self, id: NodeId) -> bool {
         self.left.contains(&id)
     }
@@ -221,8 +222,8 @@ impl Fleet {
                 return;
             }
         }
-        // Whoever is no member any more votes no more. Not before: while one replaces another the vote of
-        // the one that goes may still be needed.
+        // Stop a node only once it is no longer a member: joint consensus may still need the outgoing voter's
+        // vote.
         let node = self.members[&id].consensus.as_ref();
         let gone = |members: &Members| !members.voters.is_empty() && !members.contains(id);
         if node.is_some_and(|node| gone(node.members())) {
@@ -277,7 +278,7 @@ impl Fleet {
         true
     }
 
-    /// One millisecond: what is due arrives, then whoever must wake wakes, in order of ids.
+    /// Advances 1 ms: delivers due messages, then ticks due nodes in ID order.
     pub fn step(&mut self) {
         self.now_ms += 1;
         let now_ms = self.now_ms;

@@ -1,4 +1,4 @@
-//! When two replies are the same.
+//! Rules for comparing two replies.
 
 use vedette::resp::Reply;
 use vedette::resp::reply::parse;
@@ -9,22 +9,22 @@ pub enum Mode {
     Exact,
     /// The same elements in any order.
     AnyOrder,
-    /// The same shape: which elements is left to chance.
+    /// Only the shape must match, because the elements are random.
     Shape,
-    /// Integers that may differ by what a command takes on its way.
+    /// Integers that may differ by the command's latency.
     Time,
     /// Exact but for the times in it, which each side reads off its own clock.
     Clocks,
-    /// An error or none: how much a slice holds is everyone's own business.
+    /// Only errors must match, for implementation-defined replies such as a SCAN page.
     Errors,
     /// Byte for byte, but Redis unpacks the sorted sets that SORT looks at, and we do not.
     Encoding,
-    /// In order as `strcoll` has it, by which Redis sorts what it does not store: it sees nothing behind a zero
-    /// byte, and what looks alike to it has no order.
+    /// Ordered by `strcoll`, which Redis uses for SORT without STORE. It ignores bytes after a NUL, and
+    /// elements that compare equal have no defined order.
     Collated,
-    /// Redis 7.0 does not know this yet; the scripts say what it does.
+    /// Not supported by Redis 7.0; covered by the golden scripts.
     Newer,
-    /// Changes data by chance: stock Redis gets what we propagated.
+    /// Modifies data randomly, so stock Redis receives the commands we propagated instead.
     Chance,
 }
 
@@ -32,7 +32,7 @@ pub fn mode_of(argv: &[Vec<u8>]) -> Mode {
     match argv[0].to_ascii_lowercase().as_slice() {
         b"scan" | b"hscan" | b"sscan" | b"zscan" if is_slice(argv) => Mode::Errors,
         b"zrank" | b"zrevrank" if argv.len() == 4 => Mode::Newer,
-        // How a value is laid out in it is everyone's own business.
+        // The payload layout is implementation-defined.
         b"dump" => Mode::Shape,
         b"sort" | b"sort_ro" => mode_of_sort(argv),
         b"spop" => Mode::Chance,
@@ -65,7 +65,7 @@ fn mode_of_sort(argv: &[Vec<u8>]) -> Mode {
     }
 }
 
-/// A slice that is not the whole.
+/// Whether this scan may return only part of the collection.
 fn is_slice(argv: &[Vec<u8>]) -> bool {
     let at = if argv[0].eq_ignore_ascii_case(b"scan") { 1 } else { 2 };
     argv.len() > at && (argv[at] != b"0" || !argv.iter().any(|word| word == b"100000"))
@@ -158,7 +158,7 @@ pub fn compare(mode: Mode, ours: &[u8], theirs: &[u8]) -> Result<(), String> {
     if mode == Mode::Encoding && ours == b"$8\r\nlistpack\r\n" && theirs == b"$8\r\nskiplist\r\n" {
         return Ok(());
     }
-    // SDIFFSTORE of Redis may go through more members than stay, and its result remembers the most.
+    // Redis's SDIFFSTORE may add members and then remove them; the result keeps the larger encoding.
     if mode == Mode::Encoding && ours == b"$6\r\nintset\r\n" && theirs == b"$9\r\nhashtable\r\n" {
         return Ok(());
     }
@@ -169,7 +169,7 @@ pub fn compare(mode: Mode, ours: &[u8], theirs: &[u8]) -> Result<(), String> {
     if mode == Mode::Exact && matches!((&a, &b), (Reply::Double(_), Reply::Double(zero)) if *zero != 0.0) {
         return Err("another double".into());
     }
-    // An array is no set and no map, though the elements may agree; a double is no bulk string.
+    // The RESP type must match even if the contents are equal.
     if ours.first() != theirs.first() {
         return Err("another type".into());
     }

@@ -1,5 +1,4 @@
-//! Values change houses: what we DUMP stock Redis restores, and the other way round, and both still
-//! say the same of it.
+//! DUMP and RESTORE compatibility with stock Redis, in both directions.
 
 use super::compare::{self, Mode};
 use super::executor::Executor;

@@ -1,4 +1,4 @@
-//! The keyspace and the handlers, with nothing around them.
+//! Runs command handlers directly on a keyspace, without a server.
 
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -86,7 +86,7 @@ impl Executor {
         std::mem::take(&mut self.propagated)
     }
 
-    /// Everything it holds, in words that compare.
+    /// Returns the contents of database 0 in a comparable form.
     pub fn dump(&self) -> BTreeMap<Vec<u8>, (String, Option<u64>)> {
         let shown = |value: &Value| match value {
             Value::Set(set) => format!("{:?}", set.iter().collect::<std::collections::BTreeSet<_>>()),

@@ -1,7 +1,7 @@
-//! Seeded commands over all families: few keys, so that they meet; options, wrong types, wrong
-//! counts of words, and numbers that are none.
+//! Generates seeded commands of all families. It uses few keys so that commands interact, and includes
+//! options, wrong types, wrong arity and invalid numbers.
 //!
-//! What may be asked is in `templates`.
+//! The command templates are in `templates`.
 
 use super::served;
 use super::streams;
@@ -84,7 +84,7 @@ pub struct Generator {
     streams: streams::Words,
 }
 
-/// Values as DUMP gives them, and bytes that are none.
+/// Valid and corrupt DUMP payloads.
 fn payloads() -> Vec<Vec<u8>> {
     let seed = HashSeed::new(1);
     let (mut list, mut hash) = (List::new(&seed), Hash::default());
@@ -131,7 +131,7 @@ impl Generator {
         Self::of(seed, &[TEMPLATES, streams::TEMPLATES, streams::AROUND])
     }
 
-    /// What only a whole server answers.
+    /// Commands that need a full server.
     pub fn served(seed: u64) -> Self {
         Self::of(seed, &[served::TEMPLATES])
     }
@@ -149,7 +149,7 @@ impl Generator {
         let template = self.templates[self.rng.usize(..self.templates.len())];
         let mut words = Vec::new();
         self.expand(template, &mut words);
-        // Who is told that it said a word too many, is told so in its own words by some.
+        // Server-level templates are not corrupted, because some arity errors are worded differently.
         let may_spoil = !self.templates.contains(&"EXEC");
         if self.rng.u32(..30) == 0 && may_spoil {
             self.spoil(&mut words);
@@ -160,10 +160,11 @@ impl Generator {
         words
     }
 
-    /// One word too many, too few, or another one. The name stays, and FLUSHALL stays spoilt.
+    /// Adds, removes or replaces an argument. Never changes the command name or makes an invalid FLUSHALL
+    /// valid.
     fn spoil(&mut self, words: &mut Vec<Vec<u8>>) {
-        // Sets for ranges by bytes keep equal scores: with others Redis promises nothing.
-        // And an offset of bits may ask for half a gigabyte.
+        // Lexicographic ranges are only defined for equal scores, and a corrupted bit offset could allocate
+        // 512 MB.
         if words[0].starts_with(b"FLUSH")
             || words[0] == b"SETBIT"
             || words[0] == b"BITFIELD"
@@ -172,7 +173,7 @@ impl Generator {
             return;
         }
         let at = self.rng.usize(..words.len());
-        // Redis adds a time to live to the clock without a look, and loses the key where that overflows.
+        // Redis adds the TTL to the clock without an overflow check and loses the key on overflow.
         if words[0] == b"RESTORE" && at == 2 {
             return;
         }
@@ -219,8 +220,8 @@ impl Generator {
         }
     }
 
-    /// An integer that as a time is past or far: what ends meanwhile ends on both sides at its own
-    /// moment.
+    /// An integer that is not a near-term TTL, because the two servers would expire the key at different
+    /// times.
     fn no_soon_time(&mut self) -> String {
         let text = self.pick(INTEGERS);
         if text.trim().trim_start_matches('+').parse().is_ok_and(|n: i64| (1..=100).contains(&n)) {
@@ -264,7 +265,7 @@ impl Generator {
                 _ => format!("value{}", self.rng.u32(..10)),
             },
             "n" => self.pick(INTEGERS),
-            // Redis counts on beyond its largest number, from below zero.
+            // Redis wraps this counter to a negative value on overflow.
             "nread" => self.pick(INTEGERS).replace("9223372036854775807", "9223372036854770000"),
             "nt" => self.no_soon_time(),
             // A large negative count is an answer of as many elements.
@@ -305,9 +306,8 @@ impl Generator {
                 3 if self.rng.u32(..4) == 0 => self.pick(&["abc", "", "(", "[", "-x"]),
                 _ => format!("[m{}", self.rng.u32(..10)),
             },
-            // Longer than a run takes on the busiest machine: what ends on the way ends on both sides
-            // at its own moment.
-            // And no two alike: whether one is greater than the other would be left to the clock.
+            // TTLs exceed the longest run, because the servers would expire keys at different times. They are
+            // also distinct, so that comparing two does not depend on timing.
             "ttl" if self.rng.u32(..3) > 0 => self.rng.u32(10_000..99_999).to_string(),
             "pttl" if self.rng.u32(..3) > 0 => self.rng.u32(10_000_000..99_999_999).to_string(),
             "ttl" => self.pick(&["0", "-1"]),
@@ -385,7 +385,7 @@ impl Generator {
     }
 }
 
-/// Past the bracket that closes the one at the front.
+/// Returns the index after the bracket that matches the leading one.
 fn closing(text: &str) -> usize {
     let mut depth = 0;
     for (at, byte) in text.bytes().enumerate() {

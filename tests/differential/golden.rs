@@ -1,9 +1,9 @@
-//! The data commands word for word: scripts of requests and the bytes that answer them.
+//! Golden tests for data commands: scripts of requests and their exact replies.
 //!
-//! A script line `> words` is asked in RESP2, `3> words` in RESP3; what follows is the reply with
-//! its CRLFs as line ends. Each script begins with empty databases. The same scripts are asked of
-//! stock Redis, so what they say is what Redis says: `VEDETTE_BLESS=1` writes them from its replies.
-//! A line `! why` before a request marks an intended difference: Redis is not asked there.
+//! A line `> args` is sent in RESP2 and `3> args` in RESP3. The reply follows, with CRLF written as a line
+//! end. Each script starts with empty databases. The scripts also run against stock Redis, and
+//! `VEDETTE_BLESS=1` regenerates them from its replies. A line `! reason` before a request marks an intended
+//! difference, which is not sent to Redis.
 
 use super::executor::Executor;
 use super::stock::Stock;

@@ -26,7 +26,8 @@ fn setting(name: &str, usual: u64) -> u64 {
     std::env::var(name).ok().and_then(|n| n.parse().ok()).unwrap_or(usual)
 }
 
-/// Keys that only one side has and what was done with them, and what we hold at those that a request names.
+/// Describes the keys that exist on only one side and our values for the request's keys, each with its recent
+/// commands.
 fn state(executor: &Executor, stock: &mut Stock, argv: &[Vec<u8>], before: &[Vec<Vec<u8>>]) -> String {
     let held = executor.dump();
     stock.send(b"KEYS *\r\n");
@@ -65,8 +66,8 @@ fn show(argv: &[Vec<u8>]) -> String {
     if argv.len() > 14 { format!("{shown} ... {} words", argv.len()) } else { shown }
 }
 
-/// SORT of Redis 7.0 takes an `errno` that an earlier command left for a number out of range. This leaves none,
-/// and no key.
+/// SORT in Redis 7.0 mistakes a stale `errno` for a range error. This command clears `errno` and creates no
+/// key.
 const FORGETS_ERRNO: &[&str] = &["ZADD", "no key", "XX", "1", "member"];
 
 fn is_sort(argv: &[Vec<u8>]) -> bool {
@@ -79,7 +80,7 @@ struct Sent {
     mode: Mode,
     /// How many commands stock Redis got for it: more than one when it got what we propagated.
     replies: usize,
-    /// It got another one before.
+    /// Whether `CLEAR_ERRNO` was sent before this command.
     prepared: bool,
 }
 

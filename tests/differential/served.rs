@@ -1,7 +1,7 @@
-//! Whole servers beside each other: what is no data command alone (transactions, scripts, functions,
-//! CLIENT, ACL, CONFIG...), mixed with the data commands, over the wire.
+//! Compares full servers over TCP: transactions, scripts, functions, CLIENT, ACL, CONFIG and so on, mixed
+//! with data commands.
 //!
-//! And the list of what is left out, with the reason: a command that is in neither fails the test.
+//! Every command must be either compared or listed with a reason for its exclusion.
 
 use super::compare::{self, Mode};
 use super::generator::Generator;
@@ -28,7 +28,7 @@ pub const TEMPLATES: &[&str] = &[
     "EXEC",
     "DISCARD",
     "WATCH",
-    // waiting, where it is served at once or given up soon
+    // blocking commands that are served immediately or time out quickly
     "BLPOP *({l}) (0.001|abc|-1)",
     "BRPOP {k} {l} (0.001|0.002|nan)",
     "BLMOVE {l} {l} (LEFT|RIGHT) (LEFT|RIGHT|foo) 0.001",
@@ -342,7 +342,7 @@ pub fn word(kind: &str, rng: &mut Rng) -> Option<String> {
     }
 }
 
-/// What templates change of the configuration, as both begin.
+/// Resets the settings that the templates change.
 const LISTPACKS: &str = "CONFIG SET hash-max-listpack-entries 128 maxmemory 0\r\n";
 
 struct Asker {
@@ -364,7 +364,7 @@ impl Asker {
         }
     }
 
-    /// One whose outcome is not left to chance, nor the clock's.
+    /// Returns a data command that depends on neither randomness nor time.
     fn data(&mut self) -> Vec<Vec<u8>> {
         loop {
             let argv = self.data.next();
@@ -407,10 +407,10 @@ fn mode_of(argv: &[Vec<u8>]) -> Mode {
             Mode::AnyOrder
         }
         (b"function", b"list") | (b"config", b"get") | (b"command", b"list" | b"docs") => Mode::AnyOrder,
-        // Vedette keeps rules as they were said, Redis as it understood them.
+        // Vedette keeps rules as entered; Redis normalizes them.
         (b"acl", b"getuser" | b"list") => Mode::Errors,
         (b"acl", b"cat" | b"users") => Mode::AnyOrder,
-        // Pictures are everyone's own.
+        // These replies are implementation-specific.
         (b"hello" | b"lolwut", _) => Mode::Errors,
         (b"acl", b"genpass")
         | (b"client", b"id" | b"list" | b"info")
@@ -418,7 +418,7 @@ fn mode_of(argv: &[Vec<u8>]) -> Mode {
         // Redis shares small numbers, but not those that COPY or RESTORE made; Vedette has none to share.
         (b"object", b"refcount") => Mode::Shape,
         (b"function", b"dump") | (b"memory", b"usage" | b"doctor") | (b"slowlog", b"len") => Mode::Shape,
-        // Commands and words of help that Redis 7.0 has, Vedette has in 7.2's words.
+        // Vedette uses the help texts of Redis 7.2, which differ from 7.0.
         (_, b"help") => Mode::Errors,
         _ => compare::mode_of(argv),
     }
@@ -477,7 +477,7 @@ fn whole_servers_answer_alike() {
             Ok(count) => compared += count,
             Err(difference) => {
                 differences.push(difference);
-                // What is on its way belongs to this seed.
+                // Reconnect to discard replies still in flight for this seed.
                 (ours, theirs) = (Stock::of(own.port), Stock::start());
             }
         }

@@ -46,7 +46,7 @@ impl Stock {
         panic!("redis-server does not answer on any port it was given");
     }
 
-    /// A connection to a server that is somebody else's to end.
+    /// Connects to a server whose process the caller owns.
     pub fn of(port: u16) -> Stock {
         let stream = TcpStream::connect(("127.0.0.1", port)).expect("the server listens");
         stream.set_nodelay(true).expect("a socket option");

@@ -1,6 +1,5 @@
-//! Streams for the generator: its templates, and its words for ids. Ids grow with the run, so that
-//! most XADDs are taken and most reads meet something; times that a reply counts from now are
-//! either past for long or never.
+//! Stream templates and ID generation. IDs grow during the run, so most XADDs succeed and most reads find
+//! entries. Idle thresholds are either always or never met, so replies do not depend on timing.
 
 use vedette::stdx::Rng;
 
@@ -80,7 +79,7 @@ pub const TEMPLATES: &[&str] = &[
     "DEL {q} {r}",
 ];
 
-/// What else happens to streams, for runs of nothing but them.
+/// Non-stream commands to mix into stream-only runs.
 pub const AROUND: &[&str] = &[
     "COPY {r} {r} [REPLACE]",
     "RENAME {r} {r}",
@@ -102,7 +101,7 @@ pub struct Words {
 }
 
 impl Words {
-    /// A word of this kind, if it is one of streams.
+    /// Returns an argument of this kind, or `None` if the kind is not stream-specific.
     pub fn word(&mut self, kind: &str, rng: &mut Rng) -> Option<String> {
         Some(match kind {
             "new" => {

@@ -1,7 +1,6 @@
-//! What the generator asks, by family; a line that stands twice is asked twice as often.
+//! Command templates by family. A duplicated line is chosen twice as often.
 //!
-//! A template is words; `{x}` asks `Generator::word`, `[..]` may be left out, `(a|b)` chooses,
-//! `*(..)` repeats.
+//! `{x}` is expanded by `Generator::word`, `[..]` is optional, `(a|b)` is a choice and `*(..)` repeats.
 
 pub const TEMPLATES: &[&str] = &[
     // strings
@@ -294,7 +293,7 @@ pub const TEMPLATES: &[&str] = &[
     "GET {hl}",
     "COPY {hl} {hl} REPLACE",
     "OBJECT ENCODING {hl}",
-    // places
+    // geo
     "GEOADD {g} *({at2} {m})",
     "GEOADD {g} *({at2} {m})",
     "GEOADD {g} *({at2} {m})",
@@ -320,7 +319,7 @@ pub const TEMPLATES: &[&str] = &[
     "GEORADIUSBYMEMBER_RO {g} {m} {rad} km [WITHDIST] [DESC]",
     "GEORADIUSBYMEMBER_RO {k} {m} {d} m",
     "ZRANGE {g} 0 -1 WITHSCORES",
-    // sorting, common parts, values as bytes
+    // SORT, LCS, DUMP and RESTORE
     "SORT {l} [LIMIT {i} {i}] [(ASC|DESC)] ALPHA",
     "SORT {t} [(ASC|DESC)] ALPHA [LIMIT {i} {i}]",
     "SORT {y} [(ASC|DESC)] ALPHA [LIMIT {i} {i}] [STORE {l}]",
@@ -349,7 +348,7 @@ pub const TEMPLATES: &[&str] = &[
     "RESTORE {k} {pttl} {payload} [REPLACE] [(IDLETIME {i}|FREQ {i})] [FREQ 5]",
     "RESTORE {k} {pat} {payload} REPLACE ABSTTL",
     "RESTORE {k} {nt} {v} [REPLACE] [ABSTTL] [foo]",
-    // and room again
+    // deletions, to keep the data set small
     "DEL {b}",
     "DEL {hl}",
     "DEL {g}",

@@ -74,7 +74,7 @@ fn every_scenario_passes_and_leaves_nothing_behind() {
     eventually("no process of a fleet is left", || !anybody_names(&scratch));
 }
 
-/// Nobody switches within a millisecond: the promises are kept, the objective is not.
+/// No failover takes under 1 ms, so the guarantees hold but the SLO is missed.
 #[test]
 fn an_objective_that_cannot_be_met_is_missed() {
     let base = fleet_port_base().to_string();
@@ -104,7 +104,7 @@ impl Live {
         Self::start_at(fleet, fleet.sentinels[0].port, words)
     }
 
-    /// Begins when nothing speaks against it: for a moment something may, as a late answer.
+    /// Waits for a dry run to pass first, because a late reply can briefly block a drill.
     fn start_at(fleet: &Fleet, sentinel: u16, words: &[&str]) -> Self {
         let asked = ["SENTINEL", "DRILL", "START", GROUP, words[0], "COOL-DOWN-SECONDS", "0", "DRYRUN"];
         fleet.wait("a drill is allowed", PATIENCE, || {
@@ -143,8 +143,8 @@ fn keys_left(fleet: &Fleet) -> usize {
     keys.as_array().unwrap().len()
 }
 
-/// On a fleet that serves: the master ends by itself, gets its place back, nothing of the drill is
-/// left, and the next one is refused until the cool-down is over.
+/// On a live fleet the master exits and later regains its role. The drill leaves no keys, and the next one is
+/// refused during the cool-down.
 #[test]
 fn a_live_kill_passes_and_gives_the_place_back() {
     let mut fleet = Fleet::start(&Plan::default());
@@ -176,7 +176,7 @@ fn a_live_kill_passes_and_gives_the_place_back() {
     assert!(told.contains("cool-down"), "{told}");
 }
 
-/// Somebody removes what WAIT promised, while the drill runs: it must fail, and say so to all.
+/// Deleting writes that WAIT acknowledged must fail the drill and emit an event.
 #[test]
 fn a_lost_write_fails_a_live_drill() {
     let fleet = Fleet::start(&Plan::default());
@@ -207,7 +207,7 @@ fn a_lost_write_fails_a_live_drill() {
     });
 }
 
-/// Found by a reviewer: who followed a drill waited for the dead. And one that was ended judges nobody: status 2.
+/// The CLI must not keep waiting for a dead sentinel. An aborted drill exits with status 2.
 #[test]
 fn a_drill_is_followed_though_the_sentinel_that_was_asked_dies() {
     let mut fleet = Fleet::start(&Plan::default());
@@ -218,7 +218,7 @@ fn a_drill_is_followed_though_the_sentinel_that_was_asked_dies() {
     fleet.wait("the drill runs, as far as the one that was asked knows", PATIENCE, || {
         Wire::once(port, &["SENTINEL", "DRILL", "STATUS"]).is_some_and(|reply| reply.as_str().is_some())
     });
-    // Whoever asked has its answer by then, and the canary still warms up.
+    // By then the CLI has its reply and the canary is still warming up.
     std::thread::sleep(Duration::from_millis(200));
     fleet.sentinels[asked].kill();
     let ended = Wire::once(leader, &["SENTINEL", "DRILL", "ABORT"]);
@@ -228,7 +228,7 @@ fn a_drill_is_followed_though_the_sentinel_that_was_asked_dies() {
     assert_eq!(output.status.code(), Some(2));
 }
 
-/// It began, could see nothing, and its scorecard ended every sentinel for good.
+/// Regression: such a drill started without data, and its scorecard crashed every sentinel permanently.
 #[test]
 fn a_drill_whose_canary_is_not_let_in_never_begins() {
     let extra = "users: [\"default on nopass ~* &* +@all -sentinel|status\"]\n";

@@ -1,4 +1,4 @@
-//! Scripts made by a seeded dice cup: values through cjson, cmsgpack, struct and bit, on both servers.
+//! Runs seeded random scripts that use cjson, cmsgpack, struct and bit on both servers.
 
 use super::*;
 use vedette::stdx::Rng;
@@ -43,8 +43,7 @@ impl Dice {
                 let items: Vec<String> = (0..self.0.usize(0..20)).map(|_| self.value(depth + 1)).collect();
                 format!("{{{}}}", items.join(","))
             }
-            // One entry: the order of more is the hash function's affair, the same in both, yet
-            // numbers that are equal would be one key.
+            // Only one entry, because equal numbers would collapse into one key.
             6 => format!("{{[{}]={}}}", self.key(), self.value(depth + 1)),
             _ => {
                 let items: Vec<String> = (0..self.0.usize(0..18))
@@ -87,7 +86,7 @@ impl Dice {
             }
         };
         let mut text = format!("{space}{inner}{space}");
-        // Now and then a byte is lost: complaints are compared, too.
+        // Occasionally drop a byte, so that error messages are compared too.
         if self.0.u8(0..25) == 0 && text.is_ascii() && text.len() > 2 && !text.contains('\\') {
             text.remove(self.0.usize(0..text.len()));
         }
@@ -152,7 +151,7 @@ fn libraries_of_scripts_answer_alike_whatever_they_are_given() {
         let text =
             format!("{show} return show(pcall(function() return {{(function() {script} end)()}} end))");
         let (mine, other) = (us.ask(&["EVAL", &text, "0"]), them.ask(&["EVAL", &text, "0"]));
-        // A NaN has no sign that anybody promised.
+        // The sign of a NaN is unspecified.
         let plain = |reply: &Reply| format!("{reply:?}").replace("-nan", "nan");
         if plain(&mine) != plain(&other) {
             different.push(format!("{script}\n  Redis   {other:?}\n  Vedette {mine:?}"));

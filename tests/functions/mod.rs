@@ -1,6 +1,5 @@
-//! FUNCTION, FCALL and the libraries of scripts, at the ports of real processes: the bundled server
-//! and Debian's redis-server are asked the same and say the same, and functions go from each to the
-//! other by every way that data goes.
+//! FUNCTION, FCALL and the Lua libraries on real processes. Replies must match redis-server, and functions
+//! must transfer between the two servers by every path that data does.
 
 mod generated;
 mod travel;
@@ -8,7 +7,7 @@ mod travel;
 use super::support::{Process, Wire};
 use vedette::resp::Reply;
 
-/// A library as a test writes it: lines by `|`.
+/// Builds library source from text in which `|` separates lines.
 pub fn library(text: &str) -> String {
     text.replace('|', "\n")
 }
@@ -21,7 +20,7 @@ pub fn all_text(reply: &Reply) -> String {
     }
 }
 
-/// Asks both the same, and says where they differ.
+/// Sends the request to both servers and records any difference.
 pub fn alike(ours: &mut Wire, theirs: &mut Wire, words: &[&str], different: &mut Vec<String>) {
     let (us, them) = (ours.ask(words), theirs.ask(words));
     if us != them {

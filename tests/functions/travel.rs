@@ -1,4 +1,4 @@
-//! Functions go where data goes.
+//! Functions are persisted and replicated with the data.
 
 use super::*;
 use crate::replication::follow;
@@ -14,7 +14,7 @@ fn load(wire: &mut Wire) {
 fn works(wire: &mut Wire, n: i64) {
     assert_eq!(wire.line("FCALL_RO look 1 n").as_str(), Some(n.to_string().as_str()));
     assert_eq!(wire.line("FCALL bump 1 n"), Reply::Integer(n + 1));
-    // What travels is the text.
+    // The source code is what gets transferred.
     let listed = all_text(&wire.line("FUNCTION LIST WITHCODE"));
     assert!(listed.contains("library_code") && listed.contains("name=count"), "{listed}");
 }
@@ -58,7 +58,7 @@ fn functions_reach_replicas_of_either_kind() {
     ] {
         load(&mut master.connect());
         follow(&replica, &master);
-        // By the image.
+        // Through the RDB snapshot.
         eventually("the image brings the function", || {
             replica.connect().line("FCALL_RO look 1 n").as_str() == Some("1")
         });
@@ -66,7 +66,7 @@ fn functions_reach_replicas_of_either_kind() {
         assert!(refused.error().is_some_and(|error| error.starts_with("READONLY")), "{refused:?}");
         let refused = replica.connect().line("FUNCTION FLUSH");
         assert!(refused.error().is_some_and(|error| error.starts_with("READONLY")), "{refused:?}");
-        // By the stream.
+        // Through the replication stream.
         let more = library(
             "#!lua name=more|redis.register_function{function_name='late', flags={'no-writes'}, callback=function() return 'here' end}",
         );

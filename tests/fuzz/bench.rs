@@ -1,4 +1,4 @@
-//! A bundled server without a socket, and one client of it.
+//! A bundled server with one client and no socket.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -35,7 +35,7 @@ impl Bench {
         Bench { server, now, client, outbox, parser, buffer, closed: false }
     }
 
-    /// What comes back for bytes; nothing once the client is blocked or its connection closed.
+    /// Feeds bytes and returns the replies. Returns nothing once the client is blocked or closed.
     pub fn feed(&mut self, bytes: &[u8]) -> Vec<u8> {
         let mut out = Vec::new();
         self.buffer.extend_from_slice(bytes);
@@ -47,7 +47,7 @@ impl Bench {
                 self.server.execute_batch(now, self.client, &batch, &self.buffer, &|| now.mono, &mut out);
             let done = turn.executed == batch.len();
             self.closed = matches!(turn.stop, Stop::Close | Stop::Blocked);
-            // Behind QUIT nobody reads.
+            // Input after QUIT is ignored.
             if done
                 && !self.closed
                 && let Err(error) = cut
@@ -71,7 +71,7 @@ impl Bench {
         self.feed(&request)
     }
 
-    /// A while passes.
+    /// Advances the clock by 100 ms.
     pub fn tick(&mut self) -> Vec<Action> {
         self.now.mono = self.now.mono + Duration::from_millis(100);
         let mut actions = self.server.take_actions();

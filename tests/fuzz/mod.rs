@@ -1,8 +1,8 @@
-//! Bytes that nobody meant to send, for everything that reads bytes: each file of `corpus/<target>` as
-//! it is, then seeded neighbours of it. What once broke something stays in the corpus.
+//! Fuzzes every parser with the files in `corpus/<target>` and seeded mutations of them. Inputs that caused a
+//! failure stay in the corpus.
 //!
-//! Promises that are tested: no panic, memory within a cap, errors that say something, and what each
-//! target adds. `VEDETTE_FUZZ_SECONDS=600 cargo test --test tests fuzz::` looks longer, at each target.
+//! Checks for panics, excess memory, empty errors and target-specific properties. `VEDETTE_FUZZ_SECONDS=600
+//! cargo test --test tests fuzz::` runs each target longer.
 
 pub mod bench;
 mod certificates;
@@ -20,10 +20,10 @@ type Verdict = Result<(), String>;
 
 struct Target {
     name: &'static str,
-    /// Of each file, in a normal run.
+    /// Mutations per corpus file in a normal run.
     mutations: u64,
     memory_max: u64,
-    /// What is broken, if something is; the number is a chance of its own.
+    /// Checks one input, using the RNG for any random choices.
     judge: fn(&[u8], &mut Rng) -> Verdict,
 }
 

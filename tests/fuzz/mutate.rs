@@ -1,8 +1,8 @@
-//! Makes bytes wrong, the same way for the same seed.
+//! Deterministic input mutation.
 
 use vedette::stdx::Rng;
 
-/// Numbers that lie at the edge of something.
+/// Boundary values.
 const NUMBERS: &[&str] = &[
     "0",
     "-1",
@@ -29,7 +29,7 @@ const BYTES: &[u8] = &[
     b'"',
 ];
 
-/// A neighbour of `input`; `other` lends a piece now and then.
+/// Mutates `input`, sometimes splicing in part of `other`.
 pub fn mutate(rng: &mut Rng, input: &[u8], other: &[u8]) -> Vec<u8> {
     let mut bytes = input.to_vec();
     for _ in 0..1 + rng.usize(..4) {

@@ -1,5 +1,5 @@
-//! How much memory a thread holds at most: the allocator of the test binary, which is the daemon's and counts for each
-//! thread what it asks for, so that tests beside it do not matter.
+//! Measures peak memory by wrapping the daemon's allocator. Counts are per thread, so parallel tests do not
+//! interfere.
 
 use mimalloc::MiMalloc;
 use std::alloc::{GlobalAlloc, Layout};
@@ -11,7 +11,7 @@ struct Counting;
 static ALLOCATOR: Counting = Counting;
 
 thread_local! {
-    /// Held now, and the most since the last question.
+    /// Current bytes, and the peak since the last reset.
     static HELD: Cell<(i64, i64)> = const { Cell::new((0, 0)) };
 }
 
@@ -22,7 +22,7 @@ fn note(bytes: i64) {
     });
 }
 
-/// What `work` answers, and the bytes that it held at most beyond those held before.
+/// Returns the result of `work` and its peak additional memory in bytes.
 pub fn of<T>(work: impl FnOnce() -> T) -> (T, u64) {
     let before = HELD.with(|held| {
         let now = held.get().0;

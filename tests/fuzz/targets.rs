@@ -1,4 +1,4 @@
-//! What is fuzzed, and what each reader promises.
+//! The fuzz targets and the properties they check.
 
 use super::bench::{Bench, now};
 use super::certificates::certificate;
@@ -21,7 +21,7 @@ use vedette::store::Keyspace;
 
 const MIB: u64 = 1 << 20;
 
-/// An error says something, and something of this if any is given.
+/// Checks that the error is not empty and contains one of `place`, if any are given.
 fn says(error: &impl ToString, place: &[&str]) -> Verdict {
     let text = error.to_string();
     let named = place.is_empty() || place.iter().any(|place| text.contains(place));
@@ -36,7 +36,7 @@ fn same<T: PartialEq + std::fmt::Debug>(what: &str, one: T, other: T) -> Verdict
     if one == other { Ok(()) } else { Err(format!("{what}: {one:?} and {other:?}")) }
 }
 
-/// The requests cut from pieces, and what ended it.
+/// Parses the pieces and returns the requests and any protocol error.
 fn cut(pieces: &[&[u8]], limits: &Limits) -> (Vec<Vec<Vec<u8>>>, Option<String>) {
     let (mut parser, mut batch) = (Parser::default(), Batch::default());
     let (mut requests, mut buffer) = (Vec::new(), Vec::new());
@@ -71,7 +71,7 @@ fn requests(input: &[u8], rng: &mut Rng) -> Verdict {
     same("answers", whole.escape_ascii().to_string(), split.escape_ascii().to_string())
 }
 
-/// With the checksum that it would have, most of the time: or nothing behind it would be reached.
+/// Usually corrects the checksum, so that the code after the checksum test is reached.
 fn signed(input: &[u8], rng: &mut Rng) -> Vec<u8> {
     let mut bytes = input.to_vec();
     if let Some(body) = bytes.len().checked_sub(8)
@@ -199,7 +199,7 @@ fn next_line<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     Some(all[..end].strip_suffix(b"\r").unwrap_or(&all[..end]))
 }
 
-/// What a master says, from its first word: answers of the handshake, the image, the stream.
+/// Feeds a master's output to a replica: handshake replies, RDB snapshot and replication stream.
 fn followed(input: &[u8], rng: &mut Rng) -> Result<Bench, String> {
     let mut bench = Bench::new();
     bench.ask(&[b"REPLICAOF", b"127.0.0.1", b"9"]);
@@ -282,7 +282,7 @@ fn replica(input: &[u8], _: &mut Rng) -> Verdict {
 }
 
 fn scripts(input: &[u8], _: &mut Rng) -> Verdict {
-    // One that never ends takes its server with it.
+    // A script that never ends blocks its server, so each request gets a new one.
     let requests: [&[&[u8]]; 3] = [
         &[b"EVAL", input, b"1", b"key", b"argument"],
         &[b"FUNCTION", b"LOAD", b"REPLACE", input],
@@ -453,7 +453,7 @@ targets! {
     peer_frames: peers, 1500, 16;
 }
 
-/// Or the mutations would begin where nobody listens.
+/// Mutations of invalid corpus files would only exercise the first validity check.
 #[test]
 fn the_corpus_reaches_what_it_is_for() {
     for (name, bytes) in corpus("rdb_snapshots") {

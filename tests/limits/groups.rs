@@ -54,7 +54,7 @@ fn a_configured_group_whose_address_is_taken_is_reported() {
 #[test]
 fn a_configured_group_that_does_not_fit_is_reported() {
     let (mut lone, port) = (Lone::new(), free_port());
-    // Nobody answers for these groups; the long timer keeps them from raising events.
+    // These groups have no servers; the long timeout keeps them from raising events.
     let quiet = |groups| masters(groups, port).replace(" }", ", down-after-milliseconds: 3600000 }");
     lone.start_with(&quiet(0..GROUPS_MAX));
     lone.await_log(&format!("+monitor master g{} ", GROUPS_MAX - 1));

@@ -1,5 +1,5 @@
-//! `vedette lock` over three redis-servers and three bundled ones: contention, dying servers, dying and
-//! standing holders, signals, statuses.
+//! Tests `vedette lock` on three Redis servers and three bundled servers: contention, server crashes, crashed
+//! and paused holders, signals and exit statuses.
 
 use crate::processes::fleet::{Fleet, GROUP, PATIENCE, Plan};
 use crate::support::{Process, all_threads_stopped, eventually, eventually_telling};
@@ -25,7 +25,7 @@ fn guarded_lock(servers: &[Process], name: &str, options: &[&str]) -> Command {
     command
 }
 
-/// Held by a command that runs until it is stopped; ended with the test.
+/// A lock holder whose command runs until stopped. Killed on drop.
 struct Holder(Child);
 
 impl Holder {
@@ -61,7 +61,7 @@ impl Drop for Holder {
     }
 }
 
-/// Whether the process has a handler of its own for SIGTERM; before that the signal ends it as any other.
+/// Whether the process has installed its SIGTERM handler. Until then the signal kills it.
 fn handles_term(pid: u32) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"));
@@ -81,7 +81,8 @@ fn said(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// Many processes read, add one and write back, each under the lock: nothing is lost, and the fences grow.
+/// Many processes increment a counter under the lock. No update may be lost, and fencing tokens must
+/// increase.
 fn nobody_loses_an_update(servers: &[Process]) {
     const WORKERS: usize = 5;
     const ROUNDS: usize = 4;
@@ -125,7 +126,7 @@ fn many_processes_count_without_a_lost_update_on_bundled_servers() {
     nobody_loses_an_update(&three(Process::vedette));
 }
 
-/// As flock(1): the command's status, conflicts, waiting, what cannot be run.
+/// Matches flock(1) for exit statuses, conflicts, waiting and commands that cannot be run.
 #[test]
 fn it_ends_as_flock_does() {
     let servers = three(Process::redis);
@@ -149,7 +150,7 @@ fn it_ends_as_flock_does() {
     assert_eq!(holder.ended().code(), Some(0));
 }
 
-/// Neither a minority that is away nor a server without scripts and with a password is in the way.
+/// The lock tolerates an unreachable minority, and a server that has a password and no scripting.
 #[test]
 fn a_minority_of_the_servers_may_die_while_it_is_held() {
     let dir = tempfile::tempdir().unwrap();
@@ -163,7 +164,7 @@ fn a_minority_of_the_servers_may_die_while_it_is_held() {
     servers[0].kill();
     let mut wire = servers[1].connect();
     wire.ask(&["AUTH", "secret"]);
-    // Renewed four times is held for longer than the ttl.
+    // After 4 renewals the lock has been held for longer than its TTL.
     let (mut left, mut renewed) = (i64::MAX, 0);
     eventually("it is renewed beyond its ttl", || {
         let now = wire.ask(&["PTTL", "job"]).as_integer().unwrap();
@@ -171,7 +172,7 @@ fn a_minority_of_the_servers_may_die_while_it_is_held() {
         left = now;
         renewed >= 4
     });
-    // A server that returns with nothing is given the key again.
+    // A server that restarts empty gets the key again.
     servers[0].restart();
     let mut back = servers[0].connect();
     back.ask(&["AUTH", "secret"]);
@@ -183,17 +184,17 @@ fn a_minority_of_the_servers_may_die_while_it_is_held() {
     assert_eq!(back.ask(&["GET", "{job}:fence"]).as_integer(), Some(1));
 }
 
-/// The majority dies: the command is stopped, also one that does not want to, and only then somebody else's begins.
+/// When the majority dies, the command is stopped before the next holder starts, even if it ignores SIGTERM.
 #[test]
 fn a_lost_majority_stops_the_command_before_somebody_else_can_hold_it() {
     let mut servers = three(Process::vedette);
     let dir = tempfile::tempdir().unwrap();
     let log = dir.path().join("log");
-    // They have lived long enough to be trusted.
+    // The servers have been up for longer than the restart guard.
     let options = ["--ttl", "3", "--restart-guard", "1", "-w", "60", "--", "true"];
     let output = guarded_lock(&servers, "other", &options).output().unwrap();
     assert_eq!(code(&output), Some(0), "{}", said(&output));
-    // It would not stop by itself when asked politely.
+    // Ignores SIGTERM, so it must be killed.
     let script = format!("trap '' TERM; while :; do echo A >> {}; sleep 0.02; done", log.display());
     let mut holder = Holder::start(lock(&servers, "job", &["--ttl", "3"]), &script, &log);
     servers[..2].iter_mut().for_each(Process::kill);
@@ -208,7 +209,8 @@ fn a_lost_majority_stops_the_command_before_somebody_else_can_hold_it() {
     assert_eq!(lines(&log).last().map(String::as_str), Some("B"), "it went on under somebody else's lock");
 }
 
-/// A holder that stands still cannot stop its command: somebody else gets the lock, and the fence tells.
+/// A paused holder cannot stop its command. Another holder gets the lock, and only the fencing token
+/// distinguishes them.
 #[test]
 fn a_holder_that_stands_still_is_told_by_its_fence() {
     let servers = three(Process::redis);
@@ -234,7 +236,7 @@ fn a_holder_that_stands_still_is_told_by_its_fence() {
     assert_eq!(lines(&log).len(), written, "the command outlived its lock");
 }
 
-/// SIGTERM is the command's; a killed holder takes its command along, and the lock ends by itself.
+/// SIGTERM is forwarded to the command. Killing the holder kills its command, and the lock expires.
 #[test]
 fn signals_reach_the_command_and_nothing_outlives_its_holder() {
     let servers = three(Process::vedette);
@@ -259,7 +261,7 @@ fn signals_reach_the_command_and_nothing_outlives_its_holder() {
     std::thread::sleep(Duration::from_millis(200));
     assert_eq!(lines(&log).len(), written, "the command outlived its holder");
 
-    // Who waits is told too, and leaves nothing behind.
+    // A waiting process also handles the signal and cleans up.
     let mut first =
         Holder::start(lock(&servers, "job", &[]), "while :; do sleep 0.02; done", &dir.path().join("first"));
     let mut waiter = Holder(lock(&servers, "job", &["--", "true"]).spawn().unwrap());
@@ -270,7 +272,7 @@ fn signals_reach_the_command_and_nothing_outlives_its_holder() {
     first.ended();
 }
 
-/// Servers that cannot be asked are named, with why.
+/// The error names each unreachable server and the reason.
 #[test]
 fn without_a_majority_it_says_who_is_missing() {
     let mut servers = three(Process::redis);
@@ -286,10 +288,10 @@ fn without_a_majority_it_says_who_is_missing() {
     let fresh = three(Process::redis);
     let output = guarded_lock(&fresh, "job", &["-n", "--", "true"]).output().unwrap();
     assert_eq!(code(&output), Some(69), "{}", said(&output));
-    assert!(said(&output).contains("may have forgotten a lock"), "{}", said(&output));
+    assert!(said(&output).contains("may have lost a lock"), "{}", said(&output));
 }
 
-/// The master of a group dies while it carries the lock: its successor has the key, and is followed.
+/// The master dies while it stores the lock. The new master has the key, and the holder switches to it.
 #[test]
 fn a_groups_lock_survives_the_failover_of_its_master() {
     let mut fleet = Fleet::start(&Plan::default());

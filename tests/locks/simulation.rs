@@ -1,14 +1,14 @@
-//! What a lock promises, over dozens of seeded worlds; and worlds outside its conditions, in which the
-//! same checks must find something, or they check nothing.
+//! Checks the lock's guarantees over dozens of seeds. Runs that violate its assumptions must fail the same
+//! checks, which shows that the checks work.
 
 use super::world::{Weather, World};
 
-/// `VEDETTE_LOCK_SEEDS` asks for more.
+/// Set `VEDETTE_LOCK_SEEDS` to run more.
 fn seeds() -> u64 {
     std::env::var("VEDETTE_LOCK_SEEDS").ok().and_then(|text| text.parse().ok()).unwrap_or(15)
 }
 
-/// In every world; returns how often the lock was held.
+/// Runs `check` for every seed. Returns how often the lock was held.
 #[track_caller]
 fn every_world(weather: &Weather, check: impl Fn(&World, u64)) -> usize {
     let mut held = 0;
@@ -29,7 +29,7 @@ fn fenced(world: &World, seed: u64) {
     assert!(world.misfenced().is_empty(), "seed {seed}: fences do not grow: {:?}", world.misfenced());
 }
 
-/// Clocks within the drift, messages late and lost, holders that stand still for longer than the ttl.
+/// Covers bounded clock drift, late and lost messages, and holders paused for longer than the TTL.
 #[test]
 fn nobody_holds_it_beside_another_while_clocks_keep_their_pace() {
     for (servers, pause_ms) in [(3, 0), (3, 5000), (5, 5000), (1, 3000)] {
@@ -47,13 +47,14 @@ fn a_server_that_forgot_does_not_count_until_what_it_forgot_is_over() {
     let held = every_world(&weather, exclusive_and_fenced);
     println!("{held} tenures while servers forget");
     assert!(held > 100, "{held} tenures are no test");
-    // Trusted at once, such a server lets two in: the guard is what keeps them apart.
+    // Without the restart guard, such a server allows two holders.
     let trusting = Weather { guard_ms: 0, ..weather };
     let overlaps: usize = (0..seeds()).map(|seed| World::run(seed, trusting.clone()).overlaps().len()).sum();
     assert!(overlaps > 0, "restarts without a guard harmed nobody: the check sees nothing");
 }
 
-/// Clocks that run at half or double the pace: time alone excludes nobody any more, and the fence still tells holders apart.
+/// With clocks at half or double speed, expiry no longer ensures exclusion, but fencing tokens still order
+/// the holders.
 #[test]
 fn fences_grow_whatever_the_clocks_do() {
     for servers in [3, 5] {
@@ -71,7 +72,7 @@ fn fences_grow_whatever_the_clocks_do() {
     }
 }
 
-/// Servers that lose their fences break the promise; that they must keep them is a condition, not a wish.
+/// The guarantee requires servers to persist their fencing tokens.
 #[test]
 fn fences_need_a_majority_that_keeps_its_data() {
     let weather = Weather {
@@ -85,7 +86,8 @@ fn fences_need_a_majority_that_keeps_its_data() {
     assert!(wrong > 0, "lost fences were not noticed: the check sees nothing");
 }
 
-/// Why a resource must look at the fence: a write that was sent in time arrives after the next holder's.
+/// The resource must check the fencing token, because a write sent in time can arrive after the next
+/// holder's.
 #[test]
 fn a_write_that_arrives_late_is_told_by_its_fence_only() {
     let weather = Weather { pause_ms: 5000, late_ms: 3000, ..Weather::default() };
@@ -105,7 +107,7 @@ fn a_write_that_arrives_late_is_told_by_its_fence_only() {
     assert!(late > 0, "no write was late: the resource had nothing to refuse");
 }
 
-/// One seed, one world.
+/// The seed determines the run.
 #[test]
 fn a_world_can_be_run_again() {
     let weather = Weather { pause_ms: 5000, restarts: true, ..Weather::default() };

@@ -1,6 +1,5 @@
-//! A world for locks: servers and holders, each with a clock of its own that may run fast or slow, messages
-//! that are late or lost, holders that stand still, servers that restart with or without their data.
-//! Everything follows from one seed. It runs the core that runs in `vedette lock`, and nothing else.
+//! Deterministic simulation of the `vedette lock` core, with drifting clocks, late and lost messages, paused
+//! holders, and servers that restart with or without their data.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,22 +7,22 @@ use vedette::redlock::{Action, Answer, Grant, Input, Lock, Plan, Request, Wait};
 use vedette::stdx::Rng;
 use vedette::stdx::time::Instant;
 
-/// What may go wrong, and how badly.
+/// The faults to inject and their severity.
 #[derive(Clone, Debug)]
 pub struct Weather {
     pub servers: usize,
     pub holders: usize,
-    /// A clock runs at most by this share fast or slow, in parts of ten thousand.
+    /// Maximum clock drift, in parts per 10,000.
     pub pace_error: u64,
     /// One in so many messages is lost.
     pub loss: u64,
     /// Most messages take some milliseconds; one in ten takes up to this.
     pub late_ms: u64,
-    /// A holder stands still now and then, up to so long.
+    /// Maximum length of a holder's random pauses.
     pub pause_ms: u64,
-    /// A server restarts now and then...
+    /// Servers restart at random.
     pub restarts: bool,
-    /// ...and forgets its locks (not its fences: those it keeps, unless `forgets_fences`).
+    /// A restart loses locks. Fencing tokens survive unless `forgets_fences` is set.
     pub forgets: bool,
     pub forgets_fences: bool,
     /// In milliseconds; zero trusts servers that restarted.
@@ -51,14 +50,14 @@ impl Default for Weather {
 
 pub const TTL_MS: u64 = 2000;
 
-/// One time that somebody had the lock, in true microseconds.
+/// One period of holding the lock, in simulation microseconds.
 #[derive(Clone, Debug)]
 pub struct Tenure {
     pub holder: usize,
     pub fence: u64,
     pub asked_at: u64,
     pub from: u64,
-    /// The last moment at which its holder ran and thought that it has it.
+    /// The last time the holder was running and believed it held the lock.
     pub to: u64,
 }
 
@@ -80,7 +79,7 @@ struct Server {
 struct Holder {
     clock: Clock,
     lock: Option<Lock>,
-    /// Stands still until then.
+    /// Paused until this time.
     paused_until: u64,
     inbox: Vec<Input>,
     asked_at: u64,
@@ -90,7 +89,7 @@ struct Holder {
     fence: u64,
 }
 
-/// True microseconds to those of somebody's own clock.
+/// Converts simulation microseconds to a host's local time.
 #[derive(Clone, Copy)]
 struct Clock {
     ahead_us: u64,
@@ -132,7 +131,7 @@ pub struct World {
     greatest: u64,
 }
 
-/// Between two looks at everybody.
+/// Length of one simulation step.
 const STEP_US: u64 = 2000;
 
 impl World {
@@ -151,7 +150,7 @@ impl World {
             paused_until: 0,
             inbox: Vec::new(),
             asked_at: 0,
-            // After the servers are old enough.
+            // Start after the servers' restart guard has expired.
             begin_at: weather.guard_ms * 2500 + chance.u64(0..500_000),
             give_back_at: u64::MAX,
             tenure: None,
@@ -258,7 +257,7 @@ impl World {
         }
     }
 
-    /// Who runs and thinks that it has the lock does what the lock is for.
+    /// A running holder that believes it has the lock writes to the resource.
     fn work(&mut self, index: usize, now: Instant) {
         let holder = &self.holders[index];
         let held = holder.lock.as_ref().is_some_and(|lock| lock.held(now).is_some());
@@ -332,7 +331,7 @@ impl World {
         self.later(Event::Answered { to: from, input: Input::Answered { server: at, id, answer } });
     }
 
-    /// Pairs of holders that both ran and thought that they had the lock at one moment.
+    /// Pairs of running holders that believed they held the lock at the same time.
     pub fn overlaps(&self) -> Vec<(Tenure, Tenure)> {
         let mut found = Vec::new();
         for (index, one) in self.tenures.iter().enumerate() {
@@ -345,7 +344,8 @@ impl World {
         found
     }
 
-    /// Pairs whose fences are equal, or fall though the one was held before the other was asked for.
+    /// Pairs whose fencing tokens are equal, or decrease although the first lock was held before the second
+    /// was requested.
     pub fn misfenced(&self) -> Vec<(Tenure, Tenure)> {
         let mut found = Vec::new();
         for one in &self.tenures {

@@ -1,12 +1,12 @@
-//! The status page as a person meets it: a real fleet in a real browser (headless Chromium). The
-//! script drives the page; what happens to the fleet meanwhile happens here.
+//! Tests the status page of a real fleet in headless Chromium. A script drives the page while this module
+//! injects faults.
 
 use crate::processes::fleet::{Fleet, PATIENCE, PATIENT_RAFT, Plan};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-/// Ends with the test, however that ends.
+/// Kills the script when dropped.
 struct Script(Child);
 
 impl Drop for Script {

@@ -14,7 +14,7 @@ pub(super) fn info(port: u16, field: &str) -> Option<String> {
     reply.as_str()?.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':').map(str::to_owned))
 }
 
-/// Writes the key and waits until so many replicas have confirmed it.
+/// Writes the key and waits until `replicas` replicas have acknowledged it.
 pub(super) fn confirm(fleet: &Fleet, master: u16, key: &str, value: &str, replicas: i64) {
     fleet.wait("the write is confirmed", PATIENCE, || {
         let Some(mut wire) = Wire::connect(master, PATIENCE) else { return false };
@@ -152,7 +152,7 @@ fn an_address_passes_to_another_group_of_the_same_fleet() {
     assert_eq!(fleet.group_status().replicas.len(), 1);
 }
 
-/// Only the connections of its own sentinels tell it from a server of ours that restarted empty.
+/// Only the connections from its own sentinels distinguish it from one of our servers that restarted empty.
 #[test]
 fn an_empty_stock_master_that_another_fleet_watches_is_left_alone() {
     let mut ours = Fleet::start(&plan(Data::Stock));
@@ -229,7 +229,7 @@ fn await_group_id(fleet: &Fleet) {
     });
 }
 
-/// One replica gets the old address of the other, so that only the node uuid tells who was read.
+/// One replica gets the other's old address, so only the node UUID identifies it.
 #[test]
 fn everything_restarts_with_its_directories_at_other_addresses() {
     let mut fleet = Fleet::start(&durable());
@@ -268,7 +268,8 @@ fn a_replaced_replica_does_not_block_a_restart_of_all_servers() {
     assert!(!fleet.has_logged("+data-loss-risk"), "{}", fleet.logs());
 }
 
-/// The sentinels meet three servers without any of the group's replication IDs, and must not hold them against each other.
+/// None of the three servers has a replication ID known to the group, yet they must not be treated as
+/// foreign.
 #[test]
 fn stock_servers_that_resynced_before_their_sentinels_returned_are_kept() {
     let mut fleet = Fleet::start(&Plan { append_only: true, ..plan(Data::Stock) });

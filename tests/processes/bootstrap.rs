@@ -1,4 +1,4 @@
-//! `--bootstrap-expect`: fleets founded by sentinels that were told nothing but their masters.
+//! `--bootstrap-expect`: sentinels configured only with their masters bootstrap a fleet.
 
 use super::fleet::{Fleet, Plan, Process, free_ports, peers, vedette};
 use super::wire::Wire;
@@ -9,7 +9,7 @@ use vedette::resp::Reply;
 
 const LONG: Duration = Duration::from_secs(60);
 
-/// A sentinel on a file as Debian's package installs it, and that file with what stood in it.
+/// Returns a sentinel on a Debian-style configuration, the file's path and its original content.
 fn sentinel(fleet: &Fleet, master: u16, number: usize) -> (Process, PathBuf, String) {
     let port = free_ports(1)[0];
     let name = format!("redis-sentinel-{number}");
@@ -49,7 +49,7 @@ fn three_unmodified_files_found_one_fleet_and_a_fourth_joins_without_a_vote() {
         fleet.sentinels.push(process);
         files.push((file, text));
     }
-    // Two of three: they live, they name nobody, they say what is missing.
+    // With 2 of 3, the sentinels respond, name no master and report what is missing.
     says(&fleet, 0, "2 of 3 sentinels are here");
     says(&fleet, 1, "2 of 3 sentinels are here");
     for sentinel in &fleet.sentinels {
@@ -61,7 +61,7 @@ fn three_unmodified_files_found_one_fleet_and_a_fourth_joins_without_a_vote() {
             "{said:?}"
         );
     }
-    // One of them comes back in another life and is the same founder.
+    // A restarted sentinel keeps its bootstrap identity.
     fleet.sentinels[0].kill();
     fleet.sentinels[0].start();
     let (process, file, text) = sentinel(&fleet, master, 3);
@@ -78,14 +78,14 @@ fn three_unmodified_files_found_one_fleet_and_a_fourth_joins_without_a_vote() {
         assert!(agreed.iter().any(|(_, address)| *address == at), "{agreed:?}");
     }
 
-    // One too many, and later than all: it answers clients and has no vote.
+    // A late, extra sentinel serves clients but does not vote.
     let (fourth, ..) = sentinel(&fleet, master, 4);
     fleet.sentinels.push(fourth);
     fleet.wait("the fourth names the master", LONG, || fleet.named_by(&fleet.sentinels[3]) == Some(master));
     assert_eq!(voters(fleet.sentinels[3].port), agreed);
     drop(fleet.sentinels.pop());
 
-    // It is a fleet like any other: it fails over, and comes back from its disks without founding anything.
+    // The fleet fails over normally and restarts from disk without bootstrapping again.
     let index = fleet.index_of(master);
     fleet.data[index].kill();
     let (successor, _) = fleet.await_switch(master, LONG);

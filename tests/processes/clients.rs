@@ -1,5 +1,5 @@
-//! Clients that know nothing of Vedette go through a failover: redis-py, redis-rs and redis-cli, each
-//! with its own idea of how to ask a sentinel.
+//! Unmodified clients (redis-py, redis-rs and redis-cli) survive a failover. Each queries sentinels
+//! differently.
 
 use super::fleet::{Fleet, GROUP, PATIENCE, Plan};
 use redis::sentinel::{SentinelClient, SentinelServerType};

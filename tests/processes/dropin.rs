@@ -1,7 +1,7 @@
-//! Beside Debian's Redis Sentinel: the same requests to both fleets, healthy and after a failover, and what both
-//! tell their subscribers through a story. Compared are types, shapes, names of fields and their order, flags, error
-//! texts, and the words of events; numbers, names of this run and times are masked. What is meant to differ stands in
-//! [`WANTED`] and [`EVENTS_ONLY_THERE`] with its reason.
+//! Compares Vedette with Redis Sentinel: replies before and after a failover, and published events. Types,
+//! shapes, field names and order, flags, error texts and event payloads must match; numbers, run-specific
+//! names and times are masked. Intended differences are listed with reasons in [`WANTED`] and
+//! [`EVENTS_ONLY_THERE`].
 
 use super::fleet::{Data, Fleet, GROUP, Plan, Process, free_ports};
 use super::wire::Wire;
@@ -11,10 +11,10 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use vedette::resp::Reply;
 
-/// Longer than Redis Sentinel waits after a vote that nobody won: twice the failover-timeout.
+/// Longer than Redis Sentinel's retry delay after a split vote, which is twice the failover-timeout.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Of both fleets, which show it. What a busy machine takes from a sentinel for a moment is less.
+/// Used by both fleets. Longer than the scheduling stalls of a busy machine.
 const DOWN_AFTER_MS: u64 = 3000;
 
 struct Wanted {
@@ -119,7 +119,7 @@ PUBLISH __sentinel__:hello hi|SELECT 0|ECHO x|RESET|COMMAND NOTHING|COMMAND GETK
 COMMAND INFO nothing|CLIENT ID|CLIENT GETNAME|CLIENT SETNAME x|CLIENT NOTHING|AUTH x|GET x|NOTHING a b|CONFIG GET x|\
 SUBSCRIBE|INFO nothing|QUIT";
 
-/// Values that must be the same, not only there.
+/// Fields whose values must match, not just be present.
 const EXACT: &[&str] = &[
     "flags",
     "ip",
@@ -156,7 +156,7 @@ fn masked(reply: &Reply) -> String {
                     continue;
                 }
                 let shown = match value.as_str() {
-                    // Theirs think the master down for some seconds after the switch.
+                    // Redis Sentinel reports the master as down for a few seconds after the switch.
                     Some(value) if name == "flags" => value.replace(",master_down", ""),
                     Some(value) if EXACT.contains(&name) => value.to_owned(),
                     // The time since the fault, and whether it is known yet.
@@ -169,7 +169,7 @@ fn masked(reply: &Reply) -> String {
         }
         Reply::Array(items) | Reply::Push(items) => {
             let mut parts: Vec<String> = items.iter().map(masked).collect();
-            // Which of them comes first is nobody's promise.
+            // Their order is unspecified.
             if items.iter().all(|item| matches!(item, Reply::Map(_))) {
                 parts.sort();
             }
@@ -179,8 +179,8 @@ fn masked(reply: &Reply) -> String {
     }
 }
 
-/// RESP2 writes a map as an array of names and values: made a map again, so that its names are compared and
-/// those of our own fields passed over as in RESP3. An array with one name and no plain value is none.
+/// Converts RESP2 name/value arrays back to maps, so that names are compared and our extra fields skipped as
+/// in RESP3. An array with one name and no plain value is not a map.
 fn with_maps(reply: Reply) -> Reply {
     let Reply::Array(items) = reply else { return reply };
     let items: Vec<Reply> = items.into_iter().map(with_maps).collect();
@@ -305,7 +305,7 @@ fn compare(when: &str, stock: (u16, u16), ours: (u16, u16), complaints: &mut Vec
                 None => theirs == ours,
             };
             let (mut theirs, mut ours_now) = (ask(stock), ask(ours));
-            // On a busy machine a link of either fleet may be down for a moment, which a flag tells.
+            // On a busy machine a link in either fleet may drop briefly, which changes a flag.
             let deadline = Instant::now() + Duration::from_secs(20);
             while !alike(&theirs, &ours_now) && Instant::now() < deadline {
                 std::thread::sleep(Duration::from_millis(200));
@@ -344,10 +344,10 @@ fn info_fields(port: u16) -> BTreeMap<String, Vec<String>> {
     sections
 }
 
-/// By which port, the event, its words.
+/// Sentinel port, event name and payload.
 type Heard = (u16, String, String);
 
-/// What sentinels publish, as it comes.
+/// Collects the events that sentinels publish.
 struct Listener {
     heard: Arc<Mutex<Vec<Heard>>>,
 }
@@ -395,7 +395,7 @@ impl Listener {
         self.heard.lock().unwrap().iter().position(|(_, heard, _)| heard == name)
     }
 
-    /// Whether one sentinel told these events in this order, whatever else it told between them.
+    /// Whether one sentinel published these events in this order, ignoring others in between.
     fn told_by_one(&self, port: u16, order: &[&str]) -> bool {
         let heard = self.heard.lock().unwrap();
         let mut names = heard.iter().filter(|(from, _, _)| *from == port).map(|(_, name, _)| name);
@@ -469,7 +469,7 @@ fn answers_and_events_are_those_of_redis_sentinel() {
     for (port, heard, switches) in [(their_port, &theirs_heard, 6), (our_port, &ours_heard, 2)] {
         wait("FAILOVER is taken", || {
             let reply = ask(port, "2", "SENTINEL FAILOVER mymaster");
-            // Its facts may be too old for a moment.
+            // The sentinel's server information may briefly be stale.
             reply.is_ok() || reply.error().is_some_and(|text| text.starts_with("INPROG"))
         });
         wait("the planned failover ends", || {
@@ -504,14 +504,15 @@ fn answers_and_events_are_those_of_redis_sentinel() {
             continue;
         }
         let known = own.get(&name).cloned().unwrap_or_default();
-        // Ours do not tell to what a command was renamed: who renames one hides it.
+        // Vedette does not publish the new name of a renamed command, because it is meant to be secret.
         let told = |shape: &&String| !shape.contains(" rename-command ");
         let missing: Vec<&String> = shapes.difference(&known).filter(told).collect();
         if !missing.is_empty() {
             complaints.push(format!("event {name}\n  theirs {missing:?}\n  ours   {known:?}"));
         }
     }
-    // Ours tell the switch when clients may use the new master; theirs at the leader when all is done.
+    // Vedette publishes the switch once clients may use the new master; the Redis Sentinel leader does so
+    // when the failover ends.
     let order = [
         "+odown",
         "+new-epoch",
@@ -531,7 +532,7 @@ fn answers_and_events_are_those_of_redis_sentinel() {
     if places.contains(&None) || !places.is_sorted() {
         complaints.push(format!("order of events: {places:?} of {order:?}"));
     }
-    // Of theirs the leader tells all; votes that nobody won may come before.
+    // Only the Redis Sentinel leader publishes the full sequence, possibly after split votes.
     if !stock.sentinels.iter().any(|sentinel| theirs_heard.told_by_one(sentinel.port, &order)) {
         complaints.push(format!("none of theirs told {order:?}"));
     }

@@ -1,5 +1,5 @@
-//! The promises on real processes: kill, stop, empty restart, leader and master together; on our
-//! server and on stock Redis.
+//! Failover guarantees on real processes, bundled and stock: kill, stop, empty restart, and loss of leader
+//! and master together.
 
 use super::fleet::{Data, Fleet, GROUP, PATIENCE, PATIENT_RAFT, Plan};
 use super::wire::Wire;
@@ -25,8 +25,8 @@ fn write_to_all(fleet: &Fleet, port: u16, keys: &[String], value: &str) {
     });
 }
 
-/// P2: twenty masters die under a writer that follows every write with WAIT 1, and nothing that WAIT
-/// promised is missing, after each of them.
+/// P2 (no write confirmed by WAIT is lost): checked after each of 20 master kills, with a writer that follows
+/// every write with `WAIT 1`.
 #[test]
 fn twenty_killed_masters_lose_no_promised_write() {
     let mut fleet = Fleet::start(&Plan::default());
@@ -52,14 +52,14 @@ fn twenty_killed_masters_lose_no_promised_write() {
     assert!(promised > 400, "too few writes to mean anything: {promised}");
 }
 
-/// P3: a stopped master that is resumed acknowledges nothing: not what waited in its socket, not what
-/// is sent to it afterwards.
+/// P3 (a replaced master acknowledges no write): covers both requests queued in its socket while stopped and
+/// those sent after it resumes.
 #[test]
 fn a_resumed_master_acknowledges_nothing() {
     let fleet = Fleet::start(&Plan::default());
     let old = fleet.master().unwrap();
     let index = fleet.index_of(old);
-    // No reply may be left over from here: patient, until one write is taken.
+    // Retry until a write is accepted, so that no reply is left pending.
     let mut queued = Wire::connect(old, PATIENCE).unwrap();
     fleet.wait("a first write is taken", PATIENCE, || {
         queued.call(&["SET", "before", "1"]).is_some_and(|reply| reply.is_ok())
@@ -79,14 +79,15 @@ fn a_resumed_master_acknowledges_nothing() {
     let mut late = Wire::connect(old, PATIENCE).unwrap();
     let reply = late.call(&["SET", "late", "3"]);
     assert!(reply.is_some_and(|reply| reply.error().is_some_and(|text| text.starts_with("READONLY"))));
-    // Its link is up before all has come over it. Who came to write is sent away, so each question has a connection of its own.
+    // The link is up before the sync completes. Writers get disconnected, so each check uses a new
+    // connection.
     fleet.wait("it has what was written meanwhile", PATIENCE, || {
         Wire::once(old, &["GET", "after"]).is_some_and(|reply| reply.as_str() == Some("2"))
     });
     assert_eq!(Wire::once(old, &["EXISTS", "queued"]).and_then(|reply| reply.as_integer()), Some(0));
 }
 
-/// P4: a master killed and restarted empty at once wipes nobody.
+/// P4: a master that is killed and immediately restarted empty must not wipe its replicas.
 #[test]
 fn a_master_that_restarts_empty_at_once_wipes_nobody() {
     let mut fleet = Fleet::start(&Plan::default());
@@ -115,7 +116,7 @@ fn a_master_that_restarts_empty_at_once_wipes_nobody() {
     }
 }
 
-/// P6: master and Raft leader die together; the rest agrees all the same.
+/// P6: the remaining sentinels fail over when the master and the Raft leader die together.
 #[test]
 fn master_and_leader_die_together() {
     let mut fleet = Fleet::start(&Plan::default());
@@ -132,8 +133,8 @@ fn master_and_leader_die_together() {
     assert_eq!(fleet.master(), Some(successor));
 }
 
-/// Stock Redis under our sentinels: the killed master is replaced, and made a replica when it returns.
-/// Found by a reviewer: to some libraries the first "none" is the last word, and between two leaders every sentinel said it.
+/// Some client libraries treat the first nil reply as final, so a master lookup during an election must wait
+/// for the new leader.
 #[test]
 fn who_asks_for_the_master_between_two_leaders_waits_for_the_second() {
     let mut fleet = Fleet::start(&Plan::default());
@@ -152,7 +153,7 @@ fn who_asks_for_the_master_between_two_leaders_waits_for_the_second() {
             let began = Instant::now();
             let reply = Wire::once(*port, &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP]);
             let named = reply.as_ref().and_then(Reply::as_array).and_then(|items| items.get(1)?.as_str());
-            // On a busy machine it may take longer than anybody waits.
+            // On a busy machine the election may outlast the request's wait.
             let waited = began.elapsed() >= Duration::from_millis(900);
             assert!(named == Some(&master.to_string()) || waited, "{port} says {reply:?} at once");
         }
@@ -195,7 +196,7 @@ fn a_group_of_two_fails_over() {
     fleet.await_replicas(successor);
 }
 
-/// What only changes when something happens to a fleet.
+/// State that must not change in a healthy fleet.
 #[derive(Debug, PartialEq)]
 struct Story {
     term: u64,
@@ -208,8 +209,7 @@ fn story(fleet: &Fleet) -> Story {
     let reply = Wire::once(fleet.sentinels[0].port, &["SENTINEL", "STATUS"]).expect("an answer");
     let status: Status = serde_json::from_str(reply.as_str().expect("text")).expect("a status");
     let group = &status.groups[0];
-    // A lease may run out for a second on a machine that gives the leader no time to renew it: that says
-    // nothing of the fleet.
+    // A lease may lapse briefly when the leader is starved of CPU, which is not a fault of the fleet.
     let events = status.events.iter().filter(|event| !event.kind.name().ends_with("lease-lost"));
     Story {
         term: status.raft_term,
@@ -219,8 +219,8 @@ fn story(fleet: &Fleet) -> Story {
     }
 }
 
-/// A healthy fleet under load stays as it is: no epoch, no term, no event. (A machine that stands still for as
-/// long as an election waits is not healthy, so this one waits long.)
+/// A healthy fleet under load gets no new epoch, term or event. The election timeout is long so that machine
+/// stalls do not trigger an election.
 #[test]
 fn a_healthy_fleet_is_left_alone() {
     let fleet =

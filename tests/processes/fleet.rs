@@ -13,11 +13,11 @@ use crate::support::{all_threads_stopped, eventually, free_port};
 
 pub const GROUP: &str = "mymaster";
 
-/// For what must come: a loaded machine is slow, and what comes ends the wait at once.
+/// Generous for loaded machines; waits end as soon as their condition holds.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-/// For `Plan::extra`, behind what belongs to the group: a sentinel that does not run for a moment keeps its
-/// place. For tests in which a new Raft leader would change what they look at.
+/// Long Raft timeouts, for tests that a leader change would disturb. Put it in `Plan::extra`, after the
+/// group's settings.
 pub const PATIENT_RAFT: &str = "raft: { heartbeat-milliseconds: 100, election-milliseconds-min: 1500, election-milliseconds-max: 3000 }\n";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -43,7 +43,7 @@ impl Process {
         Process { name, port, program, args, log, child: None }
     }
 
-    /// The same server with the same directory, from its next start on.
+    /// Changes the port from the next start on, keeping the directory.
     pub fn move_to(&mut self, port: u16) {
         let at = self.args.iter().position(|word| word == "--port").expect("its port is an argument");
         self.args[at + 1] = port.to_string();
@@ -81,8 +81,7 @@ impl Process {
         }
     }
 
-    /// Returns when it stands still: what it acknowledged before is no acknowledgement after the stop.
-    /// As systemd ends it.
+    /// Stops the process with SIGTERM, as systemd does.
     pub fn terminate(&mut self) {
         rustix::process::kill_process(self.pid(), rustix::process::Signal::TERM).unwrap();
         self.child.take().expect("the process runs").wait().unwrap();
@@ -133,13 +132,13 @@ pub struct Fleet {
     pub sentinels: Vec<Process>,
 }
 
-/// What a fleet is to be; tests change what they care about.
+/// Fleet configuration for a test.
 pub struct Plan {
     pub data: Data,
     pub nodes: usize,
-    /// Half of it makes a silent replica unfit to be promoted: no less than what a busy machine takes away.
+    /// A replica silent for half of this cannot be promoted, so it must exceed the stalls of a busy machine.
     pub down_after_ms: u64,
-    /// The data servers keep what they have.
+    /// Enables the AOF on the data servers.
     pub append_only: bool,
     /// Lines appended to every sentinel.yaml.
     pub extra: String,
@@ -151,7 +150,7 @@ impl Default for Plan {
     }
 }
 
-/// Ports that nobody listens on now, each given once.
+/// Returns distinct ports that are currently free.
 pub fn free_ports(count: usize) -> Vec<u16> {
     (0..count).map(|_| free_port()).collect()
 }
@@ -168,7 +167,7 @@ impl Fleet {
         fleet
     }
 
-    /// Data servers with a master among them, and nobody who watches.
+    /// Starts a master and its replicas without sentinels.
     pub fn data_only(plan: &Plan) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let ports = free_ports(plan.nodes);
@@ -205,7 +204,7 @@ impl Fleet {
         });
     }
 
-    /// How many replicas count for WAIT and promotion, as the master itself was told.
+    /// The sync set size that the master reports: the replicas that count for WAIT and promotion.
     fn sync_set_size(&self) -> usize {
         let reply = Wire::once(self.sentinels[0].port, &["SENTINEL", "REPLICAS", GROUP]);
         let in_set = |map: &Reply| field(map, "vedette-in-sync").as_deref() == Some("yes");
@@ -221,7 +220,7 @@ impl Fleet {
         reply.as_array()?.get(1)?.as_integer().map(|port| port as u16)
     }
 
-    /// A field of `SENTINEL MASTER`, which a sentinel keeps to itself while it hears no leader.
+    /// A field of `SENTINEL MASTER`. Retries, because a sentinel without a leader withholds the reply.
     pub fn group_field(&self, sentinel: u16, name: &str) -> String {
         let mut said = None;
         self.wait(&format!("the sentinel says {name}"), PATIENCE, || {
@@ -232,8 +231,7 @@ impl Fleet {
         said.unwrap()
     }
 
-    /// What a client would use: the first answer of any running sentinel. None of them has one while they
-    /// elect a leader, so it asks again as a client does.
+    /// The master named by the first sentinel that answers. Retries during elections, as a client would.
     pub fn master(&self) -> Option<u16> {
         let began = Instant::now();
         loop {
@@ -283,16 +281,15 @@ impl Fleet {
         });
     }
 
-    /// Writes to this data server until it is taken: a master that nobody vouched for in time refuses for a
-    /// moment.
+    /// Retries the write until it is accepted, because a master whose lease lapsed refuses writes briefly.
     pub fn write(&self, port: u16, words: &[&str]) {
         self.wait(&format!("{words:?} is taken"), PATIENCE, || {
             Wire::once(port, words).is_some_and(|reply| reply.error().is_none())
         });
     }
 
-    /// Orders something of this sentinel until the fleet has taken it in hand: it may have no leader, or
-    /// have lost the one that was about to answer.
+    /// Retries a sentinel command until it is accepted, because the fleet may have no leader or lose it
+    /// before the reply.
     pub fn order(&self, port: u16, words: &[&str]) {
         self.wait(&format!("{words:?} is taken in hand"), PATIENCE, || {
             let reply = Wire::once(port, words);
@@ -420,7 +417,8 @@ fn data_process(dir: &Path, plan: &Plan, index: usize, port: u16, master: Option
             |pair: &[String]| format!("{} {}\n", pair[0].trim_start_matches('-'), quoted(&pair[1]));
         let text: String = args.chunks(2).map(directive).collect();
         let file = dir.join(format!("{name}.conf"));
-        // Redis holds back what it answered for already while a slower sync goes on, unless each write is synced.
+        // Redis postpones AOF writes of acknowledged commands during a slow fsync, unless every write is
+        // synced.
         let text = text.replace("appendonly no", "appendonly yes") + "appendfsync always\n";
         fs::write(&file, text).unwrap();
         args = vec![file.display().to_string()];
@@ -429,7 +427,7 @@ fn data_process(dir: &Path, plan: &Plan, index: usize, port: u16, master: Option
     Process::new(name.clone(), port, program, args, dir.join(format!("{name}.log")))
 }
 
-/// Nothing is written as such; an address and its port are two words.
+/// Quotes an empty value. Other values stay unquoted, because an address and its port are two arguments.
 fn quoted(value: &str) -> &str {
     if value.is_empty() { "\"\"" } else { value }
 }

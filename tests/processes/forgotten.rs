@@ -1,4 +1,4 @@
-//! Others that supervise the same group: a Redis Sentinel that nobody stopped when this fleet took over.
+//! Detection of a leftover Redis Sentinel that still supervises the group.
 
 use super::fleet::{Data, Fleet, GROUP, PATIENCE, Plan, Process, free_ports};
 use super::wire::Wire;

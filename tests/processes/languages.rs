@@ -148,7 +148,7 @@ fn fred_goes_through_a_failover() {
         .build()
         .unwrap();
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    // A key each: a write that failed may still come through after the next one.
+    // One key per write, because a failed write may still be applied after the next one.
     let key = |number: u64| format!("{KEY}:{number}");
     let write = |number: u64| {
         runtime.block_on(client.set::<(), _, _>(key(number), number.to_string(), None, None, false))

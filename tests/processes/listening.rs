@@ -1,5 +1,5 @@
-//! Where a sentinel is heard that was started from a `sentinel.conf`: as Redis Sentinel everywhere when the file
-//! names no address, else at each one that it names.
+//! A sentinel started from a `sentinel.conf` listens on each `bind` address, or on all addresses if there is
+//! none, as Redis Sentinel does.
 
 use super::fleet::{Process, free_ports, vedette};
 use crate::support::{DEADLINE, eventually_telling};

@@ -1,4 +1,4 @@
-//! The fleet of sentinels changes while it works: real processes, a running writer, failovers between.
+//! Membership changes on real processes, with a running writer and failovers.
 
 use super::fleet::{Fleet, PATIENCE, Plan, Process, field, free_ports, peers, vedette};
 use super::wire::Wire;
@@ -48,7 +48,7 @@ fn three_grow_to_five_under_a_writer_with_a_failover_between() {
         fleet.order(fleet.sentinels[1].port, &["SENTINEL", "PEER", "ADD", &id.to_string(), &at]);
         if id == 4 {
             continue_after(&fleet, &[1, 2, 3, 4]);
-            // Only what was promised before and after it can show whether something was lost.
+            // Loss can only be detected with confirmed writes both before and after the change.
             await_promise(&fleet, &writer);
             fleet.fail_over(PATIENCE);
             await_promise(&fleet, &writer);
@@ -56,7 +56,7 @@ fn three_grow_to_five_under_a_writer_with_a_failover_between() {
     }
     await_members(&fleet, &[1, 2, 3, 4, 5]);
     fleet.await_ready(2);
-    // Five bear the loss of two, and one of those that founded the fleet may be among them.
+    // Five sentinels tolerate two failures, including that of an original member.
     fleet.sentinels[0].kill();
     fleet.sentinels[1].kill();
     let mut named = Vec::new();
@@ -71,7 +71,7 @@ fn three_grow_to_five_under_a_writer_with_a_failover_between() {
     assert!(missing.is_empty(), "promised writes are gone: {missing:?}\n{}", fleet.logs());
 }
 
-/// One more write than until now is promised.
+/// Waits until one more write is confirmed by WAIT.
 fn await_promise(fleet: &Fleet, writer: &Writer) {
     let before = promised(&writer.acknowledged());
     fleet.wait("a write is promised", PATIENCE, || promised(&writer.acknowledged()) > before);
@@ -82,7 +82,7 @@ fn continue_after(fleet: &Fleet, expected: &[u64]) {
     fleet.await_ready(2);
 }
 
-/// The leader itself goes: it gives its place away first, says that it was removed, and names nobody.
+/// A removed leader transfers leadership, reports its removal and stops naming a master.
 #[test]
 fn a_removed_leader_falls_silent_and_the_others_go_on() {
     let fleet = Fleet::start(&Plan::default());
@@ -100,7 +100,7 @@ fn a_removed_leader_falls_silent_and_the_others_go_on() {
     let refused = Wire::once(gone.port, &["SENTINEL", "SET", super::fleet::GROUP, "quorum", "1"]);
     assert!(refused.is_some_and(|reply| reply.error().is_some_and(|text| text.contains("removed"))));
     fleet.wait("the others name the master", PATIENCE, || others.iter().all(|s| fleet.named_by(s).is_some()));
-    // The two that are left are both needed: one more would be one too many.
+    // Both remaining sentinels are needed, so a further removal must be refused.
     let last = (others[0].name.rsplit('-').next().unwrap()).to_owned();
     fleet.wait("a second removal is refused", PATIENCE, || {
         let reply = Wire::once(others[1].port, &["SENTINEL", "PEER", "REMOVE", &last]);
@@ -109,8 +109,8 @@ fn a_removed_leader_falls_silent_and_the_others_go_on() {
     });
 }
 
-/// A sentinel whose log is damaged comes back by exactly the line that its error prints, also where ids
-/// beyond those of its file were used up; and it starts again from its file, changed as the error says.
+/// A sentinel with a corrupt log rejoins with the exact command in its error message, even if IDs beyond
+/// those in its file are taken. It then restarts from its file, edited as the error advises.
 #[test]
 fn a_damaged_log_rejoins_by_the_printed_command() {
     let mut fleet = Fleet::start(&Plan::default());
@@ -150,7 +150,7 @@ fn a_damaged_log_rejoins_by_the_printed_command() {
     fleet.await_ready(2);
 }
 
-/// One after the other is restarted, and what was set while they ran is still so: settings, members.
+/// Settings and membership changed at runtime survive a rolling restart.
 #[test]
 fn a_rolling_restart_keeps_what_was_agreed() {
     let mut fleet = Fleet::start(&Plan::default());
@@ -236,7 +236,7 @@ fn an_unmodified_sentinel_conf_starts_a_fleet() {
     assert!(checked.status.success(), "{}", String::from_utf8_lossy(&checked.stderr));
 }
 
-/// Followers have nothing to say to each other, and the silence that is shown grew for ever.
+/// Followers exchange no Raft messages, but the reported silence between them must stay bounded.
 #[test]
 fn a_follower_hears_that_the_other_one_lives() {
     let fleet = Fleet::start(&Plan::default());
@@ -257,7 +257,7 @@ fn a_follower_hears_that_the_other_one_lives() {
     });
 }
 
-/// It stands in nobody's `peers`: only the fleet knows where it was found before.
+/// The sentinel is in no `peers` list, so only the replicated state has its previous address.
 #[test]
 fn a_sentinel_that_joined_takes_its_announced_address_back() {
     let mut fleet = Fleet::start(&Plan { nodes: 2, ..Plan::default() });
@@ -276,7 +276,8 @@ fn a_sentinel_that_joined_takes_its_announced_address_back() {
     }
 }
 
-/// Found by a reviewer: each looked for the others where they had been, and nobody could agree that they had moved.
+/// With all committed addresses stale there is no quorum to commit new ones, so the configured addresses must
+/// be used.
 #[test]
 fn sentinels_that_all_moved_find_each_other_by_their_files() {
     let mut fleet = Fleet::start(&Plan::default());

@@ -1,5 +1,5 @@
-//! What people and broken disks do wrong: each gets a sentence that names the place and the remedy, an
-//! exit status of 1, or of 2 where no other start helps, and no panic; nothing on disk is changed.
+//! Operator errors and disk faults. Each yields a message with the location and the fix, and exit status 1 (2
+//! if a restart cannot help), without a panic or a change on disk.
 
 use super::fleet::{Fleet, PATIENCE, Plan, Process, free_ports, vedette};
 use super::wire::Wire;
@@ -27,7 +27,7 @@ fn run(args: &[&str]) -> Output {
     output
 }
 
-/// It failed, said all of `words`, and did not panic.
+/// Asserts that the command fails without a panic and prints all of `words`.
 fn refused(args: &[&str], words: &[&str]) {
     let output = run(args);
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
@@ -112,7 +112,7 @@ fn a_corrupted_log_and_a_foreign_cluster_are_refused() {
     let log_file = home.join("raft.redb");
     let good = fs::read(&log_file).unwrap();
     let mut bad = good.clone();
-    // Everything behind the first page: where the entries are is the database's business.
+    // Corrupt everything after the first page, because the database decides where entries are stored.
     for byte in bad.iter_mut().skip(512) {
         *byte ^= 0x5a;
     }
@@ -140,13 +140,13 @@ fn a_corrupted_log_and_a_foreign_cluster_are_refused() {
     assert_eq!(fleet.named_by(&fleet.sentinels[2]), None, "it belongs to nobody here and must name nobody");
     fleet.wait("the others name a master", PATIENCE, || fleet.named_by(&fleet.sentinels[0]).is_some());
     fleet.sentinels[2].kill();
-    // Its own log again: it is welcome.
+    // With its own log restored, it rejoins.
     fs::write(&log_file, &good).unwrap();
     fleet.sentinels[2].start();
     fleet.await_ready(2);
 }
 
-/// "Automatic failovers are done again" was said whatever else held them back.
+/// The output must not claim that automatic failovers have resumed while something else still blocks them.
 #[test]
 fn what_still_holds_failovers_back_is_said() {
     let fleet = Fleet::start(&Plan::default());
@@ -160,7 +160,7 @@ fn what_still_holds_failovers_back_is_said() {
         let (_, said) = ask("acknowledge");
         said.contains("still held back") && said.contains("in maintenance")
     });
-    fleet.wait("nothing else stands in the way", PATIENCE, || ask("resume").1.contains("done again"));
+    fleet.wait("nothing else stands in the way", PATIENCE, || ask("resume").1.contains("enabled again"));
 }
 
 pub(super) fn ended(process: &mut Process) -> std::process::ExitStatus {
@@ -193,7 +193,7 @@ fn a_lonely_sentinel_answers_ping_and_names_nobody() {
     let args = vec!["sentinel".into(), "--config".into(), path.display().to_string()];
     let mut sentinel = Process::new("s".into(), ports[0], vedette(), args, dir.path().join("s.log"));
     let mut took = Duration::MAX;
-    // A busy machine may take a second away from one start, and not from every one.
+    // Retry, because a busy machine may delay a single start.
     for _ in 0..5 {
         sentinel.kill();
         let started = Instant::now();
@@ -213,7 +213,7 @@ fn a_lonely_sentinel_answers_ping_and_names_nobody() {
     assert!(sentinel.ended().is_none());
 }
 
-/// Bytes that are no request: an error or a closed connection, and the others are served on.
+/// Malformed input gets an error or a disconnect, and other clients are still served.
 #[test]
 fn malformed_bytes_hurt_nobody() {
     let fleet = Fleet::start(&Plan::default());

@@ -1,4 +1,4 @@
-//! Real processes, real sockets, real signals: what the README promises, watched from outside.
+//! End-to-end tests of the documented guarantees, with real processes, sockets and signals.
 
 mod addresses;
 mod bootstrap;

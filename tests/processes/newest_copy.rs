@@ -149,8 +149,8 @@ fn a_replica_that_cannot_apply_leaves_the_sync_set_and_says_why() {
     fleet.wait("its end is reported", PATIENCE, || fleet.has_logged("-replica-apply-error"));
 }
 
-/// Clients that kept its address write to it before any sentinel has looked. That must not make it another
-/// installation's server, which would be left to take writes for good.
+/// Clients may write to the emptied master before a sentinel polls it. It must not then be classified as
+/// foreign, or it would accept writes indefinitely.
 #[test]
 fn an_emptied_master_with_an_append_only_file_is_demoted_although_it_was_written_to() {
     let mut fleet = Fleet::start(&Plan { append_only: true, down_after_ms: 5000, ..Plan::default() });

@@ -1,5 +1,4 @@
-//! Clients that ask to be told of planned switchovers, and a script on the master that takes its time: who
-//! keeps his role meanwhile, and who hears of it.
+//! Client notifications of planned switchovers, and lease renewal during slow scripts.
 
 use super::fleet::{Fleet, PATIENCE, Plan};
 use super::wire::Wire;
@@ -36,7 +35,7 @@ fn a_master_whose_script_is_slow_stays_master_for_down_after() {
     assert!(Wire::once(master, &["CONFIG", "SET", "busy-reply-threshold", "100"]).is_some());
     let mut client = Wire::connect(master, PATIENCE).unwrap();
     client.send(&["EVAL", UNTIL_CLIENTS_CAME, "1", "client:key", "100"]).unwrap();
-    // Whoever spoke as a sentinel is answered: here to an order that is too old to change anything.
+    // Sentinel connections are served during the script. This command is stale, so it changes nothing.
     let mut sentinel = Wire::connect(master, PATIENCE).unwrap();
     let mut busy_since = None;
     fleet.wait("it is leased while its script runs", PATIENCE, || {

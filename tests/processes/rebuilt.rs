@@ -1,5 +1,5 @@
-//! What sentinels cannot know from their log: it is gone with all of their disks, or a server has a new address. The
-//! servers themselves say enough.
+//! Sentinels recover from the servers what their log lacks, after losing all disks or when a server changes
+//! address.
 
 use super::fleet::{Fleet, GROUP, PATIENCE, Plan, Process, field, vedette};
 use super::wire::Wire;
@@ -59,8 +59,8 @@ fn a_replica_that_comes_back_at_another_address_is_found() {
     fleet.await_replicas(master);
 }
 
-/// All processes of a fleet that has failed over and written since; its sentinels remember nothing. The first master, which
-/// missed that, is the one that their files name. The present master.
+/// Returns a fleet and its current master after a failover and further writes. The sentinels have lost their
+/// state, and their files name the original master, which lacks those writes.
 fn forgotten() -> (Fleet, u16) {
     let mut fleet = Fleet::start(&Plan { append_only: true, ..Plan::default() });
     let first = fleet.master().unwrap();
@@ -126,7 +126,7 @@ fn an_operator_takes_the_loss_of_a_master_that_nobody_remembers() {
         let named = fleet.sentinels.iter().find_map(|sentinel| fleet.named_by(sentinel));
         named.is_some_and(|port| Wire::once(port, &["SET", "after", "1"]).is_some_and(|reply| reply.is_ok()))
     });
-    // It returns, and what only it has is kept.
+    // When it returns, its divergent writes are preserved.
     let at = fleet.index_of(master);
     fleet.data[at].start();
     fleet.await_ready(2);
@@ -151,7 +151,7 @@ fn the_first_master_comes_back_at_another_address() {
     });
 }
 
-/// docs/restore.md.
+/// Follows the documented restore procedure.
 #[test]
 fn a_backup_comes_back_when_all_servers_start_with_it() {
     let mut fleet = Fleet::start(&Plan { append_only: true, ..Plan::default() });
@@ -176,7 +176,8 @@ fn a_backup_comes_back_when_all_servers_start_with_it() {
     assert_eq!((keys("old"), keys("new")), (Some(1), Some(0)));
 }
 
-/// Words between servers are in no log: without its last one a replica would seem to hold more.
+/// Control messages in the replication stream are not in the AOF. Without the final offset, a replica would
+/// appear to be ahead.
 #[test]
 fn a_master_that_is_restarted_in_order_keeps_its_role() {
     let extra = "    crash-grace-milliseconds: 60000\n".to_owned();
@@ -199,7 +200,7 @@ fn a_master_that_is_restarted_in_order_keeps_its_role() {
     }
 }
 
-/// Both stopped, and only the master came back: an operator says that nobody else will.
+/// Both servers stopped and only the master returned. The operator confirms that the replica will not.
 #[test]
 fn a_restarted_master_without_a_replica_in_sight_has_its_role_back_by_force() {
     let mut fleet = Fleet::start(&Plan { append_only: true, nodes: 2, ..Plan::default() });

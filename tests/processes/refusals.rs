@@ -1,4 +1,4 @@
-//! Servers whose ACL lacks a right, or that somebody else has paused: what still works, and what is reported.
+//! Behaviour and reporting when a server's ACL lacks a permission or another client has paused it.
 
 use super::fleet::{Data, Fleet, GROUP, PATIENCE, Plan};
 use super::switchover::{PlainWriter, members, writes};
@@ -121,7 +121,7 @@ fn refusals_of_a_bundled_group_that_was_never_supervised_are_named() {
     for right in ["vedette", "info"] {
         let plan = Plan::default();
         let mut fleet = Fleet::launch(&plan);
-        // They begin again with empty directories, when the right is gone.
+        // Restart the sentinels with empty directories after revoking the permission.
         fleet.sentinels.iter_mut().for_each(|sentinel| sentinel.kill());
         for id in 1..=3 {
             let _ = std::fs::remove_dir_all(fleet.dir.path().join(format!("sentinel-{id}")));

@@ -1,5 +1,4 @@
-//! Programs that a fleet runs: Redis' two scripts and the hooks, once for the fleet and not once a sentinel; and
-//! a leader that crashes on demand.
+//! Redis Sentinel scripts and hooks run once per fleet, not once per sentinel, even if the leader crashes.
 
 use super::fleet::{Fleet, GROUP, PATIENCE, PATIENT_RAFT, Plan, vedette};
 use super::wire::Wire;
@@ -31,12 +30,12 @@ fn scripts_and_hooks_run_once_for_the_fleet_and_survive_its_leader() {
     let note = |name: &str, what: &str| {
         program(dir.path(), name, &format!("{what} >> '{}'", at(&format!("{name}.log")).display()))
     };
-    // One event that it never gets rid of must not hold up the record of the others.
+    // An event whose script always fails must not block the others.
     let told = note("told", "[ \"$1\" = +elected-leader ] && exit 1; echo \"$1|$2\"");
     let moved = note("moved", "echo \"$*\"");
     let done = note("done", "{ cat; echo; }");
     let asked = note("asked", "{ cat; echo; }");
-    // A new leader runs again what the old one may not have run: there is to be none but at the end.
+    // A new leader reruns jobs that may not have run, so avoid leader changes until the end.
     let extra = format!(
         "    notification-script: {}\n    client-reconfig-script: {}\nhooks:\n  pre-failover: {{ program: {}, deadline-milliseconds: 20000 }}\n  post-failover: {{ program: {}, deadline-milliseconds: 20000 }}\n{PATIENT_RAFT}",
         told.display(),
@@ -52,7 +51,7 @@ fn scripts_and_hooks_run_once_for_the_fleet_and_survive_its_leader() {
     let switched = format!("+switch-master|{GROUP} 127.0.0.1 {first} 127.0.0.1 {second}");
     let ended =
         |name: &str| lines(&at(name)).iter().filter(|line| line.starts_with("+failover-end|")).count();
-    // The dead one is down as a replica too, and its return will be told as one's.
+    // The dead master is also reported down as a replica, and its return is reported as a replica's.
     let retold = format!("+sdown|slave 127.0.0.1:{first} 127.0.0.1 {first} @ {GROUP} 127.0.0.1 {second}");
     fleet.wait("the scripts have run", PATIENCE, || {
         ended("told.log") > 0
@@ -73,7 +72,7 @@ fn scripts_and_hooks_run_once_for_the_fleet_and_survive_its_leader() {
     let event: serde_json::Value = serde_json::from_str(&lines(&at("done.log"))[0]).unwrap();
     assert_eq!(event["kind"], "+failover-end");
 
-    // The leader ends in the middle of the next one; whoever follows finishes it, scripts and all.
+    // The leader crashes during the next failover; its successor completes it, including the scripts.
     fleet.data[index].start();
     fleet.await_replicas(second);
     fleet.wait("both replicas count again", PATIENCE, || {
@@ -94,7 +93,7 @@ fn scripts_and_hooks_run_once_for_the_fleet_and_survive_its_leader() {
     let reply = Wire::once(port, &["SENTINEL", "SIMULATE-FAILURE", "crash-after-promotion"]);
     assert!(reply.is_some_and(|reply| reply.is_ok()));
     let other = (leader + 1) % 3;
-    // Asked of another sentinel: the leader will not be there to answer for long.
+    // Ask another sentinel, because the leader is about to crash.
     fleet.order(fleet.sentinels[other].port, &["SENTINEL", "FAILOVER", GROUP]);
     let mut status = None;
     let deadline = std::time::Instant::now() + PATIENCE;
@@ -113,13 +112,13 @@ fn scripts_and_hooks_run_once_for_the_fleet_and_survive_its_leader() {
         "clients are not told of the first switch again"
     );
 
-    // It comes back as who it was.
+    // It restarts with the same ID.
     fleet.sentinels[leader].start();
     fleet.wait("it answers again", PATIENCE, || my_id(port).is_some());
     assert_eq!(my_id(port), Some(identity));
 }
 
-/// The command waited three minutes for the end of an attempt that had ended within milliseconds.
+/// The command must return as soon as the attempt is vetoed, not wait for its timeout.
 #[test]
 fn a_veto_is_the_end_of_an_asked_failover_and_of_its_record() {
     let dir = tempfile::tempdir().unwrap();
@@ -140,7 +139,7 @@ fn a_veto_is_the_end_of_an_asked_failover_and_of_its_record() {
         let asked = ask(&words);
         let said = String::from_utf8_lossy(&asked.stderr);
         assert_eq!(asked.status.code(), Some(1), "{said}");
-        assert!(said.contains("given up: not before noon"), "{said}\n{}", fleet.logs());
+        assert!(said.contains("aborted: not before noon"), "{said}\n{}", fleet.logs());
     }
     let records = ask(&["incidents", GROUP, "--json"]);
     let records: serde_json::Value = serde_json::from_slice(&records.stdout).unwrap();
@@ -149,7 +148,7 @@ fn a_veto_is_the_end_of_an_asked_failover_and_of_its_record() {
     assert_eq!(ends, [r#""aborted" "not before noon""#; 2]);
 }
 
-/// It stood still, its flags said so, and nobody was told.
+/// A hung sentinel must trigger a notification, not only a flag change.
 #[test]
 fn a_sentinel_that_hangs_is_told_and_leaves_the_fleet_unwell_until_it_is_back() {
     let dir = tempfile::tempdir().unwrap();

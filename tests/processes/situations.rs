@@ -1,5 +1,5 @@
-//! Situations that only real processes can show: a full disk under a sentinel's log, a sentinel that was
-//! copied, a stock server of somebody else at an address of the group. `docs/situations.md` lists them all.
+//! Situations that need real processes: a full disk under the Raft log, a cloned sentinel, and a foreign
+//! stock server at a group address.
 
 use super::fleet::{Data, Fleet, GROUP, PATIENCE, Plan, Process, free_ports, vedette};
 use super::mistakes::ended;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Instant;
 
-/// Whether this sentinel's newest events hold these words.
+/// Whether this sentinel's recent events contain this text.
 fn told(port: u16, words: &str) -> bool {
     let status = Wire::once(port, &["SENTINEL", "STATUS"]);
     status.as_ref().and_then(|reply| reply.as_str()).is_some_and(|text| text.contains(words))
@@ -23,8 +23,8 @@ fn copy(from: &Path, to: &Path) {
     assert!(copied.success());
 }
 
-/// The disk under its log is full: it ends with a reason, votes no more, and the others are told; they fail over
-/// without it. With space again it goes on from what it had written.
+/// A sentinel with a full disk exits with a reason. The others report it and fail over without it. Once space
+/// is freed, it resumes from its log.
 #[test]
 fn a_sentinel_with_a_full_disk_says_so_and_ends() {
     let mut fleet = Fleet::start(&Plan::default());
@@ -57,7 +57,7 @@ fn a_sentinel_with_a_full_disk_says_so_and_ends() {
     let disk = fs::File::open(&inside).unwrap();
     let mut ballast = fs::File::create(format!("{inside}/ballast")).unwrap();
     while ballast.write(&[1; 4096]).is_ok_and(|written| written > 0) {}
-    // Whatever is agreed now has to be written by it too.
+    // Every entry committed now must also be written by this sentinel.
     let mut value = 1000;
     fleet.wait("it ends", PATIENCE, || {
         value = 2001 - value;
@@ -78,7 +78,7 @@ fn a_sentinel_with_a_full_disk_says_so_and_ends() {
     fleet.data[index].kill();
     let stopped = fleet.sentinels.pop().unwrap();
     let (new, _) = fleet.await_switch(master, PATIENCE);
-    // Somebody made room: it has every vote that it ever gave.
+    // After space is freed, it still has every vote it cast.
     fs::remove_dir_all(&home).unwrap();
     let kept = format!("/proc/{}/fd/{}/.", std::process::id(), std::os::fd::AsRawFd::as_raw_fd(&disk));
     copy(Path::new(&kept), &home);
@@ -88,8 +88,8 @@ fn a_sentinel_with_a_full_disk_says_so_and_ends() {
     fleet.wait("it is one of them again", PATIENCE, || fleet.named_by(&fleet.sentinels[2]) == Some(new));
 }
 
-/// A machine was cloned: the copy of a sentinel is turned away while the original lives, which is told; a second
-/// process on the same directory does not even start.
+/// A cloned sentinel is rejected and reported while the original runs. A second process on the same directory
+/// does not start.
 #[test]
 fn a_copied_sentinel_is_turned_away_and_told_of() {
     let mut fleet = Fleet::start(&Plan::default());
@@ -157,8 +157,8 @@ fn fill(fleet: &Fleet, port: u16, keys: usize, prefix: &str) {
     }
 }
 
-/// Somebody else's server got the address of a replica: it is left alone with its data. A server of the group that
-/// comes back by itself, from its snapshot or its append-only file, is taken back.
+/// A foreign server at a replica's address keeps its data. A group member that restarts from its RDB or AOF
+/// is readopted.
 #[test]
 fn a_foreign_stock_server_is_left_alone_and_a_restarted_one_is_not() {
     let mut fleet = Fleet::start(&Plan { data: Data::Stock, ..Plan::default() });
@@ -219,8 +219,8 @@ fn a_foreign_stock_server_is_left_alone_and_a_restarted_one_is_not() {
     assert_eq!(text.matches("\"+foreign-data\"").count(), 1, "only once was anything foreign: {text}");
 }
 
-/// A master returns without its disk, and clients that stayed with it write to it before any sentinel has looked: far
-/// fewer keys than the group had, of no known history. It is demoted like any returned master.
+/// A master returns empty and receives a few writes before any sentinel polls it, under an unknown
+/// replication ID. It is demoted like any returned master.
 #[test]
 fn an_emptied_stock_master_that_was_written_to_is_taken_back() {
     let mut fleet = Fleet::start(&Plan { data: Data::Stock, down_after_ms: 5000, ..Plan::default() });
@@ -243,7 +243,7 @@ fn an_emptied_stock_master_that_was_written_to_is_taken_back() {
             }
         }
     });
-    // It never wrote a file. The sentinels look when somebody has written to it.
+    // It has no data file. Pause the sentinels so that a client writes to it first.
     fleet.sentinels.iter().for_each(Process::stop);
     fleet.data[index].start();
     fleet.wait("clients write to the emptied one", PATIENCE, || taken.load(Ordering::Relaxed) > 0);
@@ -260,8 +260,8 @@ fn an_emptied_stock_master_that_was_written_to_is_taken_back() {
     assert!(!told(fleet.sentinels[0].port, "+foreign-data"), "{}", fleet.logs());
 }
 
-/// Somebody else's server that has no file and never had one moves to the address of a replica: what it holds was
-/// written to it too, but long before.
+/// A foreign server without persistence moves to a replica's address. Its data also came from clients, but
+/// long ago.
 #[test]
 fn a_stock_server_that_moved_here_with_its_data_is_left_alone() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Stock servers: the bound on a master that is cut off, the one that returns, and the agent beside it.
+//! Stock servers: write limits on a partitioned master, demotion of a returned master, and the host agent.
 
 use super::fleet::{Data, Fleet, GROUP, PATIENCE, Plan, Process, vedette};
 use super::wire::Wire;
@@ -40,7 +40,8 @@ fn a_returned_stock_master_is_demoted_and_given_back_its_own_setting() {
     });
 }
 
-/// The only replica dies: the master takes writes again, and that is told; a higher value of the operator's own stays.
+/// When the only replica dies, the master accepts writes again and this is reported. A higher value set by
+/// the operator is kept.
 #[test]
 fn a_stock_master_whose_replicas_are_gone_takes_writes_and_an_operators_value_stays() {
     let mut fleet = Fleet::start(&Plan { data: Data::Stock, nodes: 2, ..Plan::default() });
@@ -59,7 +60,7 @@ fn a_stock_master_whose_replicas_are_gone_takes_writes_and_an_operators_value_st
     });
     fleet.data[index].start();
     fleet.wait("the master needs its replica again", PATIENCE, || to_write().as_deref() == Some("1"));
-    // Read and verified before; what differs then is an operator's.
+    // Wait until the setting has been read and verified, so that a later change counts as the operator's.
     std::thread::sleep(Duration::from_secs(1));
     assert!(Wire::once(master, &["CONFIG", "SET", "min-replicas-to-write", "2"]).unwrap().is_ok());
     fleet.wait("it was read again", PATIENCE, || {
@@ -70,8 +71,8 @@ fn a_stock_master_whose_replicas_are_gone_takes_writes_and_an_operators_value_st
     assert_eq!(to_write().as_deref(), Some("2"), "{}", fleet.logs());
 }
 
-/// All sentinels fall silent: the agent makes its server hold writes back, and lets go when one of them
-/// is back in touch with the others.
+/// When all sentinels are unreachable the agent pauses writes on its server, and resumes them once a sentinel
+/// has quorum contact.
 #[test]
 fn an_agent_fences_its_server_while_nobody_vouches_for_it() {
     let mut fleet = Fleet::start(&Plan { data: Data::Stock, ..Plan::default() });
@@ -96,9 +97,9 @@ fn an_agent_fences_its_server_while_nobody_vouches_for_it() {
     for sentinel in &mut fleet.sentinels {
         sentinel.kill();
     }
-    fleet.wait("nobody vouches for it", PATIENCE, || agent.log().contains("nobody vouches"));
+    fleet.wait("nobody vouches for it", PATIENCE, || agent.log().contains("no sentinel grants a lease"));
     fleet.wait("its writes wait", PATIENCE, || writes().is_none());
-    // Alone it is in touch with nobody, and its word is none.
+    // A single sentinel has no quorum, so it cannot grant a lease.
     fleet.sentinels[0].start();
     fleet.wait("a lonely sentinel answers", PATIENCE, || {
         Wire::once(fleet.sentinels[0].port, &["PING"]).is_some()
@@ -126,11 +127,11 @@ fn an_agent_that_the_sentinels_refuse_says_so_and_leaves_its_server_alone() {
         log.contains("No such master") && log.contains("NOT GUARDED")
     });
     assert!(Wire::once(master, &["SET", "k", "v"]).is_some_and(|reply| reply.is_ok()), "{}", agent.log());
-    assert!(!agent.log().contains("its writes wait"), "{}", agent.log());
+    assert!(!agent.log().contains("its writes are paused"), "{}", agent.log());
 }
 
-/// Everything loses its power after a switchover. Each server starts as what its file says, so the files must know of it:
-/// else all sync from the old master, and what was written since is gone.
+/// After a power cut each server starts in the role in its file. The files must reflect the switchover, or
+/// all would sync from the old master and lose later writes.
 #[test]
 fn after_a_power_cut_the_newest_master_has_its_role_and_every_write() {
     let mut fleet = Fleet::start(&Plan { data: Data::StockWithFile, ..Plan::default() });
@@ -169,8 +170,8 @@ fn after_a_power_cut_the_newest_master_has_its_role_and_every_write() {
     fleet.await_replicas(new);
 }
 
-/// The limit of automatic failovers is reached, so nobody succeeds a master that dies, and it starts again from an older
-/// snapshot. Its replicas would take that over within milliseconds.
+/// The failover limit is reached, so a dead master is not replaced and restarts from an older snapshot.
+/// Unprotected, its replicas would sync from it within milliseconds.
 #[test]
 fn replicas_of_a_dead_master_keep_what_its_snapshot_has_not_though_no_failover_is_due() {
     let mut fleet = Fleet::start(&Plan { data: Data::Stock, ..Plan::default() });

@@ -1,5 +1,5 @@
-//! Planned switchovers of real processes: nothing is lost, nobody is told anything but READONLY or
-//! cut off, and what cannot be done is undone.
+//! Planned switchovers lose no write, clients see only READONLY or a disconnect, and a failed switchover is
+//! rolled back.
 
 use super::fleet::{Data, Fleet, GROUP, PATIENCE, Plan};
 use super::wire::Wire;
@@ -10,7 +10,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use vedette::resp::Reply;
 
-/// What a client that writes without WAIT was told.
+/// The replies received by a client that writes without WAIT.
 #[derive(Default)]
 pub(super) struct Told {
     pub acknowledged: BTreeSet<u64>,
@@ -48,7 +48,7 @@ impl PlainWriter {
                     }
                     Some(Reply::Error(text)) if text.starts_with("READONLY") => {}
                     Some(other) => told.strange.push(format!("{other:?}")),
-                    // Cut off: whether it was done is not known, and nobody said so.
+                    // Disconnected: the outcome is unknown and the write was not acknowledged.
                     None => {}
                 }
                 wire = None;
@@ -82,8 +82,8 @@ fn there_and_back(data: Data) {
         let before = writes(old).unwrap_or(0);
         fleet.wait("the writer gets on", PATIENCE, || writes(old).is_some_and(|now| now > before + 50));
         let target = fleet.data.iter().map(|process| process.port).find(|&port| port != old).unwrap();
-        // The sync set of the last round is settled first, and a machine that stands still may have one
-        // undone: asked again, which is harmless while one runs and refused when it is done.
+        // The previous sync set must settle, and a machine stall may roll a switchover back, so retry. A
+        // repeated request is harmless during a switchover and refused after it.
         let to = format!("127.0.0.1:{target}");
         fleet.wait("the switchover is done", PATIENCE, || {
             let words = ["SENTINEL", "FAILOVER", GROUP, "COORDINATED", "TO", &to];
@@ -114,7 +114,8 @@ fn a_planned_switchover_of_stock_servers_loses_nothing_and_fails_no_write() {
     there_and_back(Data::Stock);
 }
 
-/// The wanted standby stands still: writes go on at the old master, in the same epoch, and everybody is told why.
+/// The target replica is frozen: the old master keeps accepting writes in the same epoch, and the reason is
+/// reported.
 fn undone(data: Data) {
     let fleet = Fleet::start(&Plan { data, down_after_ms: 5000, ..Plan::default() });
     let old = fleet.master().unwrap();
@@ -135,7 +136,7 @@ fn undone(data: Data) {
             .and_then(|reply| reply.as_str())
             .is_some_and(|text| text.contains("-switchover-rolled-back") && text.contains("does not answer"))
     });
-    // A machine that stands still for a lease's length may refuse one, whatever was undone.
+    // A machine stall longer than the lease may cause a refusal regardless of the rollback.
     fleet.wait("writes go on on the same connection", PATIENCE, || {
         client.call(&["SET", "after", "2"]).is_some_and(|reply| reply.is_ok())
     });
@@ -173,8 +174,8 @@ fn a_scheduled_switchover_begins_at_its_time() {
     fleet.await_switch(old, PATIENCE);
 }
 
-/// Clients that stay with the old master: one writes on in its connection whatever it is told, one only listens. Both are
-/// sent away, for there they would be told READONLY for ever and hear nothing.
+/// A writer and a subscriber on the old master are both disconnected. Otherwise they would get READONLY
+/// forever or miss all messages.
 fn clients_are_sent_away(data: Data) {
     let fleet = Fleet::start(&Plan { data, down_after_ms: 5000, ..Plan::default() });
     let old = fleet.master().unwrap();

@@ -1,5 +1,5 @@
-//! Vedette in the place of Redis Sentinel, on the files that it left: after a failover they name the old master only as
-//! a replica, and it may be down.
+//! Migration from Redis Sentinel using its files. After a failover they list the old master only as a
+//! replica, and it may be down.
 
 use super::fleet::{Data, Fleet, GROUP, PATIENCE, Plan, Process, field, free_ports, vedette};
 use super::wire::Wire;
@@ -107,7 +107,8 @@ fn a_file_that_is_older_than_the_last_failover_leads_to_the_master_of_now() {
     assert_eq!(role(new).as_deref(), Some("master"));
 }
 
-/// Nothing names the other server, and it may be anybody's: it is not taken over, but the group is not called well.
+/// The other server is not configured and may be foreign, so it is not adopted, but the group is reported
+/// unhealthy.
 #[test]
 fn a_first_master_that_is_a_replica_is_held_to_be_down_and_the_remedy_helps() {
     let (mut fleet, old, new) = returned();

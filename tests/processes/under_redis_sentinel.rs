@@ -71,7 +71,7 @@ fn it_fails_over_and_the_files_say_whom_to_follow() {
     });
     master.kill();
     master.start();
-    // By its file: whoever answers has its role.
+    // The role comes from the file, so it is set as soon as the server answers.
     eventually_telling("it answers", logs, || role(ports[0]).is_some());
     assert_eq!(role(ports[0]).as_deref(), Some("slave"));
 }

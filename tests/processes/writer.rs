@@ -1,5 +1,5 @@
-//! A writer that keeps a promise of its own: it counts a write as acknowledged only when it was told so.
-//! Unique members of one set, each followed by `WAIT 1`, at the address the sentinels publish.
+//! A writer that records only acknowledged writes. It adds unique members to one set, each followed by `WAIT
+//! 1`, at the address the sentinels publish.
 
 use super::fleet::{GROUP, PATIENCE};
 use super::wire::Wire;
@@ -95,12 +95,12 @@ fn published(sentinels: &[u16]) -> Option<u16> {
     })
 }
 
-/// How many writes WAIT promised.
+/// The number of writes confirmed by WAIT.
 pub fn promised(acknowledged: &[Acknowledged]) -> usize {
     acknowledged.iter().filter(|write| write.replicas >= 1).count()
 }
 
-/// Writes that WAIT promised and that the set at `port` does not hold.
+/// Writes confirmed by WAIT that are missing from the set at `port`.
 pub fn lost(port: u16, acknowledged: &[Acknowledged]) -> Vec<u64> {
     let mut wire = Wire::connect(port, PATIENCE).expect("the master answers");
     let members = wire.call(&["SMEMBERS", "written"]).expect("the set is read");

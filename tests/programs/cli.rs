@@ -1,4 +1,4 @@
-//! Redis' own tools: redis-benchmark's whole default set, and what redis-cli can do besides sending a line.
+//! Runs the default redis-benchmark suite and the special modes of redis-cli.
 
 use super::{on_both, run};
 use crate::support::Process;

@@ -1,5 +1,4 @@
-//! Programs that nobody here wrote, on `vedette server` and on Debian's redis-server: what they say must
-//! be the same on both.
+//! Third-party programs must produce the same output against `vedette server` and redis-server.
 
 mod cli;
 mod queues;
@@ -16,7 +15,7 @@ fn path(of: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(of)
 }
 
-/// Runs it to its end; what it said. Its complaints are shown when it fails.
+/// Runs the command and returns its stdout. Shows stderr on failure.
 fn run(command: &mut Command) -> String {
     let said = tempfile::NamedTempFile::new().expect("a temporary file");
     let complaints = tempfile::NamedTempFile::new().expect("a temporary file");
@@ -50,7 +49,7 @@ fn read(path: &Path) -> String {
     String::from_utf8_lossy(&std::fs::read(path).expect("what it said")).into_owned()
 }
 
-/// What `run` says of our server, and of stock Redis, both at a time.
+/// Calls `run` concurrently against our server and stock Redis.
 fn on_both<T: Send>(directives: &[&str], run: impl Fn(&Process) -> T + Sync) -> (T, T) {
     let (ours, theirs) = (Process::vedette(directives), Process::redis(directives));
     std::thread::scope(|scope| {

@@ -1,4 +1,4 @@
-//! A master that sends an image that cannot be right: the replica keeps what it has, says so, and asks again.
+//! On a corrupt RDB snapshot, a replica keeps its data, reports the error and retries.
 
 use super::*;
 use std::io::{Read, Write};
@@ -6,7 +6,7 @@ use std::net::{TcpListener, TcpStream};
 
 const MARK: &str = "0123456789abcdef0123456789abcdef01234567";
 
-/// An image with one key.
+/// An RDB snapshot with one key.
 fn image() -> Vec<u8> {
     let source = Process::vedette(&[]);
     let mut wire = source.connect();
@@ -14,7 +14,7 @@ fn image() -> Vec<u8> {
     std::fs::read(source.path("dump.rdb")).expect("it was saved")
 }
 
-/// Answers a handshake up to the image.
+/// Answers the replication handshake up to the snapshot.
 fn shake_hands(link: &mut TcpStream) {
     let (mut heard, mut buffer) = (Vec::new(), [0; 1024]);
     loop {
@@ -40,7 +40,7 @@ fn a_damaged_image_leaves_the_data_as_it_was_and_the_next_one_is_taken() {
     let mut wrong_sum = whole.clone();
     *wrong_sum.last_mut().expect("it is not empty") ^= 1;
     let cut_off = whole[..whole.len() - 12].to_vec();
-    // Long enough that the replica knows before the end.
+    // Long enough that the replica detects the error before the transfer ends.
     let no_image = vec![b'?'; 8 << 20];
 
     let master = TcpListener::bind("127.0.0.1:0").expect("a free port");

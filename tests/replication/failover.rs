@@ -12,7 +12,7 @@ fn state(process: &Process) -> Option<String> {
     info(&mut process.connect(), "master_failover_state")
 }
 
-/// Hands the role from one to the other while somebody writes.
+/// Runs FAILOVER while a client writes.
 fn handed_over(master: Process, replica: Process) {
     follow(&replica, &master);
     let (acknowledged, stop) = (Arc::new(AtomicI64::new(0)), Arc::new(AtomicBool::new(false)));
@@ -107,7 +107,7 @@ fn what_cannot_be_handed_over_is_refused_in_the_words_of_redis() {
 #[test]
 fn a_replica_that_does_not_catch_up_leaves_the_role_where_it_was() {
     let master = Process::vedette(&[]);
-    // It asks for everything and then says nothing.
+    // This replica requests a full sync and never acknowledges.
     let mut silent = master.connect();
     silent.line("REPLCONF listening-port 7777 capa eof capa psync2");
     silent.send(&["PSYNC", "?", "-1"]);

@@ -1,4 +1,5 @@
-//! Who takes the slices of a full sync or a save, in virtual time: whoever has answered clients, or the ticks.
+//! Scheduling of full sync and save slices in virtual time: in idle periods after serving clients, or on
+//! ticks.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -51,7 +52,8 @@ impl Master {
         sent.len()
     }
 
-    /// Bytes sent in lulls and by ticks in so many milliseconds, each of which has so many steps of a lull.
+    /// Bytes sent in idle periods and on ticks over `milliseconds`, with `lull_steps` idle steps per
+    /// millisecond.
     fn pass(&mut self, milliseconds: usize, lull_steps: usize) -> (usize, usize) {
         let (mut in_lulls, mut by_ticks) = (0, 0);
         for _ in 0..milliseconds {
@@ -77,7 +79,7 @@ fn lulls_keep_a_pace_however_many_there_are_and_ticks_take_over_when_they_end() 
     assert!(!master.server.is_walking());
 }
 
-/// Found by a reader: at the gentler pace a large sync passed the replica's limit, and began again for ever.
+/// At the slower pace, a large sync would exceed the replica's buffer limit and restart forever.
 #[test]
 fn ticks_are_not_put_off_while_much_of_the_stream_is_held() {
     let narrow = "client-output-buffer-limit replica 2mb 0 0\n";
@@ -111,14 +113,14 @@ fn the_walk_stays_close_to_a_replica_that_does_not_read() {
 fn a_sync_that_would_pass_the_limit_in_the_end_hurries_early() {
     for (limit, is_urgent) in [("3mb", true), ("6mb", false)] {
         let mut master = Master::syncing(&format!("client-output-buffer-limit replica {limit} 0 0\n"));
-        // A fifth of the walk, and about a fifth of the lower limit.
+        // A fifth of the snapshot, and about a fifth of the lower limit.
         master.pass(30, 3);
         master.write_kilobytes(630);
         assert_eq!(master.pass(15, 3).1 > 0, is_urgent, "{limit}");
     }
 }
 
-/// Parts made in lulls and by ticks in so many milliseconds, with a disk that takes each at once.
+/// Parts produced in idle periods and on ticks over `milliseconds`, with an instantaneous disk.
 fn parts(master: &mut Master, milliseconds: usize, has_lulls: bool) -> (usize, usize) {
     let count =
         |actions: Vec<Action>| actions.iter().filter(|it| matches!(it, Action::SnapshotPart { .. })).count();

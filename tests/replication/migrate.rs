@@ -86,7 +86,7 @@ fn what_cannot_be_moved_stays_and_the_reply_is_that_of_redis() {
     assert!(ours.connect().line("SET key again").is_ok(), "writes go on");
 }
 
-/// Inside MULTI and scripts nothing comes between: it is over when the next command runs.
+/// Inside MULTI and scripts, MIGRATE completes before the next command runs.
 #[test]
 fn in_a_transaction_and_in_a_script_it_is_what_redis_does() {
     let said = |server: &Process, target: &Process| {
@@ -121,6 +121,6 @@ fn in_a_transaction_and_in_a_script_it_is_what_redis_does() {
     };
     let (ours, theirs, target) = (Process::vedette(&[]), Process::redis(&[]), Process::vedette(&[]));
     assert_eq!(said(&ours, &target), said(&theirs, &target));
-    // What went is gone from a replica and from the log as well, which saw one transaction.
+    // Migrated keys are also deleted on replicas and in the AOF, in one transaction.
     assert_eq!(ours.connect().line("DBSIZE"), Reply::Integer(2));
 }

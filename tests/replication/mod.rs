@@ -1,5 +1,4 @@
-//! Replication and supervision, met at the ports of real processes: the bundled server beside
-//! Debian's redis-server, in both directions.
+//! Replication and supervision between real bundled and stock servers, in both directions.
 
 mod apply_errors;
 mod bad_images;
@@ -111,7 +110,8 @@ pub fn content(process: &Process) -> Vec<String> {
             Some("list") => items(wire.ask(&["LRANGE", &key, "0", "-1"])),
             Some("set") => items(wire.ask(&["SMEMBERS", &key])),
             Some("hash") => items(wire.ask(&["HGETALL", &key])),
-            // Pending by consumer: Redis keeps counters of deliveries and reads to the master.
+            // Compare pending entries by consumer, because Redis does not replicate delivery and read
+            // counters.
             Some("stream") => {
                 [&["XRANGE", &key, "-", "+"][..], &["XINFO", "STREAM", &key], &["XPENDING", &key, "group"]]
                     .map(|words| wire.ask(words))

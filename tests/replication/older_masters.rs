@@ -1,4 +1,4 @@
-//! The stream of a master before Redis 7, which sends scripts as they were called.
+//! Replication from a master older than Redis 7, which propagates scripts verbatim.
 
 use crate::fuzz::bench::Bench;
 use vedette::model::ReplId;
@@ -6,7 +6,7 @@ use vedette::resp::encode;
 use vedette::server::Action;
 use vedette::store::Keyspace;
 
-/// A replica without a socket behind an empty image, and what its link is called.
+/// Returns a socketless replica that has loaded an empty snapshot, and its link generation.
 fn replica() -> (Bench, u64) {
     let mut bench = Bench::new();
     bench.ask(&[b"REPLICAOF", b"127.0.0.1", b"9"]);
@@ -42,12 +42,12 @@ fn scripts_of_the_stream_run_here_though_clients_may_not_write() {
             &[b"SELECT", b"0"],
             &[b"EVAL", push, b"1", b"list", b"a"],
             &[b"SET", b"other", b"b"],
-            // By name, as it is known from the one before; and in a transaction.
+            // By digest, cached by the previous EVAL, and in a transaction.
             &[b"EVALSHA", digest.as_bytes(), b"1", b"list", b"c"],
             &[b"MULTI"],
             &[b"EVAL", push, b"1", b"list", b"d"],
             &[b"EXEC"],
-            // One that fails on the way has done what it did before.
+            // A script that fails keeps its earlier writes.
             &[b"EVAL", b"redis.call('SET', 'half', '1') error('no')", b"0"],
             &[b"SCRIPT", b"FLUSH"],
             &[b"SET", b"after", b"1"],
@@ -61,8 +61,8 @@ fn scripts_of_the_stream_run_here_though_clients_may_not_write() {
     assert_eq!(bench.ask(&[b"EXISTS", b"half", b"after"]), b":2\r\n");
 }
 
-/// Found by a reader: every key with a time that Redis 6.2 counts from now on was past it at once, for the stream was read
-/// with a clock that stood in 1970.
+/// Redis 6.2 propagates relative TTLs, so the stream must be applied with the current clock or the keys
+/// expire immediately.
 #[test]
 fn times_from_now_on_are_counted_from_now_on() {
     let (mut bench, generation) = replica();
@@ -75,7 +75,7 @@ fn times_from_now_on_are_counted_from_now_on() {
             &[b"SET", b"b", b"v", b"EX", b"500"],
             &[b"SET", b"c", b"v"],
             &[b"EXPIRE", b"c", b"500"],
-            // Past its time, which only the master may say.
+            // Already expired, but only the master may delete it.
             &[b"SET", b"d", b"v", b"PXAT", b"1000"],
             &[b"APPEND", b"d", b"w"],
             &[b"XADD", b"s", b"1-1", b"f", b"v"],

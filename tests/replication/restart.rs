@@ -1,5 +1,5 @@
-//! A clean restart of either side costs no full sync: the snapshot says where in which history it
-//! stands. Bundled servers and Debian's redis-server in all pairs.
+//! A clean restart of either side needs no full sync, because the snapshot stores the replication ID and
+//! offset. Covers all pairs of bundled and stock servers.
 
 use super::*;
 
@@ -62,8 +62,8 @@ fn replica_restarts(master: Process, start: fn(&[&str]) -> Process) {
     same_content(&master, &replica);
 }
 
-/// Waits until the replica follows the master in its new life, whose history has a new name. That the link
-/// is up is not enough: a replica may not have noticed yet that it was cut.
+/// Waits until the replica has the restarted master's new replication ID. Link status is not enough, because
+/// the replica may not have noticed the disconnect yet.
 #[track_caller]
 fn until_back(master: &Process, replica: &Process) {
     let history = |process: &Process| info(&mut process.connect(), "master_replid");
@@ -121,7 +121,7 @@ fn what_expired_while_the_master_was_down_goes_from_its_replicas_too() {
     assert_eq!(field(&master, "sync_full"), "0");
 }
 
-/// A snapshot that began before is not the last word.
+/// A snapshot started before SIGTERM lacks later writes, so it cannot be the final one.
 #[test]
 fn sigterm_during_a_snapshot_loses_nothing_that_was_acknowledged() {
     let mut server = bundled();

@@ -1,10 +1,11 @@
-//! A sentinel played over a raw connection: leases, fencing, promotion, and what silence means.
+//! Tests leases, fencing, promotion and lease expiry by acting as a sentinel on a raw connection.
 
 use super::*;
 use crate::support::{UNTIL_CLIENTS_CAME, all_threads_stopped};
 use std::process::Command;
 
-/// Grants a lease of `ttl_ms` at `epoch`, echoing the last stamp; the new stamp and whether vouched.
+/// Grants a lease of `ttl_ms` at `epoch`, echoing the last stamp. Returns the new stamp and whether the lease
+/// is valid.
 fn lease(wire: &mut Wire, epoch: u64, ttl_ms: u64, echo: i64, quorum: usize, set: &str) -> (i64, bool) {
     let words = [
         "VEDETTE",
@@ -33,8 +34,8 @@ fn is_readonly(reply: &Reply) -> bool {
     reply.error().is_some_and(|text| text.starts_with("READONLY"))
 }
 
-/// Waits until writes are refused. Asked by INFO: the reply to a write that came just in time is held
-/// at the gate, and whoever tried by writing would wait for it until somebody vouches again.
+/// Waits until writes are refused. Polls INFO, because the reply to a write made just before expiry is held
+/// until the lease is renewed.
 #[track_caller]
 fn until_nobody_vouches(wire: &mut Wire) {
     eventually("nobody vouches", || info(wire, "vedette_vouched_by").as_deref() == Some("none"));
@@ -58,7 +59,7 @@ fn a_stopped_master_whose_lease_ran_out_acknowledges_nothing_when_it_resumes() {
     signal(&master, "-CONT");
     let reply = client.next().expect("an answer");
     assert!(is_readonly(&reply), "{reply:?}");
-    // A grant that waited as long is worth nothing; one that echoes a new stamp is.
+    // A grant that was delayed as long is invalid; one that echoes a new stamp is valid.
     let (stamp, vouched) = lease(&mut sentinel, 1, 2000, stamp, 0, "");
     assert!(!vouched);
     assert!(is_readonly(&client.line("SET a 3")));
@@ -66,8 +67,8 @@ fn a_stopped_master_whose_lease_ran_out_acknowledges_nothing_when_it_resumes() {
     assert!(client.line("SET a 4").is_ok());
 }
 
-/// A planned switchover holds writes back before it fences. A client that was closed at the fence would ask a sentinel that
-/// cannot know the new master yet, and some libraries then wait for a second.
+/// A planned switchover pauses writes before it fences. A client disconnected at the fence would query a
+/// sentinel before the new master is known, and some libraries then back off for 1 second.
 #[test]
 fn clients_of_a_master_that_hands_over_stay_until_there_is_another() {
     let (master, successor) = (Process::vedette(&[]), Process::vedette(&[]));
@@ -96,7 +97,7 @@ fn clients_of_a_master_that_hands_over_stay_until_there_is_another() {
     for wire in [&mut idle, &mut writer, &mut reader] {
         assert!(wire.next().is_none(), "all look for the new master");
     }
-    // Sent here by a sentinel that had not heard of it.
+    // A client sent here by a sentinel with stale information.
     for write in [&["SET", "a", "3"][..], &["EVAL", "return redis.call('SET', 'a', '3')", "0"]] {
         let mut stray = master.connect();
         assert!(is_readonly(&stray.ask(write)));
@@ -104,7 +105,7 @@ fn clients_of_a_master_that_hands_over_stay_until_there_is_another() {
     }
 }
 
-/// The sentinels died behind the fence: whoever asks for data hears soon that it is not here, long before the pause ends.
+/// If the sentinels die after fencing, clients get an error long before the pause ends.
 #[test]
 fn clients_of_a_fenced_master_do_not_wait_for_a_successor_that_nobody_names() {
     let master = Process::vedette(&[]);
@@ -132,7 +133,7 @@ fn a_fenced_master_is_silent_and_stale_orders_are_refused() {
     let stale = sentinel.line("VEDETTE PROMOTE g 3");
     assert_eq!(stale.error(), Some("STALEEPOCH 4"));
     assert!(sentinel.line("VEDETTE LEASE g 4 500 0 0 1 -").error().is_some());
-    // What it was told outlives it; its role does not.
+    // The epoch survives a restart; the role does not.
     master.kill();
     master.restart();
     let mut sentinel = master.connect();
@@ -150,7 +151,7 @@ fn a_fenced_master_is_silent_and_stale_orders_are_refused() {
     assert!(sentinel.line("SET a 3").is_ok());
 }
 
-/// A server that took one could be told nothing more by any fleet: each has to show a higher one.
+/// Every later command needs a higher epoch, so accepting this one would lock out all fleets.
 #[test]
 fn an_epoch_that_no_fleet_can_reach_is_refused_and_changes_nothing() {
     let server = Process::vedette(&[]);
@@ -184,7 +185,7 @@ fn replicas_vouch_when_the_sentinels_are_gone_and_stop_when_frozen() {
         info(&mut to_master, "vedette_vouched_by").as_deref() == Some("replicas")
     });
     std::thread::sleep(std::time::Duration::from_millis(700));
-    // A replica that does not run for a moment vouches for nobody meanwhile.
+    // A briefly stalled replica does not renew the lease, so retry.
     eventually("writes are taken long after the last lease", || to_master.line("SET a 1").is_ok());
     assert_eq!(to_master.line("WAIT 1 20000"), Reply::Integer(1));
     assert!(to_replica.line("VEDETTE FENCE g 3").error().is_none());
@@ -193,7 +194,7 @@ fn replicas_vouch_when_the_sentinels_are_gone_and_stop_when_frozen() {
     assert_eq!(to_replica.line("GET a").as_str().map(str::to_owned).as_deref(), Some("1"));
 }
 
-/// What a planned switchover rests on: the standby comes to hold what the fenced master said it has.
+/// Planned switchovers rely on the replica reaching the offset that the fenced master reported.
 #[test]
 fn a_replica_gets_the_end_of_a_fenced_masters_stream() {
     let (master, replica) = (Process::vedette(&[]), Process::vedette(&[]));
@@ -249,8 +250,8 @@ fn a_master_that_cannot_show_the_epoch_does_not_wipe_a_replica() {
     eventually("the supervisor vouched for it", || to_replica.line("DBSIZE") == Reply::Integer(0));
 }
 
-/// A master with a large value, vouched for once with `ttl_ms`, and a client to which the reply of a
-/// transaction is due whose last word acknowledges a write; the client has not read any of it.
+/// Sets up a master with a large value and one lease of `ttl_ms`, and a client with an unread transaction
+/// reply that ends in a write acknowledgement.
 fn unread_acknowledgement(ttl_ms: u64) -> (Process, Wire, i64, Wire) {
     let master = Process::vedette(&[]);
     let big = "x".repeat(BIG_BYTES);
@@ -277,7 +278,7 @@ fn a_reply_that_was_ready_in_time_leaves_only_while_the_master_is_vouched_for() 
     assert!(lease(&mut sentinel, 1, 60_000, stamp, 0, "").0 > 0);
     let (stamp, _) = lease(&mut sentinel, 1, 60_000, 0, 0, "");
     assert!(lease(&mut sentinel, 1, 60_000, stamp, 0, "").1);
-    // Vouched for again, it is acknowledged.
+    // Once the lease is renewed, the write is acknowledged.
     let late = client.bytes_until(b"\r\n+OK\r\n");
     assert!(early.len() + late.len() > BIG_BYTES);
 }
@@ -313,7 +314,7 @@ fn a_replica_that_restarts_with_its_snapshot_awaits_its_role_and_goes_on_where_i
     }
     eventually("the replica has it", || to_replica.line("GET here").as_str() == Some("1"));
     assert_eq!((counter(&master, "sync_full"), counter(&master, "sync_partial_ok")), (1, 0));
-    // Before: the master's pings move it on.
+    // Read these first, because the master's pings advance the offset.
     let (history, saved_at) = (info(&mut to_replica, "master_replid"), offset(&replica));
     assert!(to_replica.line("SAVE").is_ok());
     // Written after the snapshot: the replica has it, and loses it.
@@ -329,7 +330,7 @@ fn a_replica_that_restarts_with_its_snapshot_awaits_its_role_and_goes_on_where_i
     assert_eq!(info(&mut to_replica, "master_replid"), history, "the history is kept");
     assert!(offset(&replica) >= saved_at, "and the place in it");
     assert!(is_readonly(&to_replica.line("SET here 2")));
-    // Whoever came meanwhile may have been told that this is the master, and would read the past for ever.
+    // Clients that connected meanwhile may take it for the master and would read stale data forever.
     let mut client = replica.connect();
     assert_eq!(client.line("GET here").as_str(), Some("1"));
     assert!(to_replica.line(&order).is_ok());
@@ -387,7 +388,8 @@ fn a_returned_master_keeps_what_only_it_has_before_it_is_resynced() {
     assert!(to_old.line(&format!("{order} FORK x")).error().is_some(), "half an option is none");
 }
 
-/// Found by a reviewer: what the script did was in no history, so the old master went on behind the new one and kept it.
+/// The script's writes are not in the replication stream, so a partial resync would keep them on the old
+/// master only.
 #[test]
 fn what_a_script_does_after_its_master_was_fenced_does_not_stay() {
     let (old, new) = (Process::vedette(&["--busy-reply-threshold", "50"]), Process::vedette(&[]));
@@ -433,7 +435,7 @@ fn a_fenced_replica_gives_its_tail_to_one_of_its_own_epoch_and_to_nobody_else() 
     let frozen = to_holder.line("VEDETTE FENCE g 2");
     let offset = frozen.as_array().unwrap()[2].clone();
 
-    // Somebody whom nobody sent, and one that knows nothing of the history.
+    // A client that no sentinel sent, and a server that does not know the replication ID.
     let stranger = Process::vedette(&[]);
     let mut to_stranger = stranger.connect();
     let mut raw = holder.connect();
@@ -442,11 +444,11 @@ fn a_fenced_replica_gives_its_tail_to_one_of_its_own_epoch_and_to_nobody_else() 
     assert!(to_stranger.line(&format!("VEDETTE FOLLOW g 2 127.0.0.1 {}", holder.port)).is_ok());
 
     assert!(to_heir.line(&format!("VEDETTE FOLLOW g 2 127.0.0.1 {}", holder.port)).is_ok());
-    // Also what the master said last, which is no write.
+    // Includes the master's last message, which is not a write.
     let end = offset.as_integer().map(|end| end.to_string());
     eventually("it has what the other has", || info(&mut to_heir, "master_repl_offset") == end);
     assert_eq!(to_heir.line("GET tail").as_str(), Some("1"));
-    // Whoever gave it has not moved, and both show the same.
+    // The supplier's offset is unchanged and both servers report it.
     for wire in [&mut to_holder, &mut to_heir] {
         let frozen = wire.line("VEDETTE FENCE g 3");
         assert_eq!(frozen.as_array().unwrap()[2], offset, "{frozen:?}");
@@ -455,7 +457,7 @@ fn a_fenced_replica_gives_its_tail_to_one_of_its_own_epoch_and_to_nobody_else() 
     assert!(to_heir.line("VEDETTE PROMOTE g 3").is_ok());
 }
 
-/// What sentinels say and ask is answered while a script stands; what clients ask is not.
+/// Sentinel commands are served while a script runs; client commands are not.
 #[test]
 fn a_master_with_a_long_script_keeps_its_lease_for_as_long_as_it_is_given() {
     let master = Process::vedette(&["--busy-reply-threshold", "100"]);
@@ -483,7 +485,7 @@ fn a_master_with_a_long_script_keeps_its_lease_for_as_long_as_it_is_given() {
     assert_eq!(client.next().expect("an answer").as_str(), Some("over"));
     assert!(client.line("SET key after").is_ok());
 
-    // Fenced meanwhile: what the script wrote is acknowledged to nobody.
+    // If the master is fenced during the script, its writes are not acknowledged.
     client.send(&["EVAL", UNTIL_CLIENTS_CAME, "1", "key", "60"]);
     eventually("clients are told BUSY again", || {
         other.line("PING").error().is_some_and(|why| why.starts_with("BUSY"))
@@ -496,7 +498,7 @@ fn a_master_with_a_long_script_keeps_its_lease_for_as_long_as_it_is_given() {
     eventually("the script is over", || is_readonly(&master.connect().line("SET key more")));
 }
 
-/// Found by a reviewer: its old connection broke on its side only, and one replica was counted as two.
+/// The old connection may be broken only on the replica's side and must not count as a second replica.
 #[test]
 fn a_replica_that_came_twice_counts_once() {
     let master = Process::vedette(&[]);
@@ -524,7 +526,7 @@ fn a_replica_that_came_twice_counts_once() {
     eventually("two have it", || have(&mut other) == Reply::Integer(2));
 }
 
-/// Found by a reviewer: readers that a promotion left on the new master stayed there for good.
+/// Otherwise replica readers would stay on the new master indefinitely.
 #[test]
 fn who_reads_from_a_replica_that_becomes_master_is_sent_on_when_there_is_another() {
     let (old, new) = (Process::vedette(&[]), Process::vedette(&[]));

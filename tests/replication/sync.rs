@@ -18,7 +18,7 @@ fn cut(master: &Process) {
     assert!(killed.as_integer().is_some_and(|count| count > 0), "{killed:?}");
 }
 
-/// Where a replica's own record of the stream begins: a full sync begins it anew.
+/// The first offset of the replica's backlog, which a full sync resets.
 fn record_begins(process: &Process) -> Option<String> {
     info(&mut process.connect(), "repl_backlog_first_byte_offset")
 }

@@ -1,11 +1,11 @@
-//! ACL as Debian's redis-server answers it, word for word where it can be; and on the sentinel port.
+//! ACL replies compared with redis-server, exactly where possible, and ACLs on the sentinel port.
 
 use super::flat;
 use crate::support::{Process, Wire, eventually};
 use std::process::Command;
 use vedette::resp::Reply;
 
-/// What both must answer alike, and then keep true: rules, refusals, texts.
+/// Commands that must get identical replies from both servers.
 const SAME: &[&str] = &[
     "ACL WHOAMI",
     "ACL USERS",
@@ -122,7 +122,7 @@ fn it_answers_as_stock_redis_does() {
         let (ours, theirs) = (our_wire.line(line), their_wire.line(line));
         assert_eq!(sorted(ours), sorted(theirs), "{line}");
     }
-    // A password is not repeated, not even to the one who typed it.
+    // Errors never echo a password.
     let refusal = our_wire.line("ACL SETUSER default <wrong");
     assert!(refusal.error().is_some_and(|text| text.contains("does not exist") && !text.contains("wrong")));
     // Both name the same commands in each category, where both have them.
@@ -177,7 +177,7 @@ fn refusals_are_logged_and_users_leave_with_their_connections() {
     let age = fields.iter().find(|(name, _)| name.as_str() == Some("age-seconds"));
     assert!(matches!(age, Some((_, Reply::Double(seconds))) if *seconds < 60.0), "{age:?}");
     admin.line("HELLO 2");
-    // What was queued is judged again when it runs.
+    // Queued commands are checked again at EXEC.
     app.line("MULTI");
     app.line("SET app:1 v");
     admin.line("ACL SETUSER app resetkeys ~none");
@@ -216,7 +216,7 @@ fn users_live_in_a_file_that_is_taken_whole_or_not_at_all() {
     server.restart();
     let mut wire = server.connect();
     assert_eq!(wire.line("AUTH bob b"), Reply::Simple("OK".into()));
-    // What Debian's redis-server reads of ours, it understands.
+    // redis-server can load the file we wrote.
     let theirs = Process::redis(&["--aclfile", &file]);
     assert_eq!(theirs.connect().line("AUTH bob b"), Reply::Simple("OK".into()));
 }

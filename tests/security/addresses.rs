@@ -1,4 +1,4 @@
-//! Addresses that are not where they say: NAT, names, and a resolver that never answers.
+//! Address handling with NAT, host names and an unresponsive resolver.
 
 use super::one::{sentinel, sentinel_by};
 use crate::processes::fleet::{free_ports, vedette};
@@ -41,7 +41,7 @@ fn what_is_announced_behind_nat_is_dialled_where_the_map_says() {
     let config = one.ask(&["SENTINEL", "CONFIG", "GET", "announce-*"]).map(|reply| super::flat(&reply));
     let config = config.unwrap_or_default();
     assert!(config.contains("announce-ip 203.0.113.5") && config.contains("announce-port 5000"), "{config}");
-    // A name is told as it was written.
+    // A host name is reported as configured.
     let named = one.ask(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", "m"]).map(|reply| super::flat(&reply));
     assert_eq!(named.as_deref().map(str::trim), Some(&*format!("localhost {}", master.port)));
 }
@@ -65,7 +65,7 @@ fn a_resolver_that_never_answers_delays_nobody_else() {
     let one = sentinel_by(dir.path(), 1, &free_ports(1), &text, "unshare".into(), args);
     let mut question = [0; 512];
     mute.recv_from(&mut question).expect("the resolver is asked");
-    // It hangs now, and for a minute and more; the other group is watched and judged meanwhile.
+    // The lookup now hangs for over a minute; the other group must still be monitored.
     one.await_status("no-replicas");
     for _ in 0..50 {
         assert!(one.ask(&["PING"]).is_some());
@@ -77,7 +77,7 @@ fn a_resolver_that_never_answers_delays_nobody_else() {
     drop(mute);
 }
 
-/// What the file said counted for its own masters only; the fleet went by the default.
+/// The file's setting must also apply to groups added at runtime.
 #[test]
 fn a_name_is_refused_at_run_time_where_the_file_refuses_names() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! A CA of a test's own, and certificates by the handful, as PEM files.
+//! A per-test CA that issues certificates as PEM files.
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use std::fs;

@@ -1,5 +1,5 @@
-//! Identity, secrecy and addresses, watched from outside: real processes, Debian's redis-server and
-//! redis-cli on the other end, certificates made for each test.
+//! End-to-end tests of authentication, TLS, secrets and addresses, with redis-server, redis-cli and per-test
+//! certificates.
 
 mod acl;
 mod addresses;

@@ -1,4 +1,4 @@
-//! One sentinel of a test's own making: the file, the process, and short questions to it.
+//! A single test sentinel: its configuration, process and query helpers.
 
 use crate::processes::fleet::{Process, vedette};
 use crate::support::{Wire, eventually, eventually_telling};
@@ -12,13 +12,13 @@ pub struct One {
     pub home: PathBuf,
 }
 
-/// Sentinel `id` of a fleet on these ports; `text` is what the file says besides.
+/// Starts sentinel `id` of a fleet on these ports; `text` is extra configuration.
 pub fn sentinel(dir: &Path, id: usize, ports: &[u16], text: &str) -> One {
     let (program, args) = (vedette(), Vec::new());
     sentinel_by(dir, id, ports, text, program, args)
 }
 
-/// The same, started by another program that becomes it: `args` come before its own.
+/// Starts it through a wrapper program that execs it; `args` precede the sentinel's own.
 pub fn sentinel_by(
     dir: &Path,
     id: usize,

@@ -1,4 +1,4 @@
-//! What concerns one sentinel alone, set while it runs: the others learn of it, and it outlives the process.
+//! Per-sentinel settings changed at runtime reach the peers and survive a restart.
 
 use super::flat;
 use crate::processes::fleet::{Fleet, GROUP, PATIENCE, Plan};
@@ -52,7 +52,7 @@ fn an_announced_address_is_changed_at_run_time_and_stays_after_a_restart() {
     set(&fleet, &["announce-ip", ""]);
     told_as(&fleet, "127.0.0.1");
 
-    // There is no secret to keep a password under, and another's address is no place to be.
+    // Refused: a password without a secret to encrypt it, and another sentinel's address.
     let refused = ask(moved, &["SENTINEL", "CONFIG", "SET", "sentinel-pass", "hunter2"]);
     assert!(refused.contains("cluster-secret-file") && !refused.contains("hunter2"), "{refused}");
     let refused = ask(moved, &["SENTINEL", "CONFIG", "SET", "announce-port", &others[0].to_string()]);

@@ -1,4 +1,4 @@
-//! Passwords that change while everything runs, and where they are never found.
+//! Password rotation at runtime, and checks that passwords do not leak.
 
 use super::one::{One, sentinel};
 use super::tls_server::hangup;
@@ -52,7 +52,7 @@ fn a_password_set_at_run_time_reaches_every_sentinel_and_no_disk() {
     }
     let set = |one: &One| one.ask(&["SENTINEL", "SET", "m", "auth-pass", PASSWORD]);
     eventually("it is agreed on", || set(&fleet[1]) == Some(Reply::Simple("OK".into())));
-    // Automation tells every sentinel the same.
+    // Automation sends the same command to every sentinel.
     eventually("and again, harmlessly", || set(&fleet[2]) == Some(Reply::Simple("OK".into())));
     for one in &fleet {
         eventually("every sentinel logs in", || is_well(one));
@@ -100,8 +100,8 @@ fn without_a_cluster_secret_a_password_is_not_taken_and_a_changed_file_is() {
     assert!(!log.contains("+try-failover"), "{log}");
 }
 
-/// The password of the group is sealed with the cluster secret: one that is refused must not take its place there
-/// either, or this sentinel could log in no more.
+/// The group password is encrypted with the cluster secret. A rejected secret must not replace that key, or
+/// this sentinel could no longer authenticate.
 #[test]
 fn a_cluster_secret_that_is_refused_changes_nothing() {
     let dir = tempfile::tempdir().unwrap();
@@ -148,7 +148,7 @@ fn who_does_not_log_in_is_sent_away() {
     let (mut stranger, mut member) = (Wire::connect(one.port), Wire::connect(one.port));
     assert!(stranger.ask(&["PING"]).error().is_some_and(|text| text.starts_with("NOAUTH")));
     assert_eq!(member.ask(&["AUTH", PASSWORD]), Reply::Simple("OK".into()));
-    // Asking does not help.
+    // Sending commands does not extend the deadline.
     eventually("the stranger's connection ends", || stranger.try_ask(&["PING"]).is_none());
     assert_eq!(member.ask(&["PING"]), Reply::Simple("PONG".into()));
 }

@@ -44,7 +44,7 @@ fn passwords_in_files_are_renewed_without_a_restart() {
     eventually(&format!("the replica logs in\n{}", told()), in_sync);
     assert!(redis_cli(master_port, &[], &["GET", "k"]).contains("NOAUTH"));
 
-    // A file that is no good changes nothing, and is told.
+    // An invalid file is reported and changes nothing.
     fs::write(&pass, "\n").unwrap();
     hangup(&master);
     eventually("the empty file is told", || master.log().contains("is empty"));
@@ -58,7 +58,7 @@ fn passwords_in_files_are_renewed_without_a_restart() {
     });
     eventually("the new password counts", || login(master_port, "second", &["PING"]) == "PONG");
     assert!(login(master_port, "first", &["PING"]).contains("WRONGPASS"));
-    // A link that stands has proven itself; the next one logs in with what the file holds now.
+    // An established link stays authenticated; the next one uses the file's new password.
     assert_eq!(login(master_port, "second", &["SET", "k", "v"]), "OK");
     login(master_port, "second", &["CLIENT", "KILL", "TYPE", "replica"]);
     eventually("the replica is back", in_sync);
@@ -89,7 +89,7 @@ fn users_of_an_aclfile_are_read_again_when_asked() {
     assert!(redis_cli(port, &[], &["ACL", "USERS"]).contains("bob"));
 }
 
-/// Found by a reviewer: any CONFIG SET, and any new password in a file, opened the server to everybody.
+/// An unrelated CONFIG SET or password file change must not reset the default user and open the server.
 #[test]
 fn only_a_new_requirepass_changes_the_default_user() {
     let dir = tempfile::tempdir().unwrap();
@@ -108,7 +108,7 @@ fn only_a_new_requirepass_changes_the_default_user() {
     fs::write(&pass, "second\n").unwrap();
     hangup(&process);
     eventually("the file is read again", || process.log().contains("new secrets loaded"));
-    // Told before it is done; this waits for its turn behind it.
+    // The change is logged before it is applied, so poll.
     eventually("the new one is in force", || {
         login(port, "secret", &["CONFIG", "GET", "masterauth"]).contains("second")
     });

@@ -1,5 +1,5 @@
-//! Connections that begin a TLS handshake and never finish it: closed after a deadline, and so many at
-//! once as the port allows, on the data port and on the sentinel's.
+//! Unfinished TLS handshakes are closed after a deadline and limited in number, on both the data and sentinel
+//! ports.
 
 use super::certificates::Authority;
 use super::redis_cli;
@@ -40,7 +40,7 @@ fn a_handshake_that_never_ends_is_ended_on_both_ports() {
     let fleet = start(dir.path(), &ca, "vedette");
     fleet.await_ready();
     for port in [fleet.data[0].port, fleet.sentinels[0].port] {
-        // One that says half of it, and one that says nothing.
+        // One client sends a partial handshake and one sends nothing.
         let mut slow = [begin(port), TcpStream::connect(("127.0.0.1", port)).unwrap()];
         slow[1].set_read_timeout(Some(Duration::from_millis(20))).unwrap();
         assert_eq!(redis_cli(port, &fleet.flags, &["PING"]), "PONG", "others are served meanwhile");
@@ -60,7 +60,7 @@ fn handshakes_count_against_a_quarter_of_maxclients() {
         let (mut first, mut second) = (begin(port), begin(port));
         let mut third = begin(port);
         let refused = (0..50).any(|_| is_closed(&mut third));
-        // On a machine that stood still the first two may have ended too: then it is tried again.
+        // After a machine stall the first two may have timed out too, so retry.
         refused && !is_closed(&mut first) && !is_closed(&mut second)
     });
     eventually("their places are free again", || redis_cli(port, &member, &["PING"]) == "PONG");

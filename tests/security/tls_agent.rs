@@ -1,5 +1,4 @@
-//! What dials a fleet beside the sentinels themselves, by TLS: the host agent of a stock server, and the
-//! canary of a live drill.
+//! TLS connections from the host agent and from the canary of a live drill.
 
 use super::certificates::Authority;
 use super::redis_cli;
@@ -45,7 +44,7 @@ fn an_agent_vouches_and_fences_by_tls() {
         sentinel.kill();
     }
     eventually("its writes wait", || !writes());
-    eventually("and the agent says why", || agent.log().contains("nobody vouches"));
+    eventually("and the agent says why", || agent.log().contains("no sentinel grants a lease"));
     for sentinel in &mut fleet.sentinels {
         sentinel.start();
     }
@@ -67,7 +66,7 @@ fn the_canary_of_a_live_drill_writes_by_tls() {
             .unwrap()
     };
     let mut output = drill();
-    // Refused, as anything else than calm refuses it.
+    // A drill is refused until the group is healthy.
     eventually("a drill is allowed", || {
         if output.status.code() == Some(2) {
             output = drill();
@@ -76,7 +75,7 @@ fn the_canary_of_a_live_drill_writes_by_tls() {
     });
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let told = format!("{text}\n{}\n{}", String::from_utf8_lossy(&output.stderr), fleet.logs());
-    // On a machine with no time to spare a switchover is undone; what the canary reached is the same.
+    // An overloaded machine may roll the switchover back, which does not affect the canary's connections.
     assert!(matches!(output.status.code(), Some(0 | 1)), "{told}");
     let cards: serde_json::Value = serde_json::from_str(&text).expect("it prints JSON");
     let card = cards.as_array().and_then(|cards| cards.first()).unwrap_or(&cards);

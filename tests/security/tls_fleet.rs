@@ -1,5 +1,5 @@
-//! A fleet that says nothing in plain text: stock Redis by TLS under our sentinels, peers by TLS,
-//! redis-cli and our own command line by TLS, and what is wrong told by name.
+//! A TLS-only fleet: data servers, peers, redis-cli and our CLI all use TLS, and TLS errors are reported by
+//! name.
 
 use super::certificates::{Authority, Pair};
 use super::redis_cli;

@@ -1,5 +1,4 @@
-//! `tls-peers`: a sentinel lets in a peer that comes by TLS, and never one in plain text, at whatever port
-//! and however well it knows the protocol.
+//! With `tls-peers`, a sentinel accepts peers only over TLS, on any port.
 
 use super::certificates::{Authority, Pair};
 use super::one::sentinel;
@@ -12,7 +11,7 @@ use vedette::net::peer_link::handshake::ANYONE;
 use vedette::net::peer_link::{HandshakeError, PeerIdentity, PeerTransport, Secret, connect, id_of_asker};
 use vedette::net::tls::{ClientPems, Connector};
 
-/// Comes to this port as a sentinel that has no fleet yet, which any sentinel lets in.
+/// Connects as a sentinel without a fleet, which any sentinel accepts.
 fn come(port: u16, tls: Option<Connector>) -> Result<(), HandshakeError> {
     let way = PeerTransport { tls: tls.map(Arc::new), ..PeerTransport::plain() };
     let identity = PeerIdentity {
@@ -40,7 +39,7 @@ pub fn let_in_by_tls(port: u16, ca: &Authority, own: &Pair) {
     eventually("a peer is let in by TLS", || come(port, Some(Connector::new(&pems, None).unwrap())).is_ok());
 }
 
-/// The same peer without TLS is not: its connection ends.
+/// Asserts that the same peer is disconnected without TLS.
 pub fn cut_off_in_plain_text(port: u16) {
     eventually("a peer in plain text is cut off", || match come(port, None) {
         Ok(()) => panic!("port {port} lets a peer in that comes in plain text"),

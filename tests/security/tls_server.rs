@@ -1,5 +1,4 @@
-//! The bundled server behind TLS: Debian's redis-cli asks it, Debian's redis-server follows it and is
-//! followed by it, and its certificate is renewed under it.
+//! TLS on the bundled server: redis-cli, replication to and from redis-server, and certificate renewal.
 
 use super::certificates::{Authority, Pair};
 use super::redis_cli;
@@ -66,7 +65,7 @@ fn redis_cli_speaks_tls_with_it_and_nobody_else_gets_in() {
         let said = redis_cli(port, &flags, &["GET", "k"]);
         assert!(said != "v" && !said.is_empty(), "{what}: {said}");
     }
-    // Strangers that come in a row share a line.
+    // Consecutive rejected clients share one log line.
     eventually("the log names the strangers", || {
         redis_cli(port, &ours.cli(None), &["GET", "k"]);
         let log = process.log();
@@ -126,7 +125,7 @@ fn stock_redis_follows_it_by_tls_and_it_follows_stock_redis() {
         assert!(info.contains(&format!("port={},", replica.port)), "it is told by its TLS port: {info}");
         kept.push((master, replica));
     }
-    // A master whose certificate nobody vouches for is not followed.
+    // A replica does not sync from a master with an untrusted certificate.
     let strangers = Authority::new(dir.path(), "theirs");
     let own = strangers.issue("stranger");
     let port = free_ports(1)[0];
@@ -159,8 +158,8 @@ fn tls_is_turned_on_renewed_and_narrowed_while_it_runs() {
     let flags = ca.cli(None);
     assert_eq!(redis_cli(port, &flags, &["PING"]), "PONG");
 
-    // Another certificate, if one that has ended, counts at once on the port that is open; one that is no
-    // good never.
+    // A new certificate, even an expired one, applies immediately to the open port; an invalid one is
+    // rejected.
     assert!(set(&["tls-cert-file", &text(&other.certificate), "tls-key-file", &text(&other.key)]).is_ok());
     assert_ne!(redis_cli(port, &flags, &["PING"]), "PONG");
     assert!(set(&["tls-cert-file", &files[0]]).error().is_some(), "it does not belong to the key");

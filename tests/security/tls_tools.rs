@@ -51,10 +51,10 @@ fn a_lock_is_held_over_tls_and_not_with_strangers() {
     assert!(held.status.success() && told(&held).contains("held"), "{}", told(&held));
     let code = lock(&ours, &["-c", "exit 7"]);
     assert_eq!(code.status.code(), Some(7), "{}", told(&code));
-    // Their certificates are signed by nobody that is trusted.
+    // Their certificates are signed by an untrusted CA.
     let strangers = lock(&theirs, &["--nonblock", "-c", "echo held"]);
     assert!(!strangers.status.success() && !told(&strangers).contains("held\n"), "{}", told(&strangers));
-    // It was given back each time.
+    // The lock was released each time.
     let again = lock(&ours, &["--nonblock", "-c", "true"]);
     assert!(again.status.success(), "{}", told(&again));
 }

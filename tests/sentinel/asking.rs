@@ -1,4 +1,4 @@
-//! Commands that find no leader, and those that the log must not take in.
+//! Commands sent while there is no leader, and commands that must not enter the log.
 
 use super::world::World;
 use vedette::model::Address;
@@ -9,13 +9,13 @@ fn down_after(ms: &str) -> Command {
     Command::Set { name: "m".to_owned(), options }
 }
 
-/// What clients were answered since the last question.
+/// Replies sent to clients since the last call.
 fn answers(world: &mut World) -> Vec<String> {
     let lines = std::mem::take(&mut world.transcript);
     lines.into_iter().filter_map(|line| Some(line.strip_prefix("  answer ")?.to_owned())).collect()
 }
 
-/// A program that starts a fleet waits for PONG, and then says what to watch. It was refused for half a second.
+/// Startup scripts send commands right after PONG, which can be 500 ms before a leader is elected.
 #[test]
 fn what_is_asked_before_anybody_leads_waits_for_a_leader() {
     for sentinels in [1, 3, 5] {
@@ -25,7 +25,7 @@ fn what_is_asked_before_anybody_leads_waits_for_a_leader() {
         assert!(answers(&mut world).is_empty());
         world.run(1200);
         assert_eq!(answers(&mut world), ["+OK"], "of {sentinels}");
-        // The others hear of it with the next heartbeat.
+        // Followers learn of it with the next heartbeat.
         world.run(300);
         let settings = world.sentinels.values().map(|s| &s.ledger().group("m").unwrap().settings);
         assert!(settings.into_iter().all(|settings| settings.down_after().as_millis() == 1234));
@@ -55,7 +55,7 @@ fn nobody_waits_long_for_a_majority_that_is_gone_nor_do_many() {
     );
 }
 
-/// An address that cannot be read was once in the log, and ended every sentinel at every start.
+/// Regression: an unparsable address in the log crashed every sentinel at every start.
 #[test]
 fn what_could_not_be_read_from_the_log_is_refused_and_the_fleet_goes_on() {
     let mut world = World::new(1, 1, true, "safe", 1, 0);

@@ -1,19 +1,19 @@
-//! What can ail a data server that lives: it answers, but not as it should. The texts are Redis'.
+//! States in which a running data server replies with errors. The error texts are those of Redis.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Illness {
     None,
     /// It reads its data set from disk.
     Loading,
-    /// A script runs beyond its time: only SCRIPT KILL and SHUTDOWN NOSAVE are heard.
+    /// A script has exceeded its time limit. Only SCRIPT KILL and SHUTDOWN NOSAVE are accepted.
     Busy,
     /// The same, and the script has written: only SHUTDOWN NOSAVE would end it.
     BusyWriting,
     /// The last snapshot could not be written: writes, and PING, are refused.
     CannotPersist,
-    /// The machine has no descriptor left for one more connection; those that are open go on.
+    /// Out of file descriptors: new connections fail, and open ones keep working.
     NoDescriptors,
-    /// A replica whose first data set from its master is long on its way.
+    /// A replica in a long initial full sync.
     Syncing,
 }
 
@@ -35,7 +35,7 @@ impl Illness {
         matches!(self, Illness::None | Illness::NoDescriptors)
     }
 
-    /// Nothing else is done meanwhile, not even for its replicas.
+    /// Whether the fault blocks the server, including replication.
     pub fn blocks(self) -> bool {
         matches!(self, Illness::Loading | Illness::Busy | Illness::BusyWriting)
     }

@@ -1,4 +1,4 @@
-//! The incident records as every sentinel of a story keeps them: word for word the same.
+//! Incident records, which must be identical on every sentinel.
 
 use super::world::World;
 use vedette::model::incident::Incident;

@@ -1,6 +1,5 @@
-//! Stories of a fleet, told by scripts and held word for word. A line `> words` is what happens;
-//! what follows is all that was told and done because of it. `VEDETTE_BLESS=1` writes down what is
-//! told now, for a person to read before it is committed.
+//! Golden tests of fleet scenarios. A line that starts with `>` is a step, and the lines after it are the
+//! resulting events and actions. `VEDETTE_BLESS=1` rewrites the expected output; review it before committing.
 
 mod asking;
 mod feature_level;
@@ -78,7 +77,7 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
             world.nodes.get_mut(&address(port)).unwrap().restart_alone(*how == "append-only");
         }
         ["restart", port, "as-written"] => world.nodes.get_mut(&address(port)).unwrap().restart_as_written(),
-        // Nobody has told its file of a failover since.
+        // Its configuration file has not been updated since a failover.
         ["file", port, master] => {
             world.nodes.get_mut(&address(port)).unwrap().file.0 = Some(address(master));
         }
@@ -89,18 +88,18 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
             world.nodes.values_mut().for_each(|node| node.listeners = count.parse().unwrap());
         }
         ["permit"] => world.nodes.values_mut().for_each(|node| node.forbidden.clear()),
-        // Its disk was lost, or it is somebody else's; so long ago it began, and clients wrote so many keys to it.
+        // Restarts empty (lost or foreign disk) `seconds` ago, after which clients wrote `keys` keys.
         ["restart", port, "written", keys, seconds] => {
             world.restart_written(&address(port), keys.parse().unwrap(), seconds.parse().unwrap());
         }
-        // The host is gone without a word: what was connected stays so, and nothing comes any more.
+        // The host disappears without closing its connections.
         ["vanish", port] => world.vanish(&address(port)),
         ["clock", step] => world.step_clock(step.parse().unwrap()),
         ["behind", port, bytes] => {
             let node = world.nodes.get_mut(&address(port)).unwrap();
             node.offset -= bytes.parse::<u64>().unwrap();
         }
-        // Its master died in the middle of a full sync: it has its keys, and no place in any history.
+        // Its master died during a full sync, so it has keys but no valid replication ID and offset.
         ["midsync", port] => {
             let node = world.nodes.get_mut(&address(port)).unwrap();
             (node.history, node.history2, node.offset) = (node.life * 7, 0, 1);
@@ -110,12 +109,12 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
             let node = world.nodes.get_mut(&address(port)).unwrap();
             (node.history, node.history2) = (4711, 0);
         }
-        // Somebody else's commands and somebody else's data.
+        // Changes made outside the fleet, and foreign data.
         ["follow", port, master] => {
             let master = address(master);
             world.nodes.get_mut(&address(port)).unwrap().follow(master);
         }
-        // Somebody made it master in the place of that one, before the fleet was there.
+        // Manually promoted to replace `of` before the fleet started.
         ["heir", port, of] => {
             let old = &world.nodes[&address(of)];
             let before = (old.history, old.offset);
@@ -126,7 +125,7 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
         ["write", port, bytes] => {
             world.nodes.get_mut(&address(port)).unwrap().offset += bytes.parse::<u64>().unwrap();
         }
-        // FLUSHALL, by somebody who knows what he does.
+        // A deliberate FLUSHALL.
         ["flush", port] => {
             let node = world.nodes.get_mut(&address(port)).unwrap();
             (node.keys, node.offset, node.synced) = (0, 0, false);
@@ -139,7 +138,7 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
             let leader = world.leader();
             world.sentinels.get_mut(&leader).unwrap().simulate_failure(flags.parse().unwrap());
         }
-        // It lives, and says what ails it; `none` heals.
+        // The server stays up but replies with errors; `none` clears the fault.
         ["rename", old, new] => {
             for node in world.nodes.values_mut() {
                 node.renamed.push(((*old).to_owned(), (*new).to_owned()));
@@ -261,7 +260,7 @@ fn stories_end_as_they_are_told() {
     assert!(different.is_empty(), "{}", different.join("\n"));
 }
 
-/// It went on publishing the master of before with a high epoch, and sentinels of Redis followed it there.
+/// Regression: it kept publishing the old master with a high epoch, and Redis Sentinels followed it.
 #[test]
 fn a_sentinel_out_of_touch_is_silent_on_the_hello_channel() {
     let mut world = World::new(3, 2, true, "safe", 1, 0);
@@ -269,7 +268,7 @@ fn a_sentinel_out_of_touch_is_silent_on_the_hello_channel() {
     assert_eq!(world.hellos.len(), 3, "in touch they all speak");
     let alone = world.leader();
     world.isolate(alone);
-    // What it says before it can know is true.
+    // Hellos sent before it detects the partition are still correct.
     world.run(1000);
     world.hellos.clear();
     world.run(25_000);
@@ -277,7 +276,8 @@ fn a_sentinel_out_of_touch_is_silent_on_the_hello_channel() {
     assert!(!world.hellos.contains(&alone));
 }
 
-/// Found by a reviewer: each leader waited out the lease of its own file, and the one before had given a longer one.
+/// Regression: a new leader waited only for its own configured lease, although its predecessor had granted a
+/// longer one.
 #[test]
 fn a_new_leader_waits_for_the_leases_of_the_one_before_however_long_its_own_are() {
     let mut world = World::new(3, 2, true, "safe", 1, 0);
@@ -299,13 +299,14 @@ fn a_new_leader_waits_for_the_leases_of_the_one_before_however_long_its_own_are(
     assert_eq!(masters(&world), BTreeSet::from([6379]), "it may be vouched for still");
     world.run(5000);
     assert!(!masters(&world).contains(&6379));
-    // Once all of those have run out, the shorter one is agreed and nobody waits for longer.
+    // Once those leases expire, the shorter duration is committed and applies.
     world.run(10_000);
     let agreed = world.sentinels.values().map(|s| s.ledger().fleet.lease_ms).collect::<BTreeSet<_>>();
     assert_eq!(agreed, BTreeSet::from([Some(500)]));
 }
 
-/// A newer one would write what the old one ends at. When it is gone, somebody leads all the same.
+/// A newer leader could write entries that crash the older sentinel. If the older one is down, a leader is
+/// still elected.
 #[test]
 fn while_one_is_of_an_older_version_it_leads() {
     let mut world = World::new(3, 2, true, "safe", 1, 0);
@@ -320,8 +321,8 @@ fn while_one_is_of_an_older_version_it_leads() {
     assert!(![0, old].contains(&world.leader()), "{}", world.leader());
 }
 
-/// A server that an older fleet supervised shows its epochs, which ours must pass. But who shows the highest that
-/// a server takes would leave none for any group.
+/// Our epochs must exceed those that an earlier fleet left on a server. Exceeding an epoch near the maximum
+/// would leave none for any group.
 #[test]
 fn an_epoch_that_no_fleet_can_have_reached_is_not_passed() {
     let epochs = |world: &World| -> Vec<u64> {

@@ -1,5 +1,5 @@
-//! A data server as far as a sentinel can tell: roles, histories, offsets, epochs. Replication is a
-//! copy once per step; what is under test is the supervisor, not this.
+//! A mock data server with roles, replication IDs, offsets and epochs. Replication is one copy per step,
+//! because only the sentinel is under test.
 
 use super::illness::Illness;
 use vedette::model::Address;
@@ -17,11 +17,11 @@ pub struct Node {
     pub life: u64,
     pub master: bool,
     pub awaiting: bool,
-    /// Since its start it was told nothing; before it was master, or not.
+    /// Set until it is assigned a role after a restart: whether it was master before.
     pub was_master: Option<bool>,
-    /// Whom it followed, or who counted for its WAIT.
+    /// Its former master, or the replicas that counted for its WAIT.
     pub peers: Vec<String>,
-    /// Fenced since its start: it gives one of its own epoch what that one lacks.
+    /// Fenced since its start. It can still serve missing data to a server of the same epoch.
     pub still: bool,
     pub follows: Option<Address>,
     pub link_up: bool,
@@ -30,15 +30,15 @@ pub struct Node {
     pub history2: u64,
     pub offset2: u64,
     pub keys: u64,
-    /// Its data comes from an append-only file: a restart forgets the history.
+    /// Loads from an AOF, so a restart loses the replication ID.
     pub append_only: bool,
-    /// When it began with nothing, if all that it holds was written to it since; in ms, perhaps before this world.
+    /// Time in ms at which it started empty, if all its data was written since. May precede the simulation.
     pub began_empty: Option<i64>,
     pub synced: bool,
     pub apply_fails: bool,
     pub priority: i64,
     pub epoch: u64,
-    /// Whose orders it takes.
+    /// The group whose commands it accepts.
     pub group: String,
     pub set_version: u64,
     pub lease_until: u64,
@@ -47,23 +47,23 @@ pub struct Node {
     pub promoted: Vec<u64>,
     pub wiped: u64,
     pub attached: Vec<Address>,
-    /// Fenced as master: it still gives its replicas what it has.
+    /// Fenced as master, but still streaming to its replicas.
     pub draining: bool,
-    /// What it said that it kept when it was last told to follow.
+    /// The divergent data it reported saving when it was last made a replica.
     pub diverged: Option<String>,
-    /// Writes wait until then; and PUBLISH, with all behind it on its connection.
+    /// Writes block until this time, as do PUBLISH and the commands queued behind it.
     pub writes_wait_until: u64,
     pub illness: Illness,
     pub min_replicas: (String, String),
-    /// It lists its replicas, and has not counted them since their sync: Redis does once in 100 ms.
+    /// Lists its replicas but has not counted them since their sync. Redis counts every 100 ms.
     pub slow_to_count: bool,
     /// Commands that it knows by another name only.
     pub renamed: Vec<(String, String)>,
     /// Commands that its ACL refuses.
     pub forbidden: Vec<String>,
-    /// Sentinels of somebody else that listen here.
+    /// Number of subscribed sentinels from another fleet.
     pub listeners: i64,
-    /// Whom the configuration file of a stock server names as its master, and `min-replicas-to-write` in it.
+    /// A stock server's configured master and `min-replicas-to-write`.
     pub file: (Option<Address>, String),
 }
 
@@ -140,8 +140,8 @@ impl Node {
         }
     }
 
-    /// A stock server started again by itself, without a word of whom to follow: with its snapshot it
-    /// knows its history as the one before, with an append-only file it knows none.
+    /// Restarts a stock server without `replicaof`. An RDB file keeps the old replication ID as the secondary
+    /// one; an AOF does not.
     pub fn restart_alone(&mut self, append_only: bool) {
         let before = (self.history, self.offset);
         self.restart(false);
@@ -154,18 +154,18 @@ impl Node {
         }
     }
 
-    /// A stock server started again with its append-only file, as what its configuration file says.
+    /// Restarts a stock server from its AOF, in the role that its configuration file gives.
     pub fn restart_as_written(&mut self) {
         self.restart_alone(true);
         self.min_replicas.0.clone_from(&self.file.1);
         if let Some(master) = self.file.0.clone() {
             self.follow(master);
-            // Until it is in sync it has no stream to go on from.
+            // It has no offset to resume from until it has synced.
             (self.offset, self.synced) = (1, false);
         }
     }
 
-    /// A server that began with nothing, and clients who wrote to it before anybody looked.
+    /// Restarts empty and takes client writes before any sentinel observes it.
     pub fn restart_written(&mut self, began: i64, keys: u64) {
         self.restart(true);
         self.master = !self.bundled;

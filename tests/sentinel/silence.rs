@@ -1,8 +1,8 @@
-//! Sentinels that fall silent, and those that only seem to.
+//! Detection of unreachable sentinels, without false positives.
 
 use super::world::World;
 
-/// What was told of sentinels since the last question.
+/// Events about sentinels since the last call.
 fn told(world: &mut World) -> Vec<String> {
     let lines = std::mem::take(&mut world.transcript);
     lines.into_iter().filter(|line| line.contains("sdown sentinel")).collect()
@@ -37,7 +37,7 @@ fn one_that_nobody_hears_is_told_once_for_every_group_and_so_is_its_return() {
     assert!(told(&mut world).is_empty());
 }
 
-/// Followers do not hear each other, and a process that begins has heard nobody: neither is anybody's silence.
+/// Followers exchange no messages, and a new process has received none. Neither means that a peer is down.
 #[test]
 fn a_fleet_that_restarts_tells_nothing_false() {
     let mut world = World::new(3, 1, true, "safe", 1, 0);

@@ -1,5 +1,5 @@
-//! Three sentinel cores and a few data servers wired in memory: no fault but those of the script,
-//! every message one millisecond, every seed fixed. What is worth telling goes to the transcript.
+//! Three sentinel cores and a few data servers connected in memory, with scripted faults, 1 ms messages and
+//! fixed seeds. Relevant output goes to the transcript.
 
 mod recovery;
 
@@ -21,24 +21,24 @@ pub struct World {
     queue: BTreeMap<(u64, u64), (u64, Message)>,
     pub sentinels: BTreeMap<u64, Sentinel>,
     pub nodes: BTreeMap<Address, Node>,
-    /// Open command links, each with the life of the process at its other end.
+    /// Open command links, each with the incarnation of the remote process.
     links: BTreeMap<(u64, Address), u64>,
     told: u64,
     /// When the script last did something to the world.
     step_began: u64,
     pub transcript: Vec<String>,
     isolated: BTreeSet<u64>,
-    /// What the pre-failover hook says, and after how long; `None`: nothing.
+    /// The pre-failover hook's delay and verdict. `None` means it never replies.
     pub hook: Option<(u64, Verdict)>,
-    /// This sentinel gets no word to or from that server.
+    /// Sentinel and server pairs that cannot communicate.
     blind: BTreeSet<(u64, Address)>,
-    /// What somebody has set every wall clock off by.
+    /// Offset applied to every wall clock.
     wall_off_ms: i64,
     configs: BTreeMap<u64, SentinelConfig>,
     /// The log version that a sentinel reports, where it is not the current one.
     pub versions: BTreeMap<u64, u16>,
     disks: BTreeMap<u64, Stored>,
-    /// A copy of them that somebody made, and up to which event it tells.
+    /// A backup of the disks, and the last event ID that it contains.
     backup: (BTreeMap<u64, Stored>, u64),
     /// Who published on the hello channel.
     pub hellos: BTreeSet<u64>,
@@ -127,7 +127,7 @@ impl World {
         world
     }
 
-    /// From what its disk holds.
+    /// Starts a sentinel from its disk.
     fn begin(&mut self, id: u64) {
         let identity = Identity { uuid: format!("uuid-{id}"), run_id: format!("{id:040x}") };
         let (now, stored) = (self.moment(), self.disks.entry(id).or_default().clone());
@@ -148,7 +148,7 @@ impl World {
         self.push(1, id, Message::Input(up));
     }
 
-    /// Every sentinel ends, and those of `ids` begin again.
+    /// Stops every sentinel and restarts those in `ids`.
     pub fn restart_fleet(&mut self, ids: &[u64]) {
         self.sentinels.clear();
         self.queue.clear();
@@ -156,7 +156,7 @@ impl World {
         ids.iter().for_each(|id| self.start_sentinel(*id));
     }
 
-    /// In the files of all, read at their next start.
+    /// Sets the lease in every configuration, effective at the next start.
     pub fn set_lease(&mut self, ms: u64) {
         self.configs.values_mut().for_each(|config| config.lease_milliseconds = ms);
     }
@@ -165,7 +165,7 @@ impl World {
         self.backup = (self.disks.clone(), self.told);
     }
 
-    /// Every sentinel begins again with what the copy knows.
+    /// Restarts every sentinel from the backup.
     pub fn restore_disks(&mut self) {
         (self.disks, self.told) = self.backup.clone();
         let ids: Vec<u64> = self.disks.keys().copied().collect();
@@ -186,7 +186,7 @@ impl World {
         Now { mono: now.mono, wall: Wall(now.wall.as_millis().saturating_add_signed(self.wall_off_ms)) }
     }
 
-    /// Every wall clock is set forward or back; what counts time goes on as before.
+    /// Steps every wall clock. Monotonic clocks are unaffected.
     pub fn step_clock(&mut self, ms: i64) {
         self.wall_off_ms += ms;
     }
@@ -226,7 +226,7 @@ impl World {
         self.isolated.clear();
     }
 
-    /// The leader loses sight of this server, without a word of goodbye; or sees it again.
+    /// Silently drops traffic between the leader and this server, or restores it.
     pub fn blind_leader(&mut self, node: &Address, blind: bool) {
         if blind {
             self.blind.insert((self.leader(), node.clone()));
@@ -278,7 +278,7 @@ impl World {
             node.attached = attached.remove(&node.address).unwrap_or_default();
             if let Some(master) = node.follows.clone().filter(|_| node.serves()) {
                 let master = before.get(&master);
-                // Its connection stands, and nothing comes.
+                // The connection stays open but carries no data.
                 let blocked = master.is_some_and(|master| master.illness.blocks());
                 if !blocked && node.illness != Illness::Syncing {
                     node.stream(self.now, master);
@@ -439,7 +439,7 @@ impl World {
         self.push(delay, id, Message::Input(input));
     }
 
-    /// What must hold at every moment of every story.
+    /// Checks the invariants that hold throughout every story.
     pub fn check(&self, told: &[String]) {
         let told = told.join("\n");
         let mut by_epoch: BTreeMap<u64, BTreeSet<&Address>> = BTreeMap::new();
@@ -455,7 +455,7 @@ impl World {
         );
     }
 
-    /// Who writes, who follows whom, and what the fleet says.
+    /// Describes the writable servers, the replication topology and the master that the fleet reports.
     pub fn describe(&self) -> Vec<String> {
         let mut lines: Vec<String> = self
             .nodes
@@ -493,7 +493,7 @@ impl World {
         format!("  named: {}", self.sentinels.values().map(port).collect::<Vec<_>>().join(" "))
     }
 
-    /// What each sentinel says is the matter; once, when all say the same.
+    /// The situation that each sentinel reports, shown once if all agree.
     pub fn situation(&self) -> Vec<String> {
         let said = |sentinel: &Sentinel| -> Vec<String> {
             let status = sentinel.status(self.moment());
@@ -531,7 +531,7 @@ impl World {
         self.sentinels.remove(&leader);
     }
 
-    /// Its log cannot be written: it says so and ends.
+    /// Fails the leader's log writes, so that it reports the error and exits.
     pub fn fail_disk_of_leader(&mut self) {
         let leader = self.leader();
         let ended = self.sentinels.remove(&leader).unwrap();
@@ -540,7 +540,7 @@ impl World {
         }
     }
 
-    /// The whole machine did not run for a while.
+    /// Simulates a suspend of the whole machine.
     pub fn sleep(&mut self, ms: u64) {
         self.now += ms;
     }

@@ -1,5 +1,4 @@
-//! What operators and tests of clients ask a server about itself, of ours and of Debian's redis-server: the
-//! same fields, the same directives, the same texts.
+//! Introspection commands must return the same fields, directives and texts as redis-server.
 
 use crate::support::{Process, Wire};
 use std::collections::BTreeSet;
@@ -17,7 +16,7 @@ fn fields(server: &Process) -> BTreeSet<String> {
     names.filter(|name| !name.contains("_client") && !name.contains("stat_")).collect()
 }
 
-/// Fields of Redis that would say nothing here, and why.
+/// Redis fields that do not apply here, with reasons.
 const NOT_TOLD: &[(&str, &str)] = &[
     ("client_recent_max_input_buffer", "buffers are not sampled"),
     ("client_recent_max_output_buffer", "buffers are not sampled"),
@@ -34,7 +33,7 @@ fn info_tells_what_redis_tells() {
     let (own, other) = (fields(&ours), fields(&theirs));
     let lacking: Vec<&String> =
         other.difference(&own).filter(|name| !reasons.contains(name.as_str())).collect();
-    // Redis tells these of a running save or log alone.
+    // Redis reports some fields only during a save or with the AOF enabled.
     assert!(lacking.is_empty(), "redis-server tells them, Vedette does not: {lacking:?}");
     let told: Vec<&&str> = reasons.iter().filter(|name| own.contains(**name)).collect();
     assert!(told.is_empty(), "told after all: {told:?}");
@@ -54,7 +53,7 @@ fn every_directive_of_redis_is_known_by_name() {
     let (own, other) = (names(&ours), names(&theirs));
     let lacking: Vec<&String> = other.difference(&own).collect();
     assert!(lacking.is_empty(), "{lacking:?}");
-    // What may be said is said the same way.
+    // Replies to these commands must match.
     for line in [
         // With a count that is no plain number Redis names the destination last.
         "COMMAND GETKEYS ZDIFFSTORE to 02 a b",

@@ -1,4 +1,4 @@
-//! Clients that cache what they read, that listen to shards, that watch others, and what they are told.
+//! Client-side caching, sharded Pub/Sub, MONITOR and latency tracking.
 
 use crate::support::Process;
 use vedette::resp::Reply;
@@ -68,7 +68,7 @@ fn old_clients_have_another_connection_told() {
     writer.line("SET a 1");
     let message = listener.next().unwrap();
     assert_eq!((bulk(&message, 0), bulk(&message, 1)), ("message".into(), "__redis__:invalidate".into()));
-    // One that leaves is missed at once.
+    // A disconnected redirect target is reported immediately.
     cache.line("HELLO 3");
     cache.line("GET a");
     assert!(listener.line("QUIT").is_ok());

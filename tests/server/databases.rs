@@ -1,5 +1,4 @@
-//! As many databases as the configuration says: used, saved, replicated, and refused with the remedy by a server
-//! that has fewer.
+//! The `databases` setting: use, persistence, replication, and errors on a server with fewer databases.
 
 use super::start::failing;
 use crate::replication::{follow, follows};
@@ -72,7 +71,7 @@ fn a_replica_with_fewer_says_what_it_lacks_and_changes_no_other_database() {
     assert!(far.line("SELECT 20").is_ok() && far.line("SET key 1").is_ok());
     assert!(replica.connect().line(&format!("REPLICAOF 127.0.0.1 {}", master.port)).is_ok());
     told("no database 20 here, only 0 to 15; give this server `databases 21`");
-    // Without it the image is taken; then the stream goes there.
+    // With that database empty the snapshot loads; the stream then selects it.
     assert!(near.line("FLUSHALL").is_ok());
     eventually_telling("the link comes up", log, || follows(&replica));
     assert!(far.line("SELECT 30").is_ok() && far.line("SET key 1").is_ok());

@@ -1,4 +1,4 @@
-//! CONFIG SET on a running server: the same answers as Debian's redis-server's, and what is taken counts.
+//! CONFIG SET replies match redis-server, and accepted values take effect.
 
 use crate::support::{Process, Wire, eventually, free_port};
 use std::net::{Ipv4Addr, TcpListener};
@@ -22,7 +22,7 @@ fn every_directive_is_taken_back_or_refused_as_by_redis() {
     let words: Vec<&str> = all.as_array().unwrap().iter().filter_map(Reply::as_str).collect();
     assert!(words.len() > 300, "{words:?}");
     for name in words.iter().step_by(2) {
-        // Each its own value: nothing changes, but for those that may not be changed at all.
+        // Set each directive to its current value, so that only immutable ones fail.
         let (mine, their) = (value(&mut own, name), value(&mut other, name));
         let (mine, their) = (set(&mut own, name, &mine), set(&mut other, name, &their));
         assert_eq!(mine, their, "{name}");
@@ -95,7 +95,7 @@ fn values_are_taken_and_refused_as_by_redis() {
         for text in values.split('|') {
             let (mine, their) = (set(&mut own, name, text), set(&mut other, name, text));
             match (mine.error(), their.error()) {
-                // More may be said: what to do, or what a size looks like.
+                // Our error may add advice or the expected format.
                 (Some(mine), Some(their)) => {
                     let their = their.trim_end_matches(['.', '\r', '\n']);
                     assert!(mine.starts_with(their), "{name} '{text}': {mine} / {their}");
@@ -137,7 +137,7 @@ fn the_port_moves_and_connections_stay() {
     let info = old.line("INFO server");
     assert!(info.as_str().unwrap().contains(&format!("tcp_port:{port}\r\n")));
 
-    // Somebody else's port: nothing changes, not even what was asked for with it.
+    // If the port is in use, the whole CONFIG SET has no effect.
     let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let other = taken.local_addr().unwrap().port().to_string();
     let refused = old.ask(&["CONFIG", "SET", "hz", "77", "port", &other]);
@@ -153,7 +153,7 @@ fn the_port_moves_and_connections_stay() {
     assert!(std::net::TcpStream::connect(("127.0.0.2", port)).is_ok());
     assert!(set(&mut old, "bind", "*").is_ok());
     assert_eq!(Wire::connect(port).line("GET a").as_str(), Some("1"));
-    // As Redis: without a port nobody new comes.
+    // As in Redis, port 0 stops new connections.
     assert!(set(&mut old, "port", "0").is_ok());
     assert!(Wire::try_connect(port).is_none());
     assert_eq!(old.line("GET a").as_str(), Some("1"));
@@ -180,7 +180,7 @@ fn keepalive_timer(end: &str) -> (u32, u64) {
 fn silent_clients_are_asked_as_often_as_it_was_said_last() {
     let server = Process::vedette(&[]);
     let mut first = server.connect();
-    // Another timer runs until the last answer was acknowledged: nothing is asked meanwhile.
+    // The retransmission timer runs until the last reply is acknowledged, so send nothing meanwhile.
     let end = server_end(&server, &mut first);
     eventually("the default holds", || matches!(keepalive_timer(&end), (2, 101..=300)));
     assert!(set(&mut first, "tcp-keepalive", "100").is_ok());

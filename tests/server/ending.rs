@@ -1,4 +1,4 @@
-//! SHUTDOWN: its words as Redis has them, and how it waits for replicas and is taken back.
+//! SHUTDOWN: options, waiting for replicas, and ABORT.
 
 use crate::support::{Process, Wire, eventually};
 use std::process::Command;
@@ -16,7 +16,7 @@ fn follow(replica: &Process, master: &Process) {
     });
 }
 
-/// One thread that broke an invariant is the end of all: half a server would look alive to its sentinels.
+/// A panic in any thread ends the process, because a half-working server would look alive to sentinels.
 #[test]
 fn a_panic_ends_the_process_and_stands_in_the_log() {
     let mut server = Process::vedette(&["--logfile", "server.log", "--enable-debug-command", "local"]);
@@ -51,8 +51,7 @@ fn its_words_are_those_of_redis() {
     }
 }
 
-/// The same on both: a replica that stands still holds the end up, writes wait, ABORT takes it back, and NOW
-/// does not wait.
+/// On both servers, a frozen replica delays shutdown, writes wait, ABORT cancels, and NOW does not wait.
 #[test]
 fn a_master_waits_for_its_replicas_and_the_end_can_be_taken_back() {
     for start in [Process::vedette as fn(&[&str]) -> Process, Process::redis] {
@@ -74,8 +73,8 @@ fn a_master_waits_for_its_replicas_and_the_end_can_be_taken_back() {
         let told = asking.next().expect("who asked is told");
         assert_eq!(told.error(), Some("ERR Errors trying to SHUTDOWN. Check logs."));
         assert!(writing.next().expect("writes go on").is_ok());
-        // With the replica awake it ends by itself, with everything over there. Asked a second time on one connection
-        // redis-server 7.0 crashes (`c->argc == 0`).
+        // Once the replica resumes and catches up, the master exits. Use a new connection, because a second
+        // SHUTDOWN on the same one crashes redis-server 7.0 (`c->argc == 0`).
         let mut asking = master.connect();
         asking.send(&["SHUTDOWN", "NOSAVE"]);
         signal(&replica, "-CONT");
@@ -110,8 +109,7 @@ fn now_does_not_wait_and_force_ends_without_a_snapshot() {
     eventually("it has ended", || Wire::try_connect(server.port).is_none());
 }
 
-/// Found by a reviewer: Debian's start script repeats SIGTERM every second, and the second one ended the process without
-/// its data.
+/// Debian's init script repeats SIGTERM every second, which must not interrupt the final snapshot.
 #[test]
 fn a_repeated_sigterm_leaves_the_last_snapshot_its_time() {
     let mut server = Process::vedette(&["--save", "3600 1", "--enable-debug-command", "yes"]);
@@ -128,7 +126,7 @@ fn a_repeated_sigterm_leaves_the_last_snapshot_its_time() {
     assert_eq!(server.connect().line("DBSIZE").as_integer(), Some(200_001));
 }
 
-/// The same with a stop that was refused: the next one is a new wish.
+/// After a failed shutdown, the next signal starts a new attempt.
 #[test]
 fn after_a_refused_end_the_next_signal_is_a_new_wish() {
     let mut server = Process::vedette(&["--save", "3600 1", "--logfile", "log"]);

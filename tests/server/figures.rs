@@ -1,5 +1,5 @@
-//! What is counted of commands, by subcommand as Redis counts: commandstats, latency histograms, CLIENT
-//! LIST; and which events LATENCY knows.
+//! Per-subcommand statistics (commandstats, latency histograms, CLIENT LIST) and LATENCY events, compared
+//! with Redis.
 
 use crate::support::{Process, eventually};
 use vedette::resp::Reply;
@@ -88,8 +88,8 @@ fn subcommands_are_counted_as_redis_counts_them() {
     }
 }
 
-/// A script that read anything has read the keys that it declares, and one that did not has read none. What it read without
-/// declaring it is tracked too, as from Redis 7.2: 7.0 lets a client's copy of that grow old.
+/// A script's declared keys are tracked only if it read something. Undeclared keys that it read are tracked
+/// too, as in Redis 7.2; 7.0 leaves the client's copy stale.
 #[test]
 fn keys_of_scripts_are_tracked_as_in_redis() {
     let said = |server: &Process| {
@@ -147,7 +147,7 @@ fn what_the_disk_and_the_cycles_cost_is_among_the_events() {
     });
 }
 
-/// The shape of what is told of a command, texts aside: summaries and what changed are our own words.
+/// The structure of a COMMAND DOCS entry, without summaries and history texts, which are our own.
 fn shape(docs: &Reply) -> Vec<String> {
     let Some(pairs) = docs.as_array() else { return Vec::new() };
     let mut lines = Vec::new();

@@ -1,4 +1,4 @@
-//! What FLUSHALL threw away stays away, as with Redis.
+//! Keys removed by FLUSHALL do not return after a crash, as in Redis.
 
 use crate::support::Process;
 

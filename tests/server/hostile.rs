@@ -1,4 +1,4 @@
-//! Bytes that no friend sends: malformed requests, other protocols, strangers without a password.
+//! Malformed requests, other protocols and unauthenticated clients.
 
 use crate::support::{Process, Wire};
 use std::time::Duration;
@@ -91,7 +91,7 @@ fn a_stranger_who_says_nothing_is_closed_after_the_deadline() {
     assert!(start.elapsed() >= Duration::from_secs(9), "{:?}", start.elapsed());
 }
 
-/// He asks on and on, takes no reply, and never logs in: little is kept for him, and he has to go.
+/// An unauthenticated client that never reads gets only a small output buffer and is disconnected.
 #[test]
 fn replies_that_a_stranger_does_not_take_are_not_collected() {
     let server = Process::vedette(&["--requirepass", "secret"]);
@@ -116,7 +116,7 @@ fn replies_that_a_stranger_does_not_take_are_not_collected() {
 #[test]
 fn more_clients_than_allowed_are_told_so() {
     let server = Process::vedette(&["--maxclients", "2"]);
-    // The connection by which the start was noticed may count for a moment.
+    // The startup probe's connection may still count briefly.
     let admitted = || {
         let mut found = None;
         crate::support::eventually("two are admitted", || {

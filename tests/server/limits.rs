@@ -1,4 +1,4 @@
-//! What a session may take of the server's memory, and what happens to who takes more.
+//! Per-session memory limits and their enforcement.
 
 use crate::support::{Process, Wire, eventually};
 use vedette::resp::Reply;
@@ -74,7 +74,7 @@ fn a_listener_over_the_soft_limit_is_closed_when_its_time_is_over_and_a_reader_i
     }
     let mut publisher = server.connect();
     let message = "m".repeat(100_000);
-    // What the kernel holds for it does not count: until it is over the limit here.
+    // Socket buffers do not count, so publish until the server's own buffer exceeds the limit.
     let omem = |name: &str| {
         let line = client_line(&server, name)?;
         line.split(' ').find_map(|field| field.strip_prefix("omem=")?.parse::<usize>().ok())
@@ -94,7 +94,7 @@ fn a_reply_larger_than_the_hard_limit_closes_its_session_after_the_replies_befor
     let server = Process::vedette(&["--client-output-buffer-limit", "normal 1mb 0 0"]);
     let mut wire = server.connect();
     assert!(wire.ask(&["SET", "half", &"x".repeat(600_000)]).is_ok());
-    // Many replies that are read are no reason, however large together.
+    // Replies that are read do not count, whatever their total size.
     for _ in 0..8 {
         assert_eq!(wire.line("GET half").as_bytes().map(<[u8]>::len), Some(600_000));
     }
@@ -103,7 +103,7 @@ fn a_reply_larger_than_the_hard_limit_closes_its_session_after_the_replies_befor
     assert_eq!(server.connect().line("PING").as_str(), Some("PONG"));
 }
 
-/// Found by a reviewer: a few bytes asked for more than any machine has, and the limit was looked at when all of it was made.
+/// A short request can ask for a huge reply, so the limit must be checked while the reply is built.
 #[test]
 fn a_reply_is_not_made_beyond_the_hard_limit() {
     let server = Process::vedette(&["--client-output-buffer-limit", "normal 2mb 0 0"]);

@@ -1,4 +1,4 @@
-//! maxmemory and what is told of memory, by real processes.
+//! `maxmemory`, eviction and memory reporting on real processes.
 
 use crate::support::{Process, Wire, eventually};
 use vedette::resp::Reply;
@@ -20,7 +20,7 @@ fn number(reply: &Reply) -> i64 {
     }
 }
 
-/// Lets so many bytes be used above what is used now.
+/// Sets `maxmemory` to `bytes` above current usage.
 fn allow_more(wire: &mut Wire, bytes: u64) -> u64 {
     let max = field(wire, "memory", "used_memory") + bytes;
     assert!(wire.line(&format!("CONFIG SET maxmemory {max}")).is_ok());
@@ -45,7 +45,7 @@ fn evictions_keep_used_memory_at_maxmemory_and_reach_the_replica() {
     let info = wire.line("INFO memory");
     let used = told(&info, "used_memory") - told(&info, "mem_not_counted_for_evict");
     assert!(used < max + (1 << 20), "{used} of {max}");
-    // What is still above it goes at the server's own wakeups.
+    // Background ticks evict the remaining excess.
     let mut size = 0;
     eventually("every key is there or was evicted", || {
         size = number(&wire.line("DBSIZE"));
@@ -56,13 +56,13 @@ fn evictions_keep_used_memory_at_maxmemory_and_reach_the_replica() {
     assert_eq!(number(&wire.line("EXISTS key:19999")), 1, "the newest stays");
     eventually("the replica has let the same keys go", || number(&other.line("DBSIZE")) == size);
     assert_eq!(field(&mut other, "stats", "evicted_keys"), 0);
-    // Less is allowed: more goes soon, though nobody asks for anything.
+    // Lowering the limit evicts keys without any client request.
     assert!(wire.line(&format!("CONFIG SET maxmemory {}", max - (2 << 20))).is_ok());
     eventually("fewer keys are left", || number(&other.line("DBSIZE")) < size * 3 / 4);
 }
 
-/// Found by a reader: a cache at its `maxmemory` lost most of its keys when a replica was attached, a snapshot was written
-/// or a script wrote much, because what was on its way to them counted as data.
+/// Buffers for replicas, snapshots and script effects must not count as data, or a full cache would evict
+/// most of its keys.
 #[test]
 fn what_is_on_its_way_to_replicas_and_files_costs_no_key() {
     const KEYS: u32 = 60_000;
@@ -118,7 +118,7 @@ fn without_eviction_commands_that_need_memory_are_refused_inside_multi_too() {
     assert_eq!(wire.line("SET c 3").error(), Some(OOM));
     assert_eq!(wire.line("GET a").as_str(), Some("1"));
     assert_eq!(number(&wire.line("DEL a")), 1);
-    // Nothing has a time: nothing may go.
+    // No key has a TTL, so none can be evicted.
     assert!(operator.line("CONFIG SET maxmemory-policy volatile-lru").is_ok());
     assert_eq!(wire.line("SET c 3").error(), Some(OOM));
     assert!(operator.line("CONFIG SET maxmemory 0").is_ok());
@@ -147,7 +147,7 @@ fn only_keys_with_a_time_go_by_a_volatile_policy_the_nearest_end_first() {
     assert!(late >= 1980 && early < 1600, "{early} of the earlier and {late} of the later half");
 }
 
-/// Reads a few keys often, others once, writes new ones without end; how many of the often read are kept.
+/// Reads a few keys often and others once while writing new ones. Returns how many hot keys survive.
 fn kept_favourites(start: fn(&[&str]) -> Process, policy: &str) -> usize {
     let server = start(&["--maxmemory-policy", policy]);
     let mut wire = server.connect();
@@ -170,7 +170,7 @@ fn kept_favourites(start: fn(&[&str]) -> Process, policy: &str) -> usize {
 
 #[test]
 fn favourites_are_kept_as_well_as_by_redis() {
-    // By their counters; times do not tell them apart within one second, for either.
+    // Use LFU, because the 1-second LRU clock cannot distinguish the keys on either server.
     let policy = "allkeys-lfu";
     let (ours, theirs) = (kept_favourites(Process::vedette, policy), kept_favourites(Process::redis, policy));
     assert!(ours >= 180 && ours + 15 >= theirs, "{ours} of 200, Redis {theirs}");
@@ -203,8 +203,8 @@ fn idle_times_and_frequencies_are_told_by_the_policy_in_force() {
     );
 }
 
-/// Found by a reader: after a restart or a failover a cache threw its favourites away as readily as the rest, and every
-/// key seemed unused for a month.
+/// Without access statistics, a cache would evict hot keys as readily as cold ones after a restart or
+/// failover.
 #[test]
 fn what_is_known_of_uses_outlives_a_restart_and_goes_to_replicas() {
     let mut server = Process::vedette(&["--maxmemory-policy", "allkeys-lfu"]);
@@ -243,7 +243,7 @@ fn a_client_that_does_not_touch_leaves_no_trace() {
     assert!(wire.line("SET key 1").is_ok() && wire.line("CLIENT NO-TOUCH ON").is_ok());
     (0..300).for_each(|_| drop(wire.line("GET key")));
     assert_eq!(number(&wire.line("OBJECT FREQ key")), 5);
-    // What the command is for it does in this mode too.
+    // TOUCH still updates the key in this mode.
     (0..300).for_each(|_| drop(wire.line("TOUCH key")));
     assert!(number(&wire.line("OBJECT FREQ key")) > 6);
 }
@@ -277,7 +277,7 @@ fn heavy_values_are_freed_out_of_the_way_and_the_memory_comes_back() {
     eventually("what was flushed is freed", || field(&mut wire, "memory", "lazyfreed_objects") == 7);
 }
 
-/// The order of CONFIG GET is nobody's promise.
+/// The order of CONFIG GET is unspecified.
 fn sort_pairs(line: &str, reply: &mut Reply) {
     if let Reply::Array(items) = reply
         && line.starts_with("CONFIG GET")
@@ -414,7 +414,7 @@ fn what_a_flushed_data_set_took_goes_back_to_the_machine() {
     let mut wire = server.connect();
     let resident = |wire: &mut Wire| field(wire, "memory", "used_memory_rss");
     let at_rest = resident(&mut wire);
-    // By another connection, which then is idle: nothing it asks for makes its thread look again.
+    // Use another connection that then stays idle, so that no request wakes its thread.
     let mut writer = server.connect();
     for slice in 0..4 {
         let script = "for n = 1, 15000 do redis.call('SET', KEYS[1] .. n, ARGV[1]) end";
@@ -430,7 +430,7 @@ fn what_a_flushed_data_set_took_goes_back_to_the_machine() {
     eventually("most of it was given back", || resident(&mut wire) < at_rest + (full - at_rest) / 3);
 }
 
-/// Found in a trace: it stayed with the process until a later request came by, which then waited for its return.
+/// Otherwise a later request would pay the latency of releasing the memory.
 #[test]
 fn what_was_freed_in_passing_goes_back_to_the_machine_without_a_request() {
     let server = Process::vedette(&[]);
@@ -449,7 +449,7 @@ fn what_was_freed_in_passing_goes_back_to_the_machine_without_a_request() {
     eventually("most of it was given back", || resident_bytes() < full - 4_000_000);
 }
 
-/// Found by a reviewer: what is on its way was held several times over, and the whole data set was evicted for it.
+/// Counting several in-flight copies of the value would evict the whole data set.
 #[test]
 fn a_large_value_on_its_way_takes_the_room_that_it_needs() {
     const VALUE_BYTES: usize = 40 << 20;

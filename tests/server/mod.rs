@@ -1,4 +1,4 @@
-//! The data server as a process: what people and clients meet at its port.
+//! Tests of the data server process through its port.
 
 mod alike;
 mod caching;

@@ -1,4 +1,4 @@
-//! Keyspace notifications, line by line what Redis tells for the same commands.
+//! Keyspace notifications must match those of Redis for the same commands.
 
 use crate::support::{Process, Wire};
 use std::time::Duration;
@@ -260,8 +260,8 @@ fn every_command_tells_what_redis_tells() {
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
 
-/// Reads of a key that is there, of one that is missing, and writes that read: XREAD stands not here, for
-/// Redis looks twice.
+/// Reads of existing and missing keys, and writes that read. XREAD is excluded because Redis looks its key up
+/// twice.
 const LOOKS: &str = "
 GET s
 GET missing

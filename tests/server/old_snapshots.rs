@@ -1,5 +1,4 @@
-//! Snapshots as older servers wrote them, made by hand from the description of the format: what we read is
-//! what redis-server reads.
+//! RDB files in older formats, built from the format description, must load as they do in redis-server.
 
 use crate::replication::content;
 use crate::support::{Process, eventually, free_port};
@@ -45,11 +44,11 @@ impl File {
         self
     }
 
-    /// With as many bytes behind it as the version has.
+    /// Appends the EOF marker and, if the version has one, the checksum field.
     fn end(mut self, sum: bool) -> Vec<u8> {
         self.0.push(255);
         if sum {
-            // No sum, which readers take as said.
+            // A zero checksum disables verification.
             self.0.extend([0; 8]);
         }
         self.0
@@ -238,7 +237,7 @@ fn from_two_six() -> Vec<u8> {
         .end(true)
 }
 
-/// 3.2 to 4.0: lists of packed nodes, facts in front, and what 4.0 added.
+/// Redis 3.2 to 4.0: quicklists, auxiliary fields and the additions of 4.0.
 fn from_three_two() -> Vec<u8> {
     let mut file = File::new("0008");
     for (name, value) in [("redis-ver", "4.0.14"), ("redis-bits", "64"), ("aof-preamble", "0")] {
@@ -364,7 +363,7 @@ fn what_older_servers_wrote_is_read_as_redis_reads_it() {
     ] {
         let without_idle = |server: &Process| {
             let reply = format!("{:?}", server.connect().line(line));
-            // How long ago is another thing at another time.
+            // Idle times depend on when they are read.
             match line.contains(" - ") {
                 true => reply.split("Integer").next().unwrap().to_owned(),
                 false => reply,
@@ -374,7 +373,7 @@ fn what_older_servers_wrote_is_read_as_redis_reads_it() {
     }
 }
 
-/// Keys of a module cannot be had without it; what it kept besides is passed over.
+/// Module keys cannot be loaded without the module; module auxiliary data is skipped.
 #[test]
 fn a_key_of_a_module_stops_the_start_and_is_named() {
     let module = |out: &mut Vec<u8>| {
@@ -406,8 +405,8 @@ fn a_key_of_a_module_stops_the_start_and_is_named() {
     assert!(!output.status.success() && said.contains("module"), "{said}");
 }
 
-/// What was in one piece stays in one, as in Redis: only the number of its members counts when it is loaded.
-/// What we write is not in pieces: there our own limits count.
+/// As in Redis, a value stored compactly stays compact on load unless it has too many members. Our own limits
+/// apply to the files that we write.
 #[test]
 fn encodings_outlive_a_restart_and_a_full_sync() {
     const WIDE: &[&str] = &[
@@ -448,7 +447,7 @@ fn encodings_outlive_a_restart_and_a_full_sync() {
         assert!(replica.connect().line(&format!("REPLICAOF 127.0.0.1 {}", master.port)).is_ok());
         eventually("the replica has all of it", || !encodings(replica)[2].is_empty());
     }
-    // 550 fields are many where nobody said otherwise.
+    // 550 fields exceed the default limit.
     assert_eq!(encodings(&replicas[0]), ["listpack", "hashtable", "listpack"]);
     assert_eq!(encodings(&replicas[0]), encodings(&replicas[1]));
 }

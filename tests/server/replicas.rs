@@ -1,4 +1,4 @@
-//! What a replica tells of itself: commands of its master count like a client's, and nothing in it looks like a master.
+//! Replica statistics: replicated commands count like client commands, and INFO never looks like a master's.
 
 use crate::replication::{follow, offset};
 use crate::security::flat;

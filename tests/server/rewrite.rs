@@ -1,5 +1,5 @@
-//! CONFIG REWRITE: the file says what is in force, and what is nobody's business stays. Held against
-//! Debian's redis-server, which reads what this server wrote and the other way round.
+//! CONFIG REWRITE writes the current settings and preserves unrelated lines. Each of Vedette and redis-server
+//! must read the other's output.
 
 use crate::processes::fleet::{Process, vedette};
 use crate::security::flat;

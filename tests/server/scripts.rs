@@ -1,11 +1,11 @@
-//! Scripts on real servers: the same answers as redis-server, their effects on a stock replica and in
-//! the log, and a long one that lets others know.
+//! Scripts on real servers: replies compared with redis-server, effects on a stock replica and the AOF, and
+//! long-running scripts.
 
 use crate::replication::{content, follows, offset};
 use crate::support::{Process, eventually};
 use vedette::resp::Reply;
 
-/// A line a script (`\n` is a line's end in it), or behind `> ` a request of words.
+/// One script per line (`\n` is a line break within it), or a plain request after `> `.
 const LINES: &str = include_str!("scripts.txt");
 
 fn request(line: &str) -> Vec<String> {
@@ -99,8 +99,8 @@ fn what_scripts_did_reaches_a_stock_replica_and_the_log() {
     assert_eq!(content(&master), before);
 }
 
-/// Found by a reviewer: keys that were evicted, or past their time, while a script stood were deleted on replicas and in the
-/// log before the script had made them there, and stayed.
+/// Evictions and expirations during a script must be propagated after its writes, or the keys would remain on
+/// replicas and in the AOF.
 #[test]
 fn nothing_overtakes_a_script_that_takes_long() {
     let mut master = Process::vedette(&["--appendonly", "yes", "--busy-reply-threshold", "50"]);
@@ -136,7 +136,7 @@ fn nothing_overtakes_a_script_that_takes_long() {
     assert_eq!(content(&master), before);
 }
 
-/// Found by a reviewer: the log could not be read back.
+/// The AOF must still load when a script has excluded writes from it.
 #[test]
 fn a_log_without_what_a_script_kept_from_it_is_read() {
     for start in [Process::vedette as fn(&[&str]) -> Process, Process::redis] {
@@ -189,7 +189,7 @@ fn a_long_script_lets_others_know_and_can_be_ended() {
         assert_eq!(other.line("PING"), Reply::Simple("PONG".into()));
     }
     assert_eq!(other.line("GET after").as_str(), Some("1"));
-    // One that has written is waited for, or goes with the process.
+    // A script that has written can only finish or end with the process.
     caller.send(&["EVAL", "redis.call('set', 'a', 1) while true do end", "0"]);
     eventually("others are told BUSY", || busy(&other.line("PING")));
     let refused = other.line("SCRIPT KILL");
@@ -198,7 +198,7 @@ fn a_long_script_lets_others_know_and_can_be_ended() {
     assert_eq!(other.next(), None, "the process ends");
 }
 
-/// Found by a reviewer: the pieces were joined again and again, and the server answered nobody.
+/// Endlessly concatenating chunks must not make the server unresponsive.
 #[test]
 fn a_text_that_is_loaded_in_pieces_without_end_can_be_ended() {
     let server = Process::vedette(&["--busy-reply-threshold", "50"]);
@@ -210,7 +210,7 @@ fn a_text_that_is_loaded_in_pieces_without_end_can_be_ended() {
     assert_eq!(other.line("PING").as_str(), Some("PONG"));
 }
 
-/// Found by a reviewer: one line ended the server, as it ends redis-server 7.0.
+/// Such a pattern crashes redis-server 7.0.
 #[test]
 fn a_pattern_of_very_many_repetitions_is_refused_and_a_plain_text_is_none() {
     let server = Process::vedette(&[]);

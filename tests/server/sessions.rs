@@ -1,4 +1,4 @@
-//! Corners of a client's life in which ours must do what Debian's redis-server does.
+//! Client session edge cases that must match redis-server.
 
 use crate::support::{Process, Wire, eventually};
 use vedette::resp::Reply;
@@ -111,7 +111,7 @@ fn who_publishes_to_itself_hears_the_message_first() {
     assert_eq!(said[0][1], Reply::Integer(1));
 }
 
-/// Messages leave in pieces, and the answer to a health check once stood between two of them.
+/// Long messages are written in chunks, and a reply must not be inserted between them.
 #[test]
 fn no_reply_stands_in_the_middle_of_a_long_message() {
     // More than sockets hold.

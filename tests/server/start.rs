@@ -66,7 +66,7 @@ fn two_servers_share_a_directory_but_no_file_in_it() {
     let (output, text) = with(&["--save", "60 1"]);
     assert_eq!(output.status.code(), Some(1), "{text}");
     assert!(text.contains("dump.rdb") && text.contains("--dbfilename"), "{text}");
-    // One that writes nothing of the first one's may stay, and never begins to.
+    // A second server may run if it writes none of the first one's files, and cannot enable them later.
     let neighbour =
         Process::vedette(&["--dir", &home, "--appendfilename", "other.aof", "--appendonly", "yes"]);
     drop(neighbour);
@@ -216,7 +216,7 @@ fn the_log_is_where_the_file_says_at_the_level_that_was_said_last() {
     assert!(!log().contains("second"), "{}", log());
 }
 
-/// Found by a reviewer: clients took the last descriptor, the snapshot failed, and writes were refused.
+/// If clients took the last descriptor, snapshots would fail and writes would be refused.
 #[test]
 fn where_descriptors_are_few_clients_leave_some_for_files() {
     let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
@@ -243,7 +243,7 @@ fn where_descriptors_are_few_clients_leave_some_for_files() {
     assert!(max.is_some_and(|max| (1..100).contains(&max)), "{shown:?}");
     let _crowd: Vec<Option<Wire>> = (0..120).map(|_| Wire::try_connect(port)).collect();
     assert!(wire.line("SET a 1").is_ok());
-    // Whoever is turned away has a descriptor for a moment.
+    // A rejected client briefly holds a descriptor.
     eventually("the file is written", || wire.line("SAVE").is_ok());
     assert!(wire.try_ask(&["SHUTDOWN", "NOSAVE"]).is_none());
     assert!(child.wait().unwrap().success());

@@ -4,7 +4,7 @@ use crate::support::{Process, eventually, free_port};
 use std::process::{Command, Stdio};
 use vedette::resp::Reply;
 
-/// What of Redis' own settings this server is asked to do differently, or cannot be compared.
+/// Redis settings that this test overrides or cannot compare.
 const OTHER: &[&str] = &["bind", "port", "dir", "daemonize", "save", "logfile", "unixsocket"];
 
 fn started(arguments: &[&str]) -> std::process::Child {
@@ -132,7 +132,7 @@ fn commands_are_called_as_the_file_says() {
         let answer = server.connect().ask(&["EVAL", script, "0"]);
         assert_eq!(answer, Reply::Array(vec![Reply::Simple("OK".into()), Reply::Integer(1)]));
     }
-    // Replicas hear the name that everybody knows.
+    // Replicas receive the original command name.
     let follower = Process::vedette(&["--replicaof", &format!("127.0.0.1 {}", writers[0].port)]);
     assert!(writers[0].connect().line("PUT c 5").is_ok());
     eventually("the replica has it", || follower.connect().line("GET c").as_str() == Some("5"));
@@ -150,7 +150,7 @@ fn huge_pages_are_given_up_unless_they_are_wanted() {
     }
 }
 
-/// As in Redis: whoever has no right to /run is served all the same.
+/// As in Redis, a server without write access to /run still starts.
 #[test]
 fn a_pid_file_that_cannot_be_written_keeps_nobody_from_starting() {
     let server = Process::vedette(&["--pidfile", "/proc/none/redis.pid"]);

@@ -1,4 +1,4 @@
-//! Sessions telling their stories: transactions, subscriptions, waiting, refusals, CLIENT and CONFIG.
+//! Session scenarios: transactions, subscriptions, blocking, errors, CLIENT and CONFIG.
 
 use crate::support::{Process, eventually};
 use std::time::Duration;
@@ -240,7 +240,7 @@ fn clients_see_name_pause_and_kill_each_other() {
     assert!(b.next().is_none());
 }
 
-/// Found by a reviewer: its socket stayed open for a moment, and a message to it counted as received.
+/// The socket stays open briefly after QUIT, but the client must not count as a receiver.
 #[test]
 fn who_says_quit_hears_no_more() {
     let server = Process::vedette(&[]);

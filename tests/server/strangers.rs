@@ -1,9 +1,9 @@
-//! Protected mode, met from an address that is not loopback. A network of its own (`unshare --net`)
-//! has one such address on its own loopback device, so nothing leaves the test.
+//! Protected mode with a non-loopback client. The test's network namespace (`unshare --net`) has such an
+//! address on its loopback device, so no traffic leaves it.
 
 use std::process::{Command, Stdio};
 
-/// Starts the server, waits for it, says what a stranger and a local client hear, and its log.
+/// Starts the server and prints the replies to a remote and a local client, then the log.
 const SCRIPT: &str = r#"
 set -u
 vedette=$1 dir=$2; shift 2

@@ -1,4 +1,4 @@
-//! Streams at the port: who waits is served in order, and told when there is nothing to wait for.
+//! Blocking stream reads: clients are served in order and get an error when their group is removed.
 
 use crate::support::{Process, Wire, eventually};
 use vedette::resp::Reply;

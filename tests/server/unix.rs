@@ -1,5 +1,5 @@
-//! The socket in the file system: redis-cli comes over it as it does to redis-server, and its file comes
-//! and goes with the server.
+//! Unix socket support: redis-cli works as with redis-server, and the server creates and removes the socket
+//! file.
 
 use crate::support::{Process, eventually};
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
@@ -24,7 +24,7 @@ fn start(kind: fn(&[&str]) -> Process, dir: &Path, more: &[&str]) -> (Process, P
     (kind(&directives), socket)
 }
 
-/// Fields of a CLIENT line that both say.
+/// The CLIENT fields that both servers report.
 fn who(line: &str, socket: &Path) -> String {
     let line = line.replace(&*socket.to_string_lossy(), "SOCKET");
     let kept = |word: &&str| ["addr=", "laddr=", "flags=", "user="].iter().any(|name| word.starts_with(name));
@@ -59,7 +59,7 @@ fn whoever_comes_over_the_socket_is_shown_as_redis_shows_him() {
     };
     assert_eq!(said(&ours), said(&theirs));
 
-    // Whom MONITOR names.
+    // The client address shown by MONITOR.
     let mut watcher = ours.0.connect();
     watcher.line("MONITOR");
     cli(&ours.1, &["GET", "seen"]);
@@ -83,7 +83,7 @@ fn the_file_goes_with_the_server_and_what_a_killed_one_left_is_replaced() {
     assert_eq!(server.terminate(), Some(0));
     assert!(!socket.exists());
 
-    // Port 0 beside it: nobody comes over the network.
+    // With port 0 there is no TCP listener.
     let home = dir.path().display().to_string();
     let path = socket.display().to_string();
     let mut alone = Command::new(env!("CARGO_BIN_EXE_vedette"))

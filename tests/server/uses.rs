@@ -1,9 +1,9 @@
-//! How often a key counts as used, which decides what an LFU policy evicts.
+//! Key access counting, which determines LFU eviction.
 
 use crate::support::{Process, Wire};
 use vedette::resp::Reply;
 
-/// Every use counts, and none is forgotten.
+/// Counts every access and disables decay.
 const COUNTING: [&str; 6] =
     ["--maxmemory-policy", "allkeys-lfu", "--lfu-log-factor", "0", "--lfu-decay-time", "0"];
 
@@ -37,7 +37,7 @@ fn uses(wire: &mut Wire, known: &str, requests: &[&str], key: &str) -> i64 {
     count(wire, key) - before
 }
 
-/// A request that looked for its key twice counted twice, and one that copied it not at all.
+/// A request must count once, even if it looks its key up twice or copies it.
 #[test]
 fn a_request_is_as_much_of_a_use_as_in_redis() {
     let servers = [Process::vedette(&COUNTING), Process::redis(&COUNTING)];
@@ -63,7 +63,7 @@ fn a_request_is_as_much_of_a_use_as_in_redis() {
     }
 }
 
-/// It began as a new key does, and was among the first to be evicted.
+/// A reset counter would make a hot key one of the first to be evicted.
 #[test]
 fn a_favourite_stays_one_under_another_name_and_in_another_database() {
     let servers = [Process::vedette(&COUNTING), Process::redis(&COUNTING)];

@@ -1,5 +1,4 @@
-//! Who waits for several keys is served from the one that was written first, whatever becomes of the others. The
-//! same on both servers.
+//! A client blocked on several keys is served from the first one written, on both servers.
 
 use crate::support::{Process, eventually};
 use vedette::resp::Reply;
@@ -52,7 +51,8 @@ fn the_key_that_was_written_first_serves() {
     }
 }
 
-/// Who waits for a list stands before a consumer of the stream that came in its place, and takes nothing.
+/// A client blocked on a list is queued ahead of a consumer of the stream at the same key, and consumes
+/// nothing.
 #[test]
 fn a_consumer_hears_that_its_stream_is_gone_whoever_waits_before_it() {
     for server in [Process::vedette(&[]), Process::redis(&[])] {
@@ -72,7 +72,7 @@ fn a_consumer_hears_that_its_stream_is_gone_whoever_waits_before_it() {
     }
 }
 
-/// They look for the master again, for this one is none any more.
+/// Disconnecting makes the clients look up the new master.
 #[test]
 fn who_waits_at_a_master_that_is_demoted_is_told_and_sent_away() {
     for server in [Process::vedette(&[]), Process::redis(&[])] {
@@ -106,7 +106,7 @@ fn an_unblocked_wait_is_an_error_when_that_was_asked_for() {
     }
 }
 
-/// As from Redis 7.2 on: before, what was allowed when the wait began was given.
+/// As in Redis 7.2; earlier versions checked permissions only when the client blocked.
 #[test]
 fn who_may_not_take_a_key_any_more_waits_for_it_no_longer() {
     let server = Process::vedette(&[]);

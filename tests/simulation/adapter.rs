@@ -1,4 +1,4 @@
-//! The one file of the simulator that knows the sentinel's face.
+//! The simulator's adapter to the sentinel API.
 
 use super::world::SentinelHost;
 use vedette::config::sentinel::SentinelConfig;
@@ -8,16 +8,16 @@ use vedette::sentinel::ledger::Membership;
 use vedette::sentinel::{Action, Identity, Sentinel};
 use vedette::stdx::time::Now;
 
-/// Known bugs of the shell around a sentinel, planted by tests.
+/// Bugs that tests inject into the sentinel's I/O layer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Bugs {
     /// Terms and votes never reach the disk.
     pub forgets_votes: bool,
     /// New entries never reach the disk.
     pub forgets_entries: bool,
-    /// What a leader replaced stays where it was.
+    /// Entries that a leader overwrote stay on disk.
     pub keeps_replaced_entries: bool,
-    /// Messages leave before the sync that they speak of.
+    /// Messages are sent before the state they depend on is synced.
     pub sends_before_sync: bool,
 }
 
@@ -36,7 +36,7 @@ pub fn start(
     Ok((core, actions))
 }
 
-/// A disk that keeps what it was told to keep, and nothing else.
+/// Applies a write to the simulated disk.
 pub fn persist(disk: &mut Stored, persist: Persist, bugs: &Bugs) {
     if let Some(snapshot) = persist.snapshot {
         disk.entries.retain(|entry| entry.index > snapshot.index);
@@ -66,7 +66,7 @@ pub fn is_leader(host: &SentinelHost) -> bool {
     !host.paused && host.core.as_ref().is_some_and(|core| core.role() == Role::Leader)
 }
 
-/// What clients are told: fresh or silent.
+/// The master reported to clients, or `None` if the sentinel's state may be stale.
 pub fn answer(core: &Sentinel, now: Now, group: &str) -> Option<(Address, u64)> {
     core.is_fresh(now.mono).then(|| agreed(core, group)).flatten()
 }

@@ -1,28 +1,28 @@
-//! The promises, watched from outside. A checker never asks a sentinel what it thinks of itself:
-//! it compares what was told, written, acknowledged and answered.
+//! Checks the invariants from outside, by comparing events, writes, acknowledgements and replies. Checkers do
+//! not rely on a sentinel's view of itself.
 //!
 //! | id | invariant | where |
 //! |---|---|---|
 //! | I1 | one promotion and one published address per epoch | `became_master`, `agreed` |
-//! | I2 | one address per epoch for all clients, whomever they ask | `client_told` |
-//! | I3a | what WAIT promised is in every later master | `became_master`, `at_rest` |
-//! | I3b | the same after a loss of power, with fsync | real processes: `tests/chaos`, power-cut |
-//! | I3c | a planned switchover loses nothing that was acknowledged | `handed_over` |
-//! | I4 | an old master is silent once the new one has spoken, and when it is promoted | `acknowledged`, `still_vouched` |
-//! | I5 | nobody is wiped | `resynced` |
-//! | I6 | equal history, equal data: the shorter is a prefix | `same_history` |
-//! | I7 | who may speak for the group shows all that was promised before it was asked | `read_ends` |
-//! | I8 | every event once: dense ids, one content | `event` |
-//! | I9 | webhooks at least once | the deliverer's own: `tests/telling` |
-//! | I10 | no failover without cause, none past a witness | `world/outside.rs` |
-//! | I11 | once a core is healed, all converges | `mod.rs` |
-//! | I12 | one vote per term, one leader per term, one log, one state per index | `persisted`, `stands`, `applied` |
-//! | I13 | locks | the lock's own simulation: `tests/locks` |
-//! | I14 | refusals are explained | `event` |
-//! | I15, I16 | nothing without authentication, no secret told | real processes: `tests/security` |
-//! | I17 | another installation is never adopted, re-pointed or overwritten (P10) | `world/other_installation.rs` |
-//! | I18 | the newest copy is never overwritten without `+data-loss-risk` | `newest_copy.rs` |
-//! | I19 | replaced addresses neither count towards the sync quorum nor block | `world/addresses.rs` |
+//! | I2 | all clients get the same address per epoch | `client_told` |
+//! | I3a | writes confirmed by WAIT are on every later master | `became_master`, `at_rest` |
+//! | I3b | the same after power loss, with fsync | chaos tests, power-cut |
+//! | I3c | a switchover loses no acknowledged write | `handed_over` |
+//! | I4 | an old master acknowledges nothing once its successor is promoted or acknowledges | `acknowledged`, `still_vouched` |
+//! | I5 | a resync never wipes confirmed data | `resynced` |
+//! | I6 | with equal replication IDs, the shorter data set is a prefix | `same_history` |
+//! | I7 | an authoritative read includes all earlier confirmed writes | `read_ends` |
+//! | I8 | event IDs have no gaps and one content each | `event` |
+//! | I9 | webhooks are delivered at least once | webhook tests |
+//! | I10 | no failover without cause, or while a witness sees the master | `check_cause` |
+//! | I11 | a healed majority converges | `converge` |
+//! | I12 | one vote and one leader per term, one log, one state per index | `persisted`, `role_changed`, `applied` |
+//! | I13 | locks | lock simulation |
+//! | I14 | refusals give a reason | `event` |
+//! | I15, I16 | authentication is required, and no secret leaks | security tests |
+//! | I17 | another installation is never adopted, re-pointed or overwritten (P10) | `OtherInstallation` |
+//! | I18 | the newest copy is never overwritten without `+data-loss-risk` | `NewestCopy` |
+//! | I19 | replaced addresses neither count towards the sync quorum nor block | `replaced_address_counts` |
 
 use super::schedule::Plan;
 use super::values::Values;
@@ -32,7 +32,8 @@ use vedette::consensus::{Persist, Role};
 use vedette::model::Address;
 use vedette::model::event::{Event, EventKind};
 
-/// P7: an answer may lag what is agreed by an election time (twice, for a beat on its way) and no more.
+/// P7 (no stale answers): a reply may lag the committed state by one election timeout, doubled for a
+/// heartbeat in flight.
 const STALE_MAX_US: u64 = 1_200_000;
 
 pub struct Checkers {
@@ -41,27 +42,27 @@ pub struct Checkers {
     quorum: usize,
     failure: Option<String>,
     masters: BTreeMap<u64, usize>,
-    /// Agreed address per epoch, and when some sentinel first had it.
+    /// Committed address per epoch, and when a sentinel first applied it.
     agreed: BTreeMap<u64, (Address, u64)>,
     told: BTreeMap<u64, Address>,
     /// Values acknowledged with at least n replicas.
     promised: Values,
     acknowledged: Values,
-    /// At which epoch the newest of them were, for answers that are late.
+    /// The epoch in which each recent value was acknowledged, for late replies.
     acknowledged_at: BTreeMap<u64, u64>,
-    /// The newest epoch whose master took a loss for granted.
+    /// The newest epoch whose promotion accepted data loss.
     loss_epoch: u64,
     /// The first acknowledgement of each epoch.
     first_ack_us: BTreeMap<u64, u64>,
     events: BTreeMap<u64, Event>,
     news: u64,
-    /// The epoch of a promotion whose risk was told, or that an operator forced.
+    /// Epochs of promotions that were forced or had a reported data loss risk.
     risky: BTreeSet<u64>,
-    /// A loss was told with a master that keeps its role, and it has not heard yet that it does.
+    /// A loss was reported for a master that keeps its role, and it has not been reconfirmed yet.
     kept_at_risk: bool,
     /// The members that the last `+sync-set` named.
     sync_set: String,
-    /// An operator takes the loss of the newest attempt.
+    /// An operator accepted data loss for the latest attempt.
     forced: bool,
     planned: BTreeSet<u64>,
     votes: BTreeMap<(usize, u64), u64>,
@@ -69,15 +70,16 @@ pub struct Checkers {
     states: BTreeMap<u64, u64>,
     reads: BTreeMap<u64, Vec<u64>>,
     next_read: u64,
-    /// Whom an operator had forgotten: their copies count no more.
+    /// Servers removed by an operator. Their copies no longer count.
     pub forgotten: BTreeSet<Address>,
     lied: bool,
     /// The failover that is open was asked for by an operator.
     asked_for: bool,
-    /// Those for cause that ended with another master, and those that an operator asked for.
+    /// Counts of automatic failovers that changed the master, and of operator-requested ones.
     pub failovers: u64,
     pub switchovers: u64,
-    /// Failovers after a disk had lied, when nothing is promised but that the rest goes on. They count for nothing.
+    /// Failovers after a disk lost synced data. Only liveness is guaranteed then, so they are counted
+    /// separately.
     pub unchecked: u64,
 }
 
@@ -126,14 +128,13 @@ impl Checkers {
     }
 
     pub fn fail(&mut self, text: String) {
-        // A disk that lied has broken what Raft stands on: from there on nothing is promised but that nobody
-        // panics and that the rest goes on.
+        // Losing synced data violates Raft's assumptions. From then on, only panics and liveness are checked.
         if !self.lied || text.starts_with("P6") {
             self.failure.get_or_insert(text);
         }
     }
 
-    /// A sentinel's disk lost what it had said it kept.
+    /// Records that a sentinel's disk lost data that it had reported as synced.
     pub fn lied(&mut self) {
         self.lied = true;
     }
@@ -142,7 +143,7 @@ impl Checkers {
         self.lied
     }
 
-    /// I1, and I3a at the moment it matters.
+    /// I1 (one promotion per epoch) and I3a (confirmed writes survive), checked at promotion.
     pub fn became_master(&mut self, node: usize, epoch: u64, data: &[u64], held: &Values) {
         if !self.bundled {
             return;
@@ -150,7 +151,8 @@ impl Checkers {
         if let Some(&other) = self.masters.get(&epoch).filter(|&&other| other != node) {
             self.fail(format!("I1: epoch {epoch} made both node {other} and node {node} master"));
         }
-        // The first order may be lost, and another attempt given up meanwhile: it hears of a later epoch.
+        // The first command may be lost and another attempt aborted meanwhile, so the master can see a later
+        // epoch.
         let stays = self.masters.range(..epoch).next_back().is_some_and(|(_, last)| *last == node);
         if std::mem::take(&mut self.kept_at_risk) && stays {
             self.risky.insert(epoch);
@@ -160,20 +162,20 @@ impl Checkers {
             self.promised.keep(held);
         }
         if self.risky.contains(&epoch) {
-            // Somebody took the loss for granted, and it was said. In available mode the fleet does so by itself, and says
-            // so all the same.
+            // The loss was accepted and reported, by an operator or automatically in available mode.
             self.promised.keep(&data.iter().copied().collect());
             self.loss_epoch = self.loss_epoch.max(epoch);
         }
-        // An order of an epoch that was given up comes late to one who stood still: it is vouched for by nobody.
+        // A paused server may get a late command from an aborted epoch. It never gets a write lease for it.
         if self.masters.range(epoch + 1..).next().is_none() {
             self.holds_promised("I3a: promoted without", data, held);
         }
     }
 
-    /// I4: nobody is promoted beside a master that is still vouched for; but by an operator who takes the loss.
-    /// `old`: it, and the epoch in which it reigns. Left behind at such a risk it goes on until it is told, however many
-    /// come after that.
+    /// I4: no promotion while the old master holds a write lease, unless an operator accepts the loss.
+    ///
+    /// `reign` is the old master's epoch. After such a promotion it keeps serving until it is demoted,
+    /// however many epochs follow.
     pub fn still_vouched(&mut self, (old, reign): (usize, u64), successor: usize, epoch: u64, why: &str) {
         if self.risky.range(reign + 1..=epoch).next().is_none() {
             self.fail(format!(
@@ -191,7 +193,7 @@ impl Checkers {
         }
     }
 
-    /// Who reigned last before this epoch.
+    /// The last master before this epoch.
     pub fn master_before(&self, epoch: u64) -> Option<usize> {
         self.masters.range(..epoch).next_back().map(|(_, node)| *node)
     }
@@ -214,7 +216,7 @@ impl Checkers {
         if !self.bundled {
             return;
         }
-        // What a server took that nobody supervised, its directory gone, was never a write of this group.
+        // Writes taken by an unsupervised server that lost its directory do not belong to this group.
         let held = before.iter().any(|value| self.acknowledged.contains(*value));
         if held && after.iter().all(|&entry| entry == 0) {
             self.fail(format!("I5: node {node} held {} writes and was wiped", before.len()));
@@ -227,10 +229,10 @@ impl Checkers {
         }
     }
 
-    /// I6.
+    /// I6: with equal replication IDs, the shorter data set is a prefix of the longer.
     pub fn same_history(&mut self, a: usize, b: usize, one: &Rc<Vec<u64>>, other: &Rc<Vec<u64>>) {
         let shared = one.len().min(other.len());
-        // What differs differs at the end first, nearly always.
+        // Divergence almost always shows at the tail.
         let from = shared.saturating_sub(512);
         if !Rc::ptr_eq(one, other) && one[from..shared] != other[from..shared] {
             let at = (0..shared).find(|&at| one[at] != other[at]).unwrap_or(shared);
@@ -245,8 +247,8 @@ impl Checkers {
 
     /// I4: nothing is acknowledged at an older epoch after the newer epoch's first acknowledgement.
     pub fn acknowledged(&mut self, now_us: u64, node: usize, epoch: u64, value: u64, why: &str) {
-        // A server that lost its whole directory comes back as one that nobody supervises: what it says
-        // until it is found is no acknowledgement of this group, and no WAIT on it is ever satisfied.
+        // A server that lost its directory restarts unsupervised. Until it is discovered, its replies do not
+        // count as acknowledgements and no WAIT on it succeeds.
         if !self.bundled || epoch == 0 {
             return;
         }
@@ -256,7 +258,8 @@ impl Checkers {
             self.acknowledged_at.pop_first();
         }
         let newer = self.first_ack_us.range(epoch + 1..).next().map(|(newer, _)| *newer);
-        // An operator may promote beside a master that others still vouch for: until it is told, it goes on.
+        // An operator may force a promotion while the old master holds a lease. That master serves until it
+        // is demoted.
         let taken = |newer: u64| self.risky.range(epoch + 1..=newer).next().is_some();
         if let Some(newer) = newer.filter(|newer| !taken(*newer)) {
             self.fail(format!(
@@ -264,7 +267,7 @@ impl Checkers {
             ));
         }
         self.first_ack_us.entry(epoch).or_insert(now_us);
-        // Whoever serves in an epoch is its master, told so or found so.
+        // A server that acknowledges writes in an epoch is its master, whether promoted or discovered.
         let master = *self.masters.entry(epoch).or_insert(node);
         if master != node {
             self.fail(format!("I1: nodes {master} and {node} both serve in epoch {epoch}"));
@@ -272,14 +275,14 @@ impl Checkers {
     }
 
     pub fn client_heard(&mut self, value: u64, acks: usize) {
-        // An answer that was on its way while the loss was taken for granted promises nothing any more.
+        // A reply that was in flight when the loss was accepted guarantees nothing.
         let lost = self.acknowledged_at.get(&value).is_some_and(|epoch| *epoch < self.loss_epoch);
         if acks >= self.quorum && !lost {
             self.promised.insert(value);
         }
     }
 
-    /// I7: a read begins; what is promised by now it must show.
+    /// I7: starts a read, which must include every write confirmed so far.
     pub fn read_begins(&mut self) -> u64 {
         self.next_read += 1;
         self.reads.insert(self.next_read, self.promised.newest().take(64).collect());
@@ -289,7 +292,7 @@ impl Checkers {
         self.next_read
     }
 
-    /// Whether all that it must show is among the newest, as it is nearly always; it is over then.
+    /// Fast path: completes the read if all required values are among the newest entries.
     pub fn read_shows(&mut self, read: u64, data: &[u64]) -> bool {
         let Some(wanted) = self.reads.get(&read).filter(|_| self.bundled) else { return true };
         let newest: Values = data[data.len().saturating_sub(512)..].iter().copied().collect();
@@ -320,7 +323,7 @@ impl Checkers {
         }
     }
 
-    /// I2.
+    /// I2: all clients get the same address per epoch.
     pub fn client_told(&mut self, address: &Address, epoch: u64) {
         let known = self.told.entry(epoch).or_insert_with(|| address.clone());
         if known != address {
@@ -329,7 +332,7 @@ impl Checkers {
         }
     }
 
-    /// P7: fresh or silent.
+    /// P7: a sentinel gives a fresh answer or none.
     pub fn answered(&mut self, now_us: u64, sentinel: usize, address: &Address, epoch: u64) {
         let newer = self.agreed.range(epoch + 1..).find(|(_, (_, since))| now_us > since + STALE_MAX_US);
         if let Some((newer, (master, since))) = newer {
@@ -342,7 +345,7 @@ impl Checkers {
         }
     }
 
-    /// I12: what is written down of votes.
+    /// I12: one persisted vote per term.
     pub fn persisted(&mut self, sentinel: usize, persist: &Persist) {
         let Some(state) = persist.hard_state.filter(|state| state.vote != 0) else { return };
         let vote = *self.votes.entry((sentinel, state.term)).or_insert(state.vote);
@@ -381,7 +384,7 @@ impl Checkers {
         }
     }
 
-    /// Whether no sentinel told it before. Asked once an event.
+    /// Whether no sentinel has emitted this event before. Call once per event.
     pub fn is_news(&mut self, event: &Event) -> bool {
         let news = event.id > self.news;
         self.news = self.news.max(event.id);
@@ -430,12 +433,14 @@ impl Checkers {
             }
         }
         if event.kind == EventKind::ODown {
-            // Of a master that a quorum finds down nothing more is had: what was asked for became a failover for cause.
+            // If a quorum finds the master down, its remaining data is unavailable and the switchover becomes
+            // an automatic failover.
             let attempt = self.newest_attempt();
             self.planned.remove(&attempt);
         }
-        // Of a master that keeps its role it says what is gone everywhere; that nobody had more is checked all the same.
-        // The exception: a server outside the sync set is not waited for (docs/identity.md), and the event names it.
+        // For a master that keeps its role, the event reports data lost on every server. Still check that no
+        // server had more. The exception is a server outside the sync set, which is not waited for and is
+        // named in the event.
         if event.kind == EventKind::SyncSet {
             self.sync_set = detail("members").unwrap_or_default().to_owned();
         }

@@ -1,5 +1,5 @@
-//! One client: asks a sentinel for the master, writes unique values with WAIT, asks again after an
-//! error or a deadline. What it was not told it does not count.
+//! A client that gets the master from a sentinel and writes unique values with WAIT. It asks again after an
+//! error or timeout, and counts only writes that got a reply.
 
 use vedette::model::Address;
 use vedette::stdx::Rng;

@@ -1,4 +1,4 @@
-//! One host's steady clock: begins anywhere, runs a little fast or slow, and never goes back.
+//! A host's monotonic clock, with an arbitrary origin and a small drift.
 
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
@@ -14,13 +14,13 @@ impl Clock {
         Clock { base_us, since_us: 0, ppm: 0 }
     }
 
-    /// What it shows at this moment of the world.
+    /// The clock's reading at this simulation time.
     pub fn read(&self, now_us: u64) -> u64 {
         let ran = i128::from(now_us - self.since_us) * (MILLION + i128::from(self.ppm)) / MILLION;
         self.base_us + ran as u64
     }
 
-    /// The moment of the world at which it shows this, or the first after it.
+    /// The earliest simulation time at which the clock reaches this reading.
     pub fn when(&self, shown_us: u64) -> u64 {
         let left = i128::from(shown_us.saturating_sub(self.base_us)) * MILLION;
         let rate = MILLION + i128::from(self.ppm);

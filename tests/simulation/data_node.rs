@@ -14,21 +14,21 @@ mod write_lease;
 /// Known bugs of a bundled server, planted by tests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Bugs {
-    /// Vouching is looked at when a command comes, and not when its reply leaves.
+    /// The write lease is checked when a command arrives, but not when its reply is sent.
     pub unchecked_replies: bool,
-    /// A full resync is taken from whoever offers one.
+    /// Accepts a full resync from any server.
     pub takes_any_resync: bool,
-    /// FENCE is answered and the stream followed on.
+    /// Acknowledges FENCE but keeps replicating.
     pub fence_is_talk: bool,
     /// The epoch is forgotten when the process ends.
     pub epoch_in_memory: bool,
     /// Comes back as the master it was.
     pub boots_as_master: bool,
-    /// Whoever acknowledges counts, in the set or not.
+    /// Acknowledgements from outside the sync set count.
     pub counts_strangers: bool,
     /// Acknowledgements of another epoch count.
     pub counts_old_epochs: bool,
-    /// A lease counts from when it came, and not from the stamp that it echoes.
+    /// A lease runs from its receipt instead of from the timestamp it echoes.
     pub lease_from_receipt: bool,
     /// Orders of older epochs are obeyed.
     pub obeys_the_past: bool,
@@ -38,15 +38,15 @@ pub struct Bugs {
     pub second_offset_ignored: bool,
     /// A replica acknowledges what it has not got yet.
     pub acknowledges_too_much: bool,
-    /// Replicas' word never runs out.
+    /// Leases from replica acknowledgements never expire.
     pub replicas_vouch_for_ever: bool,
     /// A gap in the stream is not noticed.
     pub gaps_unnoticed: bool,
-    /// Who is promoted goes on under the old history's name.
+    /// A promoted replica keeps the old replication ID.
     pub history_kept: bool,
-    /// Nobody's word is needed to acknowledge.
+    /// Writes are acknowledged without a lease.
     pub lease_ignored: bool,
-    /// WAIT counts whoever is attached.
+    /// WAIT counts every attached replica.
     pub wait_counts_links: bool,
     /// A full resync leaves out the newest write.
     pub resync_is_short: bool,
@@ -152,7 +152,7 @@ pub enum Output {
         before: Vec<Entry>,
         after: Rc<Vec<Entry>>,
     },
-    /// To whoever gave the last lease: a new one is needed.
+    /// Asks the sentinel that granted the last lease for a renewal.
     Called {
         message: Vec<Reply>,
     },
@@ -163,7 +163,7 @@ struct Attached {
     acked: u64,
     epoch: u64,
     stock: bool,
-    /// Its last acknowledgement that arrived while this master was vouched for.
+    /// Its last acknowledgement received while this master held a write lease.
     acked_under_lease: u64,
     heard_us: u64,
 }
@@ -202,39 +202,39 @@ pub struct DataNode {
     /// Holds a completed sync, or its own master's data.
     pub synced: bool,
     stock_master: bool,
-    /// The role that it was told last, which its state file has; whether that was since its start.
+    /// The last assigned role, as in the state file, and whether it was assigned since startup.
     told: &'static str,
     told_anew: bool,
-    /// What its disk says of group, epoch and role, while that is full and the process knows better.
+    /// The stale group, epoch and role on disk while the disk is full.
     kept: Option<(GroupName, u64, &'static str)>,
-    /// Whom it followed, or who counted for its WAIT.
+    /// Its former master, or the replicas that counted for its WAIT.
     peers: Vec<Address>,
-    /// Stock: whom its configuration file names as its master.
+    /// Stock only: the master in its configuration file.
     file: Option<Address>,
-    /// Stock: a master begins a history when its first replica comes.
+    /// Stock only: a master creates a replication ID and backlog when its first replica connects.
     backlog: bool,
     following: Option<Following>,
-    /// When the last byte of its master came, whatever became of the link.
+    /// Time of the last byte from the master. Survives link loss.
     stream_heard_us: Option<u64>,
     attached: BTreeMap<u64, Attached>,
     next_link: u64,
     keepalive_us: u64,
     pending: VecDeque<PendingWrite>,
-    // vouching
+    // write lease
     lease_end_us: u64,
     ttl_us: u64,
     quorum: usize,
     set_version: u64,
     set: Vec<Address>,
-    /// The last LEASE said that it takes calls.
+    /// The last LEASE allowed renewal requests.
     on_call: bool,
     called_us: u64,
-    /// What those said last whose links are gone: address, epoch, when the bytes were produced.
+    /// Last acknowledgements of disconnected replicas: address, epoch and when the bytes were produced.
     parted: Vec<(Address, u64, u64)>,
     /// (position, produced at), oldest first.
     produced: VecDeque<(u64, u64)>,
     next_replid: u64,
-    /// CLIENT PAUSE: until when writes wait, and those that do.
+    /// CLIENT PAUSE: its deadline and the blocked writes.
     paused_until_us: u64,
     waiting: Vec<(Entry, usize)>,
     hold: write_lease::WriteHold,
@@ -355,7 +355,7 @@ impl DataNode {
         self.data.len() as u64
     }
 
-    /// For a person who reads the story of a seed.
+    /// A state summary for the trace.
     pub fn standing(&self) -> String {
         let before = self.replid2.map_or(String::new(), |(id, offset)| format!(", {id} up to {offset}"));
         let synced = if self.synced { "" } else { ", never synced" };
@@ -422,7 +422,8 @@ impl DataNode {
         self.role = if awaits { Role::Awaiting } else { Role::Master };
         if self.role == Role::Master {
             self.synced = true;
-            // What its old replicas saw after the last thing that it kept is not in what comes now.
+            // Its old replicas may have entries beyond the persisted data, which the new stream will not
+            // contain.
             let from_rdb = self.detailed && self.file.is_none() && self.offset() > 0;
             if keep_data && (self.bundled || from_rdb) {
                 self.backlog = true;
@@ -435,7 +436,7 @@ impl DataNode {
         }
     }
 
-    /// Its log is torn: the last `lost` entries are gone, and of a lying disk the newest epoch too.
+    /// Drops the last `lost` log entries. With `epoch_too`, the newest epoch is lost as well.
     pub fn tear(&mut self, lost: u64, epoch_too: bool) {
         let kept = self.data.len() - (lost as usize).min(self.data.len());
         Rc::make_mut(&mut self.data).truncate(kept);
@@ -508,8 +509,7 @@ impl DataNode {
         }
     }
 
-    /// Answers the writes whose replicas acknowledged or whose time is up; each reply leaves only
-    /// while the master is vouched for.
+    /// Replies to writes that are acknowledged or timed out. Each reply requires a valid write lease.
     fn settle_writes(&mut self, now_us: u64, out: &mut Vec<Output>) {
         let vouched = now_us < self.vouched_until() || self.bugs.unchecked_replies;
         if self.role != Role::Master || !vouched {

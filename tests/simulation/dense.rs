@@ -1,6 +1,6 @@
-//! Worlds in which one failover follows the other: as soon as a group is whole again its master is struck
-//! once more, and often somebody else while the others act on it. The usual faults go on beside that, more rarely.
-//! A virtual second of such a world holds many times the failovers of an ordinary one.
+//! Simulations with back-to-back failovers. The master fails again as soon as the group recovers, often with
+//! a second fault during the failover. The usual faults continue at a lower rate. This gives many more
+//! failovers per simulated second.
 
 use super::data_node::Role;
 use super::network::Host;
@@ -9,7 +9,7 @@ use super::world::{Event, GROUP, MS, World};
 use std::collections::VecDeque;
 use vedette::stdx::Rng;
 
-/// A group that does not become whole is struck all the same.
+/// After this long, the next fault is injected even if the group has not recovered.
 const PATIENCE_US: u64 = 4_000 * MS;
 
 impl Plan {
@@ -31,7 +31,7 @@ impl Plan {
         }
     }
 
-    /// What the long run takes: an ordinary world after each seven dense ones.
+    /// The mix for long runs: 1 ordinary world after every 7 dense ones.
     pub fn mixed(seed: u64) -> Self {
         if seed.is_multiple_of(8) { Plan::from_seed(seed) } else { Plan::dense(seed) }
     }
@@ -42,7 +42,7 @@ pub fn draw(plan: &Plan) -> Vec<Fault> {
     let (least, most) = [(1_500, 6_000), (4_000, 15_000), (10_000, 40_000)][rng.usize(0..3)];
     let mut faults = draw_timed(plan, &mut rng, least, most);
     let (persistent, often) = (rng.bool(), rng.u32(0..6));
-    // More than there will be time for.
+    // Draw more faults than the run has time for.
     for _ in 0..plan.chaos_ms / 400 {
         let long = |rng: &mut Rng| rng.u64(50..700) + plan.down_after_ms;
         let lose = i64::from(rng.u32(0..3) == 0);
@@ -78,7 +78,7 @@ pub fn draw(plan: &Plan) -> Vec<Fault> {
     faults
 }
 
-/// The faults that wait for their moment.
+/// Faults triggered by a condition instead of a fixed time.
 #[derive(Default)]
 pub struct Relay {
     pub over: bool,
@@ -103,7 +103,7 @@ impl World {
 
     pub(super) fn keep_relay(&mut self) {
         let Some(&index) = self.relay.waiting.front() else { return };
-        // What is to come is counted from when it has come.
+        // Delays count from when the previous fault was injected.
         if self.now_us < self.relay.since_us {
             return;
         }
@@ -125,8 +125,8 @@ impl World {
         }
     }
 
-    /// The last failover is over: a leader that is not busy, a master vouched for and in reach of a majority, and
-    /// enough replicas, or all of them, that follow it.
+    /// Whether the last failover is complete: the leader is idle, the master has a lease and reaches a
+    /// majority, and enough replicas (or all) follow it.
     fn is_whole(&self, all: bool) -> bool {
         let Some(leader) = self.whom(Who::Leader) else { return false };
         let group = self.sentinels[leader].core.as_ref().and_then(|core| core.ledger().group(GROUP));

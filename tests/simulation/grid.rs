@@ -1,5 +1,5 @@
-//! Every step of a failover x every fault x every role, exhausted: the fault comes at the very moment of the
-//! step, in the middle of whatever the process was about to do.
+//! Tests every combination of failover step, fault and role. The fault is injected exactly at the step,
+//! interrupting the process's pending actions.
 
 use super::schedule::{Fault, Kind, Plan, When, Who};
 use super::sweep::number;
@@ -10,13 +10,13 @@ use vedette::model::event::EventKind;
 /// When the fault comes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// This event is told for the first time: its decision was agreed a moment ago.
+    /// This event is first emitted, just after its decision was committed.
     Told(EventKind),
-    /// This order reaches a data server for the n-th time and was obeyed; its answer has not left.
+    /// A data server has executed this command for the n-th time and has not replied yet.
     Obeyed(&'static str, usize),
 }
 
-/// Whom it strikes.
+/// The target of the fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     OldMaster,
@@ -70,7 +70,7 @@ impl World {
                 })
                 .find_map(|address| self.node_at(&address).filter(|node| *node != 0))
         };
-        // Before anybody is named: who will be chosen, as both have everything.
+        // Before a successor is chosen, predict it: both replicas are up to date.
         let successor = named().unwrap_or(1);
         let leader = self.whom(Who::Leader);
         match role {
@@ -120,7 +120,7 @@ const PLANNED: [Step; 7] = [
 
 const ROLES: [Role; 5] = [Role::OldMaster, Role::Successor, Role::OtherReplica, Role::Leader, Role::Follower];
 
-/// What happens, for how long, how much of it.
+/// Fault kind, duration and size.
 const FAULTS: [(Kind, u64, i64); 14] = [
     (Kind::Kill, 3_000, 0),
     (Kind::Kill, 3_000, 1),
@@ -182,7 +182,7 @@ fn points() -> Vec<Point> {
     points
 }
 
-/// What became of it, and whether its moment came at all.
+/// Returns the outcome and whether the step was reached.
 fn stand(point: &Point) -> (Outcome, bool) {
     let mut world = World::new(point.plan.clone(), Vec::new());
     world.run_until(4_000_000);
@@ -198,7 +198,7 @@ fn stand(point: &Point) -> (Outcome, bool) {
 #[test]
 fn every_step_with_every_fault_for_every_role() {
     let points = points();
-    // An unoptimised build looks at some of them only.
+    // Debug builds run only a sample.
     let usual = if cfg!(debug_assertions) { 37 } else { 1 };
     let (stride, first) = (number("VEDETTE_STRIDE").unwrap_or(usual), number("VEDETTE_FIRST").unwrap_or(0));
     let chosen: Vec<&Point> = points.iter().skip(first as usize).step_by(stride as usize).collect();

@@ -120,7 +120,7 @@ fn start_up(world: &mut World, seconds: u64) {
     forbid(world, &["+sdown", "+odown", "+lease-lost", "+try-failover"]);
 }
 
-/// Strikes, and waits until all running sentinels name another master that may write.
+/// Injects a fault, and waits until all running sentinels report a new writable master.
 fn replace_master(world: &mut World, kind: Kind, seconds: u64) {
     let old = world.newest_master();
     strike(world, kind, if kind == Kind::Switchover { Who::Nobody } else { Who::Master });

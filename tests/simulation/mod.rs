@@ -1,9 +1,9 @@
-//! The seeded world: sentinel cores with their Raft, modelled data nodes, virtual time. Each seed is
-//! chaos first (safety watched throughout), then healing of a core, then the demand that it converges.
+//! Deterministic simulation of sentinel cores, Raft and modelled data nodes in virtual time. Each seed
+//! injects faults while checking safety, heals at least a majority, and then requires convergence.
 //!
-//! A failing seed prints itself and its schedule, cut down as far as it goes: that text is a file for
-//! `regressions`. `VEDETTE_SEED=<n> cargo test --release simulation::replay -- --nocapture` runs one again
-//! with its story, `VEDETTE_SCHEDULE=<file>` a kept one. How much is run: docs/simulation.md.
+//! A failure prints the seed and a minimized schedule, which can be saved in `regressions`. `VEDETTE_SEED=<n>
+//! cargo test --release simulation::replay -- --nocapture` replays a seed with its trace, and
+//! `VEDETTE_SCHEDULE=<file>` replays a saved schedule. See docs/simulation.md for run sizes.
 
 mod adapter;
 mod checkers;
@@ -30,9 +30,9 @@ use schedule::{Fault, Plan, When};
 use world::{MS, World};
 
 const SECOND: u64 = 1_000_000;
-/// Quiet first: the group is found and its replicas are counted.
+/// Initial fault-free period, in which the group and its replicas are discovered.
 const QUIET_US: u64 = 4 * SECOND;
-/// P6: once nothing fails any more, all has converged within this.
+/// P6 (liveness): the deadline for convergence after the last fault.
 const CONVERGE_US: u64 = 40 * SECOND;
 
 #[derive(Default)]
@@ -42,12 +42,12 @@ pub struct Outcome {
     pub failovers: u64,
     pub switchovers: u64,
     pub unchecked: u64,
-    /// Of the failovers, those of stock servers: no data was promised.
+    /// Failovers of stock servers, which have no data guarantee.
     pub stock: u64,
     pub virtual_us: u64,
     /// Convergence was not demanded, because only an operator could restore the group.
     pub left_to_operator: bool,
-    /// A hash of all that happened: the same seed must come to the same.
+    /// A hash of the run, used to check determinism.
     pub digest: u64,
 }
 
@@ -85,8 +85,8 @@ fn outcome(world: World) -> Outcome {
     }
 }
 
-/// Faults stop. In half of the worlds only a core is healed: a majority of the sentinels, and the data servers
-/// without one replica where a promise can do without it. The rest stays as it is, and out of reach.
+/// Ends the faults. Half of the runs heal only a majority of the sentinels, and leave one replica down if the
+/// guarantees allow it. The other hosts stay unreachable.
 fn heal(world: &mut World) {
     world.note("--- faults stop ---".into());
     world.relay = dense::Relay::over();
@@ -111,11 +111,11 @@ fn heal(world: &mut World) {
 
 fn abandon(world: &mut World) {
     let sentinels = world.plan.sentinels;
-    // A fleet whose members change counts its majority for itself.
+    // With membership changes, the majority is not fixed.
     if world.plan.spares > 0 {
         return;
     }
-    // A disk that lies loses something when it is mended, and what it lost may wreck another.
+    // Repairing a disk that faked its syncs loses data, which may break another sentinel.
     let lies = world.sentinels.iter().any(|host| host.disk.lies()) || world.checkers.may_give_up();
     let lost = world.sentinels.iter().filter(|host| host.lost).count() + usize::from(lies);
     let spared = world.rng.usize(0..=((sentinels - 1) / 2).saturating_sub(lost));
@@ -126,7 +126,7 @@ fn abandon(world: &mut World) {
         .take(spared)
         .collect();
     world.abandoned.extend(chosen);
-    // A process that nobody has agreed to yet may wait for everybody's word.
+    // A process that is not yet in the committed state may need a reply from every server.
     let known = |node: usize| {
         let run_id = world.nodes[node].node.run_id();
         let groups =
@@ -187,7 +187,7 @@ fn converge(world: &mut World) {
     }
 }
 
-/// Why the world is not yet as it should be, if so.
+/// The reason the world has not converged, if any.
 fn unsettled(world: &World) -> Option<String> {
     let mut named = None;
     if world.is_beyond_help() {
@@ -204,7 +204,7 @@ fn unsettled(world: &World) -> Option<String> {
         if *named.get_or_insert((address.clone(), epoch)) != (address.clone(), epoch) {
             return Some(format!("s{} names {address} at epoch {epoch}, another names {named:?}", index + 1));
         }
-        // Somebody made a server master by hand that has more than the elected one: a person must decide.
+        // A manually promoted server has more data than the elected master, so an operator must decide.
         let group = world.sentinels[index].core.as_ref().and_then(|core| core.ledger().group(world::GROUP));
         if group.is_some_and(|group| group.policy.held.is_some()) && !world.plan.bundled {
             return None;
@@ -214,7 +214,7 @@ fn unsettled(world: &World) -> Option<String> {
     let Some(master) = world.node_at(&address) else {
         return Some(format!("{address} is to be master, and no server of the group is there"));
     };
-    // An operator may have had a server forgotten that was down: it belongs to nobody then.
+    // An operator may have removed a server from the group while it was down.
     let first = world.voters().ok()?.first().copied()?;
     let group = world.sentinels[first].core.as_ref()?.ledger().group(world::GROUP)?;
     // In operations worlds nobody runs SENTINEL RESET, and every server can be found at its new address.
@@ -273,7 +273,7 @@ fn replay() {
     let scheduled = std::env::var_os("VEDETTE_SCHEDULE").is_some();
     planted::from_environment(&mut plan, scheduled);
     if !scheduled {
-        // A planted bug may have made another world of it.
+        // An injected bug may have changed the plan.
         faults = schedule::draw(&plan);
     }
     let outcome = run(plan.clone(), faults.clone());

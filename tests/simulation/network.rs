@@ -1,8 +1,8 @@
-//! The modelled network: ordered channels between hosts, with delay, one-way blocks, slow links, loss,
-//! and for what is no stream duplicates and disorder too. Knows no message, only where it goes.
+//! The modelled network: ordered channels with delay, one-way blocks, slow links and loss. Non-stream
+//! messages can also be duplicated and reordered. Payloads are opaque.
 //!
-//! A block either holds what is sent (as TCP does, which delivers after the partition heals, long
-//! after the sender gave up) or loses it. Late delivery is the nastier of the two, so it is the rule.
+//! A block either drops messages or holds them until the partition heals, as TCP does. Late delivery is the
+//! harder case, so it is the default.
 
 use std::collections::BTreeMap;
 use vedette::stdx::Rng;
@@ -12,11 +12,11 @@ pub type Host = usize;
 const HOSTS_MAX: usize = 24;
 /// What a lost segment costs before it is sent again.
 const RETRANSMIT_US: u64 = 200_000;
-/// Nobody waits longer for one segment: the connection is given up, and what a new one brings is modelled as
-/// the old one going on.
+/// Maximum wait for one segment. A real connection would be replaced by then; the model continues the old one
+/// instead.
 const GIVEN_UP_US: u64 = 2_000_000;
 
-/// What is wrong with it, to be undone by the same value.
+/// A network fault. The same value is used to end it.
 #[derive(Clone, Debug)]
 pub enum Trouble {
     Blocks { pairs: Vec<(Host, Host)>, lose: bool },
@@ -121,7 +121,7 @@ impl Network {
                     *count = if begins { *count + 1 } else { *count - 1 };
                 }
             }
-            // Two of them on one link: the later one's end ends both.
+            // If two overlap on one link, ending the later one ends both.
             Trouble::Slow { pairs, most_us } => {
                 for &(from, to) in pairs {
                     self.slow_us[place(from, to)] = if begins { *most_us } else { 0 };
@@ -144,8 +144,8 @@ impl Network {
         delay
     }
 
-    /// What becomes of bytes sent now on this channel. A stream is never out of order: a lost segment makes it
-    /// and all behind it late. Frames between peers may also be lost, doubled and out of order.
+    /// Decides the delivery of a message. Streams stay ordered, so a lost segment delays all later ones. Peer
+    /// frames may also be lost, duplicated or reordered.
     pub fn send(&mut self, now_us: u64, channel: u64, from: Host, to: Host, stream: bool) -> Fate {
         if self.loses[place(from, to)] > 0 {
             return Fate::Lost;

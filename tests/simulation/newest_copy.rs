@@ -57,7 +57,7 @@ impl NewestCopy {
         self.master
     }
 
-    /// A client's write reaches a server. One that is refused is in nobody's data, so it does no harm in the lineage.
+    /// Records a client write. A refused write is on no server, so it is harmless in the lineage.
     pub fn written(&mut self, node: usize, value: Entry) {
         if node == self.master && self.master_runs {
             self.lineage.insert(value);

@@ -1,5 +1,5 @@
-//! Known bugs, planted one at a time: a checker that cannot catch them is worth nothing. Each names the
-//! seeds within which it must be caught.
+//! Injects known bugs one at a time to show that the checkers detect them. Each bug has a seed limit within
+//! which it must be caught.
 
 use super::schedule::{Plan, draw, read};
 use super::sweep::{number, shape_asked, sweep};
@@ -10,7 +10,7 @@ struct Planted {
     name: &'static str,
     plant: fn(&mut Plan),
     seeds_max: u64,
-    /// The worlds that it shows itself in.
+    /// Builds the plans that expose the bug.
     shape: fn(u64) -> Plan,
 }
 
@@ -63,10 +63,10 @@ const BUGS: &[Planted] = planted![
     node_bugs.skips_failed_commands within 30 operations,
 ];
 
-/// Those that no run of a few hundred seeds has caught yet: each needs a coincidence. Half of them have a schedule in
-/// `planted` that brings it about. Only a run that names one looks for it among seeds (`VEDETTE_BUG=name`).
+/// Bugs too rare for a few hundred seeds to catch. Half have a schedule in `planted` that triggers them.
+/// Seeds are searched only for the one named in `VEDETTE_BUG=name`.
 const SOUGHT: &[Planted] = planted![
-    // A server that has a role in an epoch is not stopped by an order of the same one, so such a failover gets nowhere.
+    // A server with a role ignores a fence of the same epoch, so such a failover makes no progress.
     bugs.epoch_reused within 5000,
     bugs.restarted_members_count within 5000,
     bugs.any_stamp_counts within 5000 dense,
@@ -80,13 +80,13 @@ const SOUGHT: &[Planted] = planted![
     bugs.states_not_compared within 5000 dense,
     node_bugs.counts_strangers within 5000 dense,
     node_bugs.counts_old_epochs within 5000,
-    // One that restarts waits for its role and begins a new history, so next to nothing comes of it.
+    // A restarted server waits for its role and takes a new replication ID, so this rarely has an effect.
     node_bugs.epoch_in_memory within 5000 dense,
     node_bugs.obeys_the_past within 5000,
     shell_bugs.sends_before_sync within 5000,
 ];
 
-/// A world that the bug is to be seen in: the promises are those of bundled servers in safe mode.
+/// A plan that can expose the bug: bundled servers in safe mode, where the guarantees apply.
 fn shape(seed: u64, bug: &Planted) -> Plan {
     let drawn = shape_asked(bug.shape)(seed);
     let mut plan = Plan { bundled: true, safe: true, spares: 0, core: false, ..drawn };
@@ -109,7 +109,7 @@ fn every_planted_bug_is_caught() {
         match failure {
             Some((plan, outcome)) => {
                 let text = outcome.failure.unwrap_or_default();
-                // What fails without the bug too is a fault of its own, and says nothing of the checkers.
+                // A seed that also fails without the bug proves nothing about the checkers.
                 let sound = Plan {
                     bugs: Default::default(),
                     node_bugs: Default::default(),
@@ -138,8 +138,8 @@ fn named(name: &str) -> &'static Planted {
     })
 }
 
-/// What seeds hardly ever meet is arranged: a schedule in `planted` for a bug that needs a coincidence. With the bug it
-/// breaks a promise, without it none. Its moments are those of today's timers, so a few seeds may throw the dice for it.
+/// Each schedule in `planted` triggers a rare bug, and must fail with the bug and pass without it. The timing
+/// depends on the current timers, so a few seeds are tried.
 #[test]
 fn bugs_that_need_a_coincidence_are_caught_in_one() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/simulation/planted");
@@ -165,8 +165,8 @@ fn bugs_that_need_a_coincidence_are_caught_in_one() {
     }
 }
 
-/// `VEDETTE_BUG=<name>` replays a seed with that bug planted, in a world that it is to be seen in; or a schedule, in its
-/// own world.
+/// `VEDETTE_BUG=<name>` injects that bug into a replay. A seed gets a plan that can expose it; a schedule
+/// keeps its own plan.
 pub fn from_environment(plan: &mut Plan, scheduled: bool) {
     let Ok(name) = std::env::var("VEDETTE_BUG") else { return };
     let bug = named(&name);

@@ -15,11 +15,11 @@ use vedette::model::Address;
 use vedette::resp::Reply;
 
 const PATIENCE: Duration = Duration::from_secs(30);
-/// How long one look may take to come to rest: an acknowledgement or a GETACK is under way.
+/// Delay before comparing again, because an acknowledgement or GETACK may be in flight.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 const LEASE_MS: &str = "2000";
 
-/// Whoever plays the script.
+/// The model or the real servers that run the script.
 trait Side {
     fn address(&self, node: usize) -> Address;
     fn ask(&mut self, node: usize, words: &[String]) -> Reply;
@@ -29,10 +29,10 @@ trait Side {
     fn kill(&mut self, node: usize);
     fn start(&mut self, node: usize);
     fn later(&mut self, ms: u64);
-    /// Time left for a condition? Lets a little pass.
+    /// Lets a little time pass. Returns whether the wait may continue.
     fn waits_on(&mut self) -> bool;
     fn begins_to_wait(&mut self);
-    /// What is to be seen at this step, if that is known: a condition to wait for.
+    /// Sets the expected output of this step, if known, as a condition to wait for.
     fn expects(&mut self, _line: Option<&str>) {}
 }
 
@@ -78,7 +78,7 @@ impl Model {
         }
     }
 
-    /// Everything under way arrives, at once.
+    /// Delivers all in-flight messages immediately.
     fn deliver(&mut self) {
         while let Some((from, to, run, message)) = self.flying.pop_front() {
             let from = self.nodes[from].address.clone();
@@ -207,7 +207,7 @@ impl Side for Real {
     fn write(&mut self, node: usize, wait: Option<usize>) -> String {
         self.next_value += 1;
         let key = format!("key-{}", self.next_value);
-        // Who loses its role closes the connections of its clients.
+        // A demoted server closes its client connections.
         let answered = self.clients[node].try_ask(&["SET", &key, "x"]);
         let reply = answered.unwrap_or_else(|| {
             self.clients[node] = self.processes[node].connect();
@@ -219,7 +219,7 @@ impl Side for Real {
         match wait {
             None => "OK".into(),
             Some(n) => {
-                // Where as many are to be counted they are waited for; where fewer, not for ever.
+                // Wait fully if enough replicas are expected to acknowledge, and only briefly otherwise.
                 let enough =
                     self.expected.as_ref().is_some_and(|line| line.ends_with(&format!("{n} acknowledged")));
                 let limit_ms = if enough { "20000" } else { "1000" };
@@ -261,7 +261,7 @@ impl Side for Real {
     }
 }
 
-/// Numbers of one side stand for what they are: the first history seen is #1.
+/// Normalizes IDs so that both sides are comparable: the first replication ID seen is #1.
 #[derive(Default)]
 struct Names {
     histories: Vec<String>,
@@ -301,7 +301,7 @@ fn number(words: &BTreeMap<String, String>, name: &str) -> i64 {
     words.get(name).and_then(|text| text.parse().ok()).unwrap_or(-1)
 }
 
-/// What everybody shows.
+/// The observable state of every server.
 fn look(side: &mut dyn Side, names: &mut Names, alive: &[bool]) -> Vec<String> {
     let infos: Vec<_> = (0..alive.len()).map(|node| alive[node].then(|| info(side, node))).collect();
     let most = |history: &str| {
@@ -322,7 +322,7 @@ fn look(side: &mut dyn Side, names: &mut Names, alive: &[bool]) -> Vec<String> {
             names.history(&of("master_replid2")),
             if number(shown, "second_repl_offset") > 0 { "set" } else { "-1" },
             match (of("master_link_status").as_str(), most(&history) == Some(offset)) {
-                // Keep-alives that it missed, or did not.
+                // It may or may not have missed keep-alives.
                 ("down", _) => "any",
                 (_, true) => "most",
                 (_, false) => "less",
@@ -354,7 +354,7 @@ fn shown(reply: &Reply, words: &[String], names: &mut Names) -> String {
     if let Some(error) = reply.error() {
         let mut said = error.split(' ');
         let code = said.next().unwrap_or("");
-        // Whose epoch or group it is stands behind the code.
+        // The epoch or group follows the error code.
         let more = matches!(code, "STALEEPOCH").then(|| said.next().unwrap_or(""));
         return more.map_or_else(|| code.to_owned(), |more| format!("{code} {more}"));
     }
@@ -457,7 +457,7 @@ fn play(side: &mut dyn Side, count: usize, steps: &[&str], expected: &[String]) 
                 match second.as_array() {
                     Some([_, epoch, vouched, version]) => {
                         let of = |reply: &Reply| reply.as_integer().unwrap_or(-1);
-                        // By its replicas too, or not yet: a matter of moments.
+                        // Whether the replicas also back the lease yet depends on timing.
                         format!("epoch {} vouched {} version {}", of(epoch), of(vouched) > 0, of(version))
                     }
                     _ => shown(&second, &[], &mut names),

@@ -1,5 +1,4 @@
-//! Schedules that once failed, each as small as it could be made, in `regressions`. What found something
-//! once is run for ever.
+//! Replays the minimized schedules in `regressions`, each of which once exposed a bug.
 
 use super::schedule::{read, write};
 use super::{report, run};

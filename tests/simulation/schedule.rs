@@ -1,5 +1,5 @@
-//! A world and what goes wrong in it, as data: drawn from a seed, cut down when it fails, kept as a file.
-//! One line a fault: when, for how long, what, to whom, with whom, how much.
+//! A simulation plan and its faults as data: generated from a seed, minimized on failure and saved as a file.
+//! Each line is one fault: time, duration, kind, target, second target and size.
 
 use super::operations::Deployment;
 use std::fmt;
@@ -7,7 +7,7 @@ use std::str::FromStr;
 use vedette::sentinel::InjectedBugs;
 use vedette::stdx::Rng;
 
-/// Whom a fault strikes, found out when it strikes.
+/// The target of a fault, resolved when it is injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Who {
     Nobody,
@@ -20,36 +20,36 @@ pub enum Who {
 /// When a fault comes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum When {
-    /// So long after the world had its quiet beginning.
+    /// Relative to the end of the initial fault-free period.
     At,
-    /// So long after the group was whole again, the faults before it over or not.
+    /// Relative to the group's recovery, even if earlier faults are still active.
     Whole,
-    /// So long after the one before it, whatever came of that.
+    /// Relative to the previous fault.
     Then,
 }
 
 const WHENS: [(When, &str); 3] = [(When::At, "at"), (When::Whole, "whole"), (When::Then, "then")];
 
-/// What goes wrong. The last number of a fault says how much of it; what it counts stands here.
+/// The kind of fault. Each variant documents the meaning of the fault's size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// The process dies and starts again. 0: finds all its data; 1: none of it; 2: its directory is gone too;
-    /// 3: the tail of its log is torn; 4: its disk had lied: tail and last epoch are gone.
+    /// Kills and restarts the process. 0: data intact; 1: data lost; 2: directory lost too; 3: log tail torn;
+    /// 4: log tail and last epoch lost despite a sync.
     Kill,
-    /// Killed, and back before anybody is sure of it. Same numbers.
+    /// Like `Kill`, but restarts before the failure is confirmed.
     Bounce,
     Pause,
-    /// Cut off from everybody. 1: what is sent meanwhile is lost instead of late.
+    /// Isolates a host. 1: messages are dropped instead of delayed.
     Isolate,
-    /// A bit for each host on one side; the lowest bit: lost instead of late.
+    /// A partition, as a bit mask of the hosts on one side. Lowest bit: drop instead of delay.
     Split,
-    /// One direction between two. 1: lost.
+    /// Blocks one direction between two hosts. 1: messages are dropped.
     OneWay,
-    /// Both directions between two; others may reach both.
+    /// Blocks both directions between two hosts. Others still reach both.
     Cut,
-    /// Milliseconds between two, at most.
+    /// Maximum delay between two hosts, in ms.
     Slow,
-    /// Milliseconds everywhere, at most.
+    /// Maximum delay on all links, in ms.
     Delay,
     /// Percent of all messages.
     Loss,
@@ -57,14 +57,14 @@ pub enum Kind {
     Reorder,
     /// Milliseconds that its wall clock jumps.
     WallJump,
-    /// Parts per million that its steady clock runs fast.
+    /// Monotonic clock drift, in parts per million.
     Drift,
     /// Milliseconds that a sync takes, at most.
     DiskSlow,
     DiskFull,
-    /// Dies in the middle of its next sync. 1: what was to be written is there afterwards.
+    /// Crashes during the next sync. 1: the write survives.
     DiskTorn,
-    /// Says that it synced, and dies at the end without having done so.
+    /// Reports syncs without doing them, then crashes when the fault ends.
     DiskLies,
     /// A spare sentinel joins.
     Add,
@@ -73,12 +73,12 @@ pub enum Kind {
     Remove,
     /// SENTINEL FAILOVER, to this one if it is named. 1: COORDINATED; 2: FORCE.
     Switchover,
-    /// SENTINEL SET: which one of a few.
+    /// SENTINEL SET. The size selects the setting.
     Set,
     Reset,
     /// Maintenance of one instance, or of the group.
     Maintenance,
-    /// Somebody makes this server a master by hand.
+    /// Manually promotes this server.
     Rogue,
     /// The server stops and starts at a new address. Bits: 1, without its directory; 2, a clean shutdown; 4, connections
     /// to the old address time out instead of being refused.
@@ -161,12 +161,12 @@ pub struct Fault {
     pub size: i64,
 }
 
-/// What a seed decides before anything moves.
+/// The parameters of a run, derived from its seed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
     pub seed: u64,
     pub sentinels: usize,
-    /// Sentinels that may join; none: the fleet stays as it was founded.
+    /// Sentinels that may join. With 0, membership never changes.
     pub spares: usize,
     pub nodes: usize,
     pub bundled: bool,
@@ -174,9 +174,9 @@ pub struct Plan {
     pub down_after_ms: u64,
     pub lease_ms: u64,
     pub chaos_ms: u64,
-    /// Only as many as the promises need are healed in the end; the rest stays as it is.
+    /// Heal only as many hosts as the guarantees require.
     pub core: bool,
-    /// One failover after the other: dense.rs.
+    /// Back-to-back failovers.
     pub dense: bool,
     /// Set in operations worlds: operations.rs.
     pub deployment: Option<Deployment>,
@@ -186,7 +186,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Most worlds are three and three; some are larger, some supervise stock servers.
+    /// Most plans have 3 sentinels and 3 servers. Some are larger, and some use stock servers.
     pub fn from_seed(seed: u64) -> Self {
         let mut rng = Rng::with_seed(seed ^ 0x9e37_79b9_7f4a_7c15);
         Plan {
@@ -203,7 +203,7 @@ impl Plan {
         }
     }
 
-    /// Three and three, bundled, safe.
+    /// 3 sentinels and 3 bundled servers in safe mode.
     pub fn calm(seed: u64) -> Self {
         Plan {
             seed,
@@ -224,7 +224,7 @@ impl Plan {
         }
     }
 
-    /// WAIT's n at which the promise holds.
+    /// The WAIT replica count at which a write is guaranteed to survive.
     pub fn sync_quorum(&self) -> usize {
         (self.nodes / 2).max(1)
     }
@@ -244,7 +244,7 @@ pub fn draw(plan: &Plan) -> Vec<Fault> {
     draw_of(plan, &mut rng, &rates, least, most)
 }
 
-/// Those that have a time of their own, one within so many milliseconds of the last.
+/// Draws timed faults, spaced `least` to `most` ms apart.
 pub fn draw_timed(plan: &Plan, rng: &mut Rng, least: u64, most: u64) -> Vec<Fault> {
     let rates = rates(plan, rng);
     draw_of(plan, rng, &rates, least, most)
@@ -256,7 +256,7 @@ fn rates(plan: &Plan, rng: &mut Rng) -> Vec<(Kind, u32)> {
         .map(|(kind, _)| (*kind, if rng.bool() { [1, 2, 4, 8][rng.usize(0..4)] } else { 0 }))
         .map(|(kind, rate)| match kind {
             Kind::Add | Kind::Replace | Kind::Remove if plan.spares == 0 => (kind, 0),
-            // By hand and on stock servers only: a bundled one under supervision takes no such order.
+            // Stock servers only: a supervised bundled server refuses manual promotion.
             Kind::Rogue if plan.bundled => (kind, 0),
             Kind::Kill => (kind, rate + 1),
             _ => (kind, rate),
@@ -266,7 +266,7 @@ fn rates(plan: &Plan, rng: &mut Rng) -> Vec<(Kind, u32)> {
 
 fn draw_of(plan: &Plan, rng: &mut Rng, rates: &[(Kind, u32)], least: u64, most: u64) -> Vec<Fault> {
     let total: u32 = rates.iter().map(|(_, rate)| rate).sum();
-    // Whether a killed server finds its data again, and whose disk lies: one sentinel's at most.
+    // Whether killed servers keep their data, and the one sentinel whose disk may fake syncs.
     let (persistent, liar) = (rng.bool(), Who::Sentinel(rng.usize(0..plan.sentinels)));
     let mut faults = Vec::new();
     let mut at_ms = 0;

@@ -1,10 +1,10 @@
-//! Cutting a failing schedule down: fewer faults, then shorter ones, then a smaller world, as long as it still
-//! fails for the same reason. Everything else of the seed stays as it was.
+//! Minimizes a failing schedule: fewer faults, shorter faults, then fewer hosts, as long as it fails for the
+//! same reason.
 
 use super::schedule::{Fault, Plan, When};
 use super::{Outcome, sweep::run_to_its_end};
 
-/// Runs that one shrinking may take.
+/// Maximum runs per minimization.
 const RUNS_MAX: usize = 300;
 
 struct Shrink {
@@ -20,7 +20,7 @@ fn reason(outcome: &Outcome) -> Option<String> {
     Some(text.split(':').next().unwrap_or(text).to_owned())
 }
 
-/// The smallest that was found. `None`: it does not fail.
+/// The smallest failing schedule found, or `None` if the input passes.
 pub fn shrink(plan: &Plan, faults: &[Fault]) -> Option<(Plan, Vec<Fault>)> {
     let reason = reason(&run_to_its_end(plan, faults.to_vec()))?;
     let mut this = Shrink { plan: plan.clone(), faults: faults.to_vec(), reason, runs: 0 };
@@ -39,7 +39,7 @@ impl Shrink {
         self.runs <= RUNS_MAX && reason(&run_to_its_end(plan, faults.to_vec())) == Some(self.reason.clone())
     }
 
-    /// What comes after the break is of no use.
+    /// Drops the part of the run after the failure.
     fn end_sooner(&mut self) {
         let mut sooner = self.plan.chaos_ms / 2;
         while sooner >= 500 {

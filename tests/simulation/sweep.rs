@@ -1,5 +1,5 @@
-//! Many seeds, side by side, and what they come to: the normal run, the long run, and the sample that is
-//! run twice to see that a seed tells one story only.
+//! Runs many seeds in parallel: the normal run, the long run, and a sample that is run twice to check
+//! determinism.
 
 use super::schedule::{Fault, Plan, draw, write};
 use super::{Outcome, report, run, shrink::shrink, workers};
@@ -28,8 +28,8 @@ pub fn run_to_its_end(plan: &Plan, faults: Vec<Fault>) -> Outcome {
     })
 }
 
-/// Runs seeds from `first` on, as `shape` makes a world of each, until `enough` says so or one fails: the
-/// lowest that failed, and the totals.
+/// Runs seeds from `first`, with plans from `shape`, until `enough` returns true or one fails. Returns the
+/// lowest failing seed and the totals.
 pub fn sweep(
     first: u64,
     shape: impl Fn(u64) -> Plan + Sync,
@@ -131,7 +131,7 @@ fn promises_hold_under_every_seed() {
             hours / seconds * 60.0
         )
     };
-    // Past the test runner, which keeps what a test prints that passes: how far a run is, and what it came to.
+    // Write to stderr directly, because the test runner hides the output of passing tests.
     let tell = |totals: &Totals| drop(writeln!(std::io::stderr(), "simulator: {}", summary(totals)));
     let first = number("VEDETTE_FIRST").unwrap_or(1);
     let (failure, totals) = sweep(first, shape_asked(Plan::mixed), |totals| {
@@ -150,7 +150,7 @@ fn promises_hold_under_every_seed() {
     assert!(totals.failovers > totals.seeds / 4, "the swarm is too tame: {}", summary(&totals));
 }
 
-/// One in a hundred of what the run above takes, and at least a dozen.
+/// Uses 1% of the sweep's seeds, and at least 12.
 #[test]
 fn a_seed_tells_the_same_story_twice() {
     let count = (number("VEDETTE_SEEDS").unwrap_or(600) / 100).clamp(12, 1000);

@@ -1,5 +1,5 @@
-//! A set of written values. They are small and dense, so a bit each: sets of a whole data set are made at
-//! each promotion and thrown away.
+//! A set of written values. It is a bitset because values are small and dense, and each promotion builds
+//! temporary sets of all data.
 
 #[derive(Clone, Debug, Default)]
 pub struct Values {
@@ -19,7 +19,7 @@ impl Values {
         self.words.get((value / 64) as usize).is_some_and(|word| word >> (value % 64) & 1 == 1)
     }
 
-    /// Keeps what both have.
+    /// Intersects with `other`.
     pub fn keep(&mut self, other: &Values) {
         for (at, word) in self.words.iter_mut().enumerate() {
             *word &= other.words.get(at).copied().unwrap_or(0);
@@ -34,7 +34,7 @@ impl Values {
         })
     }
 
-    /// The greatest ones, downwards.
+    /// The values in descending order.
     pub fn newest(&self) -> impl Iterator<Item = u64> + '_ {
         self.words.iter().enumerate().rev().flat_map(|(at, &word)| {
             (0..64).rev().filter(move |bit| word >> bit & 1 == 1).map(move |bit| at as u64 * 64 + bit)

@@ -1,5 +1,5 @@
-//! One virtual world: sentinel cores with their Raft, modelled data nodes, one client, one clock,
-//! one seed. The same cores run in the daemon; here the dice cup replaces the machine.
+//! One simulated world: sentinel cores with Raft, modelled data nodes, a client, a clock and a seed. The
+//! cores are the daemon's own; only their environment is simulated.
 
 mod addresses;
 mod copies;
@@ -44,7 +44,7 @@ pub struct SentinelHost {
     pub core: Option<Sentinel>,
     /// Started at least once.
     pub enrolled: bool,
-    /// It said itself that its id is lost: an operator would bring it back as a new member.
+    /// It reported that its ID is lost. An operator would re-add it as a new member.
     pub lost: bool,
     pub disk: Disk,
     pub life: u64,
@@ -62,15 +62,15 @@ pub struct SentinelHost {
 pub struct NodeHost {
     pub node: DataNode,
     pub paused: bool,
-    /// Its disk makes it stand still for so long, now and then.
+    /// Length of the intermittent stalls caused by its disk.
     stutter_us: u64,
     clock: Clock,
     deferred: VecDeque<Event>,
-    /// Since when nothing was the matter with it or with most sentinels' way to it.
+    /// Since when it has been fault-free and reachable by a majority of sentinels.
     well_since: Option<u64>,
-    /// Since when nothing was the matter with the server itself, whoever reaches it.
+    /// Since when the server itself has been fault-free, regardless of the network.
     sound_since: Option<u64>,
-    /// Since when nothing was the matter with its way to each other server.
+    /// Since when its path to each other server has been fault-free.
     ways_since: Vec<Option<u64>>,
     /// The sentinel whose LEASE came last, and its connection.
     lessor: Option<(usize, u64)>,
@@ -112,9 +112,9 @@ pub struct World {
     pub checkers: Checkers,
     /// What happened, newest last; printed when a seed fails.
     pub trace: Vec<(u64, String)>,
-    /// Of everything that happened: the same seed must come to the same.
+    /// A hash of the run, used to check determinism.
     pub digest: u64,
-    /// Whom the final healing leaves as they are.
+    /// Hosts excluded from the final healing.
     pub abandoned: BTreeSet<Host>,
     pub relay: super::dense::Relay,
     troubles: BTreeMap<u64, Trouble>,
@@ -122,7 +122,7 @@ pub struct World {
     held: Vec<(Host, Host, u64, Event)>,
     sequence: u64,
     next_channel: u64,
-    /// Called when a sentinel tells an event for the first time; for faults at a step of a failover.
+    /// Triggers faults at a given step of a failover.
     pub moments: super::grid::Moments,
     pub left_to_operator: bool,
     pub joining: joining::Joining,
@@ -271,7 +271,7 @@ impl World {
         self.queue.push(at_us.max(self.now_us), self.sequence, event);
     }
 
-    /// Sends on a channel; what is held waits until the way is open.
+    /// Sends on a channel. A held message waits until the path is unblocked.
     fn send(&mut self, channel: u64, from: Host, to: Host, event: Event) {
         let stream = !matches!(
             &event,
@@ -296,7 +296,7 @@ impl World {
         }
     }
 
-    /// A stream that lost something is no stream any more: its connection ends, as seen from the sentinel.
+    /// Loss on a stream closes the connection on the sentinel's side.
     fn lost(&mut self, event: Event) {
         let (sentinel, channel, instance) = match event {
             Event::Command { sentinel, channel, node, .. } => {
@@ -328,7 +328,7 @@ impl World {
         }
     }
 
-    /// What was held arrives, in order, where the way is open.
+    /// Delivers held messages in order on unblocked paths.
     fn deliver_held(&mut self) {
         for (from, to, channel, event) in std::mem::take(&mut self.held) {
             self.send(channel, from, to, event);
@@ -336,7 +336,7 @@ impl World {
         self.reconnect_peers();
     }
 
-    /// All ways are open again but those of whom nobody heals.
+    /// Unblocks all paths except those of abandoned hosts.
     pub fn heal_network(&mut self) {
         for trouble in std::mem::take(&mut self.troubles).into_values() {
             self.network.end(&trouble);
@@ -373,7 +373,7 @@ impl World {
         self.nodes[index].clock.read(self.now_us)
     }
 
-    /// Whom an event waits for, if it is one that a stopped process does not take.
+    /// The host that must be running to handle this event, if any.
     fn taker(&self, event: &Event) -> Option<Host> {
         Some(match event {
             Event::Wake { sentinel, .. }
@@ -407,7 +407,7 @@ impl World {
         }
     }
 
-    /// What waited for a process is taken by it, in order, as long as it runs.
+    /// Delivers deferred events in order while the process is running.
     fn catch_up(&mut self, host: Host) {
         while !self.stands_still(host) {
             let Some(event) = self.deferred(host).pop_front() else { break };

@@ -1,7 +1,7 @@
-//! Real processes for tests: the bundled server and Debian's redis-server on free ports in
-//! temporary directories, killed when dropped, and a blunt RESP connection.
+//! Test processes: the bundled server and redis-server on free ports in temporary directories, killed when
+//! dropped, and a minimal RESP client.
 //!
-//! Everything waits for a condition with a deadline; nothing sleeps and hopes.
+//! All waits poll a condition with a deadline instead of sleeping for a fixed time.
 
 // Each test file uses its share of this.
 #![allow(dead_code)]
@@ -15,11 +15,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 pub use wire::Wire;
 
-/// Long, for a loaded machine is slow; what comes true ends the wait at once.
+/// Generous for loaded machines; waits end as soon as their condition holds.
 pub const DEADLINE: Duration = Duration::from_secs(60);
 
-/// A script with one key that has written and ends, with 'over', when its argument's number of clients are
-/// connected: the test says when, by connecting them, however fast the machine runs a loop.
+/// A script that writes its key, then returns 'over' once the given number of clients are connected. The test
+/// thus controls its duration regardless of machine speed.
 pub const UNTIL_CLIENTS_CAME: &str = "redis.call('SET', KEYS[1], 'x') local came repeat \
     for n = 1, 100000 do end \
     came = tonumber(string.match(redis.call('INFO', 'clients'), 'connected_clients:(%d+)')) \
@@ -28,8 +28,8 @@ pub const UNTIL_CLIENTS_CAME: &str = "redis.call('SET', KEYS[1], 'x') local came
 /// A port on which nothing listens at this moment. Another process may take it before it is used, so
 /// starters try again with another one.
 pub fn free_port() -> u16 {
-    // Below the ports that the kernel gives to outgoing connections: one of those may sit on the port of a
-    // killed process when it is to be started again. Counted, so that no two tests are given the same.
+    // Stay below the ephemeral range, where an outgoing connection could take a killed process's port before
+    // it restarts. A counter keeps tests from sharing a port.
     const FIRST: u32 = 11_000;
     const COUNT: u32 = 14_000;
     static NEXT: AtomicU32 = AtomicU32::new(0);
@@ -44,21 +44,21 @@ pub fn free_port() -> u16 {
     panic!("none of {COUNT} ports of loopback is free");
 }
 
-/// Where the ports of a fleet may begin that chooses its own from there on: its data servers sit below all of
-/// [`free_port`], and its sentinels, 20,000 above, between those and the kernel's. Each fleet gets other ones.
+/// A distinct base port for a fleet that picks its own ports. Its data servers are below the range of
+/// [`free_port`]; its sentinels, 20,000 higher, are between that range and the ephemeral ports.
 pub fn fleet_port_base() -> u16 {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let place = NEXT.fetch_add(1, Ordering::Relaxed) % 10;
     u16::try_from(5_000 + std::process::id() % 16 * 300 + place * 10).expect("it ends below 10,000")
 }
 
-/// Asks again until it says yes.
+/// Polls until the condition holds, or panics at the deadline.
 #[track_caller]
 pub fn eventually(what: &str, is_so: impl FnMut() -> bool) {
     eventually_telling(what, String::new, is_so);
 }
 
-/// The same; when it never did, `logs` says what was written until then.
+/// Like `eventually`, but includes `logs` in the panic message.
 #[track_caller]
 pub fn eventually_telling(what: &str, logs: impl Fn() -> String, mut is_so: impl FnMut() -> bool) {
     let start = Instant::now();
@@ -101,7 +101,7 @@ impl Process {
         Process::start(Kind::Vedette, directives, &[])
     }
 
-    /// The same with these variables around it.
+    /// Like `vedette`, with extra environment variables.
     pub fn vedette_with(directives: &[&str], environment: &[(&str, &str)]) -> Process {
         Process::start(Kind::Vedette, directives, environment)
     }
@@ -136,7 +136,7 @@ impl Process {
         panic!("the server did not start: {directives:?}");
     }
 
-    /// Whether it answers; not when another process took its port.
+    /// Returns whether the server answers, which fails if another process took its port.
     fn spawn(&mut self) -> bool {
         let mut command = match self.kind {
             Kind::Vedette => {
@@ -161,7 +161,7 @@ impl Process {
             if self.child.try_wait().expect("a child can be waited for").is_some() {
                 return false;
             }
-            // NOAUTH is an answer too, LOADING is not yet.
+            // NOAUTH counts as ready; LOADING does not.
             let answer = Wire::try_connect(self.port).and_then(|mut wire| wire.try_ask(&["PING"]));
             if answer.is_some_and(|reply| !reply.error().is_some_and(|why| why.starts_with("LOADING"))) {
                 return true;

@@ -1,4 +1,4 @@
-//! A blunt client: sends words or raw bytes, reads replies as values.
+//! A minimal RESP client that sends commands or raw bytes and parses replies.
 
 use super::DEADLINE;
 use std::io::{Read, Write};
@@ -30,7 +30,7 @@ impl Wire {
         self.try_ask(words).unwrap_or_else(|| panic!("no reply to {words:?}"))
     }
 
-    /// As people write it; words are split at spaces.
+    /// Sends a command line, split at spaces.
     #[track_caller]
     pub fn line(&mut self, line: &str) -> Reply {
         self.ask(&line.split_whitespace().collect::<Vec<_>>())
@@ -67,7 +67,7 @@ impl Wire {
             }
             match self.stream.read(&mut piece) {
                 Ok(count) if count > 0 => self.buffer.extend_from_slice(&piece[..count]),
-                // A read with a time limit is not begun again by the kernel after a stop.
+                // The kernel does not restart a read with a timeout after SIGSTOP.
                 Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
                 ended => {
                     eprintln!(
@@ -86,7 +86,7 @@ impl Wire {
         let mut bytes = std::mem::take(&mut self.buffer);
         match self.stream.read_to_end(&mut bytes) {
             Ok(_) => bytes,
-            // What was unread on the other side makes its close a reset.
+            // A close with unread data arrives as a reset.
             Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => bytes,
             Err(error) => {
                 panic!("the server did not close: {error}; so far {:?}", bytes.escape_ascii().to_string())

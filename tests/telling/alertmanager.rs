@@ -30,7 +30,7 @@ fn a_master_that_is_down_is_an_active_alert_until_it_is_back() {
     let extra = format!(
         "webhooks:\n  - {{ name: am, url: \"http://127.0.0.1:{port}/api/v2/alerts\", format: alertmanager }}\n"
     );
-    // Without a replica nobody can take over, so the master stays down until it is back.
+    // Without a replica there is no failover, so the alert lasts until the master restarts.
     let mut fleet = Fleet::start(&Plan { nodes: 1, extra, ..Plan::default() });
     let report = || format!("{}{}", alertmanager.log(), fleet.logs());
     eventually("all is well", &report, || active(port, "VedetteOdown").is_empty());

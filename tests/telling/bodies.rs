@@ -1,5 +1,5 @@
-//! The body of every format for the events that matter, word for word: `tests/scripts/alerts`.
-//! `VEDETTE_BLESS=1` rewrites them; read what was blessed.
+//! Golden tests of the webhook body in each format, kept in `tests/scripts/alerts`. `VEDETTE_BLESS=1`
+//! rewrites them; review the result.
 
 use serde_json::Value;
 use std::path::Path;
@@ -112,7 +112,7 @@ fn texts<'a>(value: &'a Value, out: &mut Vec<&'a str>) {
     }
 }
 
-/// The longest and the strangest event still fits every vendor.
+/// Very long events with unusual characters stay within every vendor's limits.
 #[test]
 fn a_monster_of_an_event_stays_within_every_limit() {
     let long = |c: &str, n: usize| c.repeat(n);
@@ -207,8 +207,8 @@ fn a_url_in_an_event_stands_in_code_quotes_in_chats_that_link_bare_urls() {
     }
 }
 
-/// A dead sentinel is told in every group, and is one problem: whoever hears of all groups hears it once, and
-/// its end finds its beginning though it came back elsewhere.
+/// A dead sentinel is reported in every group but is one alert. A receiver of all groups gets it once, and it
+/// resolves even if the sentinel returns at another address.
 #[test]
 fn a_silent_sentinel_is_one_problem_for_all_groups() {
     let told = |kind, group: &str, port, same: bool| {
@@ -273,8 +273,8 @@ fn filters_choose_by_name_severity_and_group_and_an_end_follows_its_beginning() 
     }
 }
 
-/// The story of a killed master, as the fleet told it word by word: a chat is told the few lines that matter,
-/// and all of them when its filter says so.
+/// Uses the recorded events of a master crash. A chat gets only the important ones, unless its filter selects
+/// all.
 #[test]
 fn a_chat_is_told_of_a_failover_in_a_few_messages() {
     let story = include_str!("../scripts/sentinel/crash_stock.txt");

@@ -1,5 +1,4 @@
-//! A receiver that takes the connection and never says a word, while the master dies: the failover and
-//! the other receivers know nothing of it.
+//! A receiver that accepts connections but never responds must not delay a failover or other receivers.
 
 use super::receiver::Receiver;
 use super::tools::PATIENCE;
@@ -18,7 +17,7 @@ fn a_failover_waits_for_no_receiver_and_no_receiver_waits_for_another() {
         receiver.port
     );
     let mut fleet = Fleet::start(&Plan { nodes: 2, extra, ..Plan::default() });
-    // Held open, so that the sender waits for its answer all along.
+    // Keep the connections open so that the sender keeps waiting.
     let mut held = Vec::new();
     fleet.wait("the silent receiver is being told", PATIENCE, || {
         held.extend(silent.accept().ok());
@@ -32,7 +31,7 @@ fn a_failover_waits_for_no_receiver_and_no_receiver_waits_for_another() {
     fleet.wait("the other receiver is told of the switch", PATIENCE, || {
         receiver.got().iter().any(|got| got.event["type"] == "+switch-master")
     });
-    // The first event is still on its way to the silent one, or is tried again; none was taken for told.
+    // The first event is still in flight or being retried. None may count as delivered.
     fleet.wait("the silent receiver is still to be told", PATIENCE, || {
         let status = Wire::once(fleet.sentinels[fleet.leader()].port, &["SENTINEL", "STATUS"]);
         let status = status.as_ref().and_then(|reply| reply.as_str()).unwrap_or_default();

@@ -12,7 +12,7 @@ fn start_haproxy(fleet: &Fleet) -> (Process, Vec<u16>) {
     let mut ports = vec![(6390, own[0]), (6391, own[1]), (26390, own[2])];
     ports.extend([6379, 6380, 6381].into_iter().zip(fleet.data.iter().map(|data| data.port)));
     ports.extend([26380, 26480, 26580].into_iter().zip((0..3).map(|index| http_port(fleet, index))));
-    // In two rounds: a port of ours may be one that the documentation names.
+    // Replace in two passes, because a test port may equal a documented one.
     for (index, (documented, _)) in ports.iter().enumerate() {
         text = text.replace(&format!("127.0.0.1:{documented}\n"), &format!("127.0.0.1:@{index}@\n"));
         text = text.replace(&format!("port {documented} "), &format!("port @{index}@ "));
@@ -106,7 +106,7 @@ fn clients_behind_haproxy_follow_the_master_through_a_crash() {
     eventually("a connection that stays has written", &report, || {
         let taken = held.call(&["SET", "k", "held"]).is_some_and(|reply| reply.is_ok());
         if !taken {
-            // One check that came late cuts all clients off.
+            // A single late health check disconnects all clients.
             held = connect();
         }
         taken

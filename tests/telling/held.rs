@@ -1,5 +1,5 @@
-//! A group that had so many failovers that none more is done by itself: what load balancers and operators are told of
-//! it, and that an operator can help.
+//! A group that reached its automatic failover limit: what load balancers and operators see, and manual
+//! recovery.
 
 use super::tools::{get, get_json, http_port};
 use crate::processes::fleet::{Fleet, GROUP, PATIENCE, Plan};
@@ -38,7 +38,8 @@ fn a_held_group_gets_no_clients_and_an_operator_helps_it() {
     let away = died.elapsed();
     let successor = fleet.data.iter().map(|process| process.port).find(|&port| port != master).unwrap();
     let to = format!("127.0.0.1:{successor}");
-    // A machine that stands still may have an attempt undone: asked again, which is refused when it is done.
+    // A stall on the test machine can abort the attempt, so retry. The command is refused once the failover
+    // is done.
     fleet.wait("an operator's failover is done", PATIENCE, || {
         let _ = Wire::once(sentinel, &["SENTINEL", "FAILOVER", GROUP, "TO", &to]);
         fleet.master() == Some(successor)
@@ -50,6 +51,6 @@ fn a_held_group_gets_no_clients_and_an_operator_helps_it() {
         outage = records.and_then(|records| records[0]["outage_ms"].as_u64());
         outage.is_some()
     });
-    // Moments are kept in whole milliseconds.
+    // Timestamps are stored in whole milliseconds.
     assert!(outage.unwrap() + 10 >= away.as_millis() as u64, "{outage:?} ms of {away:?}\n{}", fleet.logs());
 }

@@ -1,6 +1,5 @@
-//! A real Prometheus and its promtool: the metrics are clean, the rules pass their own tests, every
-//! expression of the dashboard is understood and finds its metrics, and an alert fires when a master
-//! dies.
+//! Tests with real Prometheus and promtool: the metrics pass lint, the rule tests pass, every dashboard
+//! expression is valid and uses existing metrics, and an alert fires when a master dies.
 
 use super::tools::{escape, eventually, get, get_json, http_port, repository, run, start, succeeded};
 use crate::processes::fleet::{Fleet, Plan, free_ports};
@@ -91,14 +90,14 @@ fn prometheus_scrapes_a_fleet_and_its_alert_fires_when_a_master_dies() {
             query(expr).is_some_and(|answer| answer["status"] == "success")
         });
     }
-    // A metric that does not exist would be an empty panel, or an alert that never fires.
-    // Without a failover behind it there is no last one.
+    // A missing metric would mean an empty panel or an alert that never fires. The last-failover metrics
+    // exist only after a failover.
     let later = ["vedette_last_failover_outage_seconds", "vedette_last_failover_step_seconds"];
     let rules = std::fs::read_to_string(rules).unwrap();
     let rules = rules.lines().filter(|line| !line.trim_start().starts_with('#'));
     let rules: String = rules.collect::<Vec<_>>().join("\n");
     let names: BTreeSet<&str> = used.iter().flat_map(|expr| metrics(expr)).chain(metrics(&rules)).collect();
-    // What only the leader knows, only the leader shows, and there may be none for a moment.
+    // Some metrics come only from the leader, and there may briefly be no leader.
     let missing = || -> Vec<&str> {
         let all: String =
             (0..3).filter_map(|index| Some(get(http_port(&fleet, index), "/metrics")?.1)).collect();
@@ -123,7 +122,7 @@ fn prometheus_scrapes_a_fleet_and_its_alert_fires_when_a_master_dies() {
         value("max(vedette_last_failover_step_seconds{step=\"published\"})").is_some_and(|s| s > 0.0)
             && value("max(vedette_last_failover_outage_seconds)").is_some_and(|s| s > 0.0)
     });
-    // With everybody dead nobody takes over.
+    // Kill every server so that no failover is possible.
     for data in &mut fleet.data {
         data.kill();
     }

@@ -1,5 +1,5 @@
-//! What operators hear and measure, with the real programs that they use: Alertmanager, Prometheus
-//! with its promtool, HAProxy, and receivers that fail.
+//! Alerting and monitoring tests with real Alertmanager, Prometheus, promtool and HAProxy, and with failing
+//! webhook receivers.
 
 mod alertmanager;
 mod bodies;

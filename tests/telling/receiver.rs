@@ -1,4 +1,4 @@
-//! A webhook receiver that answers as it is told, can be away, and remembers what it got.
+//! A mock webhook receiver that records requests, sends a configurable response and can go offline.
 
 use crate::support::free_port;
 use serde_json::Value;
@@ -27,7 +27,7 @@ pub(super) struct Receiver {
 
 impl Receiver {
     pub(super) fn start() -> Receiver {
-        // None that the kernel gives to outgoing connections: it is needed again after a while away.
+        // Avoid ephemeral ports, because the port must still be free after an offline period.
         let bind = || TcpListener::bind(("127.0.0.1", free_port())).ok();
         let listener = (0..10).find_map(|_| bind()).expect("a port of its own");
         let port = listener.local_addr().unwrap().port();
@@ -52,7 +52,7 @@ impl Receiver {
         self.open = Some((stop, thread));
     }
 
-    /// From now on every request gets this status; 503 asks for an hour of patience.
+    /// Responds to every later request with this status. A 503 asks for a retry after 1 hour.
     pub(super) fn say(&self, code: u16) {
         self.answer_with(code, if code == 503 { "retry-after: 3600\r\n" } else { "" }, "");
     }
@@ -65,7 +65,7 @@ impl Receiver {
         );
     }
 
-    /// Nobody listens any more: connections are refused.
+    /// Closes the listener, so connections are refused.
     pub(super) fn go_away(&mut self) {
         if let Some((stop, thread)) = self.open.take() {
             stop.store(true, Ordering::SeqCst);

@@ -1,5 +1,4 @@
-//! Programs of others on ports of their own, ended by their handle; and the blunt HTTP that talks to
-//! them.
+//! Helpers to run third-party programs on private ports, and a minimal HTTP client for them.
 
 use crate::processes::fleet::{Fleet, Process};
 use serde_json::Value;
@@ -28,7 +27,7 @@ pub(super) fn start(name: &str, port: u16, program: &str, args: Vec<String>, dir
     process
 }
 
-/// One that ends; its output is told when it fails.
+/// Runs a program to completion. Its output is shown on failure.
 pub(super) fn run(program: &str, package: &str, args: &[&str], input: &str) -> Output {
     use std::process::Stdio;
     let mut child = Command::new(program)
@@ -52,7 +51,7 @@ pub(super) fn succeeded(output: &Output) -> String {
     text
 }
 
-/// Status and body, or nothing when nobody answers. HTTP/1.0, so that no answer comes in chunks.
+/// Returns the status and body, or `None` without a response. Uses HTTP/1.0 to avoid chunked encoding.
 pub(super) fn get(port: u16, path: &str) -> Option<(u16, String)> {
     get_with(port, path, "")
 }

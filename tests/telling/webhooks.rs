@@ -1,4 +1,4 @@
-//! Deliveries over leader changes, with receivers that are away or want no more.
+//! Webhook delivery across leader changes, with receivers that are offline or reject events.
 
 use super::receiver::Receiver;
 use super::tools::{PATIENCE, eventually};
@@ -18,10 +18,10 @@ fn status(fleet: &Fleet) -> Option<Value> {
     serde_json::from_str(reply.as_str()?).ok()
 }
 
-/// Ids of the newest events that the webhook is told, as the fleet agreed on them.
+/// IDs of the recent committed events that the webhook should receive.
 fn agreed(fleet: &Fleet) -> BTreeSet<u64> {
     let status = status(fleet).unwrap_or_default();
-    // The catalogue says which kinds are told; a kind that it does not know cannot be in the log.
+    // The catalogue defines which kinds are delivered. Unknown kinds cannot be in the log.
     let told = |event: &&Value| {
         let kind = event["kind"].as_str().unwrap();
         let row = vedette::model::event::EventKind::parse(kind).unwrap().row();
@@ -47,7 +47,7 @@ fn webhook_of(fleet: &Fleet, name: &str) -> Value {
     found.unwrap_or_default()
 }
 
-/// The command, asked of a sentinel that leads or not.
+/// Sends the command to a sentinel, leader or not.
 fn command(port: u16, words: &[&str]) -> (bool, String) {
     let output = Command::new(vedette())
         .args(["webhooks", "--sentinel", &format!("127.0.0.1:{port}")])
@@ -59,9 +59,8 @@ fn command(port: u16, words: &[&str]) -> (bool, String) {
     (output.status.success(), text)
 }
 
-/// The receiver goes away, things happen, the leader is killed, more happens, the receiver comes back:
-/// it gets every agreed event at least once, in order, and none that was not agreed. Then the same
-/// fleet meets a receiver that answers 410, and an operator.
+/// The leader is killed while the receiver is offline. The receiver must later get every committed event at
+/// least once, in order, and no uncommitted one. Then tests a 410 response and the operator commands.
 #[test]
 fn no_event_is_lost_when_the_receiver_is_away_and_the_leader_dies() {
     let mut receiver = Receiver::start();
@@ -115,7 +114,7 @@ fn no_event_is_lost_when_the_receiver_is_away_and_the_leader_dies() {
     let sets = got.iter().filter(|got| got.event["type"] == "+set").map(|got| got.event["payload"].as_str());
     assert_eq!(sets.collect::<BTreeSet<_>>().len(), 9, "each change once or more, none missing");
 
-    // The receiver that is gone stays disabled under the new leader, over a restart, until it is enabled.
+    // The webhook that returned 410 stays disabled across a leader change and a restart, until it is enabled.
     fleet.sentinels[leader].start();
     fleet.await_ready(1);
     let report = || fleet.logs();
@@ -133,10 +132,10 @@ fn no_event_is_lost_when_the_receiver_is_away_and_the_leader_dies() {
     assert!(!receiver.got().iter().any(|got| got.event["type"] == "+webhook-test"), "only the one tested");
     assert!(command(leading, &["test", "nobody"]).1.contains("no webhook 'nobody'"));
 
-    // A message that is not wanted is put aside with its reason, and sent again when asked for.
+    // A rejected message is set aside with its reason and can be resent on request.
     gone.say(400);
     let (well, text) = command(leading, &["test", "gone", "--timeout", "60"]);
-    assert!(!well && text.contains("given up") && text.contains("400"), "{text}");
+    assert!(!well && text.contains("failed permanently") && text.contains("400"), "{text}");
     eventually("it is put aside", &report, || {
         let (_, text) = command(any, &["dead", "gone"]);
         text.contains("+webhook-test") && text.contains("400")
@@ -154,9 +153,9 @@ fn no_event_is_lost_when_the_receiver_is_away_and_the_leader_dies() {
         gone.got().iter().filter(|got| got.event["id"] == dead).count() > before
             && webhook_of(&fleet, "gone")["dead"].as_array().is_some_and(Vec::is_empty)
     });
-    eventually("nothing is left", &report, || command(any, &["dead"]).1.contains("nothing was given up"));
+    eventually("nothing is left", &report, || command(any, &["dead"]).1.contains("no failed deliveries"));
 
-    // A receiver that asked for an hour of patience and is mended gets what waits when somebody asks for it.
+    // After a 1 hour `Retry-After`, an operator can trigger delivery of the pending events early.
     gone.say(503);
     let (well, text) = command(any, &["test", "gone", "--timeout", "1"]);
     assert!(!well && text.contains("not delivered"), "{text}");

@@ -1,8 +1,6 @@
-//! What an answer changes for a webhook: the event is done, is tried again later, or is given up; or its
-//! receiver is left alone.
+//! Handles a receiver's response: completes, retries or abandons the event, or disables the webhook.
 //!
-//! Promise: a receiver that fails is asked less and less often, and never by all its senders at once. Which
-//! code means what [`crate::alerts::retry`] knows.
+//! Retries use exponential backoff with jitter. [`crate::alerts::retry`] classifies status codes.
 
 use super::webhook::{Flight, Webhook};
 use super::{Action, Answer, Remembered};
@@ -15,7 +13,8 @@ use std::collections::BTreeMap;
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 const LAST_RETRY: Duration = Duration::from_secs(300);
 const GIVE_UP_AFTER: Duration = Duration::from_secs(24 * 3600);
-/// A message that the receiver calls unfit is tried so often; those behind it wait no longer.
+/// Attempts for a message that the receiver rejects as invalid. Kept low so that later events are not
+/// blocked.
 pub(super) const UNFIT_TRIES: u32 = 5;
 
 impl Webhook {
@@ -64,7 +63,7 @@ impl Webhook {
         let wait = self.backoff(chance).max(retry_after.unwrap_or_default().min(RETRY_AFTER_MAX));
         self.retry_at = Some(now.mono + wait);
         let given_up = if self.unfit >= UNFIT_TRIES {
-            Some(format!("{why}, {UNFIT_TRIES} times: this message is not wanted"))
+            Some(format!("{why}, {UNFIT_TRIES} times: the receiver rejects this message"))
         } else if now.mono - since >= GIVE_UP_AFTER {
             Some(format!("24 hours without success; last: {why}"))
         } else {
@@ -95,7 +94,7 @@ impl Webhook {
     }
 
     pub(super) fn disable(&mut self, why: &str, actions: &mut Vec<Action>) {
-        let why = format!("{why}: it wants no more until 'vedette webhooks enable'");
+        let why = format!("{why}: disabled until 'vedette webhooks enable'");
         self.failed(&why, actions);
         self.disabled = Some(why.clone());
         let (webhook, up_to) = (self.target.name.clone(), self.cursor);
@@ -106,7 +105,7 @@ impl Webhook {
     fn failed(&mut self, why: &str, actions: &mut Vec<Action>) {
         self.failures += 1;
         self.failures_in_a_row = self.failures_in_a_row.saturating_add(1);
-        // A receiver that is down for a day is one line at the start and one an hour, not hundreds.
+        // Log a persistent failure once at the start and then about once per hour.
         if self.last_error.as_deref() != Some(why) || self.failures_in_a_row.is_multiple_of(12) {
             let text =
                 format!("{}: {why} (failure {} in a row)", self.target.endpoint, self.failures_in_a_row);
@@ -115,8 +114,8 @@ impl Webhook {
         self.last_error = Some(why.to_owned());
     }
 
-    /// Doubles from 1 to 300 seconds; half of it is chance, so that receivers that come back are not
-    /// met by everyone at once.
+    /// Exponential backoff from 1 s to 300 s. Half is random, so that senders do not all hit a recovering
+    /// receiver at once.
     fn backoff(&self, chance: f64) -> Duration {
         let doublings = self.failures_in_a_row.clamp(1, 16);
         let most = FIRST_RETRY.saturating_mul(1 << doublings).min(LAST_RETRY);

@@ -1,7 +1,7 @@
-//! Events that a webhook never delivers: given up after its tries, or no longer held here.
+//! Events that a webhook never delivers because retries ran out or they left the ring.
 //!
-//! Promise: a loss is told in this node's log and in the one that the fleet agrees on, there with the events
-//! themselves as far as they can be kept for an operator, and with the number of the others.
+//! Each loss is reported in the local log and the Raft log. The Raft entry holds as many of the events as
+//! fit, and a count of the rest.
 
 use super::webhook::{Flight, Webhook};
 use super::{Action, Remembered};
@@ -9,13 +9,13 @@ use crate::model::event::{Event, EventKind};
 use crate::model::webhook::{DEAD_LETTERS_MAX, DeadLetter, shorten};
 use std::collections::BTreeMap;
 
-/// To tell that a notice of a drop was dropped would never end.
+/// A dropped drop notice is not reported, because that would loop forever.
 fn tell(kind: EventKind) -> bool {
     kind != EventKind::WebhookDropped
 }
 
 impl Webhook {
-    /// No further try; the event is kept for an operator.
+    /// Stops retrying and keeps the event as a dead letter for an operator.
     pub(super) fn bury(&mut self, flight: Flight, event: Event, why: &str, actions: &mut Vec<Action>) {
         let text = format!("gave up on event {}: {why}", event.id);
         actions.push(Action::Notice { webhook: self.target.name.clone(), text });
@@ -24,7 +24,7 @@ impl Webhook {
         self.done(flight, letter, actions);
     }
 
-    /// What this node never held and nobody can hand it any more.
+    /// Skips events that are older than the ring and can no longer be delivered.
     pub(super) fn pass_lost(&mut self, ring: &BTreeMap<u64, Remembered>, actions: &mut Vec<Action>) {
         let Some((&first, _)) = ring.first_key_value() else { return };
         if self.cursor + 1 >= first {
@@ -38,14 +38,14 @@ impl Webhook {
         }
     }
 
-    /// The receiver was too slow for what is remembered.
+    /// Handles undelivered events that were evicted from the ring.
     pub(super) fn overflowed(&mut self, lost: &BTreeMap<u64, Remembered>, actions: &mut Vec<Action>) {
         let Some((&last, _)) = lost.last_key_value() else { return };
         if self.cursor >= last {
             return;
         }
         let from = self.cursor + 1;
-        let why = "too many newer events came while the receiver took none";
+        let why = "the event buffer overflowed while the receiver accepted nothing";
         let mut dead: Vec<DeadLetter> = lost
             .range(from..)
             .filter(|(_, held)| self.target.wants(&held.event) && tell(held.event.kind))

@@ -1,4 +1,4 @@
-//! Stories in virtual time.
+//! Webhook delivery tests in virtual time.
 
 use super::answer::UNFIT_TRIES;
 use super::*;
@@ -62,7 +62,7 @@ impl Story {
         })
     }
 
-    /// Goes to the next wakeup and says how long that took.
+    /// Advances to the next wakeup and returns the elapsed time.
     fn sleep(&mut self) -> (u64, Vec<Action>) {
         let at = self.delivery.next_wakeup().expect("something is to come").as_micros().div_ceil(1000);
         let slept = at.saturating_sub(self.now_ms);
@@ -78,7 +78,7 @@ impl Story {
     }
 }
 
-/// Which event each request is about, and to whom.
+/// The webhook and event id of each request.
 fn sent(actions: &[Action]) -> Vec<(String, u64)> {
     let of = |action: &Action| {
         let Action::Send { webhook, request } = action else { return None };
@@ -88,7 +88,7 @@ fn sent(actions: &[Action]) -> Vec<(String, u64)> {
     actions.iter().filter_map(of).collect()
 }
 
-/// How far, and how many events were given up, kept or not.
+/// The cursor and the number of abandoned events in each progress report.
 fn progress(actions: &[Action]) -> Vec<(u64, u64)> {
     reports(actions)
         .into_iter()
@@ -223,7 +223,7 @@ fn gone_means_gone_until_an_operator_says_otherwise() {
     assert_eq!(sent(&next.answer("ops", 200)), []);
 }
 
-/// A receiver that was mended was left alone for up to five minutes more, whatever its operator asked for.
+/// An operator's request must not wait up to 5 minutes for the backoff to end.
 #[test]
 fn whoever_asks_for_a_delivery_need_not_wait_for_the_next_try() {
     let mut story = Story::with(&["ops"]);
@@ -289,7 +289,7 @@ fn a_replay_comes_after_what_is_new_under_the_old_id_and_is_told_once() {
     assert_eq!(sent(&story.give(again(&office))), to("ops", 1), "asked for a second time");
 }
 
-/// "139 more to deliver" was said where the filter let 90 through.
+/// The pending count excludes filtered events.
 #[test]
 fn a_replay_counts_what_the_filter_lets_through() {
     let mut story = Story::with(&["ops"]);
@@ -326,12 +326,12 @@ fn a_new_owner_goes_on_at_the_committed_cursor() {
         new.event(id, EventKind::ODown);
     }
     let committed = progress(&old.answer("ops", 200))[0].0;
-    // Event 2 is delivered too, but the old owner loses its office before it can commit that.
+    // Event 2 is delivered too, but the old owner loses leadership before committing that.
     old.give(Input::Disown { webhook: "ops".into() });
     assert!(old.answer("ops", 200).is_empty(), "no business of ours any more");
     assert!(old.event(4, EventKind::ODown).is_empty());
     assert_eq!(sent(&new.own("ops", committed + 1)), to("ops", 2), "at least once, same id");
-    // Back in office while nothing is in flight: from the cursor again.
+    // On regaining leadership, delivery restarts from the cursor.
     assert_eq!(sent(&old.own("ops", 4)), to("ops", 4));
     assert!(old.own("ops", 4).is_empty(), "owning twice is owning");
 }

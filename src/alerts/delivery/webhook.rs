@@ -1,8 +1,6 @@
-//! One webhook's way through the events: what it is sent next, how far it is done, and what the log is told
-//! of that. What an answer changes stands in `answer`, and what is never delivered in `dead_letters`.
+//! Delivery state of one webhook: its next request, its cursor and its progress reports.
 //!
-//! Promises: one request in flight at most; while the webhook is ours its cursor never goes back. Has never
-//! heard of the other webhooks.
+//! At most one request is in flight, and the cursor never moves back while this node owns the webhook.
 
 use super::renewal::{FIRST_AFTER, Renewal};
 use super::{Action, Remembered};
@@ -16,11 +14,10 @@ use crate::model::webhook::{DeadLetter, WebhookAssignment, Progress};
 use crate::stdx::time::{Duration, Instant, Now, Wall};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// A cursor that only passed events nobody wants is committed this late, so that the log is not
-/// written for every such event.
+/// Delay before committing a cursor that only skipped filtered events. Avoids one Raft entry per event.
 const SKIP_REPORT_AFTER: Duration = Duration::from_secs(5);
 
-/// What a request in flight is about.
+/// The event that the in-flight request carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Flight {
     Queued(u64),
@@ -39,24 +36,24 @@ pub(super) struct Resolves {
 pub(super) struct Webhook {
     pub(super) target: Target,
     pub(super) owned_since: Option<Instant>,
-    /// Everything up to here is done with.
+    /// All events up to this id are delivered, skipped or abandoned.
     pub(super) cursor: u64,
-    /// What the log was last told.
+    /// The cursor last proposed to the Raft log.
     reported: u64,
     report_at: Option<Instant>,
     pub(super) in_flight: Option<Flight>,
     pub(super) retry_at: Option<Instant>,
     pub(super) failures_in_a_row: u32,
-    /// How often the message at hand was called unfit.
+    /// How often the receiver has rejected the current message as invalid.
     pub(super) unfit: u32,
     pub(super) failures: u64,
     pub(super) delivered: u64,
     pub(super) last_error: Option<String>,
-    /// The receiver said 410: it wants no more until an operator says otherwise. The queue waits.
+    /// Set after status 410. Delivery stops until an operator enables the webhook.
     pub(super) disabled: Option<String>,
     /// Events that an operator wants sent again, when nothing new waits.
     pub(super) replay: VecDeque<Remembered>,
-    /// Done with, but the log does not know yet.
+    /// Finished replays that are not yet committed.
     replayed: BTreeSet<u64>,
     pub(super) resolves: Resolves,
     pub(super) renewal: Renewal,
@@ -87,7 +84,7 @@ impl Webhook {
 
     pub(super) fn own(&mut self, now: Now, office: WebhookAssignment) {
         let committed = office.from.saturating_sub(1);
-        // What the log no longer wants replayed, it knows to be done.
+        // A replay that the ledger no longer lists has been committed as done.
         self.replayed.retain(|id| office.replay.iter().any(|event| event.id == *id));
         let known = std::mem::take(&mut self.replay);
         let again = office.replay.into_iter().filter(|event| !self.replayed.contains(&event.id));
@@ -121,7 +118,7 @@ impl Webhook {
         self.unfit = 0;
     }
 
-    /// Passes what nobody wants, sends what is next, commits what is due.
+    /// Skips filtered events, sends the next request and reports progress when due.
     pub(super) fn go_on(
         &mut self,
         now: Now,
@@ -160,7 +157,7 @@ impl Webhook {
                     self.in_flight = Some(flight);
                     actions.push(Action::Send { webhook: self.target.name.clone(), request });
                 }
-                // It cannot be said in this format, now or later.
+                // Rendering is deterministic, so a retry cannot succeed.
                 Err(why) => {
                     self.failures += 1;
                     self.bury(flight, event, &why, actions);
@@ -179,7 +176,7 @@ impl Webhook {
         self.in_flight.is_some() || self.renewal.in_flight
     }
 
-    /// Delivered, or never to be.
+    /// Finishes an event that was delivered or abandoned.
     pub(super) fn done(&mut self, flight: Flight, dead: Option<DeadLetter>, actions: &mut Vec<Action>) {
         self.resolves = Resolves::default();
         let replayed = match flight {

@@ -1,5 +1,5 @@
-//! The throw-away fleet: the processes of `vedette up` in a directory of its own, one fleet per
-//! scenario, gone when it was judged.
+//! The temporary fleet for drills: the same processes as `vedette up`, in their own directory. Each scenario
+//! gets a new fleet, which is removed after scoring.
 
 use super::hand::LocalHand;
 use super::proxy::Proxy;
@@ -19,11 +19,11 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
 
 const READY_WITHIN: Duration = Duration::from_secs(60);
-/// Somebody else may take a port between looking and listening.
+/// Another process may take a port between the availability check and the bind.
 const TRIES: usize = 3;
 const PACE: Duration = Duration::from_millis(2);
 
-/// Runs them one after the other. An interruption ends the one that runs and leaves out the rest.
+/// Runs the scenarios in order. A signal aborts the current one and skips the rest.
 pub(super) async fn drill(
     options: &FleetOptions,
     slo_gap_ms: Option<u64>,
@@ -111,7 +111,7 @@ async fn try_one(
             let telling = tokio::spawn(show::tell(order.scenario.name().to_owned(), lines));
             let card = run_drill(&field, order, &mut hand, &progress, wish.clone()).await;
             drop(progress);
-            // It ends with its sender.
+            // The task ends when its sender is dropped.
             let _ = telling.await;
             Ok(card)
         }
@@ -122,7 +122,7 @@ async fn try_one(
     result
 }
 
-/// Each server behind a wire that can be cut: it is announced where the wire begins.
+/// Puts each server behind a proxy that can block traffic. The server announces the proxy's port.
 async fn wire(nodes: &mut [Node], plan: &Plan) -> Result<Vec<(u16, u16, Proxy)>, Failure> {
     let mut wires = Vec::new();
     for (node, outside) in nodes.iter_mut().zip(plan.data.iter().copied()) {
@@ -130,7 +130,7 @@ async fn wire(nodes: &mut [Node], plan: &Plan) -> Result<Vec<(u16, u16, Proxy)>,
         let inside = (outside.saturating_add(1000)..u16::MAX)
             .find(|port| !taken.contains(port) && plan::is_free(*port))
             .ok_or_else(|| {
-                Failure::usage("no free port for a server behind its wire; give a lower --port-base")
+                Failure::usage("no free port for a server behind its proxy; use a lower --port-base")
             })?;
         let at = node.argv.iter().position(|word| word == "--port").map(|at| at + 1);
         if let Some(word) = at.and_then(|at| node.argv.get_mut(at)) {
@@ -145,7 +145,7 @@ async fn wire(nodes: &mut [Node], plan: &Plan) -> Result<Vec<(u16, u16, Proxy)>,
     Ok(wires)
 }
 
-/// Every process runs, and the sentinels agree that all is well.
+/// Waits until every process runs and the sentinels report a healthy fleet.
 async fn ready(
     field: &DrillTarget,
     servers: &[Address],
@@ -155,7 +155,7 @@ async fn ready(
     let deadline = tokio::time::Instant::now() + READY_WITHIN;
     loop {
         let doubts = match processes.ended() {
-            Some(text) => return Err(Failure::new(format!("the fleet does not start: {text}"))),
+            Some(text) => return Err(Failure::new(format!("the fleet failed to start: {text}"))),
             None => health_problems(field, servers).await,
         };
         if doubts.is_empty() {
@@ -175,7 +175,7 @@ async fn ready(
     }
 }
 
-/// The fleet's directory; removed unless the user named one, or something is to be looked at.
+/// The fleet's directory. It is removed at the end unless the user chose it with `--dir`.
 struct Home {
     dir: PathBuf,
     ours: bool,
@@ -193,7 +193,7 @@ impl Home {
         let cannot = |error: std::io::Error| Failure::usage(format!("cannot use {}: {error}", dir.display()));
         if dir.join("fleet.json").exists() {
             return Err(Failure::usage(format!(
-                "{} holds a fleet already; a drill wants a directory of its own",
+                "{} already contains a fleet; a drill needs its own directory",
                 dir.display()
             )));
         }
@@ -207,7 +207,7 @@ impl Home {
             return;
         }
         if !well {
-            show::note("give --dir DIR to keep the logs of a drill");
+            show::note("pass --dir DIR to keep the logs of a drill");
         }
         if let Err(error) = std::fs::remove_dir_all(&self.dir) {
             show::note(&format!("cannot remove {}: {error}", self.dir.display()));
@@ -215,7 +215,7 @@ impl Home {
     }
 }
 
-/// Who runs under which number, told by the keepers.
+/// The current pid of each process, as reported by its supervisor.
 #[derive(Clone, Default)]
 pub(super) struct Processes {
     known: Arc<Mutex<BTreeMap<u16, Process>>>,
@@ -226,7 +226,7 @@ pub(super) struct Processes {
 struct Process {
     name: String,
     pid: Option<u32>,
-    /// Ended before it was ever whole.
+    /// Describes how the process exited or why it failed to start.
     ended: Option<String>,
 }
 
@@ -235,7 +235,7 @@ impl Processes {
         read(&mut self.known.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Name and number of the process that is announced at this port.
+    /// Name and pid of the process that announces this port.
     pub(super) fn running(&self, port: u16) -> Option<(String, u32)> {
         self.with(|known| known.get(&port).and_then(|process| Some((process.name.clone(), process.pid?))))
     }
@@ -244,7 +244,7 @@ impl Processes {
         self.dir.join(name)
     }
 
-    /// Start it again now instead of after the usual pause.
+    /// Restarts the process now, skipping the restart delay.
     pub(super) fn hurry(&self, name: &str) {
         if let Some(hurry) = self.hurry.get(name) {
             hurry.notify_one();
@@ -309,7 +309,7 @@ impl Fleet {
         Ok(Fleet { processes, keepers, stop, listener })
     }
 
-    /// No process is left when it returns.
+    /// Stops all processes and waits for them to exit.
     async fn end(mut self) {
         self.stop.send_replace(true);
         while self.keepers.join_next().await.is_some() {}

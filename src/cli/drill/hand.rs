@@ -1,4 +1,5 @@
-//! The hand on a throw-away fleet: real signals to real processes, a real cut in the wire.
+//! Fault injection for a temporary fleet: sends real signals to its processes and blocks traffic at its
+//! proxies.
 
 use super::fleet::Processes;
 use super::proxy::Proxy;
@@ -9,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Of down-after, how long a flapping master is silent at a time, and how often.
+/// Length of each pause of a flapping master, as a fraction of down-after. `FLAPS` is the number of pauses.
 const FLAP_SHARE: f64 = 0.4;
 const FLAPS: usize = 4;
 const STANDS_WITHIN: Duration = Duration::from_secs(10);
@@ -19,7 +20,7 @@ pub(super) struct LocalHand {
     pub(super) scenario: Scenario,
     pub(super) processes: Processes,
     pub(super) down_after: Duration,
-    /// By the announced port: the wire, and the port behind it.
+    /// For each server: announced port, real port and proxy.
     pub(super) wires: Vec<(u16, u16, Proxy)>,
     pub(super) sentinels: Vec<Address>,
     /// Stopped, and still to be resumed.
@@ -40,12 +41,12 @@ impl LocalHand {
         LocalHand { scenario, processes, down_after, wires, sentinels, stopped: None, group }
     }
 
-    /// The pid of whoever listens (or is announced) there.
+    /// Name and pid of the process that listens on or announces this port.
     fn pid(&self, port: u16) -> Result<(String, Pid), String> {
         let (name, pid) =
             self.processes.running(port).ok_or(format!("no process is known at port {port}"))?;
         let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
-        pid.map(|pid| (name, pid)).ok_or("a process without a number".to_owned())
+        pid.map(|pid| (name, pid)).ok_or("the process has no valid pid".to_owned())
     }
 
     fn signal(pid: Pid, signal: Signal) -> Result<(), String> {
@@ -58,7 +59,7 @@ impl LocalHand {
         let deadline = tokio::time::Instant::now() + STANDS_WITHIN;
         while !all_threads_stopped(pid) {
             if tokio::time::Instant::now() > deadline {
-                return Err("the master does not stand still".to_owned());
+                return Err("the master did not stop after SIGSTOP".to_owned());
             }
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
@@ -79,7 +80,7 @@ impl LocalHand {
         Err("no sentinel knows a leader".to_owned())
     }
 
-    /// Back at once, without what it held: its directory is emptied before it is started again.
+    /// Kills the server, empties its directory and restarts it immediately.
     async fn restart_empty(&mut self, port: u16) -> Result<String, String> {
         let (name, pid) = self.pid(port)?;
         let home = self.processes.home(&name);
@@ -87,13 +88,13 @@ impl LocalHand {
         let deadline = tokio::time::Instant::now() + ENDS_WITHIN;
         while self.processes.running(port).is_some_and(|(_, now)| Pid::from_raw(now as i32) == Some(pid)) {
             if tokio::time::Instant::now() > deadline {
-                return Err(format!("{name} does not end"));
+                return Err(format!("{name} did not exit"));
             }
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         empty(home).await.map_err(|error| format!("cannot empty the directory of {name}: {error}"))?;
         self.processes.hurry(&name);
-        Ok(format!("{name} was killed, its directory emptied, and started again at once"))
+        Ok(format!("{name} was killed and restarted immediately with an empty directory"))
     }
 
     async fn flap(&mut self, port: u16) -> Result<String, String> {
@@ -105,7 +106,7 @@ impl LocalHand {
             self.resume()?;
             tokio::time::sleep(silence).await;
         }
-        Ok(format!("{name} stood still {FLAPS} times for {} ms", silence.as_millis()))
+        Ok(format!("{name} was paused {FLAPS} times for {} ms", silence.as_millis()))
     }
 }
 
@@ -124,22 +125,22 @@ impl FaultInjector for LocalHand {
                 let (sentinel, other) = self.pid(leader)?;
                 Self::signal(pid, Signal::KILL)?;
                 Self::signal(other, Signal::KILL)?;
-                Ok(format!("{name} and the leading {sentinel} were killed"))
+                Ok(format!("{name} and the leader {sentinel} were killed"))
             }
             Scenario::Hang => {
                 let (name, pid) = self.pid(port)?;
                 self.stop(pid).await?;
-                Ok(format!("{name} (pid {}) stands still", pid.as_raw_nonzero()))
+                Ok(format!("{name} (pid {}) is paused", pid.as_raw_nonzero()))
             }
             Scenario::Isolate => {
                 let wire = self.wires.iter().find(|(outside, ..)| *outside == port);
-                let (.., proxy) = wire.ok_or("the master has no wire to cut")?;
+                let (.., proxy) = wire.ok_or("the master has no proxy to block")?;
                 proxy.cut(true);
                 Ok(format!("{master} is cut off"))
             }
             Scenario::Planned => {
                 crate::daemon::drill::switchover_of(&self.group, &self.sentinels).await?;
-                Ok("a switchover is agreed on".to_owned())
+                Ok("a switchover was committed".to_owned())
             }
             Scenario::RestartEmpty => self.restart_empty(port).await,
             Scenario::Flap => self.flap(port).await,
@@ -151,14 +152,14 @@ impl FaultInjector for LocalHand {
         self.resume()
     }
 
-    /// Behind the wire.
+    /// Returns the server's real address, bypassing the proxy.
     fn beside(&self, master: &Address) -> Address {
         let wire = self.wires.iter().find(|(outside, ..)| *outside == master.port);
         wire.map_or_else(|| master.clone(), |(_, inside, _)| Address::new(master.host.clone(), *inside))
     }
 }
 
-/// A process that was told to stop does so thread by thread.
+/// SIGSTOP stops a process one thread at a time.
 fn all_threads_stopped(pid: Pid) -> bool {
     let Ok(threads) = std::fs::read_dir(format!("/proc/{}/task", pid.as_raw_nonzero())) else { return false };
     let mut states = threads.flatten().map(|thread| {

@@ -1,5 +1,5 @@
-//! Drills on a fleet that serves: asked for here, conducted by the leading sentinel, followed to the
-//! scorecard.
+//! Drills on a live fleet. The CLI requests the drill, the leader runs it, and the CLI polls until the
+//! scorecard is ready.
 
 use super::sentinels::Sentinels;
 use super::{DrillOptions, show};
@@ -15,9 +15,9 @@ use std::io::{BufRead, IsTerminal};
 use std::time::{Duration, Instant};
 
 const POLL: Duration = Duration::from_millis(200);
-/// Above the limit that the fleet itself sets.
+/// Longer than the fleet's own time limit for a drill.
 const PATIENCE: Duration = Duration::from_secs(16 * 60);
-/// So long no sentinel may have an answer.
+/// Give up when no sentinel has replied for this long.
 const SILENCE: Duration = Duration::from_secs(60);
 const BEGINS_WITHIN: Duration = Duration::from_secs(10);
 
@@ -27,7 +27,7 @@ pub(super) fn run(options: &DrillOptions, scenarios: &[Scenario]) -> Result<Vec<
     let group = group(options, &status)?;
     let mut cards = Vec::new();
     for scenario in scenarios {
-        // Asked first, so that nobody types a name for nothing.
+        // Do a dry run first, so that the user is not asked to confirm a drill that would be refused.
         start(&mut sentinels, options, &group, *scenario, true)?;
         if !options.yes {
             confirm(options, &status, &group, *scenario)?;
@@ -39,7 +39,7 @@ pub(super) fn run(options: &DrillOptions, scenarios: &[Scenario]) -> Result<Vec<
     Ok(cards)
 }
 
-/// The one named, or the only one there is.
+/// The group given with `--group`, or the only group.
 fn group(options: &DrillOptions, status: &Status) -> Result<String, Failure> {
     let known: Vec<&str> = status.groups.iter().map(|group| group.name.as_str()).collect();
     match (&options.group, known.as_slice()) {
@@ -89,17 +89,18 @@ fn start(
     })
 }
 
-/// The group's name, typed: a drill is an outage on purpose.
+/// Requires the user to type the group's name, because a drill is a deliberate outage.
 fn confirm(options: &DrillOptions, status: &Status, group: &str, scenario: Scenario) -> Result<(), Failure> {
     let master = status.groups.iter().find(|known| known.name == group).map(|known| &known.master.address);
     if !std::io::stdin().is_terminal()
         && options.to.password_file.is_none()
         && std::env::var_os("CI").is_some()
     {
-        return Err(Failure::usage("nobody is there to type the group's name; give --yes if it is meant"));
+        return Err(Failure::usage("no terminal to confirm the drill on; pass --yes to run it without confirmation"));
     }
     show::note(&format!(
-        "This runs '{}' on a fleet that serves: {}.\nGroup {group}, master {}. Every interlock holds.\nClients will be without a master for a moment. Type the group's name to begin:",
+        "This runs '{}' on a live fleet: {}.\nGroup {group}, master {}. All safety checks passed.\nClients \
+         will briefly have no master. Type the group's name to begin:",
         scenario.name(),
         scenario.row().summary,
         master.map_or("unknown".to_owned(), |address| address.to_string())
@@ -113,8 +114,8 @@ fn confirm(options: &DrillOptions, status: &Status, group: &str, scenario: Scena
     }
 }
 
-/// Tells every event of the group until the scorecard is there. The drill is in the log, not in the sentinel that was
-/// asked for it: when that one dies another one knows as much.
+/// Prints the group's events until the scorecard is ready. The drill is in the Raft log, so if the sentinel
+/// dies, any other one can continue to report it.
 fn follow(
     sentinels: &mut Sentinels,
     group: &str,
@@ -130,7 +131,7 @@ fn follow(
         match sentinels.status() {
             Err(failure) if heard.elapsed() > SILENCE => {
                 return Err(Failure::new(format!(
-                    "no sentinel has answered for {} s ({}); how the drill ended: vedette drill --list",
+                    "no sentinel has answered for {} s ({}); for the drill's result, run: vedette drill --list",
                     SILENCE.as_secs(),
                     failure.message
                 )));
@@ -143,7 +144,7 @@ fn follow(
                 }
                 let drills = &status.drills;
                 let running = drills.running.iter().map(|run| (run.id, &run.group, run.scenario, &run.name));
-                // One that ended at once was never seen to run.
+                // A short drill may finish without ever being seen as running.
                 let ended = drills.results.iter().map(|end| (end.id, &end.group, end.scenario, &end.name));
                 let mut all = ended.chain(running);
                 ours = ours.or_else(|| {
@@ -159,14 +160,14 @@ fn follow(
             }
         }
         if ours.is_none() && heard.duration_since(began) > BEGINS_WITHIN {
-            return Err(Failure::new("the drill was agreed on but did not begin; see: vedette drill --list"));
+            return Err(Failure::new("the drill was committed but did not start; see: vedette drill --list"));
         }
         std::thread::sleep(POLL);
     }
     Err(Failure::new("the drill did not end in time; see: vedette drill --list"))
 }
 
-/// `None`: the one that was asked does not have it, or is gone; the next one is asked.
+/// Returns `None` if this sentinel lacks the scorecard or is unreachable. The next call tries another one.
 fn report(sentinels: &mut Sentinels, id: u64) -> Result<Option<Scorecard>, Failure> {
     let reply = sentinels.call(&["SENTINEL", "DRILL", "REPORT", &id.to_string()]);
     let Some(card) = reply.ok().and_then(|reply| reply.as_bytes().map(<[u8]>::to_vec)) else {
@@ -186,7 +187,7 @@ pub(super) fn list(to: &SentinelOptions, json: bool) -> Result<(), Failure> {
     let mut text = String::new();
     if let Some(run) = &drills.running {
         text.push_str(&format!(
-            "running: drill {} {} on {}, conducted by sentinel {}\n\n",
+            "running: drill {} {} on {}, run by sentinel {}\n\n",
             run.id,
             run.scenario.name(),
             run.group,
@@ -221,7 +222,7 @@ pub(super) fn list(to: &SentinelOptions, json: bool) -> Result<(), Failure> {
         ));
     }
     if text.is_empty() {
-        text.push_str("no drill was run, and none is planned\n");
+        text.push_str("no drills have been run or scheduled\n");
     }
     print(text)
 }

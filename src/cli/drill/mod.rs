@@ -1,8 +1,8 @@
-//! `vedette drill`: failover drills on a throw-away fleet, or on one that serves, with a scorecard.
+//! `vedette drill`: failover drills on a temporary or live fleet, with a scorecard.
 //!
-//! Promises: a throw-away fleet leaves no process and no file behind; a live one is touched only when
-//! every interlock holds and the operator typed the group's name; the exit status is 0 when all drills
-//! passed, 1 when a promise was broken or an objective missed, 2 when one could not be run.
+//! A temporary fleet leaves no processes or files behind. A live fleet is touched only after all safety
+//! checks pass and the operator types the group's name. The exit status is 0 if all drills passed, 1 if a
+//! guarantee was violated or an objective missed, and 2 if a drill could not be run.
 
 mod fleet;
 mod hand;
@@ -18,34 +18,34 @@ use crate::model::drill::{SCENARIOS, Scenario, Scorecard};
 pub(super) use report::ReportOptions;
 use std::path::PathBuf;
 
-/// What `vedette drill` takes.
+/// Options of `vedette drill`.
 #[derive(clap::Args, Clone, Debug)]
 #[command(after_help = scenario_help())]
 pub(super) struct DrillOptions {
-    /// What to practise; several are run one after the other
+    /// Scenarios to run, in order
     #[arg(value_name = "SCENARIO", value_parser = scenario, required_unless_present_any = ["all", "list"])]
     scenarios: Vec<Scenario>,
-    /// Every scenario, each on a fleet of its own
+    /// Run every scenario, each on its own fleet
     #[arg(long, conflicts_with_all = ["scenarios", "live"])]
     all: bool,
-    /// On the fleet of --sentinel instead of a throw-away one (planned, hang, kill)
+    /// Run on the live fleet of --sentinel instead of a temporary one (planned, hang, kill)
     #[arg(long)]
     live: bool,
-    /// Show what the fleet of --sentinel has run and planned
+    /// List past and scheduled drills of the fleet of --sentinel
     #[arg(long, conflicts_with_all = ["scenarios", "all", "live"])]
     list: bool,
     #[command(flatten)]
     to: SentinelOptions,
-    /// The group to practise on, with --live
+    /// With --live: the group to run the drill on
     #[arg(long, value_name = "NAME", requires = "live")]
     group: Option<String>,
     /// Do not ask for the group's name before a live drill
     #[arg(long, requires = "live")]
     yes: bool,
-    /// Least time since the last failover and the last drill, with --live
+    /// With --live: minimum time since the last failover and the last drill
     #[arg(long, value_name = "SECONDS", requires = "live")]
     cool_down: Option<u64>,
-    /// Leave the new master where it is, with --live; else the old one gets its place back
+    /// With --live: keep the new master instead of switching back to the old one
     #[arg(long, requires = "live")]
     stay: bool,
     #[command(flatten)]
@@ -54,37 +54,37 @@ pub(super) struct DrillOptions {
     report: ReportOptions,
 }
 
-/// The throw-away fleet.
+/// Options of the temporary fleet.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct FleetOptions {
-    /// Replicas beside the one master of the throw-away fleet
+    /// Number of replicas in the temporary fleet
     #[arg(long, default_value_t = 2, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=16))]
     pub(super) replicas: u8,
-    /// Sentinels of the throw-away fleet; an odd number
+    /// Number of sentinels in the temporary fleet; must be odd
     #[arg(long, default_value_t = 3, value_name = "N", value_parser = sentinels)]
     pub(super) sentinels: u8,
-    /// Silence after which a server counts as down, in the throw-away fleet
+    /// Time without a reply after which a server of the temporary fleet is considered down
     #[arg(long, default_value_t = 2000, value_name = "MILLISECONDS", value_parser = down_after())]
     pub(super) down_after: u64,
-    /// Keep the throw-away fleet's directory (logs) under DIR; else a temporary one, removed at the end
+    /// Keep the temporary fleet's files and logs under DIR; by default they are removed at the end
     #[arg(long, value_name = "DIR")]
     pub(super) dir: Option<PathBuf>,
-    /// Port of its first server [default: free ones]
+    /// Port of the temporary fleet's first server [default: a free port]
     #[arg(long, value_name = "PORT", value_parser = port_base())]
     pub(super) port_base: Option<u16>,
 }
 
-/// As a sentinel takes it.
+/// Accepts the same range as a sentinel's configuration.
 pub(super) fn down_after() -> clap::builder::RangedU64ValueParser<u64> {
     clap::value_parser!(u64).range(10..=86_400_000)
 }
 
-/// Above it there is room for the ports of the sentinels.
+/// The upper bound leaves room for the sentinels' ports.
 pub(super) fn port_base() -> clap::builder::RangedI64ValueParser<u16> {
     clap::value_parser!(u16).range(1..=45_000)
 }
 
-/// Of an even number one more may not be lost than of the odd one below it.
+/// Accepts only odd counts: an even count tolerates no more failures than the odd count below it.
 pub(super) fn sentinels(text: &str) -> Result<u8, String> {
     text.parse()
         .ok()
@@ -92,7 +92,7 @@ pub(super) fn sentinels(text: &str) -> Result<u8, String> {
         .ok_or_else(|| "one of: 1, 3, 5, 7, 9".to_owned())
 }
 
-/// Names are checked here so that a slip names what there is.
+/// Validated here so that a typo lists the valid names.
 pub(super) fn scenario(text: &str) -> Result<Scenario, String> {
     Scenario::parse(text).ok_or_else(|| {
         let names: Vec<&str> = SCENARIOS.iter().map(|row| row.name).collect();
@@ -107,7 +107,7 @@ fn scenario_help() -> String {
         text.push_str(&format!("  {:<16} {}{live}\n", row.name, row.summary));
     }
     text.push_str(
-        "\nExit status: 0 passed, 1 a promise was broken or the objective missed, 2 could not be run",
+        "\nExit status: 0 passed, 1 a guarantee was violated or the objective missed, 2 could not be run",
     );
     text
 }
@@ -121,7 +121,7 @@ pub(super) fn run(options: &DrillOptions) -> Result<(), Failure> {
     } else {
         options.scenarios.clone()
     };
-    // Found out now, not after minutes of drilling.
+    // Fail on an unwritable report file now, not after minutes of drills.
     options.report.check()?;
     let cards = if options.live {
         live::run(options, &scenarios).map_err(could_not_run)?
@@ -131,7 +131,7 @@ pub(super) fn run(options: &DrillOptions) -> Result<(), Failure> {
     conclude(&options.report, &cards)
 }
 
-/// `vedette up --drill`: the same on the fleet that `up` describes.
+/// `vedette up --drill`: runs one drill on the fleet that the options of `up` describe.
 pub(super) fn on_fleet(
     fleet: &FleetOptions,
     report: &ReportOptions,
@@ -160,7 +160,7 @@ fn conclude(report: &ReportOptions, cards: &[Scorecard]) -> Result<(), Failure> 
     }
 }
 
-/// Nothing was judged: status 2, whatever the reason.
+/// No drill was scored, so the exit status is 2 regardless of the cause.
 fn could_not_run(failure: Failure) -> Failure {
     Failure { status: 2, ..failure }
 }

@@ -1,8 +1,8 @@
-//! A wire that can be cut: listens where a server is announced, passes bytes to where it really
-//! listens, and while it is cut passes nothing in either direction, without closing anything. What was
-//! sent meanwhile arrives when it is mended, as TCP would have it.
+//! A TCP proxy that simulates a network partition. It listens on a server's announced port and forwards to
+//! its real port. While cut, it forwards nothing in either direction but keeps connections open. Data sent
+//! meanwhile arrives after the partition heals, as with TCP retransmission.
 //!
-//! It stands in for a firewall rule, which would need root.
+//! It replaces a firewall rule, which would need root.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -50,12 +50,12 @@ async fn pass(outside: TcpStream, inside: SocketAddr, mut cut: watch::Receiver<b
     if mended(&mut cut).await.is_err() {
         return;
     }
-    // Nobody there: the client sees a connection that ends at once.
+    // If the server is down, the client sees its connection close immediately.
     let Ok(inside) = TcpStream::connect(inside).await else { return };
     let _ = (outside.set_nodelay(true), inside.set_nodelay(true));
     let (out_read, out_write) = outside.into_split();
     let (in_read, in_write) = inside.into_split();
-    // An end on either side ends both, as it would without a proxy.
+    // EOF on either side closes both, as it would without a proxy.
     tokio::select! {
         () = pump(out_read, in_write, cut.clone()) => {}
         () = pump(in_read, out_write, cut) => {}
@@ -70,7 +70,7 @@ async fn pump(
     let mut chunk = vec![0; 32 * 1024];
     loop {
         let Ok(count @ 1..) = from.read(&mut chunk).await else {
-            // The news of an end does not pass a cut wire either.
+            // A partition delays EOF too.
             let _ = mended(&mut cut).await;
             return;
         };
@@ -80,7 +80,7 @@ async fn pump(
     }
 }
 
-/// Returns while the wire is whole; an error when the proxy is gone.
+/// Waits until the proxy is not cut. Fails if the proxy was dropped.
 async fn mended(cut: &mut watch::Receiver<bool>) -> Result<(), watch::error::RecvError> {
     cut.wait_for(|cut| !*cut).await.map(drop)
 }
@@ -106,7 +106,7 @@ mod tests {
         proxy.cut(true);
         client.write_all(b"two").await.unwrap();
         let silence = tokio::time::timeout(Duration::from_millis(200), behind.read_exact(&mut got)).await;
-        assert!(silence.is_err(), "something passed a cut wire");
+        assert!(silence.is_err(), "data passed through a cut proxy");
         proxy.cut(false);
         let passed = tokio::time::timeout(Duration::from_secs(20), behind.read_exact(&mut got)).await;
         passed.expect("it passes in time").unwrap();

@@ -1,4 +1,4 @@
-//! Where scorecards go: the terminal, and files for machines and people.
+//! Writes scorecards to the terminal, and as JSON, JUnit XML or HTML.
 
 use crate::cli::{Failure, print};
 use crate::drill::{html, junit, text};
@@ -7,22 +7,22 @@ use std::path::{Path, PathBuf};
 
 #[derive(clap::Args, Clone, Debug, Default)]
 pub(in crate::cli) struct ReportOptions {
-    /// The longest time without an acknowledged write that is good enough
+    /// Objective: the longest acceptable time without an acknowledged write
     #[arg(long, value_name = "MILLISECONDS", value_parser = clap::value_parser!(u64).range(1..=600_000))]
     pub(in crate::cli) slo_gap_ms: Option<u64>,
     /// Print the scorecards as JSON; progress goes to stderr
     #[arg(long)]
     pub(in crate::cli) json: bool,
-    /// Also write them as JUnit XML, for CI
+    /// Also write the scorecards as JUnit XML, for CI
     #[arg(long, value_name = "FILE")]
     pub(in crate::cli) junit: Option<PathBuf>,
-    /// Also write them as one self-contained HTML file
+    /// Also write the scorecards as one self-contained HTML file
     #[arg(long, value_name = "FILE")]
     pub(in crate::cli) html: Option<PathBuf>,
 }
 
 impl ReportOptions {
-    /// Whether the files can be written at all.
+    /// Checks that the report files are writable.
     pub(super) fn check(&self) -> Result<(), Failure> {
         for path in [&self.junit, &self.html].into_iter().flatten() {
             std::fs::OpenOptions::new().create(true).append(true).open(path).map_err(|e| cannot(path, &e))?;

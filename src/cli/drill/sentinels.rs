@@ -1,5 +1,5 @@
-//! A conversation with whichever sentinel of the fleet answers: the one that was named, and when it falls silent the next
-//! one that it knew of. Remembers no more than where they are.
+//! A client that fails over between sentinels. It starts with the one given on the command line and moves to
+//! the next known peer after a failure. Its only state about the fleet is the list of addresses.
 
 use crate::cli::client::Client;
 use crate::cli::{Failure, SentinelOptions};
@@ -8,20 +8,20 @@ use crate::model::status::Status;
 use crate::resp::Reply;
 
 pub(super) struct Sentinels {
-    /// How to get in, and whom to ask now.
+    /// Credentials, and the address of the current sentinel.
     to: SentinelOptions,
     known: Vec<Address>,
     client: Option<Client>,
 }
 
 impl Sentinels {
-    /// The one that is named has to answer.
+    /// The sentinel given on the command line must be reachable.
     pub(super) fn open(to: &SentinelOptions) -> Result<Self, Failure> {
         let client = Some(Client::connect(to)?);
         Ok(Sentinels { to: to.clone(), known: vec![to.sentinel.clone()], client })
     }
 
-    /// Where there is no good answer, the next question goes to the next sentinel.
+    /// After a failure, the next call goes to the next sentinel.
     pub(super) fn call(&mut self, words: &[&str]) -> Result<Reply, Failure> {
         self.ask(|client| client.call(words))
     }
@@ -34,7 +34,7 @@ impl Sentinels {
             }
         }
         if !status.fresh {
-            // It may never hear of the end.
+            // A sentinel without quorum contact may never learn that the drill ended.
             self.move_on();
         }
         Ok(status)
@@ -79,7 +79,7 @@ mod tests {
         to: SentinelOptions,
     }
 
-    /// Answers so many questions and is gone.
+    /// A mock sentinel that replies to `answers` requests and then exits.
     fn sentinel(listener: TcpListener, answers: usize, status: Status) {
         std::thread::spawn(move || {
             let (mut stream, _) = listener.accept().unwrap();

@@ -1,5 +1,4 @@
-//! What is seen while a drill runs: a line per turn of events on stderr, and on a terminal a clock under
-//! them that keeps moving.
+//! Drill progress on stderr: one line per step and, on a terminal, a running clock below them.
 
 use crate::daemon::drill::Progress;
 use std::io::{IsTerminal, Write};
@@ -8,7 +7,7 @@ use tokio::sync::mpsc;
 
 const TICK: Duration = Duration::from_millis(100);
 
-/// Tells until the sender is gone.
+/// Prints progress until the sender is dropped.
 pub(super) async fn tell(title: String, mut lines: mpsc::UnboundedReceiver<Progress>) {
     let live = std::io::stderr().is_terminal();
     let began = Instant::now();
@@ -31,7 +30,7 @@ pub(super) async fn tell(title: String, mut lines: mpsc::UnboundedReceiver<Progr
     }
 }
 
-/// A line of its own, outside of a drill.
+/// Prints a standalone line to stderr.
 pub(super) fn note(text: &str) {
     say(&format!("{text}\n"));
 }
@@ -42,7 +41,7 @@ fn wipe(live: bool) {
     }
 }
 
-/// Progress is a courtesy: a stderr that is gone is no failure.
+/// Progress output is best effort, so write errors are ignored.
 fn say(text: &str) {
     let mut stderr = std::io::stderr().lock();
     let _ = stderr.write_all(text.as_bytes());

@@ -1,8 +1,7 @@
-//! One process of the fleet, kept alive: started, waited for, started again with growing patience.
+//! Supervises one process of the fleet and restarts it with exponential backoff.
 //!
-//! Promises: when asked to stop, the process is gone before [`keep`] returns, by force if it must be;
-//! it also ends with this process, however that ends (`--parent`). Never signals anything but the
-//! process it started.
+//! After a stop request, the process has exited before `Supervisor::run` returns, by SIGKILL if necessary. It
+//! also exits whenever this process does (`--parent`). No other process is ever signalled.
 
 use super::plan::Node;
 use std::os::unix::process::ExitStatusExt;
@@ -17,15 +16,15 @@ use tokio::time::Instant;
 /// Pause before the first restart.
 const RESTART_MIN: Duration = Duration::from_secs(1);
 const RESTART_MAX: Duration = Duration::from_secs(30);
-/// A process that lived this long starts again with the first pause.
+/// A process that ran this long resets the backoff.
 const LIVED: Duration = Duration::from_secs(20);
-/// From the polite signal to SIGKILL.
+/// Time between SIGTERM and SIGKILL.
 const STOP_GRACE: Duration = Duration::from_secs(5);
 
-/// What the screen is told.
+/// A state change of a supervised process.
 #[derive(Debug)]
 pub(in crate::cli) struct News {
-    /// Its place in the list of nodes.
+    /// Index in the list of nodes.
     pub(in crate::cli) index: usize,
     pub(in crate::cli) kind: NewsKind,
 }
@@ -85,17 +84,18 @@ impl Keeper {
         let mut command = Command::new(&self.program);
         command.arg("--parent").arg(std::process::id().to_string()).args(&self.node.argv);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        // Ctrl-C on the terminal is for this process alone: it stops the fleet in order.
+        // A separate process group keeps Ctrl-C from reaching the child, so that this process can stop the
+        // fleet in order.
         command.process_group(0).kill_on_drop(true).spawn()
     }
 
     fn tell(&self, kind: NewsKind) {
-        // Without a screen nobody has to know.
+        // The receiver may be gone during shutdown.
         let _ = self.news.send(News { index: self.index, kind });
     }
 }
 
-/// Returns when the fleet is to stop; an asker that is gone means the same.
+/// Waits for a stop request. A dropped sender counts as one.
 async fn asked(stop: &mut watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
 }
@@ -129,7 +129,7 @@ fn describe(status: ExitStatus) -> String {
 mod tests {
     use super::*;
 
-    /// A keeper of `sh -c SCRIPT`: `--parent PID` becomes `$0` and `$1` of a script run by `/bin/sh`.
+    /// A supervisor for a shell script, which ignores the `--parent PID` arguments.
     fn keeper(
         script: &str,
     ) -> (Keeper, mpsc::UnboundedReceiver<News>, watch::Sender<bool>, tempfile::TempDir) {

@@ -1,4 +1,5 @@
-//! The directory of a local fleet: one fleet in it at a time, and gone afterwards if nobody named it.
+//! The directory of a local fleet. A lock allows one fleet at a time, and a temporary directory is removed
+//! afterwards.
 
 use crate::cli::Failure;
 use std::fs::File;
@@ -34,12 +35,12 @@ impl Home {
         Ok(Home { dir, is_temporary: wanted.is_none(), _lock: lock })
     }
 
-    /// Somebody is told to read the logs in it.
+    /// Keeps the directory, because an error message refers to its logs.
     pub(super) fn keep(&mut self) {
         self.is_temporary = false;
     }
 
-    /// No process is left in it.
+    /// Removes a temporary directory. All processes must have exited.
     pub(super) fn leave(self) -> Result<(), Failure> {
         if !self.is_temporary {
             return Ok(());

@@ -1,7 +1,7 @@
-//! `vedette up`: a local fleet of real processes in one directory, shown live until it is stopped.
+//! `vedette up`: runs a local fleet of real processes in one directory and shows it live until stopped.
 //!
-//! Promises: no process outlives this one and no file is written outside the directory; a process
-//! that dies is started again and that is said; a port that is taken is replaced and that is said.
+//! No process outlives this one, and no file is written outside the directory. A process that dies is
+//! restarted, and a port in use is replaced by a free one. Both are reported.
 
 pub(super) mod child;
 mod home;
@@ -29,39 +29,40 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 const READY_WITHIN: Duration = Duration::from_secs(60);
 const REFRESH: Duration = Duration::from_millis(200);
-/// The processes of a fleet that was killed end with it, but not in the same moment.
+/// The processes of a killed `vedette up` take a moment to exit.
 const LEFTOVERS_END_WITHIN: Duration = Duration::from_secs(5);
 const ASK_DEADLINE: Duration = Duration::from_millis(300);
 
-/// What `vedette up` takes.
+/// Options of `vedette up`.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct UpOptions {
-    /// Where the fleet lives; started again with the same directory it is the same fleet with its data [default: a
-    /// temporary directory, removed at the end]
+    /// Directory of the fleet; reusing it restarts the same fleet with its data [default: a temporary
+    /// directory, removed at the end]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// Port of the first server; the sentinels listen 20000 above
+    /// Port of the first server; sentinel ports start 20000 higher
     #[arg(long, default_value_t = 6379, value_name = "PORT", value_parser = drill::port_base())]
     port_base: u16,
-    /// Replicas beside the one master
+    /// Number of replicas
     #[arg(long, default_value_t = 2, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=16))]
     replicas: u8,
-    /// Sentinels; an odd number
+    /// Number of sentinels; must be odd
     #[arg(long, default_value_t = 3, value_name = "N", value_parser = drill::sentinels)]
     sentinels: u8,
-    /// Silence after which a server counts as down
+    /// Time without a reply after which a server is considered down
     #[arg(long, default_value_t = 2000, value_name = "MILLISECONDS", value_parser = drill::down_after())]
     down_after: u64,
     /// Run this failover drill on the fleet, print its scorecard and stop (see vedette drill --help)
     #[arg(long, value_name = "SCENARIO", value_parser = drill::scenario)]
     drill: Option<Scenario>,
-    /// With --drill: the longest time without an acknowledged write that is good enough
+    /// With --drill: the longest acceptable time without an acknowledged write
     #[arg(long, value_name = "MILLISECONDS", requires = "drill")]
     slo_gap_ms: Option<u64>,
 }
 
 impl UpOptions {
-    /// What nobody asked for is as the help says it; a fleet that was made otherwise is none the worse for that.
+    /// Whether an option differs from the existing fleet. Options at their default value are treated as not
+    /// given.
     fn asks_for_more_than(&self, plan: &Plan) -> bool {
         let differs = |asked: u64, usual: u64, made: u64| asked != usual && asked != made;
         differs(self.replicas.into(), 2, plan.data.len().saturating_sub(1) as u64)
@@ -87,7 +88,7 @@ pub(super) fn run(options: &UpOptions) -> Result<(), Failure> {
     runtime.block_on(async {
         let mut home = Home::open(options.dir.as_deref())?;
         let result = fleet(options, &mut home).await;
-        // However it ended.
+        // Clean up on failure too.
         let left = home.leave();
         result.and(left)
     })
@@ -103,7 +104,7 @@ async fn fleet(options: &UpOptions, home: &mut Home) -> Result<(), Failure> {
         print(sentence + "\n")?;
     }
 
-    // A directory that is removed at the end needs no log.
+    // A temporary directory needs no AOF.
     let nodes = plan.nodes(dir, options.dir.is_some());
     let (news, heard) = mpsc::unbounded_channel();
     let (ask_stop, stop) = watch::channel(false);
@@ -124,7 +125,7 @@ async fn fleet(options: &UpOptions, home: &mut Home) -> Result<(), Failure> {
     }
     let running = Running { plan: &plan, home, show: Show::new(&nodes), nodes, heard, shutdown };
     let result = running.run().await;
-    // Nobody listens any more only when every keeper has ended already.
+    // Sending fails only if every supervisor has already ended.
     let _ = ask_stop.send(true);
     while keepers.join_next().await.is_some() {}
     if result.is_ok() {
@@ -156,7 +157,8 @@ async fn plan(options: &UpOptions, dir: &Path) -> Result<(Plan, Vec<String>), Fa
         None => {
             let mut said = vec![format!("starting the fleet of {} again", dir.display())];
             if options.asks_for_more_than(&plan) {
-                said.push("it stays as it was made: --replicas, --sentinels, --down-after and --port-base count for a new --dir".to_owned());
+                said.push("the existing fleet keeps its settings: --replicas, --sentinels, --down-after and \
+                     --port-base apply only to a new --dir".to_owned());
             }
             Ok((plan, said))
         }
@@ -181,7 +183,7 @@ struct Running<'a> {
 }
 
 impl Running<'_> {
-    /// Until the user wants to stop.
+    /// Runs until the user stops the fleet.
     async fn run(mut self) -> Result<(), Failure> {
         print(format!("starting {} processes in {}\n", self.nodes.len(), self.home.dir.display()))?;
         if !self.wait_until_ready().await? {
@@ -208,8 +210,8 @@ impl Running<'_> {
         Ok(())
     }
 
-    /// True when every process runs and the sentinels agree that all is well; false when the user
-    /// wants to stop; an error with the logs' last lines when it takes too long.
+    /// Returns true once every process runs and the sentinels report a healthy fleet, or false if the user
+    /// stops it. On timeout, the error includes the last lines of each log.
     async fn wait_until_ready(&mut self) -> Result<bool, Failure> {
         let deadline = Instant::now() + READY_WITHIN;
         let mut tick = tokio::time::interval(REFRESH);
@@ -257,11 +259,11 @@ impl Running<'_> {
                 text.push_str(&format!("\n  {}: {line}", node.name));
             }
         }
-        text.push_str(&format!("\nWhole logs: {}", self.home.dir.join("log").display()));
+        text.push_str(&format!("\nFull logs: {}", self.home.dir.join("log").display()));
         text
     }
 
-    /// The status from the first sentinel that is in touch with the majority, else from any.
+    /// Returns the status of the first sentinel that has quorum contact, or else of any sentinel.
     async fn ask(&self) -> Option<Status> {
         let ports: Vec<u16> = self.plan.sentinels.iter().map(|ports| ports.port).collect();
         let asked = tokio::task::spawn_blocking(move || {

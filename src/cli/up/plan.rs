@@ -1,7 +1,7 @@
-//! What a local fleet consists of: directory, ports, one command line per process.
+//! The layout of a local fleet: directory, ports and one command line per process.
 //!
-//! The plan is written to `fleet.json` in the fleet's directory, so that the same directory gives the
-//! same fleet again. Starts nothing.
+//! The plan is saved as `fleet.json`, so that the same directory gives the same fleet again. This module
+//! starts no processes.
 
 use crate::cli::Failure;
 use crate::stdx::version;
@@ -13,10 +13,10 @@ pub(in crate::cli) const GROUP: &str = "mymaster";
 const HOST: &str = "127.0.0.1";
 /// From a data port to the first sentinel's: 6379 and 26379.
 const SENTINEL_OFFSET: u16 = 20_000;
-/// Sentinels stand this far apart; each one's status page is the port after its own.
+/// Distance between sentinel ports. Each status page uses its sentinel's port plus 1.
 const SENTINEL_STEP: u16 = 100;
 const FILE: &str = "fleet.json";
-/// Of `fleet.json`. A file without `version` has version 1.
+/// Format version of `fleet.json`. A file without `version` has version 1.
 const VERSION: u64 = 1;
 
 #[derive(Clone, Copy, Debug)]
@@ -58,8 +58,8 @@ pub(in crate::cli) struct Node {
 }
 
 impl Plan {
-    /// The ports wished for, each moved up to the next free one when somebody holds it; with a
-    /// sentence for every port that moved.
+    /// Assigns the requested ports, moving each one that is in use up to the next free port. Also returns a
+    /// message for each moved port.
     pub(in crate::cli) fn choose(
         wish: Wish,
         is_free: impl Fn(u16) -> bool,
@@ -72,7 +72,7 @@ impl Plan {
                 .find(|port| *port != 0 && !taken.contains(port) && is_free(*port))
                 .ok_or_else(|| {
                     Failure::usage(format!(
-                        "no free port from {wanted} on for {what}; give a lower --port-base"
+                        "no free port at or above {wanted} for {what}; use a lower --port-base"
                     ))
                 })?;
             taken.push(found);
@@ -133,7 +133,7 @@ impl Plan {
         std::fs::write(dir.join(FILE), text + "\n")
     }
 
-    /// `keeps_data`: what was written is there when the fleet starts again, however it ended.
+    /// `keeps_data` enables the AOF, so that data survives a restart or crash of the fleet.
     pub(in crate::cli) fn nodes(&self, dir: &Path, keeps_data: bool) -> Vec<Node> {
         let log = if keeps_data { "yes" } else { "no" };
         let servers = self.data.iter().enumerate().map(|(index, &port)| {
@@ -183,7 +183,7 @@ impl Plan {
         for (other, ports) in self.sentinels.iter().enumerate() {
             yaml.push_str(&format!("  - {{ id: {}, address: \"{HOST}:{}\" }}\n", other + 1, ports.port));
         }
-        // Masters are killed here for practice, as often as anybody likes.
+        // Disable the flapping limit, because users kill masters here repeatedly for practice.
         yaml.push_str(&format!(
             "masters:\n  - name: {GROUP}\n    address: {HOST}:{}\n    quorum: {}\n    down-after-milliseconds: {}\n    failovers-max: 0\n",
             self.data[0],
@@ -194,8 +194,8 @@ impl Plan {
     }
 }
 
-/// Whether nobody listens there now. Somebody may take it a moment later; the process that then
-/// cannot listen says so.
+/// Whether the port can be bound now. If another process takes it later, the fleet's process reports the bind
+/// error.
 pub(in crate::cli) fn is_free(port: u16) -> bool {
     TcpListener::bind((HOST, port)).is_ok()
 }
@@ -208,7 +208,7 @@ fn words(words: &[&str]) -> Vec<String> {
     words.iter().map(|word| (*word).to_owned()).collect()
 }
 
-/// JSON's quoting is YAML's.
+/// A JSON string is also a valid YAML string.
 fn quoted(path: &Path) -> String {
     serde_json::Value::String(path.to_string_lossy().into_owned()).to_string()
 }

@@ -1,5 +1,4 @@
-//! What the user of `vedette up` sees: a summary once, then the live view, or plain lines when
-//! nobody looks at a terminal.
+//! Output of `vedette up`: a summary, then the live view, or plain lines if there is no terminal.
 
 use super::child::{News, NewsKind};
 use super::plan::{GROUP, Node, Plan};
@@ -16,15 +15,15 @@ const NOTES_KEPT: usize = 50;
 pub(super) struct Show {
     view: View,
     screen: Option<Screen>,
-    /// From the first status on: a fleet that is started again remembers what happened to it before.
+    /// Created from the first status, to skip the events that a restarted fleet retains from earlier runs.
     teller: Option<Teller>,
     began_ms: u64,
     last_master: Option<String>,
-    /// Nobody reads what is written.
+    /// True once a write to stdout has failed.
     is_unread: bool,
 }
 
-/// Of the Unix epoch.
+/// Unix time in milliseconds.
 fn now_ms() -> u64 {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
@@ -47,7 +46,7 @@ impl Show {
         self.is_unread |= print(format!("{line}\n")).is_err();
     }
 
-    /// The live view from now on, when a person looks at a terminal.
+    /// Switches to the live view if stdin and stdout are terminals.
     pub(super) fn open(&mut self) -> io::Result<()> {
         if io::stdout().is_terminal() && io::stdin().is_terminal() {
             self.screen = Some(Screen::open()?);
@@ -115,7 +114,7 @@ impl Show {
         self.view.status = Some(status);
     }
 
-    /// Draws, and says whether the user wants to stop.
+    /// Redraws. Returns true if the user wants to stop.
     pub(super) fn refresh(&mut self) -> io::Result<bool> {
         match &mut self.screen {
             None => Ok(self.is_unread),
@@ -131,14 +130,14 @@ impl Show {
         self.view.processes.iter().all(|process| process.pid.is_some())
     }
 
-    /// One sentence: what is not yet as it should be.
+    /// Describes why the fleet is not ready.
     pub(super) fn doubts(&self) -> String {
         let down: Vec<&str> =
             self.view.processes.iter().filter(|p| p.pid.is_none()).map(|p| p.name.as_str()).collect();
         match (&self.view.status, down.as_slice()) {
             (_, [_, ..]) => format!("not running: {}", down.join(", ")),
             (None, _) => "no sentinel answers".to_owned(),
-            (Some(status), _) => format!("the sentinels say:\n{}", render::status(status)),
+            (Some(status), _) => format!("the sentinels report:\n{}", render::status(status)),
         }
     }
 
@@ -178,7 +177,7 @@ impl Show {
     }
 }
 
-/// The foot of the live view: two lines that fit 80 columns.
+/// The footer of the live view: two lines that fit 80 columns.
 fn hint(view: &View, master: Option<&str>) -> String {
     let known = view.processes.iter().find(|process| Some(process.address.as_str()) == master);
     let try_first = match (master.map(port_of), known.and_then(|process| process.pid)) {
@@ -198,12 +197,12 @@ fn port_of(address: &str) -> &str {
     address.rsplit(':').next().unwrap_or("")
 }
 
-/// What an operator's command needs beside its words; nothing for the default port.
+/// The `-s` flag for example commands. Empty for the default port.
 fn to_sentinel(port: u16) -> String {
     if port == 26379 { String::new() } else { format!(" -s 127.0.0.1:{port}") }
 }
 
-/// This program as the user called it: not everybody has installed it yet.
+/// The program name as the user typed it, since it may not be installed in `PATH`.
 fn program() -> String {
     std::env::args().next().unwrap_or_else(|| "vedette".to_owned())
 }

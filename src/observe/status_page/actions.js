@@ -5,13 +5,13 @@
   const acts = {
     switchover: {
       title: (group) => `Switch ${group} over`,
-      text: "Writes pause for a moment, the new master gets all of them, then it takes over. Nothing is lost; if it cannot be done in time, the old master goes on.",
+      text: "Writes pause briefly while the new master catches up and takes over. No data is lost. On timeout, the old master continues.",
       go: "Switch over",
       ask: ["to"],
     },
     pause: {
       title: (group) => `Maintenance of ${group}`,
-      text: "No automatic failover of this group until the time is over or somebody resumes it.",
+      text: "No automatic failover of this group until the period ends or an operator resumes it.",
       go: "Begin maintenance",
       ask: ["for", "reason"],
     },
@@ -23,14 +23,14 @@
     },
     acknowledge: {
       title: (group) => `Acknowledge the failovers of ${group}`,
-      text: "You know what happened and it is dealt with: the next failure is answered at once again.",
+      text: "Confirm that the cause is fixed. The next failure will trigger a failover without delay.",
       go: "Acknowledge",
       ask: [],
     },
     "acknowledge-fleet": {
-      title: () => "Let failovers go on",
-      text: "Many groups lost their masters together, so automatic failovers are held. Acknowledge when you know that the machines are gone and not the network.",
-      go: "Let them go on",
+      title: () => "Resume automatic failovers",
+      text: "Many groups lost their masters together, so automatic failovers are held. Acknowledge when you know that the machines failed, not the network.",
+      go: "Resume failovers",
       ask: [],
     },
   };
@@ -96,7 +96,7 @@
       const response = await fetch(`/api/v1/${place}/${action}?${query}`, {
         method: "POST",
         headers,
-        // A login of our own; the browser's must not be asked for in the middle of it.
+        // Omit browser credentials when sending our own, so that no login prompt appears.
         credentials: authorization ? "omit" : "same-origin",
       });
       const body = await response.json().catch(() => ({ error: `answered ${response.status}` }));
@@ -105,7 +105,7 @@
       login = authorization;
       by("act-secret").value = "";
       dialog.close();
-      say(`${by("act-go").textContent}: agreed.`);
+      say(`${by("act-go").textContent}: accepted.`);
     } catch (error) {
       by("act-login").hidden = login !== null || meta("user") !== "";
       by("act-said").textContent = error.message;

@@ -1,17 +1,17 @@
-//! What an operator may do from the page. The buttons name what is meant, the dialog asks for the rest;
-//! names are read from the page's text by the script, so nothing from outside becomes markup.
+//! Operator actions on the status page. Buttons name the action and a dialog collects its parameters. The
+//! script reads names from the page's text, so untrusted input never becomes markup.
 
 use crate::model::status::GroupStatus;
 use crate::observe::view::{Element, el};
 
-/// Who looks at the page, and what the page may offer.
+/// The user viewing the page and the actions available.
 #[derive(Clone, Debug, Default)]
 pub struct Viewer {
-    /// Somebody is configured who may act.
+    /// Whether any configured user may perform actions.
     pub can_act: bool,
-    /// The user that logged in to look, when it may act too.
+    /// The logged-in user, if that user may perform actions.
     pub user: Option<String>,
-    /// Shown to this page alone, and asked back with every action of a browser.
+    /// CSRF token that the browser must send with every action.
     pub token: String,
 }
 

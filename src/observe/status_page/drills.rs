@@ -1,4 +1,4 @@
-//! Drills: the one that runs, what the last ones found, and what is planned.
+//! The drills card: the running drill, recent results and the schedule.
 
 use super::span;
 use crate::model::drill::{DrillResult, DrillRun, DrillSchedule, Verdict};
@@ -39,7 +39,7 @@ fn heading(what: &str, group: &str, tone: &str, word: &str) -> Element {
 fn running(run: &DrillRun) -> Element {
     el("li", "dot busy").child(heading(run.scenario.name(), &run.group, "busy", "running now")).child(
         el("div", "line dim")
-            .child(el("span", "").text(format!("conducted by sentinel {}", run.by)))
+            .child(el("span", "").text(format!("run by sentinel {}", run.by)))
             .child(el("span", "").text(day_and_time(run.started_ms))),
     )
 }
@@ -61,7 +61,7 @@ fn result(card: &DrillResult) -> Element {
         item = item.child(gap(gap_us, card.slo_gap_ms));
     }
     let (passed, all) = (card.checks.iter().filter(|check| check.passed).count(), card.checks.len());
-    let checks = if all == 0 { String::new() } else { format!("{passed} of {all} checks held") };
+    let checks = if all == 0 { String::new() } else { format!("{passed} of {all} checks passed") };
     let lost = if card.writes.lost == 0 {
         format!("{} promised writes, none lost", card.writes.promised)
     } else {

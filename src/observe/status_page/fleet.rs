@@ -1,4 +1,4 @@
-//! What is not of one group: the sentinels, the webhooks, what happened.
+//! Fleet-wide cards: sentinels, webhooks and events.
 
 use super::{ago, ago_or_none, plural};
 use crate::model::NodeId;
@@ -9,7 +9,7 @@ use crate::stdx::calendar;
 use crate::stdx::time::Wall;
 
 const EVENTS_SHOWN: usize = 24;
-/// Followers have little to say to each other: a link that is up and quiet is no news.
+/// Followers rarely message each other, so an idle link older than this is shown only as connected.
 const HEARD_SHOWN_MS: u64 = 3_000;
 
 pub(super) fn side(status: &Status) -> Element {
@@ -28,9 +28,9 @@ pub(super) fn sentence(status: &Status) -> String {
     let others = || status.peers.iter().filter(|peer| peer.id != status.node);
     let (all, touched) = (others().count() + 1, others().filter(|peer| peer.connected).count() + 1);
     if all == touched {
-        format!("{all} sentinel{} in touch.", plural(all))
+        format!("{all} sentinel{} connected.", plural(all))
     } else {
-        format!("Only {touched} of {all} sentinels in touch.")
+        format!("Only {touched} of {all} sentinels connected.")
     }
 }
 
@@ -42,7 +42,7 @@ fn sentinels(status: &Status) -> Element {
     let me = status.peers.iter().find(|peer| peer.id == status.node);
     let mut rows: Vec<(u64, Element)> = others.collect();
     let address = me.map_or("this sentinel".to_owned(), |peer| format!("{} (this one)", peer.address));
-    let touch = if status.fresh { ("ok", "in touch") } else { ("bad", "out of touch") };
+    let touch = if status.fresh { ("ok", "has quorum") } else { ("bad", "no quorum") };
     rows.push((status.node, row(status.node, &status.raft_role, address, touch.0, touch.1.to_owned())));
     rows.sort_by_key(|(id, _)| *id);
     el("section", "card")
@@ -54,10 +54,10 @@ fn other(peer: &PeerStatus, role: &str) -> Element {
     let heard = ago_or_none(peer.last_heard_ms);
     let (tone, text) = match (peer.connected, peer.last_heard_ms) {
         _ if peer.down => ("bad", "down".to_owned()),
-        (true, Some(0..=HEARD_SHOWN_MS)) => ("ok", format!("heard {heard} ago")),
+        (true, Some(0..=HEARD_SHOWN_MS)) => ("ok", format!("last seen {heard} ago")),
         (true, _) => ("ok", "connected".to_owned()),
         (false, Some(_)) => ("bad", format!("silent for {heard}")),
-        (false, None) => ("bad", "never heard".to_owned()),
+        (false, None) => ("bad", "never seen".to_owned()),
     };
     row(peer.id, role, peer.address.to_string(), tone, text)
 }
@@ -78,24 +78,24 @@ fn webhooks(status: &Status) -> Element {
     el("section", "card").child(el("h3", "").text("Webhooks")).child(el("ul", "rows").children(rows))
 }
 
-/// `deliverer`: another sentinel, which knows more.
+/// `deliverer` is the sentinel that delivers the webhook, if it is not this one.
 fn webhook(hook: &WebhookStatus, deliverer: Option<NodeId>) -> Element {
     let tone = match hook {
         _ if hook.disabled.is_some() => "bad",
         _ if hook.last_error.is_some() || !hook.dead.is_empty() => "warn",
-        // It may be on its way, or fail for hours.
+        // Only the deliverer knows whether pending events are in flight or failing.
         _ if hook.pending > 0 && deliverer.is_some() => "idle",
         _ => "ok",
     };
     let (word, class) = match hook.pending {
         _ if hook.disabled.is_some() => ("disabled".to_owned(), "tag bad"),
-        0 => ("nothing waits".to_owned(), "tag"),
+        0 => ("none pending".to_owned(), "tag"),
         pending => (format!("{pending} waiting"), "tag warn"),
     };
     let first =
         el("div", "line").child(el("strong", "").text(&*hook.name)).child(el("span", class).text(word));
     let failures = match (deliverer, hook.failures) {
-        (Some(leader), _) => format!("sentinel {leader} delivers, its page says how it goes"),
+        (Some(leader), _) => format!("sentinel {leader} delivers; see its page for details"),
         (None, 0) => String::new(),
         (None, failures) => format!("{failures} failures"),
     };
@@ -133,7 +133,7 @@ pub(super) fn events(status: &Status) -> Element {
         }
         list.push(entry(event));
     }
-    let card = el("section", "card").child(el("h3", "").text("What happened"));
+    let card = el("section", "card").child(el("h3", "").text("Events"));
     if list.is_empty() {
         return card.child(el("p", "dim").text(format!("Nothing in {}.", ago(status.uptime_ms))));
     }

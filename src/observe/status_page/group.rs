@@ -1,4 +1,4 @@
-//! One group: what is wrong, who serves, who follows, and the failover that is under way.
+//! The card of one group: its situation, master, replicas and running failover.
 
 use super::actions;
 use super::instance;
@@ -14,7 +14,7 @@ pub(super) fn is_well(group: &GroupStatus) -> bool {
     group.situation == "ok" && group.failover.is_none()
 }
 
-/// Clients notice nothing, and whoever looks should know.
+/// A missing replica does not affect clients, but operators should see it.
 pub(super) fn lacks_a_replica(group: &GroupStatus) -> bool {
     group.situation == REPLICA_AWAY && group.failover.is_none()
 }
@@ -80,7 +80,7 @@ fn facts(group: &GroupStatus) -> Element {
     };
     let quorum = group.sync_quorum;
     let promise = if quorum == 0 {
-        "no replica, no promise".to_owned()
+        "no replica, no guarantee".to_owned()
     } else {
         match group.sync_set.len() {
             0 => format!("{quorum}, and none is in sync"),
@@ -93,14 +93,14 @@ fn facts(group: &GroupStatus) -> Element {
     };
     el("dl", "facts")
         .child(fact("Mode", group.mode.clone()))
-        .child(fact("WAIT is kept by", promise))
-        .child(fact("Down needs", format!("{} sentinel{}", group.quorum, plural(group.quorum))))
-        .child(fact("Silence allowed", ago_or_none(Some(group.down_after_ms))))
+        .child(fact("WAIT quorum", promise))
+        .child(fact("Down quorum", format!("{} sentinel{}", group.quorum, plural(group.quorum))))
+        .child(fact("Down after", ago_or_none(Some(group.down_after_ms))))
         .child(fact("Failovers", group.failovers.to_string()))
         .child(fact("Last switch", switched))
 }
 
-/// The steps of a failover as Redis names them, and what they are for a person.
+/// Display names of the failover steps, with the Redis phases that each covers.
 const STEPS: &[(&str, &[&str])] = &[
     ("Freeze and choose", &["none", "wait_start", "select_slave"]),
     ("Promote and confirm", &["send_slaveof_noone", "wait_promotion"]),

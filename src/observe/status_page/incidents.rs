@@ -1,5 +1,4 @@
-//! Failovers that were: each as a bar of its phases, drawn to scale, with its steps, its evidence and
-//! what was lost underneath.
+//! Past failovers, each with a bar of its phases drawn to scale, its steps, evidence and data loss.
 
 use super::{plural, span};
 use crate::model::incident::{Incident, Outcome, StepKind, Witness};
@@ -10,7 +9,7 @@ use crate::stdx::time::Wall;
 
 const SHOWN: usize = 6;
 const BAR: u64 = 1000;
-/// A phase of no measurable length is still seen.
+/// Minimum width, so that a zero-length phase stays visible.
 const SLIVER: u64 = 8;
 
 pub(super) fn card(status: &Status) -> Option<Element> {
@@ -36,11 +35,11 @@ pub(super) fn card(status: &Status) -> Option<Element> {
 fn entry(incident: &Incident) -> Element {
     let (tone, word) = match incident.outcome {
         Outcome::Open => ("busy", "under way"),
-        Outcome::Published => ("busy", "replicas follow"),
-        Outcome::Ended if incident.receipt.risk.is_some() => ("warn", "done, at a risk"),
+        Outcome::Published => ("busy", "reconfiguring replicas"),
+        Outcome::Ended if incident.receipt.risk.is_some() => ("warn", "done, data at risk"),
         Outcome::Ended => ("ok", "done"),
         Outcome::EndedLate => ("warn", "done, replicas missing"),
-        Outcome::Aborted => ("bad", "given up"),
+        Outcome::Aborted => ("bad", "aborted"),
         Outcome::Kept => ("ok", "master kept"),
     };
     let from = incident.from_ms();
@@ -82,7 +81,7 @@ struct Phase {
     to_ms: u64,
 }
 
-/// The stretches between the steps that matter to whoever waits.
+/// The intervals between the main steps of a failover.
 fn phases(incident: &Incident) -> Vec<Phase> {
     let at = |kind| incident.step(kind).map(|step| step.at_ms);
     let over = at(StepKind::Aborted).or(at(StepKind::Kept));
@@ -166,11 +165,11 @@ fn details(incident: &Incident, from: u64) -> Element {
             let votes: Vec<String> = evidence.votes.iter().map(u64::to_string).collect();
             let many = plural(evidence.votes.len());
             facts.push((
-                "Held down by",
+                "Reported down by",
                 format!("sentinel{many} {}, {} needed", votes.join(", "), evidence.needed),
             ));
         }
-        facts.extend(evidence.complaint.iter().map(|complaint| ("It answered", complaint.clone())));
+        facts.extend(evidence.complaint.iter().map(|complaint| ("Last reply", complaint.clone())));
         facts.extend(evidence.witnesses.iter().take(8).map(|w| ("Witness", witness(w))));
     }
     facts.extend(incident.copies.iter().take(8).map(|copy| {
@@ -192,13 +191,13 @@ fn details(incident: &Incident, from: u64) -> Element {
 
 fn witness(witness: &Witness) -> String {
     let link = match (witness.reachable, witness.link_up) {
-        (false, _) => "could not be asked",
-        (true, Some(true)) => "still streamed from it",
-        (true, Some(false)) => "had lost it too",
+        (false, _) => "was unreachable",
+        (true, Some(true)) => "was still replicating from the master",
+        (true, Some(false)) => "had also lost the master",
         (true, None) => "had not answered yet",
     };
     match witness.heard_ms_ago {
-        Some(ms) => format!("{} {link}, heard it {ms} ms before", witness.address),
+        Some(ms) => format!("{} {link}, last contact {ms} ms earlier", witness.address),
         None => format!("{} {link}", witness.address),
     }
 }

@@ -28,7 +28,7 @@ pub(super) fn card(instance: &InstanceStatus, role: &'static str, group: &GroupS
     };
     value("offset", "", instance.offset.map_or("unknown".to_owned(), thousands));
     if role == "replica" {
-        // What it said last is no news of one that is away.
+        // The last report of an unreachable replica is stale.
         let here = instance.reachable && !instance.sdown;
         let (class, text) = match instance.lag_bytes.filter(|_| here) {
             Some(0) => ("good", "none".to_owned()),
@@ -47,7 +47,7 @@ pub(super) fn card(instance: &InstanceStatus, role: &'static str, group: &GroupS
             Vouched::ByReplicas => value("vouched by", "good", "replicas".to_owned()),
             Vouched::ByLease { left_ms } => value("vouched by", "good", format!("lease, {left_ms} ms")),
             Vouched::ByNobody => value("vouched by", "poor", "nobody".to_owned()),
-            // Only the leader asks, and "unknown" would look like trouble on every other page.
+            // Only the leader queries the lease, and "unknown" would look like a fault on a follower's page.
             Vouched::Unknown => {}
         }
     }
@@ -89,9 +89,9 @@ pub(super) fn card(instance: &InstanceStatus, role: &'static str, group: &GroupS
 
 pub(super) fn state(instance: &InstanceStatus, role: &str) -> (&'static str, &'static str) {
     match instance {
-        _ if instance.odown => ("bad", "down, agreed"),
+        _ if instance.odown => ("bad", "down (quorum)"),
         _ if instance.sdown => ("bad", "down"),
-        _ if !instance.reachable => ("warn", "out of reach"),
+        _ if !instance.reachable => ("warn", "unreachable"),
         _ if role == "master" && instance.role == "slave" => ("bad", "up, not serving"),
         _ if role == "replica" && instance.link_up == Some(false) => ("warn", "up, not streaming"),
         _ => ("ok", "up"),

@@ -1,6 +1,6 @@
-//! The status page: one self-contained document. Drawn whole on the server, so it is right without
-//! scripts; with them, the tree of [`view`](super::view) comes over `/events?view=page` and only what
-//! changed is touched. One file per part of the page.
+//! The status page, one self-contained document. It is rendered on the server, so it works without scripts.
+//! With scripts, the [`view`](super::view) tree arrives over `/events?view=page` and only changed nodes are
+//! patched.
 
 mod actions;
 mod drills;
@@ -23,14 +23,14 @@ use sha2::{Digest, Sha256};
 const STYLE: &str = include_str!("page.css");
 const SCRIPT: &str = concat!(include_str!("page.js"), include_str!("actions.js"));
 const DIALOG: &str = include_str!("dialog.html");
-/// Groups that are well are drawn up to this many groups; in a larger fleet each is a line.
+/// In a fleet with more groups than this, each healthy group is shown as one line.
 const DRAWN_MAX: usize = 8;
 /// Groups that need attention are drawn up to this many.
 const ILL_MAX: usize = 24;
 const ICON: &str = "data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 32 32'%3E%3Crect width='32' height='32' rx='8' fill='%234f46e5'/%3E%3Cpath d='M8 10l8 13 8-13' fill='none' stroke='white' stroke-width='3.4' stroke-linecap='round' stroke-linejoin='round'/%3E%3Ccircle cx='16' cy='9.5' r='2.6' fill='white'/%3E%3C/svg%3E";
 
-/// The value of `Content-Security-Policy`: nothing but this document's own style and script runs,
-/// and it may talk to nobody but the sentinel it came from.
+/// The `Content-Security-Policy` value. It allows only this document's own style and script, and connections
+/// only to the sentinel that served it.
 pub fn content_security_policy() -> String {
     let hash = |text: &str| STANDARD.encode(Sha256::digest(text.as_bytes()));
     format!(
@@ -66,9 +66,9 @@ fn meta(name: &str, content: &str) -> String {
     out
 }
 
-/// All that changes.
+/// The dynamic part of the page.
 pub fn tree(status: &Status) -> Element {
-    // Whoever needs attention comes first; the order is otherwise kept, so that nothing jumps.
+    // Unhealthy groups come first. The sort is stable so that cards do not jump.
     let mut groups: Vec<_> = status.groups.iter().enumerate().collect();
     groups.sort_by_key(|(_, group)| group::is_well(group));
     let (drawn, lines): (Vec<_>, Vec<_>) = groups.into_iter().enumerate().partition(|(at, (_, group))| {
@@ -103,9 +103,9 @@ fn header(status: &Status) -> Element {
         .child(el("path", "").attr("d", "M8 10l8 13 8-13"))
         .child(el("circle", "").attr("cx", "16").attr("cy", "9.5").attr("r", "2.6"));
     let touch = if status.fresh {
-        el("span", "pill ok").attr("title", "with the majority of the sentinels").text("in touch")
+        el("span", "pill ok").attr("contact with a majority of the sentinels", "has quorum").text("in touch")
     } else {
-        el("span", "pill bad").attr("title", "with the majority of the sentinels").text("out of touch")
+        el("span", "pill bad").attr("contact with a majority of the sentinels", "no quorum").text("out of touch")
     };
     el("header", "top").child(el("div", "brand").child(logo).child(el("strong", "").text("Vedette"))).child(
         el("div", "whoami")
@@ -116,24 +116,24 @@ fn header(status: &Status) -> Element {
     )
 }
 
-/// The one sentence that whoever was woken at night reads first.
+/// The headline that summarizes the state of the fleet.
 fn verdict(status: &Status) -> Element {
     let ill = status.groups.iter().filter(|group| !group::is_well(group) && !group::lacks_a_replica(group));
     let ill: Vec<&str> = ill.map(|group| group.name.as_str()).collect();
     let total = status.groups.len();
     let (class, title, text) = if status.removed {
         let text =
-            "What is shown below is the last that it was told. Stop it, and ask another sentinel.".to_owned();
+            "This page shows the last state it received. Stop it and use another sentinel.".to_owned();
         ("bad", "This sentinel was removed from the fleet".to_owned(), text)
     } else if !status.fresh {
         let lost = status.lost_sentinels().map_or(String::new(), |lost| format!("{lost} "));
         let text = format!(
-            "{lost}What is shown below is the last that was agreed, and may have been overtaken. Start what is missing, \
-             or ask another sentinel. If the majority is lost for good, use `vedette recover`."
+            "{lost}This page shows the last committed state, which may be outdated. Start the missing \
+             sentinels or use another sentinel. If the majority is permanently lost, use `vedette recover`."
         );
-        ("bad", "This sentinel is out of touch with the majority".to_owned(), text)
+        ("bad", "This sentinel has lost contact with the majority".to_owned(), text)
     } else if total == 0 {
-        ("idle", "Nothing to watch".to_owned(), "The sentinels agree; no group is configured.".to_owned())
+        ("idle", "Nothing to watch".to_owned(), "The sentinels have a quorum; no group is configured.".to_owned())
     } else if ill.is_empty() {
         let replicas: usize = status.groups.iter().map(|group| group.replicas.len()).sum();
         let watched = || {

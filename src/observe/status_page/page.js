@@ -14,7 +14,7 @@
     return element;
   };
 
-  // Touches only what changed, so that selections, scrolling and animations go on.
+  // Patch only changed nodes, to preserve selection, scrolling and animations.
   const patch = (have, want) => {
     if (typeof want === "string") {
       if (have.nodeType !== Node.TEXT_NODE) return have.replaceWith(make(want));
@@ -68,6 +68,6 @@
     if (seconds < 5) return;
     document.body.classList.remove("is-live");
     lost.hidden = false;
-    lost.textContent = `This sentinel does not answer. What you see is ${seconds} s old.`;
+    lost.textContent = `This sentinel is not responding. The data shown is ${seconds} s old.`;
   }, 1000);
 })();

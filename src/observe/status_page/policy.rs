@@ -1,5 +1,4 @@
-//! What holds failovers back, said where it matters: maintenance with its owner, reason and end, and
-//! the guards that wait for somebody to acknowledge.
+//! Notes on what blocks failovers: maintenance, and guards that need an acknowledgement.
 
 use crate::model::policy::{HeldStatus, PauseStatus};
 use crate::model::status::{GroupStatus, Status};
@@ -52,7 +51,8 @@ pub(super) fn notes(group: &GroupStatus) -> Vec<Element> {
     }
     if policy.flapping {
         notes.push(el("p", "note warn").text(format!(
-            "{} automatic failovers in {} min, {} are allowed: the next one waits until somebody acknowledges.",
+            "{} automatic failovers in {} min, {} are allowed: the next one waits for an operator's \
+             acknowledgement.",
             policy.failovers_counted,
             policy.failovers_window_ms / 60_000,
             policy.failovers_max
@@ -60,7 +60,7 @@ pub(super) fn notes(group: &GroupStatus) -> Vec<Element> {
     }
     if let Some(to) = &policy.handover_to {
         notes.push(
-            el("p", "note").text(format!("The master is handed over to {to} as soon as it caught up.")),
+            el("p", "note").text(format!("The master role moves to {to} once it has caught up.")),
         );
     }
     if let Some(at) = group.scheduled_ms {
@@ -80,6 +80,6 @@ pub(super) fn fleet(status: &Status) -> Option<Element> {
                 moment(hold.since_ms),
                 hold.reason.trim_end_matches('.')
             )))
-            .child(el("div", "actions").child(super::actions::button("acknowledge-fleet", "Let them go on"))),
+            .child(el("div", "actions").child(super::actions::button("acknowledge-fleet", "Resume failovers"))),
     )
 }

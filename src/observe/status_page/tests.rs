@@ -1,4 +1,4 @@
-//! The page under hostile names, and what its first sentence says.
+//! Tests of the status page's escaping and headline.
 
 use super::*;
 use crate::model::event::EventKind;
@@ -80,9 +80,9 @@ fn the_first_sentence_says_what_matters_most() {
         assert!(page.contains(text), "missing: {text}");
     };
     let mut status = sample::well();
-    says(&status, "<h1>All is well</h1><p>2 groups, 4 replicas. 3 sentinels in touch.</p>");
+    says(&status, "<h1>All is well</h1><p>2 groups, 4 replicas. 3 sentinels connected.</p>");
     status.peers[0].connected = false;
-    says(&status, "Only 2 of 3 sentinels in touch.");
+    says(&status, "Only 2 of 3 sentinels connected.");
     status.peers[0].down = true;
     says(&status, "<h1>Every master serves, a sentinel is down</h1><p>2 groups, 4 replicas. Sentinel 2 (");
     says(&status, ") is down: 2 of 3 are left, and a failover needs 2.</p>");
@@ -101,13 +101,13 @@ fn the_first_sentence_says_what_matters_most() {
     says(&status, "<li class=\"now\">Promote and confirm</li>");
     says(&status, "chosen successor");
     status.fresh = false;
-    says(&status, "<h1>This sentinel is out of touch with the majority</h1>");
+    says(&status, "<h1>This sentinel has lost contact with the majority</h1>");
     says(&status, "Sentinel 3 (10.0.9.1:26381) is out of reach: 2 of 3 are in touch");
     says(&status, ", 1 away</text>");
     says(&Status { fresh: true, ..Status::default() }, "Nothing to watch");
 }
 
-/// The page was yellow and its master had a green tick while every write was refused.
+/// A master that refuses every write must be shown as failed.
 #[test]
 fn a_master_without_its_role_looks_as_bad_as_it_is() {
     let mut status = sample::well();
@@ -119,14 +119,14 @@ fn a_master_without_its_role_looks_as_bad_as_it_is() {
     }
 }
 
-/// A follower called healthy masters "vouched by unknown", and gave a webhook that failed a green dot.
+/// A follower knows neither lease state nor webhook errors, so it must not display them.
 #[test]
 fn a_follower_leaves_to_the_leader_what_only_the_leader_knows() {
     let mut status = sample::well();
     status.raft_leader = Some(status.node);
     status.webhooks[0].pending = 4;
     let page = html(&status, &Viewer::default());
-    assert!(page.contains("vouched by") && !page.contains("dot idle") && !page.contains("its page says"));
+    assert!(page.contains("vouched by") && !page.contains("dot idle") && !page.contains("see its page"));
     status.raft_leader = Some(status.node + 1);
     status.groups.iter_mut().for_each(|group| group.master.lease_ms = None);
     let page = html(&status, &Viewer::default());

@@ -1,6 +1,5 @@
-//! A group drawn: the sentinels that watch it, its master, the replicas and who follows whom, with the
-//! lag on every edge. State is told by shape and word as well as by colour. Plain arithmetic on a
-//! fixed raster; the drawing is as wide as a phone and grows with its place.
+//! Draws a group's topology: sentinels, master, replicas and the lag on each replication link. State is shown
+//! by shape and text as well as colour. The fixed grid fits a phone and scales up.
 
 use super::instance;
 use super::{bytes, thousands};
@@ -47,7 +46,7 @@ fn rows(group: &GroupStatus) -> Vec<Row<'_>> {
         let below = group.replicas.iter().rev().filter(|other| follows(other, &replica.address));
         stack.extend(below.map(|other| (other, (depth + 1).min(2), Some(at))));
     }
-    // Replicas that follow each other in a circle hang on nobody: they are drawn all the same.
+    // Replicas in a replication cycle have no root but must still be drawn.
     for replica in &group.replicas {
         if !rows.iter().any(|row| row.replica.address == replica.address) {
             rows.push(Row { replica, depth: 0, parent: None });
@@ -142,7 +141,7 @@ pub(super) fn drawing(group: &GroupStatus, status: &Status, key: usize) -> Eleme
 fn watchers(status: &Status, master_y: usize) -> Element {
     let mut all: Vec<(u64, bool)> =
         status.peers.iter().filter(|p| p.id != status.node).map(|p| (p.id, p.connected)).collect();
-    // Whoever reads this has it from there.
+    // This sentinel served the page, so it is reachable.
     all.push((status.node, true));
     all.sort_unstable();
     let shown = all.len().min(SENTINELS_MAX);
@@ -159,7 +158,7 @@ fn watchers(status: &Status, master_y: usize) -> Element {
             (true, false) => "sentinel",
         };
         let what = match (touch, leads) {
-            (false, _) => "out of touch",
+            (false, _) => "disconnected",
             (true, true) => "leads",
             (true, false) if status.raft_leader.is_none() => "knows no leader",
             (true, false) => "follows",
@@ -246,7 +245,7 @@ fn short(address: &Address) -> String {
     format!("{}\u{2026}{port}", address.host.chars().take(keep).collect::<String>())
 }
 
-/// The drawing for those who do not see it.
+/// A text description of the drawing for screen readers.
 fn in_words(group: &GroupStatus) -> String {
     let mut text =
         format!("Master {}: {}.", group.master.address, instance::state(&group.master, "master").1);

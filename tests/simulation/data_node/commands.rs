@@ -87,7 +87,8 @@ impl DataNode {
         }
         let verb = verb.to_ascii_uppercase();
         self.hold.down_after_us = down_after_ms.map_or(self.hold.down_after_us, |ms| ms * 1000);
-        // Who was never under a fleet would forget that it is; any other obeys from memory, until it restarts.
+        // A never-supervised server would lose its supervision at restart. Others apply the command in memory
+        // until they restart.
         if self.disk_full && self.epoch == 0 {
             return Reply::Error("ERR cannot write the state file: No space left on device".into());
         }
@@ -124,7 +125,7 @@ impl DataNode {
                 self.settle_writes(now_us, out);
                 Reply::Array(self.vouching_words(now_us).into())
             }
-            // Late: the same epoch gave it a role since.
+            // Stale command: a role has since been assigned in the same epoch.
             "FENCE" if epoch == self.epoch && self.told_anew && self.told != "still" => {
                 Reply::Error(format!("STALEEPOCH {}", self.epoch))
             }
@@ -134,7 +135,7 @@ impl DataNode {
                     self.epoch = epoch;
                 } else if epoch > self.epoch || self.role != Role::Awaiting {
                     if self.role == Role::Master {
-                        // Who is attached may still get what was sent already.
+                        // Attached replicas may still receive data already sent.
                         self.synced = true;
                         self.fenced_at = Some(epoch);
                     } else {
@@ -206,7 +207,7 @@ impl DataNode {
         }
         self.close_links(out);
         self.following = None;
-        // Who holds nothing continues nothing.
+        // A server without data has no replication ID to continue.
         let continues = !self.bundled || self.synced;
         self.replid2 = continues.then_some((self.replid, self.offset()));
         if !self.bugs.history_kept {
@@ -228,7 +229,7 @@ impl DataNode {
         out.push(Output::BecameMaster { epoch: self.epoch });
     }
 
-    /// Who is no master counts nobody.
+    /// Clears the sync set, which only a master has.
     fn forget_set(&mut self) {
         self.on_call = false;
         self.lease_end_us = 0;

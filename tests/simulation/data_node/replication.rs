@@ -1,5 +1,4 @@
-//! What replicas and masters of the model say to each other: full and partial syncs, the stream, and its
-//! acknowledgements.
+//! The modelled replication protocol: full and partial syncs, the stream and acknowledgements.
 
 use super::*;
 
@@ -44,7 +43,7 @@ impl DataNode {
         let serves = match self.role {
             Role::Master => true,
             Role::Awaiting if supplies => true,
-            // What only it has may be wanted, by one of the same epoch.
+            // A server of the same epoch may need data that only this one has.
             Role::Awaiting => epoch == Some(self.epoch) && replid == self.replid && offset <= self.offset(),
             Role::Replica { .. } => self.following.as_ref().is_some_and(|following| following.connected),
         };
@@ -77,7 +76,7 @@ impl DataNode {
             && self.role != Role::Master
             && !supplies
         {
-            // Its master it is no more, and may have less than who asks.
+            // No longer the requester's master, and may have less data than the requester.
             out.push(reply(ReplMessage::Refused { link }));
             return;
         } else {
@@ -102,7 +101,7 @@ impl DataNode {
         );
     }
 
-    /// Bytes from whom we follow; stale links are ignored.
+    /// Handles a message from the master, ignoring stale links.
     pub(super) fn on_master(
         &mut self,
         now_us: u64,
@@ -149,7 +148,7 @@ impl DataNode {
                     }
                 }
                 self.end_failover(now_us, out);
-                // As a stock server does that read where it stood from its file.
+                // Matches a stock server that loaded its offset from its file.
                 self.backlog = true;
                 self.synced = true;
             }

@@ -1,4 +1,5 @@
-//! P3 in the model: how long a bundled master may acknowledge writes, and which replicas count for WAIT.
+//! Models P3 (write leases): how long a bundled master may acknowledge writes, and which replicas count for
+//! WAIT.
 
 use super::{Attached, DataNode, Entry, Output, Role};
 use vedette::model::{Address, vouching};
@@ -81,7 +82,7 @@ impl DataNode {
         times.get(self.quorum - 1).map_or(0, |heard_us| heard_us + word_us)
     }
 
-    /// Until when this member certainly followed, whether its link is still there or not.
+    /// The last time this member is known to have replicated, even if it has since disconnected.
     fn followed_until(&self, member: &Address) -> Option<u64> {
         let here = self.attached.values().filter(|replica| !replica.stock && replica.epoch == self.epoch);
         let here = here.filter(|replica| replica.address == *member);
@@ -89,7 +90,7 @@ impl DataNode {
         here.map(|replica| self.produced_at(replica.acked)).chain(gone.map(|(.., at)| *at)).max()
     }
 
-    /// A link is gone; what was said on it stays true.
+    /// Removes matching links. Their acknowledgements stay valid.
     pub(super) fn part(&mut self, which: impl Fn(u64, &Attached) -> bool) {
         let gone: Vec<_> = self.attached.extract_if(.., |link, replica| which(*link, replica)).collect();
         for (_, replica) in gone.into_iter().filter(|(_, replica)| !replica.stock) {
@@ -110,7 +111,7 @@ impl DataNode {
         }
     }
 
-    /// What a LEASE is answered.
+    /// The fields of the LEASE reply.
     pub(super) fn vouching_words(&self, now_us: u64) -> [Reply; 4] {
         let vouched =
             i64::from(now_us < self.vouched_until()) + i64::from(now_us < self.replicas_vouch_until());

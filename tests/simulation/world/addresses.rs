@@ -60,7 +60,7 @@ impl Addresses {
         Some(if vacated.times_out { LinkError::Timeout } else { LinkError::Refused })
     }
 
-    /// The address that this server, a master or anybody left last.
+    /// The address most recently vacated by the given server, a master or any server.
     pub(super) fn last_vacated(&self, who: Who) -> Option<Address> {
         let meant = |vacated: &&Vacated| match who {
             Who::Node(node) => vacated.node == node,
@@ -72,7 +72,7 @@ impl Addresses {
 }
 
 impl World {
-    /// The group as the sentinel that has applied the most has it.
+    /// The group state of the sentinel with the highest applied index.
     pub(super) fn newest_group(&self) -> Option<&Group> {
         let cores = self.sentinels.iter().filter_map(|host| host.core.as_ref());
         cores.max_by_key(|core| core.ledger().applied)?.ledger().group(GROUP)
@@ -112,7 +112,7 @@ impl World {
     }
 
     pub(super) fn move_all_but(&mut self, stays: usize, options: i64, down_us: u64) {
-        // A stock master announces itself to nobody, so nothing leads the sentinels to its new address.
+        // A stock master does not announce itself, so sentinels cannot find its new address.
         let master = self.newest_copy.master();
         let findable = self.plan.bundled && options & WITHOUT_DIRECTORY == 0;
         self.addresses.overlapped |= stays != master && !findable;

@@ -1,5 +1,5 @@
-//! The disks of the simulated sentinels: slow, full, torn in the middle of a sync, or lying about it.
-//! The promise of the real one is that a sync is whole or nothing, and that who cannot sync ends.
+//! Simulated sentinel disks: slow, full, torn in mid-sync, or faking syncs. The real log guarantees that a
+//! sync is atomic and that the process exits if it fails.
 
 use super::{Event, MS, World};
 use crate::simulation::network::Host;
@@ -9,7 +9,7 @@ use vedette::sentinel::Input;
 #[derive(Default)]
 pub struct Disk {
     pub stored: Stored,
-    /// What is there after a loss of power, where the disk lies.
+    /// For a disk that fakes syncs: the state that survives a power loss.
     synced: Option<Box<Stored>>,
     slow_us: u64,
     /// Every commit takes at least this long, for the whole run.
@@ -17,11 +17,11 @@ pub struct Disk {
     /// Writes that are not durable yet. The first `syncing` of them are in the running commit.
     queue: Vec<Persist>,
     syncing: usize,
-    /// Writes of this process that are durable, and how many it was told of.
+    /// Counts of this process's durable writes, and of those reported to it.
     durable: u64,
     reported: u64,
     pub full: bool,
-    /// Dies in the next sync; whether that one is there afterwards, and when the process starts again.
+    /// Crash in the next sync: whether that write survives, and when the process restarts.
     torn: Option<(bool, u64)>,
     generation: u64,
 }
@@ -120,7 +120,7 @@ impl World {
         self.sentinels[index].disk.torn = Some((kept, for_us));
     }
 
-    /// At the end of this time its power fails.
+    /// Fakes syncs for `for_us`, then loses power.
     pub(super) fn lying_disk(&mut self, index: usize, for_us: u64) {
         let disk = &mut self.sentinels[index].disk;
         if disk.synced.is_none() {
@@ -147,7 +147,7 @@ impl World {
         }
     }
 
-    /// A disk is itself again; one that lied has lost what it had not written.
+    /// Ends the disk fault. A disk that faked syncs loses its unsynced writes.
     pub fn mend_disk(&mut self, index: usize) {
         let disk = &mut self.sentinels[index].disk;
         (disk.slow_us, disk.full, disk.torn) = (0, false, None);

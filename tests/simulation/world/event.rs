@@ -1,4 +1,4 @@
-//! What happens in the world, and when.
+//! Simulation events and their queue.
 
 use super::*;
 use std::cmp::Reverse;
@@ -12,7 +12,7 @@ pub enum Event {
     },
     Peer {
         from: usize,
-        /// The sender's: what an earlier directory sent does not arrive on a later one's link.
+        /// The sender's directory, so that messages from an earlier one do not arrive on a later one's link.
         directory: u64,
         to: usize,
         life: u64,
@@ -105,11 +105,11 @@ pub enum Event {
     Strike {
         index: usize,
     },
-    /// That trouble is over.
+    /// A network fault ends.
     Mend {
         trouble: u64,
     },
-    /// A disk is itself again, or ends what it had put off.
+    /// A disk fault ends.
     DiskMend {
         host: Host,
         generation: u64,
@@ -129,8 +129,7 @@ pub enum Event {
     Probe,
 }
 
-/// What is to come, in order: by time, then as it was put in. Events stay where they are while the order of
-/// them moves.
+/// Pending events, ordered by time and then insertion. Only the keys move; the events stay in place.
 #[derive(Default)]
 pub(super) struct Queue {
     order: BinaryHeap<Reverse<(u64, u64, usize)>>,

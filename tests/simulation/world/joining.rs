@@ -1,5 +1,5 @@
-//! Sentinels that join without an operator: lost directories, non-voters and new addresses. Only worlds whose schedule has
-//! one of these faults send join requests, so the other seeds keep their stories.
+//! Sentinels that join without an operator: lost directories, non-voters and new addresses. Join requests are
+//! sent only if the schedule has such a fault, so other seeds keep their traces.
 
 use super::{Event, MS, PEERS, World, sentinel_address};
 use crate::simulation::adapter;
@@ -190,7 +190,8 @@ impl World {
         is_dialled && refusals == [None, None]
     }
 
-    /// At rest every sentinel answers clients, is listed at its address, and the founders vote.
+    /// After convergence every sentinel answers clients and is listed at its address, and the initial members
+    /// are voters.
     pub(super) fn all_joined(&self, leader: usize) -> Result<(), String> {
         let membership = adapter::membership(&self.sentinels[leader]).ok_or("nobody leads")?;
         let expected = |at: &usize| self.sentinels[*at].enrolled && !self.abandoned.contains(at);

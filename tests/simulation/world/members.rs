@@ -1,5 +1,5 @@
-//! What operators ask of the fleet while everything else goes wrong: sentinels that join, are replaced
-//! and leave, switchovers, settings, maintenance; and who is let in at whose door, as the peer links judge it.
+//! Operator actions during faults (membership changes, switchovers, settings and maintenance), and admission
+//! of peer links.
 
 use super::{Event, GROUP, MS, PEERS, World, sentinel_address};
 use crate::simulation::adapter;
@@ -9,10 +9,10 @@ use vedette::sentinel::members::PeerCommand;
 use vedette::sentinel::policy::PolicyCommand;
 use vedette::sentinel::{Command, Input, Sentinel, Switchover, FailoverRequest};
 
-/// Links are dialled again and again; here all that are missing, together.
+/// Interval at which all missing links are redialled.
 const REDIAL_US: u64 = 500 * MS;
-/// An operator who was refused, because a failover was open or nobody led, asks again; what was taken
-/// already is taken once more and changes nothing.
+/// Attempts per operator command, which can be refused during a failover or an election. Repeating an
+/// accepted command has no effect.
 const ASKS: u32 = 6;
 const ASK_AGAIN_US: u64 = 700 * MS;
 
@@ -26,7 +26,7 @@ impl World {
         self.reconnect_peers();
     }
 
-    /// An operator asks for what this fault says.
+    /// Sends the operator command for this fault.
     pub(super) fn ask(&mut self, fault: &Fault, who: Option<Host>) {
         let name = GROUP.to_owned();
         let node = who.and_then(|host| host.checked_sub(self.sentinels.len()));
@@ -97,7 +97,7 @@ impl World {
         self.rearm(via);
     }
 
-    /// As the peer links judge each other: both sides must want it. A member that was removed is told so.
+    /// Both sides must accept a peer link. A removed member is notified of its removal.
     pub(super) fn lets_in(&mut self, at: usize, peer: usize) -> bool {
         if self.joining.enabled && !self.can_link(at, peer) {
             return false;
@@ -110,11 +110,11 @@ impl World {
             self.input(at, Input::Removed);
             return false;
         }
-        // The founders' fleets never change their members in most worlds: nothing to judge there.
+        // Without spares, membership never changes and there is nothing to check.
         self.plan.spares == 0 || (knows(here, there, id_there) && knows(there, here, id_here))
     }
 
-    /// Links to those who are members no more end.
+    /// Closes links to removed members.
     pub(super) fn drop_strangers(&mut self, at: usize) {
         let host = &self.sentinels[at];
         let Some(core) = &host.core else { return };
@@ -143,7 +143,8 @@ impl World {
         }
     }
 
-    /// Too many ids are lost for a majority, because the fleet had shrunk before a disk lied: only a person helps.
+    /// Whether too many IDs are lost for a majority, because the fleet shrank before a disk lost synced data.
+    /// Only an operator can recover from this.
     pub fn is_beyond_help(&self) -> bool {
         let cores = self.sentinels.iter().filter_map(|host| host.core.as_ref());
         let Some(newest) = cores.max_by_key(|core| core.ledger().applied) else { return true };
@@ -152,7 +153,7 @@ impl World {
         lost > 0 && (voters.len() - lost) * 2 <= voters.len()
     }
 
-    /// How far each sentinel is, for the story of a world that does not come to rest.
+    /// Traces each sentinel's log position, to debug a failure to converge.
     pub fn note_logs(&mut self) {
         for (index, host) in self.sentinels.iter().enumerate() {
             let log = &host.disk.stored;
@@ -170,8 +171,8 @@ impl World {
         }
     }
 
-    /// Who is to answer at rest: the voters, as their leader has them, but those that nobody healed. `Err`: why
-    /// there is no rest yet.
+    /// The leader's voters that must answer after convergence, excluding abandoned hosts. `Err` says why the
+    /// fleet has not converged.
     pub fn voters(&self) -> Result<Vec<usize>, String> {
         let leads = |at: &usize| adapter::is_leader(&self.sentinels[*at]) && self.answer(*at).is_some();
         let leader = (0..self.sentinels.len()).find(leads).ok_or("nobody leads")?;
@@ -187,7 +188,7 @@ impl World {
     }
 }
 
-/// Whether `one` takes `other`, which bears this id, for a member of its fleet, or for the fleet it waits for.
+/// Whether `one` considers `other`, with this ID, a member of its fleet or of the fleet it is waiting for.
 fn knows(one: &Sentinel, other: &Sentinel, id: u64) -> bool {
     let (ours, theirs) = (&one.ledger().cluster_id, &other.ledger().cluster_id);
     if !ours.is_empty() && !theirs.is_empty() && ours != theirs {

@@ -1,5 +1,4 @@
-//! The data nodes of the simulated world: what they want done is carried out over the network, and
-//! they die and start again. Their behaviour is the model's; here is only the machine below it.
+//! Hosts of the simulated data nodes: executes their outputs over the network, and kills and restarts them.
 
 use super::{CLIENT, Event, MS, NodeHost, REPLICATION, World};
 use crate::simulation::data_node::{DataNode, Output, ReplMessage, Role};
@@ -83,17 +82,18 @@ impl World {
         }
     }
 
-    /// Writes that some node still has: one that every copy of is gone cannot be promised any more.
+    /// Writes that some node still holds. The guarantee does not cover a write whose copies are all lost.
     pub fn held_anywhere(&self) -> Values {
         let forgotten = &self.checkers.forgotten;
         let known = self.own_nodes().iter().filter(|host| !forgotten.contains(&host.node.address));
         known.flat_map(|host| host.node.writes()).collect()
     }
 
-    /// A planned switchover: what a master acknowledged before it was fenced for this epoch, its successor has.
+    /// After a switchover, the successor must have every write that the master acknowledged before it was
+    /// fenced.
     fn check_handover(&mut self, successor: usize, epoch: u64) {
-        // Others are fenced too where the master dies meanwhile, among them one of an earlier reign with writes that were
-        // lost then.
+        // If the master dies meanwhile, other servers are fenced too. One may be a master of an earlier epoch
+        // with writes that were already lost.
         let Some(old) = self.checkers.master_before(epoch).filter(|old| *old != successor) else { return };
         if !self.nodes[old].node.alive || self.nodes[old].node.fenced_at != Some(epoch) {
             return;
@@ -102,7 +102,7 @@ impl World {
         self.checkers.handed_over(epoch, &had, &has);
     }
 
-    /// A promotion waits until the last word for the master before it must have run out.
+    /// A promotion must wait until the previous master's write lease has expired.
     fn check_silence(&mut self, successor: usize, epoch: u64) {
         let vouched = (0..self.plan.nodes).find(|&other| {
             let node = &self.nodes[other].node;
@@ -204,7 +204,7 @@ impl World {
         }
     }
 
-    /// A command from somebody who is no sentinel of this fleet.
+    /// Sends a command from a client that is not one of this fleet's sentinels.
     pub(super) fn send_directly(&mut self, node: usize, words: &[&str]) -> Reply {
         let argv: Vec<Vec<u8>> = words.iter().map(|word| word.as_bytes().to_vec()).collect();
         let (now, mut out) = (self.node_clock(node), Vec::new());
@@ -213,7 +213,7 @@ impl World {
         reply
     }
 
-    /// A disk whose syncs are waited for: the server stands still, and runs for a moment, and stands still.
+    /// Simulates blocking disk syncs: the server alternates between stalling and running briefly.
     pub(super) fn stutter(&mut self, node: usize, until_us: u64) {
         let host = self.node_host(node);
         if self.nodes[node].stutter_us == 0 || self.now_us >= until_us {

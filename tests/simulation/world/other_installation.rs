@@ -87,7 +87,7 @@ impl World {
         } else if self.nodes[replica].node.role != (Role::Replica { master: address.clone() }) {
             self.send_directly(replica, &["REPLICAOF", host, port]);
         }
-        // Both installations have about as many keys, so the count tells them apart for nobody.
+        // Keep the key counts similar, so that they do not distinguish the installations.
         let keys = |node: usize| self.nodes[node].node.writes().count();
         for _ in keys(master)..=keys(self.newest_copy.master()) {
             self.at_node(master, |node, now, out| node.write(now, FOREIGN_WRITE, 0, out));

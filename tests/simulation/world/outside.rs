@@ -1,12 +1,12 @@
-//! What the outside of the simulated world sees and does: the answers of the sentinels, the client's
-//! writes and reads, and the ground truth that checkers compare both with.
+//! The external view of the simulation: sentinel replies, the client's writes and reads, and the ground truth
+//! that the checkers use.
 
 use super::{CLIENT, Event, GROUP, MS, World};
 use crate::simulation::data_node::Role;
 use vedette::model::Address;
 
-/// How often states are compared byte by byte. What once differs goes on to differ; where much happens in a
-/// second the states are long.
+/// Interval between full state comparisons. It can be long because divergence persists and states can be
+/// large.
 const COMPARE_US: u64 = 1000 * MS;
 const COMPARE_DENSE_US: u64 = 5000 * MS;
 
@@ -20,7 +20,7 @@ impl World {
         crate::simulation::adapter::answer(host.core.as_ref()?, self.sentinel_now(index), GROUP)
     }
 
-    /// The agreed master at this sentinel, fresh or not.
+    /// The committed master at this sentinel, even if stale.
     pub fn agreed(&self, index: usize) -> Option<(Address, u64)> {
         crate::simulation::adapter::agreed(self.sentinels[index].core.as_ref()?, GROUP)
     }
@@ -65,7 +65,7 @@ impl World {
         }
     }
 
-    /// Since when which server was without any trouble, in the eyes of a majority that could judge it.
+    /// Records since when each server has been fault-free and reachable by a majority.
     fn note_wellness(&mut self) {
         let able = |at: usize| self.sentinels[at].core.is_some() && !self.stands_still(at);
         let well: Vec<(bool, bool)> = (0..self.plan.nodes)
@@ -91,7 +91,7 @@ impl World {
         }
     }
 
-    /// A failover of this cause begins: was there one? Only fleets that keep their members are judged.
+    /// Checks that a starting failover has a real cause. Applies only to fleets with fixed membership.
     pub(super) fn judge_cause(&mut self, cause: &str, master: &Address) {
         let Some(node) = self.node_at(master).filter(|_| self.plan.spares == 0) else { return };
         let long_us = (self.plan.down_after_ms + 3_000) * MS;
@@ -106,7 +106,7 @@ impl World {
             );
             self.checkers.fail(text);
         }
-        // P5: a witness in plain sight, which still hears from the master.
+        // P5 (witness veto): a reachable replica that still receives the master's stream.
         let witness = (0..self.plan.nodes).find(|&other| {
             let replica = &self.nodes[other].node;
             let since = self.nodes[node].ways_since[other];
@@ -160,8 +160,8 @@ impl World {
         self.send(CLIENT, from, to, Event::ClientWrite { node, value, wait });
     }
 
-    /// Reads are checked where they are answered: what was promised before they began must be there, if the
-    /// server may speak for the group.
+    /// Checks a read at the server. An authoritative server must have every write confirmed before the read
+    /// began.
     pub(super) fn on_read(&mut self, node: usize, read: u64) {
         let now = self.node_clock(node);
         let server = &self.nodes[node].node;

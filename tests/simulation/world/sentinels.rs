@@ -1,5 +1,5 @@
-//! The sentinels of the simulated world: how they start and die, what they are told, and how their
-//! actions are carried out over the simulated network. Knows no invariant; it only reports to checkers.
+//! The simulated sentinels: starts and kills them, feeds them inputs and executes their actions. Invariants
+//! are left to the checkers.
 
 use super::{Event, FIRST_LINK, GROUP, MS, PEERS, World, node_address, sentinel_address};
 use crate::simulation::adapter;
@@ -12,7 +12,7 @@ use vedette::sentinel::{Action, Identity, Input, LinkError, Sentinel};
 
 impl World {
     fn config(&self, index: usize) -> SentinelConfig {
-        // Whatever a file need not name has the default of a file.
+        // Parse a minimal file so that other settings get their real defaults.
         let text = format!(
             "{{ id: 1, dir: /nowhere, peers: [{{ id: 1, address: 127.0.0.1:1 }}], masters: [{{ name: {GROUP}, address: 127.0.0.1:2, quorum: 1 }}] }}"
         );
@@ -38,7 +38,7 @@ impl World {
                 quorum: self.plan.sentinels / 2 + 1,
                 down_after_milliseconds: self.plan.down_after_ms,
                 failover_timeout: 10_000,
-                // More faults in seconds than a window allows; the guard has stories of its own.
+                // Faults here exceed the failover rate limit, which has its own tests.
                 failovers_max: 0,
                 mode: if self.plan.safe { Mode::Safe } else { Mode::Available },
                 ..master
@@ -162,7 +162,7 @@ impl World {
     pub(super) fn carry_out(&mut self, index: usize, actions: Vec<Action>) {
         let life = self.sentinels[index].life;
         for action in actions {
-            // It died in the middle of it.
+            // The sentinel crashed partway through the batch.
             if self.sentinels[index].life != life {
                 return;
             }
@@ -208,11 +208,11 @@ impl World {
                         self.note(format!("s{} #{id} {name} {}{reason}", index + 1, event.payload));
                         self.on_news(index, &event);
                     } else if !replayed {
-                        // The others tell the same: I8 has seen to it.
+                        // I8 has already checked that the other sentinels emit the same event.
                         self.mix(event.id << 8 | index as u64);
                     }
                 }
-                // Nobody asks for drills here.
+                // The simulation runs no drills.
                 Action::Rehearse { .. } | Action::Drill(_) | Action::DrillAbort { .. } => {}
                 Action::Respond { .. }
                 | Action::Webhook { .. }
@@ -345,7 +345,7 @@ impl World {
             && self.sentinels[sentinel].links.get(&node.address).is_some_and(|(_, run)| *run == node.run)
     }
 
-    /// Its id is lost, it says. It may say so only where its disk had lied.
+    /// Handles a sentinel reporting a lost ID, which is valid only if its disk lost synced data.
     fn gives_up(&mut self, index: usize, why: &str) {
         self.note(format!("s{} gives up: {why}", index + 1));
         if !self.checkers.may_give_up() {
@@ -356,7 +356,7 @@ impl World {
         self.sentinels[index].enrolled = false;
     }
 
-    /// The first time that anybody tells this event.
+    /// Called when any sentinel first emits this event.
     fn on_news(&mut self, teller: usize, event: &ModelEvent) {
         let detail =
             |name: &str| event.details.iter().find(|(key, _)| key == name).map(|(_, value)| value.clone());

@@ -1,5 +1,5 @@
-//! Carrying out one fault of the schedule. Whom it strikes is found out now: the master and the leader
-//! of this moment are more often worth striking than anybody of before.
+//! Injects one scheduled fault. The target is resolved at injection time, so that it hits the current master
+//! or leader.
 
 use super::{Event, MS, World};
 use crate::simulation::data_node::ApplyFault;
@@ -7,7 +7,7 @@ use crate::simulation::network::{Host, Trouble};
 use crate::simulation::schedule::{Fault, Kind, Who};
 
 impl World {
-    /// The host that is meant, if there is such a one now.
+    /// Resolves a fault target to a host, if one matches now.
     pub fn whom(&self, who: Who) -> Option<Host> {
         match who {
             Who::Nobody => None,
@@ -26,7 +26,7 @@ impl World {
     }
 
     pub(super) fn strike(&mut self, index: usize) {
-        // One that was to come after another may be due when all are over.
+        // A chained fault may become due after the fault phase has ended.
         if self.relay.over {
             return;
         }
