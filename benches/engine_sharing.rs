@@ -55,7 +55,7 @@ impl Connection {
 }
 
 fn now() -> Now {
-    vedette::daemon::clock::now()
+    vedette::daemon::process::clock::now()
 }
 
 fn connections(server: &Mutex<Server>, threads: usize, pipeline: usize) -> Vec<Vec<Connection>> {

@@ -28,6 +28,7 @@
 //! | [`daemon`] | shell | the only place where a core meets a shell; the only reader of clock and entropy |
 //! | [`cli`] | shell | what a person types |
 
+pub mod lock;
 pub mod agent;
 pub mod alerts;
 pub mod cli;

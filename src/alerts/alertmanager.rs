@@ -3,7 +3,7 @@
 
 use super::Letter;
 use super::problems::Problem;
-use super::words::{self, facts, fit, plain};
+use super::render::{self, facts, fit, plain};
 use crate::model::event::{Event, EventKind};
 use crate::model::problem::ProblemTransition;
 use crate::model::problem_id::{ProblemId, Scope};
@@ -74,7 +74,7 @@ fn alert(id: &ProblemId, state: State, event: &Event, cluster: &str, now: Wall) 
         .filter(|(name, _)| name != "id" || event.id != 0)
         .map(|(name, value)| (annotation_name(&name), Value::String(fit(&value, ANNOTATION, plain))))
         .collect();
-    annotations.insert("summary".to_owned(), fit(&words::headline(event), ANNOTATION, plain).into());
+    annotations.insert("summary".to_owned(), fit(&render::headline(event), ANNOTATION, plain).into());
     annotations.insert("payload".to_owned(), fit(&event.payload, ANNOTATION, plain).into());
     // Alertmanager rejects an alert that starts after its end.
     let (starts, ends) = match state {
@@ -105,7 +105,7 @@ fn labels(id: &ProblemId, cluster: &str) -> Map<String, Value> {
     label("alertname", &alert_name(id.kind));
     label("cluster", cluster);
     label("source", "vedette");
-    let severity = if words::is_bad(id.kind) { "critical" } else { "info" };
+    let severity = if render::is_bad(id.kind) { "critical" } else { "info" };
     label("severity", if id.is_optional_command() { "warning" } else { severity });
     label("group", if matches!(id.scope, Scope::Sentinel(_)) { "" } else { &id.group });
     label("instance", &id.server().map(ToString::to_string).unwrap_or_default());

@@ -1,6 +1,6 @@
 //! CloudEvents 1.0 in structured JSON: the envelope that event buses route by, our own body inside.
 
-use super::{Letter, words};
+use super::{Letter, render};
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
 use serde_json::json;
@@ -17,7 +17,7 @@ pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
         "datacontenttype": "application/json",
         // An extension attribute; only lower-case letters and digits are allowed in their names.
         "severity": event.kind.row().severity,
-        "data": words::object(event, letter.cluster),
+        "data": render::object(event, letter.cluster),
     });
     // The subject must not be empty, so fleet-wide events omit it.
     if !event.group.is_empty() {

@@ -2,8 +2,9 @@
 //! and values of 1024, and 6000 together. Values stand in code quotes, because Discord makes links of
 //! bare URLs, and nobody is mentioned whatever the text says.
 
-use super::words::{self, Tone, fit, plain};
-use super::{Letter, words::facts};
+use super::render::{self, Tone, fit, plain};
+use super::Letter;
+use super::render::facts;
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
 use serde_json::{Value, json};
@@ -16,7 +17,7 @@ const FIELD_VALUE: usize = 150;
 
 pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
     let event = letter.event;
-    let color = match words::tone(event) {
+    let color = match render::tone(event) {
         Tone::Bad => 0x00d9_2d20,
         Tone::Good => 0x0007_9455,
         Tone::Plain => 0x0015_70ef,
@@ -28,7 +29,7 @@ pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
         })
         .collect();
     let payload = format!("{} {}", event.kind.name(), event.payload);
-    let headline = words::headline(event);
+    let headline = render::headline(event);
     let title = if headline.contains("://") { code(&headline, TITLE) } else { fit(&headline, TITLE, marked) };
     let body = json!({
         "username": "Vedette",

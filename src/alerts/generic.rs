@@ -1,7 +1,7 @@
 //! Our own body: flat JSON that a script or an automation tool reads without documentation.
 
-use super::{Letter, words};
+use super::{Letter, render};
 
 pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
-    Ok(words::object(letter.event, letter.cluster).to_string().into_bytes())
+    Ok(render::object(letter.event, letter.cluster).to_string().into_bytes())
 }

@@ -6,6 +6,8 @@
 //!
 //! To add a vendor, add a module with a body function and a row in [`FORMATS`].
 
+pub mod destination_guard;
+mod render;
 mod alertmanager;
 mod cloudevents;
 pub mod delivery;
@@ -14,7 +16,6 @@ pub mod error_body;
 mod generic;
 mod pagerduty;
 mod problems;
-pub mod reach;
 pub mod retry;
 mod signature;
 mod slack;
@@ -22,7 +23,6 @@ pub mod target;
 mod teams;
 mod telegram;
 mod template;
-mod words;
 
 use crate::model::event::Event;
 use crate::stdx::time::Wall;

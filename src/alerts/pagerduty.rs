@@ -3,7 +3,7 @@
 //! characters per summary, 512 KB per event.
 
 use super::Letter;
-use super::words::{self, facts, fit, plain};
+use super::render::{self, facts, fit, plain};
 use crate::model::event::EventKind;
 use crate::model::problem::ProblemTransition;
 use crate::model::problem_id::{ProblemId, Scope};
@@ -42,9 +42,9 @@ pub(super) fn event_body(letter: &Letter<'_>, legacy_keys: bool) -> Result<Vec<u
         let source = event.instance.as_ref().map_or_else(|| letter.cluster.to_owned(), ToString::to_string);
         body["client"] = "Vedette".into();
         body["payload"] = json!({
-            "summary": fit(&words::headline(event), SUMMARY, plain),
+            "summary": fit(&render::headline(event), SUMMARY, plain),
             "source": fit(&source, KEY, plain),
-            "severity": words::grade(event),
+            "severity": render::grade(event),
             "timestamp": rfc3339(Wall(event.at_ms)),
             "component": "redis",
             "group": event.group,

@@ -2,8 +2,9 @@
 //! 3000, a field 2000, a section at most 10 fields; `text` is what notifications show. `&`, `<` and
 //! `>` are escaped, values stand in code quotes, so nothing in them is mark-up, link or mention.
 
-use super::words::{self, Tone, angles, fit, plain};
-use super::{Letter, words::facts};
+use super::render::{self, Tone, angles, fit, plain};
+use super::Letter;
+use super::render::facts;
 use serde_json::{Value, json};
 
 const HEADER: usize = 150;
@@ -14,8 +15,8 @@ const TEXT: usize = 3000;
 
 pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
     let event = letter.event;
-    let headline = words::headline(event);
-    let mark = match words::tone(event) {
+    let headline = render::headline(event);
+    let mark = match render::tone(event) {
         Tone::Bad => "🔴",
         Tone::Good => "🟢",
         Tone::Plain => "🔵",

@@ -1,7 +1,7 @@
 //! A webhook target: endpoint, format, filter and signing secrets. Secrets cannot be printed, and URLs print
 //! only scheme and host, because the path often *is* the credential.
 
-use crate::alerts::reach::Host;
+use super::destination_guard::Host;
 use crate::alerts::template::Template;
 use crate::alerts::{FORMATS, Format, Vendor, request};
 use crate::config::webhook::{Filter, WebhookConfig, check_header};

@@ -1,8 +1,9 @@
 //! Microsoft Teams Workflows webhooks: one adaptive card (1.4), at most 28 KB. All text uses text runs,
 //! because a text block would interpret Markdown in untrusted names.
 
-use super::words::{self, Tone, fit, plain};
-use super::{Letter, words::facts};
+use super::render::{self, Tone, fit, plain};
+use super::Letter;
+use super::render::facts;
 use serde_json::{Value, json};
 
 const HEADLINE: usize = 300;
@@ -10,8 +11,8 @@ const VALUE: usize = 1000;
 
 pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
     let event = letter.event;
-    let headline = fit(&words::headline(event), HEADLINE, plain);
-    let (style, color) = match words::tone(event) {
+    let headline = fit(&render::headline(event), HEADLINE, plain);
+    let (style, color) = match render::tone(event) {
         Tone::Bad => ("attention", "Attention"),
         Tone::Good => ("good", "Good"),
         Tone::Plain => ("emphasis", "Default"),

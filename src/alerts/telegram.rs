@@ -1,7 +1,8 @@
 //! Telegram's `sendMessage`: HTML in which only `&`, `<` and `>` must be escaped; 4096 characters.
 
-use super::words::{self, Tone, angles, fit};
-use super::{Letter, words::facts};
+use super::render::{self, Tone, angles, fit};
+use super::Letter;
+use super::render::facts;
 use serde_json::json;
 
 const HEADLINE: usize = 400;
@@ -11,13 +12,13 @@ const PAYLOAD: usize = 600;
 pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
     let event = letter.event;
     let chat = letter.target.chat.as_deref().ok_or("it has no chat")?;
-    let mark = match words::tone(event) {
+    let mark = match render::tone(event) {
         Tone::Bad => "🔴",
         Tone::Good => "🟢",
         Tone::Plain => "🔵",
     };
     // Outside code tags Telegram makes links of URLs and host names, and mentions of @names.
-    let mut text = format!("{mark} <code>{}</code>\n", fit(&words::headline(event), HEADLINE, angles));
+    let mut text = format!("{mark} <code>{}</code>\n", fit(&render::headline(event), HEADLINE, angles));
     for (name, value) in facts(event, letter.cluster) {
         let (name, value) = (fit(&name, 40, angles), fit(&value, VALUE, angles));
         text.push_str(&format!("{name}: <code>{value}</code>\n"));
@@ -27,7 +28,7 @@ pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
         "chat_id": chat,
         "parse_mode": "HTML",
         "text": text,
-        "disable_notification": words::tone(event) == Tone::Plain,
+        "disable_notification": render::tone(event) == Tone::Plain,
         "link_preview_options": { "is_disabled": true },
     });
     Ok(body.to_string().into_bytes())

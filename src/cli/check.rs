@@ -74,16 +74,16 @@ fn surroundings(config: &sentinel::SentinelConfig, text: &str, shown: &str) -> R
     let complaints = placed(text, complaints);
     complaints.iter().for_each(|complaint| eprintln!("{shown}: {complaint}"));
     let mut wrong = !complaints.is_empty();
-    if !wrong && let Some(why) = crate::daemon::sentinel_loop::check_tls_and_cluster_secret(config) {
+    if !wrong && let Some(why) = crate::daemon::sentinel::check_tls_and_cluster_secret(config) {
         eprintln!("{shown}: {why}");
         wrong = true;
     }
     for webhook in &config.webhooks {
-        if let Err(error) = crate::daemon::alert_sender::check(webhook) {
+        if let Err(error) = crate::daemon::delivery::alert_sender::check(webhook) {
             eprintln!("{shown}: {error}");
             wrong = true;
         }
-        for warning in crate::daemon::alert_sender::warnings(webhook) {
+        for warning in crate::daemon::delivery::alert_sender::warnings(webhook) {
             eprintln!("{shown}: warning: {warning}");
         }
     }

@@ -4,7 +4,7 @@
 
 use crate::config::sentinel::SentinelConfig;
 use crate::config::tls::VerifyName;
-use crate::daemon::tls_files;
+use crate::daemon::secrets::tls_files;
 use crate::model::TlsFault;
 use crate::net::tls::common_name_only;
 use std::collections::BTreeSet;

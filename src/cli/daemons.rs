@@ -6,8 +6,8 @@ use crate::config::sentinel::{PeerConfig, SentinelConfig};
 use crate::config::sentinel_conf::{self, Fleet};
 use crate::config::server::{ConfigFile, STANDARD_INPUT, ServerConfig};
 use crate::config::{ConfigError, placed};
-use crate::daemon::logging::{self, LogFormat, LogLevel};
-use crate::daemon::{agent_loop, sentinel_loop, server_loop};
+use crate::daemon::process::logging::{self, LogFormat, LogLevel};
+use crate::daemon::{agent, sentinel, server};
 use crate::disk::config_files;
 use crate::disk::text_file;
 use crate::model::{Address, NodeId};
@@ -52,7 +52,7 @@ pub(super) fn server(process: &ProcessOptions, words: &[String]) -> Result<(), F
              a shell, to run it in the background"
         );
     }
-    server_loop::run(config, logger.clone()).map_err(|error| {
+    server::run(config, logger.clone()).map_err(|error| {
         crit!(logger, "{error}");
         Failure::said(1)
     })
@@ -168,10 +168,10 @@ pub(super) fn sentinel(process: &ProcessOptions, options: &SentinelStart) -> Res
     for line in left_out {
         warn!(logger, "{}: left out: {line}", config.file.display());
     }
-    sentinel_loop::run(config, logger.clone()).map_err(|error| {
+    sentinel::run(config, logger.clone()).map_err(|error| {
         crit!(logger, "{error}");
         // A service manager restarts the process after status 1, but not after status 2.
-        Failure::said(if matches!(error, sentinel_loop::Fatal::Failed(_)) { 1 } else { 2 })
+        Failure::said(if matches!(error, sentinel::Fatal::Failed(_)) { 1 } else { 2 })
     })
 }
 
@@ -186,7 +186,7 @@ pub(super) fn agent(process: &ProcessOptions, file: &std::path::Path) -> Result<
     })?;
     let level = process.log_level.unwrap_or(LogLevel(Level::Info));
     let (logger, _guard) = logging::start(process.log_format, level);
-    agent_loop::run(config, logger.clone()).map_err(|error| {
+    agent::run(config, logger.clone()).map_err(|error| {
         crit!(logger, "{error}");
         Failure::said(1)
     })
@@ -226,7 +226,7 @@ fn take_process_options(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::daemon::logging::LogLevel;
+    use crate::daemon::process::logging::LogLevel;
 
     #[test]
     fn log_options_are_understood_among_directives() {

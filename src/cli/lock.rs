@@ -12,7 +12,7 @@
 use super::lock_child::{Child, Signals};
 use super::transport::TlsOptions;
 use super::{Failure, lock_child};
-use crate::daemon::lock::{Access, Auth, Keeper, NotHeld, Place, State};
+use crate::lock::{Access, Auth, Keeper, NotHeld, Place, State};
 use crate::model::Address;
 use crate::net::dial::Dialer;
 use crate::net::link::Route;
@@ -214,7 +214,7 @@ async fn hold(options: &LockOptions, access: Access, plan: Plan, argv: &[OsStrin
         )));
     }
     let grace = plan.stop_margin;
-    let usage = |error: crate::daemon::lock::StartError| Failure::usage(error.to_string());
+    let usage = |error: crate::lock::StartError| Failure::usage(error.to_string());
     let mut keeper = Keeper::start(access, &options.name, plan).map_err(usage)?;
     if let Some(status) = wait(options, &mut keeper, &mut signals).await? {
         keeper.release().await;

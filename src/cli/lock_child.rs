@@ -6,8 +6,8 @@
 //! group, and signals go to the whole group.
 
 use super::Failure;
-use crate::daemon::clock;
-use crate::daemon::lock::{Keeper, State};
+use crate::daemon::process::clock;
+use crate::lock::{Keeper, State};
 use crate::redlock::Loss;
 use crate::stdx::time::Instant;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};

@@ -33,7 +33,7 @@ mod watch;
 mod webhooks;
 mod width;
 
-use crate::daemon::logging::{LogFormat, LogLevel};
+use crate::daemon::process::logging::{LogFormat, LogLevel};
 use crate::model::Address;
 use clap::{CommandFactory, Parser, Subcommand};
 use std::io::Write;

@@ -3,8 +3,8 @@
 use super::daemons::{self, SentinelStart};
 use super::{Failure, print};
 use crate::config::sentinel::SentinelConfig;
-use crate::daemon::sentinel_loop::Fatal;
-use crate::daemon::sentinel_loop::recover::{GroupSummary, OtherVoter, Presence, Recovery};
+use crate::daemon::sentinel::Fatal;
+use crate::daemon::sentinel::recover::{GroupSummary, OtherVoter, Presence, Recovery};
 use crate::model::Address;
 use crate::stdx::calendar;
 use crate::stdx::time::Wall;

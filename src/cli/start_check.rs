@@ -4,11 +4,11 @@
 use crate::config::ConfigError;
 use crate::config::bind::Bind;
 use crate::config::sentinel::SentinelConfig;
-use crate::daemon::sentinel_loop;
+use crate::daemon::sentinel;
 use std::net::ToSocketAddrs;
 
 pub(super) fn complaints(config: &SentinelConfig) -> Vec<ConfigError> {
-    let mut found = sentinel_loop::check_users(config);
+    let mut found = sentinel::check_users(config);
     let http = config.http.as_ref().map(|http| Bind::from(http.host.as_str()));
     for (key, bind) in [("bind", Some(&config.bind)), ("http", http.as_ref())] {
         let names = bind.into_iter().flat_map(Bind::names);

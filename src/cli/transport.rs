@@ -3,7 +3,7 @@
 use super::Failure;
 use crate::config::tls::VerifyName;
 use crate::config::tls_rules::TlsRules;
-use crate::daemon::tls_files;
+use crate::daemon::secrets::tls_files;
 use crate::model::{Address, TlsFault};
 use crate::net::tls::{ClientPems, Connector, fault_of};
 use rustls::{ClientConnection, StreamOwned};

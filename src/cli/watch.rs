@@ -4,7 +4,7 @@ use super::client::Client;
 use super::events::{self, Teller};
 use super::screen::{self, Screen, View};
 use super::{Failure, SentinelOptions, print};
-use crate::daemon::shutdown::Shutdown;
+use crate::daemon::process::shutdown::Shutdown;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use std::io::IsTerminal;

@@ -6,7 +6,7 @@ use crate::net::client::Client;
 use std::time::Duration;
 
 /// Whether the sentinel monitors `group`, or `None` if the query fails.
-pub(super) async fn monitors_group(client: &mut Client, group: &str, deadline: Duration) -> Option<bool> {
+pub(crate) async fn monitors_group(client: &mut Client, group: &str, deadline: Duration) -> Option<bool> {
     let reply = client.call(&["SENTINEL", "MASTER", group], deadline).await.ok()?;
     match reply.error() {
         Some(error) => error.contains("No such master").then_some(false),
@@ -15,7 +15,7 @@ pub(super) async fn monitors_group(client: &mut Client, group: &str, deadline: D
 }
 
 /// Returns the master's address. The error is the sentinel's error reply or a description of the failure.
-pub(super) async fn master_of(
+pub(crate) async fn master_of(
     client: &mut Client,
     group: &str,
     deadline: Duration,

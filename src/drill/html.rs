@@ -238,8 +238,8 @@ fn minute(unix_ms: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::drill::judge::judge;
-    use crate::drill::judge::tests::killed;
+    use crate::drill::evaluate::judge;
+    use crate::drill::evaluate::tests::killed;
     use crate::drill::record::Record;
 
     #[test]

@@ -75,8 +75,8 @@ pub(super) fn escape(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::drill::judge::judge;
-    use crate::drill::judge::tests::killed;
+    use crate::drill::evaluate::judge;
+    use crate::drill::evaluate::tests::killed;
     use crate::drill::record::Record;
 
     #[test]

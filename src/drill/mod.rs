@@ -3,14 +3,14 @@
 //! Evaluation is deterministic and performs no I/O. A drill never passes if it saw too few writes or lost a
 //! write that WAIT had confirmed.
 
+pub mod evaluate;
 pub mod html;
-pub mod judge;
 pub mod junit;
 pub mod record;
 pub mod text;
 mod timeline;
 
-pub use judge::judge;
+pub use evaluate::judge;
 pub use record::{Attempt, Holding, Record};
 
 /// Exit status for these drills: 0 if all passed, 1 if a check or an objective failed, 2 if one could not be

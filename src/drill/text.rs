@@ -94,8 +94,8 @@ fn verdict(verdict: Verdict) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::drill::judge::judge;
-    use crate::drill::judge::tests::killed;
+    use crate::drill::evaluate::judge;
+    use crate::drill::evaluate::tests::killed;
 
     #[test]
     fn the_figures_that_matter_are_in_it() {

@@ -1,5 +1,6 @@
 //! Data types shared by the sentinel and the data server. No I/O, failover logic or clock access.
 
+pub mod lease;
 pub mod address;
 pub mod drill;
 pub mod event;
@@ -13,7 +14,6 @@ pub(crate) mod problem_id;
 pub(crate) mod recovery;
 pub mod status;
 pub mod tls_fault;
-pub mod vouching;
 pub mod webhook;
 
 pub use address::Address;

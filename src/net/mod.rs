@@ -1,11 +1,11 @@
 //! Network I/O: moves bytes and returns typed errors. Contains no policy.
 
+pub mod cooperative_yield;
+mod rdb_pipe;
 pub mod client;
 pub mod connection;
-pub mod courtesy;
 pub mod dial;
 pub mod http;
-mod image_pipe;
 pub mod io_threads;
 pub mod link;
 pub mod listener;

@@ -9,7 +9,7 @@ use super::queue::Queue;
 use super::{VERSION_WRITTEN, opcode, stream};
 use crate::model::Offset;
 use crate::store::access::KeyUsage;
-use crate::store::loan::Retained;
+use crate::store::cow::Retained;
 use crate::store::{SnapshotSink, Value};
 use crc_fast::{CrcAlgorithm, Digest};
 

@@ -3,7 +3,7 @@
 //!
 //! A batch stores offsets, not bytes, and reuses its allocations for the life of the connection.
 
-use super::{Limits, Parser, ProtocolError, glance};
+use super::{Limits, Parser, ProtocolError, peek};
 use smallvec::SmallVec;
 use std::ops::Range;
 
@@ -61,7 +61,7 @@ impl Batch {
         while self.requests.len() < max {
             let first = self.words.len();
             if parser.is_between_requests()
-                && let Some(end) = glance::whole_request(buffer, at, limits, &mut self.words)
+                && let Some(end) = peek::whole_request(buffer, at, limits, &mut self.words)
             {
                 at = end;
                 self.requests.push(Request { words: first..self.words.len(), inline: false, end });

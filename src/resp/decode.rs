@@ -4,8 +4,8 @@
 //! declared length. Lines end with CRLF, but inline commands may end with LF alone, as telnet sends them.
 //! After an error the connection must be closed.
 
-use super::glance::short_bulk;
-pub use crate::stdx::words::split_words;
+use super::peek::short_bulk;
+pub use crate::stdx::split_args::split_words;
 use std::ops::Range;
 
 /// Size limits for one request. They are stricter before AUTH.

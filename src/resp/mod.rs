@@ -1,10 +1,10 @@
 //! The wire protocol: RESP2, RESP3 and inline commands. Does not depend on commands or sockets.
 
+pub mod peek;
 pub mod batch;
 pub mod bulks;
 pub mod decode;
 pub mod encode;
-pub mod glance;
 pub mod reply;
 pub mod spec;
 

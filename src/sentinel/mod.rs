@@ -60,93 +60,17 @@
 //! | `drill` | practising all that on purpose: one lease, safe or not at all |
 //! | `status` | the snapshot for people |
 
-mod agenda;
+mod injected_bugs;
+mod group;
+pub mod monitor;
+pub mod fleet;
+pub mod replicas;
+pub mod hooks;
 pub mod api;
-mod apply;
-mod beat;
-mod bugs;
-mod changes;
-pub mod command;
-mod commits;
-mod credentials;
-pub mod decision;
-mod diagnosis;
-mod discovery;
 pub mod drill;
-pub mod errands;
-mod explain;
-mod facts;
 mod failover;
-mod feature_level;
-mod first_master;
-pub mod fleet_settings;
-mod foreign;
-mod forgetting;
-pub mod founding;
-mod fruitless;
-mod guard;
-mod health;
-mod identity;
-mod last_reign;
-mod last_words;
-mod latency;
-mod lead;
-mod lease;
-mod lease_length;
 pub mod ledger;
-mod loss;
-mod maintenance;
-pub mod members;
-pub mod min_replicas;
-mod need;
 mod node;
-mod objective;
-mod office;
-mod other_sentinels;
-pub mod own_settings;
-pub mod peer;
-pub mod peer_codec;
-pub mod policy;
-mod preference;
-mod probe;
-mod propose;
-mod prospect;
-mod rebooting;
-mod reconcile;
-pub mod recovery;
-mod refusals;
-pub mod registry;
-mod rejection;
-mod relay;
-mod release;
-pub mod request;
-mod resetting;
-mod rogue;
-mod same_state;
-mod schedule;
-mod scheduled;
-mod script_kill;
-pub mod scripts;
-mod servers;
-pub mod settings;
-mod shutdown_switchover;
-mod silence;
-mod simulated;
-mod situation;
-mod standstill;
-mod status;
-mod stock_role;
-mod subjective;
-mod successor;
-mod supervision;
-mod switchover;
-mod sync_set;
-mod tail;
-mod testimony;
-mod vault;
-mod veto;
-mod webhooks;
-pub mod wish;
 
 use crate::config::Secret;
 use crate::config::hooks::HookConfig;
@@ -155,16 +79,16 @@ use crate::model::drill::Scorecard;
 use crate::model::event::{Event, EventKind};
 use crate::model::{Address, Epoch, NodeId, TlsFault};
 use crate::resp::Reply;
-pub use bugs::InjectedBugs;
-pub use command::Command;
+pub use injected_bugs::InjectedBugs;
+pub use fleet::command::Command;
 pub use node::{Identity, Sentinel, StartError};
-pub use peer::PeerMessage;
-pub use propose::REMOVED;
-pub use rejection::Rejection;
-pub use request::{Request, RequestId};
+pub use fleet::peer::PeerMessage;
+pub use fleet::proposals::REMOVED;
+pub use monitor::rejection::Rejection;
+pub use monitor::request::{Request, RequestId};
 use std::collections::BTreeMap;
-pub use veto::Verdict;
-pub use wish::{Switchover, FailoverRequest};
+pub use failover::pre_hook::Verdict;
+pub use fleet::command::failover_args::{Switchover, FailoverRequest};
 
 /// An inbound client connection, numbered by the shell.
 pub use crate::session::SessionId;
@@ -229,7 +153,7 @@ pub enum Input {
         cluster: Option<Secret>,
     },
     /// Which scripts and hooks have been run.
-    ErrandsProgress(errands::Done),
+    ErrandsProgress(hooks::queue::Done),
     /// An event to emit for a failed script or hook.
     ErrandTold {
         kind: EventKind,
@@ -307,7 +231,7 @@ pub enum Action {
     /// changes the webhook.
     Webhook { name: String, office: Option<crate::model::webhook::WebhookAssignment> },
     /// Assigns scripts and hooks to this node, except those in `done` (`None`: to another node).
-    Errands { done: Option<errands::Done> },
+    Errands { done: Option<hooks::queue::Done> },
     /// Ask this hook, within its deadline, whether the failover of this epoch may go on; the body is JSON.
     AskHook { group: String, epoch: Epoch, hook: HookConfig, body: Vec<u8> },
     /// Exit now with this status, as requested by SIMULATE-FAILURE.

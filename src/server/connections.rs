@@ -69,12 +69,12 @@ impl Server {
 
     /// Blocks a session until [`Server::unblock`]: it runs no further requests, and the current reply is
     /// deferred. The calling handler must not write a reply.
-    pub(in crate::server) fn block(&mut self, session: &mut Session) {
+    pub(crate) fn block(&mut self, session: &mut Session) {
         session.blocked = true;
     }
 
     /// Sends the deferred reply of a blocked session. `gated` is set if the reply acknowledges a write.
-    pub(in crate::server) fn unblock(&mut self, id: SessionId, reply: Bytes, gated: Option<Hold>) {
+    pub(crate) fn unblock(&mut self, id: SessionId, reply: Bytes, gated: Option<Hold>) {
         if let Some(session) = self.hub.session_mut(id) {
             session.blocked = false;
             match std::mem::take(&mut session.answers_nobody) {

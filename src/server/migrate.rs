@@ -6,7 +6,7 @@
 //! reports the error. MULTI and scripts must be atomic, so there the whole server waits for the target, as in
 //! Redis, bounded by the command's timeout.
 
-use super::table::Run;
+use super::pipeline::table::Run;
 use super::{Action, Server, ServerCommand};
 use crate::commands::CommandError;
 use crate::model::Address;
@@ -259,7 +259,7 @@ impl Server {
     }
 
     /// Handles the result of a transfer and replies to the session.
-    pub(in crate::server) fn migrated(&mut self, now: Now, session: SessionId, outcome: Outcome) {
+    pub(crate) fn migrated(&mut self, now: Now, session: SessionId, outcome: Outcome) {
         let Some(migration) = self.migrations.by_session.remove(&session) else { return };
         let error = self.finish_migration(now, &migration, outcome);
         let paused = migration.paused;

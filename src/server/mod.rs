@@ -6,36 +6,20 @@
 //! as an [`Input`] and leaves as an [`Action`]. Actions run in the order pushed, so pushing a write before a
 //! reply persists it first. This module does not depend on sockets, files, system clocks or threads.
 
+pub mod pipeline;
+pub mod persistence;
+pub mod memory;
+pub mod metrics;
 pub mod admin;
-pub mod admit;
-mod ahead;
-pub mod aof;
 pub mod blocking;
 mod connections;
-pub mod evict;
-pub mod execute;
-mod expiry;
 pub mod function;
-pub mod gate;
-pub mod latency;
-pub mod loading;
-mod lull;
 pub mod migrate;
-pub mod monitor;
 pub mod notify;
-pub mod permissions;
-pub mod propagate;
-pub mod renames;
 pub mod replication;
 mod schedule;
 pub mod script;
-pub mod starting;
-pub mod stats;
 pub mod supervised;
-pub mod table;
-pub mod transaction;
-mod transit;
-mod write_hold;
 
 use crate::commands::{CommandError, Effects};
 use crate::config::Secret;
@@ -51,7 +35,7 @@ use crate::stdx::time::{Duration, Instant, Now};
 use crate::store::Keyspace;
 use crate::store::garbage::Garbage;
 use bytes::Bytes;
-pub use gate::Gate;
+pub use pipeline::gate::Gate;
 use replication::divergent::{Content, Diverged};
 use std::sync::Arc;
 
@@ -78,7 +62,7 @@ pub enum Input {
     /// `Action::Migrate` has finished.
     Migrated { session: SessionId, outcome: migrate::Outcome },
     /// An event from the AOF writer.
-    Log(aof::AofWriterEvent),
+    Log(persistence::aof::AofWriterEvent),
     /// `Action::Keep` is done, or failed.
     Kept { ticket: u64, result: Result<(), String> },
     /// `Action::KeepDivergent` is done, or failed.
@@ -201,37 +185,37 @@ pub struct ServerCommand {
 }
 
 pub struct Server {
-    pub(in crate::server) config: ServerConfig,
-    pub(in crate::server) hub: Hub,
-    pub(in crate::server) keyspace: Keyspace,
-    pub(in crate::server) replication: replication::Replication,
-    pub(in crate::server) gate: Arc<Gate>,
-    pub(in crate::server) aof: aof::Aof,
-    pub(in crate::server) table: table::Table,
-    pub(in crate::server) renames: renames::Renames,
-    pub(in crate::server) transactions: transaction::Transactions,
-    pub(in crate::server) blocking: blocking::Blocking,
-    pub(in crate::server) stats: stats::Stats,
-    pub(in crate::server) latency: latency::Latency,
-    pub(in crate::server) monitors: monitor::Monitors,
-    pub(in crate::server) admin: admin::Admin,
-    pub(in crate::server) eviction: evict::Eviction,
-    pub(in crate::server) run_id: RunId,
-    pub(in crate::server) rng: Rng,
+    pub(crate) config: ServerConfig,
+    pub(crate) hub: Hub,
+    pub(crate) keyspace: Keyspace,
+    pub(crate) replication: replication::Replication,
+    pub(crate) gate: Arc<Gate>,
+    pub(crate) aof: persistence::aof::Aof,
+    pub(crate) table: pipeline::table::Table,
+    pub(crate) renames: pipeline::renames::Renames,
+    pub(crate) transactions: pipeline::transaction::Transactions,
+    pub(crate) blocking: blocking::Blocking,
+    pub(crate) stats: metrics::stats::Stats,
+    pub(crate) latency: metrics::latency::Latency,
+    pub(crate) monitors: metrics::monitor::Monitors,
+    pub(crate) admin: admin::Admin,
+    pub(crate) eviction: memory::evict::Eviction,
+    pub(crate) run_id: RunId,
+    pub(crate) rng: Rng,
     /// Effects of the running command. Kept here to reuse the allocations.
-    pub(in crate::server) effects: Effects,
+    pub(crate) effects: Effects,
     /// Actions that the I/O layer has not yet collected.
-    pub(in crate::server) actions: Vec<Action>,
-    pub(in crate::server) propagation: propagate::Propagation,
-    pub(in crate::server) scripting: script::Scripting,
-    pub(in crate::server) functions: function::Functions,
-    pub(in crate::server) started: Now,
+    pub(crate) actions: Vec<Action>,
+    pub(crate) propagation: pipeline::propagate::Propagation,
+    pub(crate) scripting: script::Scripting,
+    pub(crate) functions: function::Functions,
+    pub(crate) started: Now,
     /// Microsecond clock, for display only. Decisions use the millisecond time in `Now`.
     wall_clock: Option<fn() -> u64>,
-    pub(in crate::server) migrations: migrate::Migrations,
+    pub(crate) migrations: migrate::Migrations,
     config_applier: Option<Arc<dyn admin::config::ConfigApplier>>,
-    pub(in crate::server) loading: bool,
-    pub(in crate::server) load_state: Option<loading::Loading>,
+    pub(crate) loading: bool,
+    pub(crate) load_state: Option<persistence::loading::Loading>,
     /// A termination signal deferred by a running script; true for SIGINT.
     terminating: Option<bool>,
     next_cron: Instant,
@@ -251,7 +235,7 @@ impl Server {
     }
 
     /// Microseconds since the Unix epoch.
-    pub(in crate::server) fn wall_micros(&self, now: Now) -> u64 {
+    pub(crate) fn wall_micros(&self, now: Now) -> u64 {
         self.wall_clock.map_or_else(|| now.wall.as_millis() * 1000, |clock| clock())
     }
 
@@ -301,7 +285,7 @@ impl Server {
 
     /// Ends one engine turn: flushes the propagated commands to the AOF writer and the replicas' outboxes
     /// together.
-    pub(in crate::server) fn end_of_turn(&mut self, now: Now) {
+    pub(crate) fn end_of_turn(&mut self, now: Now) {
         if self.hub.takes_leave() {
             self.disconnect_clients(now);
         }
@@ -315,7 +299,7 @@ impl Server {
         }
     }
 
-    pub(in crate::server) fn log(&mut self, level: Level, message: impl Into<String>) {
+    pub(crate) fn log(&mut self, level: Level, message: impl Into<String>) {
         self.actions.push(Action::Log { level, message: message.into() });
     }
 

@@ -34,7 +34,7 @@ impl Server {
         self.keyspace.is_snapshot_running() && !self.scripting.is_busy()
     }
 
-    pub(in crate::server) fn tick(&mut self, now: Now) {
+    pub(crate) fn tick(&mut self, now: Now) {
         if self.loading {
             self.tick_loading(now);
             return;

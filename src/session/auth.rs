@@ -2,7 +2,7 @@
 //! [`AuthThrottle`]. `requirepass` is the password of the default user.
 
 use super::acl::Acl;
-use super::guesses::AuthThrottle;
+use super::auth_throttle::AuthThrottle;
 use crate::stdx::time::Instant;
 use std::net::IpAddr;
 
@@ -69,7 +69,7 @@ impl std::fmt::Debug for Auth {
 
 #[cfg(test)]
 mod tests {
-    use super::super::guesses::BURST;
+    use crate::session::auth_throttle::BURST;
     use super::*;
 
     #[test]

@@ -4,11 +4,11 @@
 //!
 //! Does not depend on the keyspace, roles or sockets: a session is reached through its ID and its [`Outbox`].
 
+pub mod auth_throttle;
 pub mod acl;
 pub mod auth;
 pub mod client;
 pub mod error;
-pub mod guesses;
 pub mod handshake;
 pub mod help;
 pub mod hub;

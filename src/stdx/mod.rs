@@ -1,6 +1,7 @@
 //! General-purpose utilities with no domain knowledge. Nothing here reads a clock or a system source of
 //! randomness.
 
+pub mod split_args;
 pub mod bits;
 pub mod c_number;
 pub mod calendar;
@@ -16,7 +17,6 @@ pub mod tally;
 pub(crate) mod text;
 pub mod time;
 pub(crate) mod version;
-pub mod words;
 
 /// An RNG that its user owns and seeds, so that core logic never uses system randomness.
 pub use fastrand::Rng;

@@ -3,7 +3,7 @@
 
 use super::bytes::SmallBytes;
 use super::list_node::{Item, LentNode, Node};
-use super::loan::Retained;
+use super::cow::Retained;
 use super::packed::ElementBytes;
 use super::seed::HashSeed;
 use std::collections::VecDeque;

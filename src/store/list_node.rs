@@ -2,7 +2,7 @@
 //! read from both ends. Spare capacity is kept at the end that grew last.
 
 use super::listpack::{self, Element, Head};
-use super::loan::{CowCell, CowView, Retained};
+use super::cow::{CowCell, CowView, Retained};
 use crate::stdx::number::parse_i64;
 
 /// Nodes up to this size keep almost no spare capacity, because most lists are short.

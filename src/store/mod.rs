@@ -5,8 +5,10 @@
 //! value, and [`keyspace`] holds the entries. [`snapshot`] writes a point-in-time copy while the data
 //! changes, and shares large collections as copy-on-write [`pieces`].
 
+mod prefetch;
+pub mod cow;
+mod key_usage;
 pub mod access;
-mod ahead;
 pub mod bytes;
 mod entry;
 pub mod eviction;
@@ -21,7 +23,6 @@ pub mod limits;
 pub mod list;
 pub mod list_node;
 pub mod listpack;
-pub mod loan;
 pub mod packed;
 pub mod pieces;
 mod rows;
@@ -36,14 +37,13 @@ pub mod stream_nodes;
 pub mod string;
 pub mod table;
 pub mod tree;
-mod uses;
 pub mod value;
 pub mod zset;
 
 #[cfg(test)]
 mod tests;
 
-pub use ahead::PlaceHint;
+pub use prefetch::PlaceHint;
 pub use bytes::SmallBytes;
 pub use entry::Entry;
 pub use garbage::Lazy;

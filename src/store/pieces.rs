@@ -6,7 +6,7 @@
 
 use super::hash::Field;
 use super::list_node::LentNode;
-use super::loan::{CowView, Retained};
+use super::cow::{CowView, Retained};
 use super::rows::Rows;
 use super::tree::Scored;
 use super::{SmallBytes, Value, stream_node};

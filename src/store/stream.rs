@@ -1,7 +1,7 @@
 //! A stream: entries ordered by ID in nodes of up to 100 by default, and its consumer groups. IDs only
 //! increase. A range query costs its result plus one node at each end. Does not depend on clocks or commands.
 
-use super::loan::{CowView, Retained};
+use super::cow::{CowView, Retained};
 use super::stream_group::Group;
 use super::stream_id::StreamId;
 use super::stream_node::{EntryView, Node, NodeLimits};

@@ -1,7 +1,7 @@
 //! The nodes of a stream, oldest first, grouped into runs. Nodes are appended and looked up by ID, and a
 //! removal only moves nodes in the same run. There is no per-node tree overhead.
 
-use super::loan::{CowCell, CowView, Retained};
+use super::cow::{CowCell, CowView, Retained};
 use super::stream_id::StreamId;
 use super::stream_node::Node;
 use std::collections::VecDeque;

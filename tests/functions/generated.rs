@@ -4,7 +4,7 @@ use super::*;
 use vedette::stdx::Rng;
 
 /// Shows what a script returns, byte for byte.
-const SHOW: &str = include_str!("../../src/server/script/libraries/show.lua");
+const SHOW: &str = include_str!("../../src/server/script/lua/libraries/show.lua");
 
 struct Dice(Rng);
 

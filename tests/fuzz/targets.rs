@@ -10,9 +10,10 @@ use vedette::consensus::codec;
 use vedette::disk::aof::manifest::Manifest;
 use vedette::rdb;
 use vedette::resp::{Batch, Limits, Parser};
-use vedette::sentinel::{PeerMessage, peer_codec};
-use vedette::server::aof::replay::Replay;
-use vedette::server::replication::arrival::{SnapshotReceiver, SnapshotFraming};
+use vedette::sentinel::PeerMessage;
+use vedette::sentinel::fleet::peer::codec as peer_codec;
+use vedette::server::persistence::aof::replay::Replay;
+use vedette::server::replication::snapshot_receiver::{SnapshotReceiver, SnapshotFraming};
 use vedette::server::replication::handshake::{Handshake, Outcome};
 use vedette::server::{Action, Input, Server};
 use vedette::session::acl::Acl;
@@ -394,7 +395,9 @@ fn peers(input: &[u8], _: &mut Rng) -> Verdict {
 
 /// The readers that look at a version marker before anything else.
 fn versioned(input: &[u8], _: &mut Rng) -> Verdict {
-    use vedette::sentinel::{decision::Entry, founding::Statement, ledger::Ledger};
+    use vedette::sentinel::ledger::decision::Entry;
+    use vedette::sentinel::fleet::bootstrap::Statement;
+    use vedette::sentinel::ledger::Ledger;
     match Ledger::decode(input) {
         Ok(ledger) => same("read back", Ledger::decode(&ledger.encode()), Ok(ledger))?,
         Err(error) => says(&error, &["is damaged", "upgrade Vedette"])?,
@@ -409,7 +412,7 @@ fn versioned(input: &[u8], _: &mut Rng) -> Verdict {
 }
 
 fn join_message(input: &[u8], _: &mut Rng) -> Verdict {
-    use vedette::sentinel::members::{JoinReply, JoinRequest};
+    use vedette::sentinel::fleet::membership::{JoinReply, JoinRequest};
     if let Some(request) = JoinRequest::decode(input) {
         same("read back", JoinRequest::decode(&request.encode()), Some(request))?;
     }

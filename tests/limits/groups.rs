@@ -6,10 +6,10 @@ use crate::support::{eventually_telling, free_port};
 use std::fs;
 use vedette::consensus::MAX_STATE;
 use vedette::model::{Address, ReplId, RunId};
-use vedette::sentinel::command::Command;
-use vedette::sentinel::decision::{Decision, Entry};
+use vedette::sentinel::fleet::command::Command;
+use vedette::sentinel::ledger::decision::{Decision, Entry};
 use vedette::sentinel::ledger::{Ancestor, GROUPS_MAX, Ledger};
-use vedette::sentinel::settings::Settings;
+use vedette::sentinel::ledger::settings::group::Settings;
 
 /// A fleet of one whose groups point at a loopback port where nothing listens.
 struct Lone {

@@ -1,5 +1,7 @@
 //! End-to-end tests of the documented guarantees, with real processes, sockets and signals.
 
+mod configuration_errors;
+mod notifications_and_slow_scripts;
 mod addresses;
 mod bootstrap;
 mod clients;
@@ -11,9 +13,7 @@ mod forgotten;
 mod languages;
 mod listening;
 mod members;
-mod mistakes;
 mod newest_copy;
-mod patience;
 mod rebuilt;
 mod recover;
 mod refusals;

@@ -2,7 +2,7 @@
 //! stock server at a group address.
 
 use super::fleet::{Data, Fleet, GROUP, PATIENCE, Plan, Process, free_ports, vedette};
-use super::mistakes::ended;
+use super::configuration_errors::ended;
 use super::wire::Wire;
 use std::fs;
 use std::io::Write;

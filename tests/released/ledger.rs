@@ -2,7 +2,7 @@
 //! otherwise lose its value without an error.
 
 use super::{assert_same_bytes, fixture, fixture_text};
-use vedette::sentinel::decision::Entry;
+use vedette::sentinel::ledger::decision::Entry;
 use vedette::sentinel::ledger::Ledger;
 
 fn entries() -> Vec<Vec<u8>> {

@@ -3,9 +3,9 @@
 use super::{fixture, fixture_text};
 use vedette::consensus::codec;
 use vedette::model::Address;
-use vedette::sentinel::founding::{BootstrapPeer, BootstrapState, Stage, Statement};
-use vedette::sentinel::peer::{PeerMessage, View};
-use vedette::sentinel::peer_codec;
+use vedette::sentinel::fleet::bootstrap::{BootstrapPeer, BootstrapState, Stage, Statement};
+use vedette::sentinel::fleet::peer::{PeerMessage, View};
+use vedette::sentinel::fleet::peer::codec as peer_codec;
 
 fn unhex(text: &str) -> Vec<u8> {
     (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).unwrap()).collect()

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 use vedette::alerts::Endpoint;
-use vedette::alerts::reach::Host;
+use vedette::alerts::destination_guard::Host;
 
 /// Whether the address is accepted as a literal, and as what a name resolves to under `allow-private`.
 fn accepted(address: &str) -> (bool, bool) {

@@ -2,7 +2,7 @@
 
 use super::world::World;
 use vedette::model::Address;
-use vedette::sentinel::decision::LOG_VERSION;
+use vedette::sentinel::ledger::decision::LOG_VERSION;
 use vedette::sentinel::ledger::BASE_LEVEL;
 
 fn levels(world: &World) -> Vec<u16> {

@@ -1,9 +1,9 @@
 //! Golden tests of fleet scenarios. A line that starts with `>` is a step, and the lines after it are the
 //! resulting events and actions. `VEDETTE_BLESS=1` rewrites the expected output; review it before committing.
 
-mod asking;
+mod commands_without_leader;
+mod server_faults;
 mod feature_level;
-mod illness;
 mod incidents;
 mod node;
 mod shutdown;
@@ -145,7 +145,7 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
             }
         }
         ["ail", port, illness] => {
-            world.nodes.get_mut(&address(port)).unwrap().illness = illness::Illness::named(illness);
+            world.nodes.get_mut(&address(port)).unwrap().illness = server_faults::Illness::named(illness);
         }
         ["config", port, count, lag] => {
             let node = world.nodes.get_mut(&address(port)).unwrap();

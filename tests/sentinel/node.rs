@@ -1,7 +1,7 @@
 //! A mock data server with roles, replication IDs, offsets and epochs. Replication is one copy per step,
 //! because only the sentinel is under test.
 
-use super::illness::Illness;
+use super::server_faults::Illness;
 use vedette::model::Address;
 use vedette::model::info::InfoWriter;
 use vedette::resp::Reply;

@@ -3,7 +3,7 @@
 
 mod recovery;
 
-use super::illness::Illness;
+use super::server_faults::Illness;
 use super::node::Node;
 use std::collections::{BTreeMap, BTreeSet};
 use vedette::config::sentinel::{SentinelConfig, parse};
@@ -11,7 +11,7 @@ use vedette::consensus::{Persist, Stored};
 use vedette::model::Address;
 use vedette::model::event::EventKind;
 use vedette::resp::Reply;
-use vedette::sentinel::decision::LOG_VERSION;
+use vedette::sentinel::ledger::decision::LOG_VERSION;
 use vedette::sentinel::{Action, Command, Identity, Input, LinkError, Sentinel, Verdict};
 use vedette::stdx::time::{Instant, Now, Wall};
 

@@ -1,11 +1,13 @@
 //! Tests of the data server process through its port.
 
+mod shutdown;
+mod stats;
+mod protected_mode;
+mod key_usage;
 mod alike;
 mod caching;
 mod databases;
 mod directives;
-mod ending;
-mod figures;
 mod flushed;
 mod hostile;
 mod limits;
@@ -20,8 +22,6 @@ mod sessions;
 mod start;
 mod stock;
 mod story;
-mod strangers;
 mod streams;
 mod unix;
-mod uses;
 mod waiting;

@@ -1,6 +1,7 @@
 //! One simulated world: sentinel cores with Raft, modelled data nodes, a client, a clock and a seed. The
 //! cores are the daemon's own; only their environment is simulated.
 
+mod inject;
 mod addresses;
 mod copies;
 mod disk;
@@ -11,7 +12,6 @@ mod nodes;
 mod other_installation;
 mod outside;
 mod sentinels;
-mod strike;
 
 use super::checkers::Checkers;
 use super::clock::Clock;

@@ -1,14 +1,14 @@
 //! The temporary fleet for drills: the same processes as `vedette up`, in their own directory. Each scenario
 //! gets a new fleet, which is removed after scoring.
 
-use super::hand::LocalHand;
+use super::faults::LocalHand;
 use super::proxy::Proxy;
 use super::{FleetOptions, show};
 use crate::cli::Failure;
 use crate::cli::up::child::{Keeper, News, NewsKind};
 use crate::cli::up::plan::{self, GROUP, Node, Plan, Wish};
 use crate::daemon::drill::{DrillTarget, DrillPlan, run_drill, health_problems};
-use crate::daemon::shutdown::Shutdown;
+use crate::daemon::process::shutdown::Shutdown;
 use crate::model::Address;
 use crate::model::drill::{Scenario, Scorecard, Verdict};
 use std::collections::BTreeMap;

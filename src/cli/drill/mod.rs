@@ -4,8 +4,8 @@
 //! checks pass and the operator types the group's name. The exit status is 0 if all drills passed, 1 if a
 //! guarantee was violated or an objective missed, and 2 if a drill could not be run.
 
+mod faults;
 mod fleet;
-mod hand;
 mod live;
 mod proxy;
 mod report;

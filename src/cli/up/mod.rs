@@ -12,7 +12,7 @@ use super::client::Client;
 use super::drill;
 use super::render;
 use super::{Failure, print};
-use crate::daemon::shutdown::Shutdown;
+use crate::daemon::process::shutdown::Shutdown;
 use crate::model::Address;
 use crate::model::drill::Scenario;
 use crate::model::status::Status;

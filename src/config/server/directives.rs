@@ -3,7 +3,7 @@
 use super::ServerConfig;
 use super::aof::{Fsync, plain_name};
 use super::values::*;
-use super::{ending, memory, notify, oom, stock, tls, unix};
+use super::{shutdown, memory, notify, oom, stock, tls, unix};
 use crate::config::Secret;
 use crate::model::Address;
 use std::path::PathBuf;
@@ -80,11 +80,11 @@ pub const DIRECTIVES: &[Directive] =
                 + tls::ROWS.len()
                 + memory::ROWS.len()
                 + unix::ROWS.len()
-                + ending::ROWS.len()
+                + shutdown::ROWS.len()
                 + oom::ROWS.len()
                 + stock::ROWS.len()
         },
-    >(&[GENERAL, tls::ROWS, memory::ROWS, unix::ROWS, ending::ROWS, oom::ROWS, stock::ROWS]);
+    >(&[GENERAL, tls::ROWS, memory::ROWS, unix::ROWS, shutdown::ROWS, oom::ROWS, stock::ROWS]);
 
 /// Concatenates directive tables at compile time.
 const fn concat_tables<const COUNT: usize>(lists: &[&[Directive]]) -> [Directive; COUNT] {

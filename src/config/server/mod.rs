@@ -1,9 +1,9 @@
 //! The data server's configuration, with Redis directive names, defaults and derived values. Every directive
 //! is one row of [`directives::DIRECTIVES`], the only table that file parsing, CONFIG GET and CONFIG SET use.
 
+pub mod shutdown;
 pub mod aof;
 pub mod directives;
-pub mod ending;
 pub mod latency;
 pub mod memory;
 pub mod notify;
@@ -115,7 +115,7 @@ pub struct ServerConfig {
     /// Whether sentinels may kill or hang this server for a drill: `no`, `yes`, or `local` for sentinels on
     /// this machine only.
     pub enable_drill_command: String,
-    pub ending: ending::ShutdownConfig,
+    pub ending: shutdown::ShutdownConfig,
     pub stock: stock::StockConfig,
     pub loglevel: String,
     pub logfile: String,
@@ -188,7 +188,7 @@ impl Default for ServerConfig {
             clients_max_memory: ClientsMemory::Bytes(0),
             enable_debug_command: "local".into(),
             enable_drill_command: "local".into(),
-            ending: ending::ShutdownConfig::default(),
+            ending: shutdown::ShutdownConfig::default(),
             stock: stock::StockConfig::default(),
             loglevel: "notice".into(),
             logfile: String::new(),

@@ -6,7 +6,7 @@
 
 use super::{ServerConfig, directives};
 use crate::config::limits;
-use crate::stdx::words::split_words;
+use crate::stdx::split_args::split_words;
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
 

@@ -5,7 +5,7 @@
 
 use super::discovery::{Discovery, KnownMaster};
 use super::{CALL_DEADLINE, CONNECT_DEADLINE, DrillTarget};
-use crate::daemon::clock;
+use crate::daemon::process::clock;
 use crate::drill::Attempt;
 use crate::model::Address;
 use crate::net::client::{Client, ClientError};

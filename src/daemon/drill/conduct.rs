@@ -4,12 +4,12 @@
 //! On every exit path the fault is reverted, all drill tasks are stopped, and the drill's keys are deleted if
 //! a master is reachable.
 
-use super::beginning::{wait_for_healthy_group, not_started_scorecard};
+use super::initial_state::{wait_for_healthy_group, not_started_scorecard};
 use super::canary::{Canary, WriteLog, StaleWrites, lock_write_log, write_to_old_master};
 use super::discovery::Discovery;
-use super::{DrillTarget, Keys, POLL, witness};
-use crate::daemon::clock;
-use crate::drill::{Record, figure, judge};
+use super::{DrillTarget, Keys, POLL, observer};
+use crate::daemon::process::clock;
+use crate::drill::{Record, figure, evaluate};
 use crate::model::Address;
 use crate::model::drill::{Scenario, Scorecard};
 use crate::model::event::Event;
@@ -203,7 +203,7 @@ impl<'a> Drill<'a> {
 
     async fn run(&mut self, injector: &mut impl FaultInjector) -> Result<(), String> {
         let master = self.record.old_master.clone();
-        witness::write_baseline(self.field, &self.keys, &master, BASELINE, self.record.replicas).await?;
+        observer::write_baseline(self.field, &self.keys, &master, BASELINE, self.record.replicas).await?;
         self.baseline_written = true;
         let discovery = Arc::new(Discovery::start(self.field));
         let canary = Canary {
@@ -300,12 +300,12 @@ impl<'a> Drill<'a> {
         let limit = self.elapsed() + RECOVERY_TIMEOUT;
         let moved = lock_write_log(&self.write_log).attempts.iter().any(|a| a.server != 0 && a.acknowledged_us.is_some());
         loop {
-            if let Some(status) = witness::fresh_status(self.field).await {
+            if let Some(status) = observer::fresh_status(self.field).await {
                 self.collect_events(&status);
             }
-            let mut problems = witness::health_problems(self.field, &self.servers).await;
+            let mut problems = observer::health_problems(self.field, &self.servers).await;
             if problems.is_empty() && moved {
-                let named = witness::reported_masters(self.field).await;
+                let named = observer::reported_masters(self.field).await;
                 let old = Some(self.record.old_master.clone());
                 if named.iter().any(|(_, named)| *named == old) {
                     problems.push("a sentinel still reports the old master".to_owned());
@@ -336,15 +336,15 @@ impl<'a> Drill<'a> {
 
     /// Reads each server's data, retrying while replicas catch up with the last write.
     async fn read_server_data(&mut self) {
-        if let Some(status) = witness::fresh_status(self.field).await {
+        if let Some(status) = observer::fresh_status(self.field).await {
             self.collect_events(&status);
         }
-        self.record.named = witness::reported_masters(self.field).await;
+        self.record.named = observer::reported_masters(self.field).await;
         let limit = self.elapsed() + EQUAL_WITHIN;
         loop {
             let mut holdings = Vec::new();
             for (index, server) in self.servers.iter().enumerate() {
-                holdings.push(witness::read_keys(self.field, &self.keys, server, index).await);
+                holdings.push(observer::read_keys(self.field, &self.keys, server, index).await);
             }
             let first = holdings.first().and_then(|holding| holding.numbers.clone());
             let equal = first.is_some() && holdings.iter().all(|holding| holding.numbers == first);
@@ -360,7 +360,7 @@ impl<'a> Drill<'a> {
     /// Restores the old master with a planned switchover.
     async fn switch_back(&mut self) {
         let old = self.record.old_master.clone();
-        let now = witness::reported_masters(self.field).await.into_iter().find_map(|(_, named)| named);
+        let now = observer::reported_masters(self.field).await.into_iter().find_map(|(_, named)| named);
         if now.as_ref() == Some(&old) {
             return;
         }
@@ -375,9 +375,9 @@ impl<'a> Drill<'a> {
     async fn await_return(&self, old: &Address) -> Result<(), String> {
         let limit = self.elapsed() + RECOVERY_TIMEOUT;
         loop {
-            let named = witness::reported_masters(self.field).await;
+            let named = observer::reported_masters(self.field).await;
             let back = named.iter().all(|(_, named)| named.as_ref() == Some(old));
-            let problems = witness::health_problems(self.field, &self.servers).await;
+            let problems = observer::health_problems(self.field, &self.servers).await;
             if back && problems.is_empty() {
                 return Ok(());
             }
@@ -401,9 +401,9 @@ impl<'a> Drill<'a> {
             self.report(why);
         }
         if self.baseline_written {
-            let named = witness::reported_masters(self.field).await.into_iter().find_map(|(_, named)| named);
+            let named = observer::reported_masters(self.field).await.into_iter().find_map(|(_, named)| named);
             if let Some(master) = named
-                && let Err(why) = witness::clean(self.field, &self.keys, &master).await
+                && let Err(why) = observer::clean(self.field, &self.keys, &master).await
             {
                 self.report(format!("the drill's keys stay on {master} until they expire: {why}"));
             }

@@ -3,7 +3,7 @@
 //! switchover is requested from the sentinels.
 
 use super::conduct::{FaultInjector, DrillPlan, Progress, run_drill};
-use super::{CALL_DEADLINE, CONNECT_DEADLINE, DrillTarget, witness};
+use super::{CALL_DEADLINE, CONNECT_DEADLINE, DrillTarget, observer};
 use crate::model::Address;
 use crate::model::drill::{Scenario, Scorecard};
 use crate::model::status::FAILOVER_GIVEN_UP;
@@ -39,11 +39,11 @@ impl FaultInjector for LiveFaultInjector {
     async fn fault(&mut self, master: &Address) -> Result<String, String> {
         // The lease may have been lost, or the group may have become unhealthy, since the drill was
         // committed.
-        let status = witness::fresh_status(&self.field).await.ok_or("no sentinel has quorum contact")?;
+        let status = observer::fresh_status(&self.field).await.ok_or("no sentinel has quorum contact")?;
         if status.drills.running.as_ref().is_none_or(|running| running.id != self.order.id) {
             return Err("this drill is no longer the active drill".to_owned());
         }
-        let group = witness::group(&self.field, &status).ok_or("the group is no longer monitored")?;
+        let group = observer::group(&self.field, &status).ok_or("the group is no longer monitored")?;
         if group.situation != "ok" || group.failover.is_some() || group.master.address != *master {
             return Err(format!("the group's state has changed: {}", group.summary));
         }

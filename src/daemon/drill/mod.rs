@@ -4,17 +4,17 @@
 //! The submodules cover master discovery, the canary, status queries, the checks before a drill, the sequence
 //! of steps, and fault injection for live deployments.
 
-mod beginning;
+mod initial_state;
+mod preflight;
+mod observer;
 mod canary;
 mod conduct;
 mod discovery;
 mod live;
-mod rehearsal;
-mod witness;
 
 pub use conduct::{FaultInjector, DrillPlan, Progress, run_drill};
 pub use live::run as run_live;
-pub use rehearsal::preflight_check;
+pub use preflight::preflight_check;
 
 use crate::model::Address;
 use crate::net::client::{Client, ClientError};
@@ -45,13 +45,13 @@ const POLL: Duration = Duration::from_millis(100);
 
 /// Lists the health problems of the sentinels and the given data servers. Empty if all are healthy.
 pub async fn health_problems(field: &DrillTarget, servers: &[Address]) -> Vec<String> {
-    witness::health_problems(field, servers).await
+    observer::health_problems(field, servers).await
 }
 
 /// The Raft leader according to this sentinel.
 pub async fn leader_of(sentinel: &Address, sentinels: &[Address]) -> Option<Address> {
     let field = DrillTarget::open("", sentinels);
-    let status = witness::status(&field, sentinel).await?;
+    let status = observer::status(&field, sentinel).await?;
     let leader = status.raft_leader?;
     if leader == status.node {
         return Some(sentinel.clone());

@@ -1,7 +1,7 @@
 //! The manifest of the append-only file: which files it consists of, in which order. The text is
 //! Redis 7's, line by line, so either server reads what the other wrote.
 
-use crate::stdx::words::split_words;
+use crate::stdx::split_args::split_words;
 
 /// Larger than any real manifest. Redis limits each line to 1024 bytes.
 pub const BYTES_MAX: u64 = 1 << 20;

@@ -10,7 +10,7 @@
 
 use crate::config::Secret;
 use crate::config::http_users::{HttpRight, HttpView};
-use crate::session::guesses::AuthThrottle;
+use crate::session::auth_throttle::AuthThrottle;
 use crate::stdx::time as core_time;
 use axum::Json;
 use axum::extract::{FromRef, FromRequestParts};

@@ -3,9 +3,9 @@
 //! a pool) wakes once for many replies. Idle time after a turn is offered to the service in steps, and the
 //! sockets are polled before each step.
 
-use super::door::{Accepted, Alarm, ThreadHandle, ThreadMessage};
-use super::lull::{self, IdleState};
-use crate::net::connection::{Connection, ThreadBuffers, together};
+use super::handle::{Accepted, Alarm, ThreadHandle, ThreadMessage};
+use super::idle::{self, IdleState};
+use crate::net::connection::{Connection, ThreadBuffers, batch_io};
 use crate::net::ready::Ready;
 use crate::net::ring::Ring;
 use crate::net::service::{Service, TOGETHER_MAX};
@@ -185,7 +185,7 @@ impl<S: Service> Thread<S> {
         }
         let mut turn = std::mem::take(&mut self.turn);
         for some in turn.chunks(TOGETHER_MAX) {
-            for ended in together::read(&mut self.connections, some, &*self.service, &mut self.buffers) {
+            for ended in batch_io::read(&mut self.connections, some, &*self.service, &mut self.buffers) {
                 self.end(ended);
             }
             for &number in some {
@@ -197,7 +197,7 @@ impl<S: Service> Thread<S> {
             }
         }
         for some in turn.chunks(TOGETHER_MAX) {
-            together::write(&mut self.connections, some, &*self.service, &mut self.buffers);
+            batch_io::write(&mut self.connections, some, &*self.service, &mut self.buffers);
             some.iter().for_each(|&number| self.flush(number));
         }
         turn.clear();
@@ -255,7 +255,7 @@ impl<S: Service> Thread<S> {
 
 /// Whether no event arrives for a short time. Uses `poll`, because epoll rounds its timeout up to 1 ms.
 fn stays_silent(poll: &OwnedFd) -> bool {
-    let silence = Timespec::try_from(lull::SILENCE).unwrap_or_default();
+    let silence = Timespec::try_from(idle::SILENCE).unwrap_or_default();
     rustix::event::poll(&mut [PollFd::new(poll, PollFlags::IN)], Some(&silence)) == Ok(0)
 }
 

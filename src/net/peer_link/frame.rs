@@ -4,7 +4,7 @@
 
 use super::handshake::{equal, hmac};
 use crate::sentinel::PeerMessage;
-use crate::sentinel::peer_codec::{self, MAX_FRAME};
+use crate::sentinel::fleet::peer::codec::{self, MAX_FRAME};
 use crate::stdx::cursor::{Malformed, Put};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 
@@ -66,7 +66,7 @@ impl<R: AsyncRead + Unpin> PeerReader<R> {
         if body.is_empty() {
             return Ok(None);
         }
-        Ok(Some(peer_codec::decode(&body)?))
+        Ok(Some(codec::decode(&body)?))
     }
 
     /// Reads the next frame's body without decoding it.
@@ -134,7 +134,7 @@ impl<W: AsyncWrite + Unpin> PeerWriter<W> {
     }
 
     pub async fn send(&mut self, message: &PeerMessage) -> std::io::Result<()> {
-        self.put(&peer_codec::encode(message));
+        self.put(&codec::encode(message));
         self.flush().await
     }
 }

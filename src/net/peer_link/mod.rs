@@ -11,10 +11,10 @@
 //! No peer is trusted before its proof. A refusal that can stop a process must be authenticated. An
 //! unauthenticated connection costs at most [`HANDSHAKE`] and a few kilobytes. Sending never blocks.
 
+mod one_shot;
 pub mod frame;
 pub mod handshake;
 pub mod links;
-mod question;
 mod queue;
 
 use crate::model::{Address, NodeId, TlsFault};
@@ -23,8 +23,8 @@ use std::time::Duration;
 pub use frame::{PeerReader, PeerWriter};
 pub use handshake::{PeerConnection, PeerTransport, accept, connect};
 pub use links::{LinkEvent, LinkSettings, PeerLinks};
-pub(crate) use question::request_join;
-pub use question::{answer, ask, asks, id_of_asker};
+pub(crate) use one_shot::request_join;
+pub use one_shot::{answer, ask, asks, id_of_asker};
 
 /// The first bytes that each side sends. The digit is the protocol version.
 pub const PREFACE: &[u8; 16] = b"\0VEDETTE-PEER/1\n";

@@ -6,10 +6,10 @@
 use super::wire::Wire;
 use super::{ACK_PERIOD, AttemptEnd, Follower, Link, fault_of};
 use crate::model::{Offset, ReplId};
-use crate::net::courtesy::Yielder;
-use crate::net::image_pipe::RdbPipe;
+use crate::net::cooperative_yield::Yielder;
+use crate::net::rdb_pipe::RdbPipe;
 use crate::rdb::{self, Loaded};
-use crate::server::replication::arrival::{SnapshotReceiver, SnapshotFraming};
+use crate::server::replication::snapshot_receiver::{SnapshotReceiver, SnapshotFraming};
 use crate::server::replication::upstream::LinkPhase;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};

@@ -5,7 +5,7 @@
 use super::wire::{READ_BYTES, Wire};
 use super::{ACK_PERIOD, AttemptEnd, Follower, Link, fault_of};
 use crate::model::Offset;
-use crate::net::courtesy::Yielder;
+use crate::net::cooperative_yield::Yielder;
 use crate::resp::encode;
 use std::time::Duration;
 use tokio::io::AsyncReadExt;

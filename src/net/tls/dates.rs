@@ -1,6 +1,6 @@
 //! Reads certificate expiry dates, so that operators can be warned in time.
 
-use super::material::certificates;
+use super::context::certificates;
 use super::x509::Certificate;
 
 /// The earliest expiry among the certificates in `pem`, in milliseconds since the Unix epoch. `None` if none

@@ -5,15 +5,15 @@
 //! within [`HANDSHAKE`], failures are reported as a [`TlsFault`], and there is no fallback to plaintext. Does
 //! not depend on the application protocol.
 
+mod context;
 pub mod dates;
 mod fault;
-mod material;
 mod verify;
 mod version_1;
 mod x509;
 
 pub use fault::{TlsError, fault_of};
-pub use material::{ClientAuth, ClientPems, TlsContextError, ServerPems, common_name_only};
+pub use context::{ClientAuth, ClientPems, TlsContextError, ServerPems, common_name_only};
 
 use crate::config::tls::VerifyName;
 use crate::net::stream::Stream;
@@ -36,12 +36,12 @@ pub struct Acceptor {
 
 impl Acceptor {
     pub fn new(pems: &ServerPems) -> Result<Self, TlsContextError> {
-        Ok(Acceptor { config: RwLock::new(material::server(pems)?) })
+        Ok(Acceptor { config: RwLock::new(context::server(pems)?) })
     }
 
     /// Replaces the configuration for new connections.
     pub fn replace(&self, pems: &ServerPems) -> Result<(), TlsContextError> {
-        let config = material::server(pems)?;
+        let config = context::server(pems)?;
         *self.config.write() = config;
         Ok(())
     }
@@ -89,22 +89,22 @@ impl Connector {
         verify: VerifyName,
     ) -> Result<Self, TlsContextError> {
         if let Some(name) = &server_name {
-            material::server_name(name)?;
+            context::server_name(name)?;
         }
         let names = NameRule { verify, configured: server_name.is_some() };
-        Ok(Connector { config: RwLock::new(material::client(pems, names)?), server_name, names })
+        Ok(Connector { config: RwLock::new(context::client(pems, names)?), server_name, names })
     }
 
     /// Replaces the configuration for new connections.
     pub fn replace(&self, pems: &ClientPems) -> Result<(), TlsContextError> {
-        let config = material::client(pems, self.names)?;
+        let config = context::client(pems, self.names)?;
         *self.config.write() = config;
         Ok(())
     }
 
     /// The configuration and the expected name, for callers that do their own I/O.
     pub fn parts(&self, host: &str) -> Result<(Arc<ClientConfig>, ServerName<'static>), TlsContextError> {
-        let name = material::server_name(self.server_name.as_deref().unwrap_or(host))?;
+        let name = context::server_name(self.server_name.as_deref().unwrap_or(host))?;
         Ok((self.config.read().clone(), name))
     }
 

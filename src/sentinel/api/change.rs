@@ -6,8 +6,8 @@ use super::{Outcome, quoted};
 use crate::config::limits::NAME_BYTES_MAX;
 use crate::config::validate::is_group_name;
 use crate::model::Address;
-use crate::sentinel::command::Command;
-use crate::sentinel::settings::{SettingError, Settings};
+use crate::sentinel::fleet::command::Command;
+use crate::sentinel::ledger::settings::group::{SettingError, Settings};
 use crate::stdx::glob;
 
 pub(super) fn monitor(call: &mut Call<'_, '_>) -> Outcome {

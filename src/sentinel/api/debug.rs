@@ -2,8 +2,8 @@
 
 use super::family::Call;
 use super::{Outcome, quoted};
-use crate::sentinel::command::Command;
-use crate::sentinel::fleet_settings::{self, FleetSettings};
+use crate::sentinel::fleet::command::Command;
+use crate::sentinel::ledger::settings::fleet::{self, FleetSettings};
 
 /// Crash point: a bit of `sentinel_simulate_failure_flags`.
 pub const CRASH_AFTER_ELECTION: u8 = 1;
@@ -32,7 +32,7 @@ pub(super) fn debug(call: &mut Call<'_, '_>) -> Outcome {
             return call
                 .error(&format!("ERR Unknown option or number of arguments for SENTINEL DEBUG '{name}'"));
         };
-        if fleet_settings::timer(&name).is_none() {
+        if fleet::timer(&name).is_none() {
             return call.error(&format!(
                 "ERR '{name}' is not changed at run time: 'raft' and 'lease-milliseconds' in sentinel.yaml \
                  set the fleet's timing, and there is no TILT mode"

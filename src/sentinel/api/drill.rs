@@ -2,7 +2,7 @@
 
 use super::family::Call;
 use super::{DrillQuery, Outcome};
-use crate::sentinel::command::Command;
+use crate::sentinel::fleet::command::Command;
 use crate::sentinel::drill::DrillCommand;
 
 pub(super) const HELP: &[&str] = &[

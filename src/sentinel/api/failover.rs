@@ -4,8 +4,8 @@
 use super::Outcome;
 use super::change::{known_name, submit};
 use super::family::Call;
-use crate::sentinel::command::Command;
-use crate::sentinel::wish::FailoverRequest;
+use crate::sentinel::fleet::command::Command;
+use crate::sentinel::fleet::command::failover_args::FailoverRequest;
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
 

@@ -3,7 +3,7 @@
 use super::facts::{Facts, GroupFacts};
 use super::process;
 use crate::model::info::InfoWriter;
-use crate::sentinel::settings::mode_name;
+use crate::sentinel::ledger::settings::group::mode_name;
 
 /// Clients check this for feature support. It is the compatible Redis version, not the Vedette release.
 pub const REDIS_VERSION: &str = "7.2.0";

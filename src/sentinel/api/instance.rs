@@ -2,7 +2,7 @@
 
 use super::facts::{Facts, GroupFacts, InstanceFacts, PeerFacts, ReplicaFacts};
 use crate::resp::Writer;
-use crate::sentinel::settings::mode_name;
+use crate::sentinel::ledger::settings::group::mode_name;
 use std::fmt::Display;
 
 /// Collects fields in order and writes them as one map.

@@ -8,6 +8,8 @@
 //! Replies are built from [`Facts`] alone, without sockets, sessions or Raft. Commands that change state are
 //! only validated here; the leader executes them.
 
+pub(crate) mod explain;
+pub(crate) mod snapshot;
 pub mod change;
 mod commands;
 pub mod debug;
@@ -32,7 +34,7 @@ pub use facts::{Facts, GroupFacts, InstanceFacts, PeerFacts, ProcessFacts, Repli
 pub use groups::write_address;
 
 use crate::resp::Writer;
-use crate::sentinel::command::Command;
+use super::fleet::command::Command;
 
 const NO_MAJORITY: &str = "NOQUORUM This sentinel is out of touch with the majority, ask another one; \
     if that majority is lost for good, use `vedette recover`";

@@ -3,8 +3,8 @@
 use super::family::Call;
 use super::{Outcome, quoted};
 use crate::model::{Address, NodeId};
-use crate::sentinel::command::Command;
-use crate::sentinel::members::PeerCommand;
+use crate::sentinel::fleet::command::Command;
+use crate::sentinel::fleet::membership::PeerCommand;
 
 /// One member of the fleet, possibly this sentinel.
 #[derive(Clone, Debug, Default)]

@@ -3,8 +3,8 @@
 
 use super::Outcome;
 use super::family::Call;
-use crate::sentinel::command::Command;
-use crate::sentinel::policy::PolicyCommand;
+use crate::sentinel::fleet::command::Command;
+use crate::sentinel::ledger::policy::PolicyCommand;
 
 /// PAUSE, RESUME, ACKNOWLEDGE.
 pub(super) fn command(call: &mut Call<'_, '_>) -> Outcome {

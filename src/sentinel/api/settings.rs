@@ -4,9 +4,9 @@
 use super::facts::Facts;
 use super::family::Call;
 use super::{Outcome, quoted};
-use crate::sentinel::command::Command;
-use crate::sentinel::fleet_settings::{BLAST_RADIUS, percent, yes_no};
-use crate::sentinel::own_settings;
+use crate::sentinel::fleet::command::Command;
+use crate::sentinel::ledger::settings::fleet::{BLAST_RADIUS, percent, yes_no};
+use crate::sentinel::ledger::settings::node;
 use crate::stdx::glob;
 
 struct Setting {
@@ -164,7 +164,7 @@ fn changes(facts: &Facts, pairs: &[&[u8]]) -> Result<Changes, String> {
         let text = std::str::from_utf8(value).ok();
         let fits = text.is_some_and(|value| match setting.change {
             Change::Fleet(fits) | Change::Process(fits) => fits(value),
-            Change::Own => own_settings::is_valid(setting.name, value),
+            Change::Own => node::is_valid(setting.name, value),
         });
         let (true, Some(value)) = (fits, text) else {
             return Err(format!("ERR Invalid value '{shown}' to SENTINEL CONFIG SET '{name}'"));

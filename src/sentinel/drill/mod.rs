@@ -4,14 +4,14 @@
 //! handled for each schedule. The leader runs the drill, and its daemon runs the canary. Scoring (`drill`)
 //! and I/O happen elsewhere.
 
+mod coordinator;
+mod preflight;
 mod command;
 mod interlocks;
-mod office;
-mod rehearsal;
 mod schedule;
 
 pub use command::DrillCommand;
-pub(super) use rehearsal::Preflight;
+pub(super) use preflight::Preflight;
 
 use crate::model::drill::{Scenario, Scorecard};
 use crate::model::{Address, NodeId};

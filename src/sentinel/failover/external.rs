@@ -4,20 +4,20 @@
 
 use crate::model::incident::format_byte_count;
 use crate::model::{Address, Offset, ReplId, RunId};
-use crate::sentinel::facts::InstanceInfo;
+use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::ledger::Group;
-use crate::sentinel::registry::{Instance, Registry};
-use crate::sentinel::successor::FrozenReplica;
+use crate::sentinel::monitor::instances::{Instance, Registry};
+use super::successor::FrozenReplica;
 
 #[derive(Debug)]
-pub(in crate::sentinel) enum Change {
+pub(crate) enum Change {
     Done(NewMaster),
     /// The old master now replicates the same data set from a server that is not monitored yet.
     ToUnknown(Address),
 }
 
 #[derive(Debug)]
-pub(in crate::sentinel) struct NewMaster {
+pub(crate) struct NewMaster {
     pub address: Address,
     pub run_id: RunId,
     pub history: ReplId,
@@ -31,7 +31,7 @@ pub(in crate::sentinel) struct NewMaster {
     pub risk: Option<String>,
 }
 
-pub(in crate::sentinel) fn change(group: &Group, registry: &Registry) -> Option<Change> {
+pub(crate) fn change(group: &Group, registry: &Registry) -> Option<Change> {
     let current = |address: &Address| registry.get(address).and_then(Instance::current);
     let old = current(&group.master).filter(|old| !group.bundled && old.run_id == group.run_id)?;
     let followed = old.master.as_ref()?;

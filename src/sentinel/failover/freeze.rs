@@ -3,12 +3,12 @@
 
 use super::FailoverAttempt;
 use crate::model::Address;
-use crate::sentinel::decision::{AbortKind, Cause};
-use crate::sentinel::lead::Work;
+use crate::sentinel::ledger::decision::{AbortKind, Cause};
+use crate::sentinel::group::Work;
 use crate::sentinel::ledger::Failover;
-use crate::sentinel::registry::Instance;
-use crate::sentinel::request::Request;
-use crate::sentinel::successor::FrozenReplica;
+use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::monitor::request::Request;
+use super::successor::FrozenReplica;
 use crate::stdx::time::Duration;
 
 /// How long a planned handover waits for a replica to catch up.

@@ -6,17 +6,18 @@
 
 use super::FailoverAttempt;
 use crate::model::incident::format_byte_count;
-use crate::model::{Address, Offset, RunId, vouching};
-use crate::sentinel::decision::{AbortKind, Cause, Decision};
-use crate::sentinel::facts::InstanceInfo;
-use crate::sentinel::lead::Work;
-use crate::sentinel::lease::with_margin;
+use crate::model::{Address, Offset, RunId, lease};
+use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
+use crate::sentinel::monitor::info::InstanceInfo;
+use crate::sentinel::group::Work;
+use crate::sentinel::replicas::lease::with_margin;
 use crate::sentinel::ledger::{Failover, Rule};
-use crate::sentinel::registry::Instance;
-use crate::sentinel::request::Request;
-use crate::sentinel::servers::copies::{self, UnreadReplicas};
-use crate::sentinel::successor::{self, Choice, FrozenReplica};
-use crate::sentinel::{loss, subjective};
+use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::monitor::request::Request;
+use crate::sentinel::monitor::servers::copies::{self, UnreadReplicas};
+use super::successor::{self, Choice, FrozenReplica};
+use super::loss;
+use crate::sentinel::monitor::sdown;
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
@@ -87,7 +88,7 @@ impl Work<'_> {
             let reachable = self
                 .registry
                 .get(address)
-                .is_some_and(|i| i.may_answer() && !subjective::down(i, self.group, self.now));
+                .is_some_and(|i| i.may_answer() && !sdown::down(i, self.group, self.now));
             reachable && !attempt.frozen.contains_key(address)
         });
         let take_risk = !self.group.settings.safe() || failover.cause == Cause::Forced;
@@ -283,7 +284,7 @@ impl Work<'_> {
 
     /// Whether the master's data counts in the selection: it is alive and lost only its role. A bundled
     /// master with an unexpected role was reconfigured by another fleet, so it does not count.
-    pub(in crate::sentinel) fn master_may_stay(&self, cause: Cause) -> bool {
+    pub(crate) fn master_may_stay(&self, cause: Cause) -> bool {
         let other = |facts: &InstanceInfo| facts.run_id != self.group.run_id;
         let forced = cause == Cause::Forced && self.master().and_then(Instance::current).is_some_and(other);
         let restarted = cause == Cause::Restarted || forced;
@@ -305,7 +306,7 @@ impl Work<'_> {
         // The master uses the last lease length it received, possibly from another leader.
         let granted = authority.lease + self.runtime.lease_extension.earlier_excess();
         let lease_length = if self.runtime.lease.has_acknowledged(&self.group.master) { granted } else { authority.longest };
-        let vouched = by_replicas.map(|at| at + with_margin(vouching::ack_validity(lease_length)));
+        let vouched = by_replicas.map(|at| at + with_margin(lease::ack_validity(lease_length)));
         self.runtime.lease.end.max(vouched.unwrap_or(self.now))
     }
 

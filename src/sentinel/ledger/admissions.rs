@@ -2,7 +2,7 @@
 //! non-voters. Used from feature level 6 on.
 
 use super::membership::emit_member_event;
-use super::scribe::EventWriter;
+use super::events::EventWriter;
 use super::{IDENTITY_LEVEL, Ledger, Member};
 use crate::model::event::EventKind;
 use crate::model::{Address, NodeId};

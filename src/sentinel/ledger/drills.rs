@@ -1,7 +1,7 @@
 //! Replicated drill state: one lease, a bounded list of results, and an event for each state change.
 
 use super::Ledger;
-use super::scribe::{EventWriter, detail};
+use super::events::{EventWriter, detail};
 use crate::model::drill::{Scorecard, Verdict};
 use crate::model::event::{Event, EventKind};
 use crate::sentinel::drill::{CARDS_MAX, Considered, Drill, DrillDecision};
@@ -111,10 +111,10 @@ mod tests {
     use super::*;
     use crate::model::Address;
     use crate::model::drill::Scenario;
-    use crate::sentinel::decision::{Decision, Entry};
+    use crate::sentinel::ledger::decision::{Decision, Entry};
     use crate::sentinel::drill::Plan;
     use crate::sentinel::ledger::Group;
-    use crate::sentinel::settings::Settings;
+    use crate::sentinel::ledger::settings::group::Settings;
 
     fn commit(ledger: &mut Ledger, decision: DrillDecision) -> Vec<EventKind> {
         let entry = Entry { at_ms: 1000, by: 1, decisions: vec![Decision::Drill(decision)] };

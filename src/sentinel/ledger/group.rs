@@ -3,9 +3,9 @@
 use super::{IDENTITY_LEVEL, Policy, ServerRecord};
 use crate::model::status::PUBLISHED;
 use crate::model::{Address, Epoch, GroupId, NodeId, Offset, ReplId, RunId};
-use crate::sentinel::decision::{Cause, Stage};
-use crate::sentinel::min_replicas::MinReplicas;
-use crate::sentinel::settings::Settings;
+use super::decision::{Cause, Stage};
+use crate::sentinel::replicas::min_replicas::MinReplicas;
+use super::settings::group::Settings;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -5,7 +5,7 @@ use super::Group;
 use crate::model::Address;
 use crate::model::event::{Event, EventKind};
 use crate::model::incident::{Copy, Evidence, Incident, Outcome, LossReport, Step, StepKind, format_byte_count};
-use crate::sentinel::decision::{Decision, Entry};
+use super::decision::{Decision, Entry};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

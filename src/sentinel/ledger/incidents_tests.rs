@@ -3,9 +3,9 @@
 use super::*;
 use crate::consensus::MAX_STATE;
 use crate::model::{Offset, ReplId, RunId};
-use crate::sentinel::decision::{AbortKind, Cause, Stage};
+use crate::sentinel::ledger::decision::{AbortKind, Cause, Stage};
 use crate::sentinel::ledger::{Ledger, REPLICAS_MAX};
-use crate::sentinel::settings::Settings;
+use crate::sentinel::ledger::settings::group::Settings;
 
 struct Fleet {
     ledger: Ledger,

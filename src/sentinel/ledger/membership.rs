@@ -4,11 +4,11 @@
 //! An ID that an operator removed is never reused. A member's record changes in the same log entry as the
 //! Raft configuration. This module does not depend on links or liveness.
 
-use super::scribe::EventWriter;
+use super::events::EventWriter;
 use super::{Group, Ledger};
 use crate::model::event::{EventKind, Subject};
 use crate::model::{Address, NodeId};
-use crate::sentinel::settings::Settings;
+use super::settings::group::Settings;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -248,7 +248,7 @@ pub(super) fn emit_member_event(writer: &mut EventWriter<'_>, kind: EventKind, i
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sentinel::decision::{Decision, Entry};
+    use crate::sentinel::ledger::decision::{Decision, Entry};
 
     fn apply(ledger: &mut Ledger, decision: MemberDecision) -> Vec<String> {
         let entry = Entry { at_ms: 1, by: 1, decisions: vec![Decision::Member(decision)] };

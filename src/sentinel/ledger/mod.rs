@@ -3,34 +3,36 @@
 //!
 //! `apply` is the only writer and the only source of events, whose IDs are consecutive.
 
+mod expiry;
+mod events;
+mod sentinel_down;
+pub mod decision;
+pub mod policy;
+pub mod settings;
 mod abort;
 mod admissions;
 mod apply;
 mod drills;
 mod features;
-mod gone;
 mod group;
 mod incidents;
 mod limits;
 mod membership;
 mod plans;
-mod policy;
 mod problems;
 mod recovered;
 mod relocation;
-mod scribe;
 mod servers;
-mod silence;
 mod switch;
 pub mod webhooks;
 
 use crate::model::event::{Event, EventKind};
 use crate::model::{Address, Epoch, NodeId};
 use crate::sentinel::drill::Drills;
-use crate::sentinel::errands::Done;
-use crate::sentinel::fleet_settings::FleetSettings;
-use crate::sentinel::own_settings::OwnSettings;
-use crate::sentinel::scripts::Purpose;
+use super::hooks::queue::Done;
+use settings::fleet::FleetSettings;
+use settings::node::OwnSettings;
+use super::hooks::job::Purpose;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -41,7 +43,7 @@ pub use group::{Ancestor, Failover, Group, Managed, Phase, Rule, Scheduled, Stan
 pub use incidents::{INCIDENTS_MAX, Incidents};
 pub(crate) use limits::groups_max;
 pub use membership::{Job, Member, MemberDecision, Membership};
-pub use policy::{FleetHeld, Handover, Held, Pause, Policy, Recovery};
+pub use apply::policy::{FleetHeld, Handover, Held, Pause, Policy, Recovery};
 pub(crate) use recovered::Survivor;
 pub use servers::{Absence, ServerRecord};
 
@@ -160,7 +162,7 @@ impl Ledger {
         };
         // The level comes first: serde would silently drop the fields of a level that is unknown here.
         let header: Header = serde_json::from_slice(json).map_err(BadSnapshot::damaged)?;
-        let supported = u64::from(crate::sentinel::decision::LOG_VERSION);
+        let supported = u64::from(decision::LOG_VERSION);
         if let Some(level) = header.feature_level.filter(|level| *level > supported) {
             return Err(BadSnapshot::newer("feature level", level, supported));
         }

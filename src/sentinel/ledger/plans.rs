@@ -1,10 +1,10 @@
 //! Applies decisions about scheduled switchovers and the managed `min-replicas-to-write` of stock servers.
 
-use super::scribe::{EventWriter, detail};
+use super::events::{EventWriter, detail};
 use super::{Group, Scheduled};
 use crate::model::event::EventKind;
-use crate::sentinel::decision::Decision;
-use crate::sentinel::min_replicas::describe;
+use super::decision::Decision;
+use crate::sentinel::replicas::min_replicas::describe;
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
 

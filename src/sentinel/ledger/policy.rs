@@ -1,332 +1,290 @@
-//! Replicated state of maintenance, holds and failover counts. It is deterministic: time comes only from log
-//! entries.
+//! Decisions and commands for maintenance pauses (by operators) and holds (by guards). `ledger::policy`
+//! applies the decisions.
 
-use super::scribe::{EventWriter, detail};
-use super::{Group, IDENTITY_LEVEL, Ledger};
-use crate::config::policy::Policy as Limits;
-use crate::model::event::EventKind;
-use crate::model::{Address, Offset, RunId};
-use crate::sentinel::policy::{Guard, PolicyDecision};
+use super::decision::Decision;
+use super::Ledger;
+use super::settings::group::printable;
+use crate::model::{Address, Epoch, Offset};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 
-/// The policy state of one group.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Policy {
-    pub pause: Option<Pause>,
-    /// Replicas in maintenance.
-    pub instances: BTreeMap<Address, Pause>,
-    pub held: Option<Held>,
-    /// Unelected masters that are not demoted because they have more data than the elected one.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub spared: BTreeSet<Address>,
-    /// When the automatic failovers of the current window were published.
-    pub automatic_ms: VecDeque<u64>,
-    /// The limit was reached, so only one failover per window is allowed.
-    pub flapping: bool,
-    /// The preferred replica, if it was lagging when the master failed.
-    pub handover: Option<Handover>,
-    /// The last counted failover, until the sync set is back to its earlier size.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub recovery: Option<Recovery>,
+/// The guard that blocks an automatic action.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Guard {
+    Pause,
+    AntiFlap,
+    BlastRadius,
+    /// An unelected master has more data than the elected one.
+    RogueMaster,
+    /// Another fleet supervises the group too.
+    RivalFleet,
 }
 
-/// The conditions for removing a failover from the count: the old master's process is gone, and the sync set
-/// is as large as before. The limit targets flapping masters, and a successful restart is normal operation.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Recovery {
-    at_ms: u64,
-    old_master: Option<RunId>,
-    members: usize,
-    was_flapping: bool,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Pause {
-    pub owner: String,
-    pub reason: String,
-    pub since_ms: u64,
-    pub until_ms: Option<u64>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Held {
-    pub guard: Guard,
-    pub reason: String,
-    pub since_ms: u64,
-    pub until_ms: Option<u64>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Handover {
-    pub target: Address,
-    pub since_ms: u64,
-    /// The target's offset at the failover. `best` is the successor's.
-    pub had: Offset,
-    pub best: Offset,
-}
-
-/// All automatic failovers are held.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FleetHeld {
-    pub since_ms: u64,
-    pub reason: String,
-    pub groups: BTreeSet<String>,
-    /// An operator released the hold. The record stays until the groups recover, so that they do not trigger
-    /// it again.
-    pub acknowledged: bool,
-}
-
-impl Pause {
-    /// A suffix for messages, such as ` by ops (kernel upgrade)`.
-    pub fn describe(&self) -> String {
-        let owner = if self.owner.is_empty() { String::new() } else { format!(" by {}", self.owner) };
-        let reason = if self.reason.is_empty() { String::new() } else { format!(" ({})", self.reason) };
-        format!("{owner}{reason}")
-    }
-}
-
-impl Policy {
-    pub fn has_counted(&self) -> bool {
-        self.flapping || !self.automatic_ms.is_empty()
-    }
-
-    /// The earliest time of the next automatic failover (Unix time in milliseconds), or `None` if there is no
-    /// restriction.
-    pub fn next_failover_ms(&self, limits: &Limits) -> Option<u64> {
-        let last = self.automatic_ms.back()?;
-        (self.flapping && limits.failovers_max > 0).then(|| last + limits.failovers_window_ms)
-    }
-
-    /// An automatic failover was published. Two windows without one end the flapping.
-    pub(super) fn count(&mut self, at_ms: u64, limits: &Limits) {
-        let window = limits.failovers_window_ms;
-        if self.automatic_ms.back().is_some_and(|last| at_ms.saturating_sub(*last) >= 2 * window) {
-            self.flapping = false;
+impl Guard {
+    pub fn name(self) -> &'static str {
+        match self {
+            Guard::Pause => "pause",
+            Guard::AntiFlap => "anti-flap",
+            Guard::BlastRadius => "blast-radius",
+            Guard::RogueMaster => "rogue-master",
+            Guard::RivalFleet => "rival-fleet",
         }
-        self.automatic_ms.retain(|at| at_ms.saturating_sub(*at) < window);
-        self.automatic_ms.push_back(at_ms);
-        // Keep the list bounded even with no limit or a stopped clock.
-        while self.automatic_ms.len() as u64 > crate::config::policy::FAILOVERS_MAX {
-            self.automatic_ms.pop_front();
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum PolicyDecision {
+    /// Maintenance of a group, or of one of its replicas.
+    Pause { group: String, instance: Option<Address>, owner: String, reason: String, for_ms: Option<u64> },
+    Resume {
+        group: String,
+        instance: Option<Address>,
+        /// The pause expired rather than being ended by an operator.
+        expired: bool,
+    },
+    /// An operator acknowledged the past failovers, which resets the count.
+    Acknowledge { group: String },
+    /// A guard blocks an action that is due in this group.
+    Hold { group: String, guard: Guard, reason: String, until_ms: Option<u64> },
+    /// Ends the group's hold.
+    Release { group: String },
+    /// Sets or clears the exemption from demotion of an unelected master that has more data than the elected
+    /// one.
+    Spare { group: String, instance: Address, spared: bool },
+    /// Too many groups lost their master together.
+    HoldAll { groups: BTreeSet<String>, reason: String },
+    ReleaseAll {
+        /// An operator released the hold while the masters were still down.
+        acknowledged: bool,
+    },
+    /// The preferred replica was lagging at the promotion in this epoch, so a handover to it is pending.
+    HandoverLater { group: String, epoch: Epoch, target: Address, had: Offset, best: Offset },
+    /// The preferred replica caught up. The switchover begins in the same entry.
+    HandoverBegins { group: String, target: Address },
+    /// The pending handover is cancelled.
+    HandoverEnded { group: String, target: Address, reason: String },
+}
+
+impl PolicyDecision {
+    pub fn group(&self) -> Option<&str> {
+        match self {
+            PolicyDecision::Pause { group, .. }
+            | PolicyDecision::Resume { group, .. }
+            | PolicyDecision::Acknowledge { group }
+            | PolicyDecision::Hold { group, .. }
+            | PolicyDecision::Release { group }
+            | PolicyDecision::Spare { group, .. }
+            | PolicyDecision::HandoverLater { group, .. }
+            | PolicyDecision::HandoverBegins { group, .. }
+            | PolicyDecision::HandoverEnded { group, .. } => Some(group),
+            PolicyDecision::HoldAll { .. } | PolicyDecision::ReleaseAll { .. } => None,
         }
-        self.flapping |= limits.failovers_max > 0 && self.automatic_ms.len() as u64 >= limits.failovers_max;
+    }
+}
+
+/// Operator commands for maintenance and holds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PolicyCommand {
+    Pause {
+        name: String,
+        instance: Option<Address>,
+        for_s: Option<u64>,
+        owner: String,
+        reason: String,
+    },
+    Resume {
+        name: String,
+        instance: Option<Address>,
+    },
+    /// `*`: the hold over the whole fleet.
+    Acknowledge {
+        name: String,
+    },
+}
+
+pub const OWNER_BYTES_MAX: usize = 64;
+pub const REASON_BYTES_MAX: usize = 256;
+/// 1 year. A longer pause has most likely been forgotten.
+pub const PAUSE_S_MAX: u64 = 366 * 24 * 3600;
+
+impl PolicyCommand {
+    /// Encodes the command as arguments for forwarding to the leader.
+    pub fn words(&self) -> Vec<String> {
+        let place = |instance: &Option<Address>| instance.as_ref().map_or("-".to_owned(), Address::to_string);
+        match self {
+            PolicyCommand::Pause { name, instance, for_s, owner, reason } => vec![
+                "PAUSE".to_owned(),
+                name.clone(),
+                place(instance),
+                for_s.map_or("-".to_owned(), |s| s.to_string()),
+                owner.clone(),
+                reason.clone(),
+            ],
+            PolicyCommand::Resume { name, instance } => {
+                vec!["RESUME".to_owned(), name.clone(), place(instance)]
+            }
+            PolicyCommand::Acknowledge { name } => vec!["ACKNOWLEDGE".to_owned(), name.clone()],
+        }
     }
 
-    /// Called with each new sync set.
-    pub(super) fn check_recovery(&mut self, members: &BTreeMap<Address, RunId>) {
-        let Some(recovery) = self.recovery.take_if(|recovery| members.len() >= recovery.members) else {
-            return;
+    /// Parses the output of `words`.
+    pub fn parse(args: &[&str]) -> Option<Self> {
+        let place = |word: &str| if word == "-" { Some(None) } else { word.parse().ok().map(Some) };
+        Some(match args {
+            ["PAUSE", name, instance, for_s, owner, reason] => PolicyCommand::Pause {
+                name: (*name).to_owned(),
+                instance: place(instance)?,
+                for_s: if *for_s == "-" { None } else { Some(for_s.parse().ok()?) },
+                owner: (*owner).to_owned(),
+                reason: (*reason).to_owned(),
+            },
+            ["RESUME", name, instance] => {
+                PolicyCommand::Resume { name: (*name).to_owned(), instance: place(instance)? }
+            }
+            ["ACKNOWLEDGE", name] => PolicyCommand::Acknowledge { name: (*name).to_owned() },
+            _ => return None,
+        })
+    }
+
+    /// Parses a client's arguments after `SENTINEL`. The error is the reply to send.
+    pub fn from_client(args: &[&str]) -> Result<Self, String> {
+        let (Some(subcommand), Some(name)) = (args.first(), args.get(1)) else {
+            return Err("ERR wrong number of arguments".to_owned());
         };
-        let survived = members.values().any(|run_id| Some(run_id) == recovery.old_master.as_ref());
-        if !survived && self.automatic_ms.back() == Some(&recovery.at_ms) {
-            self.automatic_ms.pop_back();
-            self.flapping = recovery.was_flapping;
+        let (mut instance, mut for_s, mut owner, mut reason) = (None, None, String::new(), String::new());
+        let pause = subcommand.eq_ignore_ascii_case("PAUSE");
+        let mut rest = &args[2..];
+        while let Some((option, after)) = rest.split_first() {
+            let value = after.first().ok_or_else(|| format!("ERR {} needs a value", printable(option)))?;
+            rest = &after[1..];
+            match option.to_ascii_uppercase().as_str() {
+                "INSTANCE" => {
+                    let place = value
+                        .parse()
+                        .map_err(|_| format!("ERR '{}' is not a valid instance; write HOST:PORT", printable(value)))?;
+                    instance = Some(place);
+                }
+                "FOR" if pause => {
+                    let seconds = value.parse().ok().filter(|s| (1..=PAUSE_S_MAX).contains(s));
+                    for_s = Some(seconds.ok_or_else(|| {
+                        format!("ERR FOR takes seconds from 1 to {PAUSE_S_MAX}, not '{}'", printable(value))
+                    })?);
+                }
+                "OWNER" if pause => owner = (*value).to_owned(),
+                "REASON" if pause => {
+                    // REASON takes all remaining arguments, so a sentence needs no quotes.
+                    reason = after.join(" ");
+                    rest = &[];
+                }
+                _ => return Err(format!("ERR Unknown option '{}'", printable(option))),
+            }
+        }
+        check_text("OWNER", &owner, OWNER_BYTES_MAX)?;
+        check_text("REASON", &reason, REASON_BYTES_MAX)?;
+        let name = (*name).to_owned();
+        match subcommand.to_ascii_uppercase().as_str() {
+            "PAUSE" => Ok(PolicyCommand::Pause { name, instance, for_s, owner, reason }),
+            "RESUME" => Ok(PolicyCommand::Resume { name, instance }),
+            "ACKNOWLEDGE" if instance.is_none() => Ok(PolicyCommand::Acknowledge { name }),
+            _ => Err("ERR Unknown option".to_owned()),
         }
     }
 
-    pub(super) fn forget(&mut self, instance: &Address) {
-        self.instances.remove(instance);
-        self.spared.remove(instance);
-        if self.handover.as_ref().is_some_and(|handover| handover.target == *instance) {
-            self.handover = None;
-        }
+    /// Returns the decisions to commit, or the error reply. An empty list means success.
+    pub fn decisions(&self, ledger: &Ledger) -> Result<Vec<Decision>, String> {
+        let named =
+            |name: &str| ledger.group(name).ok_or_else(|| "ERR No such master with that name".to_owned());
+        let decision = match self {
+            PolicyCommand::Pause { name, instance, for_s, owner, reason } => {
+                let group = named(name)?;
+                if let Some(instance) = instance {
+                    if *instance == group.master {
+                        return Err(format!(
+                            "ERR {instance} is the master; pause the whole group, or move the master away first with SENTINEL FAILOVER {name}"
+                        ));
+                    }
+                    if !group.replicas.contains(instance) {
+                        return Err(format!("ERR {instance} is not a known replica of '{name}'"));
+                    }
+                }
+                PolicyDecision::Pause {
+                    group: name.clone(),
+                    instance: instance.clone(),
+                    owner: owner.clone(),
+                    reason: reason.clone(),
+                    for_ms: for_s.map(|s| s * 1000),
+                }
+            }
+            PolicyCommand::Resume { name, instance } => {
+                let policy = &named(name)?.policy;
+                let paused = match instance {
+                    None => policy.pause.is_some(),
+                    Some(instance) => policy.instances.contains_key(instance),
+                };
+                if !paused {
+                    return Ok(Vec::new());
+                }
+                PolicyDecision::Resume { group: name.clone(), instance: instance.clone(), expired: false }
+            }
+            PolicyCommand::Acknowledge { name } if name == "*" => {
+                if !ledger.holds_all() {
+                    return Ok(Vec::new());
+                }
+                PolicyDecision::ReleaseAll { acknowledged: true }
+            }
+            PolicyCommand::Acknowledge { name } => {
+                if !named(name)?.policy.has_counted() {
+                    return Ok(Vec::new());
+                }
+                PolicyDecision::Acknowledge { group: name.clone() }
+            }
+        };
+        Ok(vec![Decision::Policy(decision)])
     }
 }
 
-impl Ledger {
-    /// Whether automatic failovers are held fleet-wide.
-    pub fn holds_all(&self) -> bool {
-        self.held.as_ref().is_some_and(|held| !held.acknowledged)
+fn check_text(what: &str, text: &str, max: usize) -> Result<(), String> {
+    if text.len() > max || text.chars().any(char::is_control) {
+        return Err(format!("ERR {what} takes at most {max} bytes of printable text"));
     }
-
-    pub(super) fn apply_policy(&mut self, decision: &PolicyDecision, writer: &mut EventWriter<'_>) {
-        match decision {
-            PolicyDecision::HoldAll { groups, reason } => {
-                if self.held.is_none() {
-                    self.held = Some(FleetHeld {
-                        since_ms: writer.at_ms,
-                        reason: reason.clone(),
-                        groups: groups.clone(),
-                        acknowledged: false,
-                    });
-                    let event = writer.fleet(EventKind::FailoversHeld, reason.clone());
-                    let names: Vec<&str> = groups.iter().map(String::as_str).collect();
-                    detail(event, "groups", names.join(","));
-                }
-            }
-            PolicyDecision::ReleaseAll { acknowledged } => {
-                let Some(held) = &mut self.held else { return };
-                let already_released = held.acknowledged;
-                let reason = match (acknowledged, self.fleet.blast_radius_percent) {
-                    (true, _) => "acknowledged",
-                    (false, Some(0)) => "blast-radius-percent was set to 0",
-                    (false, _) => "the masters are back",
-                };
-                if *acknowledged {
-                    held.acknowledged = true;
-                } else {
-                    self.held = None;
-                }
-                if !already_released {
-                    writer.fleet(EventKind::FailoversReleased, reason.to_owned());
-                }
-            }
-            _ => {
-                if let Some(group) = decision.group().and_then(|name| self.groups.get_mut(name)) {
-                    group.apply_policy(decision, writer);
-                }
-            }
-        }
-    }
-}
-
-impl Group {
-    fn apply_policy(&mut self, decision: &PolicyDecision, writer: &mut EventWriter<'_>) {
-        match decision {
-            PolicyDecision::Pause { instance, owner, reason, for_ms, .. } => {
-                let since_ms = writer.at_ms;
-                let until_ms = for_ms.map(|ms| since_ms.saturating_add(ms));
-                let pause = Pause { owner: owner.clone(), reason: reason.clone(), since_ms, until_ms };
-                let about = match instance {
-                    None => {
-                        self.policy.pause = Some(pause);
-                        self.master.clone()
-                    }
-                    Some(instance) if self.replicas.contains(instance) => {
-                        self.policy.instances.insert(instance.clone(), pause);
-                        instance.clone()
-                    }
-                    Some(_) => return,
-                };
-                let length = for_ms.map_or("until resumed".to_owned(), |ms| format!("for {} s", ms / 1000));
-                let event = writer.instance(EventKind::Pause, self, &about, &length);
-                for (name, value) in [("owner", owner), ("reason", reason)] {
-                    if !value.is_empty() {
-                        detail(event, name, value);
-                    }
-                }
-                if let Some(until_ms) = until_ms {
-                    detail(event, "until_ms", until_ms);
-                }
-            }
-            PolicyDecision::Resume { instance, expired, .. } => {
-                let (gone, about) = match instance {
-                    None => (self.policy.pause.take(), self.master.clone()),
-                    Some(instance) => (self.policy.instances.remove(instance), instance.clone()),
-                };
-                if gone.is_some() {
-                    let how = if *expired { "expired" } else { "resumed" };
-                    writer.instance(EventKind::PauseEnd, self, &about, how);
-                }
-            }
-            PolicyDecision::Acknowledge { .. } => {
-                if self.policy.has_counted() {
-                    self.policy.flapping = false;
-                    self.policy.automatic_ms.clear();
-                    writer.master(EventKind::Acknowledged, self, &self.master, "");
-                }
-            }
-            PolicyDecision::Hold { guard, reason, until_ms, .. } => {
-                if self.policy.held.as_ref().is_some_and(|h| h.guard == *guard && h.reason == *reason) {
-                    return;
-                }
-                let since_ms = writer.at_ms;
-                self.policy.held =
-                    Some(Held { guard: *guard, reason: reason.clone(), since_ms, until_ms: *until_ms });
-                let event = writer.master(EventKind::FailoverHeld, self, &self.master, guard.name());
-                detail(event, "guard", guard.name());
-                detail(event, "reason", reason);
-                if let Some(until_ms) = until_ms {
-                    detail(event, "until_ms", until_ms);
-                }
-            }
-            PolicyDecision::Release { .. } => {
-                if let Some(held) = self.policy.held.take() {
-                    writer.master(EventKind::FailoverReleased, self, &self.master, held.guard.name());
-                }
-            }
-            PolicyDecision::Spare { instance, spared, .. } => {
-                if !spared {
-                    self.policy.spared.remove(instance);
-                } else if self.replicas.contains(instance) {
-                    self.policy.spared.insert(instance.clone());
-                }
-            }
-            PolicyDecision::HandoverLater { epoch, target, had, best, .. } => {
-                let ours = self.failover.as_ref().is_some_and(|failover| failover.epoch == *epoch);
-                if ours && self.replicas.contains(target) {
-                    let since_ms = writer.at_ms;
-                    self.policy.handover =
-                        Some(Handover { target: target.clone(), since_ms, had: *had, best: *best });
-                    let event = writer.replica(EventKind::HandoverLater, self, target, "");
-                    detail(event, "behind_bytes", best.saturating_sub(*had));
-                }
-            }
-            PolicyDecision::HandoverBegins { target, .. } => {
-                if self.policy.handover.take_if(|handover| handover.target == *target).is_some() {
-                    writer.replica(EventKind::HandoverBegins, self, target, "");
-                }
-            }
-            PolicyDecision::HandoverEnded { target, reason, .. } => {
-                if self.policy.handover.take_if(|handover| handover.target == *target).is_some() {
-                    let event = writer.replica(EventKind::HandoverDropped, self, target, "");
-                    detail(event, "reason", reason);
-                }
-            }
-            PolicyDecision::HoldAll { .. } | PolicyDecision::ReleaseAll { .. } => {}
-        }
-    }
-
-    /// Counts a published failover, unless an operator caused it.
-    pub(super) fn count_switch(&mut self, old_master: Option<RunId>, writer: &EventWriter<'_>) {
-        let Some(switched) = &self.failover else { return };
-        if !switched.cause.planned() && !switched.uncounted {
-            let (at_ms, was_flapping) = (writer.at_ms, self.policy.flapping);
-            self.policy.count(at_ms, &self.settings.policy);
-            if writer.level >= IDENTITY_LEVEL {
-                let members = self.sync_set().members.len();
-                self.policy.recovery = Some(Recovery { at_ms, old_master, members, was_flapping });
-            }
-        }
-        if let Some(successor) = &switched.successor {
-            self.policy.forget(successor);
-        }
-    }
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn reaching_the_limit_allows_one_failover_per_window() {
-        let limits = Limits { failovers_max: 3, failovers_window_ms: 1000, ..Limits::default() };
-        let mut policy = Policy::default();
-        policy.count(100, &limits);
-        policy.count(200, &limits);
-        assert_eq!(policy.next_failover_ms(&limits), None);
-        policy.count(300, &limits);
-        assert_eq!(policy.next_failover_ms(&limits), Some(1300));
-        // One per window from here on, although the window is nearly empty again.
-        policy.count(1300, &limits);
-        assert_eq!(policy.next_failover_ms(&limits), Some(2300));
-        // Two quiet windows end it.
-        policy.count(3300, &limits);
-        assert_eq!(policy.next_failover_ms(&limits), None);
-        // No limit, whatever was counted.
-        policy.flapping = true;
-        assert_eq!(policy.next_failover_ms(&Limits { failovers_max: 0, ..limits }), None);
+    fn parse_client(text: &str) -> Result<PolicyCommand, String> {
+        PolicyCommand::from_client(&text.split(' ').collect::<Vec<_>>())
     }
 
     #[test]
-    fn failovers_far_apart_never_flap() {
-        let limits = Limits { failovers_max: 2, failovers_window_ms: 1000, ..Limits::default() };
-        let mut policy = Policy::default();
-        for at in 1..50 {
-            policy.count(at * 1000, &limits);
-            assert_eq!(policy.next_failover_ms(&limits), None, "{at}");
+    fn commands_round_trip() {
+        for text in [
+            "PAUSE m",
+            "pause m for 60 owner ops reason kernel upgrade, rack 7",
+            "pause m instance 10.0.0.1:6379",
+            "RESUME m",
+            "resume m instance [::1]:6379",
+            "acknowledge *",
+        ] {
+            let command = parse_client(text).unwrap();
+            let args = command.words();
+            let args: Vec<&str> = args.iter().map(String::as_str).collect();
+            assert_eq!(PolicyCommand::parse(&args), Some(command), "{text}");
         }
+    }
+
+    #[test]
+    fn invalid_commands_return_errors() {
+        for text in
+            ["PAUSE m FOR 0", "PAUSE m FOR", "PAUSE m INSTANCE here", "RESUME m FOR 5", "ACKNOWLEDGE m x y"]
+        {
+            assert!(parse_client(text).unwrap_err().starts_with("ERR "), "{text}");
+        }
+        let long = format!("PAUSE m OWNER {}", "x".repeat(OWNER_BYTES_MAX + 1));
+        assert!(parse_client(&long).unwrap_err().contains("OWNER"));
     }
 }

@@ -1,7 +1,7 @@
 //! The problems that are open in the ledger. The event history is too short to tell, so webhooks that keep
 //! alerts open need this list after a restart or a snapshot.
 
-use super::scribe::{EventWriter, detail};
+use super::events::{EventWriter, detail};
 use super::{Group, IDENTITY_LEVEL, Ledger};
 use crate::model::event::{EventKind, Subject};
 use crate::model::problem_id::OpenProblems;
@@ -81,8 +81,8 @@ mod tests {
     use crate::model::event::CATALOGUE;
     use crate::model::problem::ProblemTransition;
     use crate::model::problem_id::ProblemId;
-    use crate::sentinel::decision::{Decision, Entry};
-    use crate::sentinel::settings::Settings;
+    use crate::sentinel::ledger::decision::{Decision, Entry};
+    use crate::sentinel::ledger::settings::group::Settings;
     use std::collections::BTreeSet;
 
     #[test]

@@ -2,7 +2,7 @@
 //! date (`servers::records`), so that they outlive a restart of every sentinel.
 
 use super::Group;
-use super::scribe::{EventWriter, detail};
+use super::events::{EventWriter, detail};
 use crate::model::event::EventKind;
 use crate::model::{Address, Offset, RunId};
 use serde::{Deserialize, Serialize};

@@ -23,7 +23,7 @@ impl Sentinel {
 
     /// How long a confirmation by the majority lets the leader act. It is one round trip old when it arrives. Leases do
     /// not rely on this limit: each is shortened by the age of the confirmation.
-    pub(in crate::sentinel) fn leader_limit(&self) -> Duration {
+    pub(crate) fn leader_limit(&self) -> Duration {
         let floor = Duration::from_millis(self.config.raft.election_milliseconds_min);
         self.capped(floor.max(self.heartbeats.round_trip() * 2 + floor / 2))
     }

@@ -6,10 +6,11 @@
 use super::{Sentinel, Timer};
 use crate::consensus::{self, Role};
 use crate::model::{Address, NodeId};
-use crate::sentinel::lease::LeaseReply;
-use crate::sentinel::peer::View;
-use crate::sentinel::relay::RelayRequest;
-use crate::sentinel::{Action, PeerMessage, propose};
+use crate::sentinel::replicas::lease::LeaseReply;
+use crate::sentinel::fleet::peer::View;
+use crate::sentinel::replicas::lease::relay::RelayRequest;
+use crate::sentinel::{Action, PeerMessage};
+use crate::sentinel::fleet::proposals;
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeSet;
 
@@ -117,7 +118,7 @@ impl Sentinel {
             PeerMessage::Join(request) => self.admit(now, &request, actions),
             PeerMessage::Forwarded { id, error } => {
                 if let Some((session, _)) = self.forwarded.remove(&id) {
-                    actions.push(propose::respond(session, error.as_deref()));
+                    actions.push(proposals::respond(session, error.as_deref()));
                 }
             }
         }

@@ -2,7 +2,7 @@
 
 use super::super::Server;
 use super::interface::{self, KeySpec};
-use super::keys;
+use crate::server::pipeline::key_spec;
 use crate::commands::CommandError;
 use crate::resp::Writer;
 use crate::resp::spec::{CommandSpec, FLAG_NAMES};
@@ -142,7 +142,7 @@ fn keys_of(
     let mut positions = match specs.iter().any(miscounted) {
         // The key count is zero or exceeds the number of arguments.
         true => Vec::new(),
-        false => keys::positions(&spec, argv),
+        false => key_spec::positions(&spec, argv),
     };
     let is_loose = specs.iter().any(|one| one.is_counted_loosely(argv));
     if is_loose && matches!(spec.name, "zunionstore" | "zinterstore" | "zdiffstore") {

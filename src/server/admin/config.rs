@@ -154,7 +154,7 @@ impl Server {
         self.config_applier = Some(applier);
     }
 
-    pub(in crate::server) fn apply_secrets(&mut self, now: Now, secrets: NewSecrets) {
+    pub(crate) fn apply_secrets(&mut self, now: Now, secrets: NewSecrets) {
         let mut next = self.config.clone();
         if secrets.requirepass.is_some() {
             next.requirepass = secrets.requirepass;

@@ -24,7 +24,7 @@ const SECTIONS: &[(&str, Section)] = &[
     ("cluster", cluster),
     ("keyspace", keyspace),
     ("commandstats", commandstats),
-    ("latencystats", super::super::latency::info),
+    ("latencystats", crate::server::metrics::latency::info),
 ];
 const DEFAULTS: usize = 11;
 /// Number of keys per database that INFO samples for the average TTL.
@@ -58,7 +58,7 @@ pub(super) fn info(
 impl Server {
     /// Adds the per-replica counters of sent bytes to the stats. Call it before reading or resetting the
     /// stats.
-    pub(in crate::server) fn count_replica_bytes(&mut self) {
+    pub(crate) fn count_replica_bytes(&mut self) {
         self.stats.replication_output_bytes += self.replication.replicas.take_sent_bytes();
     }
 }

@@ -4,7 +4,7 @@
 //! extra memory.
 
 use super::documents::Document;
-use super::keys::leading_number;
+use crate::server::pipeline::key_spec::leading_number;
 use super::sorted_text;
 use crate::resp::Writer;
 use crate::resp::spec::Arity;

@@ -1,29 +1,25 @@
 //! Administrative commands: introspection, configuration, snapshots and shutdown.
 
+mod unsupported;
 mod command;
 pub mod config;
 mod debug;
 pub mod digest;
 mod documents;
-mod elsewhere;
-pub(in crate::server) mod help;
+pub(crate) mod help;
 mod info;
-pub(in crate::server) mod interface;
-pub mod keys;
-mod latency_command;
+pub(crate) mod interface;
 mod memory;
 mod operate;
 mod rewrite;
 pub mod shutdown;
-pub mod slowlog;
-pub mod snapshot;
 mod sorted_text;
 
 use super::{Handler, Server, ServerCommand};
 use crate::resp::spec::{
     ADMIN, Arity, CommandSpec, FAST, Flags, KEY_1, Keys, LOADING, NO_KEYS, NO_MULTI, READONLY, STALE,
 };
-use crate::server::table::CommandId;
+use super::pipeline::table::CommandId;
 use crate::session::Session;
 use crate::stdx::time::{Duration, Now};
 
@@ -42,8 +38,8 @@ pub struct ProcessInfo {
 
 #[derive(Debug, Default)]
 pub struct Admin {
-    pub slowlog: slowlog::Slowlog,
-    pub snapshot: snapshot::Snapshot,
+    pub slowlog: super::metrics::slowlog::Slowlog,
+    pub snapshot: super::persistence::snapshot::Snapshot,
     pub ending: shutdown::ShutdownState,
     /// DEBUG SET-ACTIVE-EXPIRE 0.
     pub active_expire_off: bool,
@@ -95,38 +91,38 @@ pub const COMMANDS: &[&[ServerCommand]] = &[&[
         memory::memory,
         "Reports memory usage.",
     ),
-    row("cluster", AtLeast(2), ANYTIME, NO_KEYS, elsewhere::cluster, "Cluster mode is not supported."),
-    row("asking", Exactly(1), FAST | ANYTIME, NO_KEYS, elsewhere::without_cluster, "For clusters only."),
-    row("readonly", Exactly(1), FAST | ANYTIME, NO_KEYS, elsewhere::without_cluster, "For clusters only."),
-    row("readwrite", Exactly(1), FAST | ANYTIME, NO_KEYS, elsewhere::without_cluster, "For clusters only."),
-    row("module", AtLeast(2), ANYTIME, NO_KEYS, elsewhere::module, "Modules are not supported."),
-    row("lolwut", AtLeast(1), READONLY | FAST, NO_KEYS, elsewhere::lolwut, "Shows art and the version."),
+    row("cluster", AtLeast(2), ANYTIME, NO_KEYS, unsupported::cluster, "Cluster mode is not supported."),
+    row("asking", Exactly(1), FAST | ANYTIME, NO_KEYS, unsupported::without_cluster, "For clusters only."),
+    row("readonly", Exactly(1), FAST | ANYTIME, NO_KEYS, unsupported::without_cluster, "For clusters only."),
+    row("readwrite", Exactly(1), FAST | ANYTIME, NO_KEYS, unsupported::without_cluster, "For clusters only."),
+    row("module", AtLeast(2), ANYTIME, NO_KEYS, unsupported::module, "Modules are not supported."),
+    row("lolwut", AtLeast(1), READONLY | FAST, NO_KEYS, unsupported::lolwut, "Shows art and the version."),
     row("slowlog", AtLeast(2), ADMIN | ANYTIME, NO_KEYS, operate::slowlog, "Reads or resets the slow log."),
     row(
         "latency",
         AtLeast(2),
         ADMIN | ANYTIME,
         NO_KEYS,
-        latency_command::latency,
+        super::metrics::latency_command::latency,
         "Reports latency spikes.",
     ),
-    row("monitor", Exactly(1), ADMIN | ANYTIME, NO_KEYS, super::monitor::monitor, "Shows every command."),
+    row("monitor", Exactly(1), ADMIN | ANYTIME, NO_KEYS, super::metrics::monitor::monitor, "Shows every command."),
     row("shutdown", AtLeast(1), ADMIN | ANYTIME | NO_MULTI, NO_KEYS, shutdown::shutdown, "Stops the server."),
-    row("save", Exactly(1), ADMIN | NO_MULTI, NO_KEYS, snapshot::save, "Writes a snapshot and waits for it."),
-    row("bgsave", AtLeast(1), ADMIN, NO_KEYS, snapshot::bgsave, "Writes a snapshot."),
+    row("save", Exactly(1), ADMIN | NO_MULTI, NO_KEYS, super::persistence::snapshot::save, "Writes a snapshot and waits for it."),
+    row("bgsave", AtLeast(1), ADMIN, NO_KEYS, super::persistence::snapshot::bgsave, "Writes a snapshot."),
     row(
         "lastsave",
         Exactly(1),
         FAST | ANYTIME,
         NO_KEYS,
-        snapshot::lastsave,
+        super::persistence::snapshot::lastsave,
         "Returns the time of the last successful save.",
     ),
 ]];
 
 impl Server {
     /// Records a finished command in the stats, the latency monitor and the slow log.
-    pub(in crate::server) fn record_call(
+    pub(crate) fn record_call(
         &mut self,
         now: Now,
         session: &Session,
@@ -154,14 +150,14 @@ impl Server {
     }
 
     /// Whether the key is still stored but has expired.
-    pub(in crate::server) fn keyspace_has_expired(&self, now: Now, db: usize, key: &[u8]) -> bool {
+    pub(crate) fn keyspace_has_expired(&self, now: Now, db: usize, key: &[u8]) -> bool {
         self.keyspace.entry(db, key).is_some_and(|entry| entry.is_expired(now.wall.as_millis()))
     }
 
     /// Deletes an expired key, as any access would. A replica leaves that to its master. Skipped while a
     /// script is suspended: time is frozen inside a script, and the deletion would be propagated ahead of the
     /// script's writes to the key.
-    pub(in crate::server) fn drop_if_expired(&mut self, now: Now, db: usize, key: &[u8]) {
+    pub(crate) fn drop_if_expired(&mut self, now: Now, db: usize, key: &[u8]) {
         let may_change = !self.replication.is_replica() && !self.scripting.is_busy();
         if may_change && self.keyspace_has_expired(now, db, key) {
             self.keyspace.remove(db, key);

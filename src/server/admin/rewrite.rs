@@ -24,7 +24,7 @@ fn users_of(config: &ServerConfig) -> Result<(String, String), String> {
 
 impl Server {
     /// The effective configuration: `replicaof` reflects the current role, which can change at run time.
-    pub(in crate::server) fn effective_config(&self) -> Cow<'_, ServerConfig> {
+    pub(crate) fn effective_config(&self) -> Cow<'_, ServerConfig> {
         let replicaof = match &self.replication.role {
             Role::Master => None,
             Role::Replica(upstream) => Some(&upstream.master),

@@ -24,7 +24,7 @@ pub struct ShutdownState {
     /// While waiting for a switchover: the wait state, and whether to save afterwards.
     switchover: Option<(SwitchoverWait, Option<bool>)>,
     /// FORCE: exit even if the final snapshot fails.
-    pub(in crate::server) force: bool,
+    pub(crate) force: bool,
     /// Sessions that sent SHUTDOWN.
     requesters: Vec<SessionId>,
 }
@@ -40,17 +40,17 @@ impl ShutdownState {
         self.replica_wait.map(|(until, _)| until).or(switchover).map(|until| until.since(now).as_millis())
     }
 
-    pub(in crate::server) fn awaits_switchover(&self) -> bool {
+    pub(crate) fn awaits_switchover(&self) -> bool {
         self.switchover.is_some()
     }
 
-    pub(in crate::server) fn decline_switchover(&mut self) {
+    pub(crate) fn decline_switchover(&mut self) {
         if let Some((wait, _)) = &mut self.switchover {
             wait.decline();
         }
     }
 
-    pub(in crate::server) fn was_requested_by(&self, id: SessionId) -> bool {
+    pub(crate) fn was_requested_by(&self, id: SessionId) -> bool {
         self.requesters.contains(&id)
     }
 
@@ -122,7 +122,7 @@ impl Server {
     }
 
     /// Starts a shutdown. With `at_once`, waits neither for replicas nor for a switchover.
-    pub(in crate::server) fn begin_shutdown(&mut self, now: Now, save: Option<bool>, at_once: bool) {
+    pub(crate) fn begin_shutdown(&mut self, now: Now, save: Option<bool>, at_once: bool) {
         let is_first = !self.is_ending();
         if is_first {
             self.announce_stopping();
@@ -174,7 +174,7 @@ impl Server {
     }
 
     /// Advances a pending shutdown. Call it several times per second.
-    pub(in crate::server) fn tick_shutdown(&mut self, now: Now) {
+    pub(crate) fn tick_shutdown(&mut self, now: Now) {
         if let Some((mut wait, save)) = self.admin.ending.switchover.take() {
             match self.await_switchover(now.mono, &mut wait) {
                 true => self.admin.ending.switchover = Some((wait, save)),
@@ -205,7 +205,7 @@ impl Server {
     }
 
     /// Cancels the shutdown and sends an error to the sessions that requested it.
-    pub(in crate::server) fn shutdown_failed(&mut self) {
+    pub(crate) fn shutdown_failed(&mut self) {
         let mut reply = Vec::new();
         Writer::new(&mut reply, Protocol::Resp2).error(FAILED);
         let reply = Bytes::from(reply);

@@ -6,7 +6,7 @@ use crate::commands::CommandError;
 use crate::rdb;
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, MAY_REPLICATE, READONLY, STALE};
-use crate::server::script::{Call, Kind, native, row};
+use crate::server::script::{Call, Kind, lua, row};
 use crate::server::{Server, ServerCommand};
 use crate::session::Session;
 use crate::session::client::unknown_subcommand;
@@ -132,8 +132,8 @@ impl Server {
                 name: function.name.clone(),
                 function: register::callback(lua, function.callback)?,
                 args: MultiValue::from_vec(vec![
-                    mlua::Value::Table(native::list(lua, keys)?),
-                    mlua::Value::Table(native::list(lua, args)?),
+                    mlua::Value::Table(lua::list(lua, keys)?),
+                    mlua::Value::Table(lua::list(lua, args)?),
                 ]),
                 flags,
                 read_only,

@@ -4,7 +4,7 @@
 use super::library::Library;
 use super::register::{self, Collector, LibraryEnv};
 use super::{Functions, metadata};
-use crate::server::script::link::{ScriptResponse, ScriptRequest};
+use crate::server::script::channel::{ScriptResponse, ScriptRequest};
 use crate::server::script::machine::{Outcome, Step};
 use crate::server::script::{Machine, build};
 use crate::stdx::time::{Duration, Instant};

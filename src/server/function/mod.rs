@@ -31,7 +31,7 @@ pub struct Functions {
     /// Arguments of the running function's request, for FUNCTION STATS.
     request: Vec<Box<[u8]>>,
     /// A library from the startup snapshot failed to load.
-    pub(in crate::server) is_incomplete: bool,
+    pub(crate) is_incomplete: bool,
 }
 
 impl Functions {
@@ -50,7 +50,7 @@ impl Functions {
     }
 
     /// Returns the machine after a function has finished.
-    pub(in crate::server) fn put_machine_back(&mut self, machine: Box<Machine>) {
+    pub(crate) fn put_machine_back(&mut self, machine: Box<Machine>) {
         self.request.clear();
         // If libraries were loaded meanwhile, they are on a new machine, which is kept.
         if self.machine.is_none() {
@@ -58,7 +58,7 @@ impl Functions {
         }
     }
 
-    pub(in crate::server) fn flags_of(&self, name: &[u8]) -> Option<Flags> {
+    pub(crate) fn flags_of(&self, name: &[u8]) -> Option<Flags> {
         self.find(name).map(|(_, function)| function.flags)
     }
 

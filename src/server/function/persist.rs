@@ -14,7 +14,7 @@ impl Functions {
 
 impl Server {
     /// Writes the libraries ahead of the keys in an RDB snapshot.
-    pub(in crate::server) fn rdb_with_functions(&self, image: RdbWriter) -> RdbWriter {
+    pub(crate) fn rdb_with_functions(&self, image: RdbWriter) -> RdbWriter {
         image.with_functions(self.functions.texts())
     }
 
@@ -40,7 +40,7 @@ impl Server {
 
     /// Loads the libraries of a master's snapshot beside the current ones. A replica needs every one of them,
     /// because it acknowledges the offset of the snapshot.
-    pub(in crate::server) fn load_all_functions(&mut self, texts: &[Vec<u8>]) -> Result<Functions, String> {
+    pub(crate) fn load_all_functions(&mut self, texts: &[Vec<u8>]) -> Result<Functions, String> {
         let (mut functions, mut log_lines) = (Functions::default(), Vec::new());
         let result = texts
             .iter()

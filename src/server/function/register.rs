@@ -4,7 +4,7 @@
 use super::library::{BAD_NAME, Function, is_name};
 use crate::server::REDIS_VERSION;
 use crate::server::script::Flags;
-use crate::server::script::libraries::native::{Arguments, Failure, function, message};
+use crate::server::script::lua::libraries::native::{Arguments, Failure, function, message};
 use mlua::{Lua, LuaString, Table, Value};
 
 /// Functions and log lines from the library being loaded. Stored in the Lua state.

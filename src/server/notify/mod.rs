@@ -14,7 +14,7 @@ pub use rules::{Event, ExecutedWrite};
 impl Server {
     /// Whether any feature needs to know which keys change.
     #[inline]
-    pub(in crate::server) fn tracks_key_changes(&self) -> bool {
+    pub(crate) fn tracks_key_changes(&self) -> bool {
         self.config.notify_events != 0
             || !self.transactions.nothing_watched()
             || !self.blocking.is_empty()
@@ -22,7 +22,7 @@ impl Server {
     }
 
     /// Publishes a keyspace event if its class is enabled.
-    pub(in crate::server) fn notify(&self, class: Classes, event: &str, db: usize, key: &[u8]) {
+    pub(crate) fn notify(&self, class: Classes, event: &str, db: usize, key: &[u8]) {
         let enabled = self.config.notify_events;
         if enabled & class == 0 {
             return;

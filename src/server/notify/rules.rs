@@ -186,7 +186,7 @@ impl<'a> ExecutedWrite<'a> {
             }
             "move" | "copy" => return self.move_or_copy_events(emit),
             "sort" | "georadius" | "georadiusbymember" => {
-                if let Some(target) = crate::server::admin::keys::stored(self.name, argv)
+                if let Some(target) = crate::server::pipeline::key_spec::stored(self.name, argv)
                     && exists(db, argv[target])
                 {
                     let (class, event) =

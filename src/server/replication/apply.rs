@@ -10,7 +10,7 @@ use super::upstream::LinkFault;
 use crate::model::Offset;
 use crate::resp::{Argv, Batch, Limits, Writer};
 use crate::server::Server;
-use crate::server::table::{CommandId, Run};
+use crate::server::pipeline::table::{CommandId, Run};
 use crate::session::Session;
 use crate::stdx::number::parse_i64;
 use crate::stdx::time::{Instant, Now};
@@ -227,13 +227,13 @@ impl Server {
 }
 
 /// Whether this server-level command may appear in a replication stream or an AOF.
-pub(in crate::server) fn is_replayed(name: &str) -> bool {
+pub(crate) fn is_replayed(name: &str) -> bool {
     matches!(name, "function" | "eval" | "evalsha" | "fcall" | "script")
 }
 
 /// Checks that the databases named by a replicated or AOF command exist. A Redis replica ignores a failed
 /// SELECT and then applies all later commands to the wrong database.
-pub(in crate::server) fn find_databases(
+pub(crate) fn find_databases(
     keyspace: &Keyspace,
     name: &str,
     argv: &[&[u8]],

@@ -14,7 +14,7 @@ use crate::server::{Action, Level, Server, ServerCommand};
 use crate::session::{Class, Session};
 use crate::stdx::number::parse_i64;
 use crate::stdx::time::{Duration, Now};
-use crate::stdx::words::split_words;
+use crate::stdx::split_args::split_words;
 use bytes::Bytes;
 
 type Done = Result<(), CommandError>;
@@ -24,7 +24,7 @@ fn text(word: &[u8]) -> String {
 }
 
 /// The host argument of REPLICAOF and VEDETTE FOLLOW.
-pub(in crate::server) fn master_host(word: &[u8]) -> Result<&str, CommandError> {
+pub(crate) fn master_host(word: &[u8]) -> Result<&str, CommandError> {
     let host = std::str::from_utf8(word).ok().filter(|host| Address::is_valid_host(host));
     host.ok_or_else(|| {
         "ERR Invalid master host: expected a host name or an IP address, without port or brackets".into()
@@ -254,7 +254,7 @@ const NO_MASTER_LINK: &str = "NOMASTERLINK Can't SYNC while not connected with m
 
 impl Server {
     /// Replies to clients whose WAIT is satisfied or has timed out.
-    pub(in crate::server) fn end_waits(&mut self, now: Now) {
+    pub(crate) fn end_waits(&mut self, now: Now) {
         if self.replication.waits.is_empty() {
             return;
         }
@@ -269,7 +269,7 @@ impl Server {
     /// Whether this server is fenced but still has its data and backlog, which may be the only copy of the
     /// latest writes. A replica of the same epoch, sent by the sentinels, may fetch what it lacks by partial
     /// resync; other requests are refused.
-    pub(in crate::server) fn is_fenced_with_data(&self) -> bool {
+    pub(crate) fn is_fenced_with_data(&self) -> bool {
         let replication = &self.replication;
         let fenced = replication.supervision.told == Some(AssignedRole::Still);
         fenced && replication.synced && replication.stream.is_active()

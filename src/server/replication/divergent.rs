@@ -69,7 +69,7 @@ fn writes(stream: &[u8]) -> Option<(Vec<u8>, usize)> {
 
 impl Server {
     /// Saves the writes after `fork` to a file. Called before a new master is followed.
-    pub(in crate::server) fn keep_divergent(&mut self, fork: &Fork) {
+    pub(crate) fn keep_divergent(&mut self, fork: &Fork) {
         let stream = &self.replication.stream;
         let to = stream.offset();
         if *stream.replid() != fork.history || to <= fork.offset {
@@ -126,7 +126,7 @@ impl Server {
     }
 
     /// The file is on disk, or could not be written.
-    pub(in crate::server) fn divergent_kept(&mut self, mut report: Diverged, result: Result<(), String>) {
+    pub(crate) fn divergent_kept(&mut self, mut report: Diverged, result: Result<(), String>) {
         match result {
             Ok(()) => self.log(
                 Level::Warning,

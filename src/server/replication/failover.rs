@@ -161,14 +161,14 @@ fn failover(server: &mut Server, _: &mut Session, now: Now, argv: &[&[u8]], out:
 
 impl Server {
     /// Whether the stream must not grow, because of a FAILOVER or a shutdown in progress.
-    pub(in crate::server) fn stream_is_held(&self) -> bool {
+    pub(crate) fn stream_is_held(&self) -> bool {
         self.admin.snapshot.is_ending()
             || self.admin.ending.is_waiting()
             || self.replication.failover.is_running()
     }
 
     /// Checks whether a replica has caught up or the timeout has expired.
-    pub(in crate::server) fn tick_failover(&mut self, now: Now) {
+    pub(crate) fn tick_failover(&mut self, now: Now) {
         let Some(running) = self.replication.failover.0.as_mut().filter(|running| !running.is_promoting) else {
             return;
         };
@@ -202,7 +202,7 @@ impl Server {
     }
 
     /// A FAILOVER that began before sentinels took charge must not change the role afterwards.
-    pub(in crate::server) fn cancel_failover(&mut self) {
+    pub(crate) fn cancel_failover(&mut self) {
         if self.replication.failover.0.take().is_some() {
             self.log(Level::Warning, "FAILOVER is cancelled: this server is supervised now");
             self.hub.end_pause(None);
@@ -210,7 +210,7 @@ impl Server {
     }
 
     /// Ends a FAILOVER once the link to the new master is up, or this server no longer controls its role.
-    pub(in crate::server) fn end_failover(&mut self) {
+    pub(crate) fn end_failover(&mut self) {
         if self.replication.failover.0.take().is_some() {
             self.log(Level::Warning, "failover: finished, this server is now a replica");
             self.hub.end_pause(None);
@@ -231,7 +231,7 @@ impl Server {
     }
 
     /// PSYNC replid offset FAILOVER: the master asks this replica to take over.
-    pub(in crate::server) fn take_over(&mut self, replid: &str) -> Done {
+    pub(crate) fn take_over(&mut self, replid: &str) -> Done {
         if matches!(self.replication.role, Role::Master) {
             return Err(CommandError::Text(format!("ERR {IS_MASTER}.")));
         }

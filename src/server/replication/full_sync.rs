@@ -3,11 +3,11 @@
 //!
 //! Ticks produce slices in bursts, unless idle periods are doing the work and defer the ticks.
 
-use super::image::{SyncSnapshot, MARK_BYTES};
+use super::rdb_transfer::{SyncSnapshot, MARK_BYTES};
 use super::replica::{Phase, Replica, WithoutKeys};
 use super::{FULL_SYNC_PERIOD, Role, Settings};
 use crate::rdb::{RdbWriter, RdbWriteOptions};
-use crate::server::lull;
+use crate::server::persistence::pacer;
 use crate::server::{Level, Server};
 use crate::session::SessionId;
 use crate::stdx::time::Now;
@@ -31,13 +31,13 @@ const STREAM_BYTES_IGNORED: u64 = 256 * 1024;
 impl Server {
     /// Produces a slice during an idle period and returns whether it did. Ticks are also deferred while
     /// replicas lag behind, since ticks would be no faster.
-    pub(in crate::server) fn advance_full_sync_when_idle(&mut self, now: Now) -> bool {
+    pub(crate) fn advance_full_sync_when_idle(&mut self, now: Now) -> bool {
         let Some(mut image) = self.replication.image.take() else { return false };
         let is_due = !self.is_urgent(&image)
             && self.replication.full_sync_pace.take_idle_slice(now.mono)
             && self.needs_more_data(&image);
         if is_due {
-            self.produce_snapshot_slice(&mut image, lull::SLICE);
+            self.produce_snapshot_slice(&mut image, pacer::SLICE);
         }
         self.send_snapshot_chunks(image);
         is_due
@@ -56,7 +56,7 @@ impl Server {
     }
 
     /// Starts, advances and finishes the full sync at the pace of its replicas.
-    pub(in crate::server) fn advance_full_sync(&mut self, now: Now) {
+    pub(crate) fn advance_full_sync(&mut self, now: Now) {
         if self.replication.image.is_none() && !self.replication.replicas.is_any_waiting() {
             return;
         }
@@ -195,7 +195,7 @@ impl Server {
     }
 
     /// Aborts the running full sync, because its data set was replaced or its replicas are gone.
-    pub(in crate::server) fn abort_full_sync(&mut self) {
+    pub(crate) fn abort_full_sync(&mut self) {
         if let Some(image) = self.replication.image.take()
             && !image.is_complete()
         {

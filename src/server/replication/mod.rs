@@ -8,9 +8,10 @@
 //!
 //! Whether writes are accepted depends on the [`Role`] and on what the sentinels allow ([`Supervision`]).
 
+pub mod snapshot_receiver;
+pub mod rdb_transfer;
 pub mod apply;
 mod apply_error;
-pub mod arrival;
 pub mod backlog;
 pub mod commands;
 pub mod divergent;
@@ -19,7 +20,6 @@ pub mod follow;
 pub mod freshness;
 pub mod full_sync;
 pub mod handshake;
-pub mod image;
 pub mod presence;
 mod recovery;
 pub mod replica;
@@ -35,9 +35,9 @@ use super::{Gate, Server, ServerCommand};
 use crate::commands::CommandError;
 use crate::config::server::ServerConfig;
 use crate::model::{Offset, ReplId};
-use crate::server::lull::Pace;
-use crate::server::transit::Transit;
-use crate::server::write_hold::WriteHold;
+use super::persistence::pacer::Pace;
+use super::memory::in_flight::Transit;
+use super::pipeline::write_hold::WriteHold;
 use crate::session::SessionId;
 use crate::stdx::Rng;
 use crate::stdx::time::{Duration, Instant, Now};
@@ -109,7 +109,7 @@ pub struct Replication {
     pub replicas: replicas::Replicas,
     pub role: Role,
     pub supervision: Supervision,
-    pub image: Option<image::SyncSnapshot>,
+    pub image: Option<rdb_transfer::SyncSnapshot>,
     /// Memory held by snapshot chunks, including those queued on connections.
     pub image_transit: Transit,
     pub waits: waits::Waits,
@@ -388,7 +388,7 @@ impl Replication {
 }
 
 impl Server {
-    pub(in crate::server) fn tick_replication(&mut self, now: Now) {
+    pub(crate) fn tick_replication(&mut self, now: Now) {
         self.advance_full_sync(now);
         self.tick_failover(now);
         let is_held = self.stream_is_held();

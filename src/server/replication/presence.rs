@@ -35,7 +35,7 @@ impl Replication {
 
 impl Server {
     /// Starts announcing this server to its peers, if it awaits a role after startup.
-    pub(in crate::server) fn announce_presence(&mut self) {
+    pub(crate) fn announce_presence(&mut self) {
         let supervision = &self.replication.supervision;
         let mut peers = [supervision.peers.as_slice(), &supervision.known].concat();
         peers.extend(self.config.replicaof.clone().filter(|master| !peers.contains(master)));

@@ -1,7 +1,7 @@
 //! The replicas of this server, their acknowledged offsets, and their pending output.
 
 use super::freshness::Freshness;
-use super::image::SyncSnapshot;
+use super::rdb_transfer::SyncSnapshot;
 use super::replica::{OutputLimit, Phase, Progress, Replica};
 use crate::model::{Address, Epoch, Offset};
 use crate::session::{Outbox, SessionId};

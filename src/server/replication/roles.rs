@@ -27,7 +27,7 @@ pub fn new_uuid(rng: &mut Rng) -> String {
 
 impl Server {
     /// Becomes master on an order, which may come while a failed transaction is only partly applied.
-    pub(in crate::server) fn promote(&mut self, now: Now) {
+    pub(crate) fn promote(&mut self, now: Now) {
         let has_partial_write = self.replication.recovery.has_partial_write();
         self.become_master();
         if has_partial_write {
@@ -38,7 +38,7 @@ impl Server {
 
     /// Makes this server a master if it is not one. It takes a new replication ID, and the old one stays
     /// valid up to the current offset.
-    pub(in crate::server) fn become_master(&mut self) {
+    pub(crate) fn become_master(&mut self) {
         let was_master = matches!(self.replication.role, Role::Master);
         if was_master {
             return;
@@ -62,7 +62,7 @@ impl Server {
     }
 
     /// Starts replicating from `master`, reconnecting if it is already the master.
-    pub(in crate::server) fn become_replica(&mut self, now: Now, master: Address, stock: bool) {
+    pub(crate) fn become_replica(&mut self, now: Now, master: Address, stock: bool) {
         let supervised = self.replication.supervision.is_supervised();
         self.leave_master_role(now, supervised);
         // Replicas that have not read the end of the old stream by now will get it from the new master.
@@ -84,7 +84,7 @@ impl Server {
     }
 
     /// Enters the awaiting role: replicates from no master and acknowledges no writes.
-    pub(in crate::server) fn become_awaiting(&mut self, now: Now) {
+    pub(crate) fn become_awaiting(&mut self, now: Now) {
         self.leave_master_role(now, true);
         self.stop_following();
         self.hub.role = "replica";
@@ -128,7 +128,7 @@ impl Server {
     /// After a promotion, disconnects clients that connected to read from a replica, so that they do not stay
     /// on the master forever. Redis Sentinel does the same, but this waits until a replica is available and
     /// spares clients that have since written.
-    pub(in crate::server) fn disconnect_replica_readers(&mut self, now: Now) {
+    pub(crate) fn disconnect_replica_readers(&mut self, now: Now) {
         let Some(promoted_at) = self.replication.supervision.promoted_at else { return };
         let is_master = matches!(self.replication.role, Role::Master);
         let has_replica = self.replication.replicas.online().next().is_some();
@@ -146,7 +146,7 @@ impl Server {
 
     /// Disconnects ordinary clients. In a planned switchover, where writes are paused, they stay until the
     /// new master is known.
-    pub(in crate::server) fn disconnect_clients(&mut self, now: Now) {
+    pub(crate) fn disconnect_clients(&mut self, now: Now) {
         let supervisors = &self.replication.supervision.supervisors;
         let until = now.mono + DISCONNECT_DELAY_MAX;
         // A client that sent SHUTDOWN takes the end of its connection for the end of the process.
@@ -159,7 +159,7 @@ impl Server {
     }
 
     /// Whether the command accesses data and so must wait while the new master is being chosen.
-    pub(in crate::server) fn waits_for_a_master(&self, session: &Session, argv: &[&[u8]]) -> bool {
+    pub(crate) fn waits_for_a_master(&self, session: &Session, argv: &[&[u8]]) -> bool {
         if session.class == Class::Replica || self.replication.supervision.supervisors.contains(&session.id) {
             return false;
         }
@@ -169,7 +169,7 @@ impl Server {
 
     /// Whether the client was probably sent here by a sentinel that did not yet know the new master. It would
     /// get READONLY errors forever.
-    pub(in crate::server) fn is_misdirected(&self, session: &Session) -> bool {
+    pub(crate) fn is_misdirected(&self, session: &Session) -> bool {
         let demoted_at = self.replication.supervision.demoted_at;
         demoted_at.is_some_and(|at| session.created <= at + MISDIRECTED_CLIENT_WINDOW)
     }

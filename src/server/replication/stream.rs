@@ -4,7 +4,7 @@
 use super::backlog::Backlog;
 use crate::model::{Offset, ReplId};
 use crate::resp::encode;
-use crate::server::transit::Transit;
+use crate::server::memory::in_flight::Transit;
 use bytes::{Bytes, BytesMut};
 
 /// Batches for replicas are packed into shared blocks of this size. One allocation per batch would be half

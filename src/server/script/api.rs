@@ -2,8 +2,8 @@
 
 use super::convert;
 use super::exchange::{self, NOT_RUNNING};
-use super::link::{ScriptResponse, ScriptRequest, Link};
-use super::native::raising;
+use super::channel::{ScriptResponse, ScriptRequest, Link};
+use super::lua::raising;
 use crate::server::REDIS_VERSION;
 use crate::stdx::sha1;
 use mlua::{Function, Lua, MultiValue, Table, Value};
@@ -205,7 +205,7 @@ pub fn error_handler(lua: &Lua) -> mlua::Result<Function> {
             Value::Table(table) => table,
             other => {
                 let text = match &other {
-                    Value::Error(error) => super::native::text_of(error).into_bytes(),
+                    Value::Error(error) => super::lua::text_of(error).into_bytes(),
                     Value::Nil => b"nil".to_vec(),
                     Value::Boolean(value) => value.to_string().into_bytes(),
                     Value::String(_) | Value::Number(_) | Value::Integer(_) => lua

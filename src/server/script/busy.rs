@@ -2,15 +2,15 @@
 //! resumes it for one slice. Its partial writes are in the data set but not yet propagated, so no operation
 //! that reads the whole data set may start meanwhile.
 
-use super::link::ScriptResponse;
+use super::channel::ScriptResponse;
 use super::machine::Outcome;
-use super::manners;
+use super::flags;
 use super::run::{Kind, Run};
 use crate::commands::CommandError;
 use crate::resp::Writer;
 use crate::resp::spec::Flags;
 use crate::server::replication::Role;
-use crate::server::transaction::PendingExec;
+use crate::server::pipeline::transaction::PendingExec;
 use crate::server::{Level, Server};
 use crate::session::{Session, SessionId};
 use crate::stdx::time::{Duration, Now};
@@ -36,7 +36,7 @@ impl Server {
     /// Whether this is a sentinel request that is served while a script is suspended. The write lease must
     /// end only by the sentinels' decision (PING gets BUSY, and down-after applies), never because a renewal
     /// was blocked. FOLLOW is excluded, because it would replace the data under the script.
-    pub(in crate::server) fn is_supervision(&self, session: &Session, name: &str, argv: &[&[u8]]) -> bool {
+    pub(crate) fn is_supervision(&self, session: &Session, name: &str, argv: &[&[u8]]) -> bool {
         match name {
             "vedette" => argv.get(1).is_some_and(|arg| !arg.eq_ignore_ascii_case(b"follow")),
             "info" | "role" => self.replication.supervision.supervisors.contains(&session.id),
@@ -45,13 +45,13 @@ impl Server {
     }
 
     /// The BUSY error, unless the request is allowed while a script is running.
-    pub(in crate::server) fn busy_refusal(
+    pub(crate) fn busy_refusal(
         &self,
         name: &str,
         flags: Flags,
         argv: &[&[u8]],
     ) -> Option<CommandError> {
-        if manners::is_allowed_while_busy(name, flags, argv) {
+        if flags::is_allowed_while_busy(name, flags, argv) {
             return None;
         }
         let kind = self.scripting.suspended.as_ref().map_or(Kind::Eval, |run| run.kind);
@@ -68,7 +68,7 @@ impl Server {
     }
 
     /// SCRIPT KILL and FUNCTION KILL.
-    pub(in crate::server) fn kill_script(
+    pub(crate) fn kill_script(
         &mut self,
         kind: Kind,
         out: &mut Writer<'_>,
@@ -97,7 +97,7 @@ impl Server {
     }
 
     /// Resumes the suspended script for one slice. Returns whether a script is still suspended.
-    pub(in crate::server) fn resume_script(&mut self, now: Now) -> bool {
+    pub(crate) fn resume_script(&mut self, now: Now) -> bool {
         let Some(mut run) = self.scripting.suspended.take() else { return false };
         let answer = if run.doomed { ScriptResponse::Die } else { ScriptResponse::Yes };
         let slice_end = self.script_time(&run) + SLICE;
@@ -154,7 +154,7 @@ impl Server {
     }
 
     /// On shutdown, kills a script that has not written. A script that has written must finish first.
-    pub(in crate::server) fn kill_script_for_shutdown(&mut self) {
+    pub(crate) fn kill_script_for_shutdown(&mut self) {
         if let Some(run) = &mut self.scripting.suspended
             && !run.wrote
         {

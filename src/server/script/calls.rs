@@ -2,18 +2,18 @@
 //! their effects until the script ends.
 
 use super::api;
-use super::link::ScriptResponse;
+use super::channel::ScriptResponse;
 use super::run::{Call, Run};
 use super::sandbox::MEMORY_BYTES_MAX;
-use super::words::PackedArgs;
+use super::args::PackedArgs;
 use crate::commands::CommandError;
 use crate::resp::spec::{DENYOOM, MAY_REPLICATE, NO_SCRIPT, READONLY, STALE, WRITE};
 use crate::resp::{Argv, Writer};
 use crate::server::Server;
-use crate::server::admin::keys;
-use crate::server::permissions::is_sort;
+use crate::server::pipeline::key_spec;
+use crate::server::pipeline::permissions::is_sort;
 use crate::server::replication::READ_ONLY;
-use crate::server::table::LookupError;
+use crate::server::pipeline::table::LookupError;
 use crate::session::acl::selector::Denied;
 use crate::stdx::time::{Instant, Now};
 use std::borrow::Cow;
@@ -110,7 +110,7 @@ impl Server {
         }
         if !run.obeys
             && is_sort(spec.name)
-            && let Some(text) = self.hub.refuses_sort(&run.speaker, &argv, || keys::positions(&spec, &argv))
+            && let Some(text) = self.hub.refuses_sort(&run.speaker, &argv, || key_spec::positions(&spec, &argv))
         {
             return Err(text.into());
         }
@@ -131,7 +131,7 @@ impl Server {
         self.propagation.in_exec = in_exec;
         // The caller may cache the result even if the script did not declare the key.
         if spec.has(READONLY) && self.hub.tracking.remembers(run.caller) {
-            let keys = keys::positions(&spec, &argv);
+            let keys = key_spec::positions(&spec, &argv);
             self.hub.keys_were_read(run.caller, keys.into_iter().map(|at| argv[at]));
         }
         let is_truncated = out.is_full();
@@ -179,7 +179,7 @@ impl Server {
 
     fn script_acl_refusal(&mut self, run: &mut Run, id: usize, argv: &[&[u8]]) -> Option<&'static str> {
         let spec = self.table.entry(id).spec;
-        let denied = self.hub.denies(&mut run.speaker, run.now, argv, || keys::positions(&spec, argv))?;
+        let denied = self.hub.denies(&mut run.speaker, run.now, argv, || key_spec::positions(&spec, argv))?;
         Some(match denied {
             None => "ERR The user executing the script does not exist any more",
             Some(Denied::Command) => "ERR The user executing the script can't run this command or subcommand",
@@ -202,7 +202,7 @@ impl Server {
         let spec = self.table.entry(id).spec;
         let index = crate::session::acl::catalogue::of_request(&argv);
         let allowed = self.hub.auth.acl.user(&run.speaker.user).is_some_and(|user| {
-            user.is_unlimited() || user.denies(index, &argv, &keys::positions(&spec, &argv)).is_none()
+            user.is_unlimited() || user.denies(index, &argv, &key_spec::positions(&spec, &argv)).is_none()
         });
         if allowed { ScriptResponse::Yes } else { ScriptResponse::No }
     }

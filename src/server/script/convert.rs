@@ -4,8 +4,8 @@
 //! reply may have millions. As in `native`, a function that can raise a Lua error must own nothing that needs
 //! dropping.
 
-use super::libraries::native::text_at;
-use super::native::text_of;
+use super::lua::libraries::native::text_at;
+use super::lua::text_of;
 use crate::resp::{Protocol, Writer};
 use crate::stdx::number::format_f64;
 use mlua::ffi::*;

@@ -2,7 +2,7 @@
 
 use super::machine::Machine;
 use super::run::{Call, Kind};
-use super::{Scripting, native, shebang};
+use super::{Scripting, lua, shebang};
 use crate::commands::CommandError;
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, CommandSpec, Flags as CommandFlags, MAY_REPLICATE, NO_KEYS, READONLY, STALE};
@@ -34,7 +34,7 @@ impl Machine {
         digest: &str,
         text: Option<&[u8]>,
     ) -> Result<(Function, shebang::Flags), CommandError> {
-        let failed = |error| CommandError::Text(format!("ERR {}", native::text_of(&error)));
+        let failed = |error| CommandError::Text(format!("ERR {}", lua::text_of(&error)));
         if let Some(program) = self.programs.get(digest) {
             let function = self.world().lua.registry_value(&program.function).map_err(failed)?;
             return Ok((function, program.flags));
@@ -64,8 +64,8 @@ impl Server {
         let machine = self.scripting.machine()?;
         let (function, flags) = machine.program(&digest, text)?;
         let world = machine.world();
-        native::set_lists(&world.lua, &world.globals, [(c"KEYS", keys), (c"ARGV", args)])
-            .map_err(|error| CommandError::Text(format!("ERR {}", native::text_of(&error))))?;
+        lua::set_lists(&world.lua, &world.globals, [(c"KEYS", keys), (c"ARGV", args)])
+            .map_err(|error| CommandError::Text(format!("ERR {}", lua::text_of(&error))))?;
         let call =
             Call { kind: Kind::Eval, name: digest, function, args: MultiValue::new(), flags, read_only };
         let machine = self.scripting.machine.take().ok_or("ERR a script is already running")?;
@@ -75,7 +75,7 @@ impl Server {
 
 impl Server {
     /// The command's flags, without `MAY_REPLICATE` if the script or function declares `no-writes`.
-    pub(in crate::server) fn flags_of_request(&self, spec: &CommandSpec, argv: &[&[u8]]) -> CommandFlags {
+    pub(crate) fn flags_of_request(&self, spec: &CommandSpec, argv: &[&[u8]]) -> CommandFlags {
         let arg = argv.get(1).copied().unwrap_or_default();
         let declared = match spec.name {
             "eval" => shebang::parse(arg).ok().map(|(flags, _)| flags),
@@ -206,7 +206,7 @@ impl Scripting {
 }
 
 /// Builds a command table entry for a scripting or function command.
-pub(in crate::server) const fn row(
+pub(crate) const fn row(
     name: &'static str,
     arity: Arity,
     flags: CommandFlags,

@@ -4,7 +4,7 @@
 //!
 //! This module does not depend on keys, sessions or clocks.
 
-use super::link::{ScriptResponse, ScriptRequest};
+use super::channel::{ScriptResponse, ScriptRequest};
 use super::sandbox::Sandbox;
 use corosensei::stack::DefaultStack;
 use corosensei::{Coroutine, CoroutineResult};
@@ -75,7 +75,7 @@ impl Machine {
         lua.gc_restart();
         function.map_err(|error| match error {
             mlua::Error::SyntaxError { message, .. } => message,
-            other => super::native::text_of(&other),
+            other => super::lua::text_of(&other),
         })
     }
 
@@ -86,7 +86,7 @@ impl Machine {
     /// Starts a script and runs it until its first request.
     pub fn start(&mut self, function: Function, args: MultiValue) -> Result<Step, String> {
         debug_assert!(self.running.is_none());
-        super::native::reset_hook(&self.world.lua).map_err(|error| super::native::text_of(&error))?;
+        super::lua::reset_hook(&self.world.lua).map_err(|error| super::lua::text_of(&error))?;
         let stack = match self.stack.take() {
             Some(stack) => stack,
             None => DefaultStack::new(STACK_BYTES)
@@ -94,7 +94,7 @@ impl Machine {
         };
         let (guard, handler) = (self.world.guard.clone(), self.world.handler.clone());
         let link = self.world.link.clone();
-        let running = Coroutine::with_stack(stack, move |yielder: &super::link::ScriptYielder, _: ScriptResponse| {
+        let running = Coroutine::with_stack(stack, move |yielder: &super::channel::ScriptYielder, _: ScriptResponse| {
             outcome(link.during(yielder, || guard.call::<MultiValue>((handler, function, args))))
         });
         self.running = Some(running);
@@ -154,7 +154,7 @@ fn outcome(result: mlua::Result<MultiValue>) -> Outcome {
     let mut values = match result {
         Ok(values) => values,
         Err(error) => {
-            let text = format!("ERR {}", super::native::text_of(&error));
+            let text = format!("ERR {}", super::lua::text_of(&error));
             return Outcome::Failed(Failure { text, place: None, is_counted: false });
         }
     };

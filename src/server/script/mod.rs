@@ -7,36 +7,35 @@
 //!
 //! The entry point is [`Server::run_script`] with a [`Call`].
 
+mod random;
+pub mod channel;
+pub mod flags;
+pub mod lua;
+mod args;
 mod api;
 mod busy;
 mod calls;
-mod chance;
 mod convert;
 mod eval;
 mod exchange;
-pub mod libraries;
-pub mod link;
 pub mod machine;
-pub mod manners;
-pub mod native;
 mod run;
 mod sandbox;
 pub mod shebang;
 #[cfg(test)]
 mod tests;
-mod words;
 
 pub use api::TO_REPLICAS;
 pub use calls::{Capture, Captured};
 pub use eval::COMMANDS;
-pub(in crate::server) use eval::row;
+pub(crate) use eval::row;
 pub use machine::Machine;
 pub use run::{Call, Kind, Run};
 pub use sandbox::{Sandbox, build};
 pub use shebang::Flags;
 
 use super::Server;
-use super::transaction::PendingExec;
+use super::pipeline::transaction::PendingExec;
 use crate::commands::CommandError;
 use crate::session::{Outbox, Session};
 use crate::stdx::time::{Duration, Instant};
@@ -69,7 +68,7 @@ impl Default for Scripting {
             script_session: Some(script_session),
             clock: None,
             has_read: false,
-            random_state: chance::START,
+            random_state: random::START,
         }
     }
 }
@@ -117,7 +116,7 @@ impl Scripting {
     fn machine(&mut self) -> Result<&mut Machine, CommandError> {
         if self.machine.is_none() {
             let world = sandbox::build(|_, _| Ok(())).map_err(|error| {
-                CommandError::Text(format!("ERR cannot initialize Lua for scripts: {}", native::text_of(&error)))
+                CommandError::Text(format!("ERR cannot initialize Lua for scripts: {}", lua::text_of(&error)))
             })?;
             world.chance.set(self.random_state);
             let machine = Machine::new(world).map_err(|error| {

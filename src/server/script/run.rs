@@ -1,12 +1,12 @@
 //! Runs one script, from its first instruction to its reply.
 
 use super::calls::Captured;
-use super::link::{ScriptResponse, ScriptRequest};
+use super::channel::{ScriptResponse, ScriptRequest};
 use super::machine::{Failure, Machine, Outcome, Step, is_counted};
 use super::{Flags, api, convert};
 use crate::commands::CommandError;
 use crate::resp::{Protocol, Writer};
-use crate::server::transaction::PendingExec;
+use crate::server::pipeline::transaction::PendingExec;
 use crate::server::{Level, Server};
 use crate::session::{Session, SessionId};
 use crate::stdx::time::{Duration, Instant, Now};
@@ -67,7 +67,7 @@ pub struct Run {
 impl Server {
     /// Runs a script on `machine` and writes its reply, or suspends it and blocks its caller. The machine is
     /// returned to its owner when the script ends.
-    pub(in crate::server) fn run_script(
+    pub(crate) fn run_script(
         &mut self,
         session: &mut Session,
         now: Now,

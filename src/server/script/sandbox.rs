@@ -1,9 +1,10 @@
 //! The script sandbox: Lua's base library without access to the outside, plus the Redis API. No script can
 //! change the environment of the next.
 
-use super::link::Link;
-use super::native::{self, ReadonlyProxies};
-use super::{api, chance, libraries};
+use super::channel::Link;
+use super::lua::{self, ReadonlyProxies};
+use super::{api, random};
+use super::lua::libraries;
 use mlua::{Lua, LuaOptions, StdLib, Table, Value};
 use std::cell::Cell;
 use std::rc::Rc;
@@ -64,8 +65,8 @@ pub fn build(more: impl FnOnce(&Lua, &Table) -> mlua::Result<()>) -> mlua::Resul
     let lua = Lua::new_with(StdLib::TABLE | StdLib::STRING | StdLib::MATH, options)?;
     let link = Rc::new(Link::default());
     let stock = lua.globals();
-    let chance = chance::install(&lua, &stock.raw_get("math")?)?;
-    native::patch(&lua, &stock)?;
+    let chance = random::install(&lua, &stock.raw_get("math")?)?;
+    lua::patch(&lua, &stock)?;
     libraries::install(&lua)?;
     let proxies = ReadonlyProxies::new(&lua)?;
     proxies.guard(&lua, &stock)?;
@@ -89,15 +90,15 @@ pub fn build(more: impl FnOnce(&Lua, &Table) -> mlua::Result<()>) -> mlua::Resul
     let proxy = proxies.face(&lua, &globals)?;
     globals.raw_set("_G", &proxy)?;
     let missing = lua.create_table()?;
-    missing.raw_set("__index", native::nonexistent_global(&lua)?)?;
+    missing.raw_set("__index", lua::nonexistent_global(&lua)?)?;
     proxies.metas.raw_set(&proxy, proxies.face(&lua, &missing)?)?;
     globals.set_metatable(Some(missing))?;
     protect_string_metatable(&lua, &proxies, &globals.raw_get("string")?)?;
     lua.set_globals(proxy)?;
 
-    native::set_hook(&lua, &link)?;
+    lua::set_hook(&lua, &link)?;
     lua.set_memory_limit(MEMORY_BYTES_MAX)?;
-    let guard = native::guard(&lua)?;
+    let guard = lua::guard(&lua)?;
     Ok(Sandbox { lua, globals, guard, handler, link, chance })
 }
 

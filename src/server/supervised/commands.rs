@@ -283,7 +283,7 @@ impl Server {
     }
 
     /// Handles the result of a state file write, then executes and answers the pending order.
-    pub(in crate::server) fn on_state_persisted(&mut self, now: Now, ticket: u64, result: Result<(), String>) {
+    pub(crate) fn on_state_persisted(&mut self, now: Now, ticket: u64, result: Result<(), String>) {
         if self.release_stored(ticket, &result) {
             return;
         }

@@ -5,7 +5,7 @@
 //! This module does no I/O: persistent state leaves as a [`Record`] in an action, and the reply is sent after
 //! it is written.
 
-mod call;
+mod lease_request;
 pub mod commands;
 mod drill;
 pub(crate) mod identity;
@@ -16,7 +16,7 @@ mod release;
 mod released_role;
 pub(super) mod shutdown_switchover;
 
-use crate::model::{Address, Epoch, GroupId, ReplId, vouching};
+use crate::model::{Address, Epoch, GroupId, ReplId, lease};
 use crate::session::SessionId;
 use crate::stdx::time::{Duration, Instant};
 pub use identity::GroupIdentity;
@@ -260,7 +260,7 @@ impl Supervision {
         self.quorum
             .checked_sub(1)
             .and_then(|last| fresh.get(last))
-            .map_or(Instant::ZERO, |&moment| moment + vouching::ack_validity(self.ttl))
+            .map_or(Instant::ZERO, |&moment| moment + lease::ack_validity(self.ttl))
     }
 
     pub fn vouched_by(&self, now: Instant, fresh: &[Instant]) -> LeaseSource {

@@ -6,7 +6,7 @@ use crate::session::Session;
 
 impl Server {
     /// Whether a sentinel's command is exempt from the pause. None of these commands changes the data set.
-    pub(in crate::server) fn sentinel_passes_pause(
+    pub(crate) fn sentinel_passes_pause(
         &self,
         session: &Session,
         name: &str,

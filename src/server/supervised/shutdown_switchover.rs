@@ -16,7 +16,7 @@ const LEADER_SILENCE_MAX: Duration = Duration::from_secs(2);
 const SENTINEL_NAME_PREFIX: &str = "sentinel-";
 
 #[derive(Debug)]
-pub(in crate::server) struct SwitchoverWait {
+pub(crate) struct SwitchoverWait {
     started: Instant,
     deadline: Instant,
     next_request: Instant,
@@ -24,7 +24,7 @@ pub(in crate::server) struct SwitchoverWait {
 }
 
 impl SwitchoverWait {
-    pub(in crate::server) fn new(now: Instant, timeout: Duration) -> Self {
+    pub(crate) fn new(now: Instant, timeout: Duration) -> Self {
         SwitchoverWait {
             started: now,
             deadline: now + timeout,
@@ -33,17 +33,17 @@ impl SwitchoverWait {
         }
     }
 
-    pub(in crate::server) fn deadline(&self) -> Instant {
+    pub(crate) fn deadline(&self) -> Instant {
         self.deadline
     }
 
-    pub(in crate::server) fn decline(&mut self) {
+    pub(crate) fn decline(&mut self) {
         self.declined = true;
     }
 }
 
 impl Server {
-    pub(in crate::server) fn can_ask_for_switchover(&self) -> bool {
+    pub(crate) fn can_ask_for_switchover(&self) -> bool {
         let replication = &self.replication;
         !replication.is_replica()
             && replication.supervision.leader_can_switch_over
@@ -60,7 +60,7 @@ impl Server {
     }
 
     /// Repeats the request when it is due. Returns whether the shutdown must keep waiting.
-    pub(in crate::server) fn await_switchover(&mut self, now: Instant, wait: &mut SwitchoverWait) -> bool {
+    pub(crate) fn await_switchover(&mut self, now: Instant, wait: &mut SwitchoverWait) -> bool {
         if matches!(self.replication.role, Role::Replica(_)) {
             self.log(Level::Info, "another server is master now; shutting down");
             return false;

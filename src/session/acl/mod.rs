@@ -5,9 +5,9 @@
 //! request of every session. The user table and the log are bounded. File I/O is left to the daemon,
 //! requested with an [`Order`].
 
+mod check;
 pub mod catalogue;
 pub mod command;
-mod judge;
 pub mod log;
 pub mod selector;
 pub mod user;

@@ -2,7 +2,7 @@
 //! WAIT.
 
 use super::{Attached, DataNode, Entry, Output, Role};
-use vedette::model::{Address, vouching};
+use vedette::model::{Address, lease};
 use vedette::resp::Reply;
 
 /// As `server::write_hold`.
@@ -76,7 +76,7 @@ impl DataNode {
             return u64::MAX;
         }
         let ttl = std::time::Duration::from_micros(self.ttl_us);
-        let word_us = vouching::ack_validity(ttl).as_micros() as u64;
+        let word_us = lease::ack_validity(ttl).as_micros() as u64;
         let mut times: Vec<u64> = self.set.iter().filter_map(|member| self.followed_until(member)).collect();
         times.sort_unstable_by(|a, b| b.cmp(a));
         times.get(self.quorum - 1).map_or(0, |heard_us| heard_us + word_us)
@@ -102,7 +102,7 @@ impl DataNode {
 
     /// As `server::supervised::call`.
     pub(super) fn call_for_lease(&self, now_us: u64, out: &mut Vec<Output>) {
-        let notice = vouching::lease_request_threshold(std::time::Duration::from_micros(self.ttl_us));
+        let notice = lease::lease_request_threshold(std::time::Duration::from_micros(self.ttl_us));
         let lasts_us = self.vouched_until().saturating_sub(now_us);
         if self.on_call && u128::from(lasts_us) < notice.as_micros() {
             let mut message = vec![Reply::Bulk("vedette-lease-wanted".into())];

@@ -7,8 +7,8 @@ use crate::simulation::schedule::{Fault, Kind};
 use std::collections::{BTreeMap, BTreeSet};
 use vedette::model::Address;
 use vedette::sentinel::Command;
-use vedette::sentinel::decision::LOG_VERSION;
-use vedette::sentinel::members::{JoinReply, JoinRequest, LinkRefusal, PeerCommand};
+use vedette::sentinel::ledger::decision::LOG_VERSION;
+use vedette::sentinel::fleet::membership::{JoinReply, JoinRequest, LinkRefusal, PeerCommand};
 
 #[derive(Default)]
 pub struct Joining {

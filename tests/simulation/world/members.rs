@@ -5,8 +5,8 @@ use super::{Event, GROUP, MS, PEERS, World, sentinel_address};
 use crate::simulation::adapter;
 use crate::simulation::network::Host;
 use crate::simulation::schedule::{Fault, Kind};
-use vedette::sentinel::members::PeerCommand;
-use vedette::sentinel::policy::PolicyCommand;
+use vedette::sentinel::fleet::membership::PeerCommand;
+use vedette::sentinel::ledger::policy::PolicyCommand;
 use vedette::sentinel::{Command, Input, Sentinel, Switchover, FailoverRequest};
 
 /// Interval at which all missing links are redialled.

@@ -7,7 +7,7 @@ use vedette::config::sentinel::{MasterConfig, Mode, PeerConfig, SentinelConfig};
 use vedette::model::Address;
 use vedette::model::event::{Event as ModelEvent, EventKind};
 use vedette::resp::Reply;
-use vedette::sentinel::decision::LOG_VERSION;
+use vedette::sentinel::ledger::decision::LOG_VERSION;
 use vedette::sentinel::{Action, Identity, Input, LinkError, Sentinel};
 
 impl World {

@@ -3,8 +3,8 @@
 use super::{LinkEvent, PeerLinks, Shared};
 use crate::model::Address;
 use crate::net::peer_link::handshake::PeerConnection;
-use crate::net::peer_link::question;
-use crate::sentinel::members::JoinRequest;
+use crate::net::peer_link::one_shot;
+use crate::sentinel::fleet::membership::JoinRequest;
 use std::net::IpAddr;
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -20,8 +20,8 @@ impl PeerLinks {
         while tasks.try_join_next().is_some() {}
         tasks.spawn(async move {
             let (mut identity, secret) = (shared.identity.lock().clone(), shared.secret.lock().clone());
-            identity.id = question::id_of_asker(identity.id);
-            let reply = question::request_join(&address, &shared.way, &identity, &secret, &request).await;
+            identity.id = one_shot::id_of_asker(identity.id);
+            let reply = one_shot::request_join(&address, &shared.way, &identity, &secret, &request).await;
             shared.join_targets.lock().remove(&address);
             let _ = shared.events.send(LinkEvent::JoinReplied { address, reply }).await;
         });
@@ -44,6 +44,6 @@ impl Shared {
             }
         };
         // The sender asks again if it gets no answer.
-        let _ = question::answer_with(connection, respond).await;
+        let _ = one_shot::answer_with(connection, respond).await;
     }
 }

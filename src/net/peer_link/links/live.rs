@@ -4,7 +4,7 @@ use super::{LinkEvent, ActiveLink, Shared};
 use crate::model::NodeId;
 use crate::net::peer_link::frame::FrameError;
 use crate::net::peer_link::handshake::PeerConnection;
-use crate::net::peer_link::{HandshakeError, Hello, Refusal, question};
+use crate::net::peer_link::{HandshakeError, Hello, Refusal, one_shot};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -22,7 +22,7 @@ const WRITE_BATCH: usize = 256 * 1024;
 
 impl Shared {
     pub(super) fn check_peer(&self, peer: &Hello) -> Result<(), Refusal> {
-        if question::asks(peer) {
+        if one_shot::asks(peer) {
             return Ok(());
         }
         // The local member list may be out of date, so an unknown peer of the same fleet is accepted.

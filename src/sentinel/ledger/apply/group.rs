@@ -2,14 +2,14 @@
 
 use crate::model::event::EventKind;
 use crate::model::{Address, Epoch};
-use crate::sentinel::decision::Decision;
+use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::group::ANCESTORS_MAX;
-use crate::sentinel::ledger::scribe::{EventWriter, detail};
+use crate::sentinel::ledger::events::{EventWriter, detail};
 use crate::sentinel::ledger::{Ancestor, Failover, Group, IDENTITY_LEVEL, Phase, StandBy, SyncSet};
 use std::collections::BTreeMap;
 
 impl Group {
-    pub(in crate::sentinel::ledger) fn apply_decision(
+    pub(crate) fn apply_decision(
         &mut self,
         epoch: Epoch,
         decision: &Decision,
@@ -216,9 +216,9 @@ impl Group {
                     }
                     failover.stages.insert(replica.clone(), *stage);
                     let kind = match stage {
-                        crate::sentinel::decision::Stage::Sent => EventKind::ReconfSent,
-                        crate::sentinel::decision::Stage::InProgress => EventKind::ReconfInProgress,
-                        crate::sentinel::decision::Stage::Done => EventKind::ReconfDone,
+                        crate::sentinel::ledger::decision::Stage::Sent => EventKind::ReconfSent,
+                        crate::sentinel::ledger::decision::Stage::InProgress => EventKind::ReconfInProgress,
+                        crate::sentinel::ledger::decision::Stage::Done => EventKind::ReconfDone,
                     };
                     writer.replica(kind, self, replica, "");
                 }
@@ -299,7 +299,7 @@ impl Group {
                 if name.eq_ignore_ascii_case("quorum") {
                     self.keep_quorum();
                 }
-                let payload = crate::sentinel::settings::event_text(name, value);
+                let payload = crate::sentinel::ledger::settings::group::event_text(name, value);
                 writer.master(EventKind::Set, self, &self.master, &payload);
             }
         }

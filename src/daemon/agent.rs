@@ -1,0 +1,169 @@
+//! The host agent process: connects the agent state machine to its server and to the sentinels.
+
+use crate::agent::problem::Trouble;
+use crate::agent::{Action, Agent, Input, Plan, Whom};
+use crate::config::agent::AgentConfig;
+use crate::config::renames::Renames;
+use crate::config::tls::ClientFiles;
+use super::process::clock;
+use super::process::shutdown::Shutdown;
+use super::process::systemd::Notifier;
+use super::secrets::tls_files::{self, TlsClientFiles};
+use super::process::reload;
+use super::secrets::secret_file;
+use crate::model::TlsFault;
+use crate::net::dial::Dialer;
+use crate::net::link::{LinkEvent, Links, Route};
+use crate::sentinel::{Auth, LinkError};
+use crate::stdx::time::Duration;
+use slog::{Logger, info, warn};
+use std::path::PathBuf;
+
+/// An error that ends the process with status 1. The message includes the remedy.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Fatal(String);
+
+/// Runs until shutdown is requested. A fenced server stays fenced until the fence expires: stopping the agent
+/// does not grant a write lease.
+pub fn run(config: AgentConfig, logger: Logger) -> Result<(), Fatal> {
+    let renames = Renames::from_file(&config.rename_commands);
+    let password = |key: &str, file: &Option<PathBuf>| {
+        file.as_ref().map(|path| secret_file::read(key, path, &logger)).transpose().map_err(Fatal)
+    };
+    let server_auth = password("auth-pass-file", &config.auth_pass_file)?.map(|password| Auth {
+        user: config.auth_user.clone(),
+        password: password.expose().to_owned(),
+        command: Some(renames.of("AUTH").to_owned()),
+    });
+    let sentinel_auth = password("sentinel-pass-file", &config.sentinel_pass_file)?.map(|password| Auth {
+        user: config.sentinel_user.clone(),
+        password: password.expose().to_owned(),
+        command: None,
+    });
+    let dialling = |files: Option<ClientFiles>| {
+        files
+            .map(|files| TlsClientFiles::verifying(files, config.tls_verify_name, &logger))
+            .transpose()
+            .map_err(Fatal)
+    };
+    let to_server = dialling(config.tls_to_server())?;
+    let to_sentinels = dialling(config.tls_to_sentinels())?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| Fatal(format!("cannot start: {error}")))?;
+    let ended = runtime.block_on(async {
+        let mut shutdown = Shutdown::on_signals().map_err(|error| Fatal(format!("cannot start: {error}")))?;
+        let mut notifier = Notifier::from_environment();
+        let mut links = Links::new("agent");
+        let ways = Dialer::plain();
+        let route = |dialling: &Option<TlsClientFiles>| Route {
+            ways: ways.clone(),
+            tls: dialling.as_ref().map(|dialling| dialling.connector.clone()),
+        };
+        links.add(Whom::Server, config.server.clone(), server_auth.clone(), route(&to_server));
+        for (index, address) in config.sentinels.iter().enumerate() {
+            let whom = Whom::Sentinel(index);
+            links.add(whom, address.clone(), sentinel_auth.clone(), route(&to_sentinels));
+        }
+        watch_certificates(to_server.into_iter().chain(to_sentinels).collect(), &logger)?;
+        let plan = Plan {
+            group: config.group.clone(),
+            server: config.server.clone(),
+            announced: config.announced.clone().unwrap_or_else(|| config.server.clone()),
+            sentinels: config.sentinels.clone(),
+            lease: Duration::from_millis(config.lease_milliseconds),
+        };
+        let mut agent = Agent::new(plan, clock::mono());
+        info!(logger, "agent started for server {}", config.server; "group" => &config.group);
+        notifier.ready("querying the sentinels");
+        let mut input = Input::Tick;
+        loop {
+            let now = clock::mono();
+            notifier.beat(now);
+            let mut actions = Vec::new();
+            agent.handle(now, input, &mut actions);
+            for action in actions {
+                match action {
+                    Action::Dial { whom, timeout } => links.dial(&whom, timeout),
+                    Action::Hangup(whom) => links.hangup(&whom),
+                    Action::Send { whom, id, mut argv } => {
+                        if whom == Whom::Server {
+                            renames.apply(&mut argv);
+                        }
+                        links.send(&whom, id, &argv);
+                    }
+                    Action::Tell { warning: true, text } => warn!(logger, "{}", text),
+                    Action::Tell { warning: false, text } => info!(logger, "{}", text),
+                }
+            }
+            links.flush();
+            notifier.status(agent.standing(now));
+            let wait = agent.next_wakeup().since(clock::mono());
+            let wait = notifier.beat_every().map_or(wait, |every| wait.min(every));
+            input = tokio::select! {
+                event = links.next() => match event {
+                    LinkEvent::Up { whom } => Input::Up(whom),
+                    LinkEvent::Down { whom, why } => Input::Down { whom, why: describe_link_error(why) },
+                    LinkEvent::Replied { whom, request, reply } => Input::Replied { whom, id: request, reply },
+                    // The agent does not subscribe to push messages.
+                    LinkEvent::Called { .. } | LinkEvent::Tried { .. } => Input::Tick,
+                },
+                name = shutdown.requested() => {
+                    info!(logger, "stopping"; "reason" => name);
+                    if let Some(text) = agent.last_words(clock::mono()) {
+                        warn!(logger, "{}", text);
+                    }
+                    notifier.stopping();
+                    return Ok(());
+                }
+                () = tokio::time::sleep(wait) => Input::Tick,
+            };
+        }
+    });
+    // A hung DNS lookup must not delay the exit.
+    runtime.shutdown_background();
+    ended
+}
+
+/// Describes a link error. An interrupted TLS handshake is not a refusal, because the peer may be shutting
+/// down.
+fn describe_link_error(why: LinkError) -> Trouble {
+    let (text, refuses) = match why {
+        LinkError::Refused => ("connection refused", false),
+        LinkError::Reset => ("connection closed by the peer; does it require TLS?", false),
+        LinkError::Timeout => ("timed out", false),
+        LinkError::Unreachable => ("host is unreachable or its name does not resolve", false),
+        LinkError::AuthRefused => ("password is missing or wrong", true),
+        LinkError::Tls(fault) => (fault.sentence(), fault != TlsFault::Broken),
+        LinkError::Malformed => ("the peer does not speak the Redis protocol", true),
+        LinkError::Rejected(rejection) => (rejection.sentence(), true),
+    };
+    Trouble { text: text.to_owned(), refuses, hangs_up: why == LinkError::Reset }
+}
+
+/// Reloads certificates when their files change. Only new connections use the new certificates.
+fn watch_certificates(mut sides: Vec<TlsClientFiles>, logger: &Logger) -> Result<(), Fatal> {
+    if sides.is_empty() {
+        return Ok(());
+    }
+    let paths: Vec<_> = sides.iter().flat_map(TlsClientFiles::paths).collect();
+    let mut due = reload::watch(move || paths.clone())
+        .map_err(|error| Fatal(format!("cannot install signal handlers: {error}")))?;
+    let logger = logger.clone();
+    tokio::spawn(async move {
+        while due.recv().await.is_some() {
+            let log = logger.clone();
+            let read = move || {
+                tls_files::log_reload_results(sides.iter_mut().map(TlsClientFiles::reload).collect(), &log);
+                sides
+            };
+            match tokio::task::spawn_blocking(read).await {
+                Ok(read) => sides = read,
+                Err(_) => return,
+            }
+        }
+    });
+    Ok(())
+}

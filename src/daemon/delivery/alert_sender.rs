@@ -1,0 +1,438 @@
+//! Sends alerts: runs `alerts::delivery` with a real clock, RNG and HTTP client.
+//!
+//! The sentinel loop must pass in, in this order:
+//! 1. every `Action::Emit`, even if replayed or owned by another node: [`AlertSender::event`];
+//! 2. every `Action::Webhook`: [`AlertSender::own`] or [`AlertSender::disown`].
+//!
+//! It must feed each [`Progress`] back as `Input::Webhook`, merge [`status`] into the snapshot's webhooks
+//! with [`merge_status`], and call `follow_ledger` in every iteration. None of these calls blocks.
+//!
+//! Requests do not follow redirects and ignore proxy environment variables. The connect timeout is 5 s, the
+//! total timeout is 10 s, and at most 4 KB of a response are read. Dropping the sender cancels requests in
+//! flight; the next owner resends them.
+//!
+//! [`status`]: AlertSender::status
+
+use crate::alerts::delivery::{Action, Answer, Delivery, Input};
+use crate::alerts::target::BadTarget;
+use crate::alerts::{Endpoint, Files, Target};
+use crate::config::Secret;
+use crate::config::webhook::{TEMPLATE_BYTES_MAX, WebhookConfig};
+use super::webhook_client::WebhookClient;
+use crate::model::event::Event;
+use crate::model::problem_id::OpenProblems;
+use crate::model::status::WebhookStatus;
+use crate::model::webhook::{WebhookAssignment, Progress};
+use crate::sentinel::ledger::Ledger;
+use crate::stdx::Rng;
+use crate::stdx::time::{Instant, Now};
+use slog::{Logger, info, warn};
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+
+/// Listing the open problems visits every group, so it is not done for each event.
+const LIST_PROBLEMS_EVERY: Duration = Duration::from_secs(1);
+const SECRET_FILE_BYTES: usize = 4096;
+const CA_FILE_BYTES: usize = 1 << 20;
+
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    #[error(transparent)]
+    Target(#[from] BadTarget),
+    #[error("webhook '{0}': {1} {2}: {3}")]
+    File(String, &'static str, PathBuf, String),
+    #[error("webhook '{0}': cannot create an HTTPS client ({1}); are the system's CA certificates installed?")]
+    Client(String, String),
+}
+
+/// Handle to the delivery task. Dropping it stops the task.
+pub struct AlertSender {
+    inputs: mpsc::UnboundedSender<Message>,
+    status: watch::Receiver<Vec<WebhookStatus>>,
+    setups: BTreeMap<String, Setup>,
+    /// `None` when no receiver keeps alerts open.
+    followed: Option<LedgerCursor>,
+}
+
+enum Message {
+    Input(Input),
+    OpenProblems(OpenProblems),
+    MajorityLost(Option<Instant>),
+    Replace(Box<(Target, WebhookClient)>),
+}
+
+/// The ledger state last sent to the delivery task.
+#[derive(Default)]
+struct LedgerCursor {
+    /// The ledger's last event id and feature level.
+    version: Option<(u64, u16)>,
+    listed_at: Option<Instant>,
+    has_majority: bool,
+}
+
+/// The contents of a webhook's files that are read again when they change.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct WebhookSecrets {
+    pub url: Option<Secret>,
+    pub signing: Option<Secret>,
+    pub key: Option<Secret>,
+    pub proxy: Option<Secret>,
+    pub headers: BTreeMap<String, Secret>,
+}
+
+impl WebhookSecrets {
+    /// `read` gets the name of the setting and its path.
+    pub(crate) fn read<E>(
+        webhook: &WebhookConfig,
+        read: impl Fn(&'static str, &Path) -> Result<Secret, E>,
+    ) -> Result<Self, E> {
+        let optional = |key, path: &Option<PathBuf>| path.as_deref().map(|path| read(key, path)).transpose();
+        let mut headers = BTreeMap::new();
+        for (name, path) in &webhook.header_files {
+            headers.insert(name.clone(), read("header-files", path)?);
+        }
+        Ok(WebhookSecrets {
+            url: optional("url-file", &webhook.url_file)?,
+            signing: optional("secret-file", &webhook.secret_file)?,
+            key: optional("key-file", &webhook.key_file)?,
+            proxy: optional("proxy-file", &webhook.proxy_file)?,
+            headers,
+        })
+    }
+
+    /// The files that `read` reads.
+    pub(crate) fn paths(webhook: &WebhookConfig) -> impl Iterator<Item = PathBuf> {
+        let single = [&webhook.url_file, &webhook.secret_file, &webhook.key_file, &webhook.proxy_file];
+        single.into_iter().flatten().chain(webhook.header_files.values()).cloned()
+    }
+
+    fn warning(&self, target: &Target) -> Option<String> {
+        let text = self.signing.as_ref().filter(|_| target.format.standard)?;
+        let line = crate::alerts::Secret::bare_base64_line(text.expose())?;
+        Some(format!(
+            "webhook '{}': secret-file, line {line}: the secret looks like base64 but has no whsec_ prefix, so it \
+             signs as text, while Standard Webhooks libraries decode it; put whsec_ in front of it, or give the \
+             receiver whsec_ and the base64 of this line",
+            target.name
+        ))
+    }
+}
+
+/// The parts of a webhook that are read at the start only.
+struct Setup {
+    config: WebhookConfig,
+    template: Option<String>,
+    ca_certificates: Vec<reqwest::Certificate>,
+}
+
+impl Setup {
+    /// Without the certificates of `ca-file`.
+    fn read(webhook: &WebhookConfig) -> Result<(Setup, WebhookSecrets), StartError> {
+        let secrets = WebhookSecrets::read(webhook, |key, path| {
+            read(webhook, key, path, SECRET_FILE_BYTES).map(Secret::new)
+        })?;
+        let template = webhook.template_file.as_deref();
+        let template =
+            template.map(|path| read(webhook, "template-file", path, TEMPLATE_BYTES_MAX)).transpose()?;
+        Ok((Setup { config: webhook.clone(), template, ca_certificates: Vec::new() }, secrets))
+    }
+
+    fn build(&self, secrets: &WebhookSecrets) -> Result<(Target, WebhookClient), BadTarget> {
+        let text = |secret: &Secret| secret.expose().to_owned();
+        let files = Files {
+            url: secrets.url.as_ref().map(text),
+            secret: secrets.signing.as_ref().map(text),
+            key: secrets.key.as_ref().map(text),
+            template: self.template.clone(),
+            headers: secrets.headers.iter().map(|(name, value)| (name.clone(), text(value))).collect(),
+        };
+        let target = Target::new(&self.config, &files)?;
+        let proxy = secrets.proxy.as_ref().map(|url| url.expose().trim()).or(self.config.proxy.as_deref());
+        let proxy = proxy.map(|url| {
+            let proxy = Endpoint::parse_proxy(url)?;
+            // The HTTP client silently connects directly when it cannot parse a proxy's URL.
+            let valid = reqwest::Url::parse(url).is_ok_and(|url| url.as_str().parse::<hyper::Uri>().is_ok());
+            if valid { Ok(proxy) } else { Err("not a valid URL; percent-encode the user and the password") }
+        });
+        let proxy = proxy.transpose().map_err(|why| BadTarget::Proxy(target.name.clone(), why))?;
+        let client = WebhookClient::new(&target, proxy, self.ca_certificates.clone());
+        Ok((target, client))
+    }
+}
+
+impl AlertSender {
+    /// Must be called inside a tokio runtime. `clock` and `rng` are the daemon's clock and RNG.
+    pub fn start(
+        config: &[WebhookConfig],
+        cluster: String,
+        logger: Logger,
+        clock: impl Fn() -> Now + Send + 'static,
+        rng: Rng,
+    ) -> Result<(AlertSender, mpsc::UnboundedReceiver<Progress>), StartError> {
+        // Fails only if a provider is already installed, which is fine.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let mut targets = Vec::new();
+        let mut clients = BTreeMap::new();
+        let mut setups = BTreeMap::new();
+        for webhook in config {
+            let (mut setup, secrets) = Setup::read(webhook)?;
+            setup.ca_certificates = read_ca_certificates(webhook)?;
+            let (target, client) = setup.build(&secrets)?;
+            // Not fatal: a webhook that cannot deliver must not keep the sentinel from doing failovers.
+            for warning in warnings_of(&secrets, &target, &client) {
+                warn!(logger, "{}", warning);
+            }
+            clients.insert(target.name.clone(), Arc::new(client));
+            setups.insert(target.name.clone(), setup);
+            targets.push(target);
+        }
+        let (inputs, input_queue) = mpsc::unbounded_channel();
+        let (progress, progress_queue) = mpsc::unbounded_channel();
+        let (status_sender, status) = watch::channel(Vec::new());
+        let carrier = DeliveryTask {
+            delivery: Delivery::new(cluster, targets, rng),
+            clients,
+            clock,
+            logger,
+            progress,
+            status: status_sender,
+            in_flight: JoinSet::new(),
+            webhook_by_task: BTreeMap::new(),
+        };
+        let followed = carrier.delivery.tracks_problems().then(LedgerCursor::default);
+        tokio::spawn(carrier.run(input_queue));
+        Ok((AlertSender { inputs, status, setups, followed }, progress_queue))
+    }
+
+    /// Sets the cluster name. No alert is sent until it is known.
+    pub fn named(&self, cluster: &str) {
+        self.send_input(Input::Named { cluster: cluster.to_owned() });
+    }
+
+    /// Queues a committed event. Events must arrive in ID order.
+    pub fn event(&self, event: Event) {
+        self.send_input(Input::Event(event));
+    }
+
+    /// Makes this node responsible for delivering to `webhook`.
+    pub fn own(&self, webhook: &str, office: WebhookAssignment) {
+        self.send_input(Input::Own { webhook: webhook.to_owned(), office });
+    }
+
+    /// Stops delivering to `webhook`, which another node now owns.
+    pub fn disown(&self, webhook: &str) {
+        self.send_input(Input::Disown { webhook: webhook.to_owned() });
+    }
+
+    /// Replaces the webhook's signing secret. `text` is the content of its secret file.
+    pub fn renew(&self, webhook: &str, text: &str) -> Result<(), BadTarget> {
+        Target::read_secrets(webhook, text)?;
+        let secret = Secret::new(text.to_owned());
+        self.send_input(Input::Renew { webhook: webhook.to_owned(), secret });
+        Ok(())
+    }
+
+    /// Uses these secrets from the next request on, and returns a warning about them, if any. After an error
+    /// the old ones stay in use.
+    pub(crate) fn reload(
+        &self,
+        webhook: &str,
+        secrets: &WebhookSecrets,
+    ) -> Result<Option<String>, BadTarget> {
+        let Some(setup) = self.setups.get(webhook) else { return Ok(None) };
+        let (target, client) = setup.build(secrets)?;
+        let warning = secrets.warning(&target);
+        self.send(Message::Replace(Box::new((target, client))));
+        Ok(warning)
+    }
+
+    /// Passes on the ledger's open problems, and whether this sentinel has contact with a majority.
+    pub(crate) fn follow_ledger(&mut self, now: Now, ledger: &Ledger, has_majority: bool) {
+        let Some(followed) = &mut self.followed else { return };
+        let mut messages = Vec::new();
+        // A sentinel that never had a majority reports no loss: its ledger may be arbitrarily old.
+        if std::mem::replace(&mut followed.has_majority, has_majority) != has_majority {
+            messages.push(Message::MajorityLost((!has_majority).then_some(now.mono)));
+        }
+        let version = (ledger.last_event_id, ledger.feature_level());
+        let due = followed.listed_at.is_none_or(|at| now.mono.since(at) >= LIST_PROBLEMS_EVERY);
+        // A new level is passed on at once, because it selects the keys of the next alerts.
+        if followed.version.is_none_or(|(id, level)| level != version.1 || (due && id != version.0)) {
+            (followed.version, followed.listed_at) = (Some(version), Some(now.mono));
+            messages.push(Message::OpenProblems(ledger.open_problems(now.wall.as_millis())));
+        }
+        messages.into_iter().for_each(|message| self.send(message));
+    }
+
+    /// Watches the status of the webhooks that this node owns.
+    pub fn status(&self) -> watch::Receiver<Vec<WebhookStatus>> {
+        self.status.clone()
+    }
+
+    fn send_input(&self, input: Input) {
+        self.send(Message::Input(input));
+    }
+
+    fn send(&self, message: Message) {
+        // The task ends only with this handle.
+        let _ = self.inputs.send(message);
+    }
+}
+
+/// Merges the owner's live webhook status into the replicated status. Dead letters always come from the
+/// replicated status.
+pub fn merge_status(known: &mut [WebhookStatus], ours: &[WebhookStatus]) {
+    for ours in ours {
+        if let Some(known) = known.iter_mut().find(|known| known.name == ours.name) {
+            let committed = std::mem::take(known);
+            // The delivery position and the abandoned events are committed together, so keep them consistent.
+            let WebhookStatus { dead, given_up, delivered_up_to, .. } = committed;
+            *known = WebhookStatus { dead, given_up, delivered_up_to, ..ours.clone() };
+        }
+    }
+}
+
+struct DeliveryTask<C> {
+    delivery: Delivery,
+    clients: BTreeMap<String, Arc<WebhookClient>>,
+    clock: C,
+    logger: Logger,
+    progress: mpsc::UnboundedSender<Progress>,
+    status: watch::Sender<Vec<WebhookStatus>>,
+    in_flight: JoinSet<Answer>,
+    /// The webhook name for each request in flight.
+    webhook_by_task: BTreeMap<tokio::task::Id, String>,
+}
+
+impl<C: Fn() -> Now> DeliveryTask<C> {
+    async fn run(mut self, mut inputs: mpsc::UnboundedReceiver<Message>) {
+        let mut actions = Vec::new();
+        loop {
+            let wakeup = self.delivery.next_wakeup().map(|at| at - (self.clock)().mono);
+            let sleep = async move {
+                match wakeup {
+                    Some(wait) => tokio::time::sleep(wait).await,
+                    None => std::future::pending().await,
+                }
+            };
+            let input = tokio::select! {
+                input = inputs.recv() => match input {
+                    Some(message) => self.take(message),
+                    None => return,
+                },
+                Some(finished) = self.in_flight.join_next_with_id() => {
+                    let (id, answer) = match finished {
+                        Ok(finished) => finished,
+                        Err(error) => (error.id(), Answer::Failed("the request was interrupted".to_owned())),
+                    };
+                    let Some(webhook) = self.webhook_by_task.remove(&id) else { continue };
+                    Input::Answered { webhook, answer }
+                },
+                () = sleep => Input::Tick,
+            };
+            self.delivery.handle((self.clock)(), input, &mut actions);
+            for action in actions.drain(..) {
+                self.execute(action);
+            }
+            self.status.send_replace(self.delivery.status());
+        }
+    }
+
+    /// A message that only changes state becomes a tick, which sends whatever is due because of it.
+    fn take(&mut self, message: Message) -> Input {
+        match message {
+            Message::Input(input) => return input,
+            Message::OpenProblems(open) => self.delivery.set_open_problems((self.clock)(), open),
+            Message::MajorityLost(since) => self.delivery.set_majority_lost(since),
+            Message::Replace(replacement) => {
+                let (target, client) = *replacement;
+                self.clients.insert(target.name.clone(), Arc::new(client));
+                self.delivery.replace_target((self.clock)(), target);
+            }
+        }
+        Input::Tick
+    }
+
+    fn execute(&mut self, action: Action) {
+        match action {
+            Action::Send { webhook, request } => {
+                let Some(client) = self.clients.get(&webhook) else { return };
+                let flight = client.clone().post(request, (self.clock)().wall);
+                let id = self.in_flight.spawn(flight).id();
+                self.webhook_by_task.insert(id, webhook);
+            }
+            Action::Progress(progress) => {
+                if progress.dead.is_empty() && progress.lost == 0 && progress.disabled.is_none() {
+                    info!(self.logger, "webhook delivered"; "webhook" => &progress.webhook, "up_to" => progress.up_to);
+                }
+                // The receiving loop lives as long as this task.
+                let _ = self.progress.send(progress);
+            }
+            Action::Notice { webhook, text } => {
+                warn!(self.logger, "webhook problem"; "webhook" => webhook, "what" => text);
+            }
+        }
+    }
+}
+
+/// Validates a webhook as start-up would, but ignores missing or unreadable files.
+pub fn check(webhook: &WebhookConfig) -> Result<(), StartError> {
+    let tried = Setup::read(webhook).and_then(|(setup, secrets)| Ok(setup.build(&secrets).map(drop)?));
+    match tried {
+        Err(StartError::File(..)) => Ok(()),
+        other => other.and_then(|()| match read_ca_certificates(webhook) {
+            Err(StartError::File(_, _, path, _)) if std::fs::File::open(&path).is_err() => Ok(()),
+            other => other.map(drop),
+        }),
+    }
+}
+
+/// Returns the warnings that start-up would log. Errors are left to [`check`].
+pub(crate) fn warnings(webhook: &WebhookConfig) -> Vec<String> {
+    let found = || {
+        let (mut setup, secrets) = Setup::read(webhook).ok()?;
+        setup.ca_certificates = read_ca_certificates(webhook).ok()?;
+        let (target, client) = setup.build(&secrets).ok()?;
+        Some(warnings_of(&secrets, &target, &client))
+    };
+    found().unwrap_or_default()
+}
+
+fn warnings_of(secrets: &WebhookSecrets, target: &Target, client: &WebhookClient) -> Vec<String> {
+    let no_client = client.build().err().map(|why| format!("webhook '{}': {why}", target.name));
+    secrets.warning(target).into_iter().chain(no_client).collect()
+}
+
+/// Loads the CA certificates of `ca-file`. An empty list means that the system CAs are used.
+fn read_ca_certificates(webhook: &WebhookConfig) -> Result<Vec<reqwest::Certificate>, StartError> {
+    let Some(path) = &webhook.ca_file else { return Ok(Vec::new()) };
+    let text = read(webhook, "ca-file", path, CA_FILE_BYTES)?;
+    let refuse = |why: &str| StartError::File(webhook.name.clone(), "ca-file", path.clone(), why.to_owned());
+    let certificates = reqwest::Certificate::from_pem_bundle(text.as_bytes())
+        .map_err(|_| refuse("is not a valid PEM certificate"))?;
+    if certificates.is_empty() { Err(refuse("contains no PEM certificate")) } else { Ok(certificates) }
+}
+
+fn read(webhook: &WebhookConfig, key: &'static str, path: &Path, max_bytes: usize) -> Result<String, StartError> {
+    let refuse = |why: String| StartError::File(webhook.name.clone(), key, path.to_owned(), why);
+    let mut bytes = Vec::new();
+    let file = std::fs::File::open(path).map_err(|error| refuse(error.to_string()))?;
+    file.take(max_bytes as u64 + 1).read_to_end(&mut bytes).map_err(|error| refuse(error.to_string()))?;
+    if bytes.len() > max_bytes {
+        return Err(refuse(format!("larger than {max_bytes} bytes")));
+    }
+    String::from_utf8(bytes).map_err(|_| refuse("not valid UTF-8".to_owned()))
+}
+
+#[cfg(test)]
+#[path = "alert_sender_tests.rs"]
+mod tests;
+
+#[cfg(test)]
+#[path = "alert_sender_tls_tests.rs"]
+mod tls_tests;

@@ -1,0 +1,115 @@
+//! The HTTP client of one webhook: sends a request and turns the response into an [`Answer`].
+
+use crate::alerts::delivery::Answer;
+use crate::alerts::{Endpoint, HttpRequest, Target, Vendor, error_body, retry};
+use super::guarded_http::{self, GuardedClient};
+use crate::stdx::time::Wall;
+use std::time::Duration;
+use tokio::sync::OnceCell;
+
+const TOTAL_TIMEOUT: Duration = Duration::from_secs(10);
+const BODY_BYTES_READ: usize = 4096;
+
+pub(crate) struct WebhookClient {
+    endpoint: Endpoint,
+    resolver: GuardedClient,
+    proxy: Option<Endpoint>,
+    ca_certificates: Vec<reqwest::Certificate>,
+    vendor: Vendor,
+    /// Removed from error responses.
+    secrets: Vec<String>,
+    /// Built again for each request until that succeeds, so CA certificates may be installed later.
+    http: OnceCell<reqwest::Client>,
+}
+
+impl WebhookClient {
+    pub(crate) fn new(
+        target: &Target,
+        proxy: Option<Endpoint>,
+        authority: Vec<reqwest::Certificate>,
+    ) -> Self {
+        let mut secrets = target.endpoint.secrets();
+        secrets.extend(proxy.iter().flat_map(Endpoint::secrets));
+        let tokens = target.key.iter().chain(target.headers.iter().map(|(_, value)| value));
+        // A header value such as `1` is no secret, and hiding it would garble every number.
+        secrets.extend(tokens.map(|token| token.reveal().to_owned()).filter(|value| value.len() > 3));
+        WebhookClient {
+            endpoint: target.endpoint.clone(),
+            resolver: GuardedClient { host: target.endpoint.host().clone(), allow_private: target.allow_private },
+            proxy,
+            ca_certificates: authority,
+            vendor: target.vendor(),
+            secrets,
+            http: OnceCell::new(),
+        }
+    }
+
+    /// May read the system's CA certificates.
+    pub(crate) fn build(&self) -> Result<reqwest::Client, String> {
+        // A second installation is refused, which is harmless.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let built =
+            self.resolver.clone().client(&self.endpoint, self.proxy.as_ref(), &self.ca_certificates, TOTAL_TIMEOUT);
+        built.map_err(|error| {
+            let why = guarded_http::innermost(&error);
+            format!(
+                "cannot create an HTTPS client ({why}); install the system's CA certificates, or set ca-file"
+            )
+        })
+    }
+
+    pub(crate) async fn post(self: std::sync::Arc<Self>, request: HttpRequest, at: Wall) -> Answer {
+        let client = self.clone();
+        let build = || async move {
+            let built = tokio::task::spawn_blocking(move || client.build()).await;
+            built.unwrap_or_else(|_| Err("cannot create an HTTP client".to_owned()))
+        };
+        let sent = match self.http.get_or_try_init(build).await {
+            Ok(http) => self.send(http, request).await,
+            Err(why) => Err(why),
+        };
+        match sent {
+            Ok(response) => self.read(response, at).await,
+            Err(why) => Answer::Failed(why),
+        }
+    }
+
+    async fn send(&self, http: &reqwest::Client, request: HttpRequest) -> Result<reqwest::Response, String> {
+        if self.proxy.is_some() {
+            self.resolver.check_before_proxy().await?;
+        }
+        let mut post = http.post(self.endpoint.reveal()).body(request.body);
+        for (name, value) in request.headers {
+            post = post.header(name, value);
+        }
+        post.send().await.map_err(|error| {
+            let why = guarded_http::describe(&error, TOTAL_TIMEOUT);
+            match &self.proxy {
+                Some(proxy) => format!("through the proxy {proxy}: {why}"),
+                None => why,
+            }
+        })
+    }
+
+    async fn read(&self, mut response: reqwest::Response, at: Wall) -> Answer {
+        let code = response.status().as_u16();
+        let header = |name: &str| response.headers().get(name).and_then(|value| value.to_str().ok());
+        let retry_after = match self.vendor {
+            Vendor::Discord => retry::discord_wait(code, self.endpoint.reveal(), header, at),
+            _ if response.status().is_success() => None,
+            _ => header("retry-after").and_then(|text| retry::retry_after(text, at)),
+        };
+        // Also read after a success, so that the receiver does not get a connection reset.
+        let mut body = Vec::new();
+        while body.len() < BODY_BYTES_READ
+            && let Ok(Some(chunk)) = response.chunk().await
+        {
+            body.extend(chunk.iter().take(BODY_BYTES_READ - body.len()));
+        }
+        // The body of a redirect repeats its location, which may be another secret URL.
+        match (code >= 400).then(|| error_body::reason(&body, &self.secrets)).flatten() {
+            Some(reason) => Answer::Error { code, retry_after, reason },
+            None => Answer::Status { code, retry_after },
+        }
+    }
+}

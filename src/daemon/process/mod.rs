@@ -1,0 +1,15 @@
+//! Services that every daemon process needs: logging, signals, clocks, systemd and memory accounting.
+
+pub(crate) mod timer;
+pub mod clock;
+pub(crate) mod log_lines;
+pub mod logging;
+pub(crate) mod machine;
+pub mod memory_meter;
+pub(crate) mod panics;
+pub(crate) mod pid_file;
+pub mod reload;
+pub mod shutdown;
+pub(crate) mod small_text;
+pub mod systemd;
+

@@ -1,0 +1,30 @@
+//! Reads and writes the `aclfile` of a server or sentinel. Does not parse the rules.
+
+use crate::disk::atomic_file;
+use crate::session::acl::Order;
+use std::path::Path;
+
+const FILE_BYTES_MAX: u64 = 16 << 20;
+
+pub(crate) fn read(path: &Path) -> Result<String, String> {
+    let shown = path.display();
+    let bytes = atomic_file::read(path, FILE_BYTES_MAX)
+        .map_err(|error| format!("cannot read {shown}: {error}"))?
+        .ok_or_else(|| {
+            format!(
+                "{shown} does not exist; create it, empty or with a line 'user default on nopass ~* &* +@all'"
+            )
+        })?;
+    String::from_utf8(bytes).map_err(|_| format!("{shown} is not valid UTF-8"))
+}
+
+/// Executes ACL LOAD or ACL SAVE. Blocks on disk I/O, which is acceptable because both are rare and small.
+pub(crate) fn execute(path: Option<&Path>, order: &Order) -> Result<String, String> {
+    let path = path.ok_or("no aclfile is configured")?;
+    match order {
+        Order::Load => read(path),
+        Order::Save { text } => atomic_file::replace(path, text.as_bytes())
+            .map(|()| String::new())
+            .map_err(|error| format!("cannot write {}: {error}", path.display())),
+    }
+}

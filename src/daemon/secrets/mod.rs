@@ -1,0 +1,6 @@
+//! Reads passwords, certificates and ACL users from files.
+
+pub(crate) mod acl_file;
+pub(crate) mod secret_file;
+pub mod tls_files;
+

@@ -1,0 +1,95 @@
+//! Shares the loop between the core's timers, its inputs and clients, also when the CPU cannot keep up.
+//!
+//! The core runs every due timer after most inputs. On an overloaded machine new timers are due each time the
+//! clock is read, so one input per clock reading would starve all others. Events of peers and data servers are
+//! therefore collected first and handed over with one reading.
+
+use super::sources::LoopInput;
+use super::{Fatal, Shell};
+use crate::daemon::process::clock;
+use crate::model::Address;
+use crate::net::link::LinkEvent;
+use crate::net::peer_link;
+use crate::sentinel::Input;
+use crate::stdx::time::{Duration, Now};
+use std::collections::VecDeque;
+
+const PEER_EVENTS_MAX: usize = 256;
+/// Enough for a reply from every server of a large fleet.
+const LINK_EVENTS_MAX: usize = 2048;
+/// Client requests and other inputs that are handled as they are collected.
+const OTHERS_MAX: usize = 64;
+/// Collecting may take as long as the core's last turn took, within these bounds.
+const TIME_MIN: Duration = Duration::from_millis(1);
+const TIME_MAX: Duration = Duration::from_millis(100);
+
+/// Events that arrived before the next clock reading.
+#[derive(Default)]
+pub(super) struct Batch {
+    pub(super) peers: Vec<peer_link::LinkEvent>,
+    pub(super) links: VecDeque<LinkEvent<Address>>,
+}
+
+impl Shell {
+    /// Hands the batch to the core and runs its timers.
+    pub(super) fn run_batch(&mut self, now: Now) -> Result<(), Fatal> {
+        // Peers first, so that a heartbeat that has arrived counts before the election timer does.
+        for event in std::mem::take(&mut self.batch.peers) {
+            self.peer(now, event)?;
+        }
+        // While a timer is overdue, every reply makes the core check all servers for a pause of this process.
+        self.tick(now)?;
+        while let Some(event) = self.batch.links.pop_front() {
+            self.link(now, event)?;
+        }
+        self.tick(now)
+    }
+
+    /// Also drops the link's collected events, which a new link to the same address must not receive.
+    pub(super) fn unwatch(&mut self, instance: &Address) {
+        self.links.remove(instance);
+        self.batch.links.retain(|event| event.whom() != instance);
+    }
+
+    fn tick(&mut self, now: Now) -> Result<(), Fatal> {
+        match self.core.next_wakeup().is_some_and(|at| at <= now.mono) {
+            true => self.input(now, Input::Tick),
+            false => Ok(()),
+        }
+    }
+
+    /// Waits for an input, then takes what else has arrived. `now` is the start of the turn that ends here.
+    pub(super) async fn collect_batch(&mut self, now: Now) -> Result<(), Fatal> {
+        let busy = clock::mono().since(now.mono);
+        let mut next = Some(self.next_input(now).await);
+        let deadline = clock::mono() + busy.clamp(TIME_MIN, TIME_MAX);
+        // Sockets are noticed, and peer links written, only while this task yields. After a long turn that must
+        // not wait until the loop is idle.
+        let behind = busy > TIME_MIN;
+        if behind {
+            tokio::task::yield_now().await;
+        }
+        let mut others = 0;
+        while let Some(input) = next.take() {
+            others += usize::from(!matches!(input, LoopInput::Peer(_) | LoopInput::Link(_)));
+            self.take_input(input)?;
+            let full = others >= OTHERS_MAX
+                || self.batch.peers.len() >= PEER_EVENTS_MAX
+                || self.batch.links.len() >= LINK_EVENTS_MAX;
+            if full || deadline <= clock::mono() {
+                break;
+            }
+            next = self.try_next_input().await;
+            if next.is_none() && behind {
+                tokio::task::yield_now().await;
+                next = self.try_next_input().await;
+            }
+        }
+        // Clients may have used up the turn. What is already read from peers and servers does not wait for them.
+        let room = PEER_EVENTS_MAX.saturating_sub(self.batch.peers.len());
+        self.batch.peers.extend(std::iter::from_fn(|| self.peer_events.try_recv().ok()).take(room));
+        let room = LINK_EVENTS_MAX.saturating_sub(self.batch.links.len());
+        self.batch.links.extend(std::iter::from_fn(|| self.links.told()).take(room));
+        Ok(())
+    }
+}

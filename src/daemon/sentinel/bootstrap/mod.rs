@@ -1,0 +1,405 @@
+//! The bootstrap phase (`--bootstrap-expect`): connects the bootstrap state machine to the hello channel, to
+//! other sentinels and to clients.
+//!
+//! It yields a node ID and the voters, which are stored in `founding.json`. From then on the sentinel starts
+//! as if its `peers` were configured. A running sentinel answers the bootstrap queries of others with
+//! [`statement`].
+
+mod listener;
+mod hello;
+mod file;
+mod late;
+mod search;
+
+pub(super) use search::PeerSearch;
+
+use super::connection::NewClient;
+use super::transport::TlsContext;
+use super::secrets::Secrets;
+use super::{Fatal, start};
+use crate::config::sentinel::{PeerConfig, SentinelConfig};
+use crate::daemon::process::clock;
+use crate::daemon::process::shutdown::Shutdown;
+use crate::daemon::process::systemd::Notifier;
+use crate::model::{Address, NodeId};
+use crate::net::peer_link::{self, PeerIdentity, PeerTransport, Refusal};
+use crate::net::stream::Stream;
+use crate::sentinel::Sentinel;
+use crate::sentinel::ledger::decision::LOG_VERSION;
+use crate::sentinel::fleet::bootstrap::statement::VERSION;
+use crate::sentinel::fleet::bootstrap::{Action, BootstrapPeer, Bootstrap, Input, BootstrapState, Stage, Statement};
+use listener::BootstrapListener;
+use file::Directory;
+use hello::{HelloEvent, Master};
+use slog::{Logger, info, warn};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::task::JoinSet;
+
+const TICK: Duration = Duration::from_millis(100);
+const QUEUE: usize = 256;
+/// Maximum concurrent queries from other sentinels.
+const INCOMING_QUERIES_MAX: usize = 32;
+
+/// The connections, signals and systemd notifier used during bootstrap.
+pub(super) struct BootstrapIo<'a> {
+    pub clients: &'a mut mpsc::Receiver<NewClient>,
+    pub peers: &'a mut mpsc::Receiver<Stream>,
+    pub shutdown: &'a mut Shutdown,
+    pub notifier: &'a mut Notifier,
+}
+
+/// Waits for bootstrap to complete and fills in `id` and `peers`. Returns false if shutdown is requested
+/// first.
+pub(super) async fn bootstrap(
+    config: &mut SentinelConfig,
+    material: &TlsContext,
+    secrets: &Secrets,
+    io: BootstrapIo<'_>,
+    logger: &Logger,
+) -> Result<bool, Fatal> {
+    let Some(expect) = config.bootstrap_expect.filter(|_| config.founds()) else { return Ok(true) };
+    if let Some(id) = late::stored_id(&config.dir)? {
+        let host = search::current_host(config, None).await;
+        late::configure(config, id, host);
+        return Ok(true);
+    }
+    let directory = Directory::open(&config.dir).map_err(Fatal::Failed)?;
+    let kept = match file::read(&config.dir)? {
+        Some(kept) => kept,
+        None if directory.has_raft_log() => {
+            return Err(Fatal::Failed(format!(
+                "{} holds the log of a sentinel whose fleet already exists, so there is nothing to \
+                 bootstrap: start it with its --id, and with --peers or --join, instead of \
+                 --bootstrap-expect",
+                config.dir.display()
+            )));
+        }
+        None => {
+            let kept = BootstrapState { run_id: new_run_id()?, ..BootstrapState::default() };
+            directory.save(&kept).map_err(Fatal::Failed)?;
+            kept
+        }
+    };
+    let kept = if kept.founded {
+        kept
+    } else {
+        let phase = BootstrapPhase::start(config, expect, material, secrets, kept, directory, logger)?;
+        match phase.run(io).await? {
+            Outcome::Founded(kept) => kept,
+            Outcome::Joins { id, member, own } => {
+                info!(logger, "found an existing fleet; joining it"; "id" => id, "member" => %member);
+                late::configure(config, id, Some(own.host));
+                config.join = vec![member];
+                return Ok(true);
+            }
+            Outcome::Stopped => return Ok(false),
+        }
+    };
+    take_voters(config, &kept)?;
+    // The sentinel may have moved since bootstrap, so the current configuration takes precedence.
+    let previous = config.own_peer().map(|own| own.address.host.clone());
+    let now = (search::current_host(config, previous).await, port(config));
+    if let Some(own) = config.peers.iter_mut().find(|peer| peer.id == config.id) {
+        own.address = Address::new(now.0.unwrap_or_else(|| own.address.host.clone()), now.1);
+    }
+    Ok(true)
+}
+
+/// Fills in `id` and `peers` of a `bootstrap-expect` sentinel from its directory, without contacting other
+/// sentinels.
+pub(super) fn load_stored_membership(config: &mut SentinelConfig) -> Result<(), Fatal> {
+    if !config.founds() {
+        return Ok(());
+    }
+    if let Some(id) = late::stored_id(&config.dir)? {
+        late::configure(config, id, None);
+    } else if let Some(kept) = file::read(&config.dir)?.filter(|kept| kept.founded) {
+        take_voters(config, &kept)?;
+    }
+    Ok(())
+}
+
+fn take_voters(config: &mut SentinelConfig, kept: &BootstrapState) -> Result<(), Fatal> {
+    let Some((id, voters)) = kept.voters() else {
+        return Err(Fatal::Failed(format!(
+            "{}: founding.json does not list this sentinel",
+            config.dir.display()
+        )));
+    };
+    config.id = id;
+    config.peers = voters.into_iter().map(|(id, address)| PeerConfig { id, address }).collect();
+    Ok(())
+}
+
+/// The reply of a sentinel in an existing fleet to a bootstrap query.
+pub(super) fn statement(core: &Sentinel) -> Vec<u8> {
+    let config = core.config();
+    let kept = file::read(&config.dir).ok().flatten().filter(|kept| kept.founded);
+    let run_id = kept.as_ref().map_or_else(|| core.identity().run_id.clone(), |kept| kept.run_id.clone());
+    let next = core.ledger().membership.next_id().max(config.id + 1);
+    let stage = kept.map_or(Stage::Stands, |kept| Stage::Founded { set: kept.promised });
+    let statement = Statement {
+        version: VERSION,
+        who: BootstrapPeer { run_id, address: core.address().clone() },
+        expect: config.bootstrap_expect.unwrap_or(config.peers.len()),
+        groups: Vec::new(),
+        next_id: Some(next.max(config.peers.iter().map(|peer| peer.id + 1).max().unwrap_or(0))),
+        stage,
+    };
+    statement.encode()
+}
+
+fn new_run_id() -> Result<String, Fatal> {
+    let mut rng = crate::stdx::Rng::with_seed(random_u64()?);
+    Ok(crate::model::RunId::random(&mut rng).to_string())
+}
+
+fn random_u64() -> Result<u64, Fatal> {
+    getrandom::u64().map_err(|error| Fatal::Failed(format!("the system has no entropy: {error}")))
+}
+
+/// The configured host to announce. If `None`, the local address of the connection to a master is used.
+fn configured_host(config: &SentinelConfig) -> Option<String> {
+    config.announce_ip.clone().or_else(|| config.bind.only().map(str::to_owned))
+}
+
+fn port(config: &SentinelConfig) -> u16 {
+    let dialled = if config.tls_peers || config.port == 0 { config.tls_port } else { config.port };
+    config.announce_port.unwrap_or(dialled)
+}
+
+enum Outcome {
+    Founded(BootstrapState),
+    /// A fleet exists, and its leader `member` assigned this id.
+    Joins {
+        id: NodeId,
+        member: Address,
+        own: Address,
+    },
+    Stopped,
+}
+
+enum QueryEvent {
+    IdAssigned {
+        id: NodeId,
+        member: Address,
+    },
+    Answered {
+        address: Address,
+        answer: Result<Statement, String>,
+    },
+    /// The sentinel at this address queried this one.
+    Asked {
+        address: Address,
+    },
+}
+
+struct BootstrapPhase {
+    expect: usize,
+    config: SentinelConfig,
+    kept: BootstrapState,
+    directory: Directory,
+    logger: Logger,
+    way: PeerTransport,
+    secret: peer_link::Secret,
+    identity: PeerIdentity,
+    core: Option<Bootstrap>,
+    /// The reply to bootstrap queries. It is updated only after the state is on disk.
+    statement: watch::Sender<Vec<u8>>,
+    own: watch::Sender<Option<BootstrapPeer>>,
+    hello_events: mpsc::Receiver<HelloEvent>,
+    query_events: mpsc::Receiver<QueryEvent>,
+    query_sender: mpsc::Sender<QueryEvent>,
+    query_permits: Arc<Semaphore>,
+    tasks: JoinSet<()>,
+}
+
+impl BootstrapPhase {
+    fn start(
+        config: &SentinelConfig,
+        expect: usize,
+        material: &TlsContext,
+        secrets: &Secrets,
+        kept: BootstrapState,
+        directory: Directory,
+        logger: &Logger,
+    ) -> Result<Self, Fatal> {
+        let (own, _) = watch::channel(None);
+        let (hello_sender, heard) = mpsc::channel(QUEUE);
+        let (to_news, news) = mpsc::channel(QUEUE);
+        let mut tasks = JoinSet::new();
+        for master in &config.masters {
+            let group = master.name.clone();
+            let master = Master {
+                address: master.address.clone(),
+                auth: secrets.masters.get(&group).cloned(),
+                route: material.route(&group),
+                group,
+            };
+            tasks.spawn(hello::run_hello_channel(master, own.subscribe(), hello_sender.clone()));
+        }
+        let identity = PeerIdentity {
+            cluster: String::new(),
+            id: peer_link::id_of_asker(random_u64()?),
+            uuid: kept.run_id.clone(),
+            run_id: kept.run_id.clone(),
+            address: None,
+            log_version: LOG_VERSION,
+        };
+        info!(logger, "bootstrapping: waiting until {} sentinels of these masters see each other", expect;
+            "run_id" => &kept.run_id);
+        Ok(BootstrapPhase {
+            expect,
+            config: config.clone(),
+            kept,
+            directory,
+            logger: logger.clone(),
+            way: material.peer_way(),
+            secret: start::cluster_secret(secrets)?,
+            identity,
+            core: None,
+            statement: watch::channel(Vec::new()).0,
+            own,
+            hello_events: heard,
+            query_events: news,
+            query_sender: to_news,
+            query_permits: Arc::new(Semaphore::new(INCOMING_QUERIES_MAX)),
+            tasks,
+        })
+    }
+
+    async fn run(mut self, io: BootstrapIo<'_>) -> Result<Outcome, Fatal> {
+        let BootstrapIo { clients, peers, shutdown, notifier } = io;
+        let mut listener = BootstrapListener::new(self.expect);
+        let mut tick = tokio::time::interval(TICK);
+        notifier.ready("bootstrapping: waiting for the other sentinels");
+        if let Some(host) = configured_host(&self.config) {
+            self.begin(Address::new(host, port(&self.config)));
+        }
+        while !self.kept.founded {
+            notifier.beat(clock::now().mono);
+            while self.tasks.try_join_next().is_some() {}
+            tokio::select! {
+                name = shutdown.requested() => {
+                    info!(self.logger, "stopping"; "reason" => name);
+                    return Ok(Outcome::Stopped);
+                }
+                Some(newcomer) = clients.recv() => listener.accept(newcomer.stream),
+                Some(stream) = peers.recv() => self.answer_query(stream),
+                Some(heard) = self.hello_events.recv() => self.handle_hello_event(heard)?,
+                Some(news) = self.query_events.recv() => match news {
+                    QueryEvent::Answered { address, answer } => self.input(Input::Answered { address, answer })?,
+                    QueryEvent::IdAssigned { id, member } => {
+                        // A sentinel that has made a bootstrap promise gets its ID from that bootstrap.
+                        if let Some(own) = self.identity.address.clone().filter(|_| self.kept.promised.is_empty()) {
+                            return Ok(Outcome::Joins { id, member, own });
+                        }
+                    }
+                    QueryEvent::Asked { address } => self.input(Input::Hello { address })?,
+                },
+                _ = tick.tick() => self.input(Input::Tick)?,
+            }
+        }
+        Ok(Outcome::Founded(self.kept))
+    }
+
+    fn begin(&mut self, address: Address) {
+        let groups = self.config.masters.iter().map(|master| master.name.clone()).collect();
+        let core = Bootstrap::new(address, self.expect, groups, self.kept.clone(), clock::now().mono);
+        self.identity.address = Some(core.own().address.clone());
+        self.statement.send_replace(core.statement().encode());
+        self.own.send_replace(Some(core.own().clone()));
+        self.core = Some(core);
+    }
+
+    fn handle_hello_event(&mut self, heard: HelloEvent) -> Result<(), Fatal> {
+        match heard {
+            HelloEvent::LocalAddress(ip) if self.core.is_none() => {
+                self.begin(Address::new(self.config.bind.reached_by(ip), port(&self.config)));
+                Ok(())
+            }
+            HelloEvent::LocalAddress(_) => Ok(()),
+            HelloEvent::PeerAddress(address) => self.input(Input::Hello { address }),
+            HelloEvent::State { group, error: None } => {
+                info!(self.logger, "looking for other sentinels at the master of {}", group);
+                Ok(())
+            }
+            HelloEvent::State { error: Some(trouble), .. } => {
+                warn!(self.logger, "cannot look for other sentinels at {}", trouble);
+                Ok(())
+            }
+        }
+    }
+
+    fn input(&mut self, input: Input) -> Result<(), Fatal> {
+        let Some(core) = &mut self.core else { return Ok(()) };
+        let mut actions = Vec::new();
+        core.handle(clock::now().mono, input, &mut actions);
+        for action in actions {
+            match action {
+                Action::Keep(kept) => {
+                    self.directory.save(&kept).map_err(Fatal::Failed)?;
+                    self.kept = kept;
+                }
+                Action::Tell(sentence) => warn!(self.logger, "{}", sentence),
+                Action::Founded => info!(self.logger, "bootstrap complete"; "sentinels" => self.expect),
+                Action::Ask(address) => self.ask(address),
+            }
+        }
+        if let Some(core) = &self.core {
+            self.statement.send_replace(core.statement().encode());
+        }
+        Ok(())
+    }
+
+    fn ask(&mut self, address: Address) {
+        let (way, identity, secret) = (self.way.clone(), self.identity.clone(), self.secret.clone());
+        let (statement, news) = (self.statement.subscribe(), self.query_sender.clone());
+        let (may_join, announced) = (self.kept.promised.is_empty(), self.config.announce_ip.is_some());
+        self.tasks.spawn(async move {
+            let ours = statement.borrow().clone();
+            let answer = match peer_link::ask(&address, &way, &identity, &secret, &ours).await {
+                Ok(bytes) => Statement::decode(&bytes),
+                Err(error) => Err(error.to_string()),
+            };
+            let has_fleet = |other: &Statement| matches!(other.stage, Stage::Founded { .. } | Stage::Stands);
+            if may_join
+                && answer.as_ref().is_ok_and(has_fleet)
+                && let Some((id, member)) =
+                    late::request_id(&address, &way, &identity, &secret, announced).await
+            {
+                let _ = news.send(QueryEvent::IdAssigned { id, member }).await;
+                return;
+            }
+            let _ = news.send(QueryEvent::Answered { address, answer }).await;
+        });
+    }
+
+    /// Answers the query of another bootstrapping sentinel. A fleet member is refused until bootstrap
+    /// completes.
+    fn answer_query(&mut self, stream: Stream) {
+        let Ok(permit) = Arc::clone(&self.query_permits).try_acquire_owned() else { return };
+        if self.core.is_none() || (self.way.tls.is_some() && !stream.is_tls()) {
+            return;
+        }
+        let (identity, secret) = (self.identity.clone(), self.secret.clone());
+        let (statement, news) = (self.statement.subscribe(), self.query_sender.clone());
+        self.tasks.spawn(async move {
+            let check = |peer: &peer_link::Hello| match peer_link::asks(peer) {
+                true => Ok(()),
+                false => Err(Refusal::NotFounded),
+            };
+            let Ok(connection) = peer_link::accept(stream, &identity, &secret, &check).await else { return };
+            let ours = statement.borrow().clone();
+            let asked = peer_link::answer(connection, &ours).await;
+            drop(permit);
+            if let Some(address) =
+                asked.ok().and_then(|bytes| Some(Statement::decode(&bytes).ok()?.who.address))
+            {
+                let _ = news.send(QueryEvent::Asked { address }).await;
+            }
+        });
+    }
+}

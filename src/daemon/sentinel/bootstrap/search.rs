@@ -1,0 +1,95 @@
+//! A fleet bootstrapped with `bootstrap-expect` has no peer lists. When its sentinels restart at new
+//! addresses, they find each other on the masters' hello channel, as they did during bootstrap.
+
+use super::configured_host;
+use super::hello::{self, HelloEvent, Master};
+use crate::config::sentinel::SentinelConfig;
+use crate::daemon::sentinel::transport::TlsContext;
+use crate::daemon::sentinel::secrets::Secrets;
+use crate::model::Address;
+use crate::sentinel::Sentinel;
+use crate::sentinel::fleet::bootstrap::BootstrapPeer;
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
+use std::time::Duration;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+
+/// A sentinel that moved alone reaches the others within this time. It then never subscribes, which they would report
+/// as `+other-sentinels`.
+const SEARCH_DELAY: Duration = Duration::from_secs(2);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+/// One reachable server is enough, and each costs two connections.
+const SERVERS_MAX: usize = 16;
+const QUEUE: usize = 64;
+
+/// Searches until it is dropped.
+pub(in super::super) struct PeerSearch {
+    own: Address,
+    hello_events: mpsc::Receiver<HelloEvent>,
+    _tasks: JoinSet<()>,
+}
+
+impl PeerSearch {
+    pub(in super::super) fn start_if_moved(
+        core: &Sentinel,
+        material: &TlsContext,
+        secrets: &Secrets,
+    ) -> Option<Self> {
+        let (config, ledger) = (core.config(), core.ledger());
+        let own = core.announced().filter(|_| config.bootstrap_expect.is_some())?;
+        if *ledger.membership.address(core.id())? == own {
+            return None;
+        }
+        // The servers may have moved too, and then only the file knows where they are.
+        let configured = config.masters.iter().map(|master| (&master.name, &master.address));
+        let committed = ledger.groups.values().map(|group| (&group.name, &group.master));
+        let servers: BTreeSet<_> = configured.chain(committed).collect();
+        let (_, founder) =
+            watch::channel(Some(BootstrapPeer { run_id: core.identity().run_id.clone(), address: own.clone() }));
+        let (sender, heard) = mpsc::channel(QUEUE);
+        let mut tasks = JoinSet::new();
+        for (group, address) in servers.into_iter().take(SERVERS_MAX) {
+            let (auth, route) = (secrets.masters.get(group).cloned(), material.route(group));
+            let master = Master { group: group.clone(), address: address.clone(), auth, route };
+            let (founder, sender) = (founder.clone(), sender.clone());
+            tasks.spawn(async move {
+                tokio::time::sleep(SEARCH_DELAY).await;
+                hello::run_hello_channel(master, founder, sender).await;
+            });
+        }
+        Some(PeerSearch { own, hello_events: heard, _tasks: tasks })
+    }
+
+    /// Addresses of other sentinels that were published since the last call.
+    pub(in super::super) fn hints(&mut self) -> impl Iterator<Item = Address> {
+        let mut hints = BTreeSet::new();
+        while let Ok(heard) = self.hello_events.try_recv() {
+            if let HelloEvent::PeerAddress(address) = heard {
+                hints.insert(address);
+            }
+        }
+        hints.remove(&self.own);
+        hints.into_iter()
+    }
+}
+
+/// Where others reach this sentinel: the configured host, else the `previous` one while this machine still has it, else
+/// the local address on the route to a master.
+pub(super) async fn current_host(config: &SentinelConfig, previous: Option<String>) -> Option<String> {
+    let is_gone =
+        |ip: IpAddr| UdpSocket::bind((ip, 0)).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable);
+    if let Some(host) = configured_host(config).or(previous.filter(|host| !host.parse().is_ok_and(is_gone))) {
+        return Some(host);
+    }
+    let master = &config.masters.first()?.address;
+    let lookup = tokio::net::lookup_host((master.host.as_str(), master.port));
+    let target = tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await.ok()?.ok()?.next()?;
+    let any: IpAddr =
+        if target.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    // Connecting a UDP socket selects the route and sends nothing.
+    let socket = UdpSocket::bind((any, 0)).ok()?;
+    socket.connect(target).ok()?;
+    Some(config.bind.reached_by(socket.local_addr().ok()?.ip().to_canonical()))
+}

@@ -1,0 +1,341 @@
+//! Client connections on the sentinel port. Parses requests and answers them in order, through the session
+//! layer or `sentinel::api`. A request that waits for the leader blocks only the later requests of the same
+//! client. `request` handles a single request.
+
+mod request;
+
+use crate::config::Secret;
+use crate::config::acl_users::UserLine;
+use crate::model::Address;
+use crate::model::event::EventKind;
+use crate::resp::{Limits, Parser, Protocol, Writer};
+use crate::sentinel::api::{self, DrillQuery, Facts, ProcessFacts};
+use crate::sentinel::fleet::command::Command;
+use crate::sentinel::ledger::Ledger;
+use crate::session::acl::Order;
+use crate::session::{self, Close, Hub, HubSettings, Outbox, PortCallbacks, Session, SessionId};
+use crate::stdx::time::{Duration, Now};
+use request::{Request, Waiting};
+use smallvec::SmallVec;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+/// An action that a client request needs from the core or the process.
+#[derive(Debug)]
+pub(super) enum ClientRequest {
+    Submit { session: SessionId, command: Command },
+    Shutdown { session: SessionId },
+    AclFile { session: SessionId, order: Order },
+    Simulate { flags: u8 },
+    LogLevel(String),
+}
+
+/// The data that replies are built from. It is computed lazily, at most once per batch of requests.
+pub(super) trait Source {
+    fn facts(&mut self) -> &Facts;
+    /// The complete reply to SENTINEL MASTERS.
+    fn masters(&mut self, protocol: Protocol) -> &[u8];
+    /// The address of a group's master, if this sentinel may report it.
+    fn master_of(&self, group: &[u8]) -> Option<Cow<'_, Address>>;
+    /// Whether a question about this group (`None`: all groups) should wait, because the majority may be back soon.
+    fn awaits_majority(&self, group: Option<&[u8]>) -> bool;
+    fn status_json(&mut self) -> Vec<u8>;
+    fn ledger(&self) -> &Ledger;
+    /// `None` if the group does not exist or this sentinel has been removed.
+    fn explain_json(&mut self, group: &str) -> Option<Vec<u8>>;
+    /// Drill information as JSON; `None` if there is no such drill.
+    fn drill_json(&mut self, query: DrillQuery) -> Option<Vec<u8>>;
+}
+
+/// Time within which a client must authenticate, if authentication is required.
+const AUTH_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const CLIENTS_MAX: usize = 10_000;
+const OUTPUT_BYTES_MAX: usize = 32 << 20;
+const PUBSUB_BYTES_MAX: usize = 8 << 20;
+/// No SENTINEL command needs more; an operator's longest line is far below it.
+const LIMITS: Limits = Limits {
+    args_max: 4096,
+    bulk_bytes_max: 64 * 1024,
+    inline_bytes_max: 64 * 1024,
+    request_bytes_max: 1 << 20,
+};
+/// Maximum input buffered behind a request that is waiting for the leader.
+const WAITING_BYTES_MAX: usize = 2 << 20;
+
+pub(super) struct Clients {
+    hub: Hub,
+    clients: BTreeMap<SessionId, Client>,
+    pub commands_total: u64,
+    input_bytes_total: u64,
+    output_bytes_total: u64,
+    reads_total: u64,
+    writes_total: u64,
+    errors_total: u64,
+    /// Clients whose request is not answered yet.
+    waiting: usize,
+    /// The waiting clients that are blocked until quorum contact returns.
+    held: Vec<SessionId>,
+}
+
+#[derive(Default)]
+struct Client {
+    input: Vec<u8>,
+    parser: Parser,
+    waiting: Option<Waiting>,
+}
+
+impl Clients {
+    pub(super) fn new(protected_mode: bool, password: Option<&Secret>, clients_max: usize) -> Self {
+        let settings = HubSettings {
+            mode: "sentinel",
+            version: api::info::REDIS_VERSION.to_owned(),
+            protected_mode,
+            clients_max,
+            output_bytes_max: [OUTPUT_BYTES_MAX, OUTPUT_BYTES_MAX, PUBSUB_BYTES_MAX],
+            output_soft: Default::default(),
+            databases: 1,
+            port: PortCallbacks {
+                knows: Some(|name| session::find(name.as_bytes()).is_some() || api::general::knows(name)),
+                keys: None,
+                entropy: Some(|bytes| getrandom::fill(bytes).is_ok()),
+            },
+        };
+        let mut hub = Hub::new(settings, password.map(|secret| secret.expose().as_bytes().to_vec()));
+        hub.role = "sentinel";
+        Clients {
+            hub,
+            clients: BTreeMap::new(),
+            commands_total: 0,
+            input_bytes_total: 0,
+            output_bytes_total: 0,
+            reads_total: 0,
+            writes_total: 0,
+            errors_total: 0,
+            waiting: 0,
+            held: Vec::new(),
+        }
+    }
+
+    /// Sets the default user's password. Authenticated clients stay authenticated.
+    pub(super) fn set_password(&mut self, password: Option<&Secret>) {
+        self.hub.auth.set_password(password.map(|secret| secret.expose().as_bytes()));
+    }
+
+    /// Closes clients that have not authenticated in time. Call it periodically.
+    pub(super) fn close_unauthenticated(&self, now: Now) {
+        let late = |session: &Session| now.mono.since(session.created) > AUTH_TIMEOUT;
+        self.hub.close_where(|session| !session.authenticated && late(session));
+    }
+
+    /// Loads ACL users from the `aclfile` text, or else from the configuration. `password` overrides the
+    /// default user's rules, because a `sentinel.conf` can declare that user `nopass` next to `requirepass`.
+    pub(super) fn load_users(
+        &mut self,
+        text: Option<&Secret>,
+        lines: &[UserLine],
+        password: Option<&Secret>,
+    ) -> Result<(), String> {
+        let acl = &mut self.hub.auth.acl;
+        match text {
+            Some(text) => {
+                acl.has_file = true;
+                acl.load(text.expose(), "aclfile")?;
+            }
+            None => acl.define(lines.iter().map(|line| line.0.as_str()))?,
+        }
+        if password.is_some() {
+            self.set_password(password);
+        }
+        Ok(())
+    }
+
+    /// Completes ACL LOAD or ACL SAVE and returns the reply.
+    pub(super) fn acl_file_done(&mut self, order: &Order, result: Result<String, String>) -> Vec<u8> {
+        match self.hub.acl_file_done(order, result) {
+            Ok(()) => b"+OK\r\n".to_vec(),
+            Err(why) => format!("-{}\r\n", why.replace(['\r', '\n'], " ")).into_bytes(),
+        }
+    }
+
+    /// Registers a connection. An error is the reply to send before closing it.
+    pub(super) fn open(
+        &mut self,
+        now: Now,
+        from: SocketAddr,
+        local: SocketAddr,
+        outbox: Arc<Outbox>,
+    ) -> Result<SessionId, String> {
+        let id = self.hub.open(now, from, local, outbox).map_err(|refusal| refusal.to_string())?;
+        self.clients.insert(id, Client::default());
+        Ok(id)
+    }
+
+    pub(super) fn close(&mut self, id: SessionId) {
+        self.hub.close(id);
+        let gone = self.clients.remove(&id);
+        self.waiting -= usize::from(gone.is_some_and(|client| client.waiting.is_some()));
+    }
+
+    /// Client statistics for INFO.
+    pub(super) fn facts(&self) -> ProcessFacts {
+        ProcessFacts {
+            clients: self.clients.len(),
+            clients_max: self.hub.settings.clients_max,
+            clients_waiting: self.waiting,
+            connections_total: self.hub.connections_received,
+            connections_rejected: self.hub.connections_rejected,
+            commands_total: self.commands_total,
+            errors_total: self.errors_total,
+            input_bytes_total: self.input_bytes_total,
+            output_bytes_total: self.output_bytes_total,
+            reads_total: self.reads_total,
+            writes_total: self.writes_total,
+            pubsub_channels: self.hub.pubsub.channel_count(),
+            pubsub_patterns: self.hub.pubsub.pattern_count(),
+            ..ProcessFacts::default()
+        }
+    }
+
+    /// Processes a client's input. Each complete request is answered or submitted to the leader.
+    pub(super) fn feed(
+        &mut self,
+        now: Now,
+        id: SessionId,
+        bytes: &[u8],
+        source: &mut dyn Source,
+        requests: &mut Vec<ClientRequest>,
+    ) {
+        self.reads_total += 1;
+        self.input_bytes_total += bytes.len() as u64;
+        let Some(client) = self.clients.get_mut(&id) else { return };
+        client.input.extend_from_slice(bytes);
+        if client.waiting.is_some() {
+            if client.input.len() > WAITING_BYTES_MAX
+                && let Some(session) = self.hub.session(id)
+            {
+                session.outbox.close(Close::Now);
+            }
+            return;
+        }
+        self.run(now, id, source, requests);
+    }
+
+    /// Delivers the leader's reply to a submitted command, then runs the client's next requests.
+    pub(super) fn respond(
+        &mut self,
+        now: Now,
+        id: SessionId,
+        answer: &[u8],
+        source: &mut dyn Source,
+        requests: &mut Vec<ClientRequest>,
+    ) {
+        let Some(client) = self.clients.get_mut(&id) else { return };
+        let succeeded = answer == b"+OK\r\n";
+        let count = match &mut client.waiting {
+            Some(Waiting::Answer { count }) => *count,
+            Some(Waiting::Sequence { rest, log_level }) => {
+                if succeeded {
+                    if let Some(command) = rest.next() {
+                        return requests.push(ClientRequest::Submit { session: id, command });
+                    }
+                    requests.extend(log_level.take().map(ClientRequest::LogLevel));
+                }
+                None
+            }
+            Some(Waiting::Majority) | None => return,
+        };
+        client.waiting = None;
+        self.waiting -= 1;
+        let mut out = Vec::new();
+        let mut writer = Writer::new(&mut out, Protocol::Resp2);
+        match count.filter(|_| succeeded) {
+            Some(count) => writer.integer(count),
+            None => writer.raw(answer),
+        }
+        if let Some(session) = self.hub.session(id) {
+            session.outbox.push(out.into(), OUTPUT_BYTES_MAX);
+        }
+        self.run(now, id, source, requests);
+    }
+
+    /// Whether any client is waiting for quorum contact.
+    pub(super) fn holds_any(&self) -> bool {
+        !self.held.is_empty()
+    }
+
+    /// Reruns the held requests after quorum contact has returned or the wait has timed out.
+    pub(super) fn answer_held(&mut self, now: Now, source: &mut dyn Source, requests: &mut Vec<ClientRequest>) {
+        for id in std::mem::take(&mut self.held) {
+            let Some(client) = self.clients.get_mut(&id) else { continue };
+            if client.waiting.take_if(|waiting| matches!(waiting, Waiting::Majority)).is_some() {
+                self.waiting -= 1;
+                self.run(now, id, source, requests);
+            }
+        }
+    }
+
+    /// Publishes a committed event on its channel. Two events also have an alias channel that some clients
+    /// use.
+    pub(super) fn publish(&self, kind: EventKind, payload: &str) {
+        let also = match kind {
+            EventKind::SwitchMaster => Some("switch-master"),
+            EventKind::ReconfDone => Some("+replica-reconf-done"),
+            _ => None,
+        };
+        for channel in std::iter::once(kind.name()).chain(also) {
+            self.hub.pubsub.publish(channel.as_bytes(), payload.as_bytes(), PUBSUB_BYTES_MAX);
+        }
+    }
+
+    fn run(&mut self, now: Now, id: SessionId, source: &mut dyn Source, requests: &mut Vec<ClientRequest>) {
+        let Some(mut session) = self.hub.take(id) else { return };
+        let Some(mut client) = self.clients.remove(&id) else {
+            self.hub.put_back(session);
+            return;
+        };
+        let mut out = Vec::new();
+        let mut used = 0;
+        while client.waiting.is_none() && !session.close {
+            let limits = if session.authenticated { &LIMITS } else { &Limits::BEFORE_AUTH };
+            let rest = &client.input[used..];
+            let length = match client.parser.cut(rest, limits) {
+                Ok(None) => break,
+                Ok(Some(length)) => length,
+                Err(error) => {
+                    Writer::new(&mut out, session.protocol).error(&format!("ERR {error}"));
+                    session.close = true;
+                    break;
+                }
+            };
+            let mut argv: SmallVec<[&[u8]; 8]> = SmallVec::new();
+            client.parser.words(rest, &mut argv);
+            if !argv.is_empty() {
+                let mark = out.len();
+                let mut request = Request { hub: &mut self.hub, session: &mut session, now, requests };
+                client.waiting = request.run(&argv, &mut out, source);
+                self.waiting += usize::from(client.waiting.is_some());
+                if matches!(client.waiting, Some(Waiting::Majority)) {
+                    // The request stays in the input and runs again when the wait is over.
+                    self.held.push(id);
+                    break;
+                }
+                self.commands_total += 1;
+                self.errors_total += u64::from(out.get(mark) == Some(&b'-'));
+            }
+            used += length;
+        }
+        client.input.drain(..used);
+        if !out.is_empty() {
+            self.writes_total += 1;
+            self.output_bytes_total += out.len() as u64;
+            session.outbox.push(out.into(), OUTPUT_BYTES_MAX);
+        }
+        if session.close {
+            session.outbox.close(Close::AfterFlush);
+        }
+        self.clients.insert(id, client);
+        self.hub.put_back(session);
+    }
+}

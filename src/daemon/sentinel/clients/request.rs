@@ -1,0 +1,192 @@
+//! Handles one client request: rejects it, answers it from local state, or makes the client wait.
+//!
+//! The discovery commands that clients send on every new connection are answered without building a status
+//! snapshot. Does not depend on sockets or on other requests.
+
+use super::{PUBSUB_BYTES_MAX, Source, ClientRequest};
+use crate::resp::Writer;
+use crate::resp::spec::NO_AUTH;
+use crate::sentinel::REMOVED;
+use crate::sentinel::api::{self, Facts, Outcome};
+use crate::sentinel::fleet::command::Command;
+use crate::session::{self, Hub, Session, subscribe};
+use crate::stdx::time::Now;
+
+/// What a client waits for.
+pub(super) enum Waiting {
+    /// The leader's reply, or ACL file I/O. `count` is the integer reply of SENTINEL RESET.
+    Answer { count: Option<i64> },
+    /// The leader's answer to one of several commands. The rest follows only if it succeeds.
+    Sequence { rest: std::vec::IntoIter<Command>, log_level: Option<String> },
+    /// Contact with the majority, after a start or during an election.
+    Majority,
+}
+
+/// One request of one session.
+pub(super) struct Request<'a> {
+    pub(super) hub: &'a mut Hub,
+    pub(super) session: &'a mut Session,
+    pub(super) now: Now,
+    pub(super) requests: &'a mut Vec<ClientRequest>,
+}
+
+impl Request<'_> {
+    pub(super) fn run(
+        &mut self,
+        argv: &[&[u8]],
+        out: &mut Vec<u8>,
+        source: &mut dyn Source,
+    ) -> Option<Waiting> {
+        self.session.last_interaction = self.now.mono;
+        let mut reply = Writer::new(out, self.session.protocol);
+        // The sentinel has its own PUBLISH, which accepts only hello messages.
+        let own = argv[0].eq_ignore_ascii_case(b"PUBLISH");
+        let row = session::find(argv[0]).filter(|_| !own);
+        if !self.session.authenticated && !row.is_some_and(|row| row.spec.has(NO_AUTH)) {
+            reply.error("NOAUTH Authentication required.");
+            return None;
+        }
+        let always = row.is_some_and(|row| row.spec.has(NO_AUTH));
+        if !always && let Some(refusal) = self.hub.refuses(self.session, self.now, argv, Vec::new) {
+            reply.error(&refusal);
+            return None;
+        }
+        if self.session.is_in_subscribe_mode() && !subscribe::is_allowed_while_subscribed(argv[0]) {
+            let name: String = String::from_utf8_lossy(argv[0]).chars().take(64).collect();
+            reply.error(&subscribe::subscribe_mode_error(&name.to_ascii_lowercase()));
+            return None;
+        }
+        if let Some(row) = row {
+            self.session.last_command = row.spec.name;
+            if !row.spec.arity.accepts(argv.len()) {
+                reply.error(&format!("ERR wrong number of arguments for '{}' command", row.spec.name));
+                return None;
+            }
+            let mark = reply.len();
+            if let Err(error) = (row.handler)(self.hub, self.session, self.now, argv, &mut reply) {
+                reply.truncate(mark);
+                reply.error(&error.to_string());
+            }
+            let order = self.hub.auth.acl.order.take()?;
+            self.requests.push(ClientRequest::AclFile { session: self.session.id, order });
+            return Some(Waiting::Answer { count: None });
+        }
+        self.session.last_command = "sentinel";
+        if awaits_majority(argv, source) {
+            return Some(Waiting::Majority);
+        }
+        if answer_frequent(argv, source, &mut reply) {
+            return None;
+        }
+        let facts = source.facts();
+        if let Some(changes) = api::settings::set_in_steps(facts, argv) {
+            let mut rest = changes.commands.into_iter();
+            self.requests.push(ClientRequest::Submit { session: self.session.id, command: rest.next()? });
+            return Some(Waiting::Sequence { rest, log_level: changes.log_level });
+        }
+        match api::execute(facts, argv, &mut reply) {
+            Outcome::Replied => None,
+            Outcome::Close => {
+                self.session.close = true;
+                None
+            }
+            Outcome::Publish => {
+                self.hub.pubsub.publish(argv[1], argv[2], PUBSUB_BYTES_MAX);
+                None
+            }
+            Outcome::Simulate { flags } => {
+                self.requests.push(ClientRequest::Simulate { flags });
+                None
+            }
+            Outcome::LogLevel(arg) => {
+                self.requests.push(ClientRequest::LogLevel(arg));
+                None
+            }
+            Outcome::Status => {
+                reply.bulk(&source.status_json());
+                None
+            }
+            Outcome::Incidents { group } => {
+                let incidents = &source.ledger().incidents;
+                let chosen: Vec<_> = match &group {
+                    Some(group) => incidents.of(group).collect(),
+                    None => incidents.iter().collect(),
+                };
+                // Every key of a record is text, so writing it cannot fail.
+                reply.bulk(&serde_json::to_vec(&chosen).unwrap_or_default());
+                None
+            }
+            Outcome::Incident { id } => {
+                match source.ledger().incidents.get(&id) {
+                    Some(incident) => reply.bulk(&serde_json::to_vec(incident).unwrap_or_default()),
+                    None => reply.error("ERR No such incident; SENTINEL INCIDENTS lists them"),
+                }
+                None
+            }
+            Outcome::Explain { group } => {
+                match source.explain_json(&group) {
+                    Some(json) => reply.bulk(&json),
+                    // The group existed a moment ago, so this sentinel must have been removed.
+                    None => reply.error(REMOVED),
+                }
+                None
+            }
+            Outcome::Drill(query) => {
+                match source.drill_json(query) {
+                    Some(json) => reply.bulk(&json),
+                    None => reply.null(),
+                }
+                None
+            }
+            Outcome::Shutdown => {
+                self.requests.push(ClientRequest::Shutdown { session: self.session.id });
+                self.session.close = true;
+                None
+            }
+            Outcome::Submit { command, count } => {
+                self.requests.push(ClientRequest::Submit { session: self.session.id, command });
+                Some(Waiting::Answer { count })
+            }
+        }
+    }
+}
+
+const MASTERS: &[&str] = &["MASTERS", "PRIMARIES"];
+const MASTER_ADDRESS: &[&str] =
+    &["GET-MASTER-ADDR-BY-NAME", "GET-PRIMARY-ADDR-BY-NAME", "GET-MASTER-ADDR", "GET-PRIMARY-ADDR"];
+const GROUP_STATE: &[&str] = &["MASTER", "PRIMARY", "REPLICAS", "SLAVES", "SENTINELS"];
+
+fn is(arg: &[u8], names: &[&str]) -> bool {
+    names.iter().any(|name| arg.eq_ignore_ascii_case(name.as_bytes()))
+}
+
+/// Discovery commands wait out an election, because some clients never ask a second sentinel.
+fn awaits_majority(argv: &[&[u8]], source: &dyn Source) -> bool {
+    is(argv[0], &["SENTINEL"])
+        && match argv[1..] {
+            [arg] => is(arg, MASTERS) && source.awaits_majority(None),
+            [arg, group] => {
+                (is(arg, MASTER_ADDRESS) || is(arg, GROUP_STATE)) && source.awaits_majority(Some(group))
+            }
+            _ => false,
+        }
+}
+
+/// Answers what clients send on every new connection without collecting facts about every group each time.
+/// Returns false for any other request.
+fn answer_frequent(argv: &[&[u8]], source: &mut dyn Source, reply: &mut Writer<'_>) -> bool {
+    match *argv {
+        [name, ..] if is(name, &["PING"]) => {
+            api::execute(&Facts::default(), argv, reply);
+        }
+        [name, arg] if is(name, &["SENTINEL"]) && is(arg, MASTERS) => {
+            let protocol = reply.protocol();
+            reply.raw(source.masters(protocol));
+        }
+        [name, arg, group] if is(name, &["SENTINEL"]) && is(arg, MASTER_ADDRESS) => {
+            api::write_address(source.master_of(group).as_deref(), reply);
+        }
+        _ => return false,
+    }
+    true
+}

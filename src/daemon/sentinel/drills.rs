@@ -1,0 +1,103 @@
+//! The drills that this sentinel runs. Each gets a preflight check before it is proposed and starts once it
+//! is committed. The result is reported to the core.
+
+use super::transport::TlsContext;
+use super::secrets::Secrets;
+use crate::config::Secret;
+use crate::daemon::drill::{self, DrillTarget, DrillPlan};
+use crate::model::Address;
+use crate::sentinel::drill::Drill;
+use crate::sentinel::{Input, Sentinel};
+use slog::{Logger, info};
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::sync::{mpsc, watch};
+
+pub(super) struct DrillRunner {
+    sentinel_pass: Option<Secret>,
+    tls: TlsContext,
+    logger: Logger,
+    abort: Option<(u64, watch::Sender<Option<String>>)>,
+    results: mpsc::UnboundedReceiver<Input>,
+    sender: mpsc::UnboundedSender<Input>,
+}
+
+impl DrillRunner {
+    pub(super) fn new(secrets: &Secrets, material: TlsContext, logger: Logger) -> Self {
+        let (sender, news) = mpsc::unbounded_channel();
+        let mut runner = DrillRunner { sentinel_pass: None, tls: material, logger, abort: None, results: news, sender };
+        runner.renew(secrets);
+        runner
+    }
+
+    /// Applies reloaded secrets.
+    pub(super) fn renew(&mut self, secrets: &Secrets) {
+        self.sentinel_pass = secrets.sentinel_pass.clone().or_else(|| secrets.requirepass.clone());
+    }
+
+    /// Checks that the sentinels accept the canary's commands.
+    pub(super) fn preflight_check(&self, group: String, core: &Sentinel) {
+        let (field, sender) = (self.target(&group, core), self.sender.clone());
+        tokio::spawn(async move {
+            let trouble = drill::preflight_check(field).await;
+            // The receiver is dropped only when the process exits.
+            let _ = sender.send(Input::Rehearsed { group, trouble });
+        });
+    }
+
+    fn target(&self, group: &str, core: &Sentinel) -> DrillTarget {
+        // This sentinel goes first, because it answers even when the others are slow.
+        let mut sentinels = vec![core.address().clone()];
+        let others = core.ledger().voters.values().filter_map(|voter| voter.address.clone());
+        sentinels.extend(others.filter(|address| address != core.address()).collect::<Vec<Address>>());
+        DrillTarget {
+            group: group.to_owned(),
+            sentinels,
+            sentinel_auth: core.sentinel_auth(self.sentinel_pass.as_ref().map(Secret::expose)),
+            data_auth: core.auth_of(group),
+            sentinel_route: self.tls.route_to_peers(),
+            data_route: self.tls.route(group),
+        }
+    }
+
+    pub(super) fn start(&mut self, drill: &Drill, core: &Sentinel) {
+        let field = self.target(&drill.plan.group, core);
+        let order = DrillPlan {
+            id: drill.id,
+            name: drill.plan.name.clone(),
+            scenario: drill.plan.scenario,
+            live: true,
+            slo_gap_ms: drill.plan.slo_gap_ms,
+            pace: Duration::ZERO,
+            go_back: drill.plan.go_back,
+        };
+        let (abort, abort_reason) = watch::channel(None);
+        self.abort = Some((drill.id, abort));
+        let (progress, mut lines) = mpsc::unbounded_channel::<drill::Progress>();
+        let (logger, id) = (self.logger.clone(), drill.id);
+        tokio::spawn(async move {
+            while let Some(line) = lines.recv().await {
+                info!(logger, "drill: {}", line.text; "drill" => id);
+            }
+        });
+        let sender = self.sender.clone();
+        tokio::spawn(async move {
+            let card = Box::new(drill::run_live(field, order, progress, abort_reason).await);
+            // The receiver is dropped only when the process exits.
+            let _ = sender.send(Input::DrillEnded { card });
+        });
+    }
+
+    pub(super) fn abort(&mut self, id: u64, reason: String) {
+        if let Some((running, abort)) = &self.abort
+            && *running == id
+        {
+            abort.send_replace(Some(reason));
+        }
+    }
+
+    /// Polls for the next preflight or drill result for the core.
+    pub(super) fn poll_result(&mut self, context: &mut Context<'_>) -> Poll<Option<Input>> {
+        self.results.poll_recv(context)
+    }
+}

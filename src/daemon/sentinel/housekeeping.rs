@@ -1,0 +1,128 @@
+//! Per-iteration housekeeping: reacts to changes in the core's state, and refreshes the status page, the
+//! metrics and the systemd status line when they are due.
+
+use super::{Fatal, Shell, bootstrap};
+use crate::daemon::process::small_text;
+use crate::model::status::Status;
+use crate::stdx::time::{Duration, Now};
+use slog::{info, warn};
+
+/// Maximum age of the status page and metrics when nothing changes.
+const STATUS_EVERY: Duration = Duration::from_secs(1);
+/// Delay before code pages touched during start-up are first released.
+pub(super) const START: Duration = Duration::from_secs(5);
+/// Maximum interval between releases of code pages. Faulting the needed pages back in costs a few hundred
+/// page faults, under 1 ms.
+const CODE_RELEASE_INTERVAL_MAX: Duration = Duration::from_secs(20);
+
+impl Shell {
+    /// Handles core state changes that produce no action: the cluster name, membership, log lines and the
+    /// status.
+    pub(super) fn housekeeping(&mut self, now: Now) -> Result<(), Fatal> {
+        let cluster = &self.core.ledger().cluster_id;
+        if *cluster != self.cluster {
+            let name = self.core.ledger().cluster_name();
+            self.log.bind_cluster(&name);
+            self.peers.set_cluster(&name);
+            self.alerts.named(cluster);
+            self.cluster.clone_from(cluster);
+        }
+        // A removed sentinel has not lost its majority: the fleet goes on without it.
+        let has_majority = self.core.is_fresh(now.mono) || self.core.is_removed();
+        self.alerts.follow_ledger(now, self.core.ledger(), has_majority);
+        if self.members_version != self.core.members_version() {
+            self.members_version = self.core.members_version();
+            self.peers.set_peers(self.core.reach());
+            if self.voters.update(&self.core) {
+                self.peers.recheck();
+            }
+            self.peers.set_statement(bootstrap::statement(&self.core));
+            if self.core.is_removed() && !std::mem::replace(&mut self.logged_removed, true) {
+                self.cache.invalidate();
+                warn!(self.logger, "this sentinel was removed from the fleet: it no longer votes or reports a master; \
+                     stop it and remove its directory"; "id" => self.core.id());
+            }
+        }
+        self.poll_join(now);
+        let role = (self.core.role(), self.core.term(), self.core.leader());
+        if self.logged_role != Some(role) {
+            self.logged_role = Some(role);
+            self.cache.invalidate();
+            self.status_due = now.mono;
+            let leader = role.2.map_or_else(|| "none".to_owned(), |id| id.to_string());
+            info!(self.logger, "{}", role.0.name(); "term" => role.1, "leader" => leader);
+        }
+        if self.logged_snapshot_too_large != self.core.outgrown().is_some() {
+            self.logged_snapshot_too_large = !self.logged_snapshot_too_large;
+            if let Some(why) = self.core.outgrown() {
+                warn!(
+                    self.logger,
+                    "cannot snapshot the replicated state, so the Raft log keeps growing: {}; move some \
+                     groups to another fleet",
+                    why
+                );
+            }
+        }
+        if self.logged_unreadable.as_deref() != self.core.unreadable() {
+            self.logged_unreadable = self.core.unreadable().map(str::to_owned);
+            warn!(self.logger, "{}", self.core.unreadable().unwrap_or_default());
+        }
+        if !self.logged_config_differences && self.core.is_fresh(now.mono) {
+            self.logged_config_differences = true;
+            for (group, differences) in self.core.unlike_file() {
+                info!(
+                    self.logger,
+                    "group '{}': the replicated settings override this file: {}; change them with SENTINEL SET",
+                    group,
+                    differences
+                );
+            }
+        }
+        if self.core.is_fresh(now.mono) {
+            self.limit_warnings.check(now.mono, self.core.ledger(), self.core.config(), &self.logger);
+        }
+        let no_majority = !self.core.is_fresh(now.mono) && !self.core.is_removed() && !self.core.is_joining();
+        self.majority_warning.check(now.mono, no_majority, &self.logger);
+        if self.code_release_due <= now.mono {
+            self.code_release_due = now.mono + self.code_release_interval;
+            self.code_release_interval = (self.code_release_interval * 2).min(CODE_RELEASE_INTERVAL_MAX);
+            small_text::release_code_pages();
+        }
+        let status_due = self.status_due <= now.mono;
+        if status_due {
+            self.status_due = now.mono + STATUS_EVERY;
+            self.clients.close_unauthenticated(now);
+            self.served.cut_off_the_stuck();
+            for (peer, silence) in self.peers.silences() {
+                self.core.peer_lives(peer, now.mono.earlier_by(silence));
+            }
+        }
+        if self.core.config().http.is_some() || self.notifier.is_heard() {
+            if status_due {
+                self.publisher.request();
+            }
+            if let Some(status) = self.publisher.advance(now.mono, &self.core, &self.alert_status) {
+                self.notifier.status(&summary(&status));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The line of `systemctl status`.
+fn summary(status: &Status) -> String {
+    let unhealthy: Vec<String> = status
+        .groups
+        .iter()
+        .filter(|group| group.situation != "ok")
+        .map(|group| format!("{}: {}", group.name, group.situation))
+        .collect();
+    let groups = status.groups.len();
+    let health = if unhealthy.is_empty() { "all healthy".to_owned() } else { unhealthy.join(", ") };
+    let quorum = if status.fresh {
+        ""
+    } else {
+        ", no quorum contact (if the majority is permanently lost, run vedette recover)"
+    };
+    format!("{}{quorum}; {groups} groups, {health}", status.raft_role)
+}

@@ -1,0 +1,242 @@
+//! The sentinel process: connects the sentinel core to sockets, the Raft log and the clock. Contains no
+//! election or failover logic.
+//!
+//! Everything except HTTP and Raft log writes (`log_writer`) runs in one loop on one thread. Each input
+//! produces actions, which are executed strictly in order. The loop blocks on a file only when a reply
+//! depends on it: ACL LOAD, ACL SAVE and the member list.
+
+mod http_requests;
+mod hooks;
+mod bootstrap;
+mod transport;
+mod actions;
+mod announce;
+mod batch;
+mod capacity;
+mod clients;
+mod connection;
+mod drills;
+mod housekeeping;
+mod identity;
+mod links;
+mod log_writer;
+mod majority_warning;
+mod process;
+mod publisher;
+pub(crate) mod recover;
+mod rejoin;
+mod requests;
+mod secrets;
+mod sources;
+mod start;
+mod stopping;
+mod users;
+mod view;
+mod voters;
+
+use crate::config::sentinel::SentinelConfig;
+use crate::consensus::Role;
+use super::delivery::alert_sender::AlertSender;
+use super::process::clock;
+use super::delivery::hook_runner::{HookRunner, HookEvent, Report};
+use super::process::panics;
+use super::process::shutdown::Shutdown;
+use super::process::systemd::Notifier;
+use crate::model::status::WebhookStatus;
+use crate::model::webhook::Progress;
+use crate::model::{Address, NodeId};
+use crate::net::http::HttpAuth;
+use crate::net::link::Links;
+use crate::net::peer_link::{self, PeerLinks};
+use crate::net::served::Served;
+use crate::net::stream::Stream;
+use crate::sentinel::{Action, Input, LinkError, Sentinel};
+use crate::stdx::time::{Duration, Instant, Now};
+use http_requests::HttpCommands;
+use clients::Clients;
+use connection::NewClient;
+use log_writer::LogWriter;
+use transport::TlsContext;
+pub use transport::check_tls_and_cluster_secret;
+use secrets::Secrets;
+use slog::Logger;
+use sources::{LoopInput, Sources};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::sync::{mpsc, watch};
+pub use users::check_users;
+use view::Cache;
+use voters::Voters;
+
+/// An error that ends the process. The message includes the remedy.
+#[derive(Debug, thiserror::Error)]
+pub enum Fatal {
+    /// A restart may succeed.
+    #[error("{0}")]
+    Failed(String),
+    /// A restart will not help and an operator must intervene, for example if the Raft log is unsafe to vote
+    /// with.
+    #[error("{0}")]
+    Unfit(String),
+    /// Like `Unfit`, but the remedy is to rejoin. Converted to `Unfit` with the rejoin command appended.
+    #[error("{0}")]
+    Forgotten(String),
+}
+
+impl Fatal {
+    fn from_error(error: impl std::fmt::Display) -> Self {
+        Fatal::Failed(error.to_string())
+    }
+}
+
+/// Time allowed at exit for flushing output to peers and clients.
+const EXIT_FLUSH_TIME: Duration = Duration::from_millis(100);
+
+/// Runs a sentinel until it is asked to stop (`Ok`) or cannot go on.
+pub fn run(config: SentinelConfig, logger: Logger) -> Result<(), Fatal> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| Fatal::Failed(format!("cannot start: {error}")))?;
+    let ended = runtime.block_on(async {
+        let shutdown = Shutdown::on_signals().map_err(Fatal::from_error)?;
+        let Some((shell, first)) = start::start(config, logger.clone(), shutdown).await? else {
+            return Ok(());
+        };
+        // Installed after start-up, where a database panic caused by a corrupt log is converted to an error.
+        panics::abort_on_panic(&logger);
+        // Spawned as a task because waking the `block_on` future costs the runtime a write syscall each time.
+        tokio::spawn(shell.run(first)).await.unwrap_or_else(|error| Err(Fatal::from_error(error)))
+    });
+    // A hung DNS lookup must not delay the exit.
+    runtime.shutdown_background();
+    ended
+}
+
+/// The sentinel core and all its I/O state.
+struct Shell {
+    logger: Logger,
+    core: Sentinel,
+    log: LogWriter,
+    /// The cluster ID that the Raft log is bound to; empty until the cluster has one.
+    cluster: String,
+    links: Links<Address>,
+    peers: PeerLinks,
+    tls: TlsContext,
+    fresh_secrets: mpsc::Receiver<Secrets>,
+    secrets: Secrets,
+    link_faults_logged: BTreeMap<Address, LinkError>,
+    http_auth: Arc<HttpAuth>,
+    voters: Voters,
+    logged_join_obstacle: Option<String>,
+    peer_search: Option<bootstrap::PeerSearch>,
+    to_peers: mpsc::Receiver<Stream>,
+    peer_events: mpsc::Receiver<peer_link::LinkEvent>,
+    clients: Clients,
+    served: Served,
+    new_clients: mpsc::Receiver<NewClient>,
+    /// Commands submitted over HTTP.
+    http_commands: HttpCommands,
+    alerts: AlertSender,
+    alert_progress: mpsc::UnboundedReceiver<Progress>,
+    alert_status: watch::Receiver<Vec<WebhookStatus>>,
+    hooks: HookRunner,
+    hook_events: mpsc::UnboundedReceiver<HookEvent>,
+    hook_reports: Vec<Report>,
+    publisher: publisher::Publisher,
+    cache: Cache,
+    drills: drills::DrillRunner,
+    notifier: Notifier,
+    sources: Sources,
+    batch: batch::Batch,
+    started: Instant,
+    status_due: Instant,
+    code_release_due: Instant,
+    /// Grows after each release, because the duration of start-up depends on the machine and the number of
+    /// groups.
+    code_release_interval: Duration,
+    logged_role: Option<(Role, u64, Option<NodeId>)>,
+    members_version: u64,
+    logged_removed: bool,
+    logged_snapshot_too_large: bool,
+    majority_warning: majority_warning::MajorityWarning,
+    limit_warnings: capacity::LimitWarnings,
+    logged_unreadable: Option<String>,
+    logged_config_differences: bool,
+    stopping: Option<String>,
+    /// Set while a leader that is stopping waits for its successor.
+    transfer: Option<stopping::Transfer>,
+    /// A Raft log write failed and the peers were notified. No further action is allowed.
+    disk_failure_announced: bool,
+}
+
+impl Shell {
+    async fn run(mut self, first: Vec<Action>) -> Result<(), Fatal> {
+        let ended = self.run_loop(first).await;
+        if ended.is_ok() || self.disk_failure_announced {
+            let flush = async {
+                loop {
+                    self.served.next().await;
+                }
+            };
+            // The future never completes, so the timeout is expected.
+            let _ = tokio::time::timeout(EXIT_FLUSH_TIME, flush).await;
+        }
+        match ended {
+            Err(Fatal::Forgotten(why)) => {
+                let (config, way) = (self.core.config().clone(), self.tls.peer_way());
+                let secret = start::cluster_secret(&self.secrets)?;
+                let next = self.core.ledger().membership.next_id();
+                Err(rejoin::advise(&why, &config, &way, &secret, next).await)
+            }
+            ended => ended,
+        }
+    }
+
+    async fn run_loop(&mut self, first: Vec<Action>) -> Result<(), Fatal> {
+        self.execute(clock::now(), first)?;
+        self.notifier.ready("no quorum contact yet");
+        loop {
+            let now = clock::now();
+            // A hung disk must trip the watchdog although this loop keeps running.
+            if !self.core.is_disk_stalled(now.mono) {
+                self.notifier.beat(now.mono);
+            }
+            self.run_batch(now)?;
+            self.poll_hooks(now)?;
+            self.release_held_clients(now)?;
+            let may_exit = self.advance_stop(now)?;
+            self.housekeeping(now)?;
+            if may_exit {
+                return Ok(());
+            }
+            self.links.flush();
+            self.collect_batch(now).await?;
+        }
+    }
+
+    fn take_input(&mut self, input: LoopInput) -> Result<(), Fatal> {
+        match input {
+            LoopInput::Peer(event) => self.batch.peers.push(event),
+            LoopInput::PeerConnection(stream) => self.peers.accept(stream),
+            LoopInput::Link(event) => self.batch.links.push_back(event),
+            LoopInput::Client(arrived) => self.client(arrived)?,
+            LoopInput::NewClient(newcomer) => self.accept(newcomer),
+            LoopInput::Secrets(secrets) => self.apply_secrets(*secrets)?,
+            LoopInput::Webhook(progress) => self.input(clock::now(), Input::Webhook(progress))?,
+            LoopInput::HttpCommand(ask) => self.handle_http_command(ask)?,
+            LoopInput::Drill(news) => self.input(clock::now(), *news)?,
+            LoopInput::Hook(news) => self.handle_hook_event(news)?,
+            LoopInput::Stop(name) => self.stopping = Some(name.to_owned()),
+            LoopInput::Log(progress) => self.log_progress(progress)?,
+            LoopInput::Timer => {}
+        }
+        Ok(())
+    }
+
+    fn input(&mut self, now: Now, input: Input) -> Result<(), Fatal> {
+        let mut actions = Vec::new();
+        self.core.handle(now, input, &mut actions);
+        self.execute(now, actions)
+    }
+}

@@ -1,0 +1,119 @@
+//! Builds the status snapshot for the HTTP thread and for systemd.
+//!
+//! This is all that the Raft thread contributes to HTTP reads. The work does not depend on the number of
+//! requests, and each turn of the loop does a bounded part of it.
+
+use crate::daemon::delivery::alert_sender::merge_status;
+use crate::daemon::process::clock;
+use crate::model::status::{GroupStatus, Status, WebhookStatus};
+use crate::net::http::Freshness;
+use crate::sentinel::Sentinel;
+use crate::stdx::time::{Duration, Instant};
+use std::sync::Arc;
+use tokio::sync::watch;
+
+const GROUPS_PER_SLICE: usize = 32;
+/// A turn reads one slice, and more until this fraction of the turn's time so far is used. With one slice per
+/// turn, the few long turns of an overloaded sentinel would never complete a snapshot.
+const TURN_FRACTION: u32 = 4;
+/// The pause after a snapshot, as a multiple of its cost. A burst of events in a large fleet would
+/// otherwise keep the loop building snapshots.
+const PAUSE_PER_COST: u32 = 4;
+const PAUSE_MAX: Duration = Duration::from_millis(250);
+
+pub(super) struct Publisher {
+    sender: watch::Sender<Arc<Status>>,
+    freshness: Arc<Freshness>,
+    requested: bool,
+    paused_until: Instant,
+    draft: Option<Draft>,
+    /// Whether the sentinel was fresh at the previous turn.
+    was_fresh: bool,
+    /// The sentinel has been fresh at every turn since the published snapshot was begun.
+    published_is_fresh: bool,
+}
+
+struct Draft {
+    /// In the order of their names.
+    groups: Vec<GroupStatus>,
+    /// Groups that were read without a majority may be out of date even if it is back by the last turn.
+    fresh_throughout: bool,
+    cost: Duration,
+}
+
+impl Publisher {
+    pub(super) fn new(sender: watch::Sender<Arc<Status>>, freshness: Arc<Freshness>) -> Self {
+        Publisher {
+            sender,
+            freshness,
+            requested: false,
+            paused_until: Instant::ZERO,
+            draft: None,
+            was_fresh: false,
+            published_is_fresh: false,
+        }
+    }
+
+    /// Asks for a snapshot that is begun after this call.
+    pub(super) fn request(&mut self) {
+        self.requested = true;
+    }
+
+    pub(super) fn next_wakeup(&self) -> Option<Instant> {
+        (self.draft.is_some() || self.requested).then_some(self.paused_until)
+    }
+
+    /// Does one turn's work. Returns the snapshot if one was completed and published.
+    pub(super) fn advance(
+        &mut self,
+        turn_began: Instant,
+        core: &Sentinel,
+        webhooks: &watch::Receiver<Vec<WebhookStatus>>,
+    ) -> Option<Arc<Status>> {
+        let now = clock::now();
+        let fresh = core.is_fresh(now.mono);
+        if std::mem::replace(&mut self.was_fresh, fresh) != fresh {
+            self.requested = true;
+        }
+        if !fresh && std::mem::take(&mut self.published_is_fresh) {
+            self.freshness.expire();
+        }
+        if self.draft.is_none() && self.requested && self.paused_until <= now.mono {
+            self.requested = false;
+            let groups = Vec::with_capacity(core.ledger().groups.len());
+            self.draft = Some(Draft { groups, fresh_throughout: true, cost: Duration::ZERO });
+        }
+        let mut published = None;
+        if let Some(mut draft) = self.draft.take() {
+            draft.fresh_throughout &= fresh;
+            let deadline = now.mono + now.mono.since(turn_began) / TURN_FRACTION;
+            let complete = loop {
+                let after = draft.groups.last().map(|group| group.name.as_str());
+                let slice = core.group_statuses(now.mono, after, GROUPS_PER_SLICE);
+                let complete = slice.len() < GROUPS_PER_SLICE;
+                draft.groups.extend(slice);
+                if complete || deadline <= clock::mono() {
+                    break complete;
+                }
+            };
+            draft.cost += clock::mono().since(now.mono);
+            if complete {
+                let mut status = core.status_with(now, draft.groups);
+                status.fresh &= draft.fresh_throughout;
+                merge_status(&mut status.webhooks, &webhooks.borrow());
+                self.published_is_fresh = status.fresh;
+                self.paused_until = now.mono + (draft.cost * PAUSE_PER_COST).min(PAUSE_MAX);
+                let status = Arc::new(status);
+                self.sender.send_replace(status.clone());
+                published = Some(status);
+            } else {
+                self.draft = Some(draft);
+            }
+        }
+        if self.published_is_fresh {
+            // A fresh sentinel has a turn at every heartbeat, which is shorter than this.
+            self.freshness.renew(Duration::from_millis(core.config().raft.election_milliseconds_min));
+        }
+        published
+    }
+}

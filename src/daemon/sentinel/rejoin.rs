@@ -1,0 +1,113 @@
+//! Builds the exit message of a sentinel whose Raft log is missing, corrupt or from another node. It ends
+//! with a one-line command for rejoining as a new member, ready to paste.
+//!
+//! The local log cannot tell which IDs are in use, so the other members are queried without a node ID.
+
+use super::Fatal;
+use crate::config::sentinel::SentinelConfig;
+use crate::disk::raft_log::{self, OpenError};
+use crate::model::{Address, NodeId};
+use crate::net::peer_link::{self, PeerIdentity, PeerTransport, Secret};
+use crate::sentinel::ledger::decision::{Entry, LOG_VERSION};
+use crate::sentinel::fleet::bootstrap::Statement;
+use crate::sentinel::ledger::{BadSnapshot, Ledger};
+use tokio::task::JoinSet;
+
+/// `--join` sets the log of another node id aside. That must not happen to a log with newer content,
+/// which the storage layer cannot recognize: the snapshot and the entries are opaque to it.
+pub(super) fn refuse_newer_log(config: &SentinelConfig) -> Result<(), Fatal> {
+    // Opening would create a missing log, and the real open would then not find it fresh.
+    if !raft_log::exists(&config.dir) {
+        return Ok(());
+    }
+    // Every other outcome is reported by the open that follows.
+    let Err(OpenError::OtherNode { found, .. }) = raft_log::open(&config.dir, config.id) else {
+        return Ok(());
+    };
+    let Ok((log, stored, _)) = raft_log::open(&config.dir, found) else { return Ok(()) };
+    let snapshot = stored.snapshot.and_then(|snapshot| Ledger::decode(&snapshot.state).err());
+    let newer = snapshot.filter(BadSnapshot::is_newer).map(|error| error.to_string()).or_else(|| {
+        let mut proposals = stored.entries.iter().filter(|entry| entry.kind == 0 && !entry.data.is_empty());
+        proposals.find_map(|entry| Entry::decode(&entry.data).err()).map(|error| error.to_string())
+    });
+    newer.map_or(Ok(()), |error| Err(Fatal::Unfit(format!("{}: {error}", log.path().display()))))
+}
+
+/// Appends the remedy to the error `why`. `next` is the next unused ID as far as this node knows.
+pub(super) async fn advise(
+    why: &str,
+    config: &SentinelConfig,
+    way: &PeerTransport,
+    secret: &Secret,
+    next: NodeId,
+) -> Fatal {
+    let answers = ask_all(config, way, secret).await;
+    let next = answers.iter().map(|(_, next)| *next).max().unwrap_or(0).max(next);
+    Fatal::Unfit(format!("{why}. {}", remedy(config, next, answers.first().map(|(member, _)| member))))
+}
+
+/// The members that answer, fastest first, each with the next unused ID that it knows.
+async fn ask_all(config: &SentinelConfig, way: &PeerTransport, secret: &Secret) -> Vec<(Address, NodeId)> {
+    let Ok(random) = getrandom::u64() else { return Vec::new() };
+    let identity = PeerIdentity {
+        cluster: String::new(),
+        id: peer_link::id_of_asker(random),
+        uuid: String::new(),
+        run_id: String::new(),
+        address: None,
+        log_version: LOG_VERSION,
+    };
+    let others = config.peers.iter().filter(|peer| peer.id != config.id).map(|peer| &peer.address);
+    let mut asked = JoinSet::new();
+    for address in others.chain(&config.join).cloned() {
+        let (way, identity, secret) = (way.clone(), identity.clone(), secret.clone());
+        asked.spawn(async move {
+            let answer = peer_link::ask(&address, &way, &identity, &secret, &[]).await.ok()?;
+            Some((address, Statement::decode(&answer).ok()?.next_id?))
+        });
+    }
+    let mut answers = Vec::new();
+    while let Some(answer) = asked.join_next().await {
+        answers.extend(answer.ok().flatten());
+    }
+    answers
+}
+
+fn remedy(config: &SentinelConfig, next: NodeId, answered: Option<&Address>) -> String {
+    let own = config
+        .own_peer()
+        .map_or_else(|| Address::new(config.bind.first(), config.port), |own| own.address.clone());
+    let highest = config.peers.iter().map(|peer| peer.id).max().unwrap_or(config.id).max(config.id);
+    let new = next.max(highest + 1);
+    let other = config.peers.iter().find(|peer| peer.id != config.id).map(|peer| &peer.address);
+    let member = answered.or(other).or(config.join.first());
+    let member = member.map_or_else(|| "HOST:PORT".to_owned(), ToString::to_string);
+    let file = config.file.display();
+    format!(
+        "It must not vote again from this directory. If every member of its fleet runs this version, empty {dir} and \
+         start it again: it rejoins under the id {old}. Otherwise, to rejoin as a new member (from then on with {new} in place \
+         of {old} in {file}, both as `id` and in its own line of `peers`; the old log is kept beside the new one): \
+         vedette peer replace {old} {new} {own} --sentinel {member} --no-wait && \
+         vedette sentinel --config {file} --id {new} --join {member}",
+        old = config.id,
+        dir = config.dir.display(),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rejoin_command_uses_free_id_and_reachable_member() {
+        let yaml = "id: 2\ndir: x\npeers:\n  - { id: 1, address: \"127.0.0.1:1\" }\n  \
+                    - { id: 2, address: \"127.0.0.1:2\" }\n  - { id: 3, address: \"127.0.0.1:3\" }\n";
+        let config = SentinelConfig::read(yaml, |_| ()).unwrap();
+        let text = remedy(&config, 0, None);
+        assert!(text.contains("peer replace 2 4 127.0.0.1:2 --sentinel 127.0.0.1:1 "), "{text}");
+        assert!(text.contains("`peers`"), "{text}");
+        let text = remedy(&config, 7, Some(&Address::new("127.0.0.1", 3)));
+        assert!(text.contains("peer replace 2 7 127.0.0.1:2 --sentinel 127.0.0.1:3 "), "{text}");
+        assert!(text.ends_with("--id 7 --join 127.0.0.1:3"), "{text}");
+    }
+}

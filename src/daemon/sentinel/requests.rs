@@ -1,0 +1,110 @@
+//! Client handling in the sentinel loop: accepts clients, answers requests, and executes the actions that
+//! requests need from the core or the process.
+
+use super::clients::{Clients, ClientRequest};
+use super::connection::{self, NewClient};
+use super::view::{self, ReplySource, QUORUM_WAIT_MAX};
+use super::{Fatal, Shell};
+use crate::config::Secret;
+use crate::daemon::secrets::acl_file;
+use crate::daemon::process::clock;
+use crate::daemon::process::logging;
+use crate::net::served::Arrived;
+use crate::session::{Outbox, acl};
+use crate::stdx::time::Now;
+use std::sync::Arc;
+
+impl Shell {
+    pub(super) fn client(&mut self, arrived: Arrived) -> Result<(), Fatal> {
+        let (id, count) = match arrived {
+            Arrived::Bytes { id, count } => (id, count),
+            Arrived::End { id } => {
+                self.clients.close(id);
+                return Ok(());
+            }
+        };
+        let now = clock::now();
+        let mut requests = Vec::new();
+        let Shell { core, cache, clients, hooks: errands, alert_status, served, .. } = self;
+        let mut source = view::answers(core, cache, now, self.started, clients, errands, alert_status);
+        clients.feed(now, id, served.bytes(count), &mut source, &mut requests);
+        served.answer(id);
+        self.execute_client_requests(now, requests)
+    }
+
+    /// Borrows the reply source and the clients at the same time.
+    pub(super) fn answers(&mut self, now: Now) -> (ReplySource<'_>, &mut Clients) {
+        let Shell { core, cache, clients, hooks: errands, alert_status, .. } = self;
+        let answers = view::answers(core, cache, now, self.started, clients, errands, alert_status);
+        (answers, &mut self.clients)
+    }
+
+    /// Answers master queries that were held during an election. They wait because some clients treat "no
+    /// master" as final.
+    pub(super) fn release_held_clients(&mut self, now: Now) -> Result<(), Fatal> {
+        let has_quorum = self.core.is_fresh(now.mono);
+        if has_quorum {
+            self.cache.last_quorum_contact = now.mono;
+        }
+        if self.clients.holds_any() && (has_quorum || now.mono >= self.cache.last_quorum_contact + QUORUM_WAIT_MAX) {
+            let mut requests = Vec::new();
+            let (mut source, clients) = self.answers(now);
+            clients.answer_held(now, &mut source, &mut requests);
+            self.execute_client_requests(now, requests)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn accept(&mut self, NewClient { stream, from }: NewClient) {
+        let local = stream.local_addr().unwrap_or(from);
+        let outbox = Arc::new(Outbox::default());
+        match self.clients.open(clock::now(), from, local, outbox.clone()) {
+            Ok(id) => self.served.add(id, stream, outbox),
+            Err(refusal) => connection::refuse(stream, refusal),
+        }
+    }
+
+    /// Executes the actions that client requests need.
+    pub(super) fn execute_client_requests(&mut self, now: Now, requests: Vec<ClientRequest>) -> Result<(), Fatal> {
+        for request in requests {
+            match request {
+                ClientRequest::Shutdown { session } => self.stopping = Some(format!("SHUTDOWN of session {session}")),
+                ClientRequest::AclFile { session, order } => {
+                    let result = acl_file::execute(self.core.config().aclfile.as_deref(), &order);
+                    let text = match (&order, &result) {
+                        (acl::Order::Save { text }, Ok(_)) | (acl::Order::Load, Ok(text)) => {
+                            Some(text.clone())
+                        }
+                        _ => None,
+                    };
+                    let answer = self.clients.acl_file_done(&order, result);
+                    // Remember this content so that the file watcher does not reload it, which would drop
+                    // users set in the meantime.
+                    if let Some(text) = text.filter(|_| answer.starts_with(b"+")) {
+                        self.secrets.users = Some(Secret::new(text));
+                    }
+                    let mut more = Vec::new();
+                    let (mut source, clients) = self.answers(now);
+                    clients.respond(now, session, &answer, &mut source, &mut more);
+                    self.execute_client_requests(now, more)?;
+                }
+                ClientRequest::Simulate { flags } => {
+                    self.cache.invalidate();
+                    self.core.simulate_failure(flags);
+                }
+                ClientRequest::LogLevel(name) => {
+                    self.cache.invalidate();
+                    if let Some(level) = logging::level_named(&name) {
+                        logging::set_level(level);
+                    }
+                }
+                ClientRequest::Submit { session, command } => {
+                    let mut actions = Vec::new();
+                    self.core.propose_command(now, session, &command, &mut actions);
+                    self.execute(now, actions)?;
+                }
+            }
+        }
+        Ok(())
+    }
+}

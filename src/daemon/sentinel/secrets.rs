@@ -1,0 +1,183 @@
+//! Reads the secret files named in the configuration, at start-up and whenever they change. A file that other
+//! users can read is accepted with a warning.
+
+use super::{Fatal, Shell, start};
+use crate::config::Secret;
+use crate::config::http_users::HttpUser;
+use crate::config::sentinel::SentinelConfig;
+use crate::daemon::secrets::acl_file;
+use crate::daemon::delivery::alert_sender::WebhookSecrets;
+use crate::daemon::process::clock;
+use crate::daemon::secrets::secret_file::read;
+use crate::sentinel::{Auth, Input};
+use slog::{Logger, error, info, warn};
+use std::collections::BTreeMap;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Secrets {
+    pub cluster: Option<Secret>,
+    pub requirepass: Option<Secret>,
+    /// The password that this sentinel uses as a client of other sentinels.
+    pub sentinel_pass: Option<Secret>,
+    /// By group name.
+    pub masters: BTreeMap<String, Auth>,
+    /// By name.
+    pub webhooks: BTreeMap<String, WebhookSecrets>,
+    /// The text of `aclfile`.
+    pub users: Option<Secret>,
+    /// The HTTP users, each with its secret.
+    pub http_users: Vec<(HttpUser, Secret)>,
+}
+
+impl Secrets {
+    pub(super) fn read(config: &SentinelConfig, logger: &Logger) -> Result<Self, String> {
+        let optional = |key: &str, path: &Option<std::path::PathBuf>| {
+            path.as_deref().map(|path| read(key, path, logger)).transpose()
+        };
+        let mut masters = BTreeMap::new();
+        for master in &config.masters {
+            if let Some((user, password)) = config.inline.masters.get(&master.name) {
+                let auth = Auth { user: user.clone(), password: password.expose().to_owned(), command: None };
+                masters.insert(master.name.clone(), auth);
+            }
+            let key = format!("auth-pass-file of '{}'", master.name);
+            if let Some(password) = optional(&key, &master.auth_pass_file)? {
+                let auth = Auth {
+                    user: master.auth_user.clone(),
+                    password: password.expose().to_owned(),
+                    command: None,
+                };
+                masters.insert(master.name.clone(), auth);
+            }
+        }
+        let mut http_users = Vec::new();
+        for user in &config.http_users {
+            let key = format!("secret-file of the http user '{}'", user.name);
+            http_users.push((user.clone(), read(&key, &user.secret_file, logger)?));
+        }
+        let mut webhooks = BTreeMap::new();
+        for webhook in &config.webhooks {
+            let secrets = WebhookSecrets::read(webhook, |key, path| {
+                read(&format!("{key} of the webhook '{}'", webhook.name), path, logger)
+            });
+            webhooks.insert(webhook.name.clone(), secrets?);
+        }
+        let users = config.aclfile.as_deref().map(acl_file::read);
+        Ok(Secrets {
+            webhooks,
+            http_users,
+            users: users.transpose().map_err(|why| format!("aclfile: {why}"))?.map(Secret::new),
+            cluster: optional("cluster-secret-file", &config.cluster_secret_file)?,
+            sentinel_pass: optional("sentinel-pass-file", &config.sentinel_pass_file)?
+                .or_else(|| config.inline.sentinel_pass.clone()),
+            requirepass: optional("requirepass-file", &config.requirepass_file)?
+                .or_else(|| config.inline.requirepass.clone()),
+            masters,
+        })
+    }
+}
+
+impl Secrets {
+    /// The files that `read` reads.
+    pub(super) fn paths(config: &SentinelConfig) -> Vec<std::path::PathBuf> {
+        let masters = config.masters.iter().filter_map(|master| master.auth_pass_file.clone());
+        let users = config.http_users.iter().map(|user| user.secret_file.clone());
+        let webhooks = config.webhooks.iter().flat_map(WebhookSecrets::paths);
+        let own = [
+            &config.cluster_secret_file,
+            &config.requirepass_file,
+            &config.sentinel_pass_file,
+            &config.aclfile,
+        ];
+        own.into_iter().flatten().cloned().chain(masters).chain(users).chain(webhooks).collect()
+    }
+
+    pub(super) fn http_users(&self) -> Vec<crate::net::http::access::User> {
+        let user = |(user, secret): &(HttpUser, Secret)| crate::net::http::access::User {
+            name: user.name.clone(),
+            secret: secret.clone(),
+            right: user.may,
+        };
+        self.http_users.iter().map(user).collect()
+    }
+}
+
+impl Shell {
+    /// Applies reloaded secrets to every component that uses them.
+    pub(super) fn apply_secrets(&mut self, mut fresh: Secrets) -> Result<(), Fatal> {
+        let mut changed_keys = Vec::new();
+        if fresh.cluster != self.secrets.cluster {
+            match start::cluster_secret(&fresh) {
+                Ok(secret) => {
+                    self.peers.set_secret(secret);
+                    changed_keys.push("cluster-secret-file");
+                }
+                Err(why) => {
+                    error!(self.logger, "{}; keeping the previous cluster secret", why);
+                    // Passwords are encrypted with this secret, so one rejected for peer links must not be
+                    // used for them either.
+                    fresh.cluster = self.secrets.cluster.clone();
+                }
+            }
+        }
+        if fresh.requirepass != self.secrets.requirepass {
+            self.clients.set_password(fresh.requirepass.as_ref());
+            changed_keys.push("requirepass-file");
+        }
+        if fresh.sentinel_pass != self.secrets.sentinel_pass {
+            changed_keys.push("sentinel-pass-file");
+        }
+        if fresh.users != self.secrets.users {
+            let (lines, password) = (&self.core.config().users, fresh.requirepass.as_ref());
+            match self.clients.load_users(fresh.users.as_ref(), lines, password) {
+                Ok(()) => changed_keys.push("aclfile"),
+                Err(why) => error!(self.logger, "{}; keeping the previous users", why),
+            }
+        }
+        if fresh.http_users != self.secrets.http_users {
+            self.http_auth.replace(fresh.http_users());
+            changed_keys.push("http-users");
+        }
+        if fresh.masters != self.secrets.masters || fresh.cluster != self.secrets.cluster {
+            if fresh.masters != self.secrets.masters {
+                changed_keys.push("auth-pass-file");
+            }
+            let (by_group, cluster) = (fresh.masters.clone(), fresh.cluster.clone());
+            let input = Input::Credentials { by_group, cluster };
+            self.input(clock::now(), input)?;
+            for problem in self.core.password_problems() {
+                error!(self.logger, "{}", problem);
+            }
+        }
+        for (webhook, secrets) in &mut fresh.webhooks {
+            let Some(old) = self.secrets.webhooks.get(webhook).filter(|old| **old != *secrets) else {
+                continue;
+            };
+            match self.alerts.reload(webhook, secrets) {
+                Ok(warning) => {
+                    warning.iter().for_each(|warning| warn!(self.logger, "{}", warning));
+                    let changes = [
+                        (secrets.signing != old.signing, "secret-file of a webhook"),
+                        (secrets.url != old.url, "url-file of a webhook"),
+                        (secrets.key != old.key, "key-file of a webhook"),
+                        (secrets.proxy != old.proxy, "proxy-file of a webhook"),
+                        (secrets.headers != old.headers, "header-files of a webhook"),
+                    ];
+                    changed_keys.extend(changes.into_iter().filter_map(|(changed, key)| changed.then_some(key)));
+                }
+                Err(why) => {
+                    error!(self.logger, "{}; keeping the previous secrets", why);
+                    secrets.clone_from(old);
+                }
+            }
+        }
+        if changed_keys.is_empty() {
+            info!(self.logger, "secrets are unchanged");
+        } else {
+            info!(self.logger, "new secrets loaded: {}", changed_keys.join(", "));
+        }
+        self.drills.renew(&fresh);
+        self.secrets = fresh;
+        Ok(())
+    }
+}

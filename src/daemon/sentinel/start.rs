@@ -1,0 +1,293 @@
+//! Sentinel start-up: builds a running `Shell` from the configuration. Every start-up error includes its
+//! remedy.
+
+use super::http_requests::HttpCommands;
+use super::capacity::{Descriptors, LimitWarnings};
+use super::clients::Clients;
+use super::connection::NewClient;
+use super::drills::DrillRunner;
+use super::housekeeping::START;
+use super::identity::my_id;
+use super::transport::TlsContext;
+use super::publisher::Publisher;
+use super::secrets::Secrets;
+use super::sources::Sources;
+use super::view::{Cache, QUORUM_WAIT_MAX};
+use super::voters::Voters;
+use super::{Fatal, Shell, connection, bootstrap, rejoin};
+use crate::config::sentinel::SentinelConfig;
+use crate::consensus::Stored;
+use crate::daemon::delivery::alert_sender::AlertSender;
+use crate::daemon::process::clock;
+use crate::daemon::delivery::hook_runner::HookRunner;
+use crate::daemon::process::shutdown::Shutdown;
+use crate::daemon::process::systemd::Notifier;
+use crate::disk::raft_log::{self, NodeIdentity, OpenError, RaftLog};
+use crate::model::RunId;
+use crate::model::status::Status;
+use crate::net::http;
+use crate::net::link::Links;
+use crate::net::listener;
+use crate::net::peer_link::{self, PeerLinks, PeerTransport};
+use crate::net::served::Served;
+use crate::net::stream::Stream;
+use crate::sentinel::ledger::decision::LOG_VERSION;
+use crate::sentinel::{Action, Identity, Sentinel};
+use crate::stdx::Rng;
+use crate::stdx::time::Instant;
+use slog::{Logger, info, warn};
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::sync::Arc;
+use tokio::net::TcpListener;
+use tokio::sync::{Semaphore, mpsc, watch};
+
+/// New client connections that may queue for the loop.
+const CLIENT_QUEUE: usize = 256;
+/// Peer messages that may queue for the loop. When the queue is full, the links wait.
+const PEER_QUEUE: usize = 1024;
+const BACKLOG: u32 = 1024;
+
+pub(super) async fn start(
+    mut config: SentinelConfig,
+    logger: Logger,
+    mut shutdown: Shutdown,
+) -> Result<Option<(Shell, Vec<Action>)>, Fatal> {
+    for warning in crate::config::validate::warnings(&config) {
+        warn!(logger, "{}", warning);
+    }
+    let secrets = Secrets::read(&config, &logger).map_err(Fatal::Failed)?;
+    let tls_context = TlsContext::read(&config, &logger)?;
+    let descriptors = Descriptors::reserve(&config).map_err(Fatal::Unfit)?;
+    // Bind the ports first, so that a second instance fails before it touches the running sentinel's log.
+    let (mut new_clients, mut to_peers) = open_ports(&config, &tls_context, descriptors.silent, &logger)?;
+    let mut notifier = Notifier::from_environment();
+    let bootstrap_io = bootstrap::BootstrapIo {
+        clients: &mut new_clients,
+        peers: &mut to_peers,
+        shutdown: &mut shutdown,
+        notifier: &mut notifier,
+    };
+    if !bootstrap::bootstrap(&mut config, &tls_context, &secrets, bootstrap_io, &logger).await? {
+        return Ok(None);
+    }
+    let (peer_way, peer_secret) = (tls_context.peer_way(), cluster_secret(&secrets)?);
+    let (mut log, stored, node) = open_log(&config, &peer_way, &peer_secret).await?;
+    let seed =
+        getrandom::u64().map_err(|error| Fatal::Failed(format!("the system has no entropy: {error}")))?;
+    let mut rng = Rng::with_seed(seed);
+    // Peers get an ID that changes on every start; clients get one derived from the data directory.
+    let incarnation = RunId::random(&mut rng).to_string();
+    let run_id = my_id(&node.uuid);
+    let now = clock::now();
+    let identity = Identity { uuid: node.uuid.clone(), run_id: run_id.clone() };
+    let created = Sentinel::new(&config, identity, stored, rng.u64(..), now, secrets.masters.clone());
+    let (mut core, mut first) = match created {
+        Ok(created) => created,
+        Err(error) => {
+            let why = format!("{}: {error}", log.path().display());
+            return Err(match error.must_rejoin() {
+                true => rejoin::advise(&why, &config, &peer_way, &peer_secret, 0).await,
+                false => Fatal::Unfit(why),
+            });
+        }
+    };
+    core.log_to(logger.clone());
+    core.write_in_background();
+    core.enable_joining(now.mono);
+    core.take_credentials(secrets.masters.clone(), secrets.cluster.as_ref(), &mut first);
+    for problem in core.password_problems() {
+        warn!(logger, "{}", problem);
+    }
+    let cluster = core.ledger().cluster_id.clone();
+    if !cluster.is_empty() {
+        log.bind_cluster(&core.ledger().cluster_name()).map_err(Fatal::from_error)?;
+    }
+
+    let (alerts, alert_progress) =
+        AlertSender::start(&config.webhooks, cluster.clone(), logger.clone(), clock::now, rng.fork())
+            .map_err(Fatal::from_error)?;
+    let alert_status = alerts.status();
+    let (hooks, hook_events) = HookRunner::new(logger.clone());
+
+    let voters = Voters::default();
+    voters.update(&core);
+    let (peer_sender, peer_events) = mpsc::channel(PEER_QUEUE);
+    let links = peer_link::LinkSettings {
+        identity: peer_link::PeerIdentity {
+            cluster: core.ledger().cluster_name(),
+            id: config.id,
+            uuid: node.uuid,
+            run_id: incarnation,
+            address: core.announced(),
+            log_version: LOG_VERSION,
+        },
+        secret: peer_secret,
+        way: peer_way,
+        peers: core.reach(),
+        // Also with a log: the members may all have moved since it was written.
+        join: config.join.clone(),
+        statement: bootstrap::statement(&core),
+        check: voters.check(),
+    };
+    super::recover::ask_if_superseded(&links, &peer_sender);
+    let peers = PeerLinks::start(links, peer_sender);
+    let (ask_sender, asks) = mpsc::channel(http::ACTION_REQUESTS_MAX);
+    let (status, status_reader) = watch::channel(Arc::new(Status::default()));
+    let http_auth = Arc::new(http::HttpAuth::new(secrets.http_users(), config.http_view));
+    let freshness = Arc::new(http::Freshness::new(QUORUM_WAIT_MAX));
+    if let Some(http) = &config.http {
+        let listeners = listen("http", std::slice::from_ref(&http.host), http.port, &logger)?;
+        let service = http::Service {
+            status: status_reader,
+            auth: http_auth.clone(),
+            action_requests: ask_sender,
+            tls: tls_context.https.clone(),
+            live: Some(http::Live { freshness: freshness.clone(), names: tls_context.ways.names.clone() }),
+        };
+        let started = http::spawn(listeners, service).await;
+        started.map_err(|error| Fatal::Failed(format!("cannot start the HTTP thread: {error}")))?;
+    }
+    info!(logger, "sentinel starts"; "id" => config.id, "run_id" => &run_id);
+    let mut clients = Clients::new(config.protected_mode, secrets.requirepass.as_ref(), descriptors.clients);
+    clients
+        .load_users(secrets.users.as_ref(), &config.users, secrets.requirepass.as_ref())
+        .map_err(|why| Fatal::Unfit(format!("users: {why}")))?;
+    let cache = Cache::new(tls_context.ways.names.clone(), now.mono);
+    let fresh_secrets = tls_context.watch(logger.clone())?;
+    let peer_search = bootstrap::PeerSearch::start_if_moved(&core, &tls_context, &secrets);
+    let shell = Shell {
+        http_commands: HttpCommands::new(asks),
+        clients,
+        drills: DrillRunner::new(&secrets, tls_context.clone(), logger.clone()),
+        logger,
+        core,
+        log: super::LogWriter::start(log).map_err(Fatal::from_error)?,
+        cluster,
+        links: Links::new(&run_id[..8]),
+        tls: tls_context,
+        fresh_secrets,
+        secrets,
+        link_faults_logged: BTreeMap::new(),
+        http_auth,
+        peers,
+        peer_events,
+        voters,
+        logged_join_obstacle: None,
+        peer_search,
+        to_peers,
+        served: Served::default(),
+        new_clients,
+        alerts,
+        alert_progress,
+        alert_status,
+        hooks,
+        hook_events,
+        hook_reports: Vec::new(),
+        publisher: Publisher::new(status, freshness),
+        cache,
+        notifier,
+        sources: Sources::new(shutdown).map_err(Fatal::from_error)?,
+        batch: Default::default(),
+        started: now.mono,
+        status_due: Instant::ZERO,
+        code_release_due: now.mono + START,
+        code_release_interval: START,
+        logged_role: None,
+        members_version: 0,
+        logged_removed: false,
+        logged_snapshot_too_large: false,
+        majority_warning: Default::default(),
+        limit_warnings: LimitWarnings::new(descriptors),
+        logged_unreadable: None,
+        logged_config_differences: false,
+        stopping: None,
+        transfer: None,
+        disk_failure_announced: false,
+    };
+    Ok(Some((shell, first)))
+}
+
+/// Starts accepting clients and peers.
+fn open_ports(
+    config: &SentinelConfig,
+    tls_context: &TlsContext,
+    silent_max: usize,
+    logger: &Logger,
+) -> Result<(mpsc::Receiver<NewClient>, mpsc::Receiver<Stream>), Fatal> {
+    let mut listeners = Vec::new();
+    if config.port != 0 {
+        let plain = listen("port", &config.bind.0, config.port, logger)?;
+        listeners.extend(plain.into_iter().map(|listener| (listener, None)));
+    }
+    if let Some(acceptor) = &tls_context.acceptor {
+        let encrypted = listen("tls-port", &config.bind.0, config.tls_port, logger)?;
+        listeners.extend(encrypted.into_iter().map(|listener| (listener, Some(acceptor.clone()))));
+    }
+    let (newcomer_sender, new_clients) = mpsc::channel(CLIENT_QUEUE);
+    let (to_peers_sender, to_peers) = mpsc::channel(PEER_QUEUE);
+    let silent = Arc::new(Semaphore::new(silent_max));
+    for (listener, tls) in listeners {
+        let address = listener.local_addr().map_or_else(|_| "?".to_owned(), |address| address.to_string());
+        info!(logger, "sentinel listens"; "address" => address, "tls" => tls.is_some(),
+            "dir" => %config.dir.display());
+        let (clients, peers) = (newcomer_sender.clone(), to_peers_sender.clone());
+        tokio::spawn(connection::accept(listener, tls, Arc::clone(&silent), clients, peers, logger.clone()));
+    }
+    Ok((new_clients, to_peers))
+}
+
+/// Opens the Raft log. A log that is unsafe to vote with is a fatal error, reported with its remedy.
+async fn open_log(
+    config: &SentinelConfig,
+    way: &PeerTransport,
+    secret: &peer_link::Secret,
+) -> Result<(RaftLog, Stored, NodeIdentity), Fatal> {
+    let opened = if config.joins() {
+        rejoin::refuse_newer_log(config)?;
+        raft_log::open_to_join(&config.dir, config.id)
+    } else {
+        raft_log::open(&config.dir, config.id)
+    };
+    match opened {
+        Ok(opened) => Ok(opened),
+        Err(error @ OpenError::Damaged { .. }) => {
+            Err(rejoin::advise(&error.to_string(), config, way, secret, 0).await)
+        }
+        Err(
+            error @ (OpenError::OtherNode { .. }
+            | OpenError::OtherFormat { .. }
+            | OpenError::OtherVersion { .. }),
+        ) => Err(Fatal::Unfit(error.to_string())),
+        Err(error) => Err(Fatal::from_error(error)),
+    }
+}
+
+pub(super) fn cluster_secret(secrets: &Secrets) -> Result<peer_link::Secret, Fatal> {
+    match &secrets.cluster {
+        None => Ok(peer_link::Secret::none()),
+        Some(secret) => peer_link::Secret::new(secret.expose().as_bytes())
+            .map_err(|error| Fatal::Failed(format!("cluster-secret-file: {error}"))),
+    }
+}
+
+fn listen(key: &str, hosts: &[String], port: u16, logger: &Logger) -> Result<Vec<TcpListener>, Fatal> {
+    let missing = |host: &str| warn!(logger, "bind: address {} is not available on this host; skipping it", host);
+    let listeners = listener::bind(hosts, port, BACKLOG, missing).map_err(|error| {
+        let host = &error.host;
+        Fatal::Failed(match error.kind {
+            ErrorKind::AddrInUse => {
+                format!("port {port} of {host} is in use by another process: stop it, or set another `{key}`")
+            }
+            ErrorKind::AddrNotAvailable => format!(
+                "this machine has no address {host}: set `bind` (or `http` for the status page) to a local \
+                 address, or write \"-{host}\" to make it optional"
+            ),
+            ErrorKind::PermissionDenied => {
+                format!("permission denied for port {port}: set a `{key}` above 1023")
+            }
+            _ => error.to_string(),
+        })
+    })?;
+    listeners.into_iter().map(TcpListener::from_std).collect::<Result<_, _>>().map_err(Fatal::from_error)
+}

@@ -1,0 +1,179 @@
+//! The cached state snapshot that replies are built from. It is created when a request first needs it.
+//!
+//! The cache is invalidated by every committed event and role change, so a client that has seen
+//! +switch-master gets the new master. Ages in the snapshot may be slightly stale.
+
+use super::announce;
+use super::clients::{Clients, Source};
+use super::process::Process;
+use crate::daemon::delivery::alert_sender::merge_status;
+use crate::daemon::process::clock;
+use crate::daemon::delivery::hook_runner::HookRunner;
+use crate::model::Address;
+use crate::model::status::{Status, WebhookStatus};
+use crate::net::names::Names;
+use crate::resp::{Protocol, Writer};
+use crate::sentinel::Sentinel;
+use crate::sentinel::api::{self, DrillQuery, Facts};
+use crate::sentinel::ledger::Ledger;
+use crate::stdx::time::{Duration, Instant, Now};
+use std::borrow::Cow;
+use std::sync::Arc;
+use tokio::sync::watch;
+
+/// A snapshot is kept for 50 times as long as it took to build, within these bounds. That aims to limit
+/// snapshot building to 2% of the process's time.
+const KEEP_MIN: Duration = Duration::from_millis(50);
+const KEEP_MAX: Duration = Duration::from_secs(1);
+const KEEP_PER_COST: u32 = 50;
+/// How long a master query waits for quorum contact: long enough for an election, and below the timeout of 2
+/// s or more that client libraries use.
+pub(super) const QUORUM_WAIT_MAX: Duration = Duration::from_secs(1);
+
+pub(super) struct Cache {
+    snapshot: Option<CachedSnapshot>,
+    /// Time of the last quorum contact, or of start-up.
+    pub(super) last_quorum_contact: Instant,
+    /// Resolved host names, for `announce-hostnames: no`.
+    names: Option<Arc<Names>>,
+}
+
+struct CachedSnapshot {
+    until: Instant,
+    facts: Facts,
+    /// The encoded SENTINEL MASTERS reply for each protocol, built on first use.
+    masters: [Option<Vec<u8>>; 2],
+}
+
+impl Cache {
+    pub(super) fn new(names: Arc<Names>, now: Instant) -> Self {
+        Cache { snapshot: None, last_quorum_contact: now, names: Some(names) }
+    }
+
+    /// The resolved host names, if clients must get addresses instead of names.
+    pub(super) fn names_to_resolve(&self, core: &Sentinel) -> Option<&Names> {
+        self.names.as_deref().filter(|_| core.hides_hostnames())
+    }
+
+    /// Discards the cached snapshot.
+    pub(super) fn invalidate(&mut self) {
+        self.snapshot = None;
+    }
+}
+
+/// A [`Source`] for the state of the process at one instant.
+pub(super) struct ReplySource<'a> {
+    core: &'a Sentinel,
+    cache: &'a mut Cache,
+    now: Now,
+    process: Process,
+    hooks: &'a HookRunner,
+    webhooks: &'a watch::Receiver<Vec<WebhookStatus>>,
+}
+
+pub(super) fn answers<'a>(
+    core: &'a Sentinel,
+    cache: &'a mut Cache,
+    now: Now,
+    started: Instant,
+    clients: &Clients,
+    hooks: &'a HookRunner,
+    webhooks: &'a watch::Receiver<Vec<WebhookStatus>>,
+) -> ReplySource<'a> {
+    ReplySource { core, cache, now, process: Process { started, facts: clients.facts() }, hooks, webhooks }
+}
+
+impl Source for ReplySource<'_> {
+    fn facts(&mut self) -> &Facts {
+        &self.snapshot().facts
+    }
+
+    fn masters(&mut self, protocol: Protocol) -> &[u8] {
+        let snapshot = self.snapshot();
+        let place = &mut snapshot.masters[usize::from(protocol == Protocol::Resp3)];
+        place.get_or_insert_with(|| {
+            let mut bytes = Vec::new();
+            api::execute(
+                &snapshot.facts,
+                &[b"SENTINEL".as_slice(), b"MASTERS"],
+                &mut Writer::new(&mut bytes, protocol),
+            );
+            bytes
+        })
+    }
+
+    fn master_of(&self, group: &[u8]) -> Option<Cow<'_, Address>> {
+        let master = self.core.master_for_clients(self.now.mono, std::str::from_utf8(group).ok()?)?;
+        Some(match self.cache.names_to_resolve(self.core) {
+            None => Cow::Borrowed(master),
+            Some(names) => Cow::Owned(announce::address(master, names)),
+        })
+    }
+
+    fn awaits_majority(&self, group: Option<&[u8]>) -> bool {
+        let now = self.now.mono;
+        if self.core.is_fresh(now) || self.core.is_removed() || self.cache.last_quorum_contact + QUORUM_WAIT_MAX <= now
+        {
+            return false;
+        }
+        // Groups in available mode are answered without a majority. An unknown group may only be unknown so far.
+        let ledger = self.core.ledger();
+        match group {
+            Some(name) => {
+                let known = std::str::from_utf8(name).ok().and_then(|name| ledger.group(name));
+                known.is_none_or(|group| group.settings.safe())
+            }
+            None => ledger.groups.is_empty() || ledger.groups.values().any(|group| group.settings.safe()),
+        }
+    }
+
+    fn ledger(&self) -> &Ledger {
+        self.core.ledger()
+    }
+
+    fn drill_json(&mut self, query: DrillQuery) -> Option<Vec<u8>> {
+        let drills = self.core.drills_status(self.now);
+        match query {
+            DrillQuery::Status => serde_json::to_vec(&drills.running?).ok(),
+            DrillQuery::List => serde_json::to_vec(&drills).ok(),
+            DrillQuery::Report { id } => serde_json::to_vec(self.core.drill_card(id)?).ok(),
+        }
+    }
+
+    fn status_json(&mut self) -> Vec<u8> {
+        // Every key of a status is text, so writing it cannot fail.
+        serde_json::to_vec(&self.status()).unwrap_or_default()
+    }
+
+    fn explain_json(&mut self, group: &str) -> Option<Vec<u8>> {
+        serde_json::to_vec(&self.core.explain(self.now, group)?).ok()
+    }
+}
+
+impl ReplySource<'_> {
+    fn snapshot(&mut self) -> &mut CachedSnapshot {
+        let now = self.now;
+        // Freshness can expire without any event, so check it on every call.
+        let fresh = self.core.is_fresh(now.mono);
+        let kept = self.cache.snapshot.take().filter(|snapshot| now.mono < snapshot.until && snapshot.facts.fresh == fresh);
+        let snapshot = kept.unwrap_or_else(|| {
+            let process = self.process.collect(now, self.core.config());
+            let mut facts = self.core.facts(now.mono, process);
+            if let Some(names) = self.cache.names_to_resolve(self.core) {
+                announce::replace_hostnames(&mut facts, names);
+            }
+            facts.scripts = self.hooks.facts(now.mono, &self.core.ledger().errands_done());
+            let cost = clock::now().mono.since(now.mono);
+            let until = now.mono + (cost * KEEP_PER_COST).clamp(KEEP_MIN, KEEP_MAX);
+            CachedSnapshot { until, facts, masters: [None, None] }
+        });
+        self.cache.snapshot.insert(snapshot)
+    }
+
+    /// The status for operators, including this node's webhook deliveries.
+    fn status(&self) -> Status {
+        let mut status = self.core.status(self.now);
+        merge_status(&mut status.webhooks, &self.webhooks.borrow());
+        status
+    }
+}

@@ -1,0 +1,121 @@
+//! Executes the engine's actions in order.
+
+use crate::daemon::secrets::acl_file;
+use crate::daemon::process::clock;
+use super::engine::Engine;
+use crate::daemon::process::machine;
+use crate::daemon::process::memory_meter;
+use super::snapshot_writer::SnapshotJob;
+use super::state_writer;
+use crate::disk::divergent;
+use crate::net::replica_link::ReplicaLink;
+use crate::server::migrate::{MigrateTransport, MigrateRequest, Outcome};
+use crate::server::replication::divergent::Content;
+use crate::server::{Action, Input, Level};
+use crate::session::SessionId;
+use crate::store::garbage::Garbage;
+use slog::{debug, error, info, warn};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::mpsc::Sender;
+
+/// The worker threads and paths that actions use.
+pub(super) struct Workers {
+    pub(super) dir: std::path::PathBuf,
+    /// File name of the RDB snapshot in `dir`.
+    pub(super) snapshot: String,
+    /// Name of the AOF directory in `dir`.
+    pub(super) log_folder: String,
+    pub(super) link: ReplicaLink,
+    pub(super) snapshot_jobs: Sender<SnapshotJob>,
+    pub(super) state: state_writer::StateWriter,
+    pub(super) garbage: Sender<Vec<Garbage>>,
+    /// Runs a function on every I/O thread.
+    pub(super) on_io_threads: Box<dyn Fn(fn()) + Send>,
+    pub(super) aclfile: Option<PathBuf>,
+    pub(super) carrier: MigrateTransport,
+    /// Whether to notify the service manager.
+    pub(super) is_supervised: bool,
+}
+
+/// Executes the actions in order. Returns an exit code if the process must exit.
+pub(super) fn execute(engine: &Arc<Engine>, workers: &Workers, actions: Vec<Action>) -> Option<u8> {
+    let logger = &engine.logger;
+    for action in actions {
+        match action {
+            Action::Log { level, message } => match level {
+                Level::Debug => debug!(logger, "{message}"),
+                Level::Info => info!(logger, "{message}"),
+                Level::Warning => warn!(logger, "{message}"),
+                Level::Error => error!(logger, "{message}"),
+            },
+            Action::Respond { session, reply } => engine.server.lock().respond(session, reply),
+            // The thread lives as long as its sender, so these cannot fail.
+            Action::SnapshotBegin => drop(workers.snapshot_jobs.send(SnapshotJob::Begin)),
+            Action::BaseBegin => drop(workers.snapshot_jobs.send(SnapshotJob::BeginBase)),
+            Action::SnapshotPart { part, in_haste } => {
+                drop(workers.snapshot_jobs.send(SnapshotJob::Part { part, in_haste }))
+            }
+            Action::SnapshotEnd => drop(workers.snapshot_jobs.send(SnapshotJob::End)),
+            Action::Free(garbage) => {
+                // If the lazy-free thread is gone, free the values here.
+                if let Err(unsent) = workers.garbage.send(garbage) {
+                    drop(unsent);
+                }
+            }
+            Action::PurgeMemory => {
+                memory_meter::purge();
+                (workers.on_io_threads)(memory_meter::purge);
+            }
+            Action::Stall { duration } => {
+                let _held = engine.server.lock();
+                std::thread::sleep(duration);
+            }
+            Action::Migrate { session, errand } => migrate(engine, workers.carrier.clone(), session, errand),
+            Action::Crash => machine::crash(logger),
+            Action::AclFile { session, order } => {
+                let result = acl_file::execute(workers.aclfile.as_deref(), &order);
+                engine.server.lock().acl_file_done(session, &order, result);
+            }
+            Action::Keep { ticket, record } => drop(workers.state.send(state_writer::StateWrite { ticket, record })),
+            Action::KeepWithGroupId { ticket, record, group_id } => {
+                let _ = workers.state.send_with_group_id(state_writer::StateWrite { ticket, record }, group_id);
+            }
+            Action::Release { ticket, master } => workers.state.release(ticket, master),
+            Action::RoleConfigured(replicaof) => workers.state.set_configured_role(replicaof),
+            Action::ForgetReleasedRole => workers.state.forget_released_role(),
+            Action::KeepDivergent { report, content } => {
+                // Blocks on the disk, because the data must be saved before replication from the new master
+                // starts.
+                let result = match &content {
+                    Content::Commands(bytes) => divergent::write(&workers.dir, &report.file, bytes),
+                    Content::Snapshot => divergent::link(&workers.dir, &workers.snapshot, &report.file),
+                    Content::Log => divergent::link_all(&workers.dir, &workers.log_folder, &report.file),
+                };
+                let result = result.map_err(|error| format!("{} cannot be written ({error})", report.file));
+                let mut more = Vec::new();
+                engine.server.lock().handle(clock::now(), Input::DivergentKept { report, result }, &mut more);
+                if let Some(code) = execute(engine, workers, more) {
+                    return Some(code);
+                }
+            }
+            Action::Follow { generation } => workers.link.order(Some(generation)),
+            Action::Unfollow => workers.link.order(None),
+            Action::Exit { code } => return Some(code),
+        }
+    }
+    None
+}
+
+/// Runs MIGRATE on its own thread, so that the loop does not block on the network.
+fn migrate(engine: &Arc<Engine>, carrier: MigrateTransport, session: SessionId, errand: MigrateRequest) {
+    let thread_engine = engine.clone();
+    let carry = move || {
+        let outcome = carrier(&errand);
+        thread_engine.send_input(Input::Migrated { session, outcome });
+    };
+    if let Err(error) = std::thread::Builder::new().name("migrate".into()).spawn(carry) {
+        let failed = Some(format!("IOERR cannot start the MIGRATE thread: {error}"));
+        engine.send_input(Input::Migrated { session, outcome: Outcome { failed, ..Outcome::default() } });
+    }
+}

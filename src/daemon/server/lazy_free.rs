@@ -1,0 +1,53 @@
+//! The lazy-free thread. It drops values that the engine has unlinked and returns free memory to the OS, so
+//! that clients wait for neither.
+
+use crate::daemon::process::memory_meter;
+use crate::store::garbage::Garbage;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::time::Duration;
+
+/// Minimum freed bytes that justify purging the heaps of all threads.
+const PURGE_BYTES_MIN: u64 = 4 << 20;
+/// mimalloc has no background thread. Pages that have been free for 1 s (`purge_delay`) are released by the
+/// next caller, at 7 MB/ms, and never in an idle server. A shorter period makes this thread do that work
+/// first.
+const PURGE_PERIOD: Duration = Duration::from_millis(800);
+
+/// Starts the thread, which exits when the sender is dropped. `freed` is called when the queue is empty.
+/// `everywhere` must run its argument on the threads that allocated most of the garbage: only the allocating
+/// thread can return memory to the OS, and an idle thread would never do so.
+pub fn start(
+    freed: impl Fn() + Send + 'static,
+    everywhere: impl Fn(fn()) + Send + 'static,
+) -> std::io::Result<Sender<Vec<Garbage>>> {
+    let (sender, inbox) = channel::<Vec<Garbage>>();
+    std::thread::Builder::new().name("freeing".into()).spawn(move || {
+        let mut freed_bytes = 0;
+        while let Some(garbage) = purge_until_next(&inbox) {
+            let before = memory_meter::allocated_bytes();
+            drop(garbage);
+            inbox.try_iter().for_each(drop);
+            memory_meter::purge();
+            memory_meter::flush();
+            let left = memory_meter::allocated_bytes();
+            freed_bytes += before.saturating_sub(left);
+            // A purge costs time proportional to the live heap, so require a proportional amount of freed
+            // memory.
+            if freed_bytes >= PURGE_BYTES_MIN.max(left / 8) {
+                freed_bytes = 0;
+                everywhere(memory_meter::purge);
+            }
+            freed();
+        }
+    })?;
+    Ok(sender)
+}
+
+fn purge_until_next(inbox: &Receiver<Vec<Garbage>>) -> Option<Vec<Garbage>> {
+    loop {
+        match inbox.recv_timeout(PURGE_PERIOD) {
+            Err(RecvTimeoutError::Timeout) => memory_meter::purge(),
+            next => return next.ok(),
+        }
+    }
+}

@@ -1,0 +1,287 @@
+//! `vedette server`: the engine behind its lock, the listeners and I/O threads that feed it requests, and the
+//! loop that executes its actions. Contains no decision logic.
+
+pub(crate) mod aof_start;
+pub mod aof_writer;
+pub(crate) mod file_locks;
+pub(crate) mod engine;
+pub(crate) mod lazy_free;
+pub(crate) mod loading;
+pub(crate) mod migration;
+pub(crate) mod ports;
+pub(crate) mod replica_follower;
+pub mod passwords;
+pub(crate) mod tls;
+pub mod snapshot_writer;
+pub mod state_writer;
+pub(crate) mod config_applier;
+mod actions;
+mod start;
+
+use file_locks::Claims;
+use super::process::clock;
+use engine::Engine;
+use loading::{Loader, Loading};
+use super::process::machine::{self, cpu_seconds, resident_bytes};
+use super::process::memory_meter;
+use super::process::panics;
+use super::process::pid_file::PidFile;
+use ports::{Kind, Ports};
+use tls::Credentials;
+use super::process::shutdown::Signals;
+use config_applier::ProcessConfigApplier;
+use super::process::systemd::Notifier;
+use crate::config::server::ServerConfig;
+use crate::net::cooperative_yield::Yielder;
+use crate::net::io_threads::IoThreads;
+use crate::net::listener;
+use crate::net::unix;
+use crate::server::Input;
+use crate::server::pipeline::gate::Durability;
+use crate::stdx::time::{Duration, Instant};
+use actions::{Workers, execute};
+use parking_lot::MutexGuard;
+use slog::{Logger, error, info, warn};
+use start::{build_server, open_state, start_workers};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// Time allowed at exit for clients to receive pending replies.
+const EXIT_FLUSH_TIME: Duration = Duration::from_millis(50);
+/// If loading takes longer than this, connections are accepted while it continues.
+const ACCEPT_WHILE_LOADING_AFTER: std::time::Duration = std::time::Duration::from_millis(200);
+const MEMORY_PERIOD: Duration = Duration::from_millis(100);
+
+/// A fatal server error. The message says where it occurred and how to fix it.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct ServerError(pub String);
+
+/// Runs until SIGTERM, SIGINT or SHUTDOWN.
+pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> {
+    panics::abort_on_panic(&logger);
+    check_directory(&config)?;
+    // The path is displayed and written to files, so it must not depend on the working directory.
+    let absolute = std::fs::canonicalize(&config.dir).ok().filter(|path| path.to_str().is_some());
+    config.dir = absolute.unwrap_or(config.dir);
+    // Lock before loading, because loading cleans up files that look like leftovers.
+    let claims = Arc::new(Claims::new(&logger));
+    claims.take(&config).map_err(|(_, why)| ServerError(why))?;
+    machine::raise_descriptor_limit(&mut config, &logger);
+    if config.stock.huge_pages_disabled {
+        machine::disable_huge_pages(&logger);
+    }
+    let pid_file =
+        config.stock.pidfile.as_ref().map(|path| PidFile::write(config.dir.join(path))).transpose();
+    let _pid_file = pid_file.unwrap_or_else(|why| {
+        warn!(logger, "{why}");
+        None
+    });
+    if let Err(why) = machine::set_oom_score(&config.stock.oom, config.replicaof.is_some()) {
+        warn!(logger, "oom-score-adj: {why}");
+    }
+    let credentials = Arc::new(Credentials::read(&mut config, &logger).map_err(ServerError)?);
+    let refused = |error: listener::BindError| ServerError(error.to_string());
+    let tls_listeners = Kind::Tls.bind(&config, &logger).map_err(refused)?;
+    let unix = config
+        .unix
+        .path
+        .as_ref()
+        .map(|path| unix::bind(&config.dir.join(path), config.unix.mode, config.tcp_backlog));
+    let unix = unix.transpose().map_err(ServerError)?;
+    // Port 0 disables plain TCP if there is another listener; otherwise it selects a free port.
+    let is_reached = config.tls_port != 0 || unix.is_some();
+    let listeners = match config.port {
+        0 if is_reached => Vec::new(),
+        port => ports::bind(&config, port, &logger).map_err(refused)?,
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .on_thread_stop(memory_meter::flush)
+        .build()
+        .map_err(|error| ServerError(format!("cannot start the runtime: {error}")))?;
+    let port_of = |listeners: &[std::net::TcpListener]| {
+        listeners.first().and_then(|listener| listener.local_addr().ok()).map_or(0, |at| at.port())
+    };
+    let (mut state, kept) = open_state(&config)?;
+    state.load_released_role(&mut config.replicaof).map_err(ServerError)?;
+    let (server, progress) =
+        build_server(&config, kept, state.group_id().cloned(), [port_of(&listeners), port_of(&tls_listeners)])?;
+    let queue = server.log_queue();
+    let engine = Arc::new(Engine::new(server, logger.clone()));
+    engine.set_limits(&config);
+    let threads = IoThreads::start(config.io_threads, "io", &engine)
+        .map_err(|error| ServerError(format!("cannot start I/O threads: {error}")))?;
+    if config.io_uring
+        && let Err(error) = threads.use_rings()
+    {
+        slog::info!(
+            engine.logger,
+            "io_uring is unavailable ({error}): using separate system calls for each socket"
+        );
+    }
+    let workers = start_workers(&config, state, &engine, &threads, &credentials)?;
+    let clients_max = config.clients_max;
+    // Absolute, so that it stays valid if the working directory changes.
+    let config_file = config.file.as_ref().and_then(|path| std::path::absolute(path).ok());
+    let snapshot = config.dir.join(&config.dbfilename);
+    let loader = Loader { engine: engine.clone(), config, snapshot, queue, progress };
+    let ended = runtime.block_on(async {
+        let mut loading = Loading::begin(loader)?;
+        let mut signals =
+            Signals::listen().map_err(|error| ServerError(format!("cannot install signal handlers: {error}")))?;
+        // Let a small data set finish loading before the first client is accepted.
+        tokio::select! {
+            result = loading.ended() => result?,
+            () = tokio::time::sleep(ACCEPT_WHILE_LOADING_AFTER) => {
+                info!(logger, "still loading the data set; accepting connections and replying LOADING");
+            }
+            _ = signals.next(false) => return Ok(()),
+        }
+        let threads = Arc::new(threads);
+        let ports = Ports::new(&engine, threads.clone(), clients_max);
+        ports.serve(Kind::Plain, listeners, None);
+        ports.serve(Kind::Tls, tls_listeners, credentials.acceptor().as_ref());
+        engine.server.lock().set_surroundings(Arc::new(ProcessConfigApplier {
+            engine: Arc::downgrade(&engine),
+            claims: Arc::downgrade(&claims),
+            ports,
+            credentials: credentials.clone(),
+            file: config_file,
+        }));
+        // Dropped when the loop ends, which removes the socket file.
+        let mut _socket_file = None;
+        if let Some(unix::Bound { listener, file }) = unix {
+            let path = file.path.display().to_string();
+            info!(logger, "ready to accept connections"; "unixsocket" => &path);
+            tokio::spawn(unix::accept(listener, path.into(), threads.clone(), engine.clone()));
+            _socket_file = Some(file);
+        }
+        credentials
+            .watch(&engine, workers.aclfile.clone())
+            .map_err(|error| ServerError(format!("cannot install signal handlers: {error}")))?;
+        run_loop(&engine, &workers, signals, loading).await
+    });
+    // A hung file access or DNS lookup must not delay the exit.
+    runtime.shutdown_background();
+    ended
+}
+
+/// The server loop: handles due inputs, executes the resulting actions, then sleeps.
+async fn run_loop(
+    engine: &Arc<Engine>,
+    workers: &Workers,
+    mut signals: Signals,
+    mut loading: Loading,
+) -> Result<(), ServerError> {
+    let mut notifier = if workers.is_supervised { Notifier::from_environment() } else { Notifier::silent() };
+    if let Err(error) = notifier.cover_long_commands(|| cpu_seconds()[0].iter().sum()) {
+        warn!(
+            engine.logger,
+            "cannot start the watchdog thread ({error}): a long command may trigger WatchdogSec"
+        );
+    }
+    let mut extended = Instant::ZERO;
+    if loading.is_over() {
+        notifier.ready("serving");
+    }
+    let mut input = Input::Tick;
+    let mut memory_at = Instant::ZERO;
+    let mut oom = engine.server.lock().oom_standing();
+    let mut is_ending = false;
+    let mut walk: Option<Yielder> = None;
+    loop {
+        let now = clock::now();
+        notifier.beat(now.mono);
+        // Extend systemd's timeout while a large data set is loaded or saved.
+        if (is_ending || !loading.is_over()) && now.mono.since(extended) >= loading::EXTENSION / 2 {
+            extended = now.mono;
+            notifier.takes_longer(loading::EXTENSION);
+        }
+        let mut actions = Vec::new();
+        let waiting = std::mem::take(&mut *engine.inbox.lock());
+        let resident_bytes = if now.mono >= memory_at { resident_bytes() } else { 0 };
+        let (wakeup, oom_now) = {
+            let mut server = engine.server.lock();
+            server.handle(now, input, &mut actions);
+            for input in waiting {
+                server.handle(now, input, &mut actions);
+            }
+            if now.mono >= memory_at {
+                memory_at = now.mono + MEMORY_PERIOD;
+                server.handle(now, Input::Memory { resident_bytes }, &mut actions);
+                let [seconds, first_thread] = cpu_seconds();
+                server.handle(now, Input::Cpu { seconds, first_thread }, &mut actions);
+            }
+            let (wakeup, oom) = (server.next_wakeup(now), server.oom_standing());
+            is_ending = server.is_ending();
+            engine.snapshot_in_progress.store(server.is_walking(), Relaxed);
+            walk = (server.is_walking() && !is_ending).then(|| walk.unwrap_or_else(Yielder::begin));
+            // Snapshot slices run back to back, so unlock fairly to let waiting threads in between them.
+            MutexGuard::unlock_fair(server);
+            (wakeup, oom)
+        };
+        if std::mem::replace(&mut oom, oom_now) != oom_now
+            && let Err(why) = machine::set_oom_score(&oom.0, oom.1)
+        {
+            warn!(engine.logger, "oom-score-adj: {why}");
+        }
+        engine.write_waiting();
+        if let Some(code) = execute(engine, workers, actions) {
+            finish_log(engine);
+            tokio::time::sleep(EXIT_FLUSH_TIME).await;
+            return if code == 0 { Ok(()) } else { Err(ServerError(format!("exited with code {code}"))) };
+        }
+        if let Some(courtesy) = &mut walk {
+            courtesy.step_aside();
+        }
+        let wakeup = wakeup.map_or(memory_at, |wakeup| wakeup.min(memory_at));
+        let delay = wakeup.since(clock::mono());
+        input = tokio::select! {
+            () = engine.wakeup.notified() => Input::Tick,
+            result = loading.ended(), if !loading.is_over() => {
+                result?;
+                notifier.ready("serving");
+                Input::Tick
+            }
+            signal = signals.next(is_ending) => {
+                notifier.stopping();
+                extended = Instant::ZERO;
+                Input::Terminate { by_interrupt: signal == "SIGINT" }
+            }
+            () = pause(delay) => Input::Tick,
+        };
+    }
+}
+
+/// Sleeps for `delay`. Yields even if it is zero, so that other tasks can run.
+async fn pause(delay: Duration) {
+    match delay {
+        Duration::ZERO => tokio::task::yield_now().await,
+        delay => tokio::time::sleep(delay).await,
+    }
+}
+
+/// Makes all acknowledged writes durable before exit. Later writes are not acknowledged.
+fn finish_log(engine: &Engine) {
+    if !engine.server.lock().is_log_on() {
+        return;
+    }
+    engine.gate.require(Durability::Synced);
+    if engine.log.get().is_some_and(|log| !log.finish()) {
+        error!(
+            engine.logger,
+            "timed out flushing the append-only file; its end may be missing"
+        );
+    }
+}
+
+fn check_directory(config: &ServerConfig) -> Result<(), ServerError> {
+    let dir = &config.dir;
+    std::fs::read_dir(dir).map(|_| ()).map_err(|error| {
+        ServerError(format!(
+            "dir '{}' cannot be read ({error}); create it, give this user access, or point --dir elsewhere",
+            dir.display()
+        ))
+    })
+}

@@ -1,0 +1,89 @@
+//! The data server's password files (`requirepass-file`, `masterauth-file`). They are read at start-up, on
+//! SIGHUP and when they change.
+//!
+//! An invalid file is fatal at start-up; on reload the old password stays in use. Errors never include the
+//! file's content.
+
+use crate::daemon::secrets::secret_file::read;
+use crate::config::Secret;
+use crate::config::server::ServerConfig;
+use crate::server::NewSecrets;
+use slog::Logger;
+use std::path::PathBuf;
+
+/// The password files and their last content.
+pub struct SecretFiles {
+    requirepass: Option<(PathBuf, Secret)>,
+    masterauth: Option<(PathBuf, Secret)>,
+}
+
+impl SecretFiles {
+    /// Reads the files and stores the passwords in `config`.
+    pub fn read_into(config: &mut ServerConfig, logger: &Logger) -> Result<Self, String> {
+        let first = |key: &str, path: &Option<PathBuf>| {
+            let own = path.as_ref().map(|path| read(key, path, logger).map(|secret| (path.clone(), secret)));
+            own.transpose()
+        };
+        let files = SecretFiles {
+            requirepass: first("requirepass-file", &config.requirepass_file)?,
+            masterauth: first("masterauth-file", &config.masterauth_file)?,
+        };
+        let take = |own: &Option<(PathBuf, Secret)>, into: &mut Option<Secret>| {
+            if let Some((_, secret)) = own {
+                *into = Some(secret.clone());
+            }
+        };
+        take(&files.requirepass, &mut config.requirepass);
+        take(&files.masterauth, &mut config.masterauth);
+        Ok(files)
+    }
+
+    /// Rereads the files. Returns the passwords that changed, and an error for each unusable file.
+    pub fn reload(&mut self, logger: &Logger) -> (NewSecrets, Vec<String>) {
+        let mut errors = Vec::new();
+        let mut again = |key: &str, own: &mut Option<(PathBuf, Secret)>| {
+            let (path, known) = own.as_mut()?;
+            match read(key, path, logger) {
+                Ok(secret) if secret == *known => None,
+                Ok(secret) => {
+                    known.clone_from(&secret);
+                    Some(secret)
+                }
+                Err(why) => {
+                    errors.push(format!("{why}; keeping the previous password"));
+                    None
+                }
+            }
+        };
+        let requirepass = again("requirepass-file", &mut self.requirepass);
+        let masterauth = again("masterauth-file", &mut self.masterauth);
+        (NewSecrets { requirepass, masterauth }, errors)
+    }
+
+    pub fn paths(&self) -> impl Iterator<Item = PathBuf> + '_ {
+        self.requirepass.iter().chain(&self.masterauth).map(|(path, _)| path.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reload_returns_changes_and_ignores_invalid_file() {
+        let logger = Logger::root(slog::Discard, slog::o!());
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("pass");
+        std::fs::write(&path, "one\n").unwrap();
+        let mut config = ServerConfig { requirepass_file: Some(path.clone()), ..ServerConfig::default() };
+        let mut files = SecretFiles::read_into(&mut config, &logger).unwrap();
+        assert_eq!(config.requirepass.as_ref().map(Secret::expose), Some("one"));
+        assert!(files.reload(&logger).0.is_empty());
+        std::fs::write(&path, "\n").unwrap();
+        let (changed, errors) = files.reload(&logger);
+        assert!(changed.is_empty() && errors[0].contains("is empty"), "{errors:?}");
+        std::fs::write(&path, "two\n").unwrap();
+        let (changed, errors) = files.reload(&logger);
+        assert_eq!((changed.requirepass.as_ref().map(Secret::expose), errors.len()), (Some("two"), 0));
+    }
+}

@@ -1,0 +1,104 @@
+//! The engine interface used by the replication link to a master. Each call takes the engine lock once.
+
+use crate::daemon::process::clock;
+use super::engine::Engine;
+use crate::model::{Address, Offset, ReplId};
+use crate::net::replica_link::Follower;
+use crate::rdb::{Loaded, RdbError};
+use crate::server::Server;
+use crate::server::replication::apply::Applied;
+use crate::server::replication::handshake::{Fault, Membership, HandshakeParams};
+use crate::server::replication::upstream::{LinkFault, LinkPhase};
+use crate::stdx::time::{Duration, Now};
+
+impl Engine {
+    fn with<T>(&self, call: impl FnOnce(&mut Server, Now) -> T) -> T {
+        let mut server = self.server.lock();
+        let result = call(&mut server, clock::now());
+        let needs_wakeup = server.is_stirred();
+        drop(server);
+        if needs_wakeup {
+            self.wakeup.notify_one();
+        }
+        result
+    }
+}
+
+impl Follower for Engine {
+    fn terms(&self, generation: u64) -> Option<HandshakeParams> {
+        self.with(|server, _| server.link_terms(generation))
+    }
+
+    fn silence_max(&self) -> Duration {
+        self.with(|server, _| server.link_silence_max())
+    }
+
+    fn stream_silence_max(&self) -> Duration {
+        self.with(|server, _| server.link_stream_silence_max())
+    }
+
+    fn phase(&self, generation: u64, phase: LinkPhase) -> Result<(), LinkFault> {
+        self.with(|server, now| server.link_phase(now, generation, phase))
+    }
+
+    fn refused(&self, generation: u64, fault: &Fault) {
+        self.with(|server, _| server.link_refused(generation, fault));
+    }
+
+    fn down(&self, generation: u64, why: &str) -> Result<(), LinkFault> {
+        self.with(|server, now| server.link_down(now, generation, why))
+    }
+
+    fn resume(&self, generation: u64, replid: Option<ReplId>) -> Result<(), LinkFault> {
+        self.with(|server, now| server.link_continue(now, generation, replid))
+    }
+
+    fn install(
+        &self,
+        generation: u64,
+        data: Loaded,
+        replid: ReplId,
+        offset: Offset,
+    ) -> Result<(), LinkFault> {
+        self.with(|server, now| server.link_install_snapshot(now, generation, data, replid, offset))
+    }
+
+    fn stream(&self, generation: u64, bytes: &[u8]) -> Result<Applied, LinkFault> {
+        let applied = self.with(|server, now| server.link_stream(now, generation, bytes));
+        // Write to the AOF before the offset is acknowledged.
+        self.write_waiting();
+        applied
+    }
+
+    fn offset(&self, generation: u64) -> Result<Offset, LinkFault> {
+        self.with(|server, _| server.link_offset(generation))
+    }
+
+    fn synced(&self, generation: u64) -> Result<Option<Offset>, LinkFault> {
+        self.with(|server, _| server.link_offset(generation).map(|_| server.link_synced()))
+    }
+
+    fn hash_seed(&self) -> crate::rdb::LoadOptions {
+        self.with(|server, _| server.link_seed())
+    }
+
+    fn snapshot_failed(&self, generation: u64, error: &RdbError) {
+        self.with(|server, now| server.link_snapshot_failed(now, generation, error));
+    }
+
+    fn retry_delay(&self) -> Duration {
+        self.with(|server, now| server.link_retry_delay(now))
+    }
+
+    fn membership(&self) -> Option<Membership> {
+        self.with(|server, _| server.link_membership())
+    }
+
+    fn presence_peers(&self, generation: u64) -> Vec<Address> {
+        self.with(|server, _| server.presence_peers(generation))
+    }
+
+    fn presence_failed(&self, generation: u64, peer: &Address, why: &str) {
+        self.with(|server, _| server.presence_failed(generation, peer, why));
+    }
+}

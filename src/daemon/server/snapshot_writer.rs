@@ -1,0 +1,119 @@
+//! The thread that compresses and writes RDB snapshots, so that neither the engine nor its loop blocks on
+//! that work. Results return to the loop as engine inputs.
+
+use crate::disk::snapshot::SnapshotFile;
+use crate::net::cooperative_yield::{Yielder, lower_priority};
+use crate::rdb::{PartEncoder, Part};
+use crate::server::Input;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{Sender, channel};
+use std::time::{Duration, Instant};
+
+/// Upper limit of a throttling pause. Unless the snapshot is urgent, the thread sleeps as long as it worked:
+/// under a CPU quota, one more busy thread gets the whole process throttled for tens of milliseconds.
+const PAUSE_MAX: Duration = Duration::from_millis(20);
+
+/// Write rate limit, close to that of a forked Redis child. A VM host charges disk I/O to the same quota, and
+/// AOF fsyncs need the same disk.
+const BYTES_PER_SECOND_MAX: u64 = 125_000_000;
+
+/// The pause after writing a part. Parts grow when client writes outpace the snapshot; the pause is capped so
+/// that it does not grow with them.
+fn throttle_pause(worked: Duration, bytes: usize) -> Duration {
+    let paced = Duration::from_micros(bytes as u64 * 1_000_000 / BYTES_PER_SECOND_MAX);
+    paced.saturating_sub(worked).max(worked).min(PAUSE_MAX)
+}
+
+pub enum SnapshotJob {
+    Begin,
+    /// The base of the append-only file.
+    BeginBase,
+    Part {
+        part: Part,
+        in_haste: bool,
+    },
+    End,
+}
+
+/// Starts the thread, which writes snapshots to `path` and AOF bases to `base`. It exits when the sender is
+/// dropped.
+pub fn start(
+    path: PathBuf,
+    base: PathBuf,
+    notify: impl Fn(Input) + Send + 'static,
+) -> std::io::Result<Sender<SnapshotJob>> {
+    let (orders, inbox) = channel();
+    std::thread::Builder::new().name("snapshot".into()).spawn(move || {
+        lower_priority();
+        let mut file: Option<SnapshotFile> = None;
+        let mut current = &path;
+        let mut packing = PartEncoder::default();
+        let mut yielder = Yielder::begin();
+        for order in inbox {
+            if matches!(order, SnapshotJob::Begin | SnapshotJob::BeginBase) {
+                packing = PartEncoder::default();
+                yielder = Yielder::begin();
+            }
+            let result = match order {
+                SnapshotJob::Begin => {
+                    current = &path;
+                    SnapshotFile::create(current).map(|new| file = Some(new))
+                }
+                SnapshotJob::BeginBase => {
+                    current = &base;
+                    create_base(current).map(|new| file = Some(new))
+                }
+                SnapshotJob::Part { part, in_haste } => {
+                    let began = Instant::now();
+                    let mut between = || {
+                        if !in_haste {
+                            yielder.step_aside()
+                        }
+                    };
+                    let bytes = packing.pack(part, &mut between);
+                    let result = file.as_mut().map_or(Ok(()), |file| file.append(&bytes));
+                    notify(Input::SnapshotPartWritten);
+                    if !in_haste {
+                        std::thread::sleep(throttle_pause(began.elapsed(), bytes.len()));
+                    }
+                    result
+                }
+                SnapshotJob::End => match file.take() {
+                    // An earlier failure was already reported.
+                    None => Ok(()),
+                    Some(file) => file.publish().map(|()| notify(Input::SnapshotEnded { result: Ok(()) })),
+                },
+            };
+            if let Err(error) = result {
+                if let Some(file) = file.take() {
+                    file.abandon();
+                }
+                notify(Input::SnapshotEnded { result: Err(write_error(current, &error)) });
+            }
+        }
+    })?;
+    Ok(orders)
+}
+
+/// The directory may not exist yet if the AOF was enabled at run time.
+fn create_base(path: &Path) -> std::io::Result<SnapshotFile> {
+    path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+    SnapshotFile::create(path)
+}
+
+fn write_error(path: &Path, error: &std::io::Error) -> String {
+    format!("{} cannot be written ({error}); free space or give this user access", path.display())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pause_limits_cpu_and_disk_use_and_is_capped() {
+        let ms = Duration::from_millis;
+        assert_eq!(throttle_pause(ms(3), 1000), ms(3));
+        assert_eq!(throttle_pause(ms(1), 1_000_000), ms(7));
+        assert_eq!(throttle_pause(ms(1), 1 << 30), PAUSE_MAX);
+    }
+}

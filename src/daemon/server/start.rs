@@ -1,0 +1,116 @@
+//! Data server start-up: builds the engine with its clocks, users and persisted state, and starts the worker
+//! threads.
+
+use super::ServerError;
+use super::actions::Workers;
+use crate::config::server::ServerConfig;
+use super::engine::Engine;
+use crate::daemon::process::machine::{machine_bytes, place_of};
+use super::tls::Credentials;
+use crate::daemon::secrets::acl_file;
+use super::{aof_start, lazy_free, migration, snapshot_writer, state_writer};
+use crate::daemon::process::{clock, memory_meter};
+use crate::disk::state_file::StateFile;
+use crate::model::GroupId;
+use crate::net::io_threads::IoThreads;
+use crate::net::replica_link::ReplicaLink;
+use crate::server::Server;
+use crate::server::memory::evict::Meter;
+use crate::server::persistence::loading::Progress;
+use crate::server::supervised::Record;
+use std::sync::Arc;
+
+/// Creates the server with its clocks, memory meter, users and the role persisted by an earlier run.
+pub(super) fn build_server(
+    config: &ServerConfig,
+    kept: Option<Record>,
+    group_id: Option<GroupId>,
+    [port, tls_port]: [u16; 2],
+) -> Result<(Server, Arc<Progress>), ServerError> {
+    let seed =
+        getrandom::u64().map_err(|error| ServerError(format!("the system has no entropy: {error}")))?;
+    let mut server = Server::new(config.clone(), seed, clock::now());
+    server.rename_commands().map_err(ServerError)?;
+    server.set_script_clock(clock::mono);
+    server.set_wall_clock(clock::wall_micros);
+    let meter = Meter { used: memory_meter::allocated_bytes, peak: memory_meter::take_peak_bytes };
+    server.set_meter(meter, machine_bytes());
+    server.set_entropy(|bytes| getrandom::fill(bytes).is_ok());
+    match &config.aclfile {
+        Some(path) if config.users.is_empty() => {
+            let path = config.dir.join(path);
+            let text = acl_file::read(&path).map_err(|why| ServerError(format!("aclfile: {why}")))?;
+            server.load_users(&text, &path.display().to_string()).map_err(ServerError)?;
+        }
+        Some(_) => {
+            return Err(ServerError(
+                "aclfile: users are also defined with 'user'; keep them in one place".into(),
+            ));
+        }
+        None => {
+            let users = config.users.iter().map(crate::config::Secret::expose);
+            server.define_users(users).map_err(ServerError)?;
+        }
+    }
+    server.restore(clock::now(), kept);
+    server.restore_group_id(group_id);
+    let progress = server.loading_begins(clock::now());
+    server.introduce(port, tls_port, std::process::id());
+    server.settle_in(place_of(config));
+    Ok((server, progress))
+}
+
+/// Opens the state file. It is named after the configured port, because an OS-assigned port changes on
+/// restart.
+pub(super) fn open_state(config: &ServerConfig) -> Result<(StateFile, Option<Record>), ServerError> {
+    let port = if config.port == 0 { config.tls_port } else { config.port };
+    let data = format!("{} {}/{}", config.dbfilename, config.aof.directory, config.aof.filename);
+    StateFile::open(&config.dir, port, data).map_err(ServerError)
+}
+
+/// Starts the worker threads that execute the engine's actions.
+pub(super) fn start_workers(
+    config: &ServerConfig,
+    state: StateFile,
+    engine: &Arc<Engine>,
+    threads: &IoThreads,
+    credentials: &Arc<Credentials>,
+) -> Result<Workers, ServerError> {
+    let cannot_start =
+        |what: &'static str| move |error| ServerError(format!("cannot start the {what} thread: {error}"));
+    let orders = {
+        let engine = engine.clone();
+        let base_path = aof_start::folder(config).new_base_path();
+        let snapshot_path = config.dir.join(&config.dbfilename);
+        snapshot_writer::start(snapshot_path, base_path, move |input| engine.send_input(input))
+            .map_err(cannot_start("snapshot"))?
+    };
+    let state = {
+        let engine = engine.clone();
+        state_writer::StateWriter::start(state, move |input| engine.send_input(input))
+            .map_err(cannot_start("state"))?
+    };
+    let (to_target, to_master) = (credentials.clone(), credentials.clone());
+    let carrier = migration::carrier(move || to_target.to_target());
+    engine.server.lock().set_carrier(carrier.clone());
+    let link = ReplicaLink::start(engine.clone(), move || to_master.to_master())
+        .map_err(cannot_start("replication link"))?;
+    let garbage = {
+        let engine = engine.clone();
+        lazy_free::start(move || engine.wakeup.notify_one(), threads.everywhere())
+            .map_err(cannot_start("lazy-free"))?
+    };
+    Ok(Workers {
+        dir: config.dir.clone(),
+        snapshot: config.dbfilename.clone(),
+        log_folder: config.aof.directory.clone(),
+        link,
+        snapshot_jobs: orders,
+        state,
+        garbage,
+        on_io_threads: Box::new(threads.everywhere()),
+        aclfile: config.aclfile.as_ref().map(|path| config.dir.join(path)),
+        carrier,
+        is_supervised: config.stock.supervised != "no",
+    })
+}

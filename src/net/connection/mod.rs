@@ -1,0 +1,335 @@
+//! One client connection: reads the available input, parses all requests, runs them in one call, and writes
+//! once.
+//!
+//! Replies are sent in request order. Many clients send a whole pipeline before they read, so requests are
+//! still processed until [`Service::untaken_bytes_max`] of replies are unsent. An unauthenticated connection
+//! is limited in memory and time. An idle connection holds no buffer.
+//!
+//! The owner calls [`Connection::run`] and then [`Connection::flush`] whenever the waker fires or the socket
+//! is ready. Does not depend on any command.
+
+pub(super) mod batch_io;
+mod replies;
+
+use super::ring::Ring;
+use super::service::{Service, TOGETHER_MAX};
+use super::socket::Socket;
+use crate::resp::batch::BATCH_REQUESTS_MAX;
+use crate::resp::{Batch, Limits, Parser, Protocol, ProtocolError, Writer};
+use crate::session::outbox::Hold;
+use crate::session::{Close, Outbox, SessionId, Stop};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::task::Waker;
+use std::time::{Duration, Instant};
+
+const READ_BYTES: usize = 16 * 1024;
+/// Larger buffers are freed instead of reused.
+const IDLE_BYTES_MAX: usize = 64 * 1024;
+/// How far to read past a blocked request, in order to detect a disconnect.
+const AHEAD_BYTES_MAX: usize = 64 * 1024;
+/// Above this size, a buffer of unsent replies grows in steps instead of doubling.
+const UNTAKEN_BYTES_EXACT: usize = 1 << 20;
+const OUTPUT_BYTES_MAX_BEFORE_AUTH: usize = 1024;
+const AUTH_DEADLINE: Duration = Duration::from_secs(10);
+
+pub(super) struct Connection {
+    pub(super) socket: Socket,
+    peer: SocketAddr,
+    id: SessionId,
+    outbox: Arc<Outbox>,
+    waker: Waker,
+    parser: Parser,
+    /// A partial request, or complete requests that cannot run yet.
+    input: Vec<u8>,
+    /// The capacity of `input` that was last reported to the outbox.
+    reported_input_capacity: usize,
+    out: Vec<u8>,
+    /// Number of bytes of `out` that were already sent.
+    written: usize,
+    /// The rest of `out` is waiting only for the socket to become writable.
+    is_write_blocked: bool,
+    /// The client closed its sending side while replies were pending.
+    is_half_closed: bool,
+    /// `out` acknowledges writes and must not be sent until the write gate opens for this hold.
+    gated: Option<Hold>,
+    authenticated: bool,
+    blocked: bool,
+    closing: bool,
+    /// All output was sent and the socket was shut down. Further input is read and discarded.
+    is_closed: bool,
+    /// `input` holds requests that can run once the output is written.
+    has_runnable_input: bool,
+    /// Time by which the client must authenticate, or close after our shutdown.
+    pub(super) deadline: Option<Instant>,
+    /// The connection is queued for the next event loop turn.
+    pub(super) has_turn: bool,
+}
+
+/// The connection must be closed.
+#[derive(Debug)]
+pub(super) struct Ended;
+
+/// Buffers shared by the connections of one thread, so that an idle connection holds none.
+#[derive(Default)]
+pub(super) struct ThreadBuffers {
+    batch: Batch,
+    /// Pool of read buffers. A connection keeps one only while a request is incomplete or waiting.
+    inputs: Vec<Vec<u8>>,
+    /// Pool of reply buffers. Every connection in a turn takes one.
+    outs: Vec<Vec<u8>>,
+    pub(super) ring: Ring,
+    /// Set when any connection processed input. The thread clears it.
+    pub(super) had_requests: bool,
+}
+
+impl ThreadBuffers {
+    fn recycle_input(&mut self, input: &mut Vec<u8>) {
+        let input = emptied(input);
+        // Pooled buffers count as used memory, so a grown one is kept only if the pool is empty.
+        let is_worth_keeping =
+            input.capacity() == READ_BYTES || (self.inputs.is_empty() && input.capacity() > 0);
+        if is_worth_keeping && self.inputs.len() < TOGETHER_MAX {
+            self.inputs.push(input);
+        }
+    }
+}
+
+impl Connection {
+    pub(super) fn new(
+        socket: Socket,
+        peer: SocketAddr,
+        (id, authenticated): (SessionId, bool),
+        outbox: Arc<Outbox>,
+        waker: Waker,
+    ) -> Self {
+        outbox.attend(waker.clone());
+        Connection {
+            socket,
+            peer,
+            id,
+            outbox,
+            waker,
+            parser: Parser::default(),
+            input: Vec::new(),
+            reported_input_capacity: 0,
+            out: Vec::new(),
+            written: 0,
+            is_write_blocked: false,
+            is_half_closed: false,
+            gated: None,
+            authenticated,
+            blocked: false,
+            closing: false,
+            is_closed: false,
+            has_runnable_input: false,
+            deadline: (!authenticated).then(|| Instant::now() + AUTH_DEADLINE),
+            has_turn: false,
+        }
+    }
+
+    pub(super) fn id(&self) -> SessionId {
+        self.id
+    }
+
+    /// Drains the outbox, then reads and runs the client's requests. Does nothing while earlier replies wait
+    /// for the write gate.
+    pub(super) fn run(&mut self, service: &impl Service, buffers: &mut ThreadBuffers) -> Result<(), Ended> {
+        if self.is_closed {
+            return self.discard_input();
+        }
+        if !self.out.is_empty() {
+            if !self.can_run_with_unsent_replies(service) {
+                return Ok(());
+            }
+            if self.written > self.out.len() / 2 {
+                self.out.drain(..std::mem::take(&mut self.written));
+            }
+            // Unsent replies may wait for a long time, so avoid doubling the buffer with the next reply.
+            if self.out.len() > UNTAKEN_BYTES_EXACT
+                && self.out.capacity() - self.out.len() < UNTAKEN_BYTES_EXACT
+            {
+                self.out.reserve_exact(UNTAKEN_BYTES_EXACT.max(self.out.len() / 8));
+            }
+        }
+        if self.out.capacity() == 0 {
+            self.out = buffers.outs.pop().unwrap_or_default();
+        }
+        if self.outbox.has_pending() {
+            self.drain_outbox()?;
+        }
+        let goes_on = std::mem::take(&mut self.has_runnable_input);
+        if !goes_on && !self.read(buffers)? {
+            return Ok(());
+        }
+        buffers.had_requests = true;
+        self.run_requests(service, &mut buffers.batch)?;
+        if self.input.is_empty() {
+            buffers.recycle_input(&mut self.input);
+        }
+        if self.reported_input_capacity != self.input.capacity() {
+            self.reported_input_capacity = self.input.capacity();
+            self.outbox.note_input(self.reported_input_capacity);
+        }
+        Ok(())
+    }
+
+    /// Whether to run more requests while the client is not reading earlier replies. Not while the outbox has
+    /// data: it would be appended to these replies, where no output limit counts it.
+    fn can_run_with_unsent_replies(&self, service: &impl Service) -> bool {
+        self.is_write_blocked
+            && self.authenticated
+            && !self.is_half_closed
+            && !self.outbox.has_pending()
+            && self.out.len() - self.written < service.untaken_bytes_max()
+    }
+
+    /// Reads from the socket. Returns whether there may be input to process.
+    fn read(&mut self, buffers: &mut ThreadBuffers) -> Result<bool, Ended> {
+        if !self.wants_read() {
+            return Ok(false);
+        }
+        if self.input.is_empty() {
+            self.input = buffers.inputs.pop().unwrap_or_default();
+        }
+        self.make_room();
+        let read = self.socket.read(&mut self.input);
+        self.handle_read_result(read)
+    }
+
+    fn handle_read_result(&mut self, read: io::Result<usize>) -> Result<bool, Ended> {
+        match read {
+            // Send the pending replies before closing.
+            Ok(0) if !self.out.is_empty() => {
+                self.is_half_closed = true;
+                Ok(false)
+            }
+            Ok(0) => Err(Ended),
+            Ok(_) => Ok(true),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(true),
+            Err(_) => Err(Ended),
+        }
+    }
+
+    /// Allocated capacity counts as used memory and can cause evictions. A large value therefore gets only
+    /// its announced size, and a request with many arguments grows the buffer by 25%.
+    fn make_room(&mut self) {
+        let (length, room) = (self.input.len(), self.input.capacity() - self.input.len());
+        let announced = if self.authenticated { self.parser.reach().saturating_sub(length) } else { 0 };
+        let needed = if announced > 0 { announced } else { READ_BYTES / 2 };
+        if room < needed {
+            self.input.reserve_exact(announced.max(length / 4) + READ_BYTES);
+        }
+    }
+
+    /// Whether the socket is readable and more input is wanted now.
+    fn wants_read(&self) -> bool {
+        // If the client has disconnected, read to EOF, so that it is not handed the element that it was
+        // blocked on.
+        let is_read_ahead_full = self.blocked && self.input.len() >= AHEAD_BYTES_MAX && !self.socket.is_over();
+        self.socket.is_readable() && !self.closing && !is_read_ahead_full
+    }
+
+    fn drain_outbox(&mut self) -> Result<(), Ended> {
+        let drained = self.outbox.drain(&mut self.out);
+        self.gated = Hold::join(self.gated, drained.gated);
+        match drained.close {
+            Some(Close::Now) => return Err(Ended),
+            Some(Close::AfterFlush) => self.closing = true,
+            None => {}
+        }
+        self.blocked &= !drained.resumed;
+        self.has_runnable_input |= drained.resumed;
+        Ok(())
+    }
+
+    /// Runs all complete requests in the input buffer.
+    fn run_requests(&mut self, service: &impl Service, batch: &mut Batch) -> Result<(), Ended> {
+        while !self.blocked && !self.closing && !self.has_runnable_input && !self.input.is_empty() {
+            let (limits, max) = if self.authenticated {
+                (service.limits(), BATCH_REQUESTS_MAX)
+            } else {
+                (Limits::BEFORE_AUTH, 1)
+            };
+            let cut = batch.fill(&mut self.parser, &self.input, &limits, max);
+            let all_ran = batch.is_empty() || self.run_batch(service, batch)?;
+            match cut {
+                Err(error) if batch.is_empty() => self.malformed(service, &error),
+                Ok(()) if all_ran && batch.len() < max => break,
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether the whole batch ran.
+    fn run_batch(&mut self, service: &impl Service, batch: &Batch) -> Result<bool, Ended> {
+        let turn = service.run(self.id, batch, &self.input, &mut self.out);
+        self.gated = Hold::join(self.gated, turn.gated);
+        self.input.drain(..batch.bytes_of(turn.executed));
+        if turn.executed < batch.len() || turn.stop != Stop::No {
+            // The parser has advanced past requests that did not run, so reset it.
+            self.parser = Parser::default();
+        }
+        if turn.authenticated != self.authenticated {
+            self.authenticated = turn.authenticated;
+            self.deadline = (!turn.authenticated).then(|| Instant::now() + AUTH_DEADLINE);
+        }
+        match turn.stop {
+            Stop::No => {}
+            Stop::Yield => self.has_runnable_input = true,
+            Stop::Blocked => self.blocked = true,
+            Stop::Close => self.closing = true,
+        }
+        // An unauthenticated client must read these replies before more of its requests run.
+        self.has_runnable_input |= self.exceeds_unauthenticated_output_limit();
+        Ok(turn.executed == batch.len())
+    }
+
+    fn malformed(&mut self, service: &impl Service, error: &ProtocolError) {
+        self.closing = true;
+        let message = error.to_string();
+        if matches!(error, ProtocolError::Http | ProtocolError::Tls) {
+            // Do not reply: a forged cross-protocol request must not get a response.
+            service.suspect(self.peer, &message);
+        } else if !self.outbox.has_pending() {
+            // With outbox data pending, the output so far may end in the middle of a message.
+            Writer::new(&mut self.out, Protocol::Resp2).error(&format!("ERR {message}"));
+        }
+    }
+
+    /// Closing with unread input makes the kernel reset the connection, and the peer loses the last bytes
+    /// sent to it. A replica sends acknowledgements continuously, so it would miss the end of the stream.
+    fn discard_input(&mut self) -> Result<(), Ended> {
+        match self.socket.read(&mut Vec::with_capacity(READ_BYTES)) {
+            Ok(1..) => Ok(()),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(()),
+            Ok(0) | Err(_) => Err(Ended),
+        }
+    }
+
+    /// Whether an unauthenticated client has exceeded its output limit.
+    fn exceeds_unauthenticated_output_limit(&self) -> bool {
+        !self.authenticated && self.out.len() - self.written > OUTPUT_BYTES_MAX_BEFORE_AUTH
+    }
+
+    /// Whether the connection has more work without waiting for a new event.
+    pub(super) fn wants_turn(&self, service: &impl Service) -> bool {
+        if self.is_closed {
+            return self.socket.is_readable();
+        }
+        (self.out.is_empty() || self.can_run_with_unsent_replies(service))
+            && (self.has_runnable_input || self.outbox.has_pending() || self.wants_read())
+    }
+}
+
+/// Takes the buffer and clears it for reuse. An oversized buffer is freed.
+fn emptied(buffer: &mut Vec<u8>) -> Vec<u8> {
+    let mut buffer = std::mem::take(buffer);
+    if buffer.capacity() > IDLE_BYTES_MAX {
+        return Vec::new();
+    }
+    buffer.clear();
+    buffer
+}

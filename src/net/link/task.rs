@@ -1,0 +1,121 @@
+//! An established connection: parses incoming replies and writes queued requests as far as the socket allows.
+//! Never blocks.
+
+use super::login::Wire;
+use super::{REPLY_BYTES_MAX, kind_of};
+use crate::net::stream::Stream;
+use crate::resp::{Reply, reply};
+use crate::sentinel::LinkError;
+use crate::sentinel::monitor::request::RequestId;
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+/// A message from the server.
+pub(super) enum Incoming {
+    Response(RequestId, Reply),
+    Push(Vec<Reply>),
+}
+
+/// An established connection.
+pub(super) struct Carrier {
+    pub(super) stream: Stream,
+    waker: Waker,
+    pub(super) pending: VecDeque<RequestId>,
+    /// A partially received reply.
+    incoming: Vec<u8>,
+    pub(super) outgoing: Vec<u8>,
+    /// TLS may still buffer written bytes.
+    unflushed: bool,
+}
+
+impl Carrier {
+    pub(super) fn new(wire: Wire, waker: Waker) -> Self {
+        Carrier {
+            stream: wire.stream,
+            waker,
+            pending: VecDeque::new(),
+            incoming: Vec::new(),
+            outgoing: Vec::new(),
+            unflushed: false,
+        }
+    }
+
+    /// Reads all available input and passes each complete message to `emit`.
+    pub(super) fn read(&mut self, scratch: &mut [u8], mut emit: impl FnMut(Incoming)) -> Result<(), LinkError> {
+        let waker = self.waker.clone();
+        let mut context = Context::from_waker(&waker);
+        loop {
+            let mut buffer = ReadBuf::new(scratch);
+            match Pin::new(&mut self.stream).poll_read(&mut context, &mut buffer) {
+                Poll::Pending => return Ok(()),
+                Poll::Ready(Err(error)) => return Err(kind_of(&error)),
+                Poll::Ready(Ok(())) if buffer.filled().is_empty() => return Err(LinkError::Reset),
+                Poll::Ready(Ok(())) => {}
+            }
+            if self.incoming.is_empty() {
+                let used = parse_replies(buffer.filled(), &mut self.pending, &mut emit)?;
+                self.incoming.extend_from_slice(&buffer.filled()[used..]);
+            } else {
+                self.incoming.extend_from_slice(buffer.filled());
+                let used = parse_replies(&self.incoming, &mut self.pending, &mut emit)?;
+                self.incoming.drain(..used);
+            }
+            if self.incoming.is_empty() {
+                self.incoming = Vec::new();
+            }
+        }
+    }
+
+    /// Writes as much as the socket accepts. The waker fires when it can take more.
+    pub(super) fn write(&mut self) -> Result<(), LinkError> {
+        if self.outgoing.is_empty() && !self.unflushed {
+            return Ok(());
+        }
+        let waker = self.waker.clone();
+        let mut context = Context::from_waker(&waker);
+        while !self.outgoing.is_empty() {
+            match Pin::new(&mut self.stream).poll_write(&mut context, &self.outgoing) {
+                Poll::Pending => return Ok(()),
+                Poll::Ready(Err(error)) => return Err(kind_of(&error)),
+                Poll::Ready(Ok(0)) => return Err(LinkError::Reset),
+                Poll::Ready(Ok(count)) => {
+                    self.outgoing.drain(..count);
+                    self.unflushed = true;
+                }
+            }
+        }
+        self.outgoing = Vec::new();
+        match Pin::new(&mut self.stream).poll_flush(&mut context) {
+            Poll::Pending => Ok(()),
+            Poll::Ready(Err(error)) => Err(kind_of(&error)),
+            Poll::Ready(Ok(())) => {
+                self.unflushed = false;
+                Ok(())
+            }
+        }
+    }
+}
+
+/// Emits the complete replies at the start of `bytes`. Returns the number of bytes consumed.
+fn parse_replies(
+    bytes: &[u8],
+    pending: &mut VecDeque<RequestId>,
+    emit: &mut impl FnMut(Incoming),
+) -> Result<usize, LinkError> {
+    let mut used = 0;
+    while let Some((reply, count)) =
+        reply::parse(&bytes[used..], REPLY_BYTES_MAX).map_err(|_| LinkError::Malformed)?
+    {
+        used += count;
+        if let Reply::Push(message) = reply {
+            emit(Incoming::Push(message));
+            continue;
+        }
+        // A reply without a request: this is not a Redis server.
+        let request = pending.pop_front().ok_or(LinkError::Malformed)?;
+        emit(Incoming::Response(request, reply));
+    }
+    Ok(used)
+}

@@ -1,0 +1,61 @@
+//! Previews a failover: which replicas could be frozen, whether they meet the promotion rule, and which would
+//! be chosen. The leader uses it before freezing replicas, and EXPLAIN shows the same result to operators.
+
+use crate::sentinel::ledger::{Group, Rule};
+use super::loss::{self, Loss, OffsetHistory};
+use crate::sentinel::monitor::instances::Registry;
+use crate::sentinel::monitor::sdown;
+use super::successor::{self, Choice, FrozenReplica};
+use crate::model::{Address, RunId};
+use crate::stdx::time::Instant;
+use std::collections::BTreeMap;
+
+#[derive(Debug)]
+pub(crate) struct FailoverPreview {
+    /// Replicas that could be frozen now, with their run ids.
+    pub reachable: BTreeMap<Address, RunId>,
+    /// The promotion rule's result if all of them were frozen.
+    pub rule: Rule,
+    /// Each replica's state from its latest INFO.
+    pub candidates: BTreeMap<Address, FrozenReplica>,
+    pub choice: Choice,
+    /// The chosen replica's estimated loss. `None` if it is unknown or no replica is chosen.
+    pub loss: Option<Loss>,
+    /// Why that loss exceeds a limit, if it does.
+    pub loss_refusal: Option<String>,
+}
+
+pub(crate) fn preview_failover(group: &Group, registry: &Registry, offsets: &OffsetHistory, now: Instant) -> FailoverPreview {
+    let mut reachable = BTreeMap::new();
+    let mut candidates = BTreeMap::new();
+    for address in &group.replicas {
+        let Some(replica) = registry.get(address).filter(|i| !sdown::down(i, group, now)) else {
+            continue;
+        };
+        let Some(facts) = replica.current() else { continue };
+        if let Some(run_id) = facts.run_id.clone() {
+            reachable.insert(address.clone(), run_id);
+        }
+        if let Some(frozen) = FrozenReplica::from_facts(facts) {
+            candidates.insert(address.clone(), frozen);
+        }
+    }
+    let rule = group.promotion_rule(&reachable);
+    let choice = match successor::choose(group, &candidates, None, !group.settings.safe()) {
+        // The failover would first copy the writes that only an ineligible replica holds.
+        Choice::Nobody(reason) => successor::tail_transfer(group, &candidates, None)
+            .and_then(|(source, target)| Some((target, candidates.get(&source)?.holds(group)?)))
+            .map_or(Choice::Nobody(reason), |(target, offset)| Choice::Promote(target, offset)),
+        choice => choice,
+    };
+    let (loss, too_much) = match &choice {
+        Choice::Promote(address, offset) => {
+            let asked_at =
+                registry.get(address).and_then(|i| i.current()).map_or(now, |facts| facts.asked_at);
+            let loss = offsets.loss(group, *offset, asked_at);
+            (loss, loss::exceeded_limit(group, loss))
+        }
+        Choice::Nobody(_) => (None, None),
+    };
+    FailoverPreview { reachable, rule, candidates, choice, loss, loss_refusal: too_much }
+}

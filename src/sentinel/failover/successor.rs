@@ -1,0 +1,318 @@
+//! Chooses the successor: the frozen replica with the largest offset in the committed replication history.
+//! These are pure functions, with no I/O or clock.
+
+use crate::sentinel::monitor::info::InstanceInfo;
+use crate::sentinel::ledger::Group;
+use crate::sentinel::monitor::servers::copies::UnreadReplicas;
+use crate::model::incident::format_byte_count;
+use crate::model::{Address, Offset, ReplId, RunId};
+use crate::resp::Reply;
+use crate::stdx::time::{Duration, Instant};
+use std::collections::BTreeMap;
+
+/// A replica's replication state after it was frozen.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FrozenReplica {
+    pub run_id: RunId,
+    pub history: Option<ReplId>,
+    pub offset: Offset,
+    pub history2: Option<ReplId>,
+    pub offset2: Offset,
+    /// It completed a sync of the data it holds.
+    pub synced: bool,
+    pub priority: i64,
+    pub keys: u64,
+    /// Its last RDB or AOF write failed, so as master it would refuse writes.
+    pub cannot_persist: bool,
+    /// When it was observed to be frozen.
+    pub at: Instant,
+    /// The latest time at which it may have heard from its master.
+    pub heard_at: Option<Instant>,
+    /// The node uuid of a bundled server.
+    pub node: Option<String>,
+    /// It may have taken writes as a master that no fleet promoted, or from one.
+    pub may_branch: bool,
+    /// It stopped at a command that it could not apply, perhaps in the middle of it.
+    pub apply_failed: bool,
+    /// It loaded nothing at startup and never synced, so its keys were all written since.
+    pub began_empty: bool,
+}
+
+impl FrozenReplica {
+    /// From the answer to FENCE: node, replid, offset, replid2, second-offset, silence-ms, synced.
+    pub fn from_fence(reply: &Reply, facts: &InstanceInfo, answered_at: Instant) -> Option<Self> {
+        let [_, history, offset, history2, second, silence, synced] = reply.as_array()? else { return None };
+        let number = |reply: &Reply| reply.as_integer().and_then(|n| u64::try_from(n).ok());
+        let silence = number(silence).map(Duration::from_millis);
+        let (history, shown) = (replid(history), replid(history2));
+        // INFO may have a more accurate fork point (`complete_lineage`).
+        let (history2, offset2) = match history == facts.history && facts.history2.is_some() {
+            true => (facts.history2.clone(), facts.offset2),
+            false => (shown, number(second).unwrap_or(0).saturating_sub(1)),
+        };
+        Some(FrozenReplica {
+            run_id: facts.run_id.clone()?,
+            history,
+            offset: number(offset)?,
+            history2,
+            offset2,
+            node: facts.node().map(str::to_owned),
+            may_branch: !facts.untouched,
+            apply_failed: facts.apply_error().is_some(),
+            began_empty: facts.began_empty.is_some(),
+            synced: synced.as_integer() == Some(1),
+            priority: facts.priority,
+            keys: facts.keys,
+            cannot_persist: facts.cannot_persist,
+            at: answered_at,
+            heard_at: silence.map(|silence| answered_at.earlier_by(silence)),
+        })
+    }
+
+    /// From the INFO of a frozen stock replica, or of any replica as a preview of its frozen state.
+    pub fn from_facts(facts: &InstanceInfo) -> Option<Self> {
+        Some(FrozenReplica {
+            run_id: facts.run_id.clone()?,
+            history: facts.history.clone(),
+            offset: facts.offset,
+            history2: facts.history2.clone(),
+            offset2: facts.offset2,
+            synced: facts.completed_sync() && !facts.syncing && !facts.loading,
+            priority: facts.priority,
+            keys: facts.keys,
+            cannot_persist: facts.cannot_persist,
+            at: facts.asked_at,
+            heard_at: None,
+            node: facts.node().map(str::to_owned),
+            may_branch: !facts.untouched,
+            apply_failed: facts.apply_error().is_some(),
+            began_empty: facts.began_empty.is_some(),
+        })
+    }
+
+    /// The offset up to which it holds the group's committed replication history. `None` if it has an
+    /// unrelated replication ID or never completed a sync.
+    pub fn holds(&self, group: &Group) -> Option<Offset> {
+        if !self.synced {
+            return None;
+        }
+        let own = group.share(self.history.as_ref()?, self.offset);
+        own.or_else(|| group.share(self.history2.as_ref()?, self.offset.min(self.offset2)))
+    }
+
+    /// Bytes that it holds under a replication ID that continues the committed one and was started
+    /// externally, with FAILOVER or REPLICAOF NO ONE. A supervised bundled server accepts neither command.
+    pub fn beyond(&self, group: &Group) -> Offset {
+        let unknown = self.history.as_ref().is_some_and(|history| !group.has_had(history));
+        let continues = unknown && self.history2.is_some() && self.history2 == group.history;
+        match continues && self.may_branch && self.synced && !group.bundled {
+            true => self.offset.saturating_sub(self.offset2),
+            false => 0,
+        }
+    }
+
+    /// It has keys that came from the group's master, whatever replication ID it shows now.
+    fn has_our_keys(&self, group: &Group) -> bool {
+        self.keys > 0 && (self.apply_failed || group.counts_process(&self.run_id))
+    }
+
+    /// Orders copies from the oldest to the newest.
+    pub fn recency(&self, group: &Group) -> Option<(Offset, Offset)> {
+        Some((self.holds(group)?, self.beyond(group)))
+    }
+}
+
+fn replid(reply: &Reply) -> Option<ReplId> {
+    reply.as_str().filter(|id| id.bytes().any(|b| b != b'0')).and_then(ReplId::parse)
+}
+
+/// The choice, or why there is none.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Choice {
+    Promote(Address, Offset),
+    /// No replica may be promoted, for this reason.
+    Nobody(String),
+}
+
+/// Chooses among the `frozen` candidates. `wanted` is the operator's target. Unless `take_risk` is set, a
+/// replica that holds less than the best one is never chosen.
+pub fn choose(
+    group: &Group,
+    frozen: &BTreeMap<Address, FrozenReplica>,
+    wanted: Option<&Address>,
+    take_risk: bool,
+) -> Choice {
+    let holders: Vec<(&Address, &FrozenReplica, Offset)> =
+        frozen.iter().filter_map(|(a, f)| f.holds(group).map(|offset| (a, f, offset))).collect();
+    let Some(best) = holders.iter().map(|(_, _, offset)| *offset).max() else {
+        return Choice::Nobody("no frozen replica holds a completed sync of the agreed history".into());
+    };
+    let fit = |least: Offset| {
+        holders
+            .iter()
+            .filter(|(a, f, offset)| {
+                *offset >= least && (wanted == Some(*a) && f.priority != 0 || ineligible_reason(group, a, f).is_none())
+            })
+            .min_by_key(|(a, f, offset)| {
+                (
+                    wanted != Some(*a),
+                    std::cmp::Reverse((*offset, f.beyond(group))),
+                    f.cannot_persist,
+                    preference(group, a, f.priority),
+                    (*a).clone(),
+                )
+            })
+            .map(|(a, _, offset)| ((*a).clone(), *offset))
+    };
+    let choice = fit(best).or_else(|| if take_risk { fit(0) } else { None });
+    match (choice, wanted) {
+        (Some((address, _)), Some(wanted)) if address != *wanted => {
+            Choice::Nobody(format!("{wanted} does not hold everything that {address} holds (offset {best})"))
+        }
+        (Some((address, offset)), _) => Choice::Promote(address, offset),
+        (None, _) => {
+            let each = |(address, frozen, offset): &(&Address, &FrozenReplica, Offset)| match ineligible_reason(
+                group, address, frozen,
+            ) {
+                Some(why) => format!("{address} has {offset} ({why})"),
+                None => format!("{address} has {offset}"),
+            };
+            let offsets: Vec<String> = holders.iter().map(each).collect();
+            Choice::Nobody(format!(
+                "only replicas that may not be master hold everything: {}",
+                offsets.join(", ")
+            ))
+        }
+    }
+}
+
+/// If only an ineligible replica holds the newest writes, returns it and the eligible replica that lacks
+/// least, which is to sync from it. `None` if an eligible replica holds as much, or none is eligible.
+pub fn tail_transfer(
+    group: &Group,
+    frozen: &BTreeMap<Address, FrozenReplica>,
+    wanted: Option<&Address>,
+) -> Option<(Address, Address)> {
+    // An empty replica, or a member whose full sync was interrupted, holds nothing and can take it all.
+    let held = |f: &FrozenReplica| {
+        f.holds(group)
+            .or_else(|| (!f.synced && (f.keys == 0 || group.counts_process(&f.run_id))).then_some(0))
+    };
+    let best = |may: bool| {
+        let fit = |a: &Address, f: &FrozenReplica| {
+            ineligible_reason(group, a, f).is_none() == may && (!may || wanted.is_none_or(|w| w == a))
+        };
+        let holders = frozen.iter().filter(|(a, f)| fit(a, f)).filter_map(|(a, f)| Some((held(f)?, a)));
+        holders.max_by_key(|(offset, a)| (*offset, std::cmp::Reverse((*a).clone())))
+    };
+    let (most, source) = best(false)?;
+    let (less, target) = best(true)?;
+    (less < most).then(|| (source.clone(), target.clone()))
+}
+
+/// Whether a restarted master may keep its role: it holds at least as much as every relevant replica. An
+/// empty master never may while a replica has data or is missing.
+pub fn may_stay(group: &Group, master: &FrozenReplica, frozen: &BTreeMap<Address, FrozenReplica>) -> bool {
+    let had = if master.synced { master.holds(group) } else { None };
+    let may_miss_some = !group.settings.safe() && had.is_some_and(|offset| offset > 0);
+    if !may_miss_some && !UnreadReplicas::of(group, Some(master), frozen).awaited.is_empty() {
+        return false;
+    }
+    !frozen.values().any(|replica| match (replica.holds(group), had) {
+        (Some(theirs), Some(ours)) => theirs > ours,
+        (Some(theirs), None) => theirs > 0,
+        // A non-empty replica with an unknown replication ID, other than the master's, is never wiped. A
+        // stock master creates such an ID at every restart.
+        (None, None) => {
+            let unrelated = replica.history != master.history;
+            let only_copy =
+                replica.has_our_keys(group) && (group.bundled || master.keys == 0 || master.began_empty);
+            unrelated && (only_copy || (group.bundled && replica.synced && replica.offset > 0))
+        }
+        (None, Some(_)) => false,
+    })
+}
+
+/// Why this replica is never chosen automatically, whatever it holds.
+pub fn ineligible_reason(group: &Group, address: &Address, frozen: &FrozenReplica) -> Option<String> {
+    if frozen.priority == 0 {
+        return Some("replica-priority 0".to_owned());
+    }
+    let pause = group.policy.instances.get(address)?;
+    Some(format!("in maintenance{}", pause.describe()))
+}
+
+/// Describes the loss from a successor at `offset` when an ineligible frozen replica holds more.
+pub fn loss_to_ineligible_replica(group: &Group, frozen: &BTreeMap<Address, FrozenReplica>, offset: Offset) -> Option<String> {
+    let held = frozen.iter().filter_map(|(address, frozen)| Some((frozen.holds(group)?, address, frozen)));
+    let (most, address, holder) = held.max_by_key(|(held, address, _)| (*held, *address))?;
+    let why = ineligible_reason(group, address, holder).filter(|_| most > offset)?;
+    let bytes = format_byte_count(most - offset);
+    Some(format!("{address} holds {bytes} more and may not be master ({why})"))
+}
+
+/// Describes known writes that are lost because they are on another branch of the replication history than
+/// the successor.
+pub fn loss_on_other_branch<'a>(
+    group: &Group,
+    mut copies: impl Iterator<Item = (&'a Address, &'a FrozenReplica)>,
+    chosen: &FrozenReplica,
+) -> Option<String> {
+    let (address, copy) =
+        copies.find(|(_, copy)| copy.beyond(group) > 0 && copy.history != chosen.history)?;
+    Some(format!(
+        "{address} holds {} that were written under a master that somebody else promoted",
+        format_byte_count(copy.beyond(group))
+    ))
+}
+
+/// Why the replica holds none of the group's replication history, if so.
+pub fn holds_nothing(group: &Group, frozen: &FrozenReplica) -> Option<String> {
+    if !frozen.synced {
+        return Some("never completed a sync".to_owned());
+    }
+    frozen.holds(group).is_none().then(|| "holds another history than the group's".to_owned())
+}
+
+/// Sort key, lower is better: the server's `replica-priority`, then the operator's preferred zone.
+pub fn preference(group: &Group, address: &Address, priority: i64) -> (i64, bool) {
+    let policy = &group.settings.policy;
+    let elsewhere = policy.prefer_zone.as_deref().is_some_and(|zone| policy.zone(address) != Some(zone));
+    (priority, elsewhere)
+}
+
+/// The replica that would have been preferred to `chosen` had it not been behind.
+pub fn preferred_over(
+    group: &Group,
+    frozen: &BTreeMap<Address, FrozenReplica>,
+    chosen: &Address,
+) -> Option<Address> {
+    let known = frozen.get(chosen)?;
+    let had = known.holds(group)?;
+    let least = preference(group, chosen, known.priority);
+    frozen
+        .iter()
+        .filter(|(a, f)| f.holds(group).is_some_and(|offset| offset < had) && ineligible_reason(group, a, f).is_none())
+        .filter(|(a, f)| preference(group, a, f.priority) < least)
+        .min_by_key(|(a, f)| {
+            (preference(group, a, f.priority), std::cmp::Reverse(f.holds(group)), (*a).clone())
+        })
+        .map(|(a, _)| a.clone())
+}
+
+/// The replica with the most data, for when none holds the committed replication history. It may have
+/// followed a master that died before its replication ID was committed. A bundled server of another group
+/// would have refused the command because of the group name. A stock server that lost its master during a
+/// sync still has its keys, although it reports no offset.
+pub fn last_resort(group: &Group, frozen: &BTreeMap<Address, FrozenReplica>) -> Option<(Address, Offset)> {
+    let whole = |f: &FrozenReplica| f.synced && f.offset > 0;
+    let fit = |f: &FrozenReplica| whole(f) || f.has_our_keys(group) || (!group.bundled && f.keys > 0);
+    let candidates = frozen.iter().filter(|(a, f)| fit(f) && ineligible_reason(group, a, f).is_none());
+    let most = |f: &FrozenReplica| (whole(f), f.offset, f.keys);
+    let best = candidates.max_by_key(|(address, f)| (most(f), std::cmp::Reverse((*address).clone())))?;
+    Some((best.0.clone(), best.1.offset))
+}
+
+#[cfg(test)]
+#[path = "successor_tests.rs"]
+mod tests;

@@ -1,0 +1,218 @@
+//! Translates an operator command into the decisions to commit, using only the ledger.
+//!
+//! An invalid command is rejected with a reason before anything is proposed. A command that would change
+//! nothing succeeds with no decisions.
+
+use super::Command;
+use crate::config::limits::NAME_BYTES_MAX;
+use crate::model::Address;
+use crate::model::event::EventKind;
+use crate::sentinel::ledger::decision::{Cause, Decision};
+use crate::sentinel::ledger::{Group, Ledger};
+use crate::sentinel::ledger::policy::Guard;
+use crate::sentinel::ledger::settings::group::Settings;
+use super::failover_args::FailoverRequest;
+use crate::stdx::glob;
+
+const OPTIONS_MAX: usize = 64;
+
+impl Command {
+    /// Returns the decisions to commit, or the error reply. An empty list means success.
+    pub fn decisions(&self, ledger: &Ledger) -> Result<Vec<Decision>, String> {
+        let unknown = || "ERR No such master with that name".to_owned();
+        match self {
+            Command::Policy(command) => command.decisions(ledger),
+            Command::Monitor { name, address, quorum } => {
+                let fits = (1..=NAME_BYTES_MAX).contains(&name.len());
+                if !fits || !name.bytes().all(|b| b.is_ascii_graphic()) {
+                    return Err(format!(
+                        "ERR Invalid master name: use 1 to {NAME_BYTES_MAX} printable characters without spaces"
+                    ));
+                }
+                if *quorum == 0 {
+                    return Err("ERR Quorum must be 1 or greater.".to_owned());
+                }
+                let names = ledger.fleet.resolve_hostnames.unwrap_or(true) && !is_mistyped(&address.host);
+                if !names && address.host.parse::<std::net::IpAddr>().is_err() {
+                    return Err("ERR Invalid IP address or hostname specified".to_owned());
+                }
+                if let Some(known) = ledger.group(name) {
+                    let same = known.master == *address && known.settings.quorum == *quorum;
+                    return if same { Ok(Vec::new()) } else { Err("ERR Duplicate master name.".to_owned()) };
+                }
+                if let Some(other) = ledger.group_of(address) {
+                    return Err(format!("ERR {address} already belongs to the group '{}'", other.name));
+                }
+                if let Some(why) = ledger.capacity_error() {
+                    return Err(format!("ERR {why}"));
+                }
+                Ok(vec![Decision::Monitor {
+                    group: name.clone(),
+                    address: address.clone(),
+                    settings: Settings {
+                        down_after_ms: ledger.fleet.default_down_after_ms,
+                        failover_timeout_ms: ledger.fleet.default_failover_timeout_ms,
+                        ..Settings::with_quorum(*quorum)
+                    },
+                    configured: false,
+                }])
+            }
+            Command::Set { name, options } => {
+                let group = ledger.group(name).ok_or_else(unknown)?;
+                if options.len() > OPTIONS_MAX {
+                    return Err(format!("ERR No more than {OPTIONS_MAX} options at once; split the command"));
+                }
+                let mut trial = group.settings.clone();
+                for (name, value) in options {
+                    trial.set(name, value).map_err(|error| format!("ERR {error}"))?;
+                }
+                // Automation sends the same command to every sentinel, so a repeat must not create a log
+                // entry.
+                if trial == group.settings {
+                    return Ok(Vec::new());
+                }
+                Ok(vec![Decision::Set { group: name.clone(), options: options.clone() }])
+            }
+            Command::Remove { name } => {
+                if ledger.was_removed(name) {
+                    return Ok(Vec::new());
+                }
+                let group = ledger.group(name).ok_or_else(unknown)?;
+                if group.failing_over() {
+                    return Err("INPROG Failover in progress; remove the group when it is over".to_owned());
+                }
+                // After the removal, no sentinel would assign a master to the frozen replicas.
+                if !group.bundled && group.policy.held.as_ref().is_some_and(|h| h.guard == Guard::AntiFlap) {
+                    return Err(format!(
+                        "INPROG the replicas of '{name}' are frozen until it has a master; SENTINEL \
+                         ACKNOWLEDGE {name} promotes one, SENTINEL PAUSE {name} reconnects them to the old \
+                         master"
+                    ));
+                }
+                Ok(vec![Decision::Remove { group: name.clone() }])
+            }
+            Command::Failover { name, wish } => failover(ledger.group(name).ok_or_else(unknown)?, wish),
+            Command::Configure { options } => {
+                let mut trial = ledger.fleet.clone();
+                for (name, value) in options {
+                    trial
+                        .set(name, value)
+                        .ok_or_else(|| format!("ERR Invalid value '{value}' for '{name}'"))?;
+                }
+                if trial == ledger.fleet {
+                    return Ok(Vec::new());
+                }
+                Ok(vec![Decision::Configure { options: options.clone() }])
+            }
+            Command::Own { node, options, address } => {
+                let known = ledger.own.get(node).cloned().unwrap_or_default();
+                let mut trial = known.clone();
+                for (name, value) in options {
+                    trial.set(name, value).ok_or_else(|| format!("ERR Invalid value for '{name}'"))?;
+                }
+                if trial == known {
+                    return Ok(Vec::new());
+                }
+                let taken = |at: &Address| {
+                    ledger.voters.iter().any(|(id, voter)| id != node && voter.address.as_ref() == Some(at))
+                };
+                if let Some(at) = address.as_ref().filter(|at| taken(at)) {
+                    return Err(format!("ERR another sentinel is announced at {at}"));
+                }
+                let (node, options, address) = (*node, options.clone(), address.clone());
+                Ok(vec![Decision::Own { node, options, address }])
+            }
+            Command::Webhook { name, wish } => {
+                Ok(vec![Decision::Webhook { name: name.clone(), wish: *wish }])
+            }
+            // The safety checks need more than the ledger: see `Sentinel::drill_decisions`.
+            Command::Drill(_) => Err("ERR drills are decided by the leader".to_owned()),
+            Command::Peer(command) => command.decisions(ledger),
+            Command::Reset { pattern } => Ok(ledger
+                .groups
+                .values()
+                .filter(|group| glob::matches(pattern.as_bytes(), group.name.as_bytes()))
+                .flat_map(|group| {
+                    let forget: Vec<Address> = group.replicas.iter().cloned().collect();
+                    let healed = Decision::Flag {
+                        group: group.name.clone(),
+                        instance: group.master.clone(),
+                        kind: EventKind::ODownEnd,
+                        text: String::new(),
+                        reason: None,
+                    };
+                    // During a failover the master is still down, and no replica is forgotten.
+                    let healed = (!group.failing_over()).then_some(healed);
+                    std::iter::once(Decision::Reset { group: group.name.clone(), forget }).chain(healed)
+                })
+                .collect()),
+        }
+    }
+}
+
+/// Whether the host has four numeric parts, and so is meant as an IPv4 address rather than a hostname.
+fn is_mistyped(host: &str) -> bool {
+    host.split('.').count() == 4 && host.bytes().all(|b| b.is_ascii_digit() || b == b'.')
+}
+
+fn failover(group: &Group, wish: &FailoverRequest) -> Result<Vec<Decision>, String> {
+    let name = &group.name;
+    let (how, at_ms) = match wish {
+        // The sentinel that received this query answers it.
+        FailoverRequest::Scheduled => return Ok(Vec::new()),
+        FailoverRequest::Cancel => {
+            let scheduled = group.scheduled.as_ref();
+            let at_ms = scheduled.ok_or_else(|| format!("ERR No switchover of '{name}' is scheduled"))?.at_ms;
+            return Ok(vec![Decision::Unschedule { group: name.clone(), at_ms, refused: None }]);
+        }
+        FailoverRequest::Now(how) => (how, None),
+        FailoverRequest::At { at_ms, how } => (how, Some(*at_ms)),
+    };
+    if group.failover.is_some() && at_ms.is_none() {
+        return Err("INPROG Failover already in progress".to_owned());
+    }
+    // Replicas cannot be checked against the master's replication ID until a master has been seen.
+    if group.replicas.is_empty() || group.run_id.is_none() {
+        return Err("NOGOODSLAVE No suitable replica to promote".to_owned());
+    }
+    if let Some(to) = &how.to {
+        if *to == group.master {
+            return Err(format!("ERR {to} is the master already"));
+        }
+        if !group.replicas.contains(to) {
+            return Err(format!("ERR {to} is not a known replica of '{name}'"));
+        }
+    }
+    let (group_name, target, timeout_ms) = (name.clone(), how.to.clone(), how.timeout_ms);
+    Ok(vec![match at_ms {
+        Some(at_ms) => Decision::Schedule { group: group_name, at_ms, target, timeout_ms },
+        None => Decision::Begin {
+            group: group_name,
+            after: group.last_epoch,
+            cause: if how.force { Cause::Forced } else { Cause::Manual },
+            target,
+            timeout_ms,
+        },
+    }])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sentinel::fleet::command::failover_args::Switchover;
+
+    #[test]
+    fn invalid_commands_are_rejected_before_proposal() {
+        let ledger = Ledger::default();
+        for command in [
+            Command::Monitor { name: "a b".into(), address: Address::new("h", 1), quorum: 1 },
+            Command::Monitor { name: "m".into(), address: Address::new("h", 1), quorum: 0 },
+            Command::Monitor { name: "m".into(), address: Address::new("300.0.0.1", 1), quorum: 1 },
+            Command::Remove { name: "m".into() },
+            Command::Failover { name: "m".into(), wish: FailoverRequest::Now(Switchover::default()) },
+            Command::Failover { name: "m".into(), wish: FailoverRequest::Cancel },
+        ] {
+            assert!(command.decisions(&ledger).is_err(), "{command:?}");
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! Operator commands that only the leader can execute. Any sentinel accepts them and forwards them to the
+//! leader. The reply is sent after the commit.
+
+mod args;
+pub mod failover_args;
+mod decisions;
+
+use crate::model::{Address, NodeId};
+use crate::sentinel::ledger::decision::WebhookRequest;
+use crate::sentinel::drill::DrillCommand;
+use super::membership::PeerCommand;
+use crate::sentinel::ledger::policy::PolicyCommand;
+use failover_args::FailoverRequest;
+pub(crate) use args::webhook;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Command {
+    Monitor {
+        name: String,
+        address: Address,
+        quorum: usize,
+    },
+    Set {
+        name: String,
+        options: Vec<(String, String)>,
+    },
+    Remove {
+        name: String,
+    },
+    Failover {
+        name: String,
+        wish: FailoverRequest,
+    },
+    Reset {
+        pattern: String,
+    },
+    /// Settings of the fleet as a whole.
+    Configure {
+        options: Vec<(String, String)>,
+    },
+    /// Changes the settings of one sentinel, and the address that it announces as a result.
+    Own {
+        node: NodeId,
+        options: Vec<(String, String)>,
+        address: Option<Address>,
+    },
+    /// Maintenance and holds.
+    Policy(PolicyCommand),
+    /// A request for the sentinel that delivers the webhook.
+    Webhook {
+        name: String,
+        wish: WebhookRequest,
+    },
+    Drill(DrillCommand),
+    /// Adds, replaces or removes a sentinel.
+    Peer(PeerCommand),
+}

@@ -1,0 +1,202 @@
+//! The fleet's side of a join request: the verdict, and the leader's membership changes.
+//!
+//! A known id with a new directory takes three changes. The first removes the old incarnation from Raft and binds the
+//! id to the new directory, the second adds it as a learner, and the third restores its vote. It therefore votes only
+//! with a log that holds the removal, and no election can count both incarnations. An unknown id becomes a learner in
+//! one change and stays one.
+
+use super::join::{JoinReply, JoinRequest, JoinVerdict};
+use crate::consensus::{Change, MEMBERS_MAX};
+use crate::model::{Address, NodeId};
+use crate::sentinel::ledger::decision::Decision;
+use crate::sentinel::ledger::{IDENTITY_LEVEL, Job, MemberDecision};
+use crate::sentinel::node::Sentinel;
+use crate::sentinel::{Action, PeerMessage};
+use crate::stdx::time::{Duration, Instant, Now};
+use std::collections::BTreeMap;
+
+const NON_VOTERS_MAX: usize = 16;
+/// A non-voter that is silent for this long is dropped. If it is still running, it asks to join again.
+const NON_VOTER_EXPIRY: Duration = Duration::from_secs(30);
+/// An incarnation counts as running for this long after a sign of life. Longer than the delay of a redial.
+const LIVENESS: Duration = Duration::from_secs(3);
+/// How long an assigned id is kept for the sentinel that asked for it.
+const RESERVATION: Duration = Duration::from_secs(10);
+
+/// What the leader remembers of recent requests.
+#[derive(Debug, Default)]
+pub(super) struct RecentRequests {
+    /// The last request of each admitted incarnation: its only sign of life until it has a link.
+    admitted: BTreeMap<NodeId, Instant>,
+    /// Assigned ids, each with the uuid that asked.
+    reserved: BTreeMap<NodeId, (String, Instant)>,
+}
+
+/// The action that a request requires.
+enum Assessment {
+    Answer(JoinVerdict),
+    AlreadyAdmitted,
+    Admit,
+}
+
+impl Sentinel {
+    /// Answers a join request from what this sentinel knows, and passes it on to the leader. The sender repeats the
+    /// request until it is a member, so nothing is queued.
+    pub fn answer_join(&mut self, now: Now, request: &JoinRequest, actions: &mut Vec<Action>) -> JoinReply {
+        let verdict = match self.assess(now.mono, request) {
+            Assessment::Answer(verdict) => verdict,
+            _ if request.id == 0 => self.assign_id(now.mono, request),
+            _ => {
+                match self.consensus.leader().filter(|leader| *leader != self.config.id) {
+                    Some(to) => {
+                        actions.push(Action::SendPeer { to, message: PeerMessage::Join(request.clone()) })
+                    }
+                    None => self.admit(now, request, actions),
+                }
+                JoinVerdict::Accepted
+            }
+        };
+        JoinReply { from: self.config.id, verdict }
+    }
+
+    fn assess(&self, now: Instant, request: &JoinRequest) -> Assessment {
+        let (id, ledger) = (request.id, &self.ledger);
+        let membership = &ledger.membership;
+        let bound = ledger.voters.get(&id).map(|voter| &voter.uuid);
+        let is_known = bound.is_none_or(|uuid| *uuid == request.uuid);
+        let is_member = membership.members.contains_key(&id);
+        let is_full =
+            ledger.admissions.non_voters.len() >= NON_VOTERS_MAX || membership.members.len() >= MEMBERS_MAX;
+        Assessment::Answer(if ledger.cluster_id.is_empty() || self.removed {
+            JoinVerdict::NoFleet
+        } else if is_known && self.consensus.members().voters.contains(&id) {
+            JoinVerdict::Founder
+        } else if ledger.feature_level() < IDENTITY_LEVEL {
+            JoinVerdict::Unsupported
+        } else if membership.is_removed(id)
+            || membership.job == Some(Job::Remove { id })
+            || matches!(membership.job, Some(Job::Add { replaces: Some(old), .. }) if old == id)
+            || ledger.admissions.is_replaced(&request.uuid)
+        {
+            JoinVerdict::Removed
+        } else if !is_known && (!request.empty_log || self.is_running(id, now)) {
+            JoinVerdict::Duplicate
+        } else if !self.is_fresh(now) {
+            JoinVerdict::NoMajority
+        } else if bound == Some(&request.uuid) {
+            return Assessment::AlreadyAdmitted;
+        } else if bound.is_none() && membership.job.as_ref().is_some_and(|job| job.adds(id)) {
+            // The operator's request is under way and binds the directory when it connects.
+            JoinVerdict::Accepted
+        } else if id != 0 && !is_member && is_full {
+            JoinVerdict::Full
+        } else {
+            return Assessment::Admit;
+        })
+    }
+
+    /// Whether the incarnation that `id` is bound to may still answer.
+    fn is_running(&self, id: NodeId, now: Instant) -> bool {
+        let recent = |at: Instant| now.since(at) < LIVENESS;
+        let linked = self.peers.get(&id).is_some_and(|peer| match peer.heard_at {
+            Some(at) => peer.connected && !peer.rejected && recent(at),
+            // This process may not have had the time to connect.
+            None => recent(self.started_at),
+        });
+        id == self.config.id || linked || self.membership_jobs.requests.admitted.get(&id).is_some_and(|at| recent(*at))
+    }
+
+    /// The first membership change for a request. Only the leader's own assessment counts.
+    pub(crate) fn admit(&mut self, now: Now, request: &JoinRequest, actions: &mut Vec<Action>) {
+        let id = request.id;
+        if id == 0 || !self.is_active_leader() {
+            return;
+        }
+        match self.assess(now.mono, request) {
+            Assessment::Answer(_) => return,
+            Assessment::AlreadyAdmitted => {}
+            Assessment::Admit => {
+                // A host name outlives the pod behind it, so a derived IP address does not replace it.
+                let named = self.ledger.membership.address(id).filter(|at| !request.announced && !at.is_ip());
+                let address = named.unwrap_or(&request.address).clone();
+                let (uuid, run_id) = (request.uuid.clone(), request.run_id.clone());
+                let decisions = vec![
+                    Decision::Member(MemberDecision::Admit { id, address: address.clone() }),
+                    Decision::Sentinel { node: id, uuid, run_id, address },
+                ];
+                let in_raft = self.consensus.members().contains(id);
+                let change = if in_raft { Change::Remove(id) } else { Change::AddLearner(id) };
+                if !self.propose_change(now, change, decisions, actions) {
+                    return;
+                }
+            }
+        }
+        let admitted = &mut self.membership_jobs.requests.admitted;
+        admitted.retain(|_, at| now.mono.since(*at) < LIVENESS);
+        let peer = self.peers.get_mut(&id);
+        if peer.as_ref().is_none_or(|peer| !peer.connected || peer.uuid != request.uuid) {
+            admitted.insert(id, now.mono);
+        }
+        // The old incarnation's silence must not count against the new one.
+        if let Some(peer) = peer.filter(|peer| !peer.connected) {
+            peer.heard_at = Some(now.mono);
+        }
+    }
+
+    /// From now on the link shows whether this incarnation runs.
+    pub(crate) fn note_linked(&mut self, id: NodeId) {
+        self.membership_jobs.requests.admitted.remove(&id);
+    }
+
+    /// A sentinel started with `bootstrap-expect` has no id. It gets that of a member that is down, preferably one with
+    /// its address, or else a new one.
+    fn assign_id(&mut self, now: Instant, request: &JoinRequest) -> JoinVerdict {
+        if !self.is_active_leader() {
+            let leader = self.consensus.leader().and_then(|id| self.ledger.membership.address(id));
+            return leader.map_or(JoinVerdict::NoMajority, |at| JoinVerdict::AskLeader(at.clone()));
+        }
+        self.membership_jobs.requests.reserved.retain(|_, (_, at)| now.since(*at) < RESERVATION);
+        let (membership, reserved) = (&self.ledger.membership, &self.membership_jobs.requests.reserved);
+        let earlier = reserved.iter().find(|(_, (uuid, _))| *uuid == request.uuid).map(|(id, _)| *id);
+        let has_address = |id: &NodeId| membership.address(*id) == Some(&request.address);
+        let same_address = membership.members.keys().copied().find(has_address);
+        let rejoining = self.ledger.admissions.rejoining.iter().copied();
+        let is_vacant = |id: &NodeId| !reserved.contains_key(id) && !self.is_running(*id, now);
+        let vacant = membership.voters().chain(rejoining).chain(self.ledger.lost_voters()).find(is_vacant);
+        let unused = membership.next_id().max(reserved.keys().last().map_or(0, |id| id + 1));
+        if earlier.is_none() && reserved.len() >= MEMBERS_MAX {
+            return JoinVerdict::Full;
+        }
+        let id = earlier.or(same_address).or(vacant).unwrap_or(unused);
+        self.membership_jobs.requests.reserved.insert(id, (request.uuid.clone(), now));
+        JoinVerdict::UseId(id)
+    }
+
+    /// The leader's next change for admitted members. An open failover does not delay it: the next pod of a rolling
+    /// restart does not wait either.
+    pub(crate) fn advance_admissions(&mut self, now: Now, actions: &mut Vec<Action>) {
+        let admissions = &self.ledger.admissions;
+        let mut admitted = admissions.rejoining.iter().chain(&admissions.non_voters);
+        if let Some((change, decision)) = admitted.find_map(|id| self.next_change(*id, now.mono)) {
+            self.propose_change(now, change, vec![Decision::Member(decision)], actions);
+        }
+    }
+
+    fn next_change(&self, id: NodeId, now: Instant) -> Option<(Change, MemberDecision)> {
+        let membership = &self.ledger.membership;
+        let address: &Address = membership.address(id)?;
+        if !self.ledger.voters.contains_key(&id) || membership.job == Some(Job::Remove { id }) {
+            return None;
+        }
+        if !self.consensus.members().contains(id) {
+            return Some((Change::AddLearner(id), MemberDecision::Learner { id, address: address.clone() }));
+        }
+        let peer = self.peers.get(&id)?;
+        if self.ledger.admissions.rejoining.contains(&id) {
+            let ready = peer.connected && !peer.rejected && self.consensus.has_caught_up(id);
+            return ready.then_some((Change::Promote(id), MemberDecision::Voter { id, replaced: None }));
+        }
+        let heard = peer.heard_at.max(self.leader_since)?;
+        (now.since(heard) >= NON_VOTER_EXPIRY).then_some((Change::Remove(id), MemberDecision::Expire { id }))
+    }
+}

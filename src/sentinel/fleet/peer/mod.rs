@@ -1,0 +1,59 @@
+//! Messages between sentinels. The codec is size-limited, and nothing is parsed before the peer is
+//! authenticated.
+
+pub mod codec;
+
+use super::membership::JoinRequest;
+use crate::model::Address;
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum PeerMessage {
+    /// A message of the consensus module, opaque here.
+    Raft(Vec<u8>),
+    /// The leader's heartbeat. It requests an acknowledgement and reports the leader's last quorum contact.
+    Beat {
+        term: u64,
+        sequence: u64,
+        /// Milliseconds since a majority was last confirmed; `u64::MAX`: never in this term.
+        confirmed_ms_ago: u64,
+        /// The leader's commit index when it sent this. A follower that has applied less is behind.
+        commit: u64,
+        /// The follower's timestamp from its latest acknowledgement, or 0 if there was none in this term. It
+        /// dates the heartbeat on the follower's clock, regardless of time spent in socket buffers.
+        echo_us: u64,
+    },
+    /// A follower's heartbeat acknowledgement for the same term, with its view of the instances.
+    BeatAck { term: u64, sequence: u64, stamp_us: u64, views: Vec<View> },
+    /// The digest of the leader's state at index `applied`. Sent to members of the same version.
+    State { applied: u64, digest: u64 },
+    /// A client's command that only the leader can carry out.
+    Forward { id: u64, argv: Vec<Vec<u8>> },
+    /// Leader to a follower: pass this LEASE on to the group's master, if it is the process `run_id`
+    /// and (unless 0) the connection `generation` of an earlier answer.
+    RelayLease { group: String, run_id: String, generation: u64, argv: Vec<Vec<u8>> },
+    /// The master's reply to a relayed LEASE.
+    Relayed { group: String, instance: Address, generation: u64, stamp: u64, vouched: bool, version: u64 },
+    /// The leader's answer, as an error or `None` for OK.
+    Forwarded { id: u64, error: Option<String> },
+    /// Follower to leader, from feature level 6 on: a join request that the follower received.
+    Join(JoinRequest),
+}
+
+/// What one sentinel sees of one instance. Ages in milliseconds, so no two clocks are compared.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct View {
+    pub group: String,
+    pub instance: Address,
+    /// Since the last valid answer to PING.
+    pub silent_ms: u64,
+    /// This sentinel considers the instance subjectively down.
+    pub sdown: bool,
+    /// How long the connection has been down since it was refused or reset.
+    pub refused_ms: Option<u64>,
+    /// Seen to have another run id than the ledger knows.
+    pub restarted: bool,
+    /// For a replica: time since it was last known to have received bytes from its master.
+    pub streamed_ms: Option<u64>,
+    /// For a replica: its link to the master is reported up.
+    pub link_up: Option<bool>,
+}

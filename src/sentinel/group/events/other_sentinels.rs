@@ -1,0 +1,60 @@
+//! Detects other sentinels that monitor the same group: a Redis Sentinel left over from a migration, or
+//! another fleet that is bootstrapping. At the next failure each would promote a different replica.
+//!
+//! Members of an established fleet never subscribe to `__sentinel__:hello`, while Redis Sentinel always does.
+//! The reply to PUBLISH gives the receiver count, so the normal case needs no extra command. That count
+//! includes pattern subscribers (`PSUBSCRIBE *`), so PUBSUB NUMSUB is sent with the next hello. By then a
+//! sentinel that is joining this fleet has unsubscribed.
+
+use crate::sentinel::group::Work;
+use crate::sentinel::monitor::instances::Instance;
+use crate::model::event::EventKind;
+use crate::resp::Reply;
+
+/// Subscribers to the hello channel on an instance.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct HelloSubscribers {
+    /// The last hello had at least one receiver.
+    pub heard: bool,
+    /// Subscribers of the channel; `None`: not known yet.
+    subscribers: Option<u64>,
+}
+
+/// Records the reply to a hello PUBLISH. Returns whether anything changed.
+pub(crate) fn on_hello_reply(instance: &mut Instance, reply: &Reply) -> bool {
+    let Reply::Integer(listeners) = reply else { return false };
+    let before = instance.audience;
+    instance.audience.heard = *listeners > 0;
+    if !instance.audience.heard {
+        instance.audience.subscribers = Some(0);
+    }
+    before != instance.audience
+}
+
+/// The answer to PUBSUB NUMSUB: the channel and its subscribers.
+pub(crate) fn on_numsub_reply(instance: &mut Instance, reply: &Reply) -> bool {
+    let count = reply.as_array().and_then(|items| items.get(1)?.as_integer());
+    let before = instance.audience;
+    instance.audience.subscribers = count.and_then(|count| u64::try_from(count).ok());
+    before != instance.audience
+}
+
+impl Work<'_> {
+    /// Reports other sentinels once, and again when they are gone.
+    pub(crate) fn report_other_sentinels(&mut self) {
+        let Some(subscribers) = self.master().and_then(|instance| instance.audience.subscribers) else {
+            return;
+        };
+        let master = self.group.master.clone();
+        match subscribers {
+            0 if self.group.other_sentinels => self.propose_event(&master, EventKind::OtherSentinelsEnd, ""),
+            1.. if !self.group.other_sentinels => {
+                let text = format!(
+                    "#listeners {subscribers} on __sentinel__:hello: stop them, or both promote at the next failure"
+                );
+                self.propose_event(&master, EventKind::OtherSentinels, text);
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! Selects the scripts and hooks that an event triggers, and builds their arguments. The leader's daemon runs
+//! them.
+
+use crate::sentinel::ledger::Group;
+use crate::sentinel::node::Sentinel;
+use crate::config::hooks::{HookConfig, HookKind};
+use crate::config::sentinel::MasterConfig;
+use crate::model::event::{Event, EventKind, Severity};
+use serde::{Deserialize, Serialize};
+use std::path::PathBuf;
+
+/// The 2 script types of Redis Sentinel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Script {
+    Notification,
+    ClientReconfig,
+}
+
+/// The purpose of a job. An event has at most one job per purpose, so this identifies the job even if
+/// configurations differ between sentinels.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Purpose {
+    Notification,
+    ClientReconfig,
+    Hook,
+}
+
+/// A script or hook to run once for an event.
+#[derive(Clone, Debug, PartialEq)]
+pub enum HookJob {
+    /// The path, then the arguments of Redis Sentinel.
+    Script {
+        script: Script,
+        argv: Vec<String>,
+    },
+    Hook {
+        kind: HookKind,
+        hook: HookConfig,
+    },
+}
+
+impl HookJob {
+    pub fn purpose(&self) -> Purpose {
+        match self {
+            HookJob::Script { script: Script::Notification, .. } => Purpose::Notification,
+            HookJob::Script { script: Script::ClientReconfig, .. } => Purpose::ClientReconfig,
+            HookJob::Hook { .. } => Purpose::Hook,
+        }
+    }
+
+    /// The name for events and logs. An HTTP hook is named by its kind, because its URL may contain a
+    /// password.
+    pub fn name(&self) -> &str {
+        match self {
+            HookJob::Script { argv, .. } => argv.first().map_or("", String::as_str),
+            HookJob::Hook { kind, hook } => {
+                hook.program.as_ref().and_then(|path| path.to_str()).unwrap_or(kind.name())
+            }
+        }
+    }
+}
+
+impl Sentinel {
+    fn configured(&self, group: &str) -> Option<&MasterConfig> {
+        self.config.masters.iter().find(|master| master.name == group)
+    }
+
+    /// A group's script path: the run-time setting if this sentinel's file allows it, or else the path in the
+    /// file. A sentinel therefore never runs a program that its own file does not name or allow.
+    pub fn script_of(&self, group: &Group, script: Script) -> Option<String> {
+        let (set, file): (_, fn(&MasterConfig) -> Option<&PathBuf>) = match script {
+            Script::Notification => {
+                (&group.settings.notification_script, |config| config.notification_script.as_ref())
+            }
+            Script::ClientReconfig => {
+                (&group.settings.client_reconfig_script, |config| config.client_reconfig_script.as_ref())
+            }
+        };
+        let path = match set {
+            Some(set) if !self.config.deny_scripts_reconfig => set.clone(),
+            _ => self.configured(&group.name).and_then(file)?.display().to_string(),
+        };
+        (!path.is_empty()).then_some(path)
+    }
+
+    pub fn hook_of(&self, group: &str, kind: HookKind) -> Option<&HookConfig> {
+        let own = self.configured(group).and_then(|config| config.hooks.get(kind));
+        own.or_else(|| self.config.hooks.get(kind))
+    }
+
+    /// The scripts and hooks that this event triggers.
+    pub fn errands(&self, event: &Event) -> Vec<HookJob> {
+        let mut jobs = Vec::new();
+        if event.group.is_empty() {
+            return jobs;
+        }
+        if let Some(group) = self.ledger.group(&event.group) {
+            if event.kind.row().severity == Severity::Warning
+                && let Some(path) = self.script_of(group, Script::Notification)
+            {
+                let argv = vec![path, event.kind.name().to_owned(), event.payload.clone()];
+                jobs.push(HookJob::Script { script: Script::Notification, argv });
+            }
+            if event.kind == EventKind::SwitchMaster
+                && let Some(path) = self.script_of(group, Script::ClientReconfig)
+            {
+                let argv = client_reconfig_args(path, event);
+                jobs.push(HookJob::Script { script: Script::ClientReconfig, argv });
+            }
+        }
+        let kind = match event.kind {
+            EventKind::SwitchMaster => HookKind::PostFailoverMaster,
+            EventKind::FailoverEnd => HookKind::PostFailover,
+            // The next attempt begins at once.
+            EventKind::AbortCaughtUp => return jobs,
+            kind if kind.ends_attempt() => HookKind::OnFailure,
+            _ => return jobs,
+        };
+        if let Some(hook) = self.hook_of(&event.group, kind) {
+            jobs.push(HookJob::Hook { kind, hook: hook.clone() });
+        }
+        jobs
+    }
+}
+
+/// `<master-name> <role> <state> <from-ip> <from-port> <to-ip> <to-port>`. The role is always `leader` and
+/// the state always `start`, because the script runs once for the whole fleet.
+fn client_reconfig_args(path: String, event: &Event) -> Vec<String> {
+    // The payload is `name from-ip from-port to-ip to-port`.
+    let mut fields = event.payload.split(' ').map(str::to_owned);
+    let name = fields.next().unwrap_or_default();
+    [path, name, "leader".to_owned(), "start".to_owned()].into_iter().chain(fields).collect()
+}

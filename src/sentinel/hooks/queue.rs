@@ -1,0 +1,297 @@
+//! The queue of script and hook jobs: a pure state machine that follows the rules of Redis Sentinel. Every
+//! sentinel receives every event, but only the leader runs jobs, resuming from the committed progress.
+//!
+//! Each job runs at least once, and a sentinel never runs the same job twice concurrently. A new leader
+//! reruns only the jobs that were running, awaiting a retry, or had ended in the last second when the old
+//! leader died. A script that keeps failing does not block the progress record of other jobs.
+
+use super::job::{HookJob, Purpose};
+use crate::model::event::{Event, EventKind};
+use crate::stdx::time::{Duration, Instant};
+use std::collections::{BTreeSet, VecDeque};
+
+/// Maximum number of queued and running jobs. Beyond it, the oldest queued job is dropped.
+const QUEUE_MAX: usize = 256;
+const PARALLEL_MAX: usize = 16;
+const RETRIES_MAX: u32 = 10;
+/// Number of events with jobs that are retained in case this sentinel becomes leader.
+const KEPT_MAX: usize = crate::sentinel::ledger::EVENTS_MAX;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct JobId(pub u64);
+
+#[derive(Clone, Debug)]
+pub struct Job {
+    pub id: JobId,
+    pub event: Event,
+    pub errand: HookJob,
+    pub retries: u32,
+    pub state: State,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum State {
+    Waiting {
+        until: Instant,
+    },
+    /// `pid` is 0 until it is known, and for HTTP hooks.
+    Running {
+        since: Instant,
+        pid: u32,
+    },
+}
+
+/// Fleet-wide progress: the jobs of all events up to `up_to` have run, except those in `left`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Done {
+    pub up_to: u64,
+    /// Event ID and purpose of each unfinished job. Bounded by the queue size.
+    pub left: BTreeSet<(u64, Purpose)>,
+}
+
+impl Done {
+    fn has(&self, event: &Event, errand: &HookJob) -> bool {
+        event.id <= self.up_to && !self.left.contains(&(event.id, errand.purpose()))
+    }
+}
+
+/// How a job ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ending {
+    Exit(i32),
+    Signal(i32),
+    /// Killed after exceeding its time limit.
+    TimedOut,
+}
+
+#[derive(Debug)]
+pub enum Input {
+    /// A committed event and the jobs that it triggers. Events arrive in ID order.
+    Event {
+        event: Event,
+        errands: Vec<HookJob>,
+    },
+    /// This sentinel now runs the jobs, skipping those in `done`.
+    Own {
+        done: Done,
+    },
+    Disown,
+    Started {
+        job: JobId,
+        pid: u32,
+    },
+    Ended {
+        job: JobId,
+        ending: Ending,
+    },
+    Tick,
+}
+
+#[derive(Debug)]
+pub enum Action {
+    Run {
+        job: JobId,
+        event: Box<Event>,
+        errand: Box<HookJob>,
+        limit: Duration,
+    },
+    /// Progress to commit, so that the next leader skips these jobs.
+    Progress(Done),
+    /// Emit an event about a job.
+    Told {
+        kind: EventKind,
+        payload: String,
+    },
+}
+
+/// Timers that SENTINEL DEBUG can change.
+#[derive(Clone, Copy, Debug)]
+pub struct ScriptTimers {
+    pub script_max_runtime: Duration,
+    pub script_retry_delay: Duration,
+}
+
+#[derive(Debug, Default)]
+pub struct HookQueue {
+    is_owner: bool,
+    kept: VecDeque<(Event, Vec<HookJob>)>,
+    queue: VecDeque<Job>,
+    newest: u64,
+    next_id: u64,
+    reported: Option<Done>,
+}
+
+impl HookQueue {
+    pub fn jobs(&self) -> impl Iterator<Item = &Job> {
+        self.queue.iter()
+    }
+
+    /// The jobs that another sentinel still has to run according to `done`, as this sentinel would run them.
+    /// Empty while this sentinel runs the jobs.
+    pub fn of_others<'a>(&'a self, done: &'a Done) -> impl Iterator<Item = (&'a Event, &'a HookJob)> {
+        self.due(done).filter(move |_| !self.is_owner).take(QUEUE_MAX)
+    }
+
+    fn due<'a>(&'a self, done: &'a Done) -> impl Iterator<Item = (&'a Event, &'a HookJob)> {
+        let each = self.kept.iter().flat_map(|(event, errands)| errands.iter().map(move |e| (event, e)));
+        each.filter(move |(event, errand)| !done.has(event, errand))
+    }
+
+    pub fn next_wakeup(&self) -> Option<Instant> {
+        let running = self.queue.iter().filter(|job| job.running()).count();
+        let waiting = self.queue.iter().filter_map(|job| match job.state {
+            State::Waiting { until } => Some(until),
+            State::Running { .. } => None,
+        });
+        waiting.min().filter(|_| running < PARALLEL_MAX)
+    }
+
+    pub fn handle(&mut self, now: Instant, timers: ScriptTimers, input: Input, actions: &mut Vec<Action>) {
+        match input {
+            Input::Event { event, errands } => self.event(now, event, errands, actions),
+            Input::Own { done } => {
+                self.is_owner = true;
+                self.reported = None;
+                // Skip jobs that are still running from an earlier term as leader.
+                let known = |event: &Event, errand: &HookJob| {
+                    let same =
+                        |job: &Job| job.event.id == event.id && job.errand.purpose() == errand.purpose();
+                    self.queue.iter().any(same)
+                };
+                let due: Vec<(Event, HookJob)> = self
+                    .due(&done)
+                    .filter(|(event, errand)| !known(event, errand))
+                    .map(|(event, errand)| (event.clone(), errand.clone()))
+                    .collect();
+                for (event, errand) in due {
+                    self.enqueue(now, &event, errand, actions);
+                }
+            }
+            Input::Disown => {
+                self.is_owner = false;
+                // Running jobs may finish. The next leader decides whether to rerun them.
+                self.queue.retain(Job::running);
+            }
+            Input::Started { job, pid } => {
+                if let Some(State::Running { pid: known, .. }) =
+                    self.queue.iter_mut().find(|known| known.id == job).map(|job| &mut job.state)
+                {
+                    *known = pid;
+                }
+            }
+            Input::Ended { job, ending } => self.ended(now, timers, job, ending, actions),
+            Input::Tick => {}
+        }
+        self.start(now, timers, actions);
+        self.report(actions);
+    }
+
+    fn event(&mut self, now: Instant, event: Event, errands: Vec<HookJob>, actions: &mut Vec<Action>) {
+        self.newest = self.newest.max(event.id);
+        if errands.is_empty() {
+            return;
+        }
+        if self.is_owner {
+            for errand in &errands {
+                self.enqueue(now, &event, errand.clone(), actions);
+            }
+        }
+        self.kept.push_back((event, errands));
+        while self.kept.len() > KEPT_MAX {
+            self.kept.pop_front();
+        }
+    }
+
+    fn enqueue(&mut self, now: Instant, event: &Event, errand: HookJob, actions: &mut Vec<Action>) {
+        self.next_id += 1;
+        let id = JobId(self.next_id);
+        let state = State::Waiting { until: now };
+        self.queue.push_back(Job { id, event: event.clone(), errand, retries: 0, state });
+        if self.queue.len() > QUEUE_MAX
+            && let Some(at) = self.queue.iter().position(|job| !job.running())
+            && let Some(dropped) = self.queue.remove(at)
+        {
+            let payload = format!("{} 0 0", dropped.errand.name());
+            actions.push(Action::Told { kind: EventKind::ScriptError, payload });
+        }
+    }
+
+    fn start(&mut self, now: Instant, timers: ScriptTimers, actions: &mut Vec<Action>) {
+        let mut running = self.queue.iter().filter(|job| job.running()).count();
+        for job in &mut self.queue {
+            let State::Waiting { until } = job.state else { continue };
+            if running >= PARALLEL_MAX || !self.is_owner {
+                return;
+            }
+            if until > now {
+                continue;
+            }
+            running += 1;
+            job.state = State::Running { since: now, pid: 0 };
+            let limit = match &job.errand {
+                HookJob::Script { .. } => timers.script_max_runtime,
+                HookJob::Hook { hook, .. } => hook.deadline(),
+            };
+            let (event, errand) = (Box::new(job.event.clone()), Box::new(job.errand.clone()));
+            actions.push(Action::Run { job: job.id, event, errand, limit });
+        }
+    }
+
+    /// Exit status 1 and signals are retried with exponential backoff. Any other status is final.
+    fn ended(&mut self, now: Instant, timers: ScriptTimers, id: JobId, ending: Ending, actions: &mut Vec<Action>) {
+        let Some(at) = self.queue.iter().position(|job| job.id == id) else { return };
+        if !self.is_owner {
+            // The current leader reruns the job and reports its result.
+            self.queue.remove(at);
+            return;
+        }
+        let job = &mut self.queue[at];
+        let (signal, exit) = match ending {
+            Ending::Exit(status) => (0, status),
+            Ending::Signal(signal) => (signal, 0),
+            Ending::TimedOut => (9, 0),
+        };
+        if ending == Ending::TimedOut {
+            let pid = match job.state {
+                State::Running { pid, .. } => pid,
+                State::Waiting { .. } => 0,
+            };
+            let payload = format!("{} {pid}", job.errand.name());
+            actions.push(Action::Told { kind: EventKind::ScriptTimeout, payload });
+        }
+        let again = (signal != 0 || exit == 1) && job.retries < RETRIES_MAX;
+        if again {
+            let delay = timers.script_retry_delay * 2u32.saturating_pow(job.retries);
+            job.retries += 1;
+            job.state = State::Waiting { until: now + delay };
+            return;
+        }
+        if signal != 0 || exit != 0 {
+            let payload = format!("{} {signal} {exit}", job.errand.name());
+            actions.push(Action::Told { kind: EventKind::ScriptError, payload });
+        }
+        self.queue.remove(at);
+    }
+
+    fn report(&mut self, actions: &mut Vec<Action>) {
+        if !self.is_owner {
+            return;
+        }
+        let left = self.queue.iter().map(|job| (job.event.id, job.errand.purpose())).collect();
+        let done = Done { up_to: self.newest, left };
+        if self.reported.as_ref() != Some(&done) {
+            self.reported = Some(done.clone());
+            actions.push(Action::Progress(done));
+        }
+    }
+}
+
+impl Job {
+    pub fn running(&self) -> bool {
+        matches!(self.state, State::Running { .. })
+    }
+}
+
+#[cfg(test)]
+#[path = "queue_tests.rs"]
+mod tests;

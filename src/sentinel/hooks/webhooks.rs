@@ -1,0 +1,175 @@
+//! Assigns webhook delivery to the leader, and batches its delivery progress into the log a few times per
+//! second. The deliveries themselves happen elsewhere.
+
+use crate::sentinel::Action;
+use crate::sentinel::ledger::decision::Decision;
+use crate::sentinel::node::Sentinel;
+use crate::model::status::{DeadLetterStatus, WebhookStatus};
+use crate::model::webhook::{DeadLetter, WebhookAssignment, Progress};
+use crate::stdx::time::{Duration, Instant, Now};
+use std::collections::BTreeMap;
+
+const REPORT_INTERVAL: Duration = Duration::from_millis(200);
+/// Maximum number of dead letters per log entry. The rest go into later entries.
+const DEAD_LETTERS_PER_ENTRY: usize = 32;
+
+/// Delivery progress that has not been proposed yet.
+#[derive(Debug, Default)]
+pub(crate) struct Reports {
+    cursors: BTreeMap<String, u64>,
+    dropped: BTreeMap<String, u64>,
+    dead: BTreeMap<String, Vec<DeadLetter>>,
+    replayed: BTreeMap<String, Vec<u64>>,
+    disabled: BTreeMap<String, String>,
+    pub due: Option<Instant>,
+}
+
+impl Reports {
+    pub fn take(&mut self, now: Instant, progress: Progress) {
+        let Progress { webhook, up_to, dead, lost, replayed, disabled } = progress;
+        let known = self.cursors.entry(webhook.clone()).or_default();
+        *known = (*known).max(up_to);
+        let dropped = dead.len() as u64 + lost;
+        if dropped > 0 {
+            *self.dropped.entry(webhook.clone()).or_default() += dropped;
+        }
+        if !dead.is_empty() {
+            self.dead.entry(webhook.clone()).or_default().extend(dead);
+        }
+        if !replayed.is_empty() {
+            self.replayed.entry(webhook.clone()).or_default().extend(replayed);
+        }
+        if let Some(reason) = disabled {
+            self.disabled.insert(webhook, reason);
+        }
+        self.due.get_or_insert(now + REPORT_INTERVAL);
+    }
+
+    /// Drops a pending "disabled" report, because the operator's ENABLE is newer.
+    pub fn enabled(&mut self, name: &str) {
+        self.disabled.remove(name);
+    }
+
+    /// Takes the content of one log entry. Each dropped count is committed together with its dead letters.
+    fn next(&mut self) -> Decision {
+        let mut dead = BTreeMap::new();
+        let mut dropped = BTreeMap::new();
+        let mut room = DEAD_LETTERS_PER_ENTRY;
+        for (name, letters) in &mut self.dead {
+            let now: Vec<DeadLetter> = letters.drain(..letters.len().min(room)).collect();
+            room -= now.len();
+            let all = letters.is_empty();
+            let count = self.dropped.get_mut(name).map_or(0, |count| {
+                let reported = if all { *count } else { now.len() as u64 };
+                *count -= reported;
+                reported
+            });
+            if count > 0 {
+                dropped.insert(name.clone(), count);
+            }
+            if !now.is_empty() {
+                dead.insert(name.clone(), now);
+            }
+        }
+        self.dead.retain(|_, letters| !letters.is_empty());
+        self.dropped.retain(|name, count| {
+            let later = self.dead.contains_key(name);
+            if !later && *count > 0 {
+                *dropped.entry(name.clone()).or_default() += *count;
+            }
+            later
+        });
+        Decision::Webhooks {
+            cursors: std::mem::take(&mut self.cursors),
+            dropped,
+            dead,
+            replayed: std::mem::take(&mut self.replayed),
+            disabled: std::mem::take(&mut self.disabled),
+        }
+    }
+
+    /// Restores the content of a failed proposal.
+    fn put_back(&mut self, decision: Decision) {
+        let Decision::Webhooks { cursors, dropped, dead, replayed, disabled } = decision else { return };
+        for (name, cursor) in cursors {
+            let known = self.cursors.entry(name).or_default();
+            *known = (*known).max(cursor);
+        }
+        for (name, count) in dropped {
+            *self.dropped.entry(name).or_default() += count;
+        }
+        for (name, mut letters) in dead {
+            let later = self.dead.remove(&name).unwrap_or_default();
+            letters.extend(later);
+            self.dead.insert(name, letters);
+        }
+        for (name, ids) in replayed {
+            self.replayed.entry(name).or_default().extend(ids);
+        }
+        self.disabled.extend(disabled);
+    }
+}
+
+impl Sentinel {
+    pub(crate) fn assign_webhooks(&self, ours: bool, actions: &mut Vec<Action>) {
+        for webhook in &self.config.webhooks {
+            let office = ours.then(|| self.ledger.webhook_office(&webhook.name));
+            actions.push(Action::Webhook { name: webhook.name.clone(), office });
+        }
+    }
+
+    /// Updates the local webhook senders after a log entry changed their state.
+    pub(crate) fn update_webhooks(&self, decisions: &[Decision], actions: &mut Vec<Action>) {
+        if !decisions.iter().any(Decision::changes_webhooks) {
+            return;
+        }
+        for webhook in &self.config.webhooks {
+            let asked = |d: &Decision| matches!(d, Decision::Webhook { name, .. } if *name == webhook.name);
+            let wake = decisions.iter().any(asked);
+            let office = Some(WebhookAssignment { wake, ..self.ledger.webhook_office(&webhook.name) });
+            actions.push(Action::Webhook { name: webhook.name.clone(), office });
+        }
+    }
+
+    pub(crate) fn report_webhooks(&mut self, now: Now, actions: &mut Vec<Action>) {
+        if !self.is_active_leader() || self.webhooks.due.is_none_or(|at| at > now.mono) {
+            return;
+        }
+        let decision = self.webhooks.next();
+        if self.propose(now, vec![decision.clone()], actions).is_err() {
+            self.webhooks.put_back(decision);
+        }
+        let left = !self.webhooks.cursors.is_empty() || !self.webhooks.dead.is_empty();
+        self.webhooks.due = left.then(|| now.mono + REPORT_INTERVAL);
+    }
+
+    /// The committed delivery status. The daemon adds what only the sender knows.
+    pub(crate) fn webhook_statuses(&self) -> Vec<WebhookStatus> {
+        let status = |webhook: &crate::config::webhook::WebhookConfig| {
+            let delivered_up_to = self.ledger.webhooks.get(&webhook.name).copied().unwrap_or(0);
+            let state = self.ledger.webhook_cares.get(&webhook.name);
+            let filter = webhook.filter();
+            let waiting = self.ledger.events_after(delivered_up_to).filter(|event| filter.wants(event));
+            let replay =
+                state.map_or(0, |state| state.replay.iter().filter(|event| filter.wants(event)).count());
+            let dead = state.map(|state| state.dead.iter().map(dead_letter).collect());
+            WebhookStatus {
+                name: webhook.name.clone(),
+                format: webhook.format.clone(),
+                delivered_up_to,
+                pending: (waiting.count() + replay) as u64,
+                disabled: state.and_then(|state| state.disabled.clone()),
+                dead: dead.unwrap_or_default(),
+                given_up: state.map_or(0, |state| state.given_up),
+                ..WebhookStatus::default()
+            }
+        };
+        self.config.webhooks.iter().map(status).collect()
+    }
+}
+
+fn dead_letter(letter: &DeadLetter) -> DeadLetterStatus {
+    let event = &letter.event;
+    let (group, reason) = (event.group.clone(), letter.why.clone());
+    DeadLetterStatus { id: event.id, at_ms: event.at_ms, kind: event.kind, group, why: reason }
+}

@@ -1,0 +1,237 @@
+//! Applies committed decisions. Applying never fails: a decision whose precondition does not hold is a no-op.
+//! Event texts and order match Redis Sentinel.
+
+pub(crate) mod policy;
+mod group;
+
+use super::events::{EventWriter, detail};
+use super::{EVENTS_MAX, Group, Ledger, REPLICAS_MAX, Voter, groups_max};
+use crate::model::event::{Event, EventKind, Subject};
+use crate::model::{Address, Epoch};
+use super::decision::{Decision, Entry, WebhookRequest};
+use super::settings::group::Settings;
+use std::collections::BTreeMap;
+
+impl Ledger {
+    /// Applies one committed entry and returns its events in order.
+    pub fn apply(&mut self, index: u64, entry: &Entry) -> Vec<Event> {
+        self.applied = index;
+        let mut last_id = self.last_event_id;
+        let leader = self.leader.and_then(|id| self.voters.get(&id)).map(|voter| voter.run_id.clone());
+        let leader = leader.unwrap_or_default();
+        let level = self.feature_level();
+        let mut writer = EventWriter { at_ms: entry.at_ms, level, leader, last_id: &mut last_id, out: Vec::new() };
+        for decision in &entry.decisions {
+            self.apply_decision(index, decision, &mut writer);
+        }
+        let events = writer.out;
+        self.incidents.record(entry, &events, &self.events, &self.groups);
+        self.last_event_id = last_id;
+        self.events.extend(events.iter().cloned());
+        while self.events.len() > EVENTS_MAX {
+            self.events.pop_front();
+        }
+        events
+    }
+
+    fn apply_decision(&mut self, index: u64, decision: &Decision, writer: &mut EventWriter<'_>) {
+        let epoch = self.epoch_at(index);
+        match decision {
+            Decision::Lead { node, uuid, run_id, cluster_id } => {
+                if self.cluster_id.is_empty() {
+                    self.cluster_id.clone_from(cluster_id);
+                }
+                self.leader = Some(*node);
+                let address = self.voters.get(node).and_then(|voter| voter.address.clone());
+                let voter = Voter { uuid: uuid.clone(), run_id: run_id.clone(), address };
+                match self.voters.get_mut(node) {
+                    Some(known) if known.uuid == voter.uuid => *known = voter,
+                    // The ID is bound to another data directory. `check_binding` stops the later process.
+                    Some(_) => {}
+                    None => {
+                        self.voters.insert(*node, voter);
+                    }
+                }
+            }
+            Decision::FeatureLevel { level } => {
+                self.raise_feature_level(*level);
+                writer.level = self.feature_level();
+            }
+            Decision::Member(decision) => {
+                self.apply_membership(decision, writer);
+                self.track_regrowth(writer);
+            }
+            Decision::Silence { node, silent_ms } => self.record_silence(*node, *silent_ms, writer),
+            Decision::Sentinel { node, uuid, run_id, address } => {
+                // A proposal made before the member's removal must not bring it back.
+                let members = &self.membership.members;
+                if !members.is_empty() && !members.contains_key(node) {
+                    return;
+                }
+                if self.voters.get(node).is_some_and(|known| known.uuid != *uuid) {
+                    return;
+                }
+                let voter =
+                    Voter { uuid: uuid.clone(), run_id: run_id.clone(), address: Some(address.clone()) };
+                let known = self.voters.insert(*node, voter);
+                self.move_member(*node, address, run_id, writer);
+                if known.is_none_or(|known| known.address.is_none()) {
+                    for group in self.groups.values() {
+                        let subject =
+                            Subject::Sentinel { run_id, address, group: &group.name, master: &group.master };
+                        writer.emit(EventKind::Sentinel, group, Some(address), subject.to_string());
+                    }
+                }
+            }
+            Decision::Monitor { group, address, settings, configured } => {
+                if *configured {
+                    self.configured.insert(group.clone());
+                }
+                let taken = self.group_of(address).is_some() || self.groups.contains_key(group);
+                if !taken && self.groups.len() < groups_max(self.feature_level()) {
+                    let new_group = Group::new(group, address, settings, epoch);
+                    let extra = format!("quorum {}", settings.quorum);
+                    writer.master(EventKind::Monitor, &new_group, address, &extra);
+                    for voter in self.voters.values() {
+                        let Some(at) = &voter.address else { continue };
+                        let (run_id, group) = (&voter.run_id, &new_group.name);
+                        let subject = Subject::Sentinel { run_id, address: at, group, master: address };
+                        writer.emit(EventKind::Sentinel, &new_group, Some(at), subject.to_string());
+                    }
+                    self.groups.insert(group.clone(), new_group);
+                }
+            }
+            // Removing the group during a failover would leave its replicas frozen and without a master.
+            Decision::Remove { group } if self.groups.get(group).is_some_and(Group::failing_over) => {}
+            Decision::Remove { group } => {
+                if let Some(gone) = self.groups.remove(group) {
+                    writer.master(EventKind::MonitorEnd, &gone, &gone.master, "");
+                }
+            }
+            Decision::EpochFloor { group, above, displaced } => {
+                self.epoch_base = self.epoch_base.max(above.saturating_sub(index).saturating_add(1));
+                let epoch = self.epoch_at(index);
+                if let Some(group) = self.groups.get_mut(group)
+                    && group.failover.is_none()
+                    && epoch > group.last_epoch
+                {
+                    group.advance_master_epoch(epoch);
+                    if *displaced {
+                        group.forget_master(writer.level);
+                    } else if group.run_id.is_some() {
+                        // Other replicas may have counted for WAIT in the meantime.
+                        group.restart_sets(BTreeMap::new(), writer.level);
+                    }
+                }
+            }
+            Decision::Own { node, options, address } => {
+                self.set_own(*node, options, address.as_ref(), writer)
+            }
+            Decision::Configure { options } => {
+                for (name, value) in options {
+                    // The leader rejects invalid values, so a failure is a setting of another version. Skip
+                    // it.
+                    let _ = self.fleet.set(name, value);
+                }
+            }
+            Decision::Errands { up_to, left, told } => {
+                if *up_to >= self.errands {
+                    self.errands = *up_to;
+                    self.errands_left.clone_from(left);
+                }
+                for (kind, payload) in told {
+                    let no_group = Group::new("", &Address::new("-", 0), &Settings::with_quorum(1), 0);
+                    writer.emit(*kind, &no_group, None, payload.clone());
+                }
+            }
+            Decision::Policy(decision) => self.apply_policy(decision, writer),
+            Decision::Webhooks { cursors, dropped, dead, replayed, disabled } => {
+                for (name, cursor) in cursors {
+                    let known = self.webhooks.entry(name.clone()).or_default();
+                    *known = (*known).max(*cursor);
+                }
+                self.record_deliveries(dropped, dead, replayed);
+                for (name, count) in dropped {
+                    let event = writer.fleet(EventKind::WebhookDropped, format!("{name} {count}"));
+                    detail(event, "webhook", name);
+                    detail(event, "events", count);
+                }
+                for (name, reason) in disabled {
+                    if self.disable_webhook(name, reason) {
+                        let event = writer.fleet(EventKind::WebhookDisabled, name.clone());
+                        detail(event, "reason", reason);
+                    }
+                }
+            }
+            Decision::Webhook { name, wish } => match wish {
+                WebhookRequest::Test => drop(writer.fleet(EventKind::WebhookTest, name.clone())),
+                WebhookRequest::Replay { from } => self.replay_webhook(name, *from),
+                WebhookRequest::Enable => {
+                    if self.enable_webhook(name) {
+                        writer.fleet(EventKind::WebhookEnabled, name.clone());
+                    }
+                }
+            },
+            Decision::Drill(decision) => self.apply_drill(decision, writer),
+            Decision::AddReplica { group, address } => {
+                if self.group_of(address).is_some() {
+                    return;
+                }
+                if let Some(group) = self.groups.get_mut(group)
+                    && group.replicas.len() < REPLICAS_MAX
+                {
+                    group.replicas.insert(address.clone());
+                    writer.replica(EventKind::Replica, group, address, "");
+                }
+            }
+            Decision::Returned { group, epoch, instance, divergent_bytes, saved_as, .. } => {
+                let news = self.incidents.awaits(group, *epoch, instance);
+                if let Some(group) = self.groups.get(group).filter(|_| news) {
+                    group.emit_divergent_writes(instance, *divergent_bytes, saved_as.as_deref(), writer);
+                }
+            }
+            Decision::Evidence { .. } | Decision::Copies { .. } => {}
+            Decision::Set { group, .. }
+            | Decision::Reset { group, .. }
+            | Decision::Gone { group, .. }
+            | Decision::Forget { group, .. }
+            | Decision::Dismiss { group, .. }
+            | Decision::Identity { group, .. }
+            | Decision::Relocate { group, .. }
+            | Decision::Flag { group, .. }
+            | Decision::SyncSet { group, .. }
+            | Decision::SyncSetSettled { group, .. }
+            | Decision::Begin { group, .. }
+            | Decision::StandBy { group, .. }
+            | Decision::Manage { group, .. }
+            | Decision::Unmanage { group, .. }
+            | Decision::Schedule { group, .. }
+            | Decision::Unschedule { group, .. }
+            | Decision::Refused { group, .. }
+            | Decision::Abort { group, .. }
+            | Decision::Promote { group, .. }
+            | Decision::Switch { group, .. }
+            | Decision::Repoint { group, .. }
+            | Decision::End { group, .. }
+            | Decision::GroupId { group, .. }
+            | Decision::Server { group, .. }
+            | Decision::Branch { group, .. }
+            | Decision::Uncounted { group }
+            | Decision::Reconfirm { group, .. } => {
+                self.apply_to_group(group, epoch, decision, writer);
+            }
+        }
+    }
+
+    /// Applies a decision about one group. A failover caused by a drill is expected, so it does not count
+    /// towards flapping.
+    fn apply_to_group(&mut self, name: &str, epoch: Epoch, decision: &Decision, writer: &mut EventWriter<'_>) {
+        let drilled = self.is_drilled(name);
+        let Some(group) = self.groups.get_mut(name) else { return };
+        let counted = (group.policy.automatic_ms.clone(), group.policy.flapping);
+        group.apply_decision(epoch, decision, writer);
+        if drilled && matches!(decision, Decision::Switch { .. }) {
+            (group.policy.automatic_ms, group.policy.flapping) = counted;
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! Per-sentinel settings that SENTINEL CONFIG SET changes at run time: the announced address,
+//! `announce-hostnames`, and the credentials for other sentinels. They are committed to the log, so they
+//! survive restarts and peers learn the new address. Passwords are stored only in encrypted form (`vault`).
+
+use crate::sentinel::Auth;
+use crate::sentinel::fleet::command::Command;
+use crate::sentinel::monitor::credentials::NO_KEY;
+use super::fleet::yes_no;
+use crate::sentinel::node::Sentinel;
+use crate::sentinel::monitor::seal;
+use crate::model::Address;
+use serde::{Deserialize, Serialize};
+
+/// An unset field falls back to this sentinel's configuration file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OwnSettings {
+    pub announce_ip: Option<String>,
+    pub announce_port: Option<u16>,
+    /// The address from before an announce override, restored when the override is cleared. It must be stored
+    /// because a sentinel added at run time is in no configuration file.
+    pub found_at: Option<Address>,
+    pub announce_hostnames: Option<bool>,
+    pub sentinel_user: Option<String>,
+    /// Encrypted by the vault, never plaintext.
+    pub sealed_pass: Option<String>,
+}
+
+/// The vault context for this password. The leading space keeps it distinct from group names.
+const SEALED_FOR: &str = " sentinel-pass";
+
+impl OwnSettings {
+    /// Sets a value by name. Returns `None` if the name or the value is invalid.
+    pub fn set(&mut self, name: &str, value: &str) -> Option<()> {
+        match name {
+            "announce-ip" => {
+                let fits = value.is_empty() || is_host(value);
+                self.announce_ip = fits.then(|| text(value))?;
+            }
+            "announce-port" => {
+                let port: u16 = if value.is_empty() { 0 } else { value.parse().ok()? };
+                self.announce_port = (port != 0).then_some(port);
+            }
+            "announce-hostnames" => self.announce_hostnames = Some(yes_no(value)?),
+            "sentinel-user" => {
+                let fits = value.len() <= 128 && value.bytes().all(|b| b.is_ascii_graphic());
+                self.sentinel_user = fits.then(|| text(value))?;
+            }
+            "sentinel-pass" => {
+                let fits = value.is_empty() || seal::is_sealed(value);
+                self.sealed_pass = fits.then(|| text(value))?;
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+
+    /// Whether an address override is set. It takes precedence over the address that the process reports.
+    pub fn announces(&self) -> bool {
+        self.announce_ip.is_some() || self.announce_port.is_some()
+    }
+
+    /// Applies the address overrides to `base`.
+    fn over(&self, base: Address) -> Address {
+        let host = self.announce_ip.clone().unwrap_or(base.host);
+        Address::new(host, self.announce_port.unwrap_or(base.port))
+    }
+}
+
+/// Validates a value as the client sent it, before encryption.
+pub fn is_valid(name: &str, value: &str) -> bool {
+    match name {
+        "sentinel-pass" => value.len() <= seal::BYTES_MAX,
+        _ => OwnSettings::default().set(name, value).is_some(),
+    }
+}
+
+fn text(value: &str) -> Option<String> {
+    (!value.is_empty()).then(|| value.to_owned())
+}
+
+fn is_host(value: &str) -> bool {
+    let whole = if value.contains(':') { format!("[{value}]:1") } else { format!("{value}:1") };
+    value.len() <= 255 && whole.parse::<Address>().is_ok()
+}
+
+impl Sentinel {
+    fn own(&self) -> Option<&OwnSettings> {
+        self.ledger.own.get(&self.config.id)
+    }
+
+    /// Whether clients receive IP addresses instead of hostnames.
+    pub fn hides_hostnames(&self) -> bool {
+        let shows = self.own().and_then(|own| own.announce_hostnames);
+        !shows.unwrap_or(self.config.announce_hostnames)
+    }
+
+    /// The user name for authenticating to other sentinels, and whether a password is set.
+    pub(crate) fn sentinel_login(&self) -> (String, bool) {
+        let own = self.own();
+        let user =
+            own.and_then(|own| own.sentinel_user.clone()).or_else(|| self.config.sentinel_user.clone());
+        let password = own.is_some_and(|own| own.sealed_pass.is_some())
+            || self.config.sentinel_pass_file.is_some()
+            || self.config.inline.sentinel_pass.is_some();
+        (user.unwrap_or_default(), password)
+    }
+
+    /// The credentials for connecting to other sentinels as a client. `by_file` is the password from the
+    /// configuration.
+    pub fn sentinel_auth(&self, by_file: Option<&str>) -> Option<Auth> {
+        let sealed = self.own().and_then(|own| own.sealed_pass.as_deref());
+        let password = sealed.and_then(|sealed| self.open(SEALED_FOR, sealed));
+        let password = password.or_else(|| by_file.map(str::to_owned))?;
+        let (user, _) = self.sentinel_login();
+        Some(Auth { user: text(&user), password, command: None })
+    }
+
+    /// Builds the command to forward, with the password encrypted and the resulting address filled in.
+    pub(crate) fn own_command(&self, options: &[(String, String)]) -> Result<Command, &'static str> {
+        let mut options = options.to_vec();
+        let mut trial = self.own().cloned().unwrap_or_default();
+        for (name, value) in &mut options {
+            if name == "sentinel-pass" && !value.is_empty() && !seal::is_sealed(value) {
+                *value = self.seal(SEALED_FOR, value).ok_or(NO_KEY)?;
+            }
+            trial.set(name, value).ok_or("ERR Invalid value to SENTINEL CONFIG SET")?;
+        }
+        let moves = options.iter().any(|(name, _)| name == "announce-ip" || name == "announce-port");
+        let address = moves.then(|| trial.over(self.unannounced()));
+        Ok(Command::Own { node: self.config.id, options, address })
+    }
+
+    /// The address without overrides: the configured one, or else the one with which this sentinel was added.
+    fn unannounced(&self) -> Address {
+        let discovered = || self.own().and_then(|own| own.found_at.clone());
+        self.config.announced().or_else(discovered).unwrap_or_else(|| self.address.clone())
+    }
+
+    /// The committed address of a sentinel, if it has an address override.
+    pub(crate) fn moved_to(&self, id: crate::model::NodeId) -> Option<Address> {
+        self.ledger.own.get(&id).filter(|own| own.announces())?;
+        self.ledger.voters.get(&id)?.address.clone()
+    }
+
+    /// Recomputes this sentinel's address. Call after every change of the membership or of its settings.
+    pub(crate) fn settle_own_address(&mut self) {
+        if let Some(own) = self.own() {
+            self.address = own.over(self.unannounced());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn settings_override_the_file_and_empty_values_clear_them() {
+        let base = || Address::new("10.0.0.1", 26379);
+        let mut own = OwnSettings::default();
+        assert!(!own.announces() && own.over(base()) == base());
+        own.set("announce-ip", "203.0.113.5").unwrap();
+        own.set("announce-port", "7000").unwrap();
+        assert_eq!(own.over(base()), Address::new("203.0.113.5", 7000));
+        own.set("announce-ip", "").unwrap();
+        own.set("announce-port", "0").unwrap();
+        assert_eq!((own.over(base()), own.announces()), (base(), false));
+        for (name, value) in [
+            ("announce-ip", "a b"),
+            ("announce-port", "70000"),
+            ("announce-hostnames", "maybe"),
+            ("sentinel-user", "a b"),
+            ("sentinel-pass", "not sealed"),
+            ("colour", "red"),
+        ] {
+            assert_eq!(own.set(name, value), None, "{name} {value}");
+        }
+        // Older logs have none of these fields.
+        assert_eq!(serde_json::from_str::<OwnSettings>("{}").unwrap(), OwnSettings::default());
+    }
+}

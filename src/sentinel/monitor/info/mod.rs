@@ -1,0 +1,146 @@
+//! The parsed INFO of one data server, and properties derived from it. The data is dated by the time of the
+//! request, not of the reply, so it is never taken for newer than it is.
+
+mod bundled;
+mod info;
+#[cfg(test)]
+mod tests;
+
+use crate::sentinel::ledger::Group;
+use crate::model::{Address, Offset, ReplId, RunId};
+use crate::stdx::time::{Duration, Instant};
+pub use bundled::{Bundled, BundledRole};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    Master,
+    Replica,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListedReplica {
+    pub address: Address,
+    pub online: bool,
+    /// The server awaits a role. It has contacted this server but does not replicate from it.
+    pub awaiting: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InstanceInfo {
+    pub asked_at: Instant,
+    /// Identifies the connection that answered. One connection always leads to one process.
+    pub generation: u64,
+    pub run_id: Option<RunId>,
+    pub role: Role,
+    pub history: Option<ReplId>,
+    pub offset: Offset,
+    pub history2: Option<ReplId>,
+    /// The last offset that belongs to `history2`, the previous replication ID.
+    pub offset2: Offset,
+    pub master: Option<Address>,
+    pub link_up: bool,
+    pub syncing: bool,
+    /// Time since the last byte from its master. Never an underestimate.
+    pub silence: Option<Duration>,
+    pub loading: bool,
+    /// The last RDB save failed, or the AOF or the state file cannot be written.
+    pub cannot_persist: bool,
+    /// `replica-priority`. 0 means never promote.
+    pub priority: i64,
+    /// Whether the replica is listed to clients (`replica-announced`).
+    pub is_announced: bool,
+    pub replicas: Vec<ListedReplica>,
+    /// Key count over all databases.
+    pub keys: u64,
+    /// The server loses its replication ID when it restarts with its data: it uses an AOF or is older than
+    /// Redis 7.
+    pub forgets_history: bool,
+    /// No writes since startup. Any offset growth comes from published messages, mostly the sentinels'
+    /// hellos.
+    pub untouched: bool,
+    /// Uptime, rounded down to seconds, if the server certainly started empty: it loaded nothing from disk or
+    /// from a master, so all its keys were written since.
+    pub began_empty: Option<Duration>,
+    /// Only the full INFO reports it.
+    pub connected_clients: Option<u64>,
+    pub bundled: Option<Bundled>,
+    /// Seconds since the last acknowledgement of each replica that is listed as online.
+    replica_lags: Vec<u64>,
+    /// Accepts several sections in one INFO command. Servers before Redis 7 accept at most one.
+    takes_sections: bool,
+}
+
+/// Limit on replica lines read from one INFO.
+const LISTED_MAX: usize = 128;
+
+impl InstanceInfo {
+    pub fn is_master(&self) -> bool {
+        self.role == Role::Master
+    }
+
+    pub fn awaiting(&self) -> bool {
+        self.bundled.as_ref().is_some_and(|bundled| bundled.role == BundledRole::Awaiting)
+    }
+
+    /// The `# Vedette` section, if this is a bundled server that has accepted a command from any fleet.
+    pub fn supervised(&self) -> Option<&Bundled> {
+        self.bundled.as_ref().filter(|bundled| bundled.epoch > 0)
+    }
+
+    pub fn node(&self) -> Option<&str> {
+        self.bundled.as_ref()?.node.as_deref().filter(|node| !node.is_empty())
+    }
+
+    pub fn apply_error(&self) -> Option<&str> {
+        self.bundled.as_ref()?.apply_error.as_deref()
+    }
+
+    pub fn lists(&self, replica: &Address) -> bool {
+        self.replicas.iter().any(|listed| listed.address == *replica)
+    }
+
+    /// How many online replicas have acknowledged within this many seconds.
+    pub(crate) fn replicas_with_lag_up_to(&self, lag_s: u64) -> usize {
+        self.replica_lags.iter().filter(|lag| **lag <= lag_s).count()
+    }
+
+    pub fn follows(&self, master: &Address) -> bool {
+        self.master.as_ref() == Some(master)
+    }
+
+    /// The replication ID and offset at which this server diverged from the master, if it holds data beyond
+    /// that point. Under an unknown replication ID all its data counts as divergent.
+    pub fn fork(&self, group: &Group, master: &InstanceInfo) -> Option<(ReplId, Offset)> {
+        let history = self.history.as_ref()?;
+        let of_master = |id: &ReplId| [&master.history, &master.history2].contains(&&Some(id.clone()));
+        let share = |id, offset| group.share(id, offset).or_else(|| of_master(id).then_some(offset));
+        let up_to = match share(history, self.offset) {
+            Some(shared) => shared,
+            None if !self.holds_data() || self.keys == 0 => return None,
+            None => {
+                let before = self.history2.as_ref();
+                before.and_then(|id| share(id, self.offset.min(self.offset2))).unwrap_or(0)
+            }
+        };
+        (self.offset > up_to).then(|| (history.clone(), up_to))
+    }
+
+    /// Whether the server has completed a sync. A stock replica that never synced, or whose full sync failed,
+    /// reports offset 1 (`genRedisInfoString` in Redis). A synced replica of a master without writes
+    /// reports 0.
+    pub fn completed_sync(&self) -> bool {
+        match &self.bundled {
+            Some(bundled) => bundled.synced,
+            None => self.role == Role::Master || self.offset != 1,
+        }
+    }
+
+    /// A stock server that read its append-only file has its keys, and its offset is read as 0.
+    pub fn is_empty(&self) -> bool {
+        !self.holds_data() && (self.bundled.is_some() || self.keys == 0)
+    }
+
+    pub fn holds_data(&self) -> bool {
+        self.offset > 0 && self.bundled.as_ref().is_none_or(|bundled| bundled.synced)
+    }
+}

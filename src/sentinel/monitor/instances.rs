@@ -1,0 +1,242 @@
+//! This sentinel's own observations of each instance. Not replicated or persisted. Filled by `probe` and
+//! evaluated by `subjective`.
+
+use crate::model::status::ProbeStatus;
+use crate::model::{Address, TlsFault};
+use crate::sentinel::Rejection;
+use super::info::InstanceInfo;
+use crate::sentinel::replicas::foreign_data::KnownData;
+use super::latency::Latency;
+use crate::sentinel::group::events::other_sentinels::HelloSubscribers;
+use super::request::{Request, RequestId};
+use super::servers::Ownership;
+use crate::stdx::time::{Duration, Instant};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Link {
+    Down,
+    /// The attempt counts as failed after `until`.
+    Dialing {
+        until: Instant,
+    },
+    Up,
+}
+
+/// An error in reply to PING or to a connection attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PingError {
+    Loading,
+    Busy,
+    CannotPersist,
+    /// The configured master of a new group reports the replica role.
+    NotMaster,
+    /// The server rejects the configured credentials.
+    AuthRefused,
+    /// The server is reachable, but the TLS handshake failed.
+    Tls(TlsFault),
+    Other,
+    /// It closes new connections with this error.
+    Rejected(Rejection),
+}
+
+#[derive(Clone, Debug)]
+pub struct PendingRequest {
+    pub id: RequestId,
+    pub request: Request,
+    pub at: Instant,
+}
+
+#[derive(Clone, Debug)]
+pub struct Instance {
+    pub group: String,
+    pub link: Link,
+    /// Incremented per connection. Everything learned on one connection is about one process.
+    pub generation: u64,
+    pub link_since: Instant,
+    /// Time of the last valid reply. Initially the time when monitoring began.
+    pub valid_at: Instant,
+    pub ever_valid: bool,
+    /// Time of the last valid reply from the committed master process in the master role. Informational only.
+    pub reigned_at: Option<Instant>,
+    /// The last PING on this connection got a valid reply.
+    pub served: bool,
+    /// While all requests are answered, the instance is presumed alive until shortly before the next PING.
+    pub presumed_at: Instant,
+    /// Time of the last reply of any kind.
+    pub answered_at: Option<Instant>,
+    pub complaint: Option<PingError>,
+    /// The link is up, but a reconnect would fail because the server no longer accepts the credentials.
+    pub login_refused: bool,
+    /// When the server began to report LOADING, while it does.
+    pub loading_since: Option<Instant>,
+    /// First refusal or reset since it last was connected.
+    pub refused_since: Option<Instant>,
+    /// This sentinel closed the link itself, so the disconnect proves nothing.
+    pub hanging_up: bool,
+    pub facts: Option<InstanceInfo>,
+    /// Whether the server that answers here belongs to the group.
+    pub(crate) ownership: Ownership,
+    /// Request id and time of the last full INFO.
+    pub whole_info: Option<(u64, Instant)>,
+    /// The state of this address when it last held the group's data.
+    pub own: Option<KnownData>,
+    /// The text of the last full INFO, for SENTINEL INFO-CACHE.
+    pub info: Option<Arc<str>>,
+    /// When the reported role last changed.
+    pub role_since: Instant,
+    /// The run id changed, and the event is not committed yet.
+    pub rebooted: bool,
+    /// The replica certainly received data from its master at or after this time.
+    pub streamed_at: Option<Instant>,
+    pub asked: VecDeque<PendingRequest>,
+    pub next_ping: Instant,
+    pub next_info: Instant,
+    pub next_hello: Instant,
+    /// Subscribers to the hello channel.
+    pub audience: HelloSubscribers,
+    pub next_dial: Instant,
+    pub dial_failures: u32,
+    /// From a request to its reply.
+    pub(crate) latency: Latency,
+    /// Probe statistics. Informational only.
+    pub probe: ProbeStatus,
+}
+
+impl Instance {
+    /// Whether the server is loading its data set.
+    pub fn loads(&self) -> bool {
+        self.complaint == Some(PingError::Loading) || self.current().is_some_and(|facts| facts.loading)
+    }
+
+    /// Whether the server rejects the credentials, now or at the next login.
+    pub fn refuses_login(&self) -> bool {
+        self.login_refused || self.complaint == Some(PingError::AuthRefused)
+    }
+
+    pub fn new(group: &str, now: Instant) -> Self {
+        Instance {
+            group: group.to_owned(),
+            link: Link::Down,
+            generation: 0,
+            link_since: now,
+            valid_at: now,
+            ever_valid: false,
+            reigned_at: None,
+            served: false,
+            presumed_at: Instant::ZERO,
+            answered_at: None,
+            complaint: None,
+            login_refused: false,
+            loading_since: None,
+            refused_since: None,
+            hanging_up: false,
+            facts: None,
+            ownership: Ownership::default(),
+            whole_info: None,
+            own: None,
+            info: None,
+            role_since: now,
+            rebooted: false,
+            streamed_at: None,
+            asked: VecDeque::new(),
+            next_ping: now,
+            next_info: now,
+            next_hello: now,
+            audience: HelloSubscribers::default(),
+            next_dial: now,
+            dial_failures: 0,
+            latency: Latency::default(),
+            probe: ProbeStatus::default(),
+        }
+    }
+
+    pub(crate) fn round_trip(&self) -> Duration {
+        self.latency.get()
+    }
+
+    pub fn up(&self) -> bool {
+        self.link == Link::Up
+    }
+
+    /// Connected, and not known to be an alias or a foreign server.
+    pub(crate) fn may_answer(&self) -> bool {
+        self.up() && !self.ownership.is_alias() && self.ownership.foreign().is_none()
+    }
+
+    /// Time since the last valid reply. For an instance that has answered every request so far, it is at most
+    /// the age of the open request plus a small margin, because time without a request is not silence.
+    pub fn silence(&self, now: Instant) -> Duration {
+        now.since(self.valid_at.max(self.presumed_at))
+    }
+
+    /// The INFO received on the current connection, if the server belongs to the group. To every caller, an
+    /// address taken over by a foreign server looks unresponsive.
+    pub fn current(&self) -> Option<&InstanceInfo> {
+        self.latest_info().filter(|_| self.ownership.is_ours())
+    }
+
+    /// The INFO received on the current connection, regardless of ownership.
+    pub(crate) fn latest_info(&self) -> Option<&InstanceInfo> {
+        self.facts.as_ref().filter(|facts| self.up() && facts.generation == self.generation)
+    }
+
+    /// The current INFO, if it was requested at or after `moment`.
+    pub fn since(&self, moment: Instant) -> Option<&InstanceInfo> {
+        self.current().filter(|facts| facts.asked_at >= moment)
+    }
+
+    /// Whether an answer to such a request is awaited on this connection.
+    pub fn awaits(&self, of: impl Fn(&Request) -> bool) -> bool {
+        self.asked.iter().any(|asked| of(&asked.request))
+    }
+
+    /// Discards observations after a pause of this process, because they are outdated.
+    pub fn forget(&mut self, now: Instant) {
+        self.valid_at = now;
+        self.refused_since = None;
+        self.streamed_at = None;
+        self.next_info = now;
+        self.next_ping = now;
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct Registry {
+    instances: BTreeMap<Address, Instance>,
+}
+
+impl Registry {
+    pub fn get(&self, address: &Address) -> Option<&Instance> {
+        self.instances.get(address)
+    }
+
+    pub fn get_mut(&mut self, address: &Address) -> Option<&mut Instance> {
+        self.instances.get_mut(address)
+    }
+
+    pub fn insert(&mut self, address: Address, instance: Instance) {
+        self.instances.insert(address, instance);
+    }
+
+    pub fn remove(&mut self, address: &Address) -> Option<Instance> {
+        self.instances.remove(address)
+    }
+
+    pub fn len(&self) -> usize {
+        self.instances.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.instances.is_empty()
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (&Address, &Instance)> {
+        self.instances.iter()
+    }
+
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = (&Address, &mut Instance)> {
+        self.instances.iter_mut()
+    }
+}

@@ -1,0 +1,132 @@
+//! Objective failure detection: counts the sentinels' reports on a master against the quorum. Silence must
+//! last for down-after. A refused connection needs only the crash grace period, but the replicas must have
+//! lost the master too. While a replica still receives data from it, the master is unreachable, not down.
+
+use crate::sentinel::ledger::Group;
+use crate::sentinel::node::Peer;
+use crate::sentinel::fleet::peer::View;
+use super::instances::{Instance, Registry};
+use super::sdown;
+use crate::model::{Address, NodeId};
+use crate::stdx::time::{Duration, Instant};
+use std::collections::BTreeMap;
+
+/// Older reports are ignored.
+const REPORT_AGE_MAX: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    Well,
+    /// Unhealthy, without enough evidence for another verdict.
+    Suspect,
+    /// The sentinels cannot reach it, but replicas still stream from it.
+    Unreachable,
+    /// A quorum has had no valid reply for down-after.
+    Down {
+        votes: usize,
+    },
+    /// It refuses a quorum's connections, and its replicas have lost it.
+    Crashed {
+        votes: usize,
+    },
+}
+
+/// Fresh reports of other sentinels about one instance.
+fn reports<'a>(
+    peers: &'a BTreeMap<NodeId, Peer>,
+    group: &'a Group,
+    instance: &'a Address,
+    now: Instant,
+) -> impl Iterator<Item = &'a View> {
+    reports_by_peer(peers, group, instance, now).map(|(_, view)| view)
+}
+
+/// Fresh reports with their senders. Learners are excluded because they have no vote.
+fn reports_by_peer<'a>(
+    peers: &'a BTreeMap<NodeId, Peer>,
+    group: &'a Group,
+    instance: &'a Address,
+    now: Instant,
+) -> impl Iterator<Item = (NodeId, &'a View)> {
+    peers
+        .iter()
+        .filter(|(_, peer)| !peer.learner)
+        .filter(move |(_, peer)| peer.views_at.is_some_and(|at| now.since(at) < REPORT_AGE_MAX))
+        .flat_map(|(id, peer)| peer.views.iter().map(|view| (*id, view)))
+        .filter(move |(_, view)| view.instance == *instance && view.group == group.name)
+}
+
+/// The other sentinels whose fresh report says that this instance is down or refused.
+pub fn down_voters(
+    peers: &BTreeMap<NodeId, Peer>,
+    group: &Group,
+    instance: &Address,
+    now: Instant,
+) -> Vec<NodeId> {
+    reports_by_peer(peers, group, instance, now)
+        .filter(|(_, view)| view.sdown || view.refused_ms.is_some())
+        .map(|(id, _)| id)
+        .collect()
+}
+
+pub fn evaluate(group: &Group, registry: &Registry, peers: &BTreeMap<NodeId, Peer>, now: Instant) -> Verdict {
+    let Some(master) = registry.get(&group.master) else { return Verdict::Well };
+    if !sdown::suspect(master, group, now) && !sdown::down(master, group, now) {
+        return Verdict::Well;
+    }
+    // As in Redis, a quorum above the number of sentinels is never reached. CKQUORUM and the status report
+    // that.
+    let needed = group.settings.quorum.max(1);
+    let replicas = || group.replicas.iter().filter_map(|a| registry.get(a).map(|instance| (a, instance)));
+    if let Some(since) = master.refused_since {
+        let grace = group.settings.crash_grace();
+        let enough = |ms: Option<u64>| ms.is_some_and(|ms| Duration::from_millis(ms) >= grace);
+        let others = reports(peers, group, &group.master, now).filter(|view| enough(view.refused_ms)).count();
+        let votes = others + usize::from(now.since(since) >= grace);
+        let lost = replicas().all(|(address, replica)| {
+            let reported =
+                reports(peers, group, address, now).all(|view| !still_streams(view, now.since(since)));
+            reported && lost_master(replica, group, since, now)
+        });
+        if !grace.is_zero() && now.since(since) >= grace && votes >= needed && lost {
+            return Verdict::Crashed { votes };
+        }
+    }
+    if !sdown::down(master, group, now) {
+        return Verdict::Suspect;
+    }
+    let votes = 1 + reports(peers, group, &group.master, now).filter(|view| view.sdown).count();
+    if votes < needed {
+        return Verdict::Suspect;
+    }
+    let down_after_ms = group.settings.down_after_ms;
+    let seen_by_others = group.replicas.iter().any(|replica| {
+        reports(peers, group, replica, now)
+            .any(|v| v.link_up == Some(true) && v.streamed_ms.is_some_and(|ms| ms < down_after_ms))
+    });
+    // A master that answers with an error such as LOADING or BUSY is down, not unreachable.
+    let witnessed = || replicas().any(|(_, replica)| sdown::hears_master(replica, group, now));
+    if !sdown::is_refusing_service(master) && (seen_by_others || witnessed()) {
+        return Verdict::Unreachable;
+    }
+    Verdict::Down { votes }
+}
+
+/// Whether the replica is unreachable, or has reported since the refusal that it lost its master too.
+fn lost_master(replica: &Instance, group: &Group, since: Instant, now: Instant) -> bool {
+    if !replica.up() || sdown::suspect(replica, group, now) {
+        return true;
+    }
+    replica.since(since).is_some_and(|facts| !facts.link_up || !facts.follows(&group.master))
+}
+
+/// Received something well after the refusal began.
+fn still_streams(view: &View, refused: Duration) -> bool {
+    let slack = Duration::from_millis(50);
+    view.link_up == Some(true)
+        && view.streamed_ms.is_some_and(|ms| Duration::from_millis(ms) + slack < refused)
+}
+
+#[cfg(test)]
+#[path = "odown_tests.rs"]
+mod tests;

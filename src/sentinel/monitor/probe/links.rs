@@ -1,0 +1,89 @@
+//! Handles instance links going up or down: what a failure proves about the server, and when to redial.
+//!
+//! Invariant: a link that this sentinel closed itself proves nothing.
+
+use super::{DIAL_PACE_MAX, DIAL_PACE_MIN, healthy_ping_interval};
+use crate::model::Address;
+use crate::sentinel::LinkError;
+use crate::sentinel::node::Sentinel;
+use crate::sentinel::monitor::instances::{PingError, Link};
+use crate::stdx::time::{Duration, Instant};
+
+/// A link that ends sooner, or before any reply, counts as a failed connection attempt.
+const ESTABLISHED_AFTER: Duration = Duration::from_millis(200);
+
+impl Sentinel {
+    pub(crate) fn link_up(&mut self, now: Instant, address: &Address) {
+        let Some(instance) = self.registry.get_mut(address) else { return };
+        instance.link = Link::Up;
+        instance.link_since = now;
+        instance.generation += 1;
+        instance.probe.connects += 1;
+        instance.refused_since = None;
+        instance.hanging_up = false;
+        instance.asked.clear();
+        instance.next_info = now;
+        instance.next_ping = now;
+        instance.next_hello = now;
+        instance.served = false;
+        instance.login_refused = false;
+        let group = instance.group.clone();
+        self.wake(address, now);
+        self.wake_group(&group, now);
+    }
+
+    pub(crate) fn login_tried(&mut self, now: Instant, address: &Address, accepted: bool) {
+        let Some(instance) = self.registry.get_mut(address) else { return };
+        instance.login_refused = !accepted;
+        let group = instance.group.clone();
+        self.wake_group(&group, now);
+    }
+
+    pub(crate) fn link_down(&mut self, now: Instant, address: &Address, why: LinkError) {
+        let Some(instance) = self.registry.get_mut(address) else { return };
+        let answered = instance.answered_at.is_some_and(|at| at >= instance.link_since);
+        let established = instance.up() && answered && now.since(instance.link_since) >= ESTABLISHED_AFTER;
+        let ours = std::mem::replace(&mut instance.hanging_up, false);
+        instance.link = Link::Down;
+        instance.probe.failures += 1;
+        instance.link_since = now;
+        instance.asked.clear();
+        match why {
+            LinkError::Refused => {
+                instance.refused_since.get_or_insert(now);
+            }
+            LinkError::Reset if !ours => {
+                instance.refused_since.get_or_insert(now);
+            }
+            LinkError::AuthRefused | LinkError::Tls(_) | LinkError::Rejected(_) => {
+                // The server is alive and the problem is authentication, TLS or admission. A promotion would
+                // not fix that.
+                instance.complaint = Some(match why {
+                    LinkError::Tls(fault) => PingError::Tls(fault),
+                    LinkError::Rejected(rejection) => PingError::Rejected(rejection),
+                    _ => PingError::AuthRefused,
+                });
+                instance.valid_at = now;
+                instance.answered_at = Some(now);
+                instance.refused_since = None;
+            }
+            // The immediate redial will give better evidence.
+            LinkError::Reset | LinkError::Timeout | LinkError::Unreachable | LinkError::Malformed => {}
+        }
+        let pause = if established {
+            instance.dial_failures = 0;
+            Duration::ZERO
+        } else if let (LinkError::Rejected(_), Some(group)) = (why, self.ledger.group(&instance.group)) {
+            // Each rejection is a sign of life, so it takes the place of a PING.
+            healthy_ping_interval(group, self.ledger.fleet.ping_period())
+        } else {
+            let growth = DIAL_PACE_MIN * 2u32.saturating_pow(instance.dial_failures.min(8) / 4);
+            instance.dial_failures = instance.dial_failures.saturating_add(1);
+            growth.min(DIAL_PACE_MAX)
+        };
+        instance.next_dial = now + pause;
+        let (at, group) = (instance.next_dial, instance.group.clone());
+        self.wake(address, at);
+        self.wake_group(&group, now);
+    }
+}

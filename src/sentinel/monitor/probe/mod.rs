@@ -1,0 +1,184 @@
+//! Schedules probes. Each instance has its own schedule, so an unresponsive one never delays the others.
+//! Probing fills the registry and makes no health decisions.
+
+mod links;
+mod replies;
+mod requests;
+mod views;
+
+use crate::sentinel::Action;
+use crate::sentinel::ledger::Group;
+use crate::sentinel::node::{Sentinel, Timer};
+use super::instances::{Instance, Link};
+use super::request::Request;
+use super::timers;
+use crate::model::Address;
+use crate::stdx::time::{Duration, Instant};
+pub(crate) use replies::is_committed_master;
+pub(crate) use requests::send;
+
+/// INFO interval while a master or its replicas have a problem, or a failover is running.
+const INFO_INTERVAL_URGENT: Duration = Duration::from_millis(100);
+const INFO_INTERVAL_DEGRADED: Duration = Duration::from_secs(1);
+/// Retry delay for a postponed hello.
+const HELLO_RETRY: Duration = Duration::from_millis(100);
+/// Retry delay for a hello that was skipped because this sentinel's state may be stale.
+const HELLO_RETRY_STALE: Duration = Duration::from_secs(1);
+const DIAL_PACE_MIN: Duration = Duration::from_millis(50);
+pub(crate) const DIAL_PACE_MAX: Duration = Duration::from_millis(500);
+const DIAL_LIMIT: Duration = Duration::from_secs(1);
+/// For a path of unknown latency.
+const DIAL_LIMIT_LONG: Duration = Duration::from_secs(3);
+/// TCP, two for TLS 1.2, AUTH, CLIENT SETNAME, and one to spare.
+const DIAL_ROUND_TRIPS: u32 = 6;
+/// Of consecutive failed attempts, every so many get the long limit: the path may have become slower.
+const LONG_DIAL_EVERY: u32 = 8;
+
+/// How long before the first unanswered request a silence is assumed to have begun.
+fn leeway(down_after: Duration) -> Duration {
+    down_after / 5
+}
+
+/// The PING interval: min(ping-period, down-after / 5), or slightly longer for a healthy group. Silence is
+/// measured from the request (`Instance::silence`), so a hang is detected at 0.8 to 1.05 times down-after.
+fn ping_pace(down_after: Duration, period: Duration, healthy: bool) -> Duration {
+    let pace = if healthy { down_after / 4 } else { leeway(down_after) };
+    pace.min(period).max(Duration::from_millis(10))
+}
+
+/// The PING interval of a healthy master.
+pub(crate) fn healthy_ping_interval(group: &Group, period: Duration) -> Duration {
+    ping_pace(group.settings.down_after(), period, true)
+}
+
+/// A connection without a reply for this long is closed and redialled, because the peer may have vanished
+/// without closing it.
+fn reply_timeout(down_after: Duration, instance: &Instance) -> Duration {
+    (down_after / 2).clamp(Duration::from_millis(100), Duration::from_secs(5)).max(instance.round_trip() * 3)
+}
+
+fn dial_limit(down_after: Duration, instance: &Instance) -> Duration {
+    let usual = reply_timeout(down_after, instance).min(DIAL_LIMIT).max(instance.round_trip() * DIAL_ROUND_TRIPS);
+    let retries_long = instance.dial_failures % LONG_DIAL_EVERY == LONG_DIAL_EVERY - 1;
+    if instance.latency.is_measured() && !retries_long { usual } else { usual.max(DIAL_LIMIT_LONG) }
+}
+
+impl Sentinel {
+    fn wake(&mut self, address: &Address, at: Instant) {
+        self.schedule.sooner(&Timer::Instance(address.clone()), at);
+    }
+
+    pub(crate) fn wake_group(&mut self, group: &str, at: Instant) {
+        self.schedule.sooner(&Timer::Group(group.to_owned()), at);
+    }
+
+    /// Sends the probes that are due for one instance, and schedules the next.
+    pub(crate) fn probe_instance(&mut self, now: Instant, address: &Address, actions: &mut Vec<Action>) {
+        let Some(instance) = self.registry.get(address) else { return };
+        let Some(group) = self.ledger.group(&instance.group) else { return };
+        let down_after = group.settings.down_after();
+        let fleet = &self.ledger.fleet;
+        let runtime = self.groups.get(&instance.group);
+        let urgent = runtime.is_some_and(|runtime| runtime.urgent);
+        let degraded = runtime.is_none_or(|runtime| runtime.degraded);
+        // A failover may pause writes on the master or on a replica, and PUBLISH would hold up the link until then.
+        let silent = group.failing_over();
+        // Probes due soon are sent with those due now: one write here, one wakeup on the server.
+        let ping_pace = ping_pace(down_after, fleet.ping_period(), !urgent && !degraded);
+        let instances = self.registry.len();
+        let soon = |pace| timers::aligned_deadline(now, pace, address, instances);
+        let slack = if instance.next_ping <= now { ping_pace / 2 } else { Duration::ZERO };
+        // Nothing is published on a server before INFO has shown whose it is.
+        let hello_due = instance.latest_info().is_some() && instance.next_hello <= now + slack && !silent;
+        // Redis Sentinel trusts the highest epoch it hears, so a hello from a stale sentinel could point it
+        // at an old master.
+        let hello = (hello_due && self.is_fresh(now)).then(|| {
+            let me = &self.address;
+            format!(
+                "{},{},{},{},{},{},{},{}",
+                me.host,
+                me.port,
+                self.identity.run_id,
+                group.last_epoch,
+                group.name,
+                group.master.host,
+                group.master.port,
+                group.epoch
+            )
+        });
+        let next_request = &mut self.next_request;
+        let Some(instance) = self.registry.get_mut(address) else { return };
+        let next = match instance.link {
+            Link::Down if instance.next_dial <= now => {
+                let limit = dial_limit(down_after, instance);
+                instance.link = Link::Dialing { until: now + limit };
+                let timeout_ms = limit.as_millis() as u64;
+                actions.push(Action::Dial { instance: address.clone(), timeout_ms });
+                now + limit * 2
+            }
+            Link::Down => instance.next_dial,
+            // The shell enforces the dial timeout. Retry anyway in case its report is lost.
+            Link::Dialing { until } if until + DIAL_LIMIT <= now => {
+                instance.link = Link::Down;
+                instance.next_dial = now + DIAL_PACE_MIN;
+                instance.next_dial
+            }
+            Link::Dialing { until } => until + DIAL_LIMIT,
+            Link::Up => {
+                if let Some(payload) = hello {
+                    instance.next_hello = soon(fleet.publish_period());
+                    if instance.audience.heard {
+                        send(instance, address, now, Request::CountListeners, group, next_request, actions);
+                    }
+                    send(instance, address, now, Request::Hello { payload }, group, next_request, actions);
+                } else if hello_due {
+                    instance.next_hello = now + HELLO_RETRY_STALE;
+                }
+                if instance.next_info <= now + slack {
+                    let pace = match (urgent, degraded) {
+                        (true, _) => INFO_INTERVAL_URGENT,
+                        (false, true) => INFO_INTERVAL_DEGRADED,
+                        (false, false) => Duration::MAX,
+                    };
+                    instance.next_info = soon(pace.min(fleet.info_period()));
+                    if !instance.awaits(|request| *request == Request::Info) {
+                        send(instance, address, now, Request::Info, group, next_request, actions);
+                    }
+                }
+                if instance.next_ping <= now {
+                    instance.next_ping = soon(ping_pace);
+                    if !instance.awaits(|request| *request == Request::Ping) {
+                        if instance.served {
+                            // The instance answered every request, so the idle time does not count as
+                            // silence. A new silence counts from shortly before the oldest open request.
+                            let open = instance.asked.front().map_or(now, |asked| asked.at);
+                            instance.presumed_at = open.earlier_by(leeway(down_after));
+                        }
+                        send(instance, address, now, Request::Ping, group, next_request, actions);
+                    }
+                }
+                let limit = reply_timeout(down_after, instance);
+                let oldest = instance.asked.front().map(|asked| asked.at + limit);
+                match oldest {
+                    Some(at) if at <= now && !instance.hanging_up => {
+                        instance.hanging_up = true;
+                        instance.probe.timeouts += 1;
+                        actions.push(Action::Hangup { instance: address.clone() });
+                        now + limit
+                    }
+                    // Already hung up, but the shell has not reported the link down yet.
+                    Some(at) if at <= now => now + limit,
+                    oldest => {
+                        [instance.next_info, instance.next_ping, instance.next_hello.max(now + HELLO_RETRY)]
+                            .into_iter()
+                            .chain(oldest)
+                            .min()
+                            .unwrap_or(now + limit)
+                    }
+                }
+            }
+        };
+        let next = next.max(now + Duration::from_millis(1));
+        self.schedule.set(&Timer::Instance(address.clone()), next);
+    }
+}

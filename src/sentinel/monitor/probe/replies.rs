@@ -1,0 +1,170 @@
+//! Records replies in the registry: PING for liveness, INFO for replication state.
+//!
+//! Routine replies do not wake the group. It is checked only when a reply shows a change, or on every reply
+//! during a failover.
+
+use crate::model::Address;
+use crate::resp::Reply;
+use crate::sentinel::Action;
+use crate::sentinel::monitor::info::{InstanceInfo, Role};
+use crate::sentinel::group::adopt::is_displaced;
+use crate::sentinel::ledger::Group;
+use crate::sentinel::node::Sentinel;
+use crate::sentinel::group::events::other_sentinels::{on_numsub_reply, on_hello_reply};
+use crate::sentinel::monitor::reboot_grace;
+use crate::sentinel::monitor::instances::{PendingRequest, PingError, Instance};
+use crate::sentinel::monitor::request::Request;
+use crate::stdx::time::Instant;
+use std::sync::Arc;
+
+/// Far above the INFO size of a server with fewer than 1000 replicas.
+const INFO_BYTES_KEPT: usize = 32 * 1024;
+
+impl Sentinel {
+    pub(crate) fn on_reply(
+        &mut self,
+        now: Instant,
+        address: &Address,
+        id: u64,
+        reply: &Reply,
+        actions: &mut Vec<Action>,
+    ) {
+        let Some(instance) = self.registry.get_mut(address) else { return };
+        let Some(at) = instance.asked.iter().position(|asked| asked.id == id) else { return };
+        // Answers come in order: what was skipped will never be answered.
+        let Some(asked) = instance.asked.drain(..=at).next_back() else { return };
+        instance.answered_at = Some(now);
+        instance.latency.record(now, now.since(asked.at));
+        let group = instance.group.clone();
+        if let Some(runtime) = self.groups.get_mut(&group) {
+            runtime.refusals.note(address, &asked.request, reply);
+        }
+        let mut changed;
+        match asked.request {
+            Request::Ping => {
+                instance.probe.round_trip_us = Some(now.since(asked.at).as_micros() as u64);
+                let as_master = self.ledger.group(&group).filter(|group| group.master == *address);
+                changed = on_ping_reply(instance, now, reply, as_master);
+            }
+            Request::Info => {
+                changed = on_info_reply(instance, &asked, reply, now);
+                changed |= self.identify_servers(now, &group, actions);
+            }
+            Request::ListClients => {
+                self.note_clients(now, address, reply);
+                changed = self.identify_servers(now, &group, actions);
+            }
+            Request::Hello { .. } => changed = on_hello_reply(instance, reply),
+            Request::CountListeners => changed = on_numsub_reply(instance, reply),
+            Request::RelayedLease { to, .. } => {
+                changed = false;
+                self.relay_answer(to, &group, address, reply, actions);
+            }
+            request => changed = self.command_answered(now, &group, address, &request, reply),
+        }
+        // During a failover, the next step may be waiting for this reply.
+        changed |= self.ledger.group(&group).is_some_and(|group| group.failing_over());
+        if changed {
+            self.wake_group(&group, now);
+        }
+    }
+}
+
+/// Records a reply to PING and returns whether anything changed. `as_master`: the group, if the instance is
+/// its committed master.
+fn on_ping_reply(instance: &mut Instance, now: Instant, reply: &Reply, as_master: Option<&Group>) -> bool {
+    let before = instance.complaint;
+    let ping_error = match reply.error() {
+        None => as_master.filter(|group| is_displaced(group, instance)).map(|_| PingError::NotMaster),
+        Some(error) => match error.split(' ').next().unwrap_or_default() {
+            "LOADING" => Some(PingError::Loading),
+            "BUSY" => Some(PingError::Busy),
+            "MISCONF" => Some(PingError::CannotPersist),
+            "NOAUTH" | "WRONGPASS" | "NOPERM" => Some(PingError::AuthRefused),
+            // A replica that lost its master is still alive.
+            "MASTERDOWN" => None,
+            _ => Some(PingError::Other),
+        },
+    };
+    instance.complaint = ping_error;
+    instance.note_loading(ping_error, now);
+    let valid = match ping_error {
+        None
+        | Some(PingError::AuthRefused | PingError::Tls(_) | PingError::Other | PingError::Rejected(_)) => {
+            true
+        }
+        // A replica may load for any time. A master that serves no clients for down-after has failed.
+        Some(PingError::Loading) => {
+            as_master.is_none_or(|group| reboot_grace::counts_as_answer(instance, group, now))
+        }
+        // A replica still holds its master's data even if its disk fails.
+        Some(PingError::CannotPersist) => as_master.is_none(),
+        Some(PingError::Busy | PingError::NotMaster) => false,
+    };
+    // A reply from a foreign server does not show that ours is alive.
+    let valid = valid && instance.ownership.counts_as_alive();
+    let first = valid && !instance.ever_valid;
+    instance.served = valid;
+    if valid {
+        instance.valid_at = now;
+        instance.ever_valid = true;
+        if ping_error != Some(PingError::Loading) && as_master.is_some_and(|group| is_committed_master(instance, group)) {
+            instance.reigned_at = Some(now);
+        }
+    }
+    before != ping_error || first
+}
+
+/// Whether the instance is the committed master process and has the master role. A restarted server answers
+/// PING long before that is true.
+pub(crate) fn is_committed_master(instance: &Instance, group: &Group) -> bool {
+    instance.current().is_some_and(|facts| facts.is_master() && facts.run_id == group.run_id)
+}
+
+/// Truncates INFO text to the size that is cached.
+fn truncate_info(text: &str) -> Arc<str> {
+    let mut end = text.len().min(INFO_BYTES_KEPT);
+    while !text.is_char_boundary(end) {
+        end -= 1;
+    }
+    text[..end].into()
+}
+
+/// Records an INFO reply. Returns whether it shows a change that needs an immediate check.
+fn on_info_reply(instance: &mut Instance, asked: &PendingRequest, reply: &Reply, now: Instant) -> bool {
+    let facts = reply.as_str().and_then(|text| InstanceInfo::read(text, asked.at, instance.generation));
+    let Some(facts) = facts else { return false };
+    let before = instance.facts.take();
+    if instance.whole_info.is_some_and(|(id, _)| id == asked.id) {
+        instance.info = reply.as_str().map(truncate_info);
+    }
+    if before.as_ref().is_some_and(|old| old.run_id.is_some() && old.run_id != facts.run_id) {
+        instance.rebooted = true;
+    }
+    if before.as_ref().is_some_and(|old| old.role != facts.role) {
+        instance.role_since = now;
+    }
+    if facts.role == Role::Replica && facts.link_up {
+        let grown = before.as_ref().filter(|old| {
+            old.run_id == facts.run_id && old.history == facts.history && old.offset < facts.offset
+        });
+        // Data arrived after the previous INFO was requested, or at the reported time before this one.
+        let by_growth = grown.map(|old| old.asked_at);
+        let by_report = facts.silence.map(|silence| facts.asked_at.earlier_by(silence));
+        instance.streamed_at = instance.streamed_at.max(by_growth).max(by_report);
+    }
+    let changed = before.as_ref().is_none_or(|old| {
+        old.generation != facts.generation
+            || old.role != facts.role
+            || old.run_id != facts.run_id
+            || old.link_up != facts.link_up
+            || old.master != facts.master
+            || old.replicas != facts.replicas
+            || old.history != facts.history
+            || old.apply_error() != facts.apply_error()
+            || old.bundled.as_ref().map(|b| (b.epoch, b.role, b.set_version))
+                != facts.bundled.as_ref().map(|b| (b.epoch, b.role, b.set_version))
+    });
+    instance.facts = Some(facts);
+    changed
+}

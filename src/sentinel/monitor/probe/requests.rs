@@ -1,0 +1,65 @@
+//! Sends requests to an instance. Each is numbered and tracked until it is answered, up to a limit per link.
+
+use crate::model::Address;
+use crate::sentinel::Action;
+use crate::sentinel::monitor::info::InstanceInfo;
+use crate::sentinel::ledger::Group;
+use crate::sentinel::monitor::instances::{PendingRequest, Instance};
+use crate::sentinel::monitor::request::Request;
+use crate::stdx::time::{Duration, Instant};
+
+/// Limit on unanswered requests per link.
+const PENDING_MAX: usize = 64;
+/// The same interval as Redis Sentinel's INFO.
+const WHOLE_INFO_EVERY: Duration = Duration::from_secs(10);
+
+/// Writes one request to an instance whose link is up. Every request passes here, so this is where foreign
+/// servers are protected from commands.
+pub(crate) fn send(
+    instance: &mut Instance,
+    address: &Address,
+    now: Instant,
+    request: Request,
+    group: &Group,
+    next_request: &mut u64,
+    actions: &mut Vec<Action>,
+) -> bool {
+    if !instance.up()
+        || instance.asked.len() >= PENDING_MAX
+        || !(request.is_probe() || instance.ownership.is_ours())
+    {
+        return false;
+    }
+    let id = *next_request;
+    *next_request += 1;
+    instance.probe.asked += 1;
+    let mut argv = if request == Request::Info { info_args(instance, id, now) } else { request.words() };
+    if request.is_vedette_command() {
+        let bundled = instance.current().and_then(|facts| facts.bundled.as_ref());
+        let sets_timeouts =
+            matches!(request, Request::Lease { .. } | Request::RelayedLease { .. } | Request::Follow { .. });
+        if sets_timeouts && bundled.is_some_and(|b| b.takes_down_after) {
+            argv.extend([b"DOWNAFTER".to_vec(), group.settings.down_after_ms.to_string().into_bytes()]);
+        }
+        // Until the ledger has an id, the server's own is sent back, because the server accepts no command
+        // without it.
+        let id = bundled.filter(|b| b.takes_group_id).and_then(|b| group.id.as_ref().or(b.group_id.as_ref()));
+        argv.extend(id.into_iter().flat_map(|id| [b"GROUPID".to_vec(), id.as_str().into()]));
+    }
+    group.settings.renames.apply(&mut argv);
+    actions.push(Action::Send { instance: address.clone(), request: id, argv });
+    instance.asked.push_back(PendingRequest { id, request, at: now });
+    true
+}
+
+/// Requests only the sections that health checks need, which costs a third as much to send and parse. The
+/// full INFO is requested periodically for SENTINEL INFO-CACHE, and from servers that are not known yet.
+fn info_args(instance: &mut Instance, id: u64, now: Instant) -> Vec<Vec<u8>> {
+    let sections = instance.latest_info().and_then(InstanceInfo::sections);
+    let recent = instance.whole_info.is_some_and(|(_, at)| now.since(at) < WHOLE_INFO_EVERY);
+    if let Some(sections) = sections.filter(|_| recent) {
+        return std::iter::once("INFO").chain(sections.iter().copied()).map(Vec::from).collect();
+    }
+    instance.whole_info = Some((id, now));
+    Request::Info.words()
+}

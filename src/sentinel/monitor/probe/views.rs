@@ -1,0 +1,48 @@
+//! Builds this sentinel's instance reports for the leader. Healthy groups are omitted. [`subjective`] decides
+//! whether an instance is down.
+
+use crate::model::Address;
+use crate::sentinel::monitor::info::InstanceInfo;
+use crate::sentinel::ledger::Group;
+use crate::sentinel::node::Sentinel;
+use crate::sentinel::fleet::peer::View;
+use crate::sentinel::fleet::peer::codec::MAX_VIEWS;
+use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::monitor::sdown;
+use crate::stdx::time::Instant;
+
+impl Sentinel {
+    /// Reports only degraded groups, so that healthy groups cost nothing.
+    pub(crate) fn views(&self, now: Instant) -> Vec<View> {
+        let mut views = Vec::new();
+        for (name, _) in self.groups.iter().filter(|(_, runtime)| runtime.degraded) {
+            let Some(group) = self.ledger.group(name) else { continue };
+            for address in group.instances() {
+                let Some(instance) = self.registry.get(address) else { continue };
+                views.push(view(name, address, instance, group, now));
+            }
+        }
+        views.truncate(MAX_VIEWS);
+        views
+    }
+}
+
+fn view(name: &str, address: &Address, instance: &Instance, group: &Group, now: Instant) -> View {
+    let age = |at: Instant| now.since(at).as_millis() as u64;
+    let facts = instance.current();
+    let run_id = facts.and_then(|facts| facts.run_id.as_ref());
+    // What a replica receives from another replica says nothing about the master.
+    let is_chained = |facts: &InstanceInfo| facts.master.as_ref().is_some_and(|from| group.replicas.contains(from));
+    View {
+        group: name.to_owned(),
+        instance: address.clone(),
+        silent_ms: age(instance.valid_at),
+        sdown: sdown::down(instance, group, now),
+        refused_ms: instance.refused_since.map(age),
+        restarted: *address == group.master
+            && group.run_id.is_some()
+            && run_id.is_some_and(|r| Some(r) != group.run_id.as_ref()),
+        streamed_ms: instance.streamed_at.map(age),
+        link_up: facts.filter(|facts| !facts.is_master()).map(|facts| facts.link_up && !is_chained(facts)),
+    }
+}

@@ -1,0 +1,36 @@
+//! Implements `master-reboot-down-after-period`: how long to wait for a restarted master to load its data set
+//! before failing over. With 0, the default, loading counts as silence and down-after applies.
+
+use crate::sentinel::ledger::Group;
+use super::instances::{PingError, Instance};
+use crate::stdx::time::{Duration, Instant};
+
+impl Instance {
+    /// Tracks when loading began, from the error in the last PING reply.
+    pub(crate) fn note_loading(&mut self, complaint: Option<PingError>, now: Instant) {
+        match complaint {
+            Some(PingError::Loading) => {
+                self.loading_since.get_or_insert(now);
+            }
+            _ => self.loading_since = None,
+        }
+    }
+}
+
+/// Whether LOADING still counts as a valid reply. It stops counting down-after before the period ends, so
+/// that the master is down exactly at the end.
+pub fn counts_as_answer(instance: &Instance, group: &Group, now: Instant) -> bool {
+    let period = Duration::from_millis(group.settings.reboot_down_after_ms);
+    loads_for(instance, now).is_some_and(|long| long + group.settings.down_after() < period)
+}
+
+/// Whether the master is loading after a restart and its grace period is still running.
+pub fn in_reboot_grace(instance: &Instance, group: &Group, now: Instant) -> bool {
+    let period = Duration::from_millis(group.settings.reboot_down_after_ms);
+    let loads = instance.up() && instance.complaint == Some(PingError::Loading);
+    loads && loads_for(instance, now).is_some_and(|long| long < period)
+}
+
+fn loads_for(instance: &Instance, now: Instant) -> Option<Duration> {
+    instance.loading_since.map(|since| now.since(since))
+}

@@ -1,0 +1,44 @@
+//! Subjective failure detection: one sentinel's own assessment of one instance.
+
+use crate::sentinel::ledger::Group;
+use super::instances::{PingError, Instance};
+use crate::stdx::time::{Duration, Instant};
+
+/// Subjectively down: no valid reply for longer than down-after.
+pub fn down(instance: &Instance, group: &Group, now: Instant) -> bool {
+    instance.silence(now) > group.settings.down_after()
+}
+
+/// Refusing connections, or silent for longer than two replies should take. Triggers closer monitoring.
+pub fn suspect(instance: &Instance, group: &Group, now: Instant) -> bool {
+    instance.refused_since.is_some() || instance.silence(now) > suspect_after(group)
+}
+
+/// Whether the instance answers but serves no clients: it is loading, busy, cannot write to disk, or is not a
+/// master.
+pub fn is_refusing_service(instance: &Instance) -> bool {
+    service_refusal_reason(instance).is_some()
+}
+
+/// Why the instance serves no clients, if so.
+pub fn service_refusal_reason(instance: &Instance) -> Option<&'static str> {
+    match instance.complaint.filter(|_| instance.up())? {
+        PingError::Loading => Some("it is loading its data set"),
+        PingError::Busy => Some("a script keeps it busy"),
+        PingError::CannotPersist => Some("it cannot save to its disk and refuses writes"),
+        PingError::NotMaster => Some("it is no master"),
+        PingError::AuthRefused | PingError::Tls(_) | PingError::Other | PingError::Rejected(_) => None,
+    }
+}
+
+/// The silence after which an instance is suspect.
+pub fn suspect_after(group: &Group) -> Duration {
+    (group.settings.down_after() / 2).min(Duration::from_secs(2))
+}
+
+/// Whether this replica certainly received data from the master within down-after. While such a replica is
+/// reachable, the master is unreachable rather than down.
+pub fn hears_master(instance: &Instance, group: &Group, now: Instant) -> bool {
+    let follows = instance.current().is_some_and(|facts| facts.link_up && facts.follows(&group.master));
+    follows && instance.streamed_at.is_some_and(|at| now.since(at) < group.settings.down_after())
+}

@@ -1,0 +1,85 @@
+//! One server under a host name and an IP address: a file says `redis-a`, and the master lists its replicas by IP address.
+//! Nothing is resolved here; the run id says which addresses lead to one process. Two IP addresses are two servers.
+//!
+//! One process counts once for WAIT and for a promotion, and a replica is not re-pointed from one name of its master to
+//! another.
+
+use crate::model::Address;
+use crate::sentinel::monitor::info::InstanceInfo;
+use crate::sentinel::ledger::{Group, IDENTITY_LEVEL};
+use crate::sentinel::monitor::instances::{Instance, Registry};
+
+/// The other addresses of the group at which this process answers.
+pub(super) fn same_process<'a>(
+    group: &'a Group,
+    registry: &'a Registry,
+    address: &'a Address,
+) -> impl Iterator<Item = &'a Address> {
+    let run_id = |address: &Address| registry.get(address)?.latest_info()?.run_id.as_ref();
+    let own = run_id(address);
+    group.instances().filter(move |other| {
+        own.is_some() && *other != address && run_id(other) == own && !(address.is_ip() && other.is_ip())
+    })
+}
+
+/// Another address of the same process is the one to use: the master's, else a host name, which survives the next change
+/// of address. Below the identity level the ledger cannot say how the master lists a name, so the listed address wins.
+pub(super) fn is_alias(group: &Group, registry: &Registry, replica: &Address, level: u16) -> bool {
+    let master = registry.get(&group.master).and_then(Instance::latest_info);
+    let rank = |address: &Address| {
+        let listed = master.is_some_and(|facts| facts.lists(address));
+        let by_name = level >= IDENTITY_LEVEL && !address.is_ip();
+        (*address == group.master, by_name, listed, address.clone())
+    };
+    same_process(group, registry, replica).any(|other| rank(other) > rank(replica))
+}
+
+/// Rewrites the master address of replicas that follow the master under another of its names.
+pub(super) fn resolve_master_aliases(group: &Group, registry: &mut Registry) {
+    let agreed = &group.master;
+    let Some(master) = registry.get(agreed).and_then(Instance::current).filter(|f| f.is_master()) else {
+        return;
+    };
+    let follows_by_name = |address: &&Address| {
+        let Some(facts) = registry.get(address).and_then(Instance::current) else { return false };
+        let other = facts.master.as_ref().filter(|other| *other != agreed);
+        if !other.is_some_and(|other| other.port == agreed.port && !(other.is_ip() && agreed.is_ip())) {
+            return false;
+        }
+        let recorded = facts.run_id.as_ref().map(|run_id| group.listed_address(address, run_id));
+        let names: Vec<&Address> =
+            same_process(group, registry, address).chain([*address]).chain(recorded).collect();
+        facts.link_up
+            && facts.history == master.history
+            && master.replicas.iter().any(|listed| listed.online && names.contains(&&listed.address))
+    };
+    let found: Vec<&Address> = group.replicas.iter().filter(follows_by_name).collect();
+    for address in found {
+        if let Some(facts) = registry.get_mut(address).and_then(|instance| instance.facts.as_mut()) {
+            facts.master = Some(agreed.clone());
+        }
+    }
+}
+
+/// Fills in each replica's previous replication ID from the server that started the current one, since only
+/// that server knows the fork point. A replica shows no earlier ID after a full sync, and its own old offset
+/// after a partial one.
+pub(super) fn complete_lineage(group: &Group, registry: &mut Registry) {
+    for address in group.instances() {
+        let Some(facts) = registry.get(address).and_then(Instance::latest_info) else { continue };
+        if facts.is_master() || facts.history.as_ref().is_none_or(|history| group.has_had(history)) {
+            continue;
+        }
+        let knows_origin = |other: &&InstanceInfo| {
+            let same_parent = facts.history2.is_none() || other.history2 == facts.history2;
+            other.history == facts.history && other.history2.is_some() && same_parent
+        };
+        let all = group.instances().filter_map(|other| registry.get(other)?.facts.as_ref());
+        let origin = all.filter(knows_origin).max_by_key(|other| other.offset2);
+        let before = origin.map(|origin| (origin.history2.clone(), origin.offset2));
+        let facts = registry.get_mut(address).and_then(|instance| instance.facts.as_mut());
+        if let Some((facts, before)) = facts.zip(before) {
+            (facts.history2, facts.offset2) = before;
+        }
+    }
+}

@@ -1,0 +1,282 @@
+//! Decides whether the server at an address belongs to the group (guarantee P10: foreign servers are left
+//! alone).
+//!
+//! Proof is the group's id or one of its replication IDs. A group name, an epoch and a key count prove
+//! nothing. Without proof a server is classified by its connections: its master, its replicas, and the
+//! sentinels that monitor it. The remaining case, a lone stock server with keys, is handled by
+//! `holds_foreign_data`.
+
+use super::aliases;
+use super::ownership::Verdict;
+use crate::model::{Address, GroupId, ReplId};
+use crate::sentinel::monitor::info::{Bundled, InstanceInfo};
+use crate::sentinel::ledger::Group;
+use crate::sentinel::monitor::instances::{Instance, Registry};
+use crate::sentinel::monitor::request::Request;
+use crate::sentinel::monitor::sdown;
+use crate::stdx::time::{Duration, Instant};
+
+/// Time for a new server of another installation to get its master, its replicas or its sentinels.
+const PROBATION: Duration = Duration::from_secs(10);
+
+pub(super) struct Classification {
+    pub verdict: Verdict,
+    /// It shows the group's id or one of its replication IDs.
+    pub proven: bool,
+    /// CLIENT LIST is to be sent.
+    pub needs_clients: bool,
+}
+
+impl From<Verdict> for Classification {
+    fn from(verdict: Verdict) -> Self {
+        Classification { verdict, proven: false, needs_clients: false }
+    }
+}
+
+fn foreign(reason: String) -> Classification {
+    Verdict::Foreign(reason).into()
+}
+
+/// A verdict for each address of the group, the master first.
+pub(super) fn classify<'a>(
+    group: &'a Group,
+    registry: &Registry,
+    level: u16,
+    now: Instant,
+) -> Vec<(&'a Address, Classification)> {
+    let shown = || registry.get(&group.master)?.latest_info()?.bundled.as_ref()?.group_id.as_ref();
+    let mut rules =
+        Rules { group, registry, now, id: group.id.as_ref().or_else(shown), master: Verdict::Ours };
+    let mut verdicts = Vec::new();
+    for address in group.instances() {
+        let Some(instance) = registry.get(address) else { continue };
+        let mut classification = match (instance.latest_info(), instance.ownership.foreign()) {
+            (Some(facts), _) => rules.classify_server(address, instance, facts),
+            // It stays foreign across a reconnect, until INFO shows another server.
+            (None, Some(reason)) => foreign(reason.to_owned()),
+            (None, None) => Verdict::Ours.into(),
+        };
+        if *address == group.master {
+            rules.master = classification.verdict.clone();
+        } else if classification.verdict == Verdict::Ours && aliases::is_alias(group, registry, address, level) {
+            classification.verdict = Verdict::Alias;
+        }
+        verdicts.push((address, classification));
+    }
+    verdicts
+}
+
+struct Rules<'a> {
+    group: &'a Group,
+    registry: &'a Registry,
+    now: Instant,
+    /// The group's id; until one is committed, the one that its master shows.
+    id: Option<&'a GroupId>,
+    /// The verdict on the master, once it has been classified.
+    master: Verdict,
+}
+
+impl Rules<'_> {
+    fn classify_server(&self, address: &Address, instance: &Instance, facts: &InstanceInfo) -> Classification {
+        let proven = Classification { proven: true, ..Verdict::Ours.into() };
+        let supervised = facts.supervised();
+        if let Some((ours, theirs)) = self.id.zip(supervised.and_then(|bundled| bundled.group_id.as_ref())) {
+            return match ours == theirs {
+                true => proven,
+                false => foreign(format!("it has the group id {theirs}, not {ours}")),
+            };
+        }
+        if self.group.history.is_none() {
+            // The operator named this master, and nothing is known yet to compare it with.
+            return Verdict::Ours.into();
+        }
+        if let Some(bundled) = supervised.filter(|bundled| bundled.group != self.group.name)
+            && facts.run_id != self.group.run_id
+        {
+            return foreign(format!("it belongs to the group '{}'", bundled.group));
+        }
+        if self.has_our_history(address, facts) {
+            return proven;
+        }
+        let known = instance.ownership.was_proven(facts) || self.is_committed(facts);
+        match (known, supervised) {
+            (true, _) => self.classify_known(address, instance, facts),
+            (false, Some(bundled)) => self.classify_supervised(facts, bundled),
+            (false, None) => self.classify_unsupervised(address, instance, facts),
+        }
+    }
+
+    fn has_our_history(&self, address: &Address, facts: &InstanceInfo) -> bool {
+        let last = facts.bundled.as_ref().and_then(|bundled| bundled.last_history.as_ref());
+        let mut own = facts.history.iter().chain(&facts.history2).chain(last);
+        let master = self.registry.get(&self.group.master).and_then(Instance::latest_info);
+        let master = master.filter(|_| self.master == Verdict::Ours && *address != self.group.master);
+        let of_master = |id: &ReplId| master.is_some_and(|master| master.history.as_ref() == Some(id));
+        own.any(|id| self.group.has_had(id) || of_master(id))
+    }
+
+    /// The ledger names this process, or the node that it runs.
+    fn is_committed(&self, facts: &InstanceInfo) -> bool {
+        let Some(run_id) = &facts.run_id else { return false };
+        let mut members = self.group.sets.iter().flat_map(|set| set.members.values());
+        let mut nodes = self.group.servers.values().filter_map(|record| record.node.as_deref());
+        self.group.run_id.as_ref() == Some(run_id)
+            || members.any(|member| member == run_id)
+            || nodes.any(|node| Some(node) == facts.node())
+    }
+
+    /// Classifies one of our servers that now holds other data. A replica that was pointed elsewhere by
+    /// mistake is reclaimed, as Redis Sentinel does. One that was moved to a group with its own sentinels is
+    /// left alone.
+    fn classify_known(&self, address: &Address, instance: &Instance, facts: &InstanceInfo) -> Classification {
+        match self.outside_master(facts).filter(|_| facts.link_up && *address != self.group.master) {
+            Some(_) => self.unless_other_fleet(instance, facts, Verdict::Ours),
+            None => Verdict::Ours.into(),
+        }
+    }
+
+    /// A bundled server of a group with our name, where ids cannot be compared: it or the fleet is of an older version.
+    fn classify_supervised(&self, facts: &InstanceInfo, bundled: &Bundled) -> Classification {
+        if let Some(reason) = self.outside_link(facts) {
+            return foreign(reason);
+        }
+        let listed = facts.replicas.iter().map(|listed| &listed.address);
+        let mut peers = facts.master.iter().chain(listed).chain(&bundled.last_peers);
+        match facts.keys == 0 || peers.any(|peer| self.is_inside(peer)) {
+            true => Verdict::Ours.into(),
+            false => foreign("it shares no replication ID and no peer with this group".to_owned()),
+        }
+    }
+
+    /// A stock server, or a bundled one without a state file.
+    fn classify_unsupervised(&self, address: &Address, instance: &Instance, facts: &InstanceInfo) -> Classification {
+        if let Some(upstream) = facts.master.as_ref().filter(|master| self.is_inside(master)) {
+            // It gets the same verdict as its upstream server, so that one is classified first.
+            let unseen = facts.link_up
+                && self.registry.get(upstream).is_some_and(|known| known.current().is_none())
+                && instance.ownership.watched_for(facts, self.now) < PROBATION;
+            let unjudged =
+                if *upstream == self.group.master { self.master == Verdict::Pending } else { unseen };
+            // The same address may lead to another master from this server's network.
+            return self.unless_other_fleet(
+                instance,
+                facts,
+                if unjudged { Verdict::Pending } else { Verdict::Ours },
+            );
+        }
+        let mut verdict = Verdict::Ours;
+        if let Some(reason) = self.outside_link(facts) {
+            // A replica of ours that goes missing later does not make this process ours.
+            let was_foreign = instance.ownership.was_foreign(facts);
+            match if was_foreign { Some(false) } else { self.may_have_moved_replicas(address, facts) } {
+                Some(true) => {}
+                Some(false) => return foreign(reason),
+                None => verdict = Verdict::Pending,
+            }
+        }
+        if facts.loading {
+            return verdict.into();
+        }
+        let replaced = self.group.is_replaced(address);
+        // An old master that is not demoted takes writes beside the new one, so it gets the benefit of the doubt.
+        let was_master = self.group.servers.get(address).is_some_and(|record| record.was_master);
+        // `vedette server` may have been started on the directory of a stock master.
+        let migrated = *address == self.group.master && !self.group.bundled;
+        let unexplained = match facts.bundled {
+            Some(_) if replaced => facts.keys > 0,
+            Some(_) => !migrated && !instance.ownership.began_empty(facts),
+            None => {
+                !was_master && facts.keys > 0 && (replaced || self.is_master_of_foreign_pair(address, instance, facts))
+            }
+        };
+        if unexplained {
+            return foreign("it holds keys and none of this group's replication IDs".to_owned());
+        }
+        let doubtful = replaced || self.outside_master(facts).is_some();
+        if doubtful && instance.ownership.watched_for(facts, self.now) < PROBATION {
+            verdict = Verdict::Pending;
+        }
+        self.unless_other_fleet(instance, facts, verdict)
+    }
+
+    /// It loaded data and has a replica, while our master runs on. A replica of ours that restarts has no replicas, so
+    /// another installation has taken two of our addresses.
+    fn is_master_of_foreign_pair(&self, address: &Address, instance: &Instance, facts: &InstanceInfo) -> bool {
+        let master = self.registry.get(&self.group.master).and_then(Instance::latest_info);
+        *address != self.group.master
+            && master.is_some_and(|master| master.run_id == self.group.run_id)
+            && facts.replicas.iter().any(|listed| self.group.knows(&listed.address))
+            && !instance.ownership.began_empty(facts)
+    }
+
+    /// Whether the unknown replicas of a restarted master may be ours at new addresses: an append-only file carries no
+    /// replication ID that could tell. That is accepted at the master's address and under a host name, for as many replicas
+    /// as are missing, and under a host name from which every member streams. `None`: the old addresses may still answer.
+    fn may_have_moved_replicas(&self, address: &Address, facts: &InstanceInfo) -> Option<bool> {
+        if !facts.is_master() || (*address != self.group.master && address.is_ip()) {
+            return Some(false);
+        }
+        let unknown = facts.replicas.iter().filter(|listed| !self.is_known(&listed.address)).count();
+        let others =
+            self.group.replicas.iter().filter(|other| *other != address && !self.group.is_replaced(other));
+        let silent: Vec<&Instance> = others
+            .filter_map(|other| self.registry.get(other))
+            .filter(|other| other.latest_info().is_none())
+            .collect();
+        let missing = silent.iter().filter(|other| sdown::suspect(other, self.group, self.now)).count();
+        let members = &self.group.sync_set().members;
+        let streams = |member: &Address| {
+            let shown = self.registry.get(member).and_then(Instance::latest_info);
+            shown.is_some_and(|shown| shown.history == facts.history)
+        };
+        // Stock replicas resync from whatever takes their master's IP address, so only a host name makes that a sign.
+        let all_stream = !address.is_ip() && !members.is_empty() && members.keys().all(streams);
+        if unknown <= missing || all_stream {
+            return Some(true);
+        }
+        (unknown > silent.len()).then_some(false)
+    }
+
+    fn unless_other_fleet(&self, instance: &Instance, facts: &InstanceInfo, verdict: Verdict) -> Classification {
+        if self.group.other_sentinels {
+            // They watch our own servers too, so their presence says nothing.
+            return verdict.into();
+        }
+        let (seen, needs_clients) = instance.ownership.other_fleet(facts, self.now);
+        let verdict = match seen {
+            Some(true) => Verdict::Foreign("sentinels of another fleet watch it".to_owned()),
+            Some(false) => verdict,
+            None => Verdict::Pending,
+        };
+        Classification { verdict, proven: false, needs_clients }
+    }
+
+    /// It streams from, or is followed by, a server that is not the group's.
+    fn outside_link(&self, facts: &InstanceInfo) -> Option<String> {
+        if let Some(master) = self.outside_master(facts).filter(|_| facts.link_up) {
+            return Some(format!("it follows {master}, which is not in this group"));
+        }
+        let outside =
+            facts.replicas.iter().find(|listed| !listed.awaiting && !self.is_known(&listed.address));
+        outside.map(|listed| format!("it is followed by {}, which is not in this group", listed.address))
+    }
+
+    fn outside_master<'f>(&self, facts: &'f InstanceInfo) -> Option<&'f Address> {
+        facts.master.as_ref().filter(|master| !self.is_inside(master) && **master != Request::frozen_master())
+    }
+
+    /// A known address without a foreign verdict. That verdict passes from a master to its replicas and never back, or two
+    /// of our own servers could keep each other foreign.
+    fn is_inside(&self, address: &Address) -> bool {
+        let is_foreign = match *address == self.group.master {
+            true => matches!(self.master, Verdict::Foreign(_)),
+            false => self.registry.get(address).is_some_and(|known| known.ownership.foreign().is_some()),
+        };
+        self.is_known(address) && !is_foreign
+    }
+
+    fn is_known(&self, address: &Address) -> bool {
+        let mut listed_as = self.group.servers.values().filter_map(|record| record.listed_as.as_ref());
+        self.group.knows(address) || listed_as.any(|listed| listed == address)
+    }
+}

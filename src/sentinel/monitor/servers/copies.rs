@@ -1,0 +1,88 @@
+//! Which replicas must be read before a group goes on without the promotion rule: after a restart of its master, or of all
+//! its servers. Only a server that may hold acknowledged data is waited for, and a bundled server counts as read at
+//! whichever address its node answers.
+
+use crate::model::{Address, Offset};
+use crate::sentinel::ledger::Group;
+use crate::sentinel::failover::successor::FrozenReplica;
+use std::collections::BTreeMap;
+
+/// The replicas that were not read.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct UnreadReplicas {
+    /// They may be the only ones with an acknowledged write.
+    pub awaited: Vec<Address>,
+    /// They are not waited for, but may hold more than any server that was read.
+    pub given_up: Vec<Address>,
+}
+
+impl UnreadReplicas {
+    /// `master`: the state read at the master's address. `replicas`: the states read at the other addresses.
+    pub fn of(group: &Group, master: Option<&FrozenReplica>, replicas: &BTreeMap<Address, FrozenReplica>) -> Self {
+        let copies = || master.into_iter().chain(replicas.values());
+        let best = copies().filter_map(|copy| copy.holds(group)).max().unwrap_or(0);
+        // A stock server that loaded an append-only file has its data and no offset to compare.
+        let incomparable = !group.bundled && best == 0 && copies().any(|copy| copy.keys > 0);
+        let may_hold_more = |up_to: Offset| best < up_to && !incomparable;
+        let has_volume = master.is_some_and(|master| master.keys > 0 && !master.began_empty);
+        let mut unread = UnreadReplicas::default();
+        for address in group.replicas.iter().filter(|address| !was_read(group, address, master, replicas)) {
+            match group.absence(address).filter(|_| !group.in_open_set(address)) {
+                Some(absence) if !may_hold_more(absence.up_to) => {}
+                Some(absence) if absence.covered => unread.given_up.push(address.clone()),
+                // A stock server cannot be recognised at its new address, and its master serves what it loaded.
+                _ if !group.bundled && has_volume && group.is_replaced(address) => {
+                    unread.given_up.push(address.clone())
+                }
+                _ => unread.awaited.push(address.clone()),
+            }
+        }
+        unread
+    }
+
+    /// The text of `+data-loss-risk` for proceeding now.
+    pub fn risk(&self) -> Option<String> {
+        let some: Vec<String> =
+            self.awaited.iter().chain(&self.given_up).take(4).map(Address::to_string).collect();
+        (!some.is_empty()).then(|| format!("{} did not answer and may have more", some.join(", ")))
+    }
+}
+
+/// The committed master, a bundled server, was restarted at the address of one of these replicas.
+pub(crate) fn master_moved(group: &Group, replicas: &BTreeMap<Address, FrozenReplica>) -> bool {
+    let node = node_of(group, &group.master);
+    node.is_some() && replicas.values().any(|copy| copy.node.as_deref() == node)
+}
+
+fn was_read(
+    group: &Group,
+    address: &Address,
+    master: Option<&FrozenReplica>,
+    replicas: &BTreeMap<Address, FrozenReplica>,
+) -> bool {
+    let mut members = group.sets.iter().filter_map(|set| set.members.get(address));
+    if members.any(|member| replicas.values().any(|copy| copy.run_id == *member)) {
+        return true;
+    }
+    let Some(node) = node_of(group, address) else { return replicas.contains_key(address) };
+    if master.into_iter().chain(replicas.values()).any(|copy| copy.node.as_deref() == Some(node)) {
+        return true;
+    }
+    // A new node at the address means that the directory is lost. Another of our nodes means that addresses were swapped.
+    let is_ours = |node: &str| group.servers.values().any(|record| record.node.as_deref() == Some(node));
+    replicas.get(address).is_some_and(|copy| !copy.node.as_deref().is_some_and(is_ours))
+}
+
+/// The node that was committed for this address, unless the record is out of date or a copied directory shares it.
+fn node_of<'a>(group: &'a Group, address: &Address) -> Option<&'a str> {
+    let record = group.servers.get(address)?;
+    let committed = match *address == group.master {
+        true => group.run_id.as_ref(),
+        false => group.sets.iter().rev().find_map(|set| set.members.get(address)),
+    };
+    let current = committed.is_none() || committed == record.run_id.as_ref();
+    let shared = group.servers.iter().any(|(other, theirs)| {
+        other != address && theirs.node == record.node && (*other == group.master || group.in_open_set(other))
+    });
+    record.node.as_deref().filter(|_| current && !shared)
+}

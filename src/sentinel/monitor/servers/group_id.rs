@@ -1,0 +1,31 @@
+//! The id of a group. Servers that already have one keep it, so a fleet that lost its ledger, or monitors a group again,
+//! finds the old id.
+
+use crate::model::GroupId;
+use crate::sentinel::ledger::Group;
+use crate::sentinel::monitor::instances::{Instance, Registry};
+use crate::sentinel::monitor::sdown;
+use crate::stdx::time::Instant;
+use sha2::{Digest, Sha256};
+
+/// The id to commit for a group that has none and whose master is as committed. `None`: a server that may hold an id has
+/// not been heard yet.
+pub(crate) fn choose(group: &Group, registry: &Registry, now: Instant) -> Option<GroupId> {
+    let master = registry.get(&group.master)?.current()?;
+    let history = group.history.as_ref()?;
+    let all = group.instances().filter_map(|address| registry.get(address).and_then(Instance::current));
+    let mut same_history = all.filter(|facts| facts.history.as_ref() == Some(history));
+    if let Some(id) = same_history.find_map(|facts| facts.bundled.as_ref()?.group_id.clone()) {
+        return Some(id);
+    }
+    // A bundled master gets the id first, so only the replicas of a stock master can have one that it lacks.
+    let unheard =
+        |replica: &Instance| replica.latest_info().is_none() && !sdown::suspect(replica, group, now);
+    let waits = master.replicas.iter().any(|listed| registry.get(&listed.address).is_some_and(unheard));
+    if master.bundled.is_none() && waits {
+        return None;
+    }
+    // The core has no randomness of its own; the replication ID is 160 random bits.
+    let hash = Sha256::new().chain_update(&group.name).chain_update([0]).chain_update(history.as_str());
+    hash.finalize().first_chunk().copied().map(GroupId::from_bytes)
+}

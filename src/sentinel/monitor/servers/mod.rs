@@ -1,0 +1,89 @@
+//! Which server answers at an address. An address is an attribute of a server: it changes, and it is given to others.
+//!
+//! | file | job |
+//! |---|---|
+//! | `ownership` | the verdict on one address, as the registry keeps it |
+//! | `classify` | the rules that reach the verdict |
+//! | `other_fleet` | sentinels of another fleet among a server's clients |
+//! | `aliases` | one server under a host name and an IP address |
+//! | `group_id` | the id that bundled servers store |
+//! | `records` | what the leader commits about each address |
+//! | `copies` | which servers must be read before a group goes on without them |
+//! | `naming` | a master that clients must not be sent to |
+
+mod aliases;
+mod classify;
+pub(crate) mod copies;
+pub(crate) mod group_id;
+pub(crate) mod naming;
+mod other_fleet;
+mod ownership;
+pub(crate) mod records;
+
+pub(crate) use ownership::Ownership;
+
+use crate::sentinel::Action;
+use crate::sentinel::node::{Peer, Sentinel, Timer};
+use super::probe;
+use super::request::Request;
+use crate::model::Address;
+use crate::resp::Reply;
+use crate::stdx::time::Instant;
+use ownership::Verdict;
+
+impl Sentinel {
+    /// Classifies every address of a group from the latest INFO. Must run before anything reads that INFO.
+    /// Returns whether a verdict changed.
+    pub(crate) fn identify_servers(&mut self, now: Instant, name: &str, actions: &mut Vec<Action>) -> bool {
+        let Some(group) = self.ledger.group(name) else { return false };
+        aliases::complete_lineage(group, &mut self.registry);
+        let verdicts = classify::classify(group, &self.registry, self.ledger.feature_level(), now);
+        let mut changed = false;
+        for (address, classification) in verdicts {
+            let Some(instance) = self.registry.get_mut(address) else { continue };
+            let facts = instance.facts.as_ref().filter(|_| instance.latest_info().is_some());
+            let was_alive = instance.ownership.counts_as_alive();
+            let foreign = matches!(classification.verdict, Verdict::Foreign(_));
+            changed |= instance.ownership.update(facts, classification.verdict, classification.proven);
+            let answers = facts.is_some();
+            if foreign && answers {
+                // As certain as a refused connection: our server is not there.
+                instance.refused_since.get_or_insert(now);
+            } else if !was_alive && instance.ownership.counts_as_alive() && answers {
+                // A PONG received while the verdict was pending was not counted.
+                if instance.complaint.is_none() {
+                    (instance.valid_at, instance.ever_valid) = (now, true);
+                }
+                instance.refused_since = None;
+                instance.next_ping = now;
+                self.schedule.sooner(&Timer::Instance(address.clone()), now);
+            }
+            if classification.needs_clients && !instance.awaits(|request| *request == Request::ListClients) {
+                let next_request = &mut self.next_request;
+                probe::send(instance, address, now, Request::ListClients, group, next_request, actions);
+            }
+        }
+        aliases::resolve_master_aliases(group, &mut self.registry);
+        changed
+    }
+
+    /// Records the reply to CLIENT LIST.
+    pub(crate) fn note_clients(&mut self, now: Instant, address: &Address, reply: &Reply) {
+        let committed = self.ledger.voters.values().map(|voter| voter.run_id.as_str());
+        let committed = committed.chain(self.ledger.admissions.former_run_ids());
+        let connected = self.peers.values().map(|peer| peer.run_id.as_str());
+        let ours: Vec<&str> = committed.chain(connected).chain([self.identity.run_id.as_str()]).collect();
+        let clients = reply.as_str().unwrap_or_default();
+        // A disconnected member may have restarted under a run id that is not known here. By the time CLIENT
+        // LIST is repeated, every live member has a link to this server, so the same holds for a member that
+        // is not listed.
+        let repeated = self.registry.get(address).is_some_and(|known| known.ownership.foreign().is_some());
+        let unaccounted =
+            |peer: &&Peer| !peer.connected || (repeated && !other_fleet::lists(clients, &peer.run_id));
+        let unknown_members = self.peers.values().filter(unaccounted).count();
+        let others = other_fleet::count(clients, &ours);
+        if let Some(instance) = self.registry.get_mut(address) {
+            instance.ownership.note_other_fleet(now, others > unknown_members);
+        }
+    }
+}

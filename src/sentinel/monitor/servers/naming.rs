@@ -1,0 +1,38 @@
+//! A master that clients must not be sent to, although the ledger still names it: the failover that replaces it takes a
+//! moment, or is held back.
+
+use crate::model::Address;
+use crate::sentinel::monitor::info::InstanceInfo;
+use crate::sentinel::ledger::Group;
+use crate::sentinel::monitor::instances::Registry;
+use crate::sentinel::failover::successor::FrozenReplica;
+
+/// Why the master's address is withheld from clients, if it is.
+pub(crate) fn withheld(group: &Group, registry: &Registry) -> Option<&'static str> {
+    let master = registry.get(&group.master)?;
+    if master.ownership.foreign().is_some() {
+        return Some("a server of another installation answers at its address");
+    }
+    is_emptied(group, registry).then_some("it restarted without its data")
+}
+
+/// Whether a new process without the group's data answers at the master's address while a replica may still
+/// have that data.
+pub(crate) fn is_emptied(group: &Group, registry: &Registry) -> bool {
+    let last_seen = |address: &Address| registry.get(address)?.facts.as_ref();
+    let Some(master) = last_seen(&group.master) else { return false };
+    if group.run_id.is_none() || master.run_id == group.run_id || master.loading {
+        return false;
+    }
+    let holds =
+        |facts: &InstanceInfo| FrozenReplica::from_facts(facts).and_then(|copy| copy.holds(group)).is_some_and(|n| n > 0);
+    // Keys that clients wrote since an empty start do not count. Those from an append-only file come without an offset.
+    let loaded = master.bundled.is_none() && master.keys > 0 && master.began_empty.is_none();
+    if loaded || holds(master) {
+        return false;
+    }
+    group.replicas.iter().any(|replica| match last_seen(replica) {
+        Some(facts) => holds(facts) && facts.keys > 0,
+        None => group.in_open_set(replica),
+    })
+}

@@ -1,0 +1,132 @@
+//! The record that the ledger should hold for each address, from what the leader sees now.
+
+use super::aliases;
+use crate::model::{Address, Offset};
+use crate::sentinel::monitor::info::InstanceInfo;
+use crate::sentinel::ledger::{Absence, Group, ServerRecord};
+use crate::sentinel::monitor::instances::{Instance, Registry};
+use crate::sentinel::monitor::sdown;
+use crate::stdx::time::Instant;
+
+/// The records that differ from the committed ones. `master`: its INFO, if it matches the ledger. Without
+/// such a master, identities are not updated, because a failover needs to know which server was at which
+/// address before.
+pub(crate) fn changed(
+    group: &Group,
+    registry: &Registry,
+    master: Option<&InstanceInfo>,
+    now: Instant,
+) -> Vec<(Address, ServerRecord)> {
+    let mut changed = Vec::new();
+    for address in group.instances() {
+        let Some(instance) = registry.get(address) else { continue };
+        let committed = group.servers.get(address).cloned().unwrap_or_default();
+        let mut record = committed.clone();
+        if let Some(facts) = instance.current() {
+            record.apply_error = facts.apply_error().filter(|_| *address != group.master).map(str::to_owned);
+            record.replaced &= master.is_none();
+            record.was_master &= facts.is_master();
+        }
+        match (master, instance.current()) {
+            (Some(_), Some(facts)) => {
+                record.absence = None;
+                note_identity(group, registry, address, facts, &mut record);
+            }
+            (Some(master), None) => record.absence = absence(group, address, instance, master, now),
+            (None, _) => {}
+        }
+        if record != committed {
+            changed.push((address.clone(), record));
+        }
+    }
+    changed
+}
+
+/// For each address that joins the group, marks one replica that does not answer as replaced, the most recent loss first.
+/// A host name from the file stands for its server wherever that returns, so it is never replaced.
+pub(crate) fn replaced(
+    group: &Group,
+    registry: &Registry,
+    joining: usize,
+    configured: &[Address],
+    now: Instant,
+) -> Vec<(Address, ServerRecord)> {
+    let is_gone =
+        |instance: &Instance| instance.current().is_none() && sdown::suspect(instance, group, now);
+    let may_be_replaced = |address: &&Address| {
+        let is_named = !address.is_ip() && configured.contains(address);
+        !is_named && !group.policy.instances.contains_key(*address) && !group.is_replaced(address)
+    };
+    let known = group.replicas.iter().filter(may_be_replaced).filter_map(|at| Some((at, registry.get(at)?)));
+    let mut gone: Vec<(&Address, &Instance)> = known.filter(|(_, instance)| is_gone(instance)).collect();
+    gone.sort_by_key(|(_, instance)| instance.silence(now));
+    let mark = |address: &Address| {
+        let record = group.servers.get(address).cloned().unwrap_or_default();
+        (address.clone(), ServerRecord { replaced: true, ..record })
+    };
+    gone.into_iter().take(joining).map(|(address, _)| mark(address)).collect()
+}
+
+/// The record for a configured address that is tried again. Nothing waits for it, and it must prove that it
+/// belongs to the group.
+pub(crate) fn of_seed() -> ServerRecord {
+    ServerRecord {
+        absence: Some(Absence { up_to: 0, covered: true }),
+        replaced: true,
+        ..ServerRecord::default()
+    }
+}
+
+fn note_identity(
+    group: &Group,
+    registry: &Registry,
+    address: &Address,
+    facts: &InstanceInfo,
+    record: &mut ServerRecord,
+) {
+    let mut members = group.sets.iter().filter_map(|set| set.members.get(address));
+    if members.any(|member| Some(member) != facts.run_id.as_ref()) {
+        // An open sync set still counts the process that was here before.
+        return;
+    }
+    let known = record.listed_as.take().filter(|_| record.run_id == facts.run_id);
+    let mut others = aliases::same_process(group, registry, address);
+    record.listed_as = others.find(|other| other.is_ip()).cloned().or(known);
+    record.node = facts.node().map(str::to_owned);
+    record.run_id = facts.run_id.clone().filter(|_| record.node.is_some() || record.listed_as.is_some());
+}
+
+fn absence(
+    group: &Group,
+    address: &Address,
+    instance: &Instance,
+    master: &InstanceInfo,
+    now: Instant,
+) -> Option<Absence> {
+    if group.in_open_set(address) {
+        return None;
+    }
+    if instance.ownership.is_alias() {
+        return Some(Absence { up_to: 0, covered: true });
+    }
+    let committed = group.absence(address);
+    let away = committed.is_some() || sdown::suspect(instance, group, now) || instance.refuses_login();
+    let settled = group.sets.len() == 1 && !group.sync_set().members.is_empty();
+    let listed_as = group.servers.get(address).and_then(|record| record.listed_as.as_ref());
+    // As long as the master lists it, it may receive more.
+    let up_to = match master.lists(listed_as.unwrap_or(address)) {
+        true => Offset::MAX,
+        false => last_write(master).min(committed.map_or(Offset::MAX, |absence| absence.up_to)),
+    };
+    away.then(|| Absence { up_to, covered: settled || committed.is_some_and(|absence| absence.covered) })
+}
+
+/// Pings and acknowledgement requests after the last write raise the offset and are no data.
+fn last_write(master: &InstanceInfo) -> Offset {
+    master
+        .bundled
+        .as_ref()
+        .and_then(|bundled| bundled.wrote)
+        .filter(|wrote| *wrote > 0)
+        .unwrap_or(master.offset)
+}

@@ -1,0 +1,267 @@
+//! The named states of a group, each with a sentence for operators. Derived from observations and the ledger.
+//! No decision depends on them.
+
+use crate::sentinel::Rejection;
+use crate::sentinel::ledger::decision::Cause;
+use super::instances::PingError;
+use crate::model::status::REPLICA_AWAY;
+use crate::model::{Address, TlsFault};
+
+/// Why a replica cannot currently back up its master.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReplicaProblem {
+    Answer,
+    Stream,
+    Sync,
+    Disk,
+    Loads,
+    Busy,
+    RefusesUs,
+    Apply,
+    Rejects(Rejection),
+}
+
+impl ReplicaProblem {
+    fn description(self) -> &'static str {
+        match self {
+            ReplicaProblem::Answer => "does not answer",
+            ReplicaProblem::Stream => "does not stream from it",
+            ReplicaProblem::Sync => "is not in sync yet",
+            ReplicaProblem::Disk => "cannot save to its disk",
+            ReplicaProblem::Loads => "is loading its data set",
+            ReplicaProblem::Busy => "is busy with a script (SCRIPT KILL, or SHUTDOWN NOSAVE if that has written)",
+            ReplicaProblem::RefusesUs => "wants other credentials than ours",
+            ReplicaProblem::Apply => "cannot apply what it sends",
+            ReplicaProblem::Rejects(Rejection::MaxClients) => "rejects connections (max number of clients reached)",
+            ReplicaProblem::Rejects(Rejection::ProtectedMode) => "rejects connections (protected mode)",
+        }
+    }
+
+    /// The problem that a PING error indicates, if it is more specific than not answering.
+    pub(crate) fn from_ping_error(complaint: PingError) -> Option<Self> {
+        match complaint {
+            PingError::Loading => Some(ReplicaProblem::Loads),
+            PingError::Busy => Some(ReplicaProblem::Busy),
+            PingError::AuthRefused => Some(ReplicaProblem::RefusesUs),
+            PingError::Rejected(why) => Some(ReplicaProblem::Rejects(why)),
+            _ => None,
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Situation {
+    /// The master has not been seen yet.
+    #[default]
+    Unknown,
+    Ok,
+    NoReplicas,
+    /// The master is healthy, but no replica is in sync.
+    NoneInSync,
+    /// `sync-quorum` exceeds the number of replicas in sync.
+    SyncQuorumShort {
+        wanted: usize,
+        in_sync: usize,
+    },
+    /// The master is healthy and a failover is possible, but these replicas are unavailable.
+    ReplicaAway(Vec<(Address, ReplicaProblem)>),
+    /// These addresses answer with data that is not the group's.
+    ForeignData(Vec<Address>),
+    /// The quorum exceeds the number of sentinels.
+    QuorumTooLarge {
+        quorum: usize,
+        sentinels: usize,
+    },
+    /// Sentinels outside this fleet also monitor this master.
+    OtherSentinels(Address),
+    MasterSuspect,
+    MasterUnreachable,
+    MasterDown,
+    MasterCrashed,
+    MasterRestarted,
+    MasterRestartedEmpty,
+    /// A restarted stock master serves without being confirmed, for this reason.
+    MasterUnconfirmed(String),
+    /// The master reports the replica role. Holds the description.
+    MasterWrongRole(String),
+    MasterLoading,
+    MasterBusy,
+    MasterCannotPersist,
+    MasterRefusesUs,
+    MasterRejects(Rejection),
+    /// The master is supervised as part of this other group.
+    MasterOfOtherGroup(String),
+    /// A server of another installation answers at the master's address, for this reason.
+    MasterForeign(String),
+    /// There is no TLS session with the master.
+    MasterTls(TlsFault),
+    /// A promotion is needed but was refused, for this reason.
+    Refused(String),
+    FailingOver(Cause),
+    /// A due action is held back by maintenance or by a guard.
+    Held(String),
+    /// The master has not adopted its new epoch yet.
+    Confirming,
+    LeaseLost,
+    /// A server refuses a command without which it cannot be supervised or promoted; whole sentences.
+    CommandRefused(String),
+}
+
+impl Situation {
+    /// All names, so that metrics can report 0 for the inactive ones.
+    pub const NAMES: &'static [&'static str] = &[
+        "unknown",
+        "ok",
+        "no-replicas",
+        "none-in-sync",
+        "sync-quorum-short",
+        REPLICA_AWAY,
+        "quorum-too-large",
+        "foreign-data",
+        "other-sentinels",
+        "master-suspect",
+        "master-unreachable",
+        "master-down",
+        "master-crashed",
+        "master-restarted",
+        "master-restarted-empty",
+        "master-wrong-role",
+        "master-loading",
+        "master-busy",
+        "master-cannot-persist",
+        "master-refuses-us",
+        "master-of-other-group",
+        "master-tls",
+        "failover-refused",
+        "failing-over",
+        "held",
+        "confirming",
+        "lease-lost",
+        "command-refused",
+    ];
+
+    pub fn name(&self) -> &'static str {
+        match self {
+            Situation::Unknown => "unknown",
+            Situation::Ok => "ok",
+            Situation::NoReplicas => "no-replicas",
+            Situation::NoneInSync => "none-in-sync",
+            Situation::SyncQuorumShort { .. } => "sync-quorum-short",
+            Situation::ReplicaAway(_) => REPLICA_AWAY,
+            Situation::QuorumTooLarge { .. } => "quorum-too-large",
+            Situation::ForeignData(_) => "foreign-data",
+            Situation::OtherSentinels(_) => "other-sentinels",
+            Situation::MasterSuspect => "master-suspect",
+            Situation::MasterUnreachable => "master-unreachable",
+            Situation::MasterDown => "master-down",
+            Situation::MasterCrashed => "master-crashed",
+            Situation::MasterRestarted | Situation::MasterUnconfirmed(_) => "master-restarted",
+            Situation::MasterRestartedEmpty => "master-restarted-empty",
+            Situation::MasterWrongRole(_) => "master-wrong-role",
+            Situation::MasterLoading => "master-loading",
+            Situation::MasterBusy => "master-busy",
+            Situation::MasterCannotPersist => "master-cannot-persist",
+            Situation::MasterRefusesUs | Situation::MasterRejects(_) => "master-refuses-us",
+            Situation::MasterOfOtherGroup(_) | Situation::MasterForeign(_) => "master-of-other-group",
+            Situation::MasterTls(_) => "master-tls",
+            Situation::Refused(_) => "failover-refused",
+            Situation::FailingOver(_) => "failing-over",
+            Situation::Held(_) => "held",
+            Situation::Confirming => "confirming",
+            Situation::LeaseLost => "lease-lost",
+            Situation::CommandRefused(_) => "command-refused",
+        }
+    }
+
+    pub fn sentence(&self) -> String {
+        match self {
+            Situation::Unknown => "The master has not been seen yet.".into(),
+            Situation::Ok => "The master serves and its replicas are in sync.".into(),
+            Situation::NoReplicas => "The master serves, and has no replica that could succeed it.".into(),
+            Situation::NoneInSync => "The master serves, but no replica is in sync: a failover would be refused.".into(),
+            Situation::SyncQuorumShort { wanted, in_sync } => format!(
+                "The master serves, but sync-quorum is {wanted} and the replicas in sync are {in_sync}: WAIT {wanted} cannot be satisfied."
+            ),
+            Situation::ReplicaAway(away) => {
+                let each: Vec<String> =
+                    away.iter().map(|(address, lack)| format!("{address} {}", lack.description())).collect();
+                format!("The master serves, but {}.", each.join(", "))
+            }
+            Situation::QuorumTooLarge { quorum, sentinels } => format!(
+                "The master serves, but {quorum} sentinels would have to find it down and there are {sentinels}: no failover will \
+                 come; SENTINEL SET lowers quorum."
+            ),
+            Situation::ForeignData(addresses) => {
+                let who: Vec<String> = addresses.iter().map(Address::to_string).collect();
+                format!(
+                    "{} answers with data that is not this group's, and is left alone; if that is not wanted, REPLICAOF there \
+                     makes it a replica.",
+                    who.join(", ")
+                )
+            }
+            Situation::OtherSentinels(master) => format!(
+                "The master serves, but sentinels that are not of this fleet watch it too (CLIENT LIST TYPE pubsub at {master} \
+                 shows them): stop them, or both will promote."
+            ),
+            Situation::MasterSuspect => "The master does not answer as it should; the others are being asked.".into(),
+            Situation::MasterUnreachable => {
+                "The master is out of the sentinels' reach, but replicas still stream from it: no failover.".into()
+            }
+            Situation::MasterDown => "A quorum has had no answer from the master for down-after.".into(),
+            Situation::MasterCrashed => "The master's port refuses connections and its replicas lost it too.".into(),
+            Situation::MasterRestarted => {
+                "Another process answers at the master's address, or one that has no role.".into()
+            }
+            Situation::MasterRestartedEmpty => {
+                "The master restarted without its data; nobody will be made to follow it.".into()
+            }
+            Situation::MasterUnconfirmed(reason) => {
+                format!("The master restarted and serves, but is not confirmed: {reason}.")
+            }
+            Situation::MasterWrongRole(said) => format!("{said}."),
+            Situation::MasterLoading => "The master is loading its dataset.".into(),
+            Situation::MasterBusy => "The master is busy with a script and serves nobody else.".into(),
+            Situation::MasterCannotPersist => {
+                "The master refuses writes because it cannot save to its disk.".into()
+            }
+            Situation::MasterRefusesUs => {
+                "The master wants other credentials than ours; set auth-pass-file (and auth-user) for this group, or SENTINEL SET \
+                 auth-pass."
+                    .into()
+            }
+            Situation::MasterOfOtherGroup(other) => format!(
+                "The master takes orders for the group '{other}' only: monitor it under that name. To rename a group, send \
+                 VEDETTE RELEASE {other} to each of its servers, or stop each and remove its vedette-PORT.state."
+            ),
+            Situation::MasterForeign(reason) => format!(
+                "The server at the master's address is not this group's, and clients are not sent there: {reason}."
+            ),
+            Situation::MasterRejects(why) => format!("The master is alive and rejects new connections: {why}."),
+            Situation::MasterTls(fault) => format!("There is no TLS session with the master: {fault}."),
+            Situation::Refused(reason) => format!("A failover is needed and refused: {reason}."),
+            Situation::FailingOver(cause) => format!("A failover is under way (cause: {}).", cause.name()),
+            Situation::Held(reason) => format!("Held back: {reason}."),
+            Situation::CommandRefused(sentences) => {
+                format!("A server refuses a command that a failover needs. {sentences}")
+            }
+            Situation::Confirming => "The master keeps its role and is being told its new epoch.".into(),
+            Situation::LeaseLost => "The master has no write lease: it holds writes, and refuses them after down-after.".into(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unavailable_replicas_are_listed_with_their_problems() {
+        let at = |port| Address::new("10.0.0.1", port);
+        let away = vec![(at(1), ReplicaProblem::Answer), (at(2), ReplicaProblem::Stream), (at(3), ReplicaProblem::Sync)];
+        assert_eq!(
+            Situation::ReplicaAway(away).sentence(),
+            "The master serves, but 10.0.0.1:1 does not answer, 10.0.0.1:2 does not stream from it, \
+             10.0.0.1:3 is not in sync yet."
+        );
+    }
+}

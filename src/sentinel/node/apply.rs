@@ -1,0 +1,227 @@
+//! Executes the actions of the Raft core and applies committed entries: emits events, starts or stops
+//! monitoring instances, and replies to the requesting client.
+
+use crate::sentinel::ledger::decision::{Decision, Entry};
+use crate::sentinel::ledger::{Ledger, MemberDecision};
+use super::{Sentinel, Timer};
+use crate::sentinel::fleet::proposals::OUTCOME_UNKNOWN;
+use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::group::runtime::Supervision;
+use crate::sentinel::{Action, PeerMessage};
+use crate::consensus;
+use crate::model::Address;
+use crate::stdx::time::Now;
+use std::collections::BTreeSet;
+
+impl Sentinel {
+    pub(crate) fn step_consensus(&mut self, now: Now, input: consensus::Input, actions: &mut Vec<Action>) {
+        let mut out = Vec::new();
+        self.consensus.handle(now, input, &mut out);
+        self.handle_consensus_actions(now, out, false, actions);
+    }
+
+    /// Forwards Raft's persist and send actions, and applies committed entries.
+    pub(crate) fn handle_consensus_actions(
+        &mut self,
+        now: Now,
+        out: Vec<consensus::Action>,
+        replayed: bool,
+        actions: &mut Vec<Action>,
+    ) {
+        for action in out {
+            match action {
+                consensus::Action::Persist(persist) => actions.push(Action::Persist(persist)),
+                consensus::Action::Send { to, bytes } => {
+                    actions.push(Action::SendPeer { to, message: PeerMessage::Raft(bytes) });
+                }
+                consensus::Action::Apply { index, term, data } => {
+                    self.apply(now, index, term, &data, replayed, actions);
+                }
+                consensus::Action::Restore { state, .. } => self.restore(now, &state, replayed, actions),
+                consensus::Action::RoleChanged { role, .. } => self.role_changed(now, role, actions),
+                consensus::Action::Fatal { message } => self.stop_fatally(message, true, actions),
+            }
+        }
+        self.follow_members(actions);
+        if self.consensus.snapshot_due() {
+            let mut out = Vec::new();
+            let result = self.consensus.compact(self.consensus.applied(), self.ledger.encode(), &mut out);
+            self.snapshot_too_large = result.err();
+            for action in out {
+                if let consensus::Action::Persist(persist) = action {
+                    actions.push(Action::Persist(persist));
+                }
+            }
+        }
+    }
+
+    fn stop_fatally(&mut self, message: String, rejoin: bool, actions: &mut Vec<Action>) {
+        self.ended = true;
+        actions.push(Action::Fatal { message, rejoin });
+    }
+
+    fn apply(
+        &mut self,
+        now: Now,
+        index: u64,
+        term: u64,
+        data: &[u8],
+        replayed: bool,
+        actions: &mut Vec<Action>,
+    ) {
+        let mut entry = match Entry::decode(data) {
+            Ok(entry) => entry,
+            Err(error) => {
+                return self.stop_fatally(format!("cannot go on at log index {index}: {error}"), false, actions);
+            }
+        };
+        if self.bugs.dated_by_own_clock {
+            entry.at_ms = now.wall.as_millis();
+        }
+        if self.bugs.event_number_reused && entry.decisions.iter().any(|d| matches!(d, Decision::Lead { .. }))
+        {
+            self.ledger.last_event_id = self.ledger.last_event_id.saturating_sub(1);
+        }
+        self.commits.applied(index, now.mono);
+        self.release_servers(now.mono, index, &entry.decisions, actions);
+        for event in self.ledger.apply(index, &entry) {
+            self.last_emitted_event = event.id;
+            let exit = if replayed { None } else { self.crash_after(event.kind) };
+            self.note_emitted_event(&event);
+            self.failover_replies.note(&event);
+            actions.push(Action::Emit { event, replayed });
+            actions.extend(exit);
+        }
+        if !replayed && self.is_active_leader() {
+            self.note_returned(now.mono, &entry.decisions);
+        }
+        let touched: BTreeSet<&str> = entry.decisions.iter().filter_map(Decision::group).collect();
+        for group in touched {
+            self.sync_group(now, group, actions);
+            if let Some(own) = self.groups.get_mut(group) {
+                own.applied(index);
+                let switches = |d: &Decision| matches!(d, Decision::Switch { group: of, .. } if of == group);
+                if !replayed && entry.decisions.iter().any(switches) {
+                    own.recent_switch = Some((index, now.mono));
+                }
+            }
+        }
+        if entry.decisions.iter().any(|d| {
+            use Decision::{FeatureLevel, Lead, Member, Own, Sentinel};
+            matches!(d, Member(_) | Sentinel { .. } | Lead { .. } | Own { .. } | FeatureLevel { .. })
+        }) {
+            self.sync_peers();
+        }
+        for decision in &entry.decisions {
+            self.drill_applied(decision, replayed, actions);
+            if matches!(decision, Decision::Member(MemberDecision::Admit { .. })) {
+                self.check_binding(actions);
+            }
+            if let Decision::Lead { node, .. } = decision {
+                self.check_binding(actions);
+                if !replayed {
+                    self.assign_webhooks(*node == self.config.id, actions);
+                    self.assign_hook_jobs(*node == self.config.id, actions);
+                }
+            }
+        }
+        if !replayed && self.is_active_leader() {
+            self.update_webhooks(&entry.decisions, actions);
+        }
+        if let Some((asked_in, asker)) = self.pending.remove(&index) {
+            if asked_in != term {
+                self.answer(asker, Some(OUTCOME_UNKNOWN), actions);
+            } else if !self.releases.defer_answer(index, asker) {
+                self.answer_applied(now.mono, asker, &entry.decisions, actions);
+            }
+        }
+    }
+
+    fn restore(&mut self, now: Now, state: &[u8], replayed: bool, actions: &mut Vec<Action>) {
+        // The first snapshot contains the fleet's past events. A client must not mistake an old
+        // `+switch-master` for a new one.
+        let replayed = replayed || self.ledger.applied == 0;
+        match Ledger::decode(state) {
+            Err(error) => return self.stop_fatally(error.to_string(), false, actions),
+            Ok(ledger) => self.ledger = ledger,
+        }
+        let last_emitted = self.last_emitted_event;
+        for event in self.ledger.events_after(last_emitted) {
+            actions.push(Action::Emit { event: event.clone(), replayed });
+        }
+        self.last_emitted_event = self.ledger.last_event_id;
+        let known: BTreeSet<String> = self.ledger.groups.keys().chain(self.groups.keys()).cloned().collect();
+        for group in known {
+            self.sync_group(now, &group, actions);
+        }
+        self.sync_peers();
+        self.check_binding(actions);
+    }
+
+    /// Stops this sentinel if its id is bound to another data directory: two voters with one id could vote
+    /// twice.
+    fn check_binding(&mut self, actions: &mut Vec<Action>) {
+        let id = self.config.id;
+        let Some(bound) = self.ledger.voters.get(&id).map(|voter| voter.uuid.clone()) else { return };
+        if bound != self.identity.uuid {
+            self.stop_fatally(
+                format!(
+                    "sentinel id {id} belongs to another data directory ({bound}, ours is {}): a lost or copied \
+                     directory must not vote again under the old id",
+                    self.identity.uuid
+                ),
+                true,
+                actions,
+            );
+        }
+    }
+
+    /// Makes the set of monitored instances match the ledger.
+    fn sync_group(&mut self, now: Now, name: &str, actions: &mut Vec<Action>) {
+        let group = self.ledger.group(name);
+        let gone: Vec<Address> = self
+            .registry
+            .iter()
+            .filter(|(address, instance)| instance.group == name && !group.is_some_and(|g| g.knows(address)))
+            .map(|(address, _)| address.clone())
+            .collect();
+        for instance in gone {
+            self.registry.remove(&instance);
+            self.schedule.remove(&Timer::Instance(instance.clone()));
+            if !self.releases.awaits(&instance) {
+                actions.push(Action::Unwatch { instance });
+            }
+        }
+        let timer = Timer::Group(name.to_owned());
+        if group.is_none() {
+            self.groups.remove(name);
+            self.guard.forget(name);
+            self.forget_credentials(name);
+            self.schedule.remove(&timer);
+            return;
+        };
+        // A server that is monitored again needs a new link.
+        let releasing =
+            group.iter().flat_map(|group| group.instances()).filter(|at| self.releases.awaits(at));
+        for address in releasing.cloned().collect::<Vec<_>>() {
+            self.end_release(&address, actions);
+        }
+        self.sync_credentials(name, actions);
+        let auth = self.auth_of(name);
+        let Some(group) = self.ledger.group(name) else { return };
+        self.groups.entry(name.to_owned()).or_insert_with(|| {
+            let in_file = self.config.masters.iter().filter(|master| master.name == name);
+            let configured =
+                in_file.flat_map(|master| std::iter::once(&master.address).chain(&master.replicas));
+            Box::new(Supervision::new(now.mono, configured.cloned().collect()))
+        });
+        for address in group.instances() {
+            if self.registry.get(address).is_none() {
+                actions.push(Action::Watch { instance: address.clone(), auth: auth.clone() });
+                self.registry.insert(address.clone(), Instance::new(name, now.mono));
+                self.schedule.set(&Timer::Instance(address.clone()), now.mono);
+            }
+        }
+        self.schedule.sooner(&timer, now.mono);
+    }
+}

@@ -1,0 +1,494 @@
+//! Tracks the write leases that this leader granted to a master, and when the last one expires.
+//!
+//! A lease starts at the master's own timestamp, which the leader dates by the time it *received* it. A lease
+//! is shortened by the time since a majority last confirmed this leader, so the next leader only has to wait
+//! one lease length after its election.
+//!
+//! Each sentinel configures its own lease length, and the files may differ during a change. The log therefore
+//! records the longest lease that may still be running, and every new leader waits that long.
+//!
+//! A master whose replicas renew its lease needs no grants. It is polled at the PING interval, and pushes a
+//! lease request when that changes.
+
+pub(crate) mod extension;
+pub(crate) mod relay;
+
+use crate::sentinel::ledger::decision::Decision;
+use crate::sentinel::ledger::settings::fleet::LONGEST_LEASE;
+use crate::sentinel::group::Work;
+use crate::sentinel::ledger::{Group, Phase};
+use crate::sentinel::node::Sentinel;
+use crate::sentinel::monitor::instances::Instance;
+use relay::Path;
+use crate::sentinel::monitor::request::Request;
+use crate::sentinel::failover::switchover::on_shutdown::SwitchoverRequest;
+use crate::sentinel::monitor::{probe, timers};
+use crate::model::{Address, Epoch, NodeId, lease};
+use crate::resp::Reply;
+use crate::stdx::time::{Duration, Instant};
+
+/// A grant starts at the timestamp of the previous reply, so renewing every quarter lease tolerates two
+/// missed renewals.
+pub(crate) const RENEWALS_PER_LEASE: u32 = 4;
+/// First element of the push message with which a master requests a lease.
+const LEASE_WANTED: &str = "vedette-lease-wanted";
+/// Pushed by a master before a clean shutdown.
+const STOPPING: &str = "vedette-stopping";
+/// Pushed repeatedly by a master whose shutdown waits for a switchover.
+const SWITCHOVER_WANTED: &str = "vedette-switchover-wanted";
+/// How long to wait for the reply to a LEASE before trying another path.
+pub(crate) fn reply_timeout(lease: Duration) -> Duration {
+    lease * 3 / 10
+}
+
+#[derive(Debug)]
+pub(crate) struct LeaseTracker {
+    /// The master's latest timestamp and when it was received.
+    stamp: Option<(u64, Instant)>,
+    /// The server and path that the timestamp came from. A timestamp is meaningless on any other clock.
+    pub holder: Option<(Address, Path)>,
+    /// When this path was selected.
+    pub path_since: Instant,
+    /// Send time of the oldest unanswered LEASE.
+    unanswered_since: Option<Instant>,
+    next_at: Instant,
+    /// When all leases granted so far, by this leader or an earlier one, have expired.
+    pub end: Instant,
+    /// The sync set version that the master uses, and when that was learned.
+    pub adopted_set: Option<(u64, Instant)>,
+    /// From the master's last reply: whether it holds a write lease, and whether its replicas renew it.
+    has_lease: bool,
+    renewed_by_replicas: bool,
+    /// The `quorum` of the last LEASE that was sent.
+    quorum_sent: usize,
+    /// The master has confirmed that its replicas do not renew its lease.
+    quorum_withdrawn: bool,
+}
+
+impl LeaseTracker {
+    /// When the master last answered a LEASE.
+    pub fn answered_at(&self) -> Option<Instant> {
+        self.stamp.map(|(_, at)| at)
+    }
+
+    /// Notes the answer to a LEASE with this `quorum`. Returns whether it is the first to confirm a withdrawal.
+    pub fn quorum_answered(&mut self, from: &Address, quorum: usize, reply: &Reply) -> bool {
+        let confirms = quorum == 0 && self.quorum_sent == 0 && self.has_acknowledged(from) && reply.error().is_none();
+        confirms && !std::mem::replace(&mut self.quorum_withdrawn, true)
+    }
+
+    /// Whether this server has answered a LEASE from this leader, so that the lease length it applies to
+    /// replica acknowledgements is known.
+    pub fn has_acknowledged(&self, master: &Address) -> bool {
+        self.adopted_set.is_some() && self.holder.as_ref().is_some_and(|(address, _)| address == master)
+    }
+
+    pub fn new(now: Instant) -> Self {
+        LeaseTracker {
+            stamp: None,
+            holder: None,
+            path_since: now,
+            unanswered_since: None,
+            next_at: now,
+            end: now,
+            adopted_set: None,
+            has_lease: false,
+            renewed_by_replicas: false,
+            quorum_sent: 0,
+            quorum_withdrawn: false,
+        }
+    }
+
+    /// Whether the master last reported a valid lease and has not left a LEASE unanswered for `timeout`.
+    pub fn has_lease(&self, now: Instant, timeout: Duration) -> bool {
+        self.has_lease && self.is_responsive(now, timeout)
+    }
+
+    /// Whether the replicas renew the master's lease, so that it needs no grant.
+    pub fn is_renewed_by_replicas(&self, now: Instant) -> bool {
+        self.renewed_by_replicas && self.is_responsive(now, Duration::from_millis(500))
+    }
+
+    /// Whether no LEASE has been unanswered for `timeout` or longer.
+    pub fn is_responsive(&self, now: Instant, timeout: Duration) -> bool {
+        self.unanswered_since.is_none_or(|at| now.since(at) < timeout)
+    }
+
+    /// Handles a master's lease request, which carries the same fields as a LEASE reply. The next grant
+    /// becomes due at once.
+    fn on_lease_request(&mut self, now: Instant, from: &Address, generation: u64, stamped: LeaseReply) -> bool {
+        let path = Path::Direct { generation };
+        let known = self.holder.as_ref().is_some_and(|(address, by)| address == from && *by == path);
+        if known {
+            self.record_reply(now, stamped);
+            self.next_at = now;
+        }
+        known
+    }
+
+    /// A new leader knows only that its predecessor's grants end within `lease`.
+    pub fn new_term(&mut self, now: Instant, lease: Duration) {
+        *self = LeaseTracker { end: self.end.max(now + with_margin(lease)), ..LeaseTracker::new(now) };
+    }
+
+    /// Extends `end` to cover leases of length `longest` that an earlier leader may have granted until
+    /// `since`.
+    pub fn cover_earlier_leases(&mut self, since: Instant, longest: Duration) {
+        self.end = self.end.max(since + with_margin(longest));
+    }
+
+    /// Records the reply to a LEASE. A late reply from a previous master is ignored. Returns whether anything
+    /// changed.
+    pub fn answered(&mut self, now: Instant, from: &Address, generation: u64, reply: &Reply) -> bool {
+        let path = Path::Direct { generation };
+        if self.holder.as_ref().is_none_or(|(address, by)| address != from || *by != path) {
+            return false;
+        }
+        let Some(stamped) = LeaseReply::read(reply) else { return true };
+        self.record_reply(now, stamped)
+    }
+
+    /// Injected bug: accepts a reply from any server on any path.
+    pub fn accept_any_reply(&mut self, now: Instant, from: &Address, generation: u64, reply: &Reply) {
+        if let Some((holder, _)) = &self.holder {
+            let stamped = LeaseReply::read(reply).filter(|_| holder != from || generation > 0);
+            stamped.map(|stamped| self.record_reply(now, stamped));
+        }
+    }
+
+    /// Records a reply relayed by `peer`, whose connection to the master has this `generation`.
+    pub fn relayed(&mut self, now: Instant, from: &Address, peer: NodeId, generation: u64, stamped: LeaseReply) {
+        let Some((address, Path::Via { peer: by, generation: known })) = &mut self.holder else { return };
+        if address != from || *by != peer || known.is_some_and(|known| known != generation) {
+            return;
+        }
+        *known = Some(generation);
+        self.record_reply(now, stamped);
+    }
+
+    fn record_reply(&mut self, now: Instant, LeaseReply { stamp, vouched, renewed_by_replicas: carried, version }: LeaseReply) -> bool {
+        let first = self.stamp.is_none();
+        if first {
+            self.next_at = now;
+        }
+        let was_vouched = std::mem::replace(&mut self.has_lease, vouched);
+        self.unanswered_since = None;
+        self.renewed_by_replicas = carried;
+        self.stamp = Some((stamp, now));
+        let newly_taken = self.adopted_set.is_none_or(|(known, _)| known != version);
+        if newly_taken {
+            self.adopted_set = Some((version, now));
+        }
+        first || newly_taken || vouched != was_vouched
+    }
+
+    /// Switches to another server or path, discarding what was learned on the previous one.
+    fn set_path(&mut self, now: Instant, holder: Address, path: Path) {
+        if self.holder.as_ref().is_some_and(|(address, by)| *address == holder && *by == path) {
+            return;
+        }
+        self.holder = Some((holder, path));
+        self.path_since = now;
+        self.unanswered_since = None;
+        self.stamp = None;
+        self.adopted_set = None;
+        self.has_lease = false;
+        self.renewed_by_replicas = false;
+        self.quorum_withdrawn = false;
+        self.next_at = now;
+    }
+}
+
+/// A master's reply to LEASE: its clock, whether it holds a write lease, and its sync set version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LeaseReply {
+    pub stamp: u64,
+    pub vouched: bool,
+    /// Never set in a relayed reply: a master that needs a relay is not treated as healthy.
+    pub renewed_by_replicas: bool,
+    pub version: u64,
+}
+
+impl LeaseReply {
+    /// Parses the array: timestamp, epoch, lease state, sync set version.
+    pub fn read(reply: &Reply) -> Option<Self> {
+        LeaseReply::of(reply.as_array()?)
+    }
+
+    fn of(fields: &[Reply]) -> Option<Self> {
+        let [stamp, _, vouched, version] = fields else { return None };
+        let number = |reply: &Reply| reply.as_integer().and_then(|n| u64::try_from(n).ok());
+        Some(LeaseReply {
+            stamp: number(stamp)?,
+            vouched: matches!(vouched.as_integer(), Some(1 | 2)),
+            renewed_by_replicas: vouched.as_integer() == Some(2),
+            version: number(version)?,
+        })
+    }
+}
+
+/// Adds the safety margin to wait beyond a lease before a successor may serve. Two clocks may differ in rate
+/// by 1%.
+pub(crate) fn with_margin(length: Duration) -> Duration {
+    length + length / 100 + Duration::from_millis(5)
+}
+
+impl Work<'_> {
+    /// Requests a timestamp from a replica that is being promoted, so that its first lease need not wait for
+    /// one. The request grants nothing: it has no length, echo or members.
+    pub(crate) fn request_lease_timestamp(&mut self, standby: &Address, epoch: Epoch) {
+        let Some(generation) = self.registry.get(standby).map(|instance| instance.generation) else { return };
+        self.runtime.lease.set_path(self.now, standby.clone(), Path::Direct { generation });
+        let request = Request::Lease {
+            group: self.group.name.clone(),
+            epoch,
+            ttl_ms: 0,
+            echo: 0,
+            quorum: 0,
+            version: 0,
+            members: Vec::new(),
+            on_call: false,
+        };
+        self.send(standby, request);
+    }
+
+    /// How many members renew the master's lease together; 0: only sentinels do. In `available` mode any replica may be
+    /// promoted with no other one frozen, so the lease must depend on every replica.
+    fn replica_quorum(&self) -> usize {
+        let members = &self.group.sync_set().members;
+        let is_covered = |address: &Address| {
+            members.contains_key(address)
+                || self.registry.get(address).is_some_and(|i| i.ownership.is_alias())
+        };
+        let is_sound = self.group.settings.safe()
+            || (self.group.replicas.iter().all(is_covered) && !self.master_lists_non_member());
+        if is_sound { self.group.lease_quorum() } else { 0 }
+    }
+
+    fn master_lists_non_member(&self) -> bool {
+        let members = &self.group.sync_set().members;
+        let is_member = |address: &Address| {
+            members.iter().any(|(at, run_id)| self.group.listed_address(at, run_id) == address)
+        };
+        let master = self.master().and_then(Instance::current);
+        master.is_some_and(|facts| facts.replicas.iter().any(|listed| !is_member(&listed.address)))
+    }
+
+    /// In `available` mode a new replica is registered only after the master has stopped relying on the others. It could
+    /// otherwise be promoted while they keep renewing the master's lease.
+    pub(crate) fn must_withdraw_lease_quorum(&self) -> bool {
+        self.group.bundled
+            && !self.group.settings.safe()
+            && !self.group.sync_set().members.is_empty()
+            && !self.runtime.lease.quorum_withdrawn
+            && self.master_matches_ledger()
+            && self.master_lists_non_member()
+    }
+
+    /// Renews the lease of the committed bundled master, provided that its state matches the ledger.
+    pub(crate) fn grant_lease(&mut self) {
+        if !self.group.bundled || self.group.confirm {
+            return;
+        }
+        // While a planned switchover has only paused writes, the master must be able to resume.
+        let keeps_role = self.runtime.attempt.as_ref().is_some_and(|c| c.switchover.master_keeps_role());
+        let planned =
+            self.group.failover.as_ref().is_some_and(|f| f.cause.planned() && f.phase == Phase::Begun);
+        if self.group.failing_over() && !(planned && keeps_role) {
+            return;
+        }
+        let Some(authority) = self.authority else { return };
+        let Some(path) = self.lease_path(authority.lease) else { return };
+        let quorum = self.replica_quorum();
+        let tracker = &mut self.runtime.lease;
+        tracker.set_path(self.now, self.group.master.clone(), path);
+        let set = self.group.sync_set();
+        let direct = matches!(path, Path::Direct { .. });
+        let on_call = direct && lease::allows_on_demand_lease(authority.lease);
+        let informed = tracker.adopted_set.is_some_and(|(version, _)| version == set.version);
+        // A master that waits for a switchover takes frequent leases as the sign that a leader is at work.
+        let busy = self.runtime.degraded || self.runtime.urgent || self.runtime.switchover_request.is_some();
+        let idle = on_call && tracker.renewed_by_replicas && informed && quorum == tracker.quorum_sent && !busy;
+        let usual = authority.lease / RENEWALS_PER_LEASE;
+        let pace = if idle { probe::healthy_ping_interval(self.group, self.ping_period) } else { usual };
+        if !idle {
+            // The current deadline may have been set while the master was idle.
+            tracker.next_at = tracker.next_at.min(self.now + usual);
+        }
+        if tracker.next_at > self.now {
+            self.next_check = self.next_check.min(tracker.next_at);
+            return;
+        }
+        // Aligned across groups and with their PINGs: requests sent together cost one wakeup, and their
+        // replies few.
+        tracker.next_at = timers::aligned_deadline(self.now, pace, &self.group.master, self.registry.len());
+        self.next_check = self.next_check.min(tracker.next_at);
+        // The lease is shortened by the time since a majority confirmed this leader.
+        let unconfirmed = if self.bugs.lease_never_shortened {
+            Duration::ZERO
+        } else {
+            self.now.since(authority.confirmed_at)
+        };
+        let length = authority.lease.saturating_sub(unconfirmed);
+        if length < authority.lease / 4 {
+            return;
+        }
+        let echo = tracker.stamp.map_or(0, |(stamp, _)| stamp);
+        if let Some((_, received)) = tracker.stamp {
+            tracker.end = tracker.end.max(received + with_margin(length));
+        }
+        tracker.unanswered_since.get_or_insert(self.now);
+        tracker.quorum_sent = quorum;
+        tracker.quorum_withdrawn &= quorum == 0;
+        let request = Request::Lease {
+            group: self.group.name.clone(),
+            epoch: self.group.epoch,
+            ttl_ms: length.as_millis() as u64,
+            echo,
+            quorum,
+            version: set.version,
+            members: set
+                .members
+                .iter()
+                .map(|(at, run_id)| self.group.listed_address(at, run_id).clone())
+                .collect(),
+            on_call,
+        };
+        self.send_lease(path, request);
+        // A PING that is due before the next renewal goes with this one.
+        if let Some(master) = self.registry.get_mut(&self.group.master)
+            && master.next_ping <= self.now + pace
+        {
+            master.next_ping = self.now;
+        }
+    }
+}
+
+impl Sentinel {
+    /// The lease length that this leader grants, and the longest lease that may still be running.
+    pub(crate) fn lease_lengths(&self) -> (Duration, Duration) {
+        let own = self.config.lease_milliseconds;
+        let longest = self.ledger.fleet.lease_ms.unwrap_or(own);
+        (Duration::from_millis(own.min(longest)), Duration::from_millis(longest))
+    }
+
+    /// Lowers the committed lease length to the configured one, once all earlier leases have expired and
+    /// every master has acknowledged a lease from this leader.
+    pub(crate) fn shorten_lease_decision(&self, now: Instant) -> Option<Decision> {
+        let (own, longest) = self.lease_lengths();
+        let own = own
+            + self.groups.values().map(|group| group.lease_extension.reserved()).max().unwrap_or_default();
+        let acknowledged = |(name, group): (&String, &Group)| {
+            !group.bundled || self.groups.get(name).is_some_and(|own| own.lease.adopted_set.is_some())
+        };
+        let over = now >= self.leader_since? + with_margin(longest);
+        let shorter = own < longest && over && self.ledger.groups.iter().all(acknowledged);
+        let options = || vec![(LONGEST_LEASE.to_owned(), own.as_millis().to_string())];
+        shorter.then(|| Decision::Configure { options: options() })
+    }
+
+    /// Handles a push message from an instance. A sentinel that does not grant the master's lease ignores
+    /// lease requests.
+    pub(crate) fn on_push_message(&mut self, now: Instant, from: &Address, message: &[Reply]) {
+        let Some((kind, rest)) = message.split_first().and_then(|(kind, rest)| Some((kind.as_str()?, rest)))
+        else {
+            return;
+        };
+        let Some(instance) = self.registry.get(from) else { return };
+        let (group, generation) = (instance.group.clone(), instance.generation);
+        let Some(own) = self.groups.get_mut(&group) else { return };
+        if kind == STOPPING && self.ledger.group(&group).is_some_and(|group| group.master == *from) {
+            own.stopping = instance.current().and_then(|facts| facts.run_id.clone());
+        }
+        if kind == SWITCHOVER_WANTED
+            && self.ledger.group(&group).is_some_and(|group| group.master == *from)
+            && let Some(run_id) = instance.current().and_then(|facts| facts.run_id.clone())
+        {
+            own.switchover_request =
+                Some(SwitchoverRequest::note(own.switchover_request.take(), now, run_id));
+            return self.wake_group(&group, now);
+        }
+        let stamped = LeaseReply::of(rest).filter(|_| kind == LEASE_WANTED);
+        if stamped.is_some_and(|stamped| own.lease.on_lease_request(now, from, generation, stamped)) {
+            self.wake_group(&group, now);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// If a previous master's late timestamp were echoed to the new master, it could lie far in the future on
+    /// that clock.
+    #[test]
+    fn timestamp_from_other_master_or_connection_is_ignored() {
+        let (now, old, new) = (Instant::from_millis(10), Address::new("h", 1), Address::new("h", 2));
+        let answer = Reply::Array([900_000, 3, 1, 4].map(Reply::Integer).to_vec());
+        let mut tracker = LeaseTracker::new(now);
+        tracker.answered(now, &old, 1, &answer);
+        assert_eq!(tracker.stamp, None, "no LEASE was sent yet");
+        tracker.holder = Some((new.clone(), Path::Direct { generation: 7 }));
+        tracker.answered(now, &old, 7, &answer);
+        tracker.answered(now, &new, 6, &answer);
+        assert_eq!(
+            (tracker.stamp, tracker.adopted_set),
+            (None, None),
+            "another server's clock, or another connection's answer"
+        );
+        tracker.answered(now, &new, 7, &answer);
+        assert_eq!((tracker.stamp, tracker.adopted_set), (Some((900_000, now)), Some((4, now))));
+    }
+
+    #[test]
+    fn lease_request_is_served_only_for_current_master() {
+        let (at, master) = (Instant::from_millis, Address::new("h", 1));
+        let stamped = LeaseReply { stamp: 900_000, vouched: true, renewed_by_replicas: false, version: 4 };
+        let mut tracker = LeaseTracker::new(at(10));
+        tracker.set_path(at(10), master.clone(), Path::Direct { generation: 7 });
+        tracker.next_at = at(1000);
+        assert!(!tracker.on_lease_request(at(20), &master, 6, stamped), "another connection's clock");
+        assert!(!tracker.on_lease_request(at(20), &Address::new("h", 2), 7, stamped));
+        assert_eq!((tracker.stamp, tracker.next_at), (None, at(1000)));
+        assert!(tracker.on_lease_request(at(20), &master, 7, stamped));
+        assert_eq!((tracker.stamp, tracker.next_at), (Some((900_000, at(20))), at(20)));
+    }
+
+    #[test]
+    fn timeout_starts_at_first_unanswered_lease() {
+        let (at, master) = (Instant::from_millis, Address::new("h", 1));
+        let timeout = Duration::from_millis(100);
+        let mut tracker = LeaseTracker::new(at(0));
+        tracker.set_path(at(0), master, Path::Direct { generation: 1 });
+        tracker.record_reply(at(10), LeaseReply { stamp: 1, vouched: true, renewed_by_replicas: true, version: 1 });
+        assert!(tracker.has_lease(at(5000), timeout), "no LEASE is outstanding");
+        tracker.unanswered_since = Some(at(5000));
+        assert!(tracker.has_lease(at(5099), timeout));
+        assert!(!tracker.has_lease(at(5100), timeout));
+    }
+
+    #[test]
+    fn reply_reports_lease_source() {
+        let parse = |kind| LeaseReply::read(&Reply::Array([7, 3, kind, 4].map(Reply::Integer).to_vec()));
+        let of = |kind| parse(kind).map(|stamped| (stamped.vouched, stamped.renewed_by_replicas));
+        assert_eq!([0, 1, 2].map(of), [Some((false, false)), Some((true, false)), Some((true, true))]);
+    }
+
+    #[test]
+    fn timestamp_from_other_relay_or_connection_is_ignored() {
+        let (now, master) = (Instant::from_millis(10), Address::new("h", 1));
+        let stamped = LeaseReply { stamp: 900_000, vouched: true, renewed_by_replicas: false, version: 4 };
+        let mut tracker = LeaseTracker::new(now);
+        tracker.set_path(now, master.clone(), Path::Via { peer: 2, generation: None });
+        tracker.answered(now, &master, 5, &Reply::Array([900_000, 3, 1, 4].map(Reply::Integer).to_vec()));
+        tracker.relayed(now, &master, 3, 5, stamped);
+        tracker.relayed(now, &Address::new("h", 2), 2, 5, stamped);
+        assert_eq!(tracker.stamp, None);
+        tracker.relayed(now, &master, 2, 5, stamped);
+        assert_eq!(tracker.stamp, Some((900_000, now)));
+        tracker.relayed(now, &master, 2, 6, LeaseReply { stamp: 5, ..stamped });
+        assert_eq!(tracker.stamp, Some((900_000, now)), "the relay's connection is another one");
+        tracker.set_path(now, master, Path::Direct { generation: 5 });
+        assert_eq!(tracker.stamp, None, "a timestamp from one path is not echoed on another");
+    }
+}

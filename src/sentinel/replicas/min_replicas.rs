@@ -1,0 +1,301 @@
+//! Manages `min-replicas-to-write` on a stock master. This bounds the writes that an isolated master can
+//! still acknowledge (guarantee P3 for stock servers). Bundled masters use leases instead.
+//!
+//! Invariants: an operator's higher value is kept, and the operator's value is restored when the server is
+//! demoted. A master whose replicas are gone accepts writes again as soon as a leader sees that, and an event
+//! reports it. Every value is committed before it is set, so a later leader can tell the fleet's values from
+//! an operator's.
+
+use crate::sentinel::ledger::decision::Decision;
+use crate::sentinel::monitor::info::Role;
+use crate::sentinel::group::Work;
+use crate::sentinel::ledger::Managed;
+use crate::sentinel::node::Sentinel;
+use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::monitor::request::Request;
+use crate::sentinel::Action;
+use crate::sentinel::monitor::{probe, sdown};
+use crate::model::Address;
+use crate::resp::Reply;
+use crate::stdx::time::{Duration, Instant};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// How often to verify that the server still has the managed values.
+const READ_EVERY: Duration = Duration::from_secs(5);
+const RESTORE_RETRY: Duration = Duration::from_secs(2);
+const READ_AGAIN: Duration = Duration::from_millis(500);
+/// Added to down-after to cover the server's whole-second clock, its 1 s cron, and the time a leader needs to
+/// notice a lost replica. A healthy master is thus never blocked before its sync set has shrunk.
+const LAG_SPARE_S: u64 = 3;
+
+/// `min-replicas-to-write` and `min-replicas-max-lag`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MinReplicas {
+    pub count: usize,
+    pub lag_s: u64,
+}
+
+/// What this leader knows of the master's two settings.
+#[derive(Debug, Default)]
+pub(crate) struct MinReplicasState {
+    /// The server and connection generation that this state describes.
+    connection: Option<(Address, u64)>,
+    observed: Option<MinReplicas>,
+    read_at: Option<Instant>,
+    /// The committed value, once seen on the server. A later difference is an external change.
+    verified: Option<MinReplicas>,
+    /// Nothing is read or set for a while after a refusal.
+    refused_at: Option<Instant>,
+    /// The master pings its replicas less often than every second.
+    slow_ping_period: bool,
+    /// When each server's original values were last restored. Avoids repeating it while the commit is
+    /// pending.
+    restored_at: BTreeMap<Address, Instant>,
+}
+
+impl MinReplicasState {
+    /// Records the reply to CONFIG GET, or an error from CONFIG GET or CONFIG SET.
+    pub fn answered(&mut self, now: Instant, from: &Address, generation: u64, reply: &Reply) {
+        if self.connection.as_ref() != Some(&(from.clone(), generation)) {
+            return;
+        }
+        if reply.error().is_some() {
+            self.refused_at = Some(now);
+        } else if let Some(shown) = read(reply) {
+            self.observed = Some(shown);
+            self.slow_ping_period = value(reply, "repl-ping-replica-period").is_some_and(|seconds| seconds > 1);
+        }
+    }
+}
+
+/// From pairs of name and value, in any order.
+fn value(reply: &Reply, name: &str) -> Option<u64> {
+    let pair = reply.as_array()?.chunks_exact(2).find(|pair| pair[0].as_str() == Some(name))?;
+    pair[1].as_str()?.parse().ok()
+}
+
+fn read(reply: &Reply) -> Option<MinReplicas> {
+    let count = usize::try_from(value(reply, "min-replicas-to-write")?).ok()?;
+    Some(MinReplicas { count, lag_s: value(reply, "min-replicas-max-lag")? })
+}
+
+/// The value to set, given the wanted count and the operator's original value.
+fn combine(wanted: usize, lag_s: u64, own: MinReplicas) -> MinReplicas {
+    if own.count >= wanted.max(1) {
+        return own;
+    }
+    MinReplicas { count: wanted, lag_s: if own.count > 0 { own.lag_s } else { lag_s } }
+}
+
+impl Sentinel {
+    /// Restores the operator's values before a group is removed, because no sentinel would lower them
+    /// afterwards. If the removal fails, management resumes.
+    pub(crate) fn restore_min_replicas_on_remove(
+        &mut self,
+        now: Instant,
+        decisions: &[Decision],
+        actions: &mut Vec<Action>,
+    ) {
+        for decision in decisions {
+            let Decision::Remove { group } = decision else { continue };
+            let Some(group) = self.ledger.groups.get(group) else { continue };
+            for (address, managed) in &group.managed {
+                let Some(instance) = self.registry.get_mut(address) else { continue };
+                for request in setting(managed.own) {
+                    probe::send(instance, address, now, request, group, &mut self.next_request, actions);
+                }
+            }
+        }
+    }
+}
+
+/// Sets the lag first, so that a new count never applies with the old lag.
+fn setting(value: MinReplicas) -> [Request; 2] {
+    [Request::SetMinReplicasLag { lag_s: value.lag_s }, Request::SetMinReplicas { count: value.count }]
+}
+
+impl Work<'_> {
+    pub(crate) fn manage_min_replicas(&mut self) {
+        self.restore_demoted_min_replicas();
+        if self.group.bundled || self.group.confirm || !self.master_matches_ledger() {
+            return;
+        }
+        let master = self.group.master.clone();
+        let Some(instance) = self.registry.get(&master) else { return };
+        let Some(run_id) = instance.current().and_then(|facts| facts.run_id.clone()) else { return };
+        let known = self.group.managed.get(&master).cloned();
+        if !self.group.settings.manage_min_replicas {
+            if known.is_some_and(|known| self.restore_min_replicas(&master, known.own)) {
+                self.unmanage(&master);
+            }
+            return;
+        }
+        let of = Some((master.clone(), instance.generation));
+        let state = &mut self.runtime.min_replicas;
+        if state.connection != of {
+            let given_back = std::mem::take(&mut state.restored_at);
+            *state = MinReplicasState { connection: of, restored_at: given_back, ..MinReplicasState::default() };
+        }
+        if state.refused_at.is_some_and(|at| self.now.since(at) < READ_EVERY) {
+            return;
+        }
+        // Without writes, only pings show a replica that its master is alive (guarantee P5: no failover of a
+        // live master), and the default period of 10 s is longer than down-after.
+        if std::mem::take(&mut state.slow_ping_period) {
+            self.send(&master, Request::SetPingPeriod);
+        }
+        let state = &mut self.runtime.min_replicas;
+        let pace = if state.observed.is_some() { READ_EVERY } else { READ_AGAIN };
+        if state.read_at.is_none_or(|at| self.now.since(at) >= pace) {
+            state.read_at = Some(self.now);
+            self.send(&master, Request::ReadMinReplicas);
+        }
+        let Some(shown) = self.runtime.min_replicas.observed else { return };
+        // An external CONFIG REWRITE may have saved the managed value, which then survives a restart.
+        let known = known.filter(|known| known.run_id == run_id || known.value == shown);
+        let (wanted, lag_s) = self.wanted_min_replicas();
+        let own = match &known {
+            // Nothing to set or report yet.
+            None if wanted == 0 => return,
+            None => shown,
+            Some(known) if self.is_operator_value(shown, known) => shown,
+            Some(known) => known.own,
+        };
+        let value = combine(wanted, lag_s, own);
+        let lent = known.as_ref().filter(|known| known.run_id == run_id).map_or(0, |known| known.lent);
+        let lent = lent.max(value.count);
+        let new = |known: &Managed| known.own != own || known.value != value || known.run_id != run_id;
+        if known.as_ref().is_none_or(new) {
+            self.decisions.push(Decision::Manage {
+                group: self.group.name.clone(),
+                instance: master,
+                managed: Managed { run_id, own, value, lent },
+                full: value.count >= self.group.sync_set().quorum,
+            });
+        } else if shown == value {
+            self.runtime.min_replicas.verified = Some(value);
+        } else if self.set_min_replicas(&master, value) {
+            // Read back at once: OK is trusted only when the server shows the value.
+            let state = &mut self.runtime.min_replicas;
+            state.observed = None;
+            state.read_at = Some(self.now);
+            self.send(&master, Request::ReadMinReplicas);
+        }
+    }
+
+    /// Whether the observed value is neither the committed one nor one that this fleet could have set
+    /// earlier.
+    fn is_operator_value(&self, shown: MinReplicas, known: &Managed) -> bool {
+        if shown == known.value {
+            return false;
+        }
+        let verified = self.runtime.min_replicas.verified == Some(known.value);
+        let ours_at_most = self.group.sync_set().quorum.max(known.lent).max(known.own.count);
+        verified || shown.count > ours_at_most
+    }
+
+    /// The sync quorum, capped by the number of streaming members, and the maximum lag. Lowering it is safe:
+    /// the leader reaches the master and has quorum contact, so no other server can be promoted meanwhile.
+    fn wanted_min_replicas(&self) -> (usize, u64) {
+        let set = self.group.sync_set();
+        let streams = |address: &Address| {
+            let replica =
+                self.registry.get(address).filter(|i| !sdown::suspect(i, self.group, self.now));
+            let facts = replica.and_then(Instance::current);
+            facts.is_some_and(|facts| facts.follows(&self.group.master) && facts.link_up)
+        };
+        let streaming = set.members.keys().filter(|address| streams(address)).count();
+        // A master counts a replica only once it is online and has acknowledged recently, and refuses writes while it
+        // counts too few. By number, since it may list the replica under another name.
+        let lag_s = self.group.settings.down_after_ms.div_ceil(1000) + LAG_SPARE_S;
+        let master = self.registry.get(&self.group.master).and_then(Instance::current);
+        let counted = master.map_or(0, |facts| facts.replicas_with_lag_up_to(lag_s - LAG_SPARE_S));
+        let streaming = streaming.min(counted);
+        (streaming.min(set.quorum), lag_s)
+    }
+
+    /// Restores the operator's values on servers that are no longer master.
+    fn restore_demoted_min_replicas(&mut self) {
+        for (address, managed) in self.group.managed.clone() {
+            if address == self.group.master {
+                continue;
+            }
+            let facts = self.registry.get(&address).and_then(Instance::current);
+            let forgotten = !self.group.knows(&address);
+            let demoted = facts.is_some_and(|facts| facts.role == Role::Replica);
+            if forgotten || (demoted && self.restore_min_replicas(&address, managed.own)) {
+                self.unmanage(&address);
+            }
+        }
+    }
+
+    fn restore_min_replicas(&mut self, address: &Address, own: MinReplicas) -> bool {
+        let last = self.runtime.min_replicas.restored_at.get(address);
+        if last.is_some_and(|at| self.now.since(*at) < RESTORE_RETRY)
+            || !self.set_min_replicas(address, own)
+        {
+            return false;
+        }
+        self.runtime.min_replicas.restored_at.insert(address.clone(), self.now);
+        true
+    }
+
+    pub(crate) fn set_min_replicas(&mut self, address: &Address, value: MinReplicas) -> bool {
+        setting(value).into_iter().all(|request| self.send(address, request))
+    }
+
+    fn unmanage(&mut self, address: &Address) {
+        let (group, instance) = (self.group.name.clone(), address.clone());
+        self.decisions.push(Decision::Unmanage { group, instance });
+    }
+}
+
+/// Formats the value for event payloads.
+pub(crate) fn describe(value: MinReplicas) -> String {
+    format!("#to-write {} max-lag {}", value.count, value.lag_s)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pair(count: usize, lag_s: u64) -> MinReplicas {
+        MinReplicas { count, lag_s }
+    }
+
+    #[test]
+    fn higher_operator_value_is_kept_and_lower_is_raised() {
+        for (wanted, own, set) in [
+            (1, pair(0, 10), pair(1, 8)),
+            (1, pair(1, 5), pair(1, 5)),
+            (1, pair(3, 5), pair(3, 5)),
+            (2, pair(1, 5), pair(2, 5)),
+            (0, pair(0, 10), pair(0, 8)),
+            (0, pair(2, 10), pair(2, 10)),
+        ] {
+            assert_eq!(combine(wanted, 8, own), set, "{wanted} {own:?}");
+        }
+    }
+
+    #[test]
+    fn replies_from_other_connection_are_ignored() {
+        let address = Address::new("h", 1);
+        let text = |text: &str| Reply::Bulk(text.as_bytes().to_vec());
+        let reply = Reply::Array(vec![
+            text("min-replicas-max-lag"),
+            text("10"),
+            text("min-replicas-to-write"),
+            text("2"),
+        ]);
+        let mut state = MinReplicasState { connection: Some((address.clone(), 3)), ..MinReplicasState::default() };
+        state.answered(Instant::ZERO, &address, 2, &reply);
+        assert_eq!(state.observed, None);
+        state.answered(Instant::ZERO, &address, 3, &Reply::Array(vec![text("min-replicas-to-write")]));
+        assert_eq!((state.observed, state.refused_at), (None, None));
+        state.answered(Instant::ZERO, &address, 3, &reply);
+        assert_eq!(state.observed, Some(pair(2, 10)));
+        state.answered(Instant::ZERO, &address, 3, &Reply::Error("NOPERM".into()));
+        assert!(state.refused_at.is_some());
+    }
+}

@@ -1,0 +1,197 @@
+//! Commands that a data server refuses: its ACL lacks a right, it knows the command by another name, or the command
+//! fails there. Each is reported once per server and command, with the remedy, and tried again at intervals. The report
+//! ends when the command works or is no longer needed.
+
+mod reasons;
+
+use crate::sentinel::group::Work;
+use crate::sentinel::ledger::Group;
+use crate::sentinel::monitor::instances::{PingError, Instance};
+use crate::sentinel::monitor::request::Request;
+use crate::model::Address;
+use crate::model::event::EventKind;
+use crate::resp::Reply;
+use crate::stdx::time::{Duration, Instant};
+use reasons::{LOGIN, Outcome, subject};
+use std::collections::BTreeMap;
+
+const LOGIN_GRACE_MAX: Duration = Duration::from_secs(30);
+/// `ACL SETUSER` takes effect on open connections without notice, so it must be polled for.
+const CHECK_EVERY: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Default)]
+pub(crate) struct Refusals {
+    /// The last outcome at each server, by ACL right: the text of the refusal, or `None` if the command was accepted.
+    outcomes: BTreeMap<Address, BTreeMap<&'static str, Option<String>>>,
+    /// Servers that do not accept our login.
+    login_refused_since: BTreeMap<Address, Instant>,
+    checked_at: Option<Instant>,
+}
+
+impl Refusals {
+    pub fn note(&mut self, address: &Address, request: &Request, reply: &Reply) {
+        let Some(right) = request.right() else { return };
+        match reasons::outcome(right, reply) {
+            Outcome::Accepted => {
+                self.record(address, right, None);
+                // UNPAUSE has no form that changes nothing. If it is still refused, the next switchover shows that.
+                if matches!(request, Request::CheckRight { right: "client|pause", .. }) {
+                    self.record(address, "client|unpause", None);
+                }
+            }
+            Outcome::Refused(text) => self.record(address, right, Some(text)),
+            Outcome::Unknown => {}
+        }
+    }
+
+    fn record(&mut self, address: &Address, right: &'static str, refusal: Option<String>) {
+        // Every INFO reply passes here, so the address is copied only once.
+        match self.outcomes.get_mut(address) {
+            Some(outcomes) => _ = outcomes.insert(right, refusal),
+            None => _ = self.outcomes.insert(address.clone(), BTreeMap::from([(right, refusal)])),
+        }
+    }
+
+    /// A password that is being changed may differ for a moment, so a refused login counts only after `grace`.
+    fn note_login(&mut self, address: &Address, reason: Option<String>, now: Instant, grace: Duration) {
+        let Some(reason) = reason else {
+            if self.login_refused_since.remove(address).is_some() {
+                self.record(address, LOGIN, None);
+            }
+            return;
+        };
+        let since = *self.login_refused_since.entry(address.clone()).or_insert(now);
+        if now.since(since) >= grace {
+            self.record(address, LOGIN, Some(format!("{} {reason}", subject(LOGIN))));
+        }
+    }
+
+    /// Why this server refuses SLAVEOF, if it does.
+    pub fn replicaof_refusal(&self, address: &Address) -> Option<&str> {
+        self.outcomes.get(address)?.get("slaveof")?.as_deref()
+    }
+}
+
+/// One sentence for each committed refusal. With `essential`, only those that prevent supervision or failover.
+pub(crate) fn sentences(group: &Group, essential: bool) -> impl Iterator<Item = String> {
+    group.refusing.iter().filter_map(move |(address, text)| {
+        // A refused login has a situation of its own.
+        let right = reasons::right_of(text).filter(|right| *right != LOGIN)?;
+        (reasons::is_essential(right) == essential)
+            .then(|| format!("At {address}: {}.", text.trim_start_matches("#command ")))
+    })
+}
+
+impl Work<'_> {
+    pub(crate) fn report_refusals(&mut self) {
+        self.note_logins();
+        self.check_refused_commands();
+        let group = self.group;
+        self.runtime.refusals.outcomes.retain(|address, _| group.knows(address));
+        let mut events = Vec::new();
+        for (address, text) in &group.refusing {
+            let Some(right) = reasons::right_of(text) else { continue };
+            let last = self.runtime.refusals.outcomes.get(address).and_then(|outcomes| outcomes.get(right));
+            if !self.needs_right(address, right) || last.is_some_and(|last| last.as_ref() != Some(text)) {
+                events.push((address.clone(), EventKind::CommandObeyed, text.clone()));
+            }
+        }
+        for (address, outcomes) in &self.runtime.refusals.outcomes {
+            for (right, refusal) in outcomes {
+                let Some(text) = refusal.clone().filter(|_| self.needs_right(address, right)) else {
+                    continue;
+                };
+                if !group.refusing.contains(&(address.clone(), text.clone())) {
+                    events.push((address.clone(), EventKind::CommandRefused, text));
+                }
+            }
+        }
+        for (address, kind, text) in events {
+            self.propose_event(&address, kind, text);
+        }
+    }
+
+    fn needs_right(&self, address: &Address, right: &str) -> bool {
+        let is_master = *address == self.group.master;
+        match right {
+            "config|get" | "config|set" => is_master && self.group.settings.manage_min_replicas,
+            _ => true,
+        }
+    }
+
+    fn note_logins(&mut self) {
+        let grace = self.group.settings.down_after().min(LOGIN_GRACE_MAX);
+        for address in self.group.instances() {
+            let instance = self.registry.get(address);
+            let reason = match instance.and_then(|instance| instance.complaint) {
+                _ if instance.is_some_and(Instance::refuses_login) => Some(
+                    "refused: it wants other credentials than ours; set auth-pass-file (and auth-user) for this group, or \
+                     SENTINEL SET auth-pass"
+                        .to_owned(),
+                ),
+                Some(PingError::Rejected(reason)) => Some(format!("not sent: it rejects connections: {reason}")),
+                Some(PingError::Tls(fault)) => Some(format!("not sent: there is no TLS session with it: {fault}")),
+                _ => None,
+            };
+            // A leader before this one may have reported it.
+            if reason.is_none() && instance.is_some_and(|instance| instance.up() && instance.served) {
+                self.runtime.refusals.record(address, LOGIN, None);
+            }
+            self.runtime.refusals.note_login(address, reason, self.now, grace);
+        }
+    }
+
+    /// Commands that are sent regularly anyway (INFO, PUBLISH, CONFIG GET, VEDETTE) need no check.
+    fn check_refused_commands(&mut self) {
+        let group = self.group;
+        let checked_at = &mut self.runtime.refusals.checked_at;
+        if group.refusing.is_empty() || group.failover.is_some() {
+            *checked_at = None;
+            return;
+        }
+        if self.now.since(*checked_at.get_or_insert(self.now)) < CHECK_EVERY {
+            return;
+        }
+        *checked_at = Some(self.now);
+        for (address, text) in &group.refusing {
+            let is_well = |instance: &Instance| instance.served && instance.complaint.is_none();
+            if !self.registry.get(address).is_some_and(is_well) {
+                continue;
+            }
+            match reasons::right_of(text) {
+                Some("config|rewrite") if self.has_committed_role(address) => _ = self.persist_role(address),
+                Some(right) => _ = reasons::check(right).is_some_and(|check| self.send(address, check)),
+                None => {}
+            }
+        }
+    }
+
+    /// Its present role is the one that its configuration file should have.
+    fn has_committed_role(&self, address: &Address) -> bool {
+        let facts = self.registry.get(address).and_then(Instance::current);
+        let master = &self.group.master;
+        facts.is_some_and(|facts| if address == master { facts.is_master() } else { facts.follows(master) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_lasts_until_the_command_is_accepted() {
+        let (mut refusals, address) = (Refusals::default(), Address::new("h", 1));
+        let no = |text: &str| Reply::Error(text.into());
+        let denied = no("NOPERM User s has no permissions to run the 'slaveof' command");
+        refusals.note(&address, &Request::Freeze, &denied);
+        let expected = "#command SLAVEOF not permitted: its user there needs +slaveof";
+        assert_eq!(refusals.replicaof_refusal(&address), Some(expected));
+        refusals.note(&address, &Request::ReplicaOfNoOne, &no("ERR unknown command 'SLAVEOF', with args"));
+        assert!(refusals.replicaof_refusal(&address).is_some_and(|expected| expected.contains("rename-commands")));
+        refusals.note(&address, &Request::Freeze, &no("LOADING Redis is loading the dataset in memory"));
+        assert!(refusals.replicaof_refusal(&address).is_some());
+        let check = reasons::check("slaveof").unwrap();
+        refusals.note(&address, &check, &no("ERR value is not an integer or out of range"));
+        assert_eq!(refusals.replicaof_refusal(&address), None);
+    }
+}

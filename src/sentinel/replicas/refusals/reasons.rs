@@ -1,0 +1,126 @@
+//! What an error reply says about a command, the text that reports it, and how to find out that it works again.
+
+use crate::resp::Reply;
+use crate::sentinel::monitor::request::Request;
+
+/// Stands for all commands at a server that does not accept our login.
+pub(super) const LOGIN: &str = "ping";
+const RIGHTS: &[&str] = &[
+    LOGIN,
+    "info",
+    "publish",
+    "vedette",
+    "slaveof",
+    "config|get",
+    "config|set",
+    "config|rewrite",
+    "client|kill",
+    "client|pause",
+    "client|unpause",
+    "script|kill",
+];
+/// Characters of a server's own message that are passed on.
+const QUOTED_MAX: usize = 160;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Accepted,
+    /// With the text of the event.
+    Refused(String),
+    /// The server is temporarily not running commands, so the reply proves nothing.
+    Unknown,
+}
+
+pub(super) fn outcome(right: &'static str, reply: &Reply) -> Outcome {
+    let Some(error) = reply.error() else { return Outcome::Accepted };
+    let lower = error.to_ascii_lowercase();
+    let begins = |prefix: &str| lower.starts_with(prefix);
+    let why = if begins("noperm supervisor commands") {
+        "not permitted: this older server takes it only over loopback or with requirepass; upgrade it, or set requirepass"
+            .to_owned()
+    } else if begins("noperm") && right == "publish" {
+        "not permitted: its user there needs +publish and &__sentinel__:hello".to_owned()
+    } else if begins("noperm") {
+        format!("not permitted: its user there needs +{right}")
+    } else if begins("err unknown command") || begins("err unknown subcommand") {
+        "unknown there: rename-commands is to say its name".to_owned()
+    } else if begins("err rewriting config file") {
+        format!(
+            "failed, so the server would restart in its former role; make its configuration file and directory writable \
+             ({})",
+            quoted(error)
+        )
+    } else if begins("err cannot keep") {
+        format!("failed; make the server's dir writable ({})", quoted(error))
+    } else if ["loading", "busy", "noauth", "masterdown"].into_iter().any(begins) {
+        return Outcome::Unknown;
+    } else {
+        return Outcome::Accepted;
+    };
+    Outcome::Refused(format!("{} {why}", subject(right)))
+}
+
+fn quoted(error: &str) -> String {
+    error.chars().filter(|c| !c.is_control()).take(QUOTED_MAX).collect()
+}
+
+/// `config|get` as it is typed, and marked as the subject of an event's text.
+pub(super) fn subject(right: &str) -> String {
+    format!("#command {}", right.replace('|', " ").to_ascii_uppercase())
+}
+
+/// The right that the text of an event is about.
+pub(super) fn right_of(text: &str) -> Option<&'static str> {
+    RIGHTS.iter().copied().find(|right| text.starts_with(&format!("{} ", subject(right))))
+}
+
+/// Without it a server cannot be supervised or promoted.
+pub(super) fn is_essential(right: &str) -> bool {
+    matches!(right, "info" | "vedette" | "slaveof")
+}
+
+/// A request that needs `right` and changes nothing. A server checks the ACL before it looks at arguments, so most of
+/// these carry an invalid one.
+pub(super) fn check(right: &'static str) -> Option<Request> {
+    let (right, words): (_, &[&str]) = match right {
+        "slaveof" => (right, &["SLAVEOF", "127.0.0.1", "acl-check"]),
+        "config|set" => (right, &["CONFIG", "SET", "min-replicas-to-write", "acl-check"]),
+        "client|kill" => (right, &["CLIENT", "KILL", "TYPE", "acl-check"]),
+        "client|pause" | "client|unpause" => ("client|pause", &["CLIENT", "PAUSE", "acl-check"]),
+        // It is sent only to a server that is not busy with a script.
+        "script|kill" => (right, &["SCRIPT", "KILL"]),
+        _ => return None,
+    };
+    Some(Request::CheckRight { right, words })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of(right: &'static str, error: &str) -> Outcome {
+        outcome(right, &Reply::Error(error.into()))
+    }
+
+    #[test]
+    fn a_failed_rewrite_is_reported_with_the_servers_message() {
+        let Outcome::Refused(text) = of("config|rewrite", "ERR Rewriting config file: Permission denied")
+        else {
+            panic!("not refused");
+        };
+        assert!(text.ends_with("(ERR Rewriting config file: Permission denied)"), "{text}");
+        assert_eq!(right_of(&text), Some("config|rewrite"));
+    }
+
+    #[test]
+    fn errors_that_prove_permission_are_not_refusals() {
+        for (right, error) in [
+            ("config|rewrite", "ERR The server is running without a config file"),
+            ("client|kill", "ERR Unknown client type 'acl-check'"),
+            ("script|kill", "NOTBUSY No scripts in execution right now."),
+            ("vedette", "STALEEPOCH 7"),
+        ] {
+            assert_eq!(of(right, error), Outcome::Accepted, "{error}");
+        }
+    }
+}

@@ -1,0 +1,311 @@
+//! Eviction: while memory exceeds `maxmemory`, keys are evicted according to the policy, before a command is
+//! admitted and on timer wakeups. Each eviction is propagated to replicas and the AOF as a deletion.
+//!
+//! Invariants: a command waits for no more evictions than `maxmemory-eviction-tenacity` allows. A command
+//! gets OOM only when nothing can be evicted. A master without a write lease does not evict, nor does a
+//! replica that ignores `maxmemory`. Slices are measured in keys, so no clock is read.
+
+use crate::server::{Action, Level, Server};
+use crate::commands::CommandError;
+use crate::config::server::memory::MemoryConfig;
+use crate::stdx::time::{Duration, Instant, Now};
+use crate::store::access::{Lfu, Tracking};
+use crate::store::eviction::{Policy, Pool};
+use crate::store::stream_node::NodeLimits;
+use crate::store::{Lazy, Limits};
+
+/// Evictions per slice for each step of tenacity. At Redis's default of 10, a slice takes about 0.5 ms.
+const KEYS_PER_STEP: usize = 20;
+
+const FREEING_PERIOD: Duration = Duration::from_millis(1);
+
+/// Reads the number of bytes the process has allocated.
+#[derive(Clone, Copy, Debug)]
+pub struct Meter {
+    pub used: fn() -> u64,
+    /// Peak usage since the previous call.
+    pub peak: fn() -> u64,
+}
+
+/// A purge involves all threads, so it is not worth running for less than this.
+const PURGE_BYTES_MIN: u64 = 4 << 20;
+
+#[derive(Debug, Default)]
+pub struct Eviction {
+    pool: Pool,
+    meter: Option<Meter>,
+    pub startup_bytes: u64,
+    pub peak_bytes: u64,
+    /// Peak usage since the last purge.
+    high_bytes: u64,
+    /// Total memory of the machine.
+    pub machine_bytes: u64,
+    /// Usage exceeds the limit and no key can be evicted.
+    is_out_of_memory: bool,
+    /// Eviction continues after this slice.
+    is_running: bool,
+    pub evicted_keys: u64,
+    oom_logged: bool,
+    /// When usage last rose above the limit; `None` while it is within the limit.
+    exceeded_since: Option<Instant>,
+    /// Total time above the limit in earlier periods.
+    exceeded_before: Duration,
+}
+
+impl Eviction {
+    pub fn reset_stats(&mut self) {
+        self.evicted_keys = 0;
+        self.exceeded_since = None;
+        self.exceeded_before = Duration::ZERO;
+    }
+
+    /// Updates the time spent above the limit. Called after each slice.
+    fn note_excess(&mut self, now: Instant) {
+        if self.is_running || self.is_out_of_memory {
+            self.exceeded_since.get_or_insert(now);
+        } else if let Some(since) = self.exceeded_since.take() {
+            self.exceeded_before += now.since(since);
+        }
+    }
+
+    /// Time spent above the limit: in the current period, and in total.
+    pub fn exceeded(&self, now: Instant) -> [Duration; 2] {
+        let current = self.exceeded_since.map_or(Duration::ZERO, |since| now.since(since));
+        [current, self.exceeded_before + current]
+    }
+}
+
+pub(crate) fn policy_of(config: &MemoryConfig) -> Policy {
+    match config.policy {
+        "volatile-lru" => Policy::VolatileLru,
+        "volatile-lfu" => Policy::VolatileLfu,
+        "volatile-random" => Policy::VolatileRandom,
+        "volatile-ttl" => Policy::VolatileTtl,
+        "allkeys-lru" => Policy::AllKeysLru,
+        "allkeys-lfu" => Policy::AllKeysLfu,
+        "allkeys-random" => Policy::AllKeysRandom,
+        _ => Policy::NoEviction,
+    }
+}
+
+/// Maximum number of keys evicted per slice.
+fn slice_keys(tenacity: u32) -> usize {
+    match tenacity {
+        0..=10 => KEYS_PER_STEP * tenacity as usize,
+        11..=99 => (KEYS_PER_STEP as f64 * 10.0 * 1.15f64.powi(tenacity as i32 - 10)) as usize,
+        _ => usize::MAX,
+    }
+}
+
+impl Server {
+    /// Sets the allocation meter and the machine's total memory. Called once at startup.
+    pub fn set_meter(&mut self, meter: Meter, machine_bytes: u64) {
+        self.eviction.meter = Some(meter);
+        self.eviction.startup_bytes = (meter.used)();
+        self.eviction.machine_bytes = machine_bytes;
+    }
+
+    /// Allocated bytes, or the resident size if there is no meter.
+    pub(crate) fn used_bytes(&self) -> u64 {
+        self.eviction.meter.map_or(self.stats.resident_bytes, |meter| (meter.used)())
+    }
+
+    pub(crate) fn note_memory_peak(&mut self) {
+        let used = self.used_bytes();
+        // Usage may have risen and fallen between two samples.
+        let peak = self.eviction.meter.map_or(used, |meter| (meter.peak)().max(used));
+        self.eviction.peak_bytes = self.eviction.peak_bytes.max(peak);
+        let high = self.eviction.high_bytes.max(peak);
+        // Small values are freed by the threads that held them, and the allocator keeps their pages until a
+        // purge. The cost of a purge grows with the memory still in use, so require a proportional gain.
+        let should_purge = high - used >= PURGE_BYTES_MIN.max(used / 8);
+        self.eviction.high_bytes = if should_purge { used } else { high };
+        if should_purge {
+            self.actions.push(Action::PurgeMemory);
+        }
+    }
+
+    /// Bytes buffered for replicas and the disk. They are excluded from the limit, because evicting would
+    /// only grow them.
+    pub(crate) fn not_counted_bytes(&self) -> u64 {
+        let replication = &self.replication;
+        let waiting = replication.replicas.attached().map(|replica| replica.waiting_bytes()).max();
+        let stream = waiting.unwrap_or(0).max(replication.stream.transit_bytes());
+        // Snapshot buffers: serialized data, the part being compressed, and data not yet sent to replicas.
+        let snapshots = self.keyspace.snapshot_bytes()
+            + self.admin.snapshot.ahead_bytes()
+            + replication.image_transit.bytes();
+        self.aof.waiting_bytes() + (stream + snapshots) as u64
+    }
+
+    /// Whether usage exceeds `maxmemory`.
+    fn exceeds_maxmemory(&self) -> bool {
+        let max = self.config.memory.max_bytes;
+        if max == 0 {
+            return false;
+        }
+        let used = self.used_bytes();
+        used > max && used.saturating_sub(self.not_counted_bytes()) > max
+    }
+
+    /// Evicts keys until usage is within the limit or the slice is used up. Cheap when already within the
+    /// limit.
+    pub(crate) fn evict(&mut self, now: Now) {
+        self.evict_slice(now);
+        self.eviction.note_excess(now.mono);
+    }
+
+    fn evict_slice(&mut self, now: Now) {
+        self.eviction.is_running = false;
+        if !self.exceeds_maxmemory() || !self.may_evict(now) {
+            self.eviction.is_out_of_memory = false;
+            return;
+        }
+        let policy = policy_of(&self.config.memory);
+        let (samples, lazy) = (self.config.memory.samples as usize, self.config.memory.lazy.eviction);
+        for _ in 0..slice_keys(self.config.memory.eviction_tenacity) {
+            let mut pool = std::mem::take(&mut self.eviction.pool);
+            let victim =
+                self.keyspace.choose_victim(policy, samples, now.wall.as_millis(), &mut pool, &mut self.rng);
+            self.eviction.pool = pool;
+            let Some((db, key)) = victim else {
+                // What is being freed still counts as used: wait for it before refusing.
+                self.eviction.is_running = self.is_freeing();
+                self.eviction.is_out_of_memory = !self.eviction.is_running;
+                self.log_out_of_memory();
+                return;
+            };
+            if let Some(value) = self.keyspace.remove(db, &key) {
+                if lazy {
+                    self.keyspace.discard_value(value);
+                } else {
+                    drop(value);
+                }
+                self.eviction.evicted_keys += 1;
+                let command: &[u8] = if lazy { b"UNLINK" } else { b"DEL" };
+                self.feed(db, &[command, &key]);
+                self.touch(db, &key);
+                self.notify(crate::config::server::notify::EVICTED, "evicted", db, &key);
+            }
+            if self.is_freeing() {
+                // The amount reclaimed is known only after the lazy free completes.
+                break;
+            }
+            if !self.exceeds_maxmemory() {
+                self.eviction.is_out_of_memory = false;
+                return;
+            }
+        }
+        self.eviction.is_running = true;
+        self.eviction.is_out_of_memory = false;
+    }
+
+    fn is_freeing(&self) -> bool {
+        self.keyspace.has_garbage() || self.keyspace.garbage_counters().pending() > 0
+    }
+
+    fn may_evict(&self, now: Now) -> bool {
+        // A suspended script's writes are not yet propagated, so an eviction would be propagated ahead of
+        // them.
+        if self.loading || self.hub.pause.is_some() || self.scripting.is_busy() {
+            return false;
+        }
+        match self.replication.is_replica() {
+            true => !self.config.memory.replica_ignores_max,
+            false => self.gate.is_vouched(now.mono),
+        }
+    }
+
+    fn log_out_of_memory(&mut self) {
+        if self.eviction.is_out_of_memory && !std::mem::replace(&mut self.eviction.oom_logged, true) {
+            let text = format!(
+                "used memory exceeds maxmemory ({} bytes) and maxmemory-policy {} can evict no key: \
+                 commands that need memory are refused; raise maxmemory, choose a policy that evicts, or \
+                 delete keys",
+                self.config.memory.max_bytes, self.config.memory.policy
+            );
+            self.log(Level::Warning, text);
+        }
+    }
+
+    /// The OOM error for commands that need memory, if it applies.
+    pub(crate) fn refuse_for_memory(&self) -> Option<CommandError> {
+        self.eviction
+            .is_out_of_memory
+            .then(|| "OOM command not allowed when used memory > 'maxmemory'.".into())
+    }
+
+    /// Whether another eviction slice is due.
+    pub(crate) fn is_evicting(&self) -> bool {
+        self.eviction.is_running
+    }
+
+    pub(crate) fn eviction_wakeup(&self, now: Instant) -> Option<Instant> {
+        // While a lazy free is in progress, only poll for its completion.
+        let pause = if self.is_freeing() { FREEING_PERIOD } else { Duration::ZERO };
+        self.is_evicting().then(|| now + pause)
+    }
+
+    /// Updates the components that keep copies of the memory settings.
+    pub(crate) fn memory_config_changed(&mut self) {
+        let config = &self.config.memory;
+        let lfu = Lfu { log_factor: config.lfu_log_factor, decay_minutes: config.lfu_decay_minutes };
+        let tracking = if policy_of(config).is_lfu() { Tracking::Frequency(lfu) } else { Tracking::Recency };
+        let small = |limit: u64| u32::try_from(limit).unwrap_or(u32::MAX);
+        let encodings = &config.encodings;
+        self.keyspace.set_limits(Limits {
+            hash_entries: small(encodings.hash_entries),
+            hash_bytes: small(encodings.hash_bytes),
+            set_ints: small(encodings.set_ints),
+            set_entries: small(encodings.set_entries),
+            set_bytes: small(encodings.set_bytes),
+            zset_entries: small(encodings.zset_entries),
+            zset_bytes: small(encodings.zset_bytes),
+            list_node: encodings.list_node.clamp(i64::from(i32::MIN), i64::from(i32::MAX)) as i32,
+            stream_node: NodeLimits {
+                bytes: usize::try_from(encodings.stream_node_bytes).unwrap_or(usize::MAX),
+                entries: usize::try_from(encodings.stream_node_entries).unwrap_or(usize::MAX),
+            },
+            hll_sparse_bytes: small(encodings.hll_sparse_bytes),
+        });
+        let lazy = &config.lazy;
+        self.keyspace.lazy = Lazy {
+            deleted: lazy.user_del,
+            replaced: lazy.server_del,
+            expired: lazy.expire,
+            flushed: lazy.user_flush,
+            resynced: lazy.replica_flush,
+        };
+        if self.keyspace.tracking() != tracking {
+            self.keyspace.track(tracking);
+        }
+        self.keyspace.tells_uses = policy_of(config).is_by_use();
+        self.eviction.pool.forget();
+        self.eviction.oom_logged = false;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slice_size_grows_with_tenacity() {
+        assert_eq!([0, 1, 10].map(slice_keys), [0, 20, 200]);
+        assert!(slice_keys(50) > 10_000 && slice_keys(99) > slice_keys(98));
+        assert_eq!(slice_keys(100), usize::MAX);
+    }
+
+    #[test]
+    fn time_over_limit_accumulates() {
+        let at = |ms| Now::at_millis(ms).mono;
+        let mut eviction = Eviction::default();
+        for (ms, is_running) in [(10, true), (20, true), (30, false), (40, false), (50, true)] {
+            eviction.is_running = is_running;
+            eviction.note_excess(at(ms));
+        }
+        assert_eq!(eviction.exceeded(at(55)), [5, 25].map(Duration::from_millis));
+        eviction.reset_stats();
+        assert_eq!(eviction.exceeded(at(60)), [Duration::ZERO; 2]);
+    }
+}

@@ -1,0 +1,26 @@
+//! Takes back commands that were fed to the append-only file in this turn, before they reach its writer.
+
+use super::Aof;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Checkpoint {
+    fed: u64,
+}
+
+impl Aof {
+    /// Must be taken outside a transaction.
+    pub(crate) fn checkpoint(&self) -> Checkpoint {
+        Checkpoint { fed: self.fed }
+    }
+
+    /// Discards what was fed since `checkpoint`, which must be of the current turn.
+    pub(crate) fn roll_back(&mut self, checkpoint: Checkpoint) {
+        let since = usize::try_from(self.fed - checkpoint.fed).unwrap_or(usize::MAX);
+        let Some(len) = self.fresh.len().checked_sub(since) else { return };
+        self.fresh.truncate(len);
+        self.fed = checkpoint.fed;
+        // The discarded bytes may have held a MULTI or a SELECT.
+        self.opened = false;
+        self.selected = None;
+    }
+}

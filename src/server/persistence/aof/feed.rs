@@ -1,0 +1,186 @@
+//! Encodes the writes of an event loop turn as AOF commands. The AOF tracks SELECT separately from the
+//! replication stream, wraps transactions in MULTI/EXEC, and omits replication control commands.
+//!
+//! While the replication stream is active, each turn ends with the annotation `#P:<offset>:<db>`. The first
+//! one in a file is preceded by `#H:<replication id>`. Loaders, including Redis, skip lines that start with
+//! `#`. `#G` records that a script excluded writes from the AOF (`redis.set_repl`), so later commands that
+//! depend on them may fail on replay.
+
+use super::{Aof, State};
+use crate::model::Offset;
+use crate::resp::encode;
+use crate::server::{Action, Server};
+use crate::stdx::time::Now;
+
+/// Maximum number of (AOF position, replication offset) pairs. At the limit the newest pair is overwritten.
+const STAMPS_MAX: usize = 4096;
+/// Buffer capacity above this is released after a flush.
+const IDLE_BYTES_MAX: usize = 1 << 20;
+
+impl Aof {
+    /// Whether writes are currently appended to the AOF.
+    fn is_fed(&self) -> bool {
+        match self.state {
+            State::Off => false,
+            State::On => true,
+            // Writes made before the rewrite starts will be in the base file.
+            State::Waiting => self.rewrite.is_valid(),
+        }
+    }
+
+    fn put(&mut self, argv: &[&[u8]]) {
+        let from = self.fresh.len();
+        encode::command(&mut self.fresh, argv);
+        self.fed += (self.fresh.len() - from) as u64;
+    }
+
+    fn line(&mut self, line: std::fmt::Arguments<'_>) {
+        use std::io::Write;
+        let from = self.fresh.len();
+        // Writing to a `Vec` cannot fail.
+        let _ = write!(self.fresh, "{line}\r\n");
+        self.fed += (self.fresh.len() - from) as u64;
+    }
+
+    /// Appends a command that ran in `db`. `in_exec` is set if it is part of a transaction.
+    pub fn feed(&mut self, db: usize, argv: &[&[u8]], in_exec: bool) {
+        if !self.is_fed() {
+            return;
+        }
+        if std::mem::take(&mut self.has_gap) {
+            self.line(format_args!("#G"));
+        }
+        if in_exec && !self.opened {
+            self.opened = true;
+            self.put(&[b"MULTI"]);
+        }
+        if self.selected != Some(db) {
+            self.put(&[b"SELECT", itoa::Buffer::new().format(db).as_bytes()]);
+            self.selected = Some(db);
+        }
+        self.put(argv);
+    }
+
+    /// Records that some of the following writes are excluded from the AOF.
+    pub fn leaves_gaps(&mut self) {
+        self.has_gap |= self.is_fed();
+    }
+
+    pub fn end_exec(&mut self) {
+        if std::mem::take(&mut self.opened) && self.is_fed() {
+            self.put(&[b"EXEC"]);
+        }
+    }
+
+    /// Resets per-file state, so that a new file repeats SELECT and the replication ID.
+    pub(super) fn reset_file_state(&mut self) {
+        self.selected = None;
+        self.replid = None;
+    }
+
+    /// The highest replication offset known to be fsynced.
+    pub(super) fn synced_offset(&mut self, durable: u64) -> Offset {
+        while let Some(&(position, offset)) = self.stamps.front()
+            && position <= durable
+        {
+            self.synced_offset = offset;
+            self.stamps.pop_front();
+        }
+        self.synced_offset
+    }
+
+    fn stamp(&mut self, offset: Offset) {
+        let full = self.stamps.len() >= STAMPS_MAX;
+        match self.stamps.back_mut() {
+            Some(last) if last.0 == self.fed || full => *last = (self.fed, offset),
+            _ => self.stamps.push_back((self.fed, offset)),
+        }
+    }
+}
+
+impl Server {
+    /// Hands this turn's bytes to the AOF writer.
+    pub(crate) fn flush_log(&mut self, now: Now) {
+        let aof = &mut self.aof;
+        if aof.state == State::Off {
+            return;
+        }
+        let stream = &self.replication.stream;
+        // Record the final offset on shutdown. Replication control commands advance the offset but are not in
+        // the AOF, so a replica would otherwise appear to be ahead of the restarted master.
+        let ends = self.actions.iter().any(|action| matches!(action, Action::Exit { .. })) && aof.is_fed();
+        if !aof.fresh.is_empty() || ends {
+            if stream.is_active() {
+                if aof.replid.as_ref() != Some(stream.replid()) {
+                    aof.replid = Some(stream.replid().clone());
+                    aof.line(format_args!("#H:{}", stream.replid()));
+                }
+                let db = self.replication.stream_db();
+                aof.line(format_args!("#P:{}:{db}", stream.offset()));
+            }
+            let now_s = now.wall.as_millis() / 1000;
+            if self.config.aof.timestamps && now_s > aof.stamped_s {
+                aof.stamped_s = now_s;
+                let line = format!("#TS:{now_s}\r\n");
+                aof.fed += line.len() as u64;
+                aof.queue.push(line.as_bytes());
+            }
+            aof.queue.push(&aof.fresh);
+            aof.fresh.clear();
+            aof.fresh.shrink_to(IDLE_BYTES_MAX);
+        }
+        if stream.is_active() && aof.is_fed() {
+            aof.stamp(stream.offset());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn text(aof: &Aof) -> String {
+        String::from_utf8_lossy(&aof.fresh).replace("\r\n", " ")
+    }
+
+    #[test]
+    fn transaction_is_wrapped_and_select_is_not_repeated() {
+        let mut aof = Aof { state: State::On, ..Aof::default() };
+        aof.feed(0, &[b"DEL", b"a"], false);
+        aof.feed(0, &[b"DEL", b"b"], true);
+        aof.feed(2, &[b"DEL", b"c"], true);
+        aof.end_exec();
+        aof.end_exec();
+        let words: Vec<String> =
+            text(&aof).split(' ').filter(|word| !word.starts_with(['*', '$'])).map(str::to_owned).collect();
+        assert_eq!(words.join(" ").trim(), "SELECT 0 DEL a MULTI DEL b SELECT 2 DEL c EXEC",);
+        assert_eq!(aof.position(), aof.fresh.len() as u64);
+        aof.reset_file_state();
+        aof.feed(2, &[b"DEL", b"c"], false);
+        assert_eq!(text(&aof).matches("SELECT").count(), 3, "a new file begins with one");
+    }
+
+    #[test]
+    fn nothing_is_appended_before_the_first_rewrite_starts() {
+        let mut aof = Aof::default();
+        aof.feed(0, &[b"DEL", b"a"], false);
+        aof.state = State::Waiting;
+        aof.feed(0, &[b"DEL", b"a"], true);
+        aof.end_exec();
+        assert_eq!(aof.position(), 0);
+    }
+
+    #[test]
+    fn the_synced_offset_follows_the_disk_and_never_runs_ahead() {
+        let mut aof = Aof { state: State::On, ..Aof::default() };
+        for turn in 1..=5000 {
+            aof.fed = turn * 10;
+            aof.stamp(turn * 100);
+        }
+        assert!(aof.stamps.len() <= STAMPS_MAX);
+        assert_eq!(aof.synced_offset(9), 0);
+        assert_eq!(aof.synced_offset(25), 200);
+        assert_eq!(aof.synced_offset(49_999), 409_500);
+        assert_eq!(aof.synced_offset(50_000), 500_000);
+    }
+}

@@ -1,0 +1,311 @@
+//! Engine side of the append-only file (AOF): what to append, when to rewrite, and when to refuse writes.
+//! [`feed`] encodes commands, [`queue`] hands them to the writer, [`rewrite`] creates a new base file,
+//! [`replay`] loads the AOF, [`waits`] implements WAITAOF, and [`report`] the INFO fields.
+//!
+//! Invariants: a turn's bytes are queued before its replies are sent; each file starts with SELECT; a
+//! transaction never spans two files; queued bytes are bounded by refusing writes. File names and manifests
+//! belong to the disk layer.
+
+mod stall;
+pub mod base;
+mod checkpoint;
+pub mod feed;
+mod pace;
+pub mod queue;
+pub mod replay;
+pub mod report;
+pub mod rewrite;
+pub mod waits;
+
+use crate::server::pipeline::gate::Durability;
+use crate::server::{Level, Server, ServerCommand};
+use crate::commands::CommandError;
+use crate::config::server::aof::Fsync;
+use crate::model::{Offset, ReplId};
+use crate::session::outbox::Hold;
+use crate::stdx::time::{Duration, Instant, Now};
+use pace::{DiskMonitor, Positions, DiskTransition};
+use queue::{Policy, Queue};
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum State {
+    Off,
+    /// Enabled, but not valid until a base file has been written.
+    Waiting,
+    On,
+}
+
+/// An event reported by the AOF writer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AofWriterEvent {
+    /// A write failed with this error and will be retried.
+    Trouble(String),
+    Recovered,
+    /// fsync failed. The state of the written data is unknown, so only a rewrite recovers.
+    Poisoned(String),
+    /// The new incremental file could not be created, which invalidates the running rewrite.
+    RotateFailed(String),
+    /// Result of installing a new base file: the total size of the AOF files, or the error.
+    Rewritten(Result<u64, String>),
+    /// More data has been fsynced.
+    Synced,
+    /// A disk operation was slow. `event` is its LATENCY event name.
+    Slow {
+        event: &'static str,
+        took: Duration,
+    },
+}
+
+pub struct Aof {
+    pub queue: Arc<Queue>,
+    state: State,
+    /// Bytes produced in this turn and not yet queued.
+    fresh: Vec<u8>,
+    /// Total bytes produced since startup.
+    fed: u64,
+    /// The database last selected in the file. `None` forces a new SELECT.
+    selected: Option<usize>,
+    /// A script is excluding writes, and `#G` has not been written yet.
+    has_gap: bool,
+    /// Inside EXEC: MULTI was written.
+    opened: bool,
+    /// The replication ID last written to the current file.
+    replid: Option<ReplId>,
+    stamped_s: u64,
+    /// Pairs of AOF position and the replication offset it covers, oldest first.
+    stamps: VecDeque<(u64, Offset)>,
+    synced_offset: Offset,
+    rewrite: rewrite::Rewrites,
+    /// The error for which writes are refused.
+    error: Option<String>,
+    pace: DiskMonitor,
+    pub waits: waits::Waits,
+}
+
+impl Default for Aof {
+    fn default() -> Self {
+        Aof {
+            queue: Arc::default(),
+            state: State::Off,
+            fresh: Vec::new(),
+            fed: 0,
+            selected: None,
+            has_gap: false,
+            opened: false,
+            replid: None,
+            stamped_s: 0,
+            stamps: VecDeque::new(),
+            synced_offset: 0,
+            rewrite: rewrite::Rewrites::default(),
+            error: None,
+            pace: DiskMonitor::default(),
+            waits: waits::Waits::default(),
+        }
+    }
+}
+
+impl Aof {
+    /// Memory held by bytes not yet written.
+    pub fn waiting_bytes(&self) -> u64 {
+        self.queue.waiting_bytes() + self.fresh.capacity() as u64
+    }
+
+    pub fn is_on(&self) -> bool {
+        self.state == State::On
+    }
+
+    /// Current AOF position. All writes so far are durable once the fsynced position reaches it.
+    pub fn position(&self) -> u64 {
+        self.fed
+    }
+
+    /// The error to return for writes, if they are currently refused.
+    pub fn refuse_write(&self) -> Option<CommandError> {
+        if self.state == State::Off {
+            return None;
+        }
+        let reason = self.error.clone().or_else(|| self.pace.refusal_reason(self.queue.waiting_bytes()))?;
+        Some(CommandError::Text(format!("MISCONF Errors writing to the AOF file: {reason}")))
+    }
+
+    /// Whether the queued bytes exceed their limit.
+    fn is_overdue(&self) -> bool {
+        self.pace.is_overdue(self.queue.waiting_bytes())
+    }
+}
+
+impl Server {
+    /// The queue shared with the AOF writer.
+    pub fn log_queue(&self) -> Arc<Queue> {
+        self.aof.queue.clone()
+    }
+
+    /// Whether the AOF is enabled and has a valid base file.
+    pub fn is_log_on(&self) -> bool {
+        self.aof.is_on()
+    }
+
+    /// The conditions that a reply to a write made now must wait for.
+    pub(crate) fn hold(&self) -> Hold {
+        Hold { generation: self.gate.generation(), logged: self.aof.fed }
+    }
+
+    /// Marks the AOF as valid, once it has been loaded or created and its writer is ready.
+    pub fn log_opened(&mut self, files_bytes: u64) {
+        self.aof.state = State::On;
+        self.aof.queue.set_files_bytes(files_bytes);
+        self.aof.rewrite.base_bytes = files_bytes;
+        self.log_policy_changed();
+    }
+
+    /// Reapplies the fsync policy after a configuration or state change.
+    pub(crate) fn log_policy_changed(&mut self) {
+        let config = &self.config.aof;
+        let paused = config.no_fsync_on_rewrite && self.admin.snapshot.is_walking();
+        let slow_ms = self.config.latency.threshold_ms;
+        let policy = Policy { fsync: config.fsync, paused, keeps_history: config.keep_history, slow_ms };
+        self.aof.queue.set_policy(policy);
+        // An AOF invalidated by a disk error must keep holding back unacknowledged replies.
+        let counts = self.aof.is_on() || (self.aof.state == State::Waiting && self.aof.error.is_some());
+        self.gate.require(match config.fsync {
+            _ if !counts => Durability::Nothing,
+            // As in Redis, `no-appendfsync-on-rewrite` trades durability for latency, but not after a disk
+            // error.
+            Fsync::Always if paused && self.aof.is_on() => Durability::Written,
+            Fsync::Always => Durability::Synced,
+            Fsync::EverySecond | Fsync::Never => Durability::Written,
+        });
+    }
+
+    /// Applies a runtime change of `appendonly`.
+    pub(crate) fn log_switched(&mut self, now: Now) {
+        if self.loading {
+            // Checked again when loading ends.
+            return;
+        }
+        match (self.config.aof.enabled, self.aof.state) {
+            (true, State::Off) => {
+                self.aof.state = State::Waiting;
+                self.aof.error = None;
+                // A manual rewrite that is already running lacks the writes made since it started.
+                self.aof.rewrite.void();
+                self.aof.rewrite.retry_at = Instant::ZERO;
+                self.log(Level::Info, "append-only file: enabled; valid once the base file is written");
+                self.consider_rewrite(now);
+            }
+            (false, State::Waiting | State::On) => {
+                self.flush_log(now);
+                self.aof.state = State::Off;
+                self.aof.rewrite.void();
+                self.aof.rewrite.scheduled = false;
+                self.aof.error = None;
+                self.aof.queue.close();
+                self.log(Level::Info, "append-only file: off");
+            }
+            _ => {}
+        }
+        self.log_policy_changed();
+    }
+
+    /// Starts a rewrite because the AOF on disk may no longer match the data set.
+    pub(crate) fn invalidate_aof(&mut self, now: Now) {
+        if self.aof.state == State::Off {
+            return;
+        }
+        self.aof.state = State::Waiting;
+        self.aof.stamps.clear();
+        self.aof.synced_offset = 0;
+        self.aof.rewrite.void();
+        self.log_policy_changed();
+        self.consider_rewrite(now);
+    }
+
+    pub(crate) fn handle_aof_event(&mut self, now: Now, writer_event: AofWriterEvent) {
+        match writer_event {
+            AofWriterEvent::Trouble(reason) => {
+                // The writer retries several times per second; log each error once.
+                if self.aof.error.as_ref() != Some(&reason) {
+                    self.log(
+                        Level::Error,
+                        format!("append-only file: {reason}; writes are refused until it works again"),
+                    );
+                }
+                self.aof.error = Some(reason);
+            }
+            AofWriterEvent::Recovered => {
+                // If the base file is missing, only a rewrite clears the error.
+                if self.aof.is_on() && self.aof.error.take().is_some() {
+                    self.log(Level::Warning, "append-only file: write error resolved; accepting writes again");
+                }
+            }
+            AofWriterEvent::Poisoned(reason) => {
+                self.log(
+                    Level::Error,
+                    format!("append-only file: {reason}; writes are refused until a new base is on the disk"),
+                );
+                if self.aof.state != State::Off {
+                    self.aof.error = Some(reason);
+                    self.aof.rewrite.retry_later(now.mono);
+                    self.invalidate_aof(now);
+                }
+            }
+            AofWriterEvent::RotateFailed(reason) => {
+                self.log(Level::Error, format!("append-only file: cannot start the rewrite: {reason}"));
+                self.aof.rewrite.void();
+                self.aof.rewrite.failed(now.mono);
+            }
+            AofWriterEvent::Rewritten(result) => self.rewrite_adopted(now, result),
+            AofWriterEvent::Synced => {}
+            AofWriterEvent::Slow { event, took } => self.latency.note(now, event, took),
+        }
+        self.log_policy_changed();
+        self.end_log_waits(now);
+    }
+
+    /// Periodic AOF work, run 10 times per second.
+    pub(crate) fn log_cron(&mut self, now: Now) {
+        let policy = self.aof.queue.policy();
+        let is_synced = policy.fsync != Fsync::Never && !policy.paused;
+        let confirmed = if is_synced { self.gate.durable() } else { self.gate.written() };
+        let handed = self.aof.fed - self.aof.fresh.len() as u64;
+        let taken = handed.saturating_sub(self.aof.queue.waiting_bytes());
+        let at = Positions { handed, taken, confirmed, counts: self.aof.is_on() };
+        match self.aof.pace.check(now.mono, &at) {
+            Some(DiskTransition::Stalled) => self.log(
+                Level::Error,
+                "append-only file: disk I/O is stalled; writes are refused until it resumes",
+            ),
+            Some(DiskTransition::Recovered) => {
+                self.log(Level::Warning, "append-only file: disk I/O has resumed");
+            }
+            None => {}
+        }
+        if self.replication.is_replica() && self.aof.is_overdue() {
+            let awaiting_retry = self.aof.state == State::Waiting && self.aof.rewrite.is_void();
+            if !awaiting_retry {
+                self.log(
+                    Level::Error,
+                    "append-only file: the disk cannot keep up; abandoning the current file and scheduling \
+                     a rewrite",
+                );
+                self.aof.rewrite.retry_later(now.mono);
+                self.invalidate_aof(now);
+            }
+        }
+        self.consider_rewrite(now);
+        self.log_policy_changed();
+    }
+}
+
+/// Whole seconds for INFO, or -1 if there is no value.
+fn seconds(duration: Option<Duration>) -> i64 {
+    duration.map_or(-1, |duration| duration.as_secs() as i64)
+}
+
+/// Command table entries of the AOF commands.
+pub const COMMANDS: &[&[ServerCommand]] = &[rewrite::COMMANDS, waits::COMMANDS];
+
+#[cfg(test)]
+mod tests;

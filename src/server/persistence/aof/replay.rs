@@ -1,0 +1,395 @@
+//! Loads the data set by replaying the AOF files in order. The caller reads the files and passes chunks of
+//! any size.
+//!
+//! A truncated tail is distinguished from corruption in the middle. A transaction is applied completely or
+//! not at all. An unknown or failing command aborts startup and reports its byte offset, because continuing
+//! would lose data. Failures are tolerated only after a script excluded writes from the AOF. Memory use is
+//! proportional to one command or transaction.
+
+use crate::model::ReplId;
+use crate::rdb::Position;
+use crate::resp::{Argv, Limits, Parser, Writer};
+use crate::server::replication::apply;
+use crate::server::pipeline::table::Run;
+use crate::server::{Level, Server};
+use crate::session::{Outbox, Session};
+use crate::stdx::time::Now;
+use crate::store::NoDatabase;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+/// Maximum length of a `#` annotation line, as in Redis.
+const LINE_BYTES_MAX: usize = 1024;
+const LIMITS: Limits = Limits { inline_bytes_max: 0, ..Limits::TRUSTED };
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ReplayFault {
+    #[error("damaged at byte {at}: {what}")]
+    Damaged { at: u64, what: String },
+    #[error(
+        "unsupported command '{name}' at byte {at}: starting without it would silently lose data"
+    )]
+    Unknown { at: u64, name: String },
+    #[error("at byte {at} '{name}' failed: {why}")]
+    Failed { at: u64, name: String, why: String },
+    #[error("at byte {at} '{name}' failed: {missing}")]
+    NoDatabase { at: u64, name: String, missing: NoDatabase },
+}
+
+/// How a file ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct End {
+    /// Length of the prefix that is valid and was applied.
+    pub valid_bytes: u64,
+    /// The file ends with an incomplete command or transaction.
+    pub is_torn: bool,
+}
+
+type Command = Vec<Box<[u8]>>;
+
+#[derive(Debug)]
+struct Multi {
+    /// Byte offset of the MULTI.
+    at: u64,
+    queue: Vec<(u64, Command)>,
+}
+
+pub struct Replay {
+    session: Session,
+    parser: Parser,
+    buffer: Vec<u8>,
+    /// Bytes of `buffer` already consumed.
+    used: usize,
+    /// File offset of the start of `buffer`.
+    before: u64,
+    multi: Option<Multi>,
+    replid: Option<ReplId>,
+    /// Replication offset and database of the replayed data. `None` if commands followed the last `#P` line.
+    offset_and_db: Option<(u64, usize)>,
+    pub commands: u64,
+    /// A script excluded writes from the AOF being replayed.
+    has_gaps: bool,
+    failed: u64,
+}
+
+impl Replay {
+    pub fn new(now: Now) -> Self {
+        let nowhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+        let mut session = Session::new(0, nowhere, nowhere, Arc::new(Outbox::default()), now.mono);
+        session.authenticated = true;
+        Replay {
+            session,
+            parser: Parser::default(),
+            buffer: Vec::new(),
+            used: 0,
+            before: 0,
+            multi: None,
+            replid: None,
+            offset_and_db: None,
+            commands: 0,
+            has_gaps: false,
+            failed: 0,
+        }
+    }
+
+    /// Sets the replication position of the loaded base file.
+    pub fn base(&mut self, position: Option<&Position>) {
+        self.replid = position.and_then(|position| ReplId::parse(&position.replid));
+        self.offset_and_db = position.map(|position| (position.offset, position.stream_db));
+    }
+
+    /// Starts a new file. `skipped` is the length of its RDB preamble, which was loaded separately.
+    pub fn begin_file(&mut self, skipped: u64) {
+        self.session.db = 0;
+        self.parser = Parser::default();
+        self.buffer.clear();
+        self.used = 0;
+        self.before = skipped;
+        self.multi = None;
+    }
+
+    /// Replication position of the data set, if the AOF records one after its last command.
+    pub fn position(&self) -> Option<Position> {
+        let (offset, stream_db) = self.offset_and_db?;
+        let replid = self.replid.as_ref()?.to_string();
+        Some(Position { replid, offset, stream_db })
+    }
+
+    /// Finishes the file after its last chunk.
+    pub fn end_file(&mut self) -> End {
+        let at = self.before + self.used as u64;
+        match self.multi.take() {
+            Some(multi) => End { valid_bytes: multi.at, is_torn: true },
+            None => End { valid_bytes: at, is_torn: self.used < self.buffer.len() },
+        }
+    }
+
+    fn annotation(&mut self, line: &[u8]) {
+        let text = std::str::from_utf8(line).unwrap_or_default();
+        if text == "#G" {
+            self.has_gaps = true;
+        } else if let Some(id) = text.strip_prefix("#H:") {
+            self.replid = ReplId::parse(id);
+        } else if let Some(place) = text.strip_prefix("#P:") {
+            let place = place.split_once(':');
+            self.offset_and_db = place.and_then(|(offset, db)| Some((offset.parse().ok()?, db.parse().ok()?)));
+        }
+    }
+}
+
+impl Server {
+    /// Enters the loading state, in which nothing is propagated and no keys expire.
+    pub fn replay_begins(&mut self) {
+        self.loading = true;
+    }
+
+    pub fn replay_ends(&mut self, now: Now) {
+        self.stats.dirty = 0;
+        self.admin.snapshot.last_saved = now.wall;
+    }
+
+    /// Replays the next chunk of a file.
+    pub fn replay(&mut self, replay: &mut Replay, now: Now, piece: &[u8]) -> Result<(), ReplayFault> {
+        replay.before += replay.used as u64;
+        replay.buffer.drain(..replay.used);
+        replay.used = 0;
+        replay.buffer.extend_from_slice(piece);
+        let buffer = std::mem::take(&mut replay.buffer);
+        let mut parser = std::mem::take(&mut replay.parser);
+        let result = self.replay_buffer(replay, &mut parser, now, &buffer);
+        replay.parser = parser;
+        replay.buffer = buffer;
+        result
+    }
+
+    fn replay_buffer(
+        &mut self,
+        replay: &mut Replay,
+        parser: &mut Parser,
+        now: Now,
+        buffer: &[u8],
+    ) -> Result<(), ReplayFault> {
+        while let Some(&first) = buffer.get(replay.used) {
+            let rest = &buffer[replay.used..];
+            let at = replay.before + replay.used as u64;
+            let damaged = |what: &str| ReplayFault::Damaged { at, what: what.to_owned() };
+            match first {
+                b'#' => {
+                    let head = &rest[..rest.len().min(LINE_BYTES_MAX)];
+                    match memchr::memchr(b'\n', head) {
+                        Some(end) => {
+                            replay.annotation(head[..end].trim_ascii_end());
+                            replay.used += end + 1;
+                        }
+                        None if head.len() == LINE_BYTES_MAX => return Err(damaged("unterminated annotation line")),
+                        None => return Ok(()),
+                    }
+                }
+                b'*' => {
+                    let cut = parser.cut(rest, &LIMITS).map_err(|error| damaged(&error.to_string()))?;
+                    let Some(used) = cut else { return Ok(()) };
+                    let mut argv = Argv::new();
+                    parser.words(rest, &mut argv);
+                    if argv.is_empty() {
+                        return Err(damaged("empty command"));
+                    }
+                    replay.used += used;
+                    self.replay_command(replay, now, at, &argv)?;
+                }
+                _ => return Err(damaged("expected the start of a command")),
+            }
+        }
+        Ok(())
+    }
+
+    fn replay_command(
+        &mut self,
+        replay: &mut Replay,
+        now: Now,
+        at: u64,
+        argv: &[&[u8]],
+    ) -> Result<(), ReplayFault> {
+        let is = |name: &[u8]| argv.len() == 1 && argv[0].eq_ignore_ascii_case(name);
+        let damaged = |what: &str| ReplayFault::Damaged { at, what: what.to_owned() };
+        match &mut replay.multi {
+            None if is(b"multi") => replay.multi = Some(Multi { at, queue: Vec::new() }),
+            None if is(b"exec") => return Err(damaged("EXEC without MULTI")),
+            None => self.replay_one(replay, now, at, argv)?,
+            Some(_) if is(b"multi") => return Err(damaged("MULTI inside MULTI")),
+            Some(multi) if is(b"exec") => {
+                for (at, command) in std::mem::take(&mut multi.queue) {
+                    let argv: Argv<'_> = command.iter().map(|word| &**word).collect();
+                    self.replay_one(replay, now, at, &argv)?;
+                }
+                replay.multi = None;
+            }
+            Some(multi) => multi.queue.push((at, argv.iter().map(|&word| word.into()).collect())),
+        }
+        Ok(())
+    }
+
+    fn replay_one(
+        &mut self,
+        replay: &mut Replay,
+        now: Now,
+        at: u64,
+        argv: &[&[u8]],
+    ) -> Result<(), ReplayFault> {
+        let name = || String::from_utf8_lossy(&argv[0][..argv[0].len().min(64)]).into_owned();
+        let id = self.table.find(argv[0]);
+        let id = id.ok_or_else(|| ReplayFault::Unknown { at, name: name() })?;
+        let crate::server::pipeline::table::Entry { spec, run, .. } = self.table.entry(id);
+        let (spec, run) = (*spec, *run);
+        let failed = |reason: &str| ReplayFault::Failed { at, name: name(), why: reason.to_owned() };
+        if !spec.arity.accepts(argv.len()) {
+            return Err(failed("wrong number of arguments"));
+        }
+        let is_known = matches!(run, Run::Data(_)) || spec.name == "select" || apply::is_replayed(spec.name);
+        if !is_known {
+            return Err(ReplayFault::Unknown { at, name: name() });
+        }
+        apply::find_databases(&self.keyspace, spec.name, argv)
+            .map_err(|missing| ReplayFault::NoDatabase { at, name: name(), missing })?;
+        let mut reply = Vec::new();
+        let mut out = Writer::new(&mut reply, replay.session.protocol);
+        self.call(now, &mut replay.session, id, argv, &mut out);
+        if reply.first() == Some(&b'-') {
+            let fault = failed(String::from_utf8_lossy(&reply[1..]).trim_end());
+            if !replay.has_gaps {
+                return Err(fault);
+            }
+            replay.failed += 1;
+            if replay.failed == 1 {
+                self.log(
+                    Level::Warning,
+                    format!(
+                        "append-only file: {fault}; skipped because scripts excluded writes from this file \
+                         (redis.set_repl)"
+                    ),
+                );
+            }
+        }
+        replay.offset_and_db = None;
+        replay.commands += 1;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::server::ServerConfig;
+    use crate::resp::encode;
+    use crate::stdx::time::Instant;
+    use crate::stdx::time::Wall;
+
+    fn now() -> Now {
+        Now { mono: Instant::from_millis(1), wall: Wall(1_700_000_000_000) }
+    }
+
+    fn log(lines: &[&str]) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        for line in lines {
+            match line.strip_prefix('#') {
+                Some(_) => bytes.extend_from_slice(format!("{line}\r\n").as_bytes()),
+                None => encode::command(&mut bytes, &line.split(' ').collect::<Vec<_>>()),
+            }
+        }
+        bytes
+    }
+
+    fn run(bytes: &[u8], step: usize) -> (Server, Replay, Result<End, ReplayFault>) {
+        let mut server = Server::new(ServerConfig::default(), 7, now());
+        let mut replay = Replay::new(now());
+        server.replay_begins();
+        replay.begin_file(0);
+        for piece in bytes.chunks(step.max(1)) {
+            if let Err(fault) = server.replay(&mut replay, now(), piece) {
+                return (server, replay, Err(fault));
+            }
+        }
+        let end = replay.end_file();
+        (server, replay, Ok(end))
+    }
+
+    const SAMPLE_AOF: &[&str] = &[
+        "#TS:1700000000",
+        "SELECT 0",
+        "SET a 1",
+        "MULTI",
+        "INCR a",
+        "INCR a",
+        "EXEC",
+        "SET t x PXAT 1600000000000",
+        "SELECT 3",
+        "RPUSH list x y z",
+        "#H:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa",
+        "#P:512:3",
+    ];
+
+    #[test]
+    fn truncated_aof_loads_valid_prefix_and_reports_its_length() {
+        let bytes = log(SAMPLE_AOF);
+        // End offsets of all complete commands and transactions.
+        let mut whole = vec![0];
+        for lines in 1..=SAMPLE_AOF.len() {
+            let open = SAMPLE_AOF[..lines].contains(&"MULTI") && !SAMPLE_AOF[..lines].contains(&"EXEC");
+            if !open {
+                whole.push(log(&SAMPLE_AOF[..lines]).len());
+            }
+        }
+        for cut in 0..=bytes.len() {
+            let (server, _, end) = run(&bytes[..cut], 7);
+            let last = *whole.iter().filter(|&&end| end <= cut).max().unwrap();
+            let end = end.unwrap();
+            assert_eq!(end, End { valid_bytes: last as u64, is_torn: last < cut }, "cut at {cut}");
+            let (again, _, second) = run(&bytes[..last], 1);
+            assert!(!second.unwrap().is_torn);
+            assert_eq!(again.keyspace.total_len(), server.keyspace.total_len());
+        }
+        let (server, replay, _) = run(&bytes, bytes.len());
+        assert_eq!(server.keyspace.total_len(), 3, "expired keys are kept during replay");
+        let position = replay.position().unwrap();
+        assert_eq!((position.offset, position.stream_db), (512, 3));
+    }
+
+    /// redis-server starts from such an AOF, so this server must too.
+    #[test]
+    fn commands_may_fail_after_a_gap_annotation() {
+        let (server, replay, end) = run(&log(&["SET a 1", "#G", "RENAME nothing b", "SET c 1"]), 9);
+        assert!(!end.unwrap().is_torn);
+        assert_eq!((server.keyspace.total_len(), replay.failed), (2, 1));
+    }
+
+    #[test]
+    fn position_is_cleared_by_a_later_command() {
+        let mut bytes = log(SAMPLE_AOF);
+        bytes.extend(log(&["#TS:1700000001"]));
+        assert!(run(&bytes, 100).1.position().is_some());
+        bytes.extend(log(&["SET b 1"]));
+        assert!(run(&bytes, 100).1.position().is_none());
+    }
+
+    #[test]
+    fn corruption_is_reported_with_its_byte_offset() {
+        for (lines, text) in [
+            (&["SET a 1", "FROBNICATE a"][..], "'FROBNICATE'"),
+            (&["SET a 1", "LPUSH a x"], "WRONGTYPE"),
+            (&["SET a"], "wrong number of arguments"),
+            (&["EXEC"], "without MULTI"),
+            (&["MULTI", "MULTI"], "inside MULTI"),
+            (&["SELECT 99"], "'SELECT' failed: there is no database 99 here"),
+            (&["SET a 1", "COPY a b REPLACE DB 16"], "`databases 17`"),
+            (&["SHUTDOWN NOSAVE"], "'SHUTDOWN'"),
+        ] {
+            let error = run(&log(lines), 3).2.unwrap_err().to_string();
+            assert!(error.contains(text) && error.contains("at byte"), "{error}");
+        }
+        let mut bytes = log(&["SET a 1"]);
+        let at = bytes.len();
+        bytes.extend_from_slice(b"\0\0\0\0");
+        bytes.extend(log(&["SET b 1"]));
+        let fault = run(&bytes, 5).2.unwrap_err();
+        assert!(matches!(fault, ReplayFault::Damaged { at: found, .. } if found == at as u64), "{fault}");
+    }
+}

@@ -1,0 +1,148 @@
+//! WAITAOF: blocks a client until earlier writes are fsynced locally and on enough replicas.
+
+use super::State;
+use crate::commands::CommandError;
+use crate::model::Offset;
+use crate::resp::Writer;
+use crate::resp::spec::{Arity, BLOCKING, CommandSpec, NO_KEYS};
+use crate::server::{Server, ServerCommand};
+use crate::session::{Session, SessionId};
+use crate::stdx::number::parse_i64;
+use crate::stdx::time::{Duration, Instant, Now};
+use bytes::Bytes;
+
+#[derive(Debug)]
+struct Wait {
+    session: SessionId,
+    /// AOF position to wait for.
+    position: u64,
+    /// Replication offset to wait for.
+    offset: Offset,
+    local: usize,
+    replicas: usize,
+    deadline: Option<Instant>,
+}
+
+#[derive(Debug, Default)]
+pub struct Waits(Vec<Wait>);
+
+impl Waits {
+    pub fn count(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Removes the session's wait. Returns whether it had one.
+    pub fn forget(&mut self, session: SessionId) -> bool {
+        let before = self.0.len();
+        self.0.retain(|wait| wait.session != session);
+        self.0.len() < before
+    }
+
+    /// Makes the session's wait time out at the next check. Returns whether it had one.
+    pub fn expire(&mut self, session: SessionId) -> bool {
+        let wait = self.0.iter_mut().find(|wait| wait.session == session);
+        wait.map(|wait| wait.deadline = Some(Instant::ZERO)).is_some()
+    }
+
+    pub fn next_deadline(&self) -> Option<Instant> {
+        self.0.iter().filter_map(|wait| wait.deadline).min()
+    }
+
+    pub fn take_all(&mut self) -> Vec<SessionId> {
+        self.0.drain(..).map(|wait| wait.session).collect()
+    }
+}
+
+impl Server {
+    fn local_count(&self, position: u64) -> usize {
+        usize::from(self.aof.state == State::On && self.gate.durable() >= position)
+    }
+
+    /// Replies to clients whose WAITAOF is satisfied or has timed out.
+    pub(crate) fn end_log_waits(&mut self, now: Now) {
+        if self.aof.waits.0.is_empty() {
+            return;
+        }
+        let mut waits = std::mem::take(&mut self.aof.waits);
+        let mut done = Vec::new();
+        waits.0.retain(|wait| {
+            let have = (self.local_count(wait.position), self.replication.count_synced(wait.offset));
+            let late = wait.deadline.is_some_and(|deadline| deadline <= now.mono);
+            // The AOF was disabled, so the local fsync will never happen.
+            let hopeless = wait.local > 0 && self.aof.state == State::Off;
+            let over = late || hopeless || (have.0 >= wait.local && have.1 >= wait.replicas);
+            if over {
+                done.push((wait.session, have));
+            }
+            !over
+        });
+        self.aof.queue.watch(!waits.0.is_empty());
+        self.aof.waits = waits;
+        for (session, (local, replicas)) in done {
+            self.unblock(session, Bytes::from(format!("*2\r\n:{local}\r\n:{replicas}\r\n")), None);
+        }
+    }
+
+    /// The fsynced replication offset of this replica, for `REPLCONF ACK ... FACK`. `None` without a valid
+    /// AOF.
+    pub fn link_synced(&mut self) -> Option<Offset> {
+        let durable = self.gate.durable();
+        (self.aof.state == State::On).then(|| self.aof.synced_offset(durable))
+    }
+}
+
+/// WAITAOF numlocal numreplicas timeout.
+fn waitaof(
+    server: &mut Server,
+    session: &mut Session,
+    now: Now,
+    argv: &[&[u8]],
+    out: &mut Writer<'_>,
+) -> Result<(), CommandError> {
+    let number = |word: &[u8]| parse_i64(word).ok_or(CommandError::NotInteger);
+    let local = number(argv[1])?;
+    if !(0..=1).contains(&local) {
+        return Err("ERR value is out of range, value must between 0 and 1".into());
+    }
+    let replicas = usize::try_from(number(argv[2])?).map_err(|_| CommandError::NotPositive)?;
+    let timeout = parse_i64(argv[3]).ok_or("ERR timeout is not an integer or out of range")?;
+    let timeout = u64::try_from(timeout).map_err(|_| "ERR timeout is negative")?;
+    if server.replication.is_replica() {
+        return Err("ERR WAITAOF cannot be used with replica instances. Please also note that writes to replicas are just local and are not propagated.".into());
+    }
+    if local > 0 && server.aof.state == State::Off {
+        return Err("ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.".into());
+    }
+    let local = local as usize;
+    // Waits for the writes of all clients, which include this session's.
+    let (position, offset) = (server.aof.position(), server.replication.stream.offset());
+    let have = (server.local_count(position), server.replication.count_synced(offset));
+    let cannot_block = session.multi.is_some() || server.propagation.in_exec;
+    if (have.0 >= local && have.1 >= replicas) || cannot_block {
+        out.array(2);
+        out.integer(have.0 as i64);
+        out.integer(have.1 as i64);
+        return Ok(());
+    }
+    let deadline = (timeout > 0).then(|| now.mono + Duration::from_millis(timeout));
+    server.aof.waits.0.push(Wait { session: session.id, position, offset, local, replicas, deadline });
+    server.aof.queue.watch(true);
+    if replicas > 0 {
+        server.replication.want_acknowledgements();
+    }
+    server.block(session);
+    server.blocking.stirred = true;
+    Ok(())
+}
+
+pub const COMMANDS: &[ServerCommand] = &[ServerCommand {
+    spec: CommandSpec {
+        name: "waitaof",
+        arity: Arity::Exactly(4),
+        flags: BLOCKING,
+        keys: NO_KEYS,
+        category: "@connection",
+        summary: "Blocks until earlier writes are fsynced locally and on replicas.",
+    },
+    handler: waitaof,
+}];

@@ -1,0 +1,8 @@
+//! RDB snapshots, the AOF, and loading the data set at startup.
+
+pub mod snapshot;
+pub mod aof;
+pub mod loading;
+pub(crate) mod pacer;
+pub mod startup;
+

@@ -1,0 +1,421 @@
+//! SAVE, BGSAVE and save points. The keyspace is serialized in slices between commands and handed to the I/O
+//! layer in parts, so the server neither forks nor stalls. SAVE differs from BGSAVE only in that its session
+//! blocks.
+//!
+//! Serialization pauses while a part is being written. This bounds memory and lets the compressing thread
+//! sleep after each part; with a queue of parts it would hold a CPU for its full scheduler time slice.
+
+mod flushed;
+
+use super::super::{Action, Level, Server};
+use crate::commands::CommandError;
+use crate::rdb::{RdbWriter, RdbWriteOptions, PART_BYTES};
+use crate::resp::Writer;
+use super::aof::base::FileWriter;
+use super::pacer::{self, Pace};
+use crate::session::{Session, SessionId};
+use crate::stdx::time::{Duration, Instant, Now, Wall};
+use crate::store::{SliceSize, SnapshotSink};
+use bytes::Bytes;
+use std::any::Any;
+
+type Done = Result<(), CommandError>;
+
+/// Work per tick: a few tens of microseconds.
+const TICK_SLICE: SliceSize = SliceSize::of_entries(500);
+/// Length of the write pause before exit, long enough for any final snapshot.
+const SHUTDOWN_PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
+/// Delay before an automatic retry after a failed snapshot.
+const RETRY: Duration = Duration::from_secs(5);
+
+/// Snapshot status and statistics.
+#[derive(Debug, Default)]
+pub struct Snapshot {
+    running: Option<Running>,
+    /// The last attempt failed.
+    pub failing: bool,
+    pub last_saved: Wall,
+    /// Snapshots that reached the disk.
+    pub saves: u64,
+    last_took: Option<Duration>,
+    last_tried: Option<Instant>,
+    /// The process exits when the running snapshot is on disk.
+    then_exit: bool,
+    /// BGSAVE SCHEDULE arrived while the keyspace was being serialized for another purpose.
+    scheduled: bool,
+    flushed: flushed::Flushed,
+}
+
+#[derive(Debug)]
+struct Running {
+    /// Whether this writes an AOF base file instead of an RDB snapshot.
+    is_base: bool,
+    began: Instant,
+    /// Number of keys to write.
+    keys: usize,
+    /// Value of the dirty counter when the snapshot began.
+    dirty: u64,
+    waiting: Vec<SessionId>,
+    /// Sessions whose FLUSHALL this snapshot persists.
+    flushers: Vec<SessionId>,
+    /// Size of the part being written; 0 if there is none.
+    ahead_bytes: usize,
+    pace: Pace,
+    walked: bool,
+    /// The final snapshot before exit. Writes were paused when it began, so it contains every acknowledged
+    /// write.
+    is_last: bool,
+}
+
+impl Snapshot {
+    pub fn is_running(&self) -> bool {
+        self.saving().is_some()
+    }
+
+    /// Whether an RDB snapshot or an AOF base is being written.
+    pub fn is_walking(&self) -> bool {
+        self.running.is_some()
+    }
+
+    fn saving(&self) -> Option<&Running> {
+        self.running.as_ref().filter(|running| !running.is_base)
+    }
+
+    /// Whether the process exits as soon as the data set is on disk.
+    pub fn is_ending(&self) -> bool {
+        self.then_exit
+    }
+
+    /// Cancels the exit that would follow the snapshot.
+    pub fn forget_ending(&mut self) {
+        self.then_exit = false;
+    }
+
+    pub fn last_took_s(&self) -> i64 {
+        self.last_took.map_or(-1, |took| took.as_secs() as i64)
+    }
+
+    pub fn running_for_s(&self, now: Instant) -> i64 {
+        self.saving().map_or(-1, |running| now.since(running.began).as_secs() as i64)
+    }
+
+    /// Returns keys written and total keys, or zeros if no snapshot is running. `written` is the keyspace's
+    /// count so far.
+    pub fn progress(&self, written: usize) -> [usize; 2] {
+        self.running
+            .as_ref()
+            .map_or([0; 2], |running| [if running.walked { running.keys } else { written }, running.keys])
+    }
+
+    /// Memory held by the part being written: the raw bytes plus the compressed copy.
+    pub fn ahead_bytes(&self) -> usize {
+        self.running.as_ref().map_or(0, |running| 2 * running.ahead_bytes)
+    }
+
+    /// When the next slice is due.
+    pub fn next_wakeup(&self, now: Instant) -> Option<Instant> {
+        let running = self.running.as_ref()?;
+        (!running.walked && running.ahead_bytes == 0).then_some(running.pace.next_tick.max(now))
+    }
+}
+
+impl Server {
+    /// The configured options for writing RDB files.
+    pub(crate) fn rdb_write_options(&self) -> RdbWriteOptions {
+        RdbWriteOptions { compress: self.config.rdb_compression, sum: self.config.rdb_checksum }
+    }
+
+    /// Starts a snapshot. The `waiting` session gets its reply when the file is on disk.
+    fn begin_save(&mut self, now: Now, waiting: Option<SessionId>) -> Result<(), CommandError> {
+        let created_s = now.wall.as_millis() / 1000;
+        let position = self.replication.position();
+        let image = RdbWriter::new(self.rdb_write_options(), position.as_ref(), created_s);
+        let sink = Box::new(FileWriter::Image(Box::new(self.rdb_with_functions(image))));
+        if self.admin.snapshot.running.as_ref().is_some_and(|running| running.is_base) {
+            return Err("ERR Background append only file rewriting in progress: can't save right now. Use BGSAVE SCHEDULE in order to schedule a BGSAVE whenever possible.".into());
+        }
+        if self.admin.snapshot.running.is_some() || !self.keyspace.begin_snapshot(sink) {
+            return Err("ERR Background save already in progress".into());
+        }
+        self.admin.snapshot.scheduled = false;
+        self.admin.snapshot.running = Some(Running {
+            is_base: false,
+            began: now.mono,
+            keys: self.keyspace.total_len(),
+            dirty: self.stats.dirty,
+            waiting: waiting.into_iter().collect(),
+            flushers: std::mem::take(&mut self.admin.snapshot.flushed.waiting),
+            ahead_bytes: 0,
+            pace: Pace::default(),
+            walked: false,
+            is_last: self.admin.snapshot.then_exit,
+        });
+        self.log_policy_changed();
+        self.actions.push(Action::SnapshotBegin);
+        self.blocking.stirred = true;
+        Ok(())
+    }
+
+    /// Starts serializing the keyspace for an AOF base. Returns false if another snapshot is running.
+    pub(crate) fn begin_base_walk(&mut self, now: Now, sink: Box<FileWriter>) -> bool {
+        if self.admin.snapshot.running.is_some() || !self.keyspace.begin_snapshot(sink) {
+            return false;
+        }
+        self.admin.snapshot.running = Some(Running {
+            is_base: true,
+            began: now.mono,
+            keys: self.keyspace.total_len(),
+            dirty: 0,
+            waiting: Vec::new(),
+            flushers: Vec::new(),
+            ahead_bytes: 0,
+            pace: Pace::default(),
+            walked: false,
+            is_last: false,
+        });
+        self.log_policy_changed();
+        self.actions.push(Action::BaseBegin);
+        self.blocking.stirred = true;
+        true
+    }
+
+    /// Serializes one slice of the running snapshot, unless idle periods are already driving it.
+    pub(crate) fn tick_snapshot(&mut self, now: Now) {
+        if self.admin.snapshot.next_wakeup(now.mono) == Some(now.mono) {
+            self.save_slice(TICK_SLICE, PART_BYTES);
+        }
+    }
+
+    /// Serializes a slice during an idle period and returns whether it did. Ticks are postponed even while
+    /// the disk is behind, because they would be no faster.
+    pub(crate) fn save_when_idle(&mut self, now: Now) -> bool {
+        let is_due = !self.is_save_awaited()
+            && self.admin.snapshot.running.as_mut().is_some_and(|running| {
+                !running.walked && running.pace.take_idle_slice(now.mono) && running.ahead_bytes == 0
+            });
+        if is_due {
+            self.save_slice(pacer::SLICE, pacer::SLICE.bytes);
+        }
+        is_due
+    }
+
+    fn is_save_awaited(&self) -> bool {
+        self.admin.snapshot.running.as_ref().is_some_and(|running| {
+            running.is_last
+                || !running.waiting.is_empty()
+                || !running.flushers.is_empty()
+                || self.replication.replicas.is_any_waiting()
+        })
+    }
+
+    /// Serializes one slice, and emits a part once at least `part_bytes` are buffered.
+    fn save_slice(&mut self, size: SliceSize, part_bytes: usize) {
+        let in_haste = self.is_save_awaited();
+        let Some(running) = &mut self.admin.snapshot.running else { return };
+        let done = self.keyspace.step_snapshot(size);
+        let mut part = None;
+        if done {
+            running.walked = true;
+            let sink = self.keyspace.take_snapshot_sink().map(|sink| sink as Box<dyn Any>);
+            // The downcast succeeds because a snapshot has one owner from start to end.
+            if let Some(writer) = sink.and_then(|sink| sink.downcast::<FileWriter>().ok()) {
+                part = Some(writer.take_last_part());
+            }
+        } else if let Some(sink) = self.keyspace.snapshot_sink() {
+            let writer = (sink as &mut dyn Any).downcast_mut::<FileWriter>();
+            part = writer.filter(|writer| writer.held_bytes() >= part_bytes).map(FileWriter::take_part);
+        }
+        if let Some(part) = part {
+            running.ahead_bytes = part.bytes().max(1);
+            self.actions.push(Action::SnapshotPart { part, in_haste });
+        }
+        if done {
+            self.actions.push(Action::SnapshotEnd);
+        }
+    }
+
+    /// Called when a part has been written.
+    pub(crate) fn snapshot_part_written(&mut self) {
+        if let Some(running) = &mut self.admin.snapshot.running {
+            running.ahead_bytes = 0;
+        }
+    }
+
+    /// Called when the file has been renamed into place, or writing it has failed.
+    pub(crate) fn snapshot_ended(&mut self, now: Now, result: Result<(), String>) {
+        let Some(running) = self.admin.snapshot.running.take() else { return };
+        self.log_policy_changed();
+        if !running.walked {
+            // The write failed before serialization finished.
+            self.keyspace.take_snapshot_sink();
+        }
+        if running.is_base {
+            self.base_written(now, result);
+            return;
+        }
+        let took = now.mono.since(running.began);
+        self.admin.snapshot.last_tried = Some(now.mono);
+        // As in Redis, a failure that is reported to a waiting client has no further effect. Writes are
+        // refused only after a failure that would otherwise go unnoticed.
+        let is_reported = !running.waiting.is_empty() || self.admin.snapshot.then_exit;
+        self.admin.snapshot.failing = result.is_err() && (self.admin.snapshot.failing || !is_reported);
+        // A snapshot that began before writes were paused lacks the latest writes, so the next tick starts
+        // another.
+        let then_exit = self.admin.snapshot.then_exit && (running.is_last || result.is_err());
+        let reply = match &result {
+            Ok(()) => {
+                self.stats.dirty -= running.dirty.min(self.stats.dirty);
+                self.admin.snapshot.last_saved = now.wall;
+                self.admin.snapshot.saves += 1;
+                self.admin.snapshot.last_took = Some(took);
+                self.log(Level::Info, format!("snapshot is on disk after {} ms", took.as_millis()));
+                Bytes::from_static(b"+OK\r\n")
+            }
+            Err(reason) => {
+                self.log(Level::Error, format!("snapshot failed: {reason}"));
+                let mut reply = Vec::new();
+                Writer::new(&mut reply, crate::resp::Protocol::Resp2).error(&format!("ERR {reason}"));
+                Bytes::from(reply)
+            }
+        };
+        for id in running.waiting {
+            self.unblock(id, reply.clone(), None);
+        }
+        self.reply_to_flushers(running.flushers);
+        match (then_exit, result) {
+            (true, Ok(())) => self.actions.push(Action::Exit { code: 0 }),
+            (true, Err(_)) if self.admin.ending.is_forced() => {
+                self.log(Level::Warning, "exiting without a snapshot because of SHUTDOWN FORCE");
+                self.actions.push(Action::Exit { code: 0 });
+            }
+            (true, Err(_)) => {
+                self.admin.snapshot.then_exit = false;
+                self.hub.end_pause(None);
+                self.log(
+                    Level::Error,
+                    "not shutting down: the snapshot failed; use SHUTDOWN NOSAVE to exit without one",
+                );
+                self.shutdown_failed();
+            }
+            (false, _) => {}
+        }
+    }
+
+    /// Begins a snapshot when a save point is reached.
+    pub(crate) fn consider_save_points(&mut self, now: Now) {
+        let snapshot = &self.admin.snapshot;
+        if snapshot.scheduled && !self.keyspace.is_snapshot_running() {
+            let _ = self.begin_save(now, None);
+            return;
+        }
+        let backing_off =
+            snapshot.failing && snapshot.last_tried.is_some_and(|tried| now.mono.since(tried) < RETRY);
+        // Writes are refused until one succeeds, so the next save point would never come.
+        let again = snapshot.failing && !self.config.save.is_empty();
+        if snapshot.is_walking() || backing_off || (self.stats.dirty == 0 && !again) {
+            return;
+        }
+        let since_s = now.wall.as_millis().saturating_sub(snapshot.last_saved.as_millis()) / 1000;
+        let dirty = self.stats.dirty;
+        let reached = self.config.save.iter().any(|point| dirty >= point.changes && since_s >= point.seconds);
+        if (reached || again) && self.begin_save(now, None).is_ok() {
+            let reason = if again { "the last snapshot failed" } else { "a save point is reached" };
+            self.log(Level::Info, format!("{dirty} changes in {since_s} seconds, {reason}: saving"));
+        }
+    }
+
+    /// Exits the process, after a snapshot if `save` requests one. `None` saves if save points are
+    /// configured.
+    pub(crate) fn shut_down(&mut self, now: Now, save: Option<bool>) {
+        let save = save.unwrap_or(!self.config.save.is_empty());
+        // A partly loaded data set must not overwrite a complete snapshot.
+        if !save || self.loading {
+            // Connections are still served briefly. New writes would be neither persisted nor acknowledged,
+            // but other clients could read them and then find them missing after the restart.
+            self.hub.pause(now.mono + SHUTDOWN_PAUSE_MAX, true);
+            self.actions.push(Action::Exit { code: 0 });
+            return;
+        }
+        if self.admin.snapshot.then_exit {
+            return;
+        }
+        self.admin.snapshot.then_exit = true;
+        self.log(Level::Info, "writes are paused; the process exits when the snapshot is on disk");
+        // Writes acknowledged from here on would be missing from the snapshot, and replicas would be ahead of
+        // it.
+        self.hub.pause(now.mono + SHUTDOWN_PAUSE_MAX, true);
+        let waiting = self.abandon_unfinished();
+        self.abort_full_sync();
+        // If an earlier snapshot is still being written out, the next tick retries.
+        if self.begin_save(now, None).is_ok()
+            && let Some(running) = &mut self.admin.snapshot.running
+        {
+            running.waiting = waiting;
+        }
+    }
+
+    /// CLIENT UNPAUSE, which sentinels send after a switchover was undone, must not admit writes that the final snapshot
+    /// lacks.
+    pub(crate) fn keep_final_pause(&mut self, now: Now) {
+        if self.admin.snapshot.is_ending() && self.hub.pause.is_none() {
+            self.hub.pause(now.mono + SHUTDOWN_PAUSE_MAX, true);
+        }
+    }
+
+    /// Abandons a snapshot or AOF base that is still being serialized: a base is not worth waiting for, and a
+    /// snapshot lacks the latest writes. One that is fully serialized finishes soon and is kept. Returns the
+    /// sessions that were waiting for it.
+    fn abandon_unfinished(&mut self) -> Vec<SessionId> {
+        let Some(running) = self.admin.snapshot.running.take_if(|running| !running.walked) else {
+            return Vec::new();
+        };
+        self.keyspace.take_snapshot_sink();
+        if running.is_base {
+            self.aof.rewrite_abandoned();
+        }
+        self.admin.snapshot.flushed.waiting.extend(running.flushers);
+        running.waiting
+    }
+
+    /// Starts the final snapshot if the shutdown could not start it immediately.
+    pub(crate) fn retry_shutdown(&mut self, now: Now) {
+        if self.admin.snapshot.then_exit && !self.admin.snapshot.is_running() {
+            let _ = self.begin_save(now, None);
+        }
+    }
+}
+
+pub(crate) fn save(s: &mut Server, c: &mut Session, now: Now, _: &[&[u8]], _: &mut Writer<'_>) -> Done {
+    s.begin_save(now, Some(c.id))?;
+    s.block(c);
+    Ok(())
+}
+
+pub(crate) fn bgsave(
+    s: &mut Server,
+    _: &mut Session,
+    now: Now,
+    argv: &[&[u8]],
+    out: &mut Writer<'_>,
+) -> Done {
+    let schedule = match argv {
+        [_] => false,
+        [_, word] if word.eq_ignore_ascii_case(b"schedule") => true,
+        _ => return Err(CommandError::Syntax),
+    };
+    let walking = s.keyspace.is_snapshot_running() || s.admin.snapshot.is_walking();
+    // A snapshot must not capture a partial transaction.
+    if s.propagation.in_exec || schedule && walking && !s.admin.snapshot.is_running() {
+        s.admin.snapshot.scheduled = true;
+        out.simple("Background saving scheduled");
+        return Ok(());
+    }
+    s.begin_save(now, None)?;
+    out.simple("Background saving started");
+    Ok(())
+}
+
+pub(crate) fn lastsave(s: &mut Server, _: &mut Session, _: Now, _: &[&[u8]], out: &mut Writer<'_>) -> Done {
+    out.integer((s.admin.snapshot.last_saved.as_millis() / 1000) as i64);
+    Ok(())
+}

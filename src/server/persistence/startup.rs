@@ -1,0 +1,165 @@
+//! Startup: creates an empty server, installs the loaded data, and determines the initial role.
+
+use crate::server::replication::{self, Role};
+use crate::server::supervised::Record;
+use crate::server::{Gate, Level, REDIS_VERSION, Server, admin, blocking, function, migrate, script};
+use super::aof;
+use crate::server::memory::evict;
+use crate::server::metrics::{latency, monitor, stats};
+use crate::server::pipeline::{permissions, propagate, renames, table, transaction};
+use crate::commands::Effects;
+use crate::config::server::ServerConfig;
+use crate::model::{ReplId, RunId};
+use crate::rdb::Position;
+use crate::session::{Hub, HubSettings};
+use crate::stdx::Rng;
+use crate::stdx::time::Now;
+use crate::store::Keyspace;
+use std::sync::Arc;
+
+impl Server {
+    /// `seed` seeds all randomness. `now` is the process start time.
+    pub fn new(config: ServerConfig, seed: u64, now: Now) -> Self {
+        let mut rng = Rng::with_seed(seed);
+        let settings = HubSettings {
+            mode: "standalone",
+            version: REDIS_VERSION.to_owned(),
+            protected_mode: config.protected_mode,
+            clients_max: config.clients_max,
+            output_bytes_max: config.output_bytes_max(),
+            output_soft: config.output_soft(),
+            databases: config.databases,
+            port: permissions::facts(),
+        };
+        let password = config.requirepass.as_ref().map(|secret| secret.expose().as_bytes().to_vec());
+        let table = table::Table::new();
+        let gate = Arc::new(Gate::default());
+        let mut hub = Hub::new(settings, password);
+        hub.tracking.keys_max = config.tracking_keys_max;
+        hub.auth.acl.log.entries_max = config.stock.acl_log_max;
+        hub.auth.acl.channels_open = config.stock.channels_open;
+        let mut server = Server {
+            hub,
+            keyspace: Keyspace::with_databases(rng.u64(..), config.databases),
+            replication: replication::Replication::new(&config, &mut rng, gate.clone()),
+            gate,
+            aof: aof::Aof::default(),
+            transactions: transaction::Transactions::default(),
+            blocking: blocking::Blocking::default(),
+            stats: stats::Stats::new(table.slots()),
+            latency: latency::Latency::new(table.slots()),
+            monitors: monitor::Monitors::default(),
+            table,
+            renames: renames::Renames::default(),
+            // Save points count from the start, not from 1970.
+            admin: admin::Admin::starting(now),
+            eviction: evict::Eviction::default(),
+            run_id: RunId::random(&mut rng),
+            rng,
+            effects: Effects::default(),
+            actions: Vec::new(),
+            propagation: propagate::Propagation::default(),
+            scripting: script::Scripting::default(),
+            functions: function::Functions::default(),
+            started: now,
+            wall_clock: None,
+            migrations: migrate::Migrations::default(),
+            config_applier: None,
+            loading: false,
+            load_state: None,
+            terminating: None,
+            next_cron: now.mono,
+            next_expiry: None,
+            refusal_logged_at: None,
+            config,
+        };
+        server.keyspace.set_clock((now.wall.as_millis() / 1000) as u32);
+        server.memory_config_changed();
+        server
+    }
+
+    /// Installs the data set that was loaded at startup.
+    pub fn load(&mut self, now: Now, loaded: crate::rdb::Loaded) {
+        let old = std::mem::replace(&mut self.keyspace, loaded.keyspace);
+        self.keyspace.inherit(&old, (now.wall.as_millis() / 1000) as u32);
+        self.take_functions(&loaded.functions);
+        self.admin.snapshot.last_saved = now.wall;
+        self.admin.loaded_keys = self.keyspace.total_len() as u64;
+        self.admin.loaded_expired = loaded.expired;
+    }
+
+    /// Options for building a keyspace outside the server: hash seed, limits and database count.
+    pub fn hash_seed(&mut self) -> crate::rdb::LoadOptions {
+        crate::rdb::LoadOptions {
+            seed: self.rng.u64(..),
+            limits: self.keyspace.limits(),
+            ages: self.keyspace.ages_now(),
+            databases: self.keyspace.databases(),
+        }
+    }
+
+    /// Sets the ports and the process ID that INFO reports.
+    pub fn introduce(&mut self, port: u16, tls_port: u16, process_id: u32) {
+        self.config.port = port;
+        self.config.tls_port = tls_port;
+        self.admin.process_id = process_id;
+    }
+
+    /// Sets the process details that INFO reports.
+    pub fn settle_in(&mut self, place: admin::ProcessInfo) {
+        self.admin.place = place;
+    }
+
+    /// Restores the state file's record, if there is one. Call it before loading data or serving clients.
+    pub fn restore(&mut self, now: Now, record: Option<Record>) {
+        let Some(record) = record else { return };
+        let (group, epoch) = (record.group.clone(), record.epoch);
+        self.restore_supervision(now, record);
+        self.log(
+            Level::Warning,
+            format!("supervised (group '{group}', epoch {epoch}): waiting for the sentinels to assign a role"),
+        );
+    }
+
+    pub fn key_count(&self) -> usize {
+        self.keyspace.total_len()
+    }
+
+    /// Whether expired keys are skipped when the data file is loaded. Only a master expires keys.
+    pub fn drops_expired_at_load(&self) -> bool {
+        matches!(self.replication.role, Role::Master) && self.config.replicaof.is_none()
+    }
+
+    /// Assumes the configured role after loading, unless the sentinels assign roles. `position` is the
+    /// replication ID and offset from the data file, if any.
+    pub fn take_up_role(&mut self, now: Now, position: Option<Position>) {
+        let following = self.config.replicaof.clone().filter(|_| !self.is_supervised());
+        let master = matches!(self.replication.role, Role::Master) && following.is_none();
+        // A stream whose selected database no longer exists cannot be resumed.
+        let position = position.filter(|position| position.stream_db < self.keyspace.databases());
+        // With a library missing, the data does not match the replication offset.
+        let position = position.filter(|_| !self.functions.is_incomplete);
+        // Without a replication ID and offset, a server that awaits its role cannot claim to be in sync.
+        self.replication.synced = master || position.is_some();
+        let position = position.and_then(|position| {
+            let replid = ReplId::parse(&position.replid)?;
+            Some((replid, position))
+        });
+        if let Some((replid, position)) = position {
+            self.replication.stream.adopt(replid, position.offset);
+            self.replication.restored_db = position.stream_db;
+            if master {
+                // Use a new replication ID: old replicas may have received different writes after the last
+                // save.
+                let fresh = ReplId::random(&mut self.rng);
+                self.replication.stream.fork(fresh);
+            }
+        }
+        if let Some(address) = following {
+            self.become_replica(now, address, false);
+        } else if self.is_supervised() {
+            self.announce_presence();
+        }
+        self.end_of_turn(now);
+    }
+}

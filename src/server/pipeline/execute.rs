@@ -1,0 +1,394 @@
+//! The hot path: a batch of requests of one session, run in one call under the engine's lock.
+
+use super::admit::unknown;
+use super::table::{CommandId, Run};
+use crate::server::{Action, Level, Server};
+use crate::commands::{CommandError, CommandContext};
+use crate::resp::spec::{MAY_REPLICATE, READONLY, WRITE};
+use crate::resp::{Batch, Writer};
+use crate::session::outbox::{Drained, Hold};
+use crate::session::{Class, Close, ReplyMode, Session, SessionId, Stop, Turn};
+use crate::stdx::time::{Instant, Now};
+use smallvec::SmallVec;
+
+/// Replies beyond this size are flushed before more requests run, so that a pipeline of large reads slows its
+/// own connection instead of growing process memory.
+const REPLY_BYTES_MAX: usize = 1 << 20;
+
+/// Requests with up to this many arguments need no allocation.
+const INLINE_ARGS: usize = 32;
+
+impl Server {
+    /// Runs the requests of `batch`, parsed from `buffer`, and appends their replies to `out`. All requests
+    /// share one `now`. `stopwatch` is used only for SLOWLOG and command statistics.
+    pub fn execute_batch(
+        &mut self,
+        now: Now,
+        id: SessionId,
+        batch: &Batch,
+        buffer: &[u8],
+        stopwatch: &dyn Fn() -> Instant,
+        out: &mut Vec<u8>,
+    ) -> Turn {
+        let Some(mut session) = self.hub.take(id) else {
+            let stop = Stop::Close;
+            return Turn { executed: 0, stop, gated: None, authenticated: false };
+        };
+        session.last_interaction = now.mono;
+        let mut lap = now.mono;
+        let out_before = out.len();
+        // Messages already queued for this session precede its replies.
+        let drained = drain_before_reply(&session, out);
+        session.close |= drained.close.is_some();
+        let mut gated = drained.gated;
+        // A forcibly closed session may have received a partial message, so nothing may follow it.
+        let mut stop = if drained.close == Some(Close::Now) { Stop::Close } else { Stop::No };
+        let (mut executed, mut argv) = (0, SmallVec::<[_; INLINE_ARGS]>::new());
+        while executed < batch.len() && stop == Stop::No {
+            self.prefetch_batch(session.db, batch, executed, buffer);
+            argv.clear();
+            argv.extend(batch.words(executed, buffer));
+            executed += 1;
+            if argv.is_empty() {
+                continue;
+            }
+            let (mark, is_replica) = (out.len(), session.class == Class::Replica);
+            let room_bytes = self.reply_bytes_max(session.class);
+            let mut writer = Writer::with_room(out, session.protocol, room_bytes);
+            let ran = if self.renames.translate(&mut argv) {
+                self.request(now, &mut session, &argv, &mut writer)
+            } else {
+                self.refuse(&mut session, &argv, &unknown(&argv), &mut writer);
+                RequestOutcome::Refused
+            };
+            let is_truncated = writer.is_full();
+            match ran {
+                RequestOutcome::Done { command, wrote } => {
+                    if wrote {
+                        gated = Hold::join(gated, Some(self.hold()));
+                    }
+                    let end = stopwatch();
+                    self.record_call(now, &session, command, end.since(lap), &argv);
+                    lap = end;
+                }
+                RequestOutcome::Refused | RequestOutcome::Queued => {}
+                RequestOutcome::Paused | RequestOutcome::Held => {
+                    executed -= 1;
+                    if matches!(ran, RequestOutcome::Paused) {
+                        self.hub.wait_for_end_of_pause(id);
+                    }
+                    stop = Stop::Blocked;
+                    break;
+                }
+            }
+            session.close |= session.leaves;
+            apply_reply_mode(&mut session, out, mark);
+            if is_replica {
+                // A reply to a replica would corrupt the RDB transfer or count as replication stream bytes.
+                out.truncate(mark);
+            }
+            if is_truncated || out.len() - mark > room_bytes {
+                out.truncate(mark);
+                session.close = true;
+                let peer = session.peer_text();
+                self.log(
+                    Level::Warning,
+                    format!("closed {peer}: one reply is larger than client-output-buffer-limit allows"),
+                );
+            }
+            // Messages that this request sent to its own session follow its reply. PUBLISH is the exception:
+            // Redis delivers the message first and then replies with the count.
+            if session.outbox.has_pending() {
+                let publishes = matches!(session.last_command, "publish" | "spublish");
+                let reply = if publishes { out.split_off(mark) } else { Vec::new() };
+                let drained = drain_before_reply(&session, out);
+                out.extend_from_slice(&reply);
+                gated = Hold::join(gated, drained.gated);
+                session.close |= drained.close.is_some();
+            }
+            stop = if session.close {
+                Stop::Close
+            } else if session.blocked {
+                Stop::Blocked
+            } else if out.len() > REPLY_BYTES_MAX && executed < batch.len() {
+                Stop::Yield
+            } else {
+                Stop::No
+            };
+        }
+        self.stats.input_bytes += batch.bytes_of(executed) as u64;
+        self.stats.output_bytes += (out.len() - out_before) as u64;
+        let authenticated = session.authenticated;
+        self.hub.put_back(session);
+        self.end_of_turn(now);
+        Turn { executed, stop, gated, authenticated }
+    }
+
+    /// Caps a reply at half of the machine's memory even without a configured limit, because a tiny request
+    /// can ask for any number of random members.
+    fn reply_bytes_max(&self, class: Class) -> usize {
+        let half = match self.eviction.machine_bytes {
+            0 => usize::MAX,
+            bytes => usize::try_from(bytes / 2).unwrap_or(usize::MAX),
+        };
+        self.hub.settings.output_bytes_max(class).min(half)
+    }
+
+    fn request(&mut self, now: Now, session: &mut Session, argv: &[&[u8]], out: &mut Writer<'_>) -> RequestOutcome {
+        if self.hub.is_leaving() && self.waits_for_a_master(session, argv) {
+            return RequestOutcome::Paused;
+        }
+        let id = match self.admit(now, session, argv) {
+            Ok(id) => id,
+            Err(refusal) => {
+                self.refuse(session, argv, &refusal, out);
+                return RequestOutcome::Refused;
+            }
+        };
+        let spec = self.table.entry(id).spec;
+        if session.multi.is_some() && !super::transaction::bypasses_queue(spec.name) {
+            // Counted when it runs.
+            self.queue(session, id, argv, out);
+            return RequestOutcome::Queued;
+        }
+        if self.hub.pause.is_some() {
+            let flags = self.transactions.flags(session.id) | self.flags_of_request(&spec, argv);
+            let exempt = session.class == Class::Replica
+                || spec.name == "client"
+                || self.sentinel_passes_pause(session, spec.name, argv);
+            if !exempt && self.hub.is_paused(now.mono, flags & (WRITE | MAY_REPLICATE) != 0) {
+                return RequestOutcome::Paused;
+            }
+        }
+        if self.lacks_lease(now.mono) && self.hold_write(session, &spec, argv) {
+            return RequestOutcome::Held;
+        }
+        let (mark, wrote_before) = (out.len(), self.propagation.writes);
+        self.call(now, session, id, argv, out);
+        // Scripts pass admission and hit READONLY only when they write.
+        session.leaves |= out.since(mark).starts_with(b"-READONLY") && self.is_misdirected(session);
+        if session.tracks && session.multi.is_none() && spec.name != "client" {
+            self.hub.tracking.command_ended(session.id);
+        }
+        self.serve_ready(now);
+        let changed = self.propagation.writes != wrote_before;
+        if changed && spec.name == "flushall" && self.defer_flush_reply(session) {
+            out.truncate(mark);
+        }
+        let wrote = spec.has(WRITE) || changed;
+        if wrote {
+            session.reads_replica = false;
+        } else if self.replication.is_replica() && spec.has(READONLY) {
+            session.reads_replica = true;
+        }
+        RequestOutcome::Done { command: id, wrote }
+    }
+
+    /// Runs an admitted command, alone or inside EXEC.
+    pub(crate) fn call(
+        &mut self,
+        now: Now,
+        session: &mut Session,
+        id: CommandId,
+        argv: &[&[u8]],
+        out: &mut Writer<'_>,
+    ) {
+        self.propagation.obeys = session.id == 0;
+        self.propagation.no_touch = session.no_touch;
+        let mark = out.len();
+        let shows = !self.monitors.is_empty();
+        if shows {
+            self.show_script(now, session, id, argv);
+        }
+        let result = match self.table.entry(id).run {
+            Run::Data(handler) => self.call_data(now, session.db, handler, argv, out),
+            // The only CLIENT subcommand that needs server state.
+            Run::Session(_) if is_unblock(argv) => self.client_unblock(argv, out),
+            Run::Session(handler) => {
+                let result = handler(&mut self.hub, session, now, argv, out);
+                if result.is_ok() {
+                    self.after_session_command(now, session, argv);
+                }
+                result.map_err(CommandError::from)
+            }
+            Run::Server(handler) => handler(self, session, now, argv, out),
+        };
+        let failed = result.is_err();
+        if let Err(error) = result {
+            out.truncate(mark);
+            let text = error.to_string();
+            out.error(&text);
+            self.stats.error(&text);
+            self.stats.calls[self.table.slot(id, argv)].failed += 1;
+        }
+        // A script writes its own error reply, which still counts as a failed call.
+        let script = || crate::server::metrics::monitor::runs_script(self.table.entry(id).spec.name);
+        if out.since(mark).first() == Some(&b'-') && !failed && script() {
+            self.stats.calls[self.table.slot(id, argv)].failed += 1;
+        }
+        if shows {
+            self.show_command(now, session, id, argv);
+        }
+        if session.tracks {
+            self.track_read_keys(session, id, argv);
+        }
+    }
+
+    /// Runs a data command's handler and propagates what it did. The reply is the handler's.
+    pub(crate) fn call_data(
+        &mut self,
+        now: Now,
+        db: usize,
+        handler: crate::commands::Handler,
+        argv: &[&[u8]],
+        out: &mut Writer<'_>,
+    ) -> Result<(), CommandError> {
+        let is_frozen = self.loading || self.stream_is_held() || self.hub.is_paused(now.mono, true);
+        // A transaction or script that has begun may write, and a write has to delete an expired key first.
+        let reads_without_lease =
+            self.lacks_lease(now.mono) && !self.propagation.in_exec && self.propagation.capture.is_none();
+        let keep_expired = self.replication.is_replica() || is_frozen || reads_without_lease;
+        let string_bytes_max = match keep_expired {
+            // Accept any size that the master or the AOF accepted.
+            true => usize::MAX,
+            false => usize::try_from(self.config.proto_max_bulk_bytes).unwrap_or(usize::MAX),
+        };
+        self.effects.noting = self.tracks_key_changes();
+        let mut context = CommandContext {
+            now,
+            keyspace: &mut self.keyspace,
+            db,
+            rng: &mut self.rng,
+            effects: &mut self.effects,
+            keep_expired,
+            obeys: self.propagation.obeys,
+            no_touch: self.propagation.no_touch && !is_touch(argv),
+            string_bytes_max,
+            in_script: self.propagation.capture.is_some(),
+        };
+        let result = handler(&mut context, argv, out);
+        self.apply_effects(db, argv);
+        result
+    }
+
+    fn refuse(
+        &mut self,
+        session: &mut Session,
+        argv: &[&[u8]],
+        refusal: &CommandError,
+        out: &mut Writer<'_>,
+    ) {
+        let text = refusal.to_string();
+        self.stats.error(&text);
+        session.leaves |= text.starts_with("READONLY") && self.is_misdirected(session);
+        let is_exec = argv[0].eq_ignore_ascii_case(b"exec");
+        if session.multi.is_some() {
+            if is_exec {
+                self.forget_transaction(session.id);
+                session.multi = None;
+                session.watching = 0;
+            } else {
+                self.transactions.fail(session.id);
+            }
+        }
+        if is_exec {
+            let reason = text.strip_prefix("ERR ").unwrap_or(&text);
+            out.error(&format!("EXECABORT Transaction discarded because of: {reason}"));
+        } else {
+            out.error(&text);
+        }
+    }
+
+    fn after_session_command(&mut self, now: Now, session: &mut Session, argv: &[&[u8]]) {
+        if let Some(order) = self.hub.auth.acl.order.take() {
+            self.block(session);
+            self.actions.push(Action::AclFile { session: session.id, order });
+        } else if argv[0].eq_ignore_ascii_case(b"publish") || argv[0].eq_ignore_ascii_case(b"spublish") {
+            self.feed_replicas(session.db, argv);
+        } else if let [client, pause, ms, ..] = argv
+            && client.eq_ignore_ascii_case(b"client")
+            && pause.eq_ignore_ascii_case(b"pause")
+            && self.replication.supervision.supervisors.contains(&session.id)
+        {
+            // A sentinel pauses writes only for a planned switchover.
+            let ms = crate::stdx::number::parse_i64(ms).and_then(|ms| u64::try_from(ms).ok());
+            self.hub.announce_failover(ms.unwrap_or(0).div_ceil(1000));
+        } else if argv[0].eq_ignore_ascii_case(b"client") {
+            self.keep_final_pause(now);
+        } else if argv[0].eq_ignore_ascii_case(b"reset") {
+            self.forget_transaction(session.id);
+            session.multi = None;
+            session.watching = 0;
+            self.monitors.forget(session.id);
+        }
+    }
+
+    /// CLIENT TRACKING: records the keys of a read, which the client may now cache.
+    fn track_read_keys(&mut self, session: &Session, id: CommandId, argv: &[&[u8]]) {
+        let spec = self.table.entry(id).spec;
+        // As in Redis 7.0, a script that read anything counts as having read all its declared keys.
+        let reads = match crate::server::metrics::monitor::runs_script(spec.name) {
+            true => self.scripting.has_read,
+            false => spec.has(READONLY),
+        };
+        if reads && self.hub.tracking.remembers(session.id) {
+            let keys = super::key_spec::positions(&spec, argv);
+            self.hub.keys_were_read(session.id, keys.into_iter().map(|at| argv[at]));
+        }
+    }
+}
+
+/// Drains the outbox, so that a reply neither splits a message nor precedes an older invalidation. A replica
+/// gets no replies, so it is only partly drained: each ACK would otherwise copy its whole backlog.
+fn drain_before_reply(session: &Session, out: &mut Vec<u8>) -> Drained {
+    match session.class {
+        Class::Replica => session.outbox.drain(out),
+        _ => session.outbox.drain_all(out),
+    }
+}
+
+enum RequestOutcome {
+    Done {
+        command: CommandId,
+        wrote: bool,
+    },
+    Refused,
+    /// Queued in MULTI; EXEC will run it.
+    Queued,
+    Paused,
+    /// It waits for the write lease.
+    Held,
+}
+
+/// TOUCH updates access times even under CLIENT NO-TOUCH.
+fn is_touch(argv: &[&[u8]]) -> bool {
+    argv.first().is_some_and(|name| name.eq_ignore_ascii_case(b"touch"))
+}
+
+fn is_unblock(argv: &[&[u8]]) -> bool {
+    argv.len() > 1 && argv[0].eq_ignore_ascii_case(b"client") && argv[1].eq_ignore_ascii_case(b"unblock")
+}
+
+/// Applies CLIENT REPLY OFF and SKIP. Subscription confirmations are messages, not replies, and are still
+/// sent because clients wait for them.
+fn apply_reply_mode(session: &mut Session, out: &mut Vec<u8>, mark: usize) {
+    if session.reply_mode == ReplyMode::On {
+        return;
+    }
+    session.answers_nobody = session.blocked;
+    let confirms = session.last_command.ends_with("subscribe") && matches!(out.get(mark), Some(b'*' | b'>'));
+    if !confirms {
+        out.truncate(mark);
+    }
+    session.reply_mode = match session.reply_mode {
+        ReplyMode::SkipNext => ReplyMode::SkipThis,
+        ReplyMode::SkipThis => ReplyMode::On,
+        other => other,
+    };
+}
+
+impl From<crate::session::SessionError> for CommandError {
+    fn from(error: crate::session::SessionError) -> Self {
+        CommandError::Text(error.to_string())
+    }
+}

@@ -1,0 +1,14 @@
+//! The path of a command: lookup, admission, execution and propagation.
+
+pub mod key_spec;
+pub mod admit;
+pub(crate) mod prefetch;
+pub mod execute;
+pub mod gate;
+pub mod permissions;
+pub mod propagate;
+pub mod renames;
+pub mod table;
+pub mod transaction;
+pub(crate) mod write_hold;
+

@@ -1,0 +1,144 @@
+//! Applies the effects of a command: updates counters, feeds the replication stream and the AOF, and signals
+//! watchers and blocked sessions. Runs once per command, after its handler.
+
+use crate::server::Server;
+use crate::server::script::{Capture, Captured};
+use crate::commands::{Effects, Propagate};
+use crate::config::server::notify;
+use crate::resp::Argv;
+
+#[derive(Debug, Default)]
+pub struct Propagation {
+    /// Number of commands that have changed data.
+    pub writes: u64,
+    /// The running command comes from the master or the AOF.
+    pub obeys: bool,
+    /// The client has CLIENT NO-TOUCH set, so reads do not update access statistics.
+    pub no_touch: bool,
+    /// Inside EXEC: propagated commands are wrapped in MULTI and EXEC.
+    pub in_exec: bool,
+    opened: bool,
+    /// A command called by a script has failed. A caller that reads this flag resets it before running the
+    /// script.
+    pub(crate) script_call_failed: bool,
+    /// Set while a script calls a command: propagation is buffered until the script ends.
+    pub capture: Option<Capture>,
+}
+
+impl Server {
+    /// Applies the effects of the command `argv` that just ran in `db`.
+    pub(crate) fn apply_effects(&mut self, db: usize, argv: &[&[u8]]) {
+        self.stats.keyspace_hits += self.effects.keyspace_hits;
+        self.stats.keyspace_misses += self.effects.keyspace_misses;
+        if self.effects.dirty == 0 && self.effects.expired.is_empty() && self.effects.notes.is_empty() {
+            self.effects.clear();
+            return;
+        }
+        let mut effects = std::mem::take(&mut self.effects);
+        for (db, key) in &effects.expired {
+            self.stats.expired_keys += 1;
+            self.feed(*db, &[b"DEL", key]);
+            self.touch(*db, key);
+            self.notify(notify::EXPIRED, "expired", *db, key);
+        }
+        if effects.dirty > 0 {
+            self.propagation.writes += 1;
+            self.stats.dirty += effects.dirty;
+            self.feed_effects(db, argv, &effects);
+        }
+        if effects.flushed {
+            self.on_flushall();
+        }
+        if effects.noting {
+            self.notify_changes(db, argv, &effects);
+        }
+        effects.clear();
+        self.effects = effects;
+    }
+
+    fn feed_effects(&mut self, db: usize, argv: &[&[u8]], effects: &Effects) {
+        match &effects.propagate {
+            Propagate::Nothing => {}
+            Propagate::AsGiven => self.feed(db, argv),
+            Propagate::Rewritten(commands) => {
+                // A command rewritten to several commands must still apply atomically.
+                let needs_multi = commands.len() > 1 && !self.propagation.in_exec;
+                if needs_multi {
+                    self.begin_exec();
+                }
+                for command in commands {
+                    let argv: Argv<'_> = command.iter().map(Vec::as_slice).collect();
+                    self.feed(db, &argv);
+                }
+                if needs_multi {
+                    self.end_exec(db);
+                }
+            }
+        }
+    }
+
+    /// Signals a key change: invalidates WATCH, retries blocked clients and notifies tracking clients.
+    pub(crate) fn touch(&mut self, db: usize, key: &[u8]) {
+        self.transactions.touch(db, key);
+        self.blocking.signal(db, key);
+        if self.hub.tracking.is_on() {
+            self.hub.key_changed(key);
+        }
+    }
+
+    /// Databases were replaced as a whole (FLUSHALL, SWAPDB, a full resync).
+    pub(crate) fn touch_databases(&mut self, databases: &[usize]) {
+        let keyspace = &self.keyspace;
+        self.transactions.touch_databases(databases, |db, key| keyspace.entry(db, key).is_some());
+        self.blocking.signal_all();
+        if self.hub.tracking.is_on() {
+            self.hub.all_keys_changed();
+        }
+    }
+
+    /// Propagates one command to replicas and the AOF.
+    pub(crate) fn feed(&mut self, db: usize, argv: &[&[u8]]) {
+        if let Some(capture) = &mut self.propagation.capture {
+            return capture.effects.push(Captured::new(db, argv, capture.targets));
+        }
+        self.feed_replicas(db, argv);
+        self.feed_log(db, argv);
+    }
+
+    pub(crate) fn feed_log(&mut self, db: usize, argv: &[&[u8]]) {
+        self.aof.feed(db, argv, self.propagation.in_exec);
+    }
+
+    /// Propagates one command to replicas only, such as a command that changes no data.
+    pub(crate) fn feed_replicas(&mut self, db: usize, argv: &[&[u8]]) {
+        if let Some(capture) = &mut self.propagation.capture {
+            let targets = capture.targets & crate::server::script::TO_REPLICAS;
+            return capture.effects.push(Captured::new(db, argv, targets));
+        }
+        if self.propagation.in_exec && !self.propagation.opened {
+            self.propagation.opened = true;
+            self.replication.feed(db, &[b"MULTI"]);
+        }
+        self.replication.feed(db, argv);
+    }
+
+    pub(crate) fn begin_exec(&mut self) {
+        self.propagation.in_exec = true;
+    }
+
+    /// Closes the open MULTI in the replication stream when the role changes inside EXEC, so that the
+    /// commands run so far form a complete transaction.
+    pub(crate) fn end_exec_for_replicas(&mut self) {
+        if std::mem::take(&mut self.propagation.opened) {
+            self.replication.stream.control(&[b"EXEC"]);
+        }
+    }
+
+    pub(crate) fn end_exec(&mut self, db: usize) {
+        self.propagation.in_exec = false;
+        self.aof.end_exec();
+        if std::mem::take(&mut self.propagation.opened) {
+            self.replication.feed(db, &[b"EXEC"]);
+        }
+    }
+}

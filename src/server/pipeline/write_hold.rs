@@ -1,0 +1,188 @@
+//! Holds writes while a supervised master has no write lease.
+//!
+//! An expired lease usually means a late renewal, not a lost role. So writes wait in their connections, as under
+//! `CLIENT PAUSE WRITE`, and are refused only after down-after without a lease. The reply gate, not this hold, keeps
+//! guarantee P3: a write that does run without a lease is not acknowledged.
+
+use crate::server::metrics::monitor::runs_script;
+use crate::server::{Level, Server};
+use crate::resp::spec::{CommandSpec, MAY_REPLICATE, WRITE};
+use crate::session::{Session, SessionId};
+use crate::stdx::time::{Duration, Instant};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+
+/// A supervised server ticks every 100 ms. A much longer gap is a stall of this process, in which no lease could be renewed.
+const TICK_GAP_MAX: Duration = Duration::from_millis(250);
+/// Scripts resume this much later than other writes. A slow script lets the lease expire again, and in a series of them the
+/// replies to the other writes would never leave.
+const SCRIPT_DELAY: Duration = Duration::from_millis(5);
+
+#[derive(Debug, Default)]
+pub(crate) struct WriteHold {
+    /// Held sessions, and whether each one's request is a script.
+    sessions: BTreeMap<SessionId, bool>,
+    scripts_resume_at: Option<Instant>,
+    /// Time without a lease, not counting stalls.
+    waited: Duration,
+    /// The last tick that found no lease.
+    last_tick: Option<Instant>,
+    timed_out: bool,
+}
+
+impl WriteHold {
+    /// Whether writes without a lease are refused instead of held.
+    pub(crate) fn has_timed_out(&self) -> bool {
+        self.timed_out
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.sessions.len()
+    }
+
+    pub(crate) fn contains(&self, id: SessionId) -> bool {
+        self.sessions.contains_key(&id)
+    }
+
+    pub(crate) fn forget(&mut self, id: SessionId) {
+        self.sessions.remove(&id);
+    }
+
+    pub(crate) fn next_wakeup(&self) -> Option<Instant> {
+        self.scripts_resume_at
+    }
+
+    /// With a valid lease: takes the sessions that resume now.
+    fn take_due(&mut self, now: Instant) -> Vec<SessionId> {
+        let scripts_due = self.scripts_resume_at.take_if(|at| *at <= now).is_some();
+        let due = self
+            .sessions
+            .extract_if(.., |_, is_script| scripts_due || !*is_script)
+            .map(|(id, _)| id)
+            .collect();
+        if !self.sessions.is_empty() {
+            self.scripts_resume_at.get_or_insert(now + SCRIPT_DELAY);
+        }
+        due
+    }
+
+    /// Counts one tick without a lease. Returns whether the hold timed out at this tick.
+    fn count_tick(&mut self, now: Instant, limit: Duration) -> bool {
+        self.scripts_resume_at = None;
+        let gap = self.last_tick.replace(now).map_or(Duration::ZERO, |last| now.since(last));
+        if gap <= TICK_GAP_MAX {
+            self.waited += gap;
+        }
+        let times_out = !self.timed_out && self.waited >= limit;
+        self.timed_out |= times_out;
+        times_out
+    }
+
+    /// The next time without a lease gets the full down-after again.
+    pub(crate) fn reset_timer(&mut self) {
+        (self.waited, self.last_tick, self.timed_out) = (Duration::ZERO, None, false);
+    }
+}
+
+impl Server {
+    /// Whether this is a supervised master without a valid write lease.
+    #[inline]
+    pub(crate) fn lacks_lease(&self, now: Instant) -> bool {
+        !self.gate.is_vouched(now) && !self.replication.is_replica()
+    }
+
+    /// For a master without a lease: queues the session if its request may write. Returns whether it has to wait.
+    #[cold]
+    pub(crate) fn hold_write(
+        &mut self,
+        session: &Session,
+        spec: &CommandSpec,
+        argv: &[&[u8]],
+    ) -> bool {
+        let holds = !self.replication.write_hold.timed_out && self.may_write_data(session, spec, argv);
+        if holds {
+            self.replication.write_hold.sessions.insert(session.id, runs_script(spec.name));
+        }
+        holds
+    }
+
+    /// PUBLISH is not held: sentinels publish on the connection that also carries the lease.
+    fn may_write_data(&self, session: &Session, spec: &CommandSpec, argv: &[&[u8]]) -> bool {
+        match spec.name {
+            "exec" => self.transactions.flags(session.id) & (WRITE | MAY_REPLICATE) != 0,
+            "function" => argv.get(1).is_some_and(|word| {
+                ["load", "delete", "flush", "restore"]
+                    .iter()
+                    .any(|name| word.eq_ignore_ascii_case(name.as_bytes()))
+            }),
+            name if runs_script(name) => self.flags_of_request(spec, argv) & MAY_REPLICATE != 0,
+            _ => spec.has(WRITE),
+        }
+    }
+
+    /// Whether the next tick resumes held writes or woken blocking commands.
+    pub(crate) fn may_end_write_hold(&self) -> bool {
+        let waits = self.replication.write_hold.count() > 0 || self.blocking.has_ready();
+        waits && self.replication.lease_was_renewed()
+    }
+
+    pub(crate) fn tick_write_hold(&mut self, now: Instant) {
+        self.replication.clear_lease_renewed();
+        if !self.lacks_lease(now) {
+            self.replication.write_hold.reset_timer();
+            let due = self.replication.write_hold.take_due(now);
+            return self.resume_sessions(due, false);
+        }
+        let limit = self.replication.supervision.down_after;
+        if self.replication.write_hold.count_tick(now, limit) {
+            let message = format!(
+                "no write lease for {} ms: writes are refused until it is renewed",
+                limit.as_millis()
+            );
+            self.log(Level::Warning, message);
+            self.resume_held_writes(false);
+        }
+    }
+
+    /// Held requests run again. `then_close`: each connection is closed after its reply, so that the client looks for
+    /// the new master.
+    pub(crate) fn resume_held_writes(&mut self, then_close: bool) {
+        let held = std::mem::take(&mut self.replication.write_hold.sessions);
+        self.resume_sessions(held.into_keys(), then_close);
+    }
+
+    fn resume_sessions(&mut self, ids: impl IntoIterator<Item = SessionId>, then_close: bool) {
+        for id in ids {
+            if let Some(session) = self.hub.session_mut(id) {
+                session.leaves |= then_close;
+                session.outbox.resume(Bytes::new(), None);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn scripts_resume_after_other_writes() {
+        let mut hold = WriteHold { sessions: [(1, true), (2, false)].into(), ..WriteHold::default() };
+        assert_eq!(hold.take_due(Instant::ZERO), [2]);
+        assert_eq!(hold.take_due(hold.next_wakeup().unwrap()), [1]);
+        assert_eq!(hold.next_wakeup(), None);
+    }
+
+    #[test]
+    fn a_stall_of_the_server_does_not_count_towards_the_timeout() {
+        let (mut hold, limit) = (WriteHold::default(), Duration::from_millis(300));
+        let mut tick = |ms| hold.count_tick(Instant::from_millis(ms), limit);
+        assert_eq!(
+            [0, 100, 60_000, 60_100, 60_200, 60_300].map(&mut tick),
+            [false, false, false, false, true, false]
+        );
+        assert!(hold.has_timed_out());
+        hold.reset_timer();
+        assert!(!hold.has_timed_out());
+    }
+}

@@ -1,0 +1,153 @@
+//! The RDB snapshot of a running full sync, as chunks shared by all replicas that asked before it started.
+//!
+//! Memory is bounded by the slowest replica's window plus the keys that concurrent writes force out early. A
+//! replica that stops reading is disconnected after `repl-timeout`, so it cannot stall the snapshot.
+
+use super::replica::{OutputLimit, Phase, Replica};
+use crate::model::Offset;
+use crate::server::memory::in_flight::Transit;
+use bytes::Bytes;
+use std::collections::VecDeque;
+
+/// Bytes queued per connection. The rest stays in the shared chunks.
+const OUTBOX_BYTES: usize = 512 * 1024;
+const CHUNK_BYTES_MAX: usize = 128 * 1024;
+/// How far the snapshot may run ahead of the slowest replica. A larger lead needs fresh memory, which delays
+/// clients and speeds up no replica.
+const AHEAD_BYTES: usize = 1024 * 1024;
+/// Maximum snapshot size for a replica that needs the length up front (no `capa eof`).
+const WHOLE_BYTES: usize = 256 * 1024 * 1024;
+/// Length of the EOF mark that ends a snapshot of unannounced size.
+pub const MARK_BYTES: usize = 40;
+
+#[derive(Debug)]
+pub struct SyncSnapshot {
+    /// The replication offset of the snapshot.
+    pub offset: Offset,
+    mark: [u8; MARK_BYTES],
+    transit: Transit,
+    chunks: VecDeque<Bytes>,
+    /// Number of the first chunk kept.
+    first: u64,
+    bytes: usize,
+    /// Total bytes produced so far.
+    produced_bytes: u64,
+    complete: bool,
+}
+
+impl SyncSnapshot {
+    pub fn new(offset: Offset, mark: [u8; MARK_BYTES], transit: Transit) -> Self {
+        SyncSnapshot {
+            offset,
+            mark,
+            transit,
+            chunks: VecDeque::new(),
+            first: 0,
+            bytes: 0,
+            produced_bytes: 0,
+            complete: false,
+        }
+    }
+
+    /// Appends `bytes` in chunks, because concurrent writes can force out more at once than a connection may
+    /// buffer.
+    pub fn push(&mut self, bytes: Vec<u8>) {
+        self.bytes += bytes.len();
+        self.produced_bytes += bytes.len() as u64;
+        let mut rest = self.transit.carry(bytes);
+        while !rest.is_empty() {
+            let chunk = rest.split_to(rest.len().min(CHUNK_BYTES_MAX));
+            self.chunks.push_back(chunk);
+        }
+    }
+
+    pub fn finish(&mut self) {
+        self.complete = true;
+    }
+
+    pub fn produced_bytes(&self) -> u64 {
+        self.produced_bytes
+    }
+
+    pub fn is_complete(&self) -> bool {
+        self.complete
+    }
+
+    /// Whether to produce more data: replicas are about to run out, or need the complete snapshot (`whole`).
+    pub fn is_hungry(&self, whole: bool) -> bool {
+        !self.complete && self.bytes < if whole { WHOLE_BYTES } else { AHEAD_BYTES }
+    }
+
+    /// Whether the snapshot is too large for a replica that needs the length up front.
+    pub fn is_beyond_whole(&self) -> bool {
+        self.bytes >= WHOLE_BYTES
+    }
+
+    /// The header line that precedes the snapshot.
+    pub fn head(&self, replica: &Replica) -> Option<Bytes> {
+        if replica.takes_eof_mark {
+            let mut head = b"$EOF:".to_vec();
+            head.extend_from_slice(&self.mark);
+            head.extend_from_slice(b"\r\n");
+            Some(head.into())
+        } else {
+            // Older replicas need the length first, so the whole snapshot is buffered for them.
+            self.complete.then(|| format!("${}\r\n", self.produced_bytes).into())
+        }
+    }
+
+    /// Queues as many chunks as fit on the replica's connection, and advances its phase once all are sent.
+    pub fn serve(&self, replica: &mut Replica, limit: &OutputLimit) {
+        let Phase::Image { mut next_chunk } = replica.phase else { return };
+        if next_chunk == 0 {
+            // Chunk 0 is the header. Data chunks are numbered from 1.
+            let Some(head) = self.head(replica) else { return };
+            replica.send_image(head, limit);
+            next_chunk = 1;
+        }
+        while replica.outbox_bytes() < OUTBOX_BYTES && !replica.is_closed {
+            let Some(index) = (next_chunk - 1).checked_sub(self.first) else {
+                replica.close();
+                return;
+            };
+            let Some(chunk) = self.chunks.get(index as usize) else { break };
+            replica.send_image(chunk.clone(), limit);
+            next_chunk += 1;
+        }
+        replica.phase = Phase::Image { next_chunk };
+        if self.complete && next_chunk > self.first + self.chunks.len() as u64 {
+            if replica.takes_eof_mark {
+                replica.send(Bytes::copy_from_slice(&self.mark), limit);
+            }
+            replica.has_image(limit);
+        }
+    }
+
+    /// Drops chunks that every reader has.
+    /// `slowest`: the lowest `next_chunk` of all readers.
+    pub fn trim(&mut self, slowest: Option<u64>) {
+        let upto = slowest.unwrap_or(0).saturating_sub(1);
+        while self.first < upto {
+            let Some(chunk) = self.chunks.pop_front() else { return };
+            self.bytes -= chunk.len();
+            self.first += 1;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Under write load, a single chunk could exceed the replica output limit, which would disconnect every
+    /// replica and restart its sync.
+    #[test]
+    fn large_push_is_split_into_chunks() {
+        let mut image = SyncSnapshot::new(0, [b'x'; MARK_BYTES], Transit::default());
+        image.push(vec![1; 3 * CHUNK_BYTES_MAX + 1]);
+        image.push(Vec::new());
+        let lengths: Vec<usize> = image.chunks.iter().map(Bytes::len).collect();
+        assert_eq!(lengths, [CHUNK_BYTES_MAX, CHUNK_BYTES_MAX, CHUNK_BYTES_MAX, 1]);
+        assert_eq!(image.bytes, 3 * CHUNK_BYTES_MAX + 1);
+    }
+}

@@ -1,0 +1,72 @@
+//! The instruction hook: at a fixed instruction interval, a running script asks its [`Link`] whether it may
+//! continue.
+//!
+//! Invariant: a killed script makes no further progress, even if it catches the error.
+
+use crate::server::script::channel::{ScriptResponse, ScriptRequest, Link};
+use mlua::Lua;
+use mlua::ffi::*;
+use std::ffi::{c_int, c_void};
+use std::rc::Rc;
+
+/// Instructions between two hook calls.
+const HOOK_INSTRUCTIONS: c_int = 100_000;
+
+/// The address of this static is the link's registry key.
+static LINK_KEY: u8 = 0;
+
+fn link_key() -> *mut c_void {
+    (&raw const LINK_KEY).cast_mut().cast()
+}
+
+/// Installs the hook for all scripts of this state. `link` must live as long as the state.
+pub fn set_hook(lua: &Lua, link: &Rc<Link>) -> mlua::Result<()> {
+    let link = Rc::as_ptr(link);
+    // SAFETY: stack operations only. A script's coroutines inherit the hook from their creator.
+    unsafe {
+        lua.exec_raw::<()>((), |state| {
+            lua_pushlightuserdata(state, link_key());
+            lua_pushlightuserdata(state, link.cast_mut().cast());
+            lua_rawset(state, LUA_REGISTRYINDEX);
+            lua_sethook(state, Some(hook), LUA_MASKCOUNT, HOOK_INSTRUCTIONS);
+        })
+    }
+}
+
+/// Restores the hook interval, which a killed script leaves at one instruction, and restarts the garbage
+/// collector.
+pub fn reset_hook(lua: &Lua) -> mlua::Result<()> {
+    // SAFETY: nothing but the call.
+    unsafe {
+        lua.exec_raw::<()>((), |state| {
+            lua_sethook(state, Some(hook), LUA_MASKCOUNT, HOOK_INSTRUCTIONS);
+            lua_gc(state, LUA_GCRESTART, 0);
+        })
+    }
+}
+
+unsafe extern "C-unwind" fn hook(state: *mut lua_State, _: *mut lua_Debug) {
+    // SAFETY: the registry holds what `set_hook` put there, and the link lives as long as the state.
+    unsafe {
+        lua_pushlightuserdata(state, link_key());
+        lua_rawget(state, LUA_REGISTRYINDEX);
+        let link = lua_touserdata(state, -1).cast::<Link>();
+        lua_pop(state, 1);
+        if link.is_null() {
+            return;
+        }
+        if is_killed(&*link) {
+            lua_sethook(state, Some(hook), LUA_MASKCOUNT, 1);
+            lua_createtable(state, 0, 1);
+            lua_pushstring(state, c"err".as_ptr());
+            lua_pushstring(state, c"ERR Script killed by user with SCRIPT KILL...".as_ptr());
+            lua_rawset(state, -3);
+            lua_error(state);
+        }
+    }
+}
+
+/// A separate function, so that its temporaries are dropped before the hook raises an error.
+fn is_killed(link: &Link) -> bool {
+    link.is_dying() || matches!(link.ask(ScriptRequest::Breath), Some(ScriptResponse::Die))
+}

@@ -1,0 +1,33 @@
+//! The extra Lua libraries of Redis 7.0: `cjson`, `cmsgpack`, `struct` and `bit`. Each matches the C library
+//! of that name byte for byte, including error texts. Output size and recursion depth are bounded, so no
+//! input can overflow a buffer or the stack, or exhaust memory. They do not depend on the server.
+
+mod builder;
+mod bits;
+mod json;
+mod json_decode;
+mod json_encode;
+mod msgpack;
+mod msgpack_decode;
+pub mod native;
+mod structs;
+#[cfg(test)]
+mod tests;
+
+use mlua::Lua;
+
+/// Maximum output size of a library, equal to the maximum size of a value.
+const OUTPUT_BYTES_MAX: usize = 512 * 1024 * 1024;
+
+/// The slots that Lua gives one C function (`LUAI_MAXCSTACK`): the depth limits of the C libraries,
+/// which keep their work on that stack, follow from it.
+const STACK_SLOTS: usize = 8000;
+
+/// Sets the libraries as globals.
+pub fn install(lua: &Lua) -> mlua::Result<()> {
+    let globals = lua.globals();
+    globals.raw_set("cjson", json::table(lua)?)?;
+    globals.raw_set("cmsgpack", msgpack::table(lua)?)?;
+    globals.raw_set("struct", structs::table(lua)?)?;
+    globals.raw_set("bit", bits::table(lua)?)
+}

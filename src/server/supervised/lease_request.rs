@@ -1,0 +1,69 @@
+//! Lease requests. A master whose write lease rests on replica acknowledgements asks a sentinel for a lease
+//! before they expire, so a healthy group needs no sentinel renewals.
+//!
+//! The request is a push message to the connection that sent the last `LEASE ... CALL`. It carries the
+//! current LEASE reply, so that the grant has a fresh timestamp to echo. It is repeated, at most 10 times per
+//! second, until the lease is extended.
+
+use crate::model::lease;
+use crate::resp::{Protocol, Writer};
+use crate::server::Server;
+use crate::session::Class;
+use crate::stdx::time::Instant;
+use bytes::Bytes;
+
+/// The first element of the push message.
+pub const CALL: &str = "vedette-lease-wanted";
+
+/// The push message of a master that begins a clean shutdown.
+const STOPPING: &[u8] = b">1\r\n$16\r\nvedette-stopping\r\n";
+
+impl Server {
+    /// Lets sentinels tell a clean stop of their master from a crash.
+    pub(crate) fn announce_stopping(&mut self) {
+        if !self.is_supervised() || self.replication.is_replica() {
+            return;
+        }
+        self.push_to_supervisors(STOPPING);
+    }
+
+    pub(super) fn push_to_supervisors(&mut self, message: &'static [u8]) {
+        let bytes_max = self.hub.settings.output_bytes_max(Class::Normal);
+        for &id in &self.replication.supervision.supervisors {
+            if let Some(session) = self.hub.session_mut(id) {
+                session.outbox.push(Bytes::from_static(message), bytes_max);
+            }
+        }
+    }
+
+    /// Requests a lease if the current one is about to expire. Runs 10 times per second.
+    pub(crate) fn request_lease_if_due(&mut self, now: Instant) {
+        let replication = &self.replication;
+        let Some(lessor) = replication.supervision.lessor else { return };
+        let lasts = replication.vouched_until().since(now);
+        if replication.is_replica() || lasts >= lease::lease_request_threshold(replication.supervision.ttl) {
+            return;
+        }
+        let Some(session) = self.hub.session_mut(lessor) else { return };
+        let outbox = session.outbox.clone();
+        let mut bytes = Vec::new();
+        let mut out = Writer::new(&mut bytes, Protocol::Resp3);
+        out.push(5);
+        out.bulk(CALL.as_bytes());
+        self.write_lease_status(now, &mut out);
+        outbox.push(Bytes::from(bytes), self.hub.settings.output_bytes_max(Class::Normal));
+    }
+
+    /// Writes the timestamp, the epoch, the lease state (0: none, 1: held, 2: backed by replicas) and the
+    /// sync set version.
+    pub(crate) fn write_lease_status(&self, now: Instant, out: &mut Writer<'_>) {
+        let replication = &self.replication;
+        let supervision = &replication.supervision;
+        out.integer(now.as_millis() as i64);
+        out.integer(supervision.epoch as i64);
+        let by_replicas = now < supervision.by_replicas(&replication.fresh_members());
+        let vouched = by_replicas || now < replication.vouched_until();
+        out.integer(i64::from(vouched) + i64::from(by_replicas));
+        out.integer(supervision.set_version as i64);
+    }
+}
