@@ -28,7 +28,6 @@
 //! | [`daemon`] | shell | the only place where a core meets a shell; the only reader of clock and entropy |
 //! | [`cli`] | shell | what a person types |
 
-pub mod lock;
 pub mod agent;
 pub mod alerts;
 pub mod cli;
@@ -38,6 +37,7 @@ pub mod consensus;
 pub mod daemon;
 pub mod disk;
 pub mod drill;
+pub mod lock;
 pub mod model;
 pub mod net;
 pub mod observe;

@@ -42,8 +42,10 @@ impl Agent {
                 if !self.replica {
                     let mut text = format!("another server is master at epoch {epoch}");
                     if !self.ever_vouched {
-                        text.push_str("; if that is this server, set `announced` to the address that the sentinels \
-                             use for it");
+                        text.push_str(
+                            "; if that is this server, set `announced` to the address that the sentinels \
+                             use for it",
+                        );
                     }
                     actions.push(Action::Tell { warning: true, text });
                 }

@@ -6,13 +6,17 @@
 //! agent cannot block a server forever. If the agent never had a lease because all reachable sentinels reject
 //! it, it is misconfigured: it logs that and does not fence. Performs no I/O and reads no clock.
 
+mod compat;
+mod guard;
 mod polling;
 pub mod problem;
-mod guard;
 
 use crate::model::{Address, Epoch};
 use crate::resp::Reply;
 use crate::stdx::time::{Duration, Instant};
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use compat::*;
 use problem::Trouble;
 
 const DIAL_PACE: Duration = Duration::from_millis(250);

@@ -1,7 +1,7 @@
 //! The agent's polling of the server and the sentinels, and handling of their replies.
 
-use super::{Action, Agent, Asked, DIAL_PACE, Question, Whom};
 use super::problem::Trouble;
+use super::{Action, Agent, Asked, DIAL_PACE, Question, Whom};
 use crate::model::Address;
 use crate::resp::Reply;
 use crate::stdx::time::{Duration, Instant};

@@ -44,7 +44,9 @@ pub(super) fn body_at(letter: &Letter<'_>, further_ends: &BTreeSet<ProblemId>, n
     let event = letter.event;
     let ended = State::Ended { since_ms: None, at_ms: event.at_ms };
     let (kind, state) = match event.kind.turn() {
-        ProblemTransition::Begins => (event.kind, State::Firing { since_ms: event.at_ms, for_ms: LIFETIME_MS }),
+        ProblemTransition::Begins => {
+            (event.kind, State::Firing { since_ms: event.at_ms, for_ms: LIFETIME_MS })
+        }
         ProblemTransition::Ends(begun) => (begun, ended),
         ProblemTransition::Moment => (event.kind, State::Firing { since_ms: event.at_ms, for_ms: MOMENT_MS }),
     };

@@ -2,9 +2,9 @@
 //! and values of 1024, and 6000 together. Values stand in code quotes, because Discord makes links of
 //! bare URLs, and nobody is mentioned whatever the text says.
 
-use super::render::{self, Tone, fit, plain};
 use super::Letter;
 use super::render::facts;
+use super::render::{self, Tone, fit, plain};
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
 use serde_json::{Value, json};

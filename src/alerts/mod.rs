@@ -6,16 +6,17 @@
 //!
 //! To add a vendor, add a module with a body function and a row in [`FORMATS`].
 
-pub mod destination_guard;
-mod render;
 mod alertmanager;
 mod cloudevents;
+mod compat;
 pub mod delivery;
+pub mod destination_guard;
 mod discord;
 pub mod error_body;
 mod generic;
 mod pagerduty;
 mod problems;
+mod render;
 pub mod retry;
 mod signature;
 mod slack;
@@ -26,6 +27,9 @@ mod template;
 
 use crate::model::event::Event;
 use crate::stdx::time::Wall;
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use compat::*;
 use std::collections::BTreeSet;
 use std::fmt;
 pub use target::{Endpoint, Files, Secret, Target};

@@ -2,9 +2,9 @@
 //! 3000, a field 2000, a section at most 10 fields; `text` is what notifications show. `&`, `<` and
 //! `>` are escaped, values stand in code quotes, so nothing in them is mark-up, link or mention.
 
-use super::render::{self, Tone, angles, fit, plain};
 use super::Letter;
 use super::render::facts;
+use super::render::{self, Tone, angles, fit, plain};
 use serde_json::{Value, json};
 
 const HEADER: usize = 150;

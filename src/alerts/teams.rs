@@ -1,9 +1,9 @@
 //! Microsoft Teams Workflows webhooks: one adaptive card (1.4), at most 28 KB. All text uses text runs,
 //! because a text block would interpret Markdown in untrusted names.
 
-use super::render::{self, Tone, fit, plain};
 use super::Letter;
 use super::render::facts;
+use super::render::{self, Tone, fit, plain};
 use serde_json::{Value, json};
 
 const HEADLINE: usize = 300;

@@ -1,8 +1,8 @@
 //! Telegram's `sendMessage`: HTML in which only `&`, `<` and `>` must be escaped; 4096 characters.
 
-use super::render::{self, Tone, angles, fit};
 use super::Letter;
 use super::render::facts;
+use super::render::{self, Tone, angles, fit};
 use serde_json::json;
 
 const HEADLINE: usize = 400;

@@ -100,6 +100,9 @@ mod tests {
         assert_eq!(said("id: 1\npeers: [{ id: 1, address: \"127.0.0.1:1\" }]"), "sentinel 1 of 1");
         assert_eq!(said("id: 4\njoin: [\"127.0.0.1:1\"]"), "sentinel 4, which joins a fleet");
         let masters = "masters: [{ name: m, address: \"127.0.0.1:6379\" }]";
-        assert_eq!(said(&format!("bootstrap-expect: 3\n{masters}")), "one of 3 sentinels that bootstrap a fleet");
+        assert_eq!(
+            said(&format!("bootstrap-expect: 3\n{masters}")),
+            "one of 3 sentinels that bootstrap a fleet"
+        );
     }
 }

@@ -216,8 +216,9 @@ fn take_process_options(
         if name == "--log-level" {
             process.log_level = Some(value.parse().map_err(Failure::usage)?);
         } else {
-            process.log_format = <LogFormat as clap::ValueEnum>::from_str(&value, true)
-                .map_err(|_| Failure::usage(format!("'{value}' is not a valid log format; see vedette --help")))?;
+            process.log_format = <LogFormat as clap::ValueEnum>::from_str(&value, true).map_err(|_| {
+                Failure::usage(format!("'{value}' is not a valid log format; see vedette --help"))
+            })?;
         }
     }
     Ok((process, rest))

@@ -5,7 +5,7 @@ use super::client::Client;
 use super::render::{indent, table};
 use super::width::fitted;
 use super::{Failure, SentinelOptions, print, print_json};
-use crate::model::incident::{Incident, Outcome, LossReport, Step};
+use crate::model::incident::{Incident, LossReport, Outcome, Step};
 use crate::stdx::calendar;
 use crate::stdx::time::Wall;
 
@@ -129,7 +129,8 @@ fn story(incident: &Incident) -> String {
                 (true, Some(false)) => "had lost its link to the master".to_owned(),
                 (true, None) => "had not answered yet".to_owned(),
             };
-            let heard = witness.heard_ms_ago.map_or(String::new(), |ms| format!(", last contact {ms} ms earlier"));
+            let heard =
+                witness.heard_ms_ago.map_or(String::new(), |ms| format!(", last contact {ms} ms earlier"));
             fact("witness", format!("{} {link}{heard}", witness.address));
         }
     }
@@ -160,7 +161,8 @@ mod tests {
 
     #[test]
     fn a_risk_is_never_cut_off() {
-        let mut receipt = LossReport { divergent_bytes: Some(0), waits_kept: Some(true), ..LossReport::default() };
+        let mut receipt =
+            LossReport { divergent_bytes: Some(0), waits_kept: Some(true), ..LossReport::default() };
         receipt.settle();
         assert_eq!(lost(&receipt), "none");
         receipt.divergent_bytes = Some(140);

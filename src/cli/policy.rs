@@ -87,7 +87,10 @@ pub(super) fn resume(options: &ResumeOptions) -> Result<(), Failure> {
     let mut client = Client::connect(&options.to)?;
     call(&mut client, &words)?;
     if let Some(instance) = &options.instance {
-        return print(format!("{instance} of {}: maintenance is over, it can be promoted again\n", options.name));
+        return print(format!(
+            "{instance} of {}: maintenance is over, it can be promoted again\n",
+            options.name
+        ));
     }
     let left = explained(&mut client, &options.name, "pause");
     print(format!("{}: maintenance is over{}\n", options.name, outlook(&options.name, left)))
@@ -189,15 +192,14 @@ fn seconds(text: &str) -> Result<u64, String> {
         'd' => 86_400,
         _ => return Err("expected a number followed by s, m, h or d, for example 30m".to_owned()),
     };
-    let number: u64 =
-        number.parse().map_err(|_| "expected a number followed by s, m, h or d, for example 30m".to_owned())?;
+    let number: u64 = number
+        .parse()
+        .map_err(|_| "expected a number followed by s, m, h or d, for example 30m".to_owned())?;
     match number.checked_mul(factor) {
         Some(0) => Err("the duration must be greater than 0".to_owned()),
         Some(seconds) if seconds <= PAUSE_S_MAX => Ok(seconds),
-        _ => {
-            Err("the duration is more than a year; omit --for to keep maintenance on until vedette resume"
-                .to_owned())
-        }
+        _ => Err("the duration is more than a year; omit --for to keep maintenance on until vedette resume"
+            .to_owned()),
     }
 }
 

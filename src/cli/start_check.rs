@@ -13,9 +13,8 @@ pub(super) fn complaints(config: &SentinelConfig) -> Vec<ConfigError> {
     for (key, bind) in [("bind", Some(&config.bind)), ("http", http.as_ref())] {
         let names = bind.into_iter().flat_map(Bind::names);
         found.extend(names.filter(|name| is_unknown(name)).map(|name| {
-            let message = format!(
-                "cannot resolve the name '{name}'; correct it, or use an address such as 127.0.0.1"
-            );
+            let message =
+                format!("cannot resolve the name '{name}'; correct it, or use an address such as 127.0.0.1");
             ConfigError::key(key, message)
         }));
     }

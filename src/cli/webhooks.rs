@@ -175,7 +175,10 @@ fn test(client: &mut Client, name: &str, timeout: Duration) -> Result<(), Failur
             .filter(|event| event.kind == EventKind::WebhookTest && event.payload == name && ours(event.id));
         if let Some(test) = tests.min_by_key(|event| event.id) {
             if let Some(letter) = webhook.dead.iter().find(|letter| letter.id == test.id) {
-                return Err(Failure::new(format!("{name}: delivery of the test event failed permanently: {}", letter.why)));
+                return Err(Failure::new(format!(
+                    "{name}: delivery of the test event failed permanently: {}",
+                    letter.why
+                )));
             }
             if webhook.delivered_up_to >= test.id {
                 return print(format!("{name}: delivered (event {})\n", test.id));

@@ -1,7 +1,7 @@
 //! Key access for command handlers. Lazy expiry, hit and miss counts and idle times are handled only here.
 
 use super::effects::Note;
-use super::{CommandError, CommandContext};
+use super::{CommandContext, CommandError};
 use crate::store::{Entry, Hash, List, Place, PlaceHint, Set, Str, Stream, Value, ZSet};
 
 impl CommandContext<'_> {

@@ -2,7 +2,7 @@
 
 use super::args::{int, is};
 use super::bitmap::{bytes_to_change, offset};
-use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
+use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, READONLY, WRITE};
 use crate::stdx::bits;
@@ -136,7 +136,12 @@ fn run(step: &Step, bytes: &mut [u8]) -> (Option<i64>, bool) {
     (Some(if matches!(change, Change::Set(_)) { old } else { new }), old != new)
 }
 
-fn bitfield_generic(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, read_only: bool) -> CommandResult {
+fn bitfield_generic(
+    ctx: &mut CommandContext<'_>,
+    argv: &[&[u8]],
+    reply: &mut Writer<'_>,
+    read_only: bool,
+) -> CommandResult {
     let steps = parse(ctx, &argv[2..])?;
     let writes = steps.iter().filter(|step| !matches!(step.change, Change::None));
     let last = writes.map(|step| step.offset + u64::from(step.kind.width) - 1).max();
@@ -176,7 +181,15 @@ fn bitfield_ro(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<
 const B: &str = "@bitmap";
 
 pub(super) const COMMANDS: &[DataCommand] = &[
-    row("bitfield", Arity::AtLeast(2), WRITE | DENYOOM, KEY_1, B, "Reads and modifies integer fields in a string", bitfield),
+    row(
+        "bitfield",
+        Arity::AtLeast(2),
+        WRITE | DENYOOM,
+        KEY_1,
+        B,
+        "Reads and modifies integer fields in a string",
+        bitfield,
+    ),
     row(
         "bitfield_ro",
         Arity::AtLeast(2),

@@ -1,7 +1,7 @@
 //! Bitmap commands: SETBIT, GETBIT, BITCOUNT, BITPOS and BITOP.
 
 use super::args::{int, is};
-use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
+use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, Keys, READONLY, WRITE};
 use crate::stdx::bits;
@@ -229,5 +229,13 @@ pub(super) const COMMANDS: &[DataCommand] = &[
     row("getbit", Arity::Exactly(3), READONLY | FAST, KEY_1, B, "Returns a bit of a string", getbit),
     row("bitcount", Arity::AtLeast(2), READONLY, KEY_1, B, "Counts the set bits in a string", bitcount),
     row("bitpos", Arity::AtLeast(3), READONLY, KEY_1, B, "Finds the first set or clear bit", bitpos),
-    row("bitop", Arity::AtLeast(4), WRITE | DENYOOM, TARGET_AND_KEYS, B, "Stores the result of a bitwise operation on strings", bitop),
+    row(
+        "bitop",
+        Arity::AtLeast(4),
+        WRITE | DENYOOM,
+        TARGET_AND_KEYS,
+        B,
+        "Stores the result of a bitwise operation on strings",
+        bitop,
+    ),
 ];

@@ -1,7 +1,7 @@
 //! Key expiry commands.
 
 use super::args::{int, owned};
-use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
+use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, FAST, KEY_1, READONLY, WRITE};
 
@@ -145,13 +145,61 @@ const K: &str = "@keyspace";
 
 pub(super) const COMMANDS: &[DataCommand] = &[
     row("expire", Arity::AtLeast(3), WRITE | FAST, KEY_1, K, "Sets a key's time to live", expire),
-    row("pexpire", Arity::AtLeast(3), WRITE | FAST, KEY_1, K, "Sets a key's time to live in milliseconds", pexpire),
-    row("expireat", Arity::AtLeast(3), WRITE | FAST, KEY_1, K, "Sets a key's expiry as a Unix time", expireat),
-    row("pexpireat", Arity::AtLeast(3), WRITE | FAST, KEY_1, K, "Sets a key's expiry as a Unix time in milliseconds", pexpireat),
+    row(
+        "pexpire",
+        Arity::AtLeast(3),
+        WRITE | FAST,
+        KEY_1,
+        K,
+        "Sets a key's time to live in milliseconds",
+        pexpire,
+    ),
+    row(
+        "expireat",
+        Arity::AtLeast(3),
+        WRITE | FAST,
+        KEY_1,
+        K,
+        "Sets a key's expiry as a Unix time",
+        expireat,
+    ),
+    row(
+        "pexpireat",
+        Arity::AtLeast(3),
+        WRITE | FAST,
+        KEY_1,
+        K,
+        "Sets a key's expiry as a Unix time in milliseconds",
+        pexpireat,
+    ),
     row("ttl", Arity::Exactly(2), READONLY | FAST, KEY_1, K, "Returns a key's time to live in seconds", ttl),
-    row("pttl", Arity::Exactly(2), READONLY | FAST, KEY_1, K, "Returns a key's time to live in milliseconds", pttl),
-    row("expiretime", Arity::Exactly(2), READONLY | FAST, KEY_1, K, "Returns a key's expiry as a Unix time", expiretime),
-    row("pexpiretime", Arity::Exactly(2), READONLY | FAST, KEY_1, K, "Returns a key's expiry as a Unix time in milliseconds", pexpiretime),
+    row(
+        "pttl",
+        Arity::Exactly(2),
+        READONLY | FAST,
+        KEY_1,
+        K,
+        "Returns a key's time to live in milliseconds",
+        pttl,
+    ),
+    row(
+        "expiretime",
+        Arity::Exactly(2),
+        READONLY | FAST,
+        KEY_1,
+        K,
+        "Returns a key's expiry as a Unix time",
+        expiretime,
+    ),
+    row(
+        "pexpiretime",
+        Arity::Exactly(2),
+        READONLY | FAST,
+        KEY_1,
+        K,
+        "Returns a key's expiry as a Unix time in milliseconds",
+        pexpiretime,
+    ),
     row("persist", Arity::Exactly(2), WRITE | FAST, KEY_1, K, "Removes a key's expiry", persist),
 ];
 

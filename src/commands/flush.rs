@@ -1,7 +1,7 @@
 //! FLUSHDB and FLUSHALL.
 
 use super::args::is;
-use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
+use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, NO_KEYS, WRITE};
 

@@ -1,7 +1,7 @@
 //! Commands that work on keys of any type: existence, deletion, renaming, copying and moving.
 
 use super::args::{db, db_at, int32, is};
-use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
+use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, KEY_1_2, KEYS_ALL, NO_KEYS, READONLY, WRITE};
 use crate::store::{Entry, Value};
@@ -77,7 +77,11 @@ fn randomkey(ctx: &mut CommandContext<'_>, _argv: &[&[u8]], reply: &mut Writer<'
     Ok(())
 }
 
-fn rename_to(ctx: &mut CommandContext<'_>, argv: &[&[u8]], only_if_absent: bool) -> Result<bool, CommandError> {
+fn rename_to(
+    ctx: &mut CommandContext<'_>,
+    argv: &[&[u8]],
+    only_if_absent: bool,
+) -> Result<bool, CommandError> {
     let (from, to) = (argv[1], argv[2]);
     if !ctx.exists(from) {
         return Err(CommandError::NoSuchKey);
@@ -191,12 +195,36 @@ const K: &str = "@keyspace";
 pub(super) const COMMANDS: &[DataCommand] = &[
     row("del", Arity::AtLeast(2), WRITE, KEYS_ALL, K, "Deletes keys", del),
     row("unlink", Arity::AtLeast(2), WRITE | FAST, KEYS_ALL, K, "Deletes keys", unlink),
-    row("exists", Arity::AtLeast(2), READONLY | FAST, KEYS_ALL, K, "Counts how many of the keys exist", exists),
-    row("touch", Arity::AtLeast(2), READONLY | FAST, KEYS_ALL, K, "Updates the last access time of keys", touch),
+    row(
+        "exists",
+        Arity::AtLeast(2),
+        READONLY | FAST,
+        KEYS_ALL,
+        K,
+        "Counts how many of the keys exist",
+        exists,
+    ),
+    row(
+        "touch",
+        Arity::AtLeast(2),
+        READONLY | FAST,
+        KEYS_ALL,
+        K,
+        "Updates the last access time of keys",
+        touch,
+    ),
     row("type", Arity::Exactly(2), READONLY | FAST, KEY_1, K, "Returns the type of a key", type_of),
     row("randomkey", Arity::Exactly(1), READONLY, NO_KEYS, K, "Returns a random key", randomkey),
     row("rename", Arity::Exactly(3), WRITE, KEY_1_2, K, "Renames a key", rename),
-    row("renamenx", Arity::Exactly(3), WRITE | FAST, KEY_1_2, K, "Renames a key if the new name does not exist", renamenx),
+    row(
+        "renamenx",
+        Arity::Exactly(3),
+        WRITE | FAST,
+        KEY_1_2,
+        K,
+        "Renames a key if the new name does not exist",
+        renamenx,
+    ),
     row("copy", Arity::AtLeast(3), WRITE | DENYOOM, KEY_1_2, K, "Copies a key", copy),
     row("move", Arity::Exactly(3), WRITE | FAST, KEY_1, K, "Moves a key to another database", move_key),
     row("dbsize", Arity::Exactly(1), READONLY | FAST, NO_KEYS, K, "Returns the number of keys", dbsize),

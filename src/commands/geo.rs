@@ -1,7 +1,7 @@
 //! GEOADD, GEOPOS, GEOHASH and GEODIST. Positions are stored as sorted set scores.
 
 use super::args::{float, is};
-use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
+use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
 use crate::resp::spec::{Arity, DENYOOM, KEY_1, READONLY, WRITE};
 use crate::resp::{Protocol, Writer};
 use crate::stdx::geohash::{self, Point};
@@ -119,6 +119,22 @@ const G: &str = "@geo";
 pub(super) const COMMANDS: &[DataCommand] = &[
     row("geoadd", Arity::AtLeast(5), WRITE | DENYOOM, KEY_1, G, "Adds members with their positions", geoadd),
     row("geopos", Arity::AtLeast(2), READONLY, KEY_1, G, "Returns the positions of members", geopos),
-    row("geohash", Arity::AtLeast(2), READONLY, KEY_1, G, "Returns the positions of members as geohashes", geohash_text),
-    row("geodist", Arity::AtLeast(4), READONLY, KEY_1, G, "Returns the distance between two members", geodist),
+    row(
+        "geohash",
+        Arity::AtLeast(2),
+        READONLY,
+        KEY_1,
+        G,
+        "Returns the positions of members as geohashes",
+        geohash_text,
+    ),
+    row(
+        "geodist",
+        Arity::AtLeast(4),
+        READONLY,
+        KEY_1,
+        G,
+        "Returns the distance between two members",
+        geodist,
+    ),
 ];

@@ -1,8 +1,8 @@
 //! GEOSEARCH, GEOSEARCHSTORE and the older GEORADIUS commands.
 
 use super::args::{int, is};
-use super::geo::{position_of, point, reply_distance, reply_point, unit_m};
-use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
+use super::geo::{point, position_of, reply_distance, reply_point, unit_m};
+use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, KEY_1, KEY_1_2, READONLY, WRITE};
 use crate::stdx::geohash::{self, Point, Search, Shape};
@@ -300,7 +300,13 @@ impl<'a> Query<'a> {
     }
 }
 
-fn search(unit: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, form: Form, may_store: bool) -> CommandResult {
+fn search(
+    unit: &mut CommandContext<'_>,
+    argv: &[&[u8]],
+    reply: &mut Writer<'_>,
+    form: Form,
+    may_store: bool,
+) -> CommandResult {
     let key = if form == Form::SearchStore { argv[2] } else { argv[1] };
     let (query, found, unit_m) = {
         let zset = if may_store {
@@ -348,7 +354,11 @@ fn georadiusbymember(unit: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut 
     search(unit, argv, reply, Form::RadiusByMember, true)
 }
 
-fn georadiusbymember_ro(unit: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+fn georadiusbymember_ro(
+    unit: &mut CommandContext<'_>,
+    argv: &[&[u8]],
+    reply: &mut Writer<'_>,
+) -> CommandResult {
     search(unit, argv, reply, Form::RadiusByMember, false)
 }
 
@@ -364,11 +374,51 @@ const G: &str = "@geo";
 const PUT: u32 = WRITE | DENYOOM;
 
 pub(super) const COMMANDS: &[DataCommand] = &[
-    row("geosearch", Arity::AtLeast(7), READONLY, KEY_1, G, "Returns members within a circle or a box", geosearch),
-    row("geosearchstore", Arity::AtLeast(8), PUT, KEY_1_2, G, "Stores members within a circle or a box", geosearchstore),
-    row("georadius", Arity::AtLeast(6), PUT, KEY_1, G, "Returns or stores members within a radius of a position", georadius),
-    row("georadius_ro", Arity::AtLeast(6), READONLY, KEY_1, G, "Returns members within a radius of a position", georadius_ro),
-    row("georadiusbymember", Arity::AtLeast(5), PUT, KEY_1, G, "Returns or stores members within a radius of a member", georadiusbymember),
+    row(
+        "geosearch",
+        Arity::AtLeast(7),
+        READONLY,
+        KEY_1,
+        G,
+        "Returns members within a circle or a box",
+        geosearch,
+    ),
+    row(
+        "geosearchstore",
+        Arity::AtLeast(8),
+        PUT,
+        KEY_1_2,
+        G,
+        "Stores members within a circle or a box",
+        geosearchstore,
+    ),
+    row(
+        "georadius",
+        Arity::AtLeast(6),
+        PUT,
+        KEY_1,
+        G,
+        "Returns or stores members within a radius of a position",
+        georadius,
+    ),
+    row(
+        "georadius_ro",
+        Arity::AtLeast(6),
+        READONLY,
+        KEY_1,
+        G,
+        "Returns members within a radius of a position",
+        georadius_ro,
+    ),
+    row(
+        "georadiusbymember",
+        Arity::AtLeast(5),
+        PUT,
+        KEY_1,
+        G,
+        "Returns or stores members within a radius of a member",
+        georadiusbymember,
+    ),
     row(
         "georadiusbymember_ro",
         Arity::AtLeast(5),

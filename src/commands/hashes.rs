@@ -1,11 +1,11 @@
 //! Hash commands.
 
-use super::args::{check_doubled, float, int, is, owned, sample_count, check_long_double};
-use super::{CommandError, DataCommand, CommandResult, CommandContext, long_double, row};
+use super::args::{check_doubled, check_long_double, float, int, is, owned, sample_count};
+use super::{CommandContext, CommandError, CommandResult, DataCommand, long_double, row};
 use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, READONLY, WRITE};
 use crate::resp::{Protocol, Writer};
 use crate::stdx::number::parse_i64;
-use crate::store::{Hash, ElementBytes};
+use crate::store::{ElementBytes, Hash};
 
 fn set_fields(ctx: &mut CommandContext<'_>, argv: &[&[u8]], name: &str) -> Result<usize, CommandError> {
     if !argv.len().is_multiple_of(2) {

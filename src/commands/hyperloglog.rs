@@ -1,7 +1,7 @@
 //! HyperLogLog commands. The encoding is in `store::hyperloglog`. Other commands see the value as a string.
 
 use super::args::{is, owned};
-use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
+use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
 use crate::resp::Writer;
 use crate::resp::spec::{ADMIN, Arity, DENYOOM, FAST, KEY_1, KEYS_ALL, Keys, MAY_REPLICATE, READONLY, WRITE};
 use crate::store::hyperloglog::{self as hll, Corrupt, Registers, Run};
@@ -16,7 +16,11 @@ impl From<Corrupt> for CommandError {
 }
 
 fn check(string: &Str) -> Result<&Str, CommandError> {
-    if hll::has_valid_header(string.bytes(&mut itoa::Buffer::new())) { Ok(string) } else { Err(INVALID_HLL.into()) }
+    if hll::has_valid_header(string.bytes(&mut itoa::Buffer::new())) {
+        Ok(string)
+    } else {
+        Err(INVALID_HLL.into())
+    }
 }
 
 /// Returns a copy of the HyperLogLog at `place`, if any.
@@ -216,9 +220,25 @@ const KEY_2: Keys = Keys { first: 2, last: 2, step: 1 };
 
 pub(super) const COMMANDS: &[DataCommand] = &[
     row("pfadd", Arity::AtLeast(2), PUT | FAST, KEY_1, H, "Adds elements to a HyperLogLog", pfadd),
-    row("pfcount", Arity::AtLeast(2), READONLY | MAY_REPLICATE, KEYS_ALL, H, "Returns the approximate cardinality", pfcount),
+    row(
+        "pfcount",
+        Arity::AtLeast(2),
+        READONLY | MAY_REPLICATE,
+        KEYS_ALL,
+        H,
+        "Returns the approximate cardinality",
+        pfcount,
+    ),
     row("pfmerge", Arity::AtLeast(2), PUT, KEYS_ALL, H, "Merges HyperLogLogs into the first", pfmerge),
-    row("pfdebug", Arity::Exactly(3), PUT | ADMIN, KEY_2, H, "Inspects the internals of a HyperLogLog", pfdebug),
+    row(
+        "pfdebug",
+        Arity::Exactly(3),
+        PUT | ADMIN,
+        KEY_2,
+        H,
+        "Inspects the internals of a HyperLogLog",
+        pfdebug,
+    ),
     row(
         "pfselftest",
         Arity::Exactly(1),

@@ -1,7 +1,7 @@
 //! LCS: the longest common subsequence of two strings.
 
 use super::args::{int, is};
-use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
+use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, KEY_1_2, READONLY};
 use crate::store::{Str, Value};
@@ -147,5 +147,12 @@ fn lcs(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> 
     Ok(())
 }
 
-pub(super) const COMMANDS: &[DataCommand] =
-    &[row("lcs", Arity::AtLeast(3), READONLY, KEY_1_2, "@string", "Finds the longest common subsequence of two strings", lcs)];
+pub(super) const COMMANDS: &[DataCommand] = &[row(
+    "lcs",
+    Arity::AtLeast(3),
+    READONLY,
+    KEY_1_2,
+    "@string",
+    "Finds the longest common subsequence of two strings",
+    lcs,
+)];

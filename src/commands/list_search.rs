@@ -1,7 +1,7 @@
 //! List commands that access elements by index or by value.
 
 use super::args::{int, is};
-use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
+use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, KEY_1, READONLY, WRITE};
 use crate::stdx::number::parse_i64;
@@ -138,7 +138,15 @@ const L: &str = "@list";
 pub(super) const COMMANDS: &[DataCommand] = &[
     row("lindex", Arity::Exactly(3), READONLY, KEY_1, L, "Returns the element at an index", lindex),
     row("lset", Arity::Exactly(4), WRITE | DENYOOM, KEY_1, L, "Sets the item at an index", lset),
-    row("linsert", Arity::Exactly(5), WRITE | DENYOOM, KEY_1, L, "Inserts an element before or after another", linsert),
+    row(
+        "linsert",
+        Arity::Exactly(5),
+        WRITE | DENYOOM,
+        KEY_1,
+        L,
+        "Inserts an element before or after another",
+        linsert,
+    ),
     row("lrem", Arity::Exactly(4), WRITE, KEY_1, L, "Removes elements equal to a value", lrem),
     row("lpos", Arity::AtLeast(3), READONLY, KEY_1, L, "Returns the indexes of matching elements", lpos),
 ];

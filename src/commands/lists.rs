@@ -1,7 +1,7 @@
 //! List commands that push, pop and move. The server's blocking variants reuse [`pop`] and [`move_item`].
 
 use super::args::{at_least, count, int, is, owned, span};
-use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
+use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, KEY_1_2, NO_KEYS, READONLY, WRITE};
 use crate::store::{List, SmallBytes};
@@ -126,7 +126,12 @@ fn rpushx(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
     push(ctx, argv, reply, Side::Right, true)
 }
 
-fn pop_command(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, side: Side) -> CommandResult {
+fn pop_command(
+    ctx: &mut CommandContext<'_>,
+    argv: &[&[u8]],
+    reply: &mut Writer<'_>,
+    side: Side,
+) -> CommandResult {
     if argv.len() > 3 {
         let name = String::from_utf8_lossy(argv[0]).to_ascii_lowercase();
         return Err(CommandError::Arity(name));

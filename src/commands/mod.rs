@@ -6,6 +6,7 @@ mod access;
 mod args;
 mod bitfield;
 mod bitmap;
+mod compat;
 pub mod effects;
 mod expire;
 mod flush;
@@ -43,6 +44,9 @@ use crate::resp::Writer;
 use crate::resp::spec::CommandSpec;
 use crate::stdx::Rng;
 use crate::stdx::time::Now;
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use compat::*;
 pub use effects::{Effects, Propagate};
 
 /// Context for executing one command, either standalone or inside an EXEC.

@@ -1,7 +1,7 @@
 //! OBJECT: inspects the internal representation of a key.
 
 use super::args::is;
-use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
+use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, Keys, READONLY};
 use crate::store::Value;
@@ -78,5 +78,12 @@ fn object(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
 
 const KEY_2: Keys = Keys { first: 2, last: 2, step: 1 };
 
-pub(super) const COMMANDS: &[DataCommand] =
-    &[row("object", Arity::AtLeast(2), READONLY, KEY_2, "@keyspace", "Inspects the internals of a key", object)];
+pub(super) const COMMANDS: &[DataCommand] = &[row(
+    "object",
+    Arity::AtLeast(2),
+    READONLY,
+    KEY_2,
+    "@keyspace",
+    "Inspects the internals of a key",
+    object,
+)];

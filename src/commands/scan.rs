@@ -1,7 +1,7 @@
 //! KEYS, SCAN, HSCAN, SSCAN and ZSCAN.
 
 use super::args::{ScanOptions, cursor};
-use super::{DataCommand, CommandResult, CommandContext, row};
+use super::{CommandContext, CommandResult, DataCommand, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, KEY_1, NO_KEYS, READONLY};
 use crate::stdx::glob;
@@ -115,9 +115,25 @@ fn zscan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -
 }
 
 pub(super) const COMMANDS: &[DataCommand] = &[
-    row("keys", Arity::Exactly(2), READONLY, NO_KEYS, "@keyspace", "Returns all keys that match a pattern", keys),
+    row(
+        "keys",
+        Arity::Exactly(2),
+        READONLY,
+        NO_KEYS,
+        "@keyspace",
+        "Returns all keys that match a pattern",
+        keys,
+    ),
     row("scan", Arity::AtLeast(2), READONLY, NO_KEYS, "@keyspace", "Iterates over keys", scan),
     row("hscan", Arity::AtLeast(3), READONLY, KEY_1, "@hash", "Iterates over the fields of a hash", hscan),
     row("sscan", Arity::AtLeast(3), READONLY, KEY_1, "@set", "Iterates over the members of a set", sscan),
-    row("zscan", Arity::AtLeast(3), READONLY, KEY_1, "@sortedset", "Iterates over the members of a sorted set", zscan),
+    row(
+        "zscan",
+        Arity::AtLeast(3),
+        READONLY,
+        KEY_1,
+        "@sortedset",
+        "Iterates over the members of a sorted set",
+        zscan,
+    ),
 ];

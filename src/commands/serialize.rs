@@ -1,7 +1,7 @@
 //! DUMP and RESTORE: one value in Redis' serialization format.
 
 use super::args::{int, is, owned};
-use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
+use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
 use crate::rdb::{self, RdbError};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, KEY_1, READONLY, WRITE};
@@ -32,8 +32,7 @@ impl Options {
                 options.replace = true;
             } else if is(arg, "absttl") {
                 options.is_absolute = true;
-            } else if let Some(value) = value.filter(|_| is(arg, "idletime") && options.frequency.is_none())
-            {
+            } else if let Some(value) = value.filter(|_| is(arg, "idletime") && options.frequency.is_none()) {
                 let idle_s = u64::try_from(int(value)?);
                 options.idle_s = Some(idle_s.map_err(|_| "ERR Invalid IDLETIME value, must be >= 0")?);
                 at += 1;
@@ -106,6 +105,22 @@ const K: &str = "@keyspace";
 
 pub(super) const COMMANDS: &[DataCommand] = &[
     row("dump", Arity::Exactly(2), READONLY, KEY_1, K, "Serializes the value of a key", dump),
-    row("restore", Arity::AtLeast(4), WRITE | DENYOOM, KEY_1, K, "Creates a key from a serialized value", restore),
-    row("restore-asking", Arity::AtLeast(4), WRITE | DENYOOM, KEY_1, K, "RESTORE as sent by MIGRATE", restore),
+    row(
+        "restore",
+        Arity::AtLeast(4),
+        WRITE | DENYOOM,
+        KEY_1,
+        K,
+        "Creates a key from a serialized value",
+        restore,
+    ),
+    row(
+        "restore-asking",
+        Arity::AtLeast(4),
+        WRITE | DENYOOM,
+        KEY_1,
+        K,
+        "RESTORE as sent by MIGRATE",
+        restore,
+    ),
 ];

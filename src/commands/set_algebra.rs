@@ -1,7 +1,7 @@
 //! Unions, intersections and differences of sets.
 
 use super::args::{at_least, is};
-use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
+use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, KEYS_ALL, NO_KEYS, READONLY, WRITE};
 use crate::store::{Place, Set, SmallBytes, Value};
@@ -66,14 +66,24 @@ fn combine(
     }
 }
 
-fn reply_combined(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, operation: Operation) -> CommandResult {
+fn reply_combined(
+    ctx: &mut CommandContext<'_>,
+    argv: &[&[u8]],
+    reply: &mut Writer<'_>,
+    operation: Operation,
+) -> CommandResult {
     let members = combine(ctx, &argv[1..], operation, usize::MAX, false)?;
     reply.set(members.len());
     members.iter().for_each(|member| reply.bulk(member));
     Ok(())
 }
 
-fn store_combined(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, operation: Operation) -> CommandResult {
+fn store_combined(
+    ctx: &mut CommandContext<'_>,
+    argv: &[&[u8]],
+    reply: &mut Writer<'_>,
+    operation: Operation,
+) -> CommandResult {
     let members = combine(ctx, &argv[2..], operation, usize::MAX, true)?;
     if members.is_empty() {
         ctx.effects.dirty += u64::from(ctx.delete(argv[1]));
@@ -149,5 +159,13 @@ pub(super) const COMMANDS: &[DataCommand] = &[
     row("sunionstore", Arity::AtLeast(3), STORE, KEYS_ALL, S, "Stores a union", sunionstore),
     row("sinterstore", Arity::AtLeast(3), STORE, KEYS_ALL, S, "Stores an intersection", sinterstore),
     row("sdiffstore", Arity::AtLeast(3), STORE, KEYS_ALL, S, "Stores a difference", sdiffstore),
-    row("sintercard", Arity::AtLeast(3), READONLY, NO_KEYS, S, "Returns the size of an intersection", sintercard),
+    row(
+        "sintercard",
+        Arity::AtLeast(3),
+        READONLY,
+        NO_KEYS,
+        S,
+        "Returns the size of an intersection",
+        sintercard,
+    ),
 ];

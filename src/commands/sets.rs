@@ -1,7 +1,7 @@
 //! Commands on a single set, and SMOVE.
 
 use super::args::{count, owned, sample_count};
-use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
+use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, KEY_1_2, READONLY, WRITE};
 use crate::stdx::Rng;

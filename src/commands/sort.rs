@@ -1,7 +1,7 @@
 //! SORT: sorts the elements of a list, set or sorted set by their own value or by other keys.
 
 use super::args::{int, is, owned};
-use super::{CommandError, DataCommand, CommandResult, Propagate, CommandContext, row};
+use super::{CommandContext, CommandError, CommandResult, DataCommand, Propagate, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, KEY_1, READONLY, WRITE};
 use crate::stdx::number::parse_f64;
@@ -161,7 +161,11 @@ fn elements(
     })
 }
 
-fn sorted(ctx: &mut CommandContext<'_>, key: &[u8], query: &Query<'_>) -> Result<Vec<SmallBytes>, CommandError> {
+fn sorted(
+    ctx: &mut CommandContext<'_>,
+    key: &[u8],
+    query: &Query<'_>,
+) -> Result<Vec<SmallBytes>, CommandError> {
     let (mut found, is_set) = elements(ctx, key, query)?;
     // The order of a set must be deterministic if it is stored or returned to a script.
     let forced = query.keeps_order() && is_set && (query.store.is_some() || ctx.in_script);
@@ -198,7 +202,12 @@ fn sorted(ctx: &mut CommandContext<'_>, key: &[u8], query: &Query<'_>) -> Result
     Ok(items.drain(range).map(|item| item.element).collect())
 }
 
-fn sort_generic(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, read_only: bool) -> CommandResult {
+fn sort_generic(
+    ctx: &mut CommandContext<'_>,
+    argv: &[&[u8]],
+    reply: &mut Writer<'_>,
+    read_only: bool,
+) -> CommandResult {
     let query = Query::parse(&argv[2..], read_only)?;
     let found = sorted(ctx, argv[1], &query)?;
     let mut results: Vec<Option<SmallBytes>> = Vec::with_capacity(found.len() * query.gets.len().max(1));
@@ -249,7 +258,15 @@ fn sort_ro(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>)
 const K: &str = "@keyspace";
 
 pub(super) const COMMANDS: &[DataCommand] = &[
-    row("sort", Arity::AtLeast(2), WRITE | DENYOOM, KEY_1, K, "Sorts the elements of a key and optionally stores them", sort),
+    row(
+        "sort",
+        Arity::AtLeast(2),
+        WRITE | DENYOOM,
+        KEY_1,
+        K,
+        "Sorts the elements of a key and optionally stores them",
+        sort,
+    ),
     row("sort_ro", Arity::AtLeast(2), READONLY, KEY_1, K, "Returns the sorted elements of a key", sort_ro),
 ];
 

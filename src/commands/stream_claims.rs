@@ -2,7 +2,7 @@
 
 use super::args::{int, is, owned};
 use super::stream_ids::{self, no_group, parse_strict, reply_entry, reply_id, strict};
-use super::{CommandError, DataCommand, CommandResult, Propagate, CommandContext, row};
+use super::{CommandContext, CommandError, CommandResult, DataCommand, Propagate, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, FAST, KEY_1, WRITE};
 use crate::stdx::number::parse_i64;
@@ -125,7 +125,12 @@ fn reply_claimed(reply: &mut Writer<'_>, stream: &Stream, ids: &[StreamId], just
 
 /// Records the side effects of a claim. `consumer_created` needs no extra command, because the propagated
 /// XCLAIM creates the consumer on a replica.
-fn record_claim_effects(ctx: &mut CommandContext<'_>, key: &[u8], consumer_created: bool, commands: Vec<Vec<Vec<u8>>>) {
+fn record_claim_effects(
+    ctx: &mut CommandContext<'_>,
+    key: &[u8],
+    consumer_created: bool,
+    commands: Vec<Vec<Vec<u8>>>,
+) {
     ctx.note_met(key, consumer_created);
     if !commands.is_empty() {
         ctx.effects.dirty += commands.len() as u64;

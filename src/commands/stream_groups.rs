@@ -2,7 +2,7 @@
 
 use super::args::{int, is};
 use super::stream_ids::{check_subcommand, strict, subcommand_syntax};
-use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
+use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, Keys, WRITE};
 use crate::store::stream_group::Group;
@@ -146,12 +146,5 @@ fn xgroup(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
 
 const KEY_2: Keys = Keys { first: 2, last: 2, step: 1 };
 
-pub(super) const COMMANDS: &[DataCommand] = &[row(
-    "xgroup",
-    Arity::AtLeast(2),
-    WRITE | DENYOOM,
-    KEY_2,
-    "@stream",
-    "Manages consumer groups",
-    xgroup,
-)];
+pub(super) const COMMANDS: &[DataCommand] =
+    &[row("xgroup", Arity::AtLeast(2), WRITE | DENYOOM, KEY_2, "@stream", "Manages consumer groups", xgroup)];

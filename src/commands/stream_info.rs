@@ -2,7 +2,7 @@
 
 use super::args::{int, is};
 use super::stream_ids::{check_subcommand, limit, reply_entries, reply_entry, reply_id, subcommand_syntax};
-use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
+use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, Keys, READONLY};
 use crate::store::stream_group::{Consumer, Group};

@@ -2,7 +2,7 @@
 
 use super::args::{int, is};
 use super::stream_ids::{self, limit, reply_entries};
-use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
+use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, KEY_1, READONLY};
 

@@ -3,7 +3,9 @@
 use super::args::{int, is};
 use super::stream_claims::xclaim_args;
 use super::stream_ids::{self, limit, no_group, reply_entries, reply_entry, reply_id};
-use super::{CommandError, DataCommand, CommandResult, Propagate, CommandContext, row};
+use super::{CommandContext, CommandError, CommandResult, DataCommand, Propagate, row};
+#[doc(hidden)]
+pub use crate::commands::compat::in_stream_read::*;
 use crate::resp::spec::{Arity, BLOCKING, NO_KEYS, READONLY, WRITE};
 use crate::resp::{Protocol, Writer};
 use crate::stdx::number::parse_i64;
@@ -55,7 +57,8 @@ pub fn key_positions(argv: &[&[u8]]) -> std::ops::Range<usize> {
 
 impl<'a> ReadRequest<'a> {
     pub fn parse(argv: &'a [&'a [u8]], is_group: bool) -> Result<Self, CommandError> {
-        let mut request = ReadRequest { block_ms: None, count: 0, group: None, noack: false, keys: &[], ids: &[] };
+        let mut request =
+            ReadRequest { block_ms: None, count: 0, group: None, noack: false, keys: &[], ids: &[] };
         let mut at = 1;
         while at < argv.len() && request.keys.is_empty() {
             let more = argv.len() - at - 1;
@@ -159,7 +162,12 @@ fn is_served(stream: &Stream, from: From, group: Option<(&[u8], &[u8])>) -> bool
     }
 }
 
-fn read(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, is_group: bool) -> CommandResult {
+fn read(
+    ctx: &mut CommandContext<'_>,
+    argv: &[&[u8]],
+    reply: &mut Writer<'_>,
+    is_group: bool,
+) -> CommandResult {
     let request = ReadRequest::parse(argv, is_group)?;
     let mut targets = Vec::with_capacity(request.keys.len());
     for (&key, arg) in request.keys.iter().zip(request.ids) {

@@ -4,7 +4,7 @@ use super::args::{int, is, owned};
 use super::effects::Note;
 use super::stream_ids::{reply_id, strict};
 use super::stream_trim::{Options, exact_trim_args};
-use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
+use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, READONLY, WRITE};
 use crate::store::{Stream, StreamId};

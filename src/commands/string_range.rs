@@ -1,7 +1,7 @@
 //! Substring commands: APPEND, STRLEN, GETRANGE and SETRANGE.
 
 use super::args::{int, span};
-use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
+use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, READONLY, WRITE};
 use crate::store::{Str, Value};

@@ -1,7 +1,7 @@
 //! String commands that set, get and increment values.
 
 use super::args::{int, is, owned};
-use super::{CommandError, DataCommand, CommandResult, CommandContext, long_double, row};
+use super::{CommandContext, CommandError, CommandResult, DataCommand, long_double, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, KEYS_ALL, KEYS_PAIRS, READONLY, WRITE};
 use crate::store::{AHEAD_MAX, Place, Str, Value};
@@ -24,7 +24,14 @@ fn get(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> 
 /// Writes a string at `place`, reusing the old allocation if it fits. The expiry is replaced unless
 /// `keep_expire` is set.
 #[inline(always)]
-fn put(ctx: &mut CommandContext<'_>, place: Place, key: &[u8], bytes: &[u8], expire: Option<u64>, keep_expire: bool) {
+fn put(
+    ctx: &mut CommandContext<'_>,
+    place: Place,
+    key: &[u8],
+    bytes: &[u8],
+    expire: Option<u64>,
+    keep_expire: bool,
+) {
     match ctx.keyspace.value_mut(place) {
         Some(Value::Str(string)) => string.assign(bytes),
         Some(other) => *other = Value::Str(Str::new(bytes)),
@@ -373,12 +380,28 @@ pub(super) const COMMANDS: &[DataCommand] = &[
     row("getset", Arity::Exactly(3), PUT | FAST, KEY_1, S, "Sets a key and returns its old value", getset),
     row("getdel", Arity::Exactly(2), WRITE | FAST, KEY_1, S, "Returns a string and deletes its key", getdel),
     row("getex", Arity::AtLeast(2), WRITE | FAST, KEY_1, S, "Returns a string and changes its expiry", getex),
-    row("mget", Arity::AtLeast(2), READONLY | FAST, KEYS_ALL, S, "Returns the string values of several keys", mget),
+    row(
+        "mget",
+        Arity::AtLeast(2),
+        READONLY | FAST,
+        KEYS_ALL,
+        S,
+        "Returns the string values of several keys",
+        mget,
+    ),
     row("mset", Arity::AtLeast(3), PUT, KEYS_PAIRS, S, "Sets several keys", mset),
     row("msetnx", Arity::AtLeast(3), PUT, KEYS_PAIRS, S, "Sets several keys if none of them exists", msetnx),
     row("incr", Arity::Exactly(2), PUT | FAST, KEY_1, S, "Increments an integer by one", incr),
     row("decr", Arity::Exactly(2), PUT | FAST, KEY_1, S, "Decrements an integer by one", decr),
     row("incrby", Arity::Exactly(3), PUT | FAST, KEY_1, S, "Increments an integer by a number", incrby),
     row("decrby", Arity::Exactly(3), PUT | FAST, KEY_1, S, "Decrements an integer by a number", decrby),
-    row("incrbyfloat", Arity::Exactly(3), PUT | FAST, KEY_1, S, "Increments a floating-point value", incrbyfloat),
+    row(
+        "incrbyfloat",
+        Arity::Exactly(3),
+        PUT | FAST,
+        KEY_1,
+        S,
+        "Increments a floating-point value",
+        incrbyfloat,
+    ),
 ];

@@ -3,7 +3,7 @@
 use super::args::is;
 use super::zset_range::store_result;
 use super::zsets::reply_scored;
-use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
+use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, KEY_1, NO_KEYS, READONLY, WRITE};
 use crate::stdx::number::{parse_f64, parse_i64};
@@ -124,7 +124,10 @@ impl<'a> Query<'a> {
     }
 
     /// Returns the inputs and their weights in query order. A missing key is `None`.
-    fn inputs<'u>(&self, ctx: &'u mut CommandContext<'_>) -> Result<Vec<(Option<Input<'u>>, f64)>, CommandError> {
+    fn inputs<'u>(
+        &self,
+        ctx: &'u mut CommandContext<'_>,
+    ) -> Result<Vec<(Option<Input<'u>>, f64)>, CommandError> {
         // Delete expired keys first, because a deletion invalidates the places of other keys.
         for key in &self.keys {
             ctx.place(key);
@@ -262,14 +265,24 @@ impl Input<'_> {
     }
 }
 
-fn reply_query(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, operation: Operation) -> CommandResult {
+fn reply_query(
+    ctx: &mut CommandContext<'_>,
+    argv: &[&[u8]],
+    reply: &mut Writer<'_>,
+    operation: Operation,
+) -> CommandResult {
     let query = Query::parse(ctx, argv[0], operation, &argv[1..], false, false)?;
     let entries = query.run(ctx)?;
     reply_scored(reply, &entries, query.with_scores);
     Ok(())
 }
 
-fn store_query(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, operation: Operation) -> CommandResult {
+fn store_query(
+    ctx: &mut CommandContext<'_>,
+    argv: &[&[u8]],
+    reply: &mut Writer<'_>,
+    operation: Operation,
+) -> CommandResult {
     let query = Query::parse(ctx, argv[0], operation, &argv[2..], true, false)?;
     debug_assert!(query.name.ends_with("store"));
     let entries = query.run(ctx)?;
@@ -319,5 +332,13 @@ pub(super) const COMMANDS: &[DataCommand] = &[
     row("zunionstore", Arity::AtLeast(4), STORE, KEY_1, Z, "Stores a union", zunionstore),
     row("zinterstore", Arity::AtLeast(4), STORE, KEY_1, Z, "Stores an intersection", zinterstore),
     row("zdiffstore", Arity::AtLeast(4), STORE, KEY_1, Z, "Stores a difference", zdiffstore),
-    row("zintercard", Arity::AtLeast(3), READONLY, NO_KEYS, Z, "Returns the size of an intersection", zintercard),
+    row(
+        "zintercard",
+        Arity::AtLeast(3),
+        READONLY,
+        NO_KEYS,
+        Z,
+        "Returns the size of an intersection",
+        zintercard,
+    ),
 ];

@@ -3,7 +3,7 @@
 
 use super::args::{int, is, owned, span};
 use super::zsets::reply_scored;
-use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
+use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
 use crate::resp::Writer;
 use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, KEY_1_2, READONLY, WRITE};
 use crate::stdx::number::read_f64;
@@ -202,7 +202,13 @@ impl<'a> Query<'a> {
     }
 }
 
-fn range(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, by: Option<By>, reverse: bool) -> CommandResult {
+fn range(
+    ctx: &mut CommandContext<'_>,
+    argv: &[&[u8]],
+    reply: &mut Writer<'_>,
+    by: Option<By>,
+    reverse: bool,
+) -> CommandResult {
     let query = Query::parse(&argv[1..], by, reverse, false)?;
     let entries = ctx.read_zset(query.key)?.map(|zset| query.entries(zset)).unwrap_or_default();
     reply_scored(reply, &entries, query.with_scores);
@@ -271,7 +277,12 @@ fn zlexcount(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_
     count(ctx, argv, reply, By::Bytes)
 }
 
-fn remove_range(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, by: By) -> CommandResult {
+fn remove_range(
+    ctx: &mut CommandContext<'_>,
+    argv: &[&[u8]],
+    reply: &mut Writer<'_>,
+    by: By,
+) -> CommandResult {
     let wanted = RangeSpec::parse(by, argv[2], argv[3])?;
     let place = ctx.place(argv[1]);
     let mut members = Vec::new();
@@ -315,15 +326,47 @@ const FOUR: Arity = Arity::Exactly(4);
 const FOUR_UP: Arity = Arity::AtLeast(4);
 
 pub(super) const COMMANDS: &[DataCommand] = &[
-    row("zrange", FOUR_UP, READONLY, KEY_1, Z, "Returns a range by rank, score or lexicographic order", zrange),
+    row(
+        "zrange",
+        FOUR_UP,
+        READONLY,
+        KEY_1,
+        Z,
+        "Returns a range by rank, score or lexicographic order",
+        zrange,
+    ),
     row("zrevrange", FOUR_UP, READONLY, KEY_1, Z, "Returns a range by rank, in reverse order", zrevrange),
     row("zrangebyscore", FOUR_UP, READONLY, KEY_1, Z, "Returns a range by score", zrangebyscore),
-    row("zrevrangebyscore", FOUR_UP, READONLY, KEY_1, Z, "Returns a range by score, in reverse order", zrevrangebyscore),
+    row(
+        "zrevrangebyscore",
+        FOUR_UP,
+        READONLY,
+        KEY_1,
+        Z,
+        "Returns a range by score, in reverse order",
+        zrevrangebyscore,
+    ),
     row("zrangebylex", FOUR_UP, READONLY, KEY_1, Z, "Returns a lexicographic range", zrangebylex),
-    row("zrevrangebylex", FOUR_UP, READONLY, KEY_1, Z, "Returns a lexicographic range, in reverse order", zrevrangebylex),
+    row(
+        "zrevrangebylex",
+        FOUR_UP,
+        READONLY,
+        KEY_1,
+        Z,
+        "Returns a lexicographic range, in reverse order",
+        zrevrangebylex,
+    ),
     row("zrangestore", Arity::AtLeast(5), WRITE | DENYOOM, KEY_1_2, Z, "Stores a range", zrangestore),
     row("zcount", FOUR, READONLY | FAST, KEY_1, Z, "Counts the members in a score range", zcount),
-    row("zlexcount", FOUR, READONLY | FAST, KEY_1, Z, "Counts the members in a lexicographic range", zlexcount),
+    row(
+        "zlexcount",
+        FOUR,
+        READONLY | FAST,
+        KEY_1,
+        Z,
+        "Counts the members in a lexicographic range",
+        zlexcount,
+    ),
     row("zremrangebyrank", FOUR, WRITE, KEY_1, Z, "Removes a range of ranks", zremrangebyrank),
     row("zremrangebyscore", FOUR, WRITE, KEY_1, Z, "Removes a range of scores", zremrangebyscore),
     row("zremrangebylex", FOUR, WRITE, KEY_1, Z, "Removes a lexicographic range", zremrangebylex),

@@ -3,7 +3,7 @@
 
 use super::args::{check_doubled, float, is, owned, sample_count};
 use super::lists::MultiPop;
-use super::{CommandError, DataCommand, CommandResult, CommandContext, row};
+use super::{CommandContext, CommandError, CommandResult, DataCommand, row};
 use crate::resp::spec::{Arity, DENYOOM, FAST, KEY_1, NO_KEYS, READONLY, WRITE};
 use crate::resp::{Protocol, Writer};
 use crate::store::tree::Scored;
@@ -219,7 +219,12 @@ fn zmscore(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>)
     Ok(())
 }
 
-fn rank(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, from_back: bool) -> CommandResult {
+fn rank(
+    ctx: &mut CommandContext<'_>,
+    argv: &[&[u8]],
+    reply: &mut Writer<'_>,
+    from_back: bool,
+) -> CommandResult {
     let with_score = match &argv[3..] {
         [] => false,
         [arg] if is(arg, "withscore") => true,
@@ -253,7 +258,12 @@ fn zrevrank(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>
     rank(ctx, argv, reply, true)
 }
 
-fn pop_command(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>, end: End) -> CommandResult {
+fn pop_command(
+    ctx: &mut CommandContext<'_>,
+    argv: &[&[u8]],
+    reply: &mut Writer<'_>,
+    end: End,
+) -> CommandResult {
     if argv.len() > 3 {
         return Err(CommandError::Syntax);
     }
@@ -371,9 +381,41 @@ pub(super) const COMMANDS: &[DataCommand] = &[
     row("zscore", Arity::Exactly(3), GET, KEY_1, Z, "Returns the score of a member", zscore),
     row("zmscore", Arity::AtLeast(3), GET, KEY_1, Z, "Returns the scores of members", zmscore),
     row("zrank", Arity::AtLeast(3), GET, KEY_1, Z, "Returns the rank of a member", zrank),
-    row("zrevrank", Arity::AtLeast(3), GET, KEY_1, Z, "Returns the rank of a member, in reverse order", zrevrank),
-    row("zpopmin", Arity::AtLeast(2), WRITE | FAST, KEY_1, Z, "Removes and returns the lowest-scoring members", zpopmin),
-    row("zpopmax", Arity::AtLeast(2), WRITE | FAST, KEY_1, Z, "Removes and returns the highest-scoring members", zpopmax),
-    row("zmpop", Arity::AtLeast(4), WRITE, NO_KEYS, Z, "Pops members from the first non-empty sorted set", zmpop),
+    row(
+        "zrevrank",
+        Arity::AtLeast(3),
+        GET,
+        KEY_1,
+        Z,
+        "Returns the rank of a member, in reverse order",
+        zrevrank,
+    ),
+    row(
+        "zpopmin",
+        Arity::AtLeast(2),
+        WRITE | FAST,
+        KEY_1,
+        Z,
+        "Removes and returns the lowest-scoring members",
+        zpopmin,
+    ),
+    row(
+        "zpopmax",
+        Arity::AtLeast(2),
+        WRITE | FAST,
+        KEY_1,
+        Z,
+        "Removes and returns the highest-scoring members",
+        zpopmax,
+    ),
+    row(
+        "zmpop",
+        Arity::AtLeast(4),
+        WRITE,
+        NO_KEYS,
+        Z,
+        "Pops members from the first non-empty sorted set",
+        zmpop,
+    ),
     row("zrandmember", Arity::AtLeast(2), READONLY, KEY_1, Z, "Returns random members", zrandmember),
 ];

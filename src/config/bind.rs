@@ -26,7 +26,8 @@ impl Bind {
 
     /// The entries that are host names and need DNS resolution.
     pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.hosts().filter(|host| !is_wildcard(host) && *host != "localhost" && host.parse::<IpAddr>().is_err())
+        self.hosts()
+            .filter(|host| !is_wildcard(host) && *host != "localhost" && host.parse::<IpAddr>().is_err())
     }
 
     /// The first address. A sentinel uses it as its own until it knows a better one.
@@ -46,7 +47,8 @@ impl Bind {
 
     /// Whether all listen addresses are loopback, so that no remote client can connect.
     pub fn is_loopback(&self) -> bool {
-        let is_local = |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        let is_local =
+            |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
         self.hosts().all(is_local)
     }
 

@@ -22,9 +22,15 @@ pub(super) fn validate(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
         ));
     }
     if !config.peers.is_empty() {
-        refuse("conflicts with `peers`, which already lists the initial members; keep only one of the two".to_owned());
+        refuse(
+            "conflicts with `peers`, which already lists the initial members; keep only one of the two"
+                .to_owned(),
+        );
     } else if config.id != 0 {
-        refuse("ids are assigned during bootstrap; remove `id`, or add `join` to join an existing fleet".to_owned());
+        refuse(
+            "ids are assigned during bootstrap; remove `id`, or add `join` to join an existing fleet"
+                .to_owned(),
+        );
     }
     if config.masters.is_empty() {
         refuse(
@@ -69,9 +75,14 @@ mod tests {
             let output = error_text(&format!("dir: /x\n{text}{masters}"));
             assert!(output.contains(expected), "{text}: {output}");
         }
-        assert!(error_text("dir: /x\nbootstrap-expect: 3\n").contains("discover each other through their masters"));
+        assert!(
+            error_text("dir: /x\nbootstrap-expect: 3\n")
+                .contains("discover each other through their masters")
+        );
         let remote = masters.replace("127.0.0.1", "10.0.0.1");
-        assert!(error_text(&format!("dir: /x\nbootstrap-expect: 3\n{remote}")).contains("cluster-secret-file"));
+        assert!(
+            error_text(&format!("dir: /x\nbootstrap-expect: 3\n{remote}")).contains("cluster-secret-file")
+        );
         let quorum = masters.replace("m,", "m, quorum: 4,");
         assert!(error_text(&format!("dir: /x\nbootstrap-expect: 3\n{quorum}")).contains("never be reached"));
         let joins =

@@ -101,14 +101,20 @@ pub(super) fn check(drills: &[DrillConfig], groups: &[&str], errors: &mut Vec<Co
             errors.push(ConfigError::key(format!("drills[{index}].{field}"), message));
         };
         if !super::validate::is_group_name(&drill.name) {
-            refuse("name", format!("'{}' is not a valid name; use letters, digits, '.', '-' and '_'", drill.name));
+            refuse(
+                "name",
+                format!("'{}' is not a valid name; use letters, digits, '.', '-' and '_'", drill.name),
+            );
         }
         if drills[..index].iter().any(|other| other.name == drill.name) {
             refuse("name", format!("two drills are named '{}'; rename one", drill.name));
         }
         // A group may also be added at run time, by SENTINEL MONITOR.
         if !super::validate::is_group_name(&drill.group) {
-            refuse("group", format!("'{}' is not a valid group name; use one of: {}", drill.group, groups.join(", ")));
+            refuse(
+                "group",
+                format!("'{}' is not a valid group name; use one of: {}", drill.group, groups.join(", ")),
+            );
         }
         if drill.scenario().is_none() {
             let known: Vec<&str> = SCENARIOS.iter().filter(|row| row.live).map(|row| row.name).collect();
@@ -132,7 +138,10 @@ pub(super) fn check(drills: &[DrillConfig], groups: &[&str], errors: &mut Vec<Co
             ),
             // A fixed start time keeps the result independent of the day on which the file is read.
             Ok(_) if drill.next_after(1_767_225_600_000).is_none() => {
-                refuse("schedule", format!("'{}' never matches a date; correct its day or month", drill.schedule));
+                refuse(
+                    "schedule",
+                    format!("'{}' never matches a date; correct its day or month", drill.schedule),
+                );
             }
             Ok(_) => {}
         }

@@ -113,7 +113,10 @@ pub(super) fn validate(key: &str, hooks: &HooksConfig, errors: &mut Vec<ConfigEr
             |field: &str, text: String| errors.push(ConfigError::key(format!("{key}{field}"), text));
         match (&hook.program, &hook.url) {
             (Some(program), None) if !program.is_absolute() => {
-                refuse(".program", format!("{} is not an absolute path; it must start with /", program.display()));
+                refuse(
+                    ".program",
+                    format!("{} is not an absolute path; it must start with /", program.display()),
+                );
             }
             (None, Some(url)) if !super::validate::is_http_url(url) => {
                 refuse(".url", "expected http://host[:port]/path or https://host[:port]/path".to_owned());
@@ -136,7 +139,9 @@ pub(super) fn validate(key: &str, hooks: &HooksConfig, errors: &mut Vec<ConfigEr
 /// Validates the path of a Redis Sentinel notification or reconfiguration script.
 pub(super) fn validate_script(key: String, path: Option<&PathBuf>, errors: &mut Vec<ConfigError>) {
     if let Some(path) = path.filter(|path| !path.is_absolute()) {
-        errors
-            .push(ConfigError::key(key, format!("{} is not an absolute path; it must start with /", path.display())));
+        errors.push(ConfigError::key(
+            key,
+            format!("{} is not an absolute path; it must start with /", path.display()),
+        ));
     }
 }

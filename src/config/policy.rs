@@ -80,7 +80,9 @@ impl Policy {
             let shown: String = zone.chars().filter(|c| !c.is_control()).take(64).collect();
             errors.push((
                 "zones",
-                format!("'{shown}' is not a valid zone name; use letters, digits, '.', '-' and '_' (at most 64)"),
+                format!(
+                    "'{shown}' is not a valid zone name; use letters, digits, '.', '-' and '_' (at most 64)"
+                ),
             ));
         }
         if self.zones.len() > ZONES_MAX {

@@ -94,8 +94,10 @@ pub fn validate(key: String, map: &BTreeMap<String, String>, errors: &mut Vec<Co
     if map.iter().any(|(old, new)| renames.take(old, new).is_none()) {
         errors.push(ConfigError::key(
             key,
-            format!("map each command to its new name, both without spaces, such as {{ CONFIG: \"b840fc02\" }} \
-                 (at most {RENAMES_MAX} entries)"),
+            format!(
+                "map each command to its new name, both without spaces, such as {{ CONFIG: \"b840fc02\" }} \
+                 (at most {RENAMES_MAX} entries)"
+            ),
         ));
     }
 }

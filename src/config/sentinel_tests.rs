@@ -149,7 +149,10 @@ fn error_for_wrong_file_type_does_not_echo_content() {
     let text = "port 26379\nsentinel monitor m 127.0.0.1 6379 2\nsentinel down-after-milliseconds m 5000\n\
                 sentinel auth-pass m hunter2\nsentinel failover-timeout m 60000\n";
     let message = parse(text).unwrap_err()[0].to_string();
-    assert!(message.len() < 200 && !message.contains("hunter2") && message.contains("sentinel.yaml"), "{message}");
+    assert!(
+        message.len() < 200 && !message.contains("hunter2") && message.contains("sentinel.yaml"),
+        "{message}"
+    );
 }
 
 #[test]

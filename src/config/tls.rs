@@ -143,10 +143,16 @@ pub fn validate(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
         refuse("port", "0 disables the plaintext port, so `tls-port` is required; the usual port is 26379");
     }
     if config.port != 0 && config.port == config.tls_port {
-        refuse("tls-port", "must differ from `port`; use another number, or set `port: 0` to accept TLS only");
+        refuse(
+            "tls-port",
+            "must differ from `port`; use another number, or set `port: 0` to accept TLS only",
+        );
     }
     if config.tls_cert_file.is_some() != config.tls_key_file.is_some() {
-        refuse("tls-cert-file", "a certificate and its key are both required: set tls-cert-file and tls-key-file");
+        refuse(
+            "tls-cert-file",
+            "a certificate and its key are both required: set tls-cert-file and tls-key-file",
+        );
     }
     let serves = config.tls_port != 0 || config.tls_http;
     if serves && config.tls_server().is_none() {

@@ -1,6 +1,9 @@
 //! Allowed TLS versions and cipher suites, parsed from the OpenSSL syntax that Redis directives use. Only
 //! secure suites are supported, so a list can only narrow the set.
 
+#[doc(hidden)]
+pub use crate::config::compat::in_tls_rules::*;
+
 /// The default allows everything that is supported.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TlsRules {
@@ -132,11 +135,15 @@ mod tests {
             parse_tls12_suites("DHE-RSA-AES256-SHA:ECDHE-RSA-AES128-GCM-SHA256"),
             these(&["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"])
         );
-        let Ok(Suites::These(most)) = parse_tls12_suites("DEFAULT:!MEDIUM:!ECDHE-RSA-AES128-GCM-SHA256") else {
+        let Ok(Suites::These(most)) = parse_tls12_suites("DEFAULT:!MEDIUM:!ECDHE-RSA-AES128-GCM-SHA256")
+        else {
             panic!("a list");
         };
         assert_eq!(most.len(), 5);
         assert!(parse_tls12_suites("AES128-SHA").unwrap_err().contains("choose from ECDHE-ECDSA"));
-        assert_eq!(parse_tls13_suites("TLS_CHACHA20_POLY1305_SHA256"), these(&["TLS13_CHACHA20_POLY1305_SHA256"]));
+        assert_eq!(
+            parse_tls13_suites("TLS_CHACHA20_POLY1305_SHA256"),
+            these(&["TLS13_CHACHA20_POLY1305_SHA256"])
+        );
     }
 }

@@ -115,8 +115,10 @@ fn fleet(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
     if let Some(host) = http.as_ref().and_then(Bind::fault) {
         errors.push(ConfigError::key(
             "http",
-            format!("'{host}' is not a valid address to listen on; give an address of this machine, such as \
-                 127.0.0.1:26380"),
+            format!(
+                "'{host}' is not a valid address to listen on; give an address of this machine, such as \
+                 127.0.0.1:26380"
+            ),
         ));
     }
     if config.http.as_ref().is_some_and(|http| {
@@ -130,7 +132,10 @@ fn fleet(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
         ));
     }
     if config.dir.as_os_str().is_empty() {
-        errors.push(ConfigError::key("dir", "is empty; give a directory that only this sentinel uses for its Raft log"));
+        errors.push(ConfigError::key(
+            "dir",
+            "is empty; give a directory that only this sentinel uses for its Raft log",
+        ));
     }
     super::bootstrap::validate(config, errors);
     if config.founds() {
@@ -148,7 +153,10 @@ fn fleet(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
     let (mut ids, mut addresses) = (BTreeSet::new(), BTreeSet::new());
     for (index, peer) in config.peers.iter().enumerate() {
         if peer.id == 0 {
-            errors.push(ConfigError::key(format!("peers[{index}].id"), "0 is not a valid id; ids start from 1"));
+            errors.push(ConfigError::key(
+                format!("peers[{index}].id"),
+                "0 is not a valid id; ids start from 1",
+            ));
         }
         if !ids.insert(peer.id) {
             errors.push(ConfigError::key(
@@ -206,7 +214,11 @@ fn masters(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
         super::renames::validate(format!("{key}.rename-commands"), &master.rename_commands, errors);
         let (notify_script, reconfig_script) = (&master.notification_script, &master.client_reconfig_script);
         super::hooks::validate_script(format!("{key}.notification-script"), notify_script.as_ref(), errors);
-        super::hooks::validate_script(format!("{key}.client-reconfig-script"), reconfig_script.as_ref(), errors);
+        super::hooks::validate_script(
+            format!("{key}.client-reconfig-script"),
+            reconfig_script.as_ref(),
+            errors,
+        );
     }
 }
 
@@ -221,8 +233,9 @@ fn replicas(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
         for (at, replica) in master.replicas.iter().enumerate() {
             let key = format!("masters[{index}].replicas[{at}]");
             if let Some(place) = places.get(replica) {
-                let message =
-                    format!("{replica} is already listed at {place}; list each server only once, in one group");
+                let message = format!(
+                    "{replica} is already listed at {place}; list each server only once, in one group"
+                );
                 errors.push(ConfigError::key(key, message));
             } else {
                 places.insert(replica, key);
@@ -304,10 +317,7 @@ fn timing(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
     if config.blast_radius_percent > 100 {
         refuse(
             "blast-radius-percent",
-            format!(
-                "{} is out of range: use 1 to 100, or 0 to disable",
-                config.blast_radius_percent
-            ),
+            format!("{} is out of range: use 1 to 100, or 0 to disable", config.blast_radius_percent),
         );
     }
 }

@@ -197,7 +197,10 @@ pub(super) fn check(key: &str, webhook: &WebhookConfig, errors: &mut Vec<ConfigE
     if !is_group_name(&webhook.name) {
         refuse(
             "name",
-            format!("'{}' is not a valid name; use letters, digits, '.', '-' and '_' (at most 128)", webhook.name),
+            format!(
+                "'{}' is not a valid name; use letters, digits, '.', '-' and '_' (at most 128)",
+                webhook.name
+            ),
         );
     }
     match (&webhook.url_file, webhook.url.as_str()) {
@@ -221,7 +224,10 @@ pub(super) fn check(key: &str, webhook: &WebhookConfig, errors: &mut Vec<ConfigE
     }
     let format = webhook.format.as_str();
     if !WEBHOOK_FORMATS.contains(&format) {
-        refuse("format", format!("'{format}' is not a valid format; use one of: {}", WEBHOOK_FORMATS.join(", ")));
+        refuse(
+            "format",
+            format!("'{format}' is not a valid format; use one of: {}", WEBHOOK_FORMATS.join(", ")),
+        );
     }
     for (index, glob) in webhook.events.iter().enumerate() {
         if !CATALOGUE.iter().any(|row| glob::matches(glob.as_bytes(), row.name.as_bytes())) {

@@ -37,7 +37,8 @@ fn contradiction<T>(what: String) -> Result<T, StartError> {
 /// Returns the snapshot to start from. For an empty log, it only lists the bootstrap voters.
 pub(super) fn check(settings: &Settings, stored: &Stored) -> Result<SnapshotRecord, StartError> {
     check_settings(settings)?;
-    let bootstrap_snapshot = || SnapshotRecord { voters: settings.voters.clone(), ..SnapshotRecord::default() };
+    let bootstrap_snapshot =
+        || SnapshotRecord { voters: settings.voters.clone(), ..SnapshotRecord::default() };
     let snapshot = stored.snapshot.clone().unwrap_or_else(bootstrap_snapshot);
     // A joining node has received nothing yet.
     let joins = snapshot.index == 0 && snapshot.voters.is_empty();

@@ -1,16 +1,16 @@
 //! The host agent process: connects the agent state machine to its server and to the sentinels.
 
+use super::process::clock;
+use super::process::reload;
+use super::process::shutdown::Shutdown;
+use super::process::systemd::Notifier;
+use super::secrets::secret_file;
+use super::secrets::tls_files::{self, TlsClientFiles};
 use crate::agent::problem::Trouble;
 use crate::agent::{Action, Agent, Input, Plan, Whom};
 use crate::config::agent::AgentConfig;
 use crate::config::renames::Renames;
 use crate::config::tls::ClientFiles;
-use super::process::clock;
-use super::process::shutdown::Shutdown;
-use super::process::systemd::Notifier;
-use super::secrets::tls_files::{self, TlsClientFiles};
-use super::process::reload;
-use super::secrets::secret_file;
 use crate::model::TlsFault;
 use crate::net::dial::Dialer;
 use crate::net::link::{LinkEvent, Links, Route};

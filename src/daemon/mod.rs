@@ -2,10 +2,15 @@
 //! entropy, and it contains no decision logic.
 
 pub mod agent;
-pub mod sentinel;
-pub mod server;
-pub mod process;
-pub mod secrets;
+mod compat;
 pub mod delivery;
 pub mod drill;
 pub(crate) mod master_of;
+pub mod process;
+pub mod secrets;
+pub mod sentinel;
+pub mod server;
+
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use compat::*;

@@ -1,5 +1,7 @@
 //! Atomic replacement of a small file. A reader sees the old or the new contents, even after a power failure.
 
+#[doc(hidden)]
+pub use crate::disk::compat::in_atomic_file::*;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
@@ -39,7 +41,12 @@ pub fn replace_preserving_metadata(path: &Path, bytes: &[u8]) -> io::Result<()> 
     })?
 }
 
-fn replace_with(path: &Path, bytes: &[u8], mode: u32, set_metadata: impl Fn(&File) -> io::Result<()>) -> Replaced {
+fn replace_with(
+    path: &Path,
+    bytes: &[u8],
+    mode: u32,
+    set_metadata: impl Fn(&File) -> io::Result<()>,
+) -> Replaced {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".new");
     let temporary = Path::new(&temporary);

@@ -3,6 +3,7 @@
 pub mod aof;
 pub mod atomic_file;
 pub mod claim;
+mod compat;
 pub mod config_files;
 pub mod divergent;
 pub mod raft_log;

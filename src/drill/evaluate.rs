@@ -18,7 +18,7 @@ const EVENTS_MAX: usize = 40;
 const ERRORS_MAX: usize = 12;
 const TEXT_MAX: usize = 160;
 
-pub fn judge(record: &Record) -> Scorecard {
+pub fn evaluate(record: &Record) -> Scorecard {
     let gap = Gap::measure(record);
     let steps = steps(record, &gap);
     let (writes, lost) = count(record);

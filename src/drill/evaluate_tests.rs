@@ -92,7 +92,7 @@ fn broken(card: &Scorecard) -> Vec<&str> {
 
 #[test]
 fn a_clean_failover_passes_with_its_gap_and_its_steps() {
-    let card = judge(&killed());
+    let card = evaluate(&killed());
     assert_eq!((card.verdict, broken(&card)), (Verdict::Passed, vec![]), "{}", card.summary);
     // From 0.99 s + 0.5 ms to 1.40 s + 0.5 ms.
     assert_eq!(card.gap_us, Some(410_000));
@@ -129,7 +129,7 @@ fn a_longer_stall_after_the_first_write_is_the_gap_but_not_the_first_write() {
             attempt.replicas = None;
         }
     }
-    let card = judge(&record);
+    let card = evaluate(&record);
     assert_eq!((card.gap_us, card.gap_from_us), (Some(460_000), Some(490_500)));
     let first = card.steps.iter().find(|step| step.name == "first-write").unwrap();
     assert_eq!(first.at_us, 400_500);
@@ -137,10 +137,10 @@ fn a_longer_stall_after_the_first_write_is_the_gap_but_not_the_first_write() {
 
 #[test]
 fn a_missed_objective_is_told_apart_from_a_broken_promise() {
-    let card = judge(&Record { slo_gap_ms: Some(1), ..killed() });
+    let card = evaluate(&Record { slo_gap_ms: Some(1), ..killed() });
     assert_eq!((card.verdict, broken(&card)), (Verdict::SloMissed, vec!["slo-gap"]));
     assert!(card.summary.contains("410 ms") && card.summary.contains("1.0 ms"), "{}", card.summary);
-    assert_eq!(judge(&Record { slo_gap_ms: None, ..killed() }).verdict, Verdict::Passed);
+    assert_eq!(evaluate(&Record { slo_gap_ms: None, ..killed() }).verdict, Verdict::Passed);
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn one_promised_write_that_is_gone_fails_the_drill_whatever_its_gap() {
     for holding in &mut record.holdings {
         holding.numbers.as_mut().unwrap().remove(&50);
     }
-    let card = judge(&record);
+    let card = evaluate(&record);
     assert_eq!((card.verdict, broken(&card)), (Verdict::Failed, vec!["no-loss"]));
     assert!(card.summary.contains("numbers 50"), "{}", card.summary);
     assert_eq!(card.writes.lost, 1);
@@ -162,7 +162,7 @@ fn a_write_without_the_promise_may_be_lost_and_is_counted() {
     for holding in &mut record.holdings {
         holding.numbers.as_mut().unwrap().remove(&61);
     }
-    let card = judge(&record);
+    let card = evaluate(&record);
     assert_eq!(card.verdict, Verdict::Passed, "{}", card.summary);
     assert_eq!((card.writes.lost, card.writes.lost_unpromised), (0, 1));
 }
@@ -192,7 +192,7 @@ fn whatever_is_broken_is_named() {
     for (name, break_it) in rows {
         let mut record = killed();
         break_it(&mut record);
-        let card = judge(&record);
+        let card = evaluate(&record);
         assert_eq!(card.verdict, Verdict::Failed, "{name}");
         assert!(broken(&card).contains(name), "{name}: {:?}", broken(&card));
     }
@@ -201,20 +201,20 @@ fn whatever_is_broken_is_named() {
 #[test]
 fn a_flapping_master_that_is_replaced_fails_and_one_that_stays_passes() {
     let mut record = Record { scenario: Scenario::Flap, ..killed() };
-    assert!(broken(&judge(&record)).contains(&"master-stayed"));
+    assert!(broken(&evaluate(&record)).contains(&"master-stayed"));
     record.events.clear();
     record.attempts.iter_mut().for_each(|attempt| attempt.server = 0);
-    assert_eq!(judge(&record).verdict, Verdict::Passed);
+    assert_eq!(evaluate(&record).verdict, Verdict::Passed);
 }
 
 #[test]
 fn trouble_is_neither_success_nor_failure() {
-    let card = judge(&Record { trouble: Some("no port was free".into()), ..killed() });
+    let card = evaluate(&Record { trouble: Some("no port was free".into()), ..killed() });
     assert_eq!(card.verdict, Verdict::Aborted);
     assert_eq!(crate::drill::exit_status(std::slice::from_ref(&card)), 2);
-    let passed = judge(&killed());
+    let passed = evaluate(&killed());
     assert_eq!(crate::drill::exit_status(std::slice::from_ref(&passed)), 0);
-    let failed = judge(&Record { slo_gap_ms: Some(1), ..killed() });
+    let failed = evaluate(&Record { slo_gap_ms: Some(1), ..killed() });
     assert_eq!(crate::drill::exit_status(&[passed, card, failed]), 1);
 }
 
@@ -230,6 +230,6 @@ fn a_record_of_nothing_is_a_scorecard_all_the_same() {
         in_sync_us: None,
         ..killed()
     };
-    let card = judge(&empty);
+    let card = evaluate(&empty);
     assert_eq!((card.verdict, card.gap_us), (Verdict::Failed, None));
 }

@@ -136,7 +136,12 @@ fn figures(html: &mut String, card: &Scorecard) {
             "promised writes lost",
             format!("of {} promised by WAIT", card.writes.promised),
         ),
-        ("", step(card, "to publish the new master"), "to the new master's name", "+switch-master".to_owned()),
+        (
+            "",
+            step(card, "to publish the new master"),
+            "to the new master's name",
+            "+switch-master".to_owned(),
+        ),
         ("", step(card, "in-sync"), "to all replicas in sync", format!("{} replicas", card.replicas)),
     ];
     html.push_str("<dl class=\"figures\">");
@@ -238,7 +243,7 @@ fn minute(unix_ms: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::drill::evaluate::judge;
+    use crate::drill::evaluate::evaluate;
     use crate::drill::evaluate::tests::killed;
     use crate::drill::record::Record;
 
@@ -247,7 +252,7 @@ mod tests {
         let mut record = killed();
         record.group = "<script>alert(1)</script>".into();
         record.attempts[0].error = Some("<img alt=x>".into());
-        let html = document(&[judge(&record), judge(&Record { slo_gap_ms: Some(1), ..killed() })]);
+        let html = document(&[evaluate(&record), evaluate(&Record { slo_gap_ms: Some(1), ..killed() })]);
         assert!(!html.contains("<script") && !html.contains("<img"), "{html}");
         for foreign in ["http:", "https:", "src=", "url("] {
             assert!(!html.contains(foreign), "{foreign}");
@@ -261,7 +266,7 @@ mod tests {
 
     #[test]
     fn a_drill_that_never_began_is_a_page_all_the_same() {
-        let card = judge(&Record { fault_us: None, trouble: Some("no port was free".into()), ..killed() });
+        let card = evaluate(&Record { fault_us: None, trouble: Some("no port was free".into()), ..killed() });
         let html = document(&[card]);
         assert!(html.contains("Aborted") && html.contains("no port was free") && !html.contains("<svg"));
     }

@@ -75,19 +75,19 @@ pub(super) fn escape(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::drill::evaluate::judge;
+    use crate::drill::evaluate::evaluate;
     use crate::drill::evaluate::tests::killed;
     use crate::drill::record::Record;
 
     #[test]
     fn a_broken_check_is_a_failure_and_names_stay_text() {
-        let card = judge(&Record { slo_gap_ms: Some(1), doubts: vec!["<&>".into()], ..killed() });
+        let card = evaluate(&Record { slo_gap_ms: Some(1), doubts: vec!["<&>".into()], ..killed() });
         let xml = document(&[card]);
         assert!(xml.contains("failures=\"1\" errors=\"0\""), "{xml}");
         assert!(xml.contains("name=\"slo-gap\"><failure message="), "{xml}");
         let unfinished = Record { in_sync_us: None, doubts: vec!["<a> & \"b\"".into()], ..killed() };
-        assert!(document(&[judge(&unfinished)]).contains("&lt;a&gt; &amp; &quot;b&quot;"));
-        let aborted = judge(&Record { trouble: Some("no port".into()), ..killed() });
+        assert!(document(&[evaluate(&unfinished)]).contains("&lt;a&gt; &amp; &quot;b&quot;"));
+        let aborted = evaluate(&Record { trouble: Some("no port".into()), ..killed() });
         assert!(document(&[aborted]).contains("errors=\"1\""));
         assert_eq!(stamp(1_700_000_000_000), "2023-11-14T22:13:20");
     }

@@ -3,6 +3,7 @@
 //! Evaluation is deterministic and performs no I/O. A drill never passes if it saw too few writes or lost a
 //! write that WAIT had confirmed.
 
+mod compat;
 pub mod evaluate;
 pub mod html;
 pub mod junit;
@@ -10,7 +11,10 @@ pub mod record;
 pub mod text;
 mod timeline;
 
-pub use evaluate::judge;
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use compat::*;
+pub use evaluate::evaluate;
 pub use record::{Attempt, Holding, Record};
 
 /// Exit status for these drills: 0 if all passed, 1 if a check or an objective failed, 2 if one could not be

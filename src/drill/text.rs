@@ -94,17 +94,17 @@ fn verdict(verdict: Verdict) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::drill::evaluate::judge;
+    use crate::drill::evaluate::evaluate;
     use crate::drill::evaluate::tests::killed;
 
     #[test]
     fn the_figures_that_matter_are_in_it() {
-        let text = card(&judge(&killed()));
+        let text = card(&evaluate(&killed()));
         for words in
             ["PASSED  kill", "gap       410 ms (objective 500 ms)", "160 promised by WAIT", "ok    no-loss"]
         {
             assert!(text.contains(words), "{words}:\n{text}");
         }
-        assert!(table(&[judge(&killed())]).lines().count() == 2);
+        assert!(table(&[evaluate(&killed())]).lines().count() == 2);
     }
 }

@@ -4,8 +4,8 @@
 //! so no backlog builds up for a hung server.
 
 use super::{Access, Place};
+use crate::daemon::master_of::{master_of, monitors_group};
 use crate::daemon::process::clock;
-use crate::daemon::master_of::{monitors_group, master_of};
 use crate::model::Address;
 use crate::net::client::{Client, ClientError};
 use crate::redlock::wire::{Exchange, Keys, Step, Way};

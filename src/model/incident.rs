@@ -2,6 +2,8 @@
 //! the same record through commands, the status page and JSON. Plain data with a few shared helpers; no clock
 //! or I/O.
 
+#[doc(hidden)]
+pub use crate::model::compat::in_incident::*;
 use crate::model::{Address, Epoch, NodeId, Offset};
 use serde::{Deserialize, Serialize};
 

@@ -45,7 +45,10 @@ mod tests {
         let period = Duration::from_millis(100);
         for lease in (0..6000).map(Duration::from_millis).filter(|&lease| allows_on_demand_lease(lease)) {
             let validity = ack_validity(lease);
-            assert!(lease_request_threshold(lease) <= validity - period, "{lease:?}: a healthy master would request a lease");
+            assert!(
+                lease_request_threshold(lease) <= validity - period,
+                "{lease:?}: a healthy master would request a lease"
+            );
             assert!(lease_request_threshold(lease) >= period, "{lease:?}: too late to be answered");
         }
     }

@@ -1,13 +1,14 @@
 //! Data types shared by the sentinel and the data server. No I/O, failover logic or clock access.
 
-pub mod lease;
 pub mod address;
+mod compat;
 pub mod drill;
 pub mod event;
 pub mod explain;
 pub mod ids;
 pub mod incident;
 pub mod info;
+pub mod lease;
 pub mod policy;
 pub mod problem;
 pub(crate) mod problem_id;
@@ -17,5 +18,8 @@ pub mod tls_fault;
 pub mod webhook;
 
 pub use address::Address;
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use compat::*;
 pub use ids::{EPOCH_MAX, Epoch, GroupId, NodeId, Offset, ReplId, RunId};
 pub use tls_fault::TlsFault;

@@ -1,6 +1,8 @@
 //! Pairs events into problems: `+name` opens a problem and `-name` resolves it. Receivers that keep alerts
 //! open (PagerDuty, Alertmanager) need this pairing. Also selects the events that are sent to chats.
 
+#[doc(hidden)]
+pub use crate::model::compat::in_problem::*;
 use crate::model::event::{CATALOGUE, Event, EventKind, Severity};
 
 /// `+`/`-` pairs that are not problems.

@@ -89,7 +89,8 @@ impl Status {
         };
         let voters = || self.peers.iter().filter(|peer| peer.id != self.node && !peer.learner);
         let own = usize::from(!self.peers.iter().any(|peer| peer.id == self.node && peer.learner));
-        let (all, left) = (voters().count() + own, voters().filter(|peer| !self.is_missing(peer)).count() + own);
+        let (all, left) =
+            (voters().count() + own, voters().filter(|peer| !self.is_missing(peer)).count() + own);
         let needed = tally::majority(all);
         let (state, left_are) = if self.fresh { ("down", "left") } else { ("out of reach", "in touch") };
         let strictest =

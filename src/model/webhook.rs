@@ -1,6 +1,8 @@
 //! Webhook delivery state. The delivering node replicates its progress so that the next owner resumes where
 //! it stopped.
 
+#[doc(hidden)]
+pub use crate::model::compat::in_webhook::*;
 use crate::model::event::Event;
 use serde::{Deserialize, Serialize};
 

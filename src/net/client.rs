@@ -4,6 +4,8 @@
 //! or a timeout. Does not depend on masters or sentinels.
 
 use crate::model::Address;
+#[doc(hidden)]
+pub use crate::net::compat::in_client::*;
 use crate::net::dial::DialError;
 use crate::net::link::Route;
 use crate::net::stream::Stream;
@@ -79,7 +81,11 @@ impl Client {
         Ok(client)
     }
 
-    pub async fn call(&mut self, args: &[impl AsRef<[u8]>], deadline: Duration) -> Result<Reply, ClientError> {
+    pub async fn call(
+        &mut self,
+        args: &[impl AsRef<[u8]>],
+        deadline: Duration,
+    ) -> Result<Reply, ClientError> {
         self.send(args).await?;
         self.read(deadline).await
     }

@@ -5,6 +5,8 @@ use super::names::Names;
 use super::stream::Stream;
 use super::tls::{Connector, TlsError};
 use crate::model::{Address, TlsFault};
+#[doc(hidden)]
+pub use crate::net::compat::in_dial::*;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};

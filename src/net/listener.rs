@@ -3,6 +3,8 @@
 use super::io_threads::{Accepted, IoThreads};
 use super::service::Service;
 use super::tls::{Acceptor, TlsError};
+#[doc(hidden)]
+pub use crate::net::compat::in_listener::*;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};

@@ -1,9 +1,9 @@
 //! Network I/O: moves bytes and returns typed errors. Contains no policy.
 
-pub mod cooperative_yield;
-mod rdb_pipe;
 pub mod client;
+mod compat;
 pub mod connection;
+pub mod cooperative_yield;
 pub mod dial;
 pub mod http;
 pub mod io_threads;
@@ -11,6 +11,7 @@ pub mod link;
 pub mod listener;
 pub mod names;
 pub mod peer_link;
+mod rdb_pipe;
 pub(crate) mod ready;
 pub mod replica_link;
 mod ring;
@@ -20,3 +21,7 @@ mod socket;
 pub mod stream;
 pub mod tls;
 pub mod unix;
+
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use compat::*;

@@ -187,7 +187,12 @@ mod tests {
         };
         let moved =
             move |host: &str, old: IpAddr, new: IpAddr| noted.lock().push(format!("{host} {old} {new}"));
-        MockResolver { names: Names::new(Box::new(lookup), Box::new(moved), Duration::ZERO), answers, asked, moves }
+        MockResolver {
+            names: Names::new(Box::new(lookup), Box::new(moved), Duration::ZERO),
+            answers,
+            asked,
+            moves,
+        }
     }
 
     #[tokio::test]
@@ -213,7 +218,10 @@ mod tests {
             fed.answers.send(answer).unwrap();
             assert!(fed.names.find("data").await.unwrap().contains(&ip(1)));
         }
-        assert!(fed.moves.lock().is_empty(), "a new first address is not a move while the old one is still listed");
+        assert!(
+            fed.moves.lock().is_empty(),
+            "a new first address is not a move while the old one is still listed"
+        );
         fed.answers.send(Ok(vec![ip(9)])).unwrap();
         assert_eq!(fed.names.find("data").await.unwrap(), [ip(9)]);
         assert_eq!(*fed.moves.lock(), ["data 10.0.0.2 10.0.0.9"]);

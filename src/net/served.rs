@@ -7,6 +7,8 @@
 
 use super::ready::Ready;
 use super::stream::Stream;
+#[doc(hidden)]
+pub use crate::net::compat::in_served::*;
 use crate::session::{Close, Outbox, SessionId};
 use bytes::{Buf, Bytes};
 use std::collections::BTreeMap;

@@ -3,7 +3,7 @@
 
 use crate::resp::{Batch, Limits};
 use crate::session::outbox::Hold;
-use crate::session::{Outbox, GateDecision, Refusal, SessionId, Turn};
+use crate::session::{GateDecision, Outbox, Refusal, SessionId, Turn};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::Waker;

@@ -78,9 +78,7 @@ pub fn bind(path: &Path, mode: Option<u32>, backlog: u32) -> Result<Bound, Strin
         made => made,
     };
     made.map_err(|error| {
-        fail(&format!(
-            "cannot listen there ({error}); its directory must exist and be writable by this user"
-        ))
+        fail(&format!("cannot listen there ({error}); its directory must exist and be writable by this user"))
     })
 }
 

@@ -56,7 +56,9 @@ pub fn alive(status: &Status) -> Answer {
 
 pub fn ready(status: &Status) -> Answer {
     let (code, text) = match (status.fresh, status.raft_leader) {
-        (true, Some(leader)) => (200, format!("This sentinel has quorum contact; sentinel {leader} is the leader.")),
+        (true, Some(leader)) => {
+            (200, format!("This sentinel has quorum contact; sentinel {leader} is the leader."))
+        }
         (false, _) if status.removed => {
             (503, "This sentinel was removed from the fleet; stop it.".to_owned())
         }
@@ -118,8 +120,7 @@ pub fn replica(status: &Status, question: &Question<'_>) -> Answer {
         None => {
             let fit = group.replicas.iter().filter(|replica| unfit(replica, lag_max).is_none());
             let fit: Vec<String> = fit.map(|replica| replica.address.to_string()).collect();
-            let text =
-                format!("{} of {} replicas of '{name}' are healthy.", fit.len(), group.replicas.len());
+            let text = format!("{} of {} replicas of '{name}' are healthy.", fit.len(), group.replicas.len());
             Answer::new(if fit.is_empty() { 503 } else { 200 }, text).with("addresses", fit)
         }
     };

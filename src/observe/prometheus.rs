@@ -107,7 +107,12 @@ fn sentinel(m: &Metrics, status: &Status) -> Result<(), prometheus::Error> {
         ["version"],
         [([status.version.clone()], 1.0)],
     )?;
-    m.gauge("vedette_uptime_seconds", "Time since this sentinel started.", [], one(seconds(status.uptime_ms)))?;
+    m.gauge(
+        "vedette_uptime_seconds",
+        "Time since this sentinel started.",
+        [],
+        one(seconds(status.uptime_ms)),
+    )?;
     m.gauge(
         "vedette_fresh",
         "1 while this sentinel has contact with a majority of the sentinels.",
@@ -240,12 +245,7 @@ fn groups(m: &Metrics, status: &Status) -> Result<(), prometheus::Error> {
     )?;
     m.counter("vedette_failovers_total", "Failovers completed.", label, each(&|g| g.failovers as f64))?;
     let switched = status.groups.iter().filter_map(|g| Some(([g.name.clone()], seconds(g.last_switch_ms?))));
-    m.gauge(
-        "vedette_last_switch_timestamp_seconds",
-        "Unix time of the last master switch.",
-        label,
-        switched,
-    )
+    m.gauge("vedette_last_switch_timestamp_seconds", "Unix time of the last master switch.", label, switched)
 }
 
 fn instances(m: &Metrics, status: &Status) -> Result<(), prometheus::Error> {

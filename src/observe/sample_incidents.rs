@@ -1,7 +1,7 @@
 //! Sample incidents: a crash whose master returned, a manual switchover and an aborted failover.
 
 use crate::model::Address;
-use crate::model::incident::{Copy, Evidence, Incident, Outcome, LossReport, Step, StepKind, Witness};
+use crate::model::incident::{Copy, Evidence, Incident, LossReport, Outcome, Step, StepKind, Witness};
 use std::sync::Arc;
 
 fn host(last: u8) -> Address {

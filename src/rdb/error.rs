@@ -21,7 +21,9 @@ pub enum RdbError {
     Unsupported { key: String, what: &'static str },
     #[error(transparent)]
     NoDatabase(#[from] NoDatabase),
-    #[error("RDB checksum is {found:016x}, but the computed checksum is {computed:016x}: the data is damaged")]
+    #[error(
+        "RDB checksum is {found:016x}, but the computed checksum is {computed:016x}: the data is damaged"
+    )]
     Checksum { found: u64, computed: u64 },
     #[error("reading RDB: {0}")]
     Io(String),

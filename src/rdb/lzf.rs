@@ -24,8 +24,10 @@ pub(super) fn unpack(packed: &[u8], length: usize) -> Result<Vec<u8>, BlobError>
                 count += usize::from(take(&mut rest)?);
             }
             let distance = ((control & 0x1f) << 8 | usize::from(take(&mut rest)?)) + 1;
-            let from =
-                out.len().checked_sub(distance).ok_or(BlobError("compressed string refers to data before its start"))?;
+            let from = out
+                .len()
+                .checked_sub(distance)
+                .ok_or(BlobError("compressed string refers to data before its start"))?;
             // The source and target ranges may overlap, so copy byte by byte.
             for index in from..from + count + 2 {
                 out.push(out[index]);
@@ -80,7 +82,9 @@ impl Compressor {
     /// Like `pack`, but also returns `None` without trying if recent strings were incompressible.
     pub(super) fn pack_if_promising(&mut self, bytes: &[u8], bytes_max: usize) -> Option<&[u8]> {
         self.failures = self.failures.saturating_add(1);
-        if self.failures > FAILURES_MAX && !self.failures.is_multiple_of(SAMPLE_INTERVAL) && bytes.len() <= SKIPPED_BYTES_MAX
+        if self.failures > FAILURES_MAX
+            && !self.failures.is_multiple_of(SAMPLE_INTERVAL)
+            && bytes.len() <= SKIPPED_BYTES_MAX
         {
             return None;
         }

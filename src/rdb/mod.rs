@@ -5,6 +5,7 @@
 //! error is typed and gives its byte offset, and an unsupported type is rejected by name instead of dropped.
 //! This module does not depend on files, sockets or replication roles.
 
+mod compat;
 mod encode;
 mod error;
 mod functions;
@@ -23,13 +24,16 @@ mod value;
 mod write;
 mod zipmap;
 
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use compat::*;
 pub use encode::dump;
 pub use error::RdbError;
 pub use functions::{dump_functions, restore_functions};
 pub use load::{DUMP_FOOT_BYTES, LoadOptions, Loaded, load, load_front, restore};
 pub use read::{Entry, Item, Reader};
 pub use value::Decoded;
-pub use write::{RdbWriter, RdbWriteOptions, PART_BYTES, PartEncoder, Part, Position};
+pub use write::{PART_BYTES, Part, PartEncoder, Position, RdbWriteOptions, RdbWriter};
 
 /// The RDB version that is written, that of Redis 7.0.
 pub const VERSION_WRITTEN: u16 = 10;

@@ -41,7 +41,8 @@ impl<R: Read> Source<R> {
             Length::Encoded(3) => {
                 let packed = self.length()?;
                 let length = self.length()?;
-                let length = usize::try_from(length).map_err(|_| self.malformed("length exceeds addressable memory"))?;
+                let length = usize::try_from(length)
+                    .map_err(|_| self.malformed("length exceeds addressable memory"))?;
                 let packed = self.bytes(packed)?;
                 return lzf::unpack(&packed, length).map_err(|bad| bad.at(self.offset()));
             }

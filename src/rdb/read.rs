@@ -95,11 +95,15 @@ impl<R: Read> Reader<R> {
                     let seconds = i64::from(i32::from_le_bytes(source.array()?)).max(0) as u64;
                     expires_at_ms = Some(seconds * 1000);
                 }
-                opcode::IDLE => used = Some(KeyUsage::IdleS(u32::try_from(source.length()?).unwrap_or(u32::MAX))),
+                opcode::IDLE => {
+                    used = Some(KeyUsage::IdleS(u32::try_from(source.length()?).unwrap_or(u32::MAX)))
+                }
                 opcode::FREQUENCY => used = Some(KeyUsage::Count(source.byte()?)),
                 opcode::FUNCTION => return Ok(Item::Function(source.string()?)),
                 opcode::FUNCTION_PRE_RELEASE => {
-                    return Err(source.malformed("unsupported function format of a Redis 7 release candidate"));
+                    return Err(
+                        source.malformed("unsupported function format of a Redis 7 release candidate")
+                    );
                 }
                 opcode::MODULE_AUX => skip_module_aux(source)?,
                 kind => {

@@ -89,7 +89,8 @@ impl<R: Read> Source<R> {
     }
 
     pub(super) fn bytes(&mut self, length: u64) -> Result<Vec<u8>, RdbError> {
-        let mut missing = usize::try_from(length).map_err(|_| self.malformed("length exceeds addressable memory"))?;
+        let mut missing =
+            usize::try_from(length).map_err(|_| self.malformed("length exceeds addressable memory"))?;
         let mut bytes = Vec::with_capacity(missing.min(STEP_BYTES));
         while missing > 0 {
             if self.position == self.end {

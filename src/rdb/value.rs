@@ -134,7 +134,8 @@ fn scored(items: Vec<Vec<u8>>) -> Result<Vec<(Vec<u8>, f64)>, BlobError> {
     pairs(items)?
         .into_iter()
         .map(|(member, score)| {
-            let score = crate::stdx::number::parse_f64(&score).ok_or(BlobError("a score that is not a number"))?;
+            let score =
+                crate::stdx::number::parse_f64(&score).ok_or(BlobError("a score that is not a number"))?;
             Ok((member, score))
         })
         .collect()

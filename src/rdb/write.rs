@@ -88,7 +88,11 @@ pub const PART_BYTES: usize = 128 * 1024;
 impl Part {
     /// A part whose bytes are written unchanged.
     pub fn of(bytes: Vec<u8>) -> Self {
-        Part { plain: Plain::of(bytes), options: RdbWriteOptions { compress: false, sum: false }, is_last: false }
+        Part {
+            plain: Plain::of(bytes),
+            options: RdbWriteOptions { compress: false, sum: false },
+            is_last: false,
+        }
     }
 
     /// Allocated size in bytes.

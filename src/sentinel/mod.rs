@@ -60,17 +60,18 @@
 //! | `drill` | practising all that on purpose: one lease, safe or not at all |
 //! | `status` | the snapshot for people |
 
-mod injected_bugs;
-mod group;
-pub mod monitor;
-pub mod fleet;
-pub mod replicas;
-pub mod hooks;
 pub mod api;
+mod compat;
 pub mod drill;
 mod failover;
+pub mod fleet;
+mod group;
+pub mod hooks;
+mod injected_bugs;
 pub mod ledger;
+pub mod monitor;
 mod node;
+pub mod replicas;
 
 use crate::config::Secret;
 use crate::config::hooks::HookConfig;
@@ -79,19 +80,22 @@ use crate::model::drill::Scorecard;
 use crate::model::event::{Event, EventKind};
 use crate::model::{Address, Epoch, NodeId, TlsFault};
 use crate::resp::Reply;
-pub use injected_bugs::InjectedBugs;
+pub use failover::pre_hook::Verdict;
 pub use fleet::command::Command;
-pub use node::{Identity, Sentinel, StartError};
+pub use fleet::command::failover_args::{FailoverRequest, Switchover};
 pub use fleet::peer::PeerMessage;
 pub use fleet::proposals::REMOVED;
+pub use injected_bugs::InjectedBugs;
 pub use monitor::rejection::Rejection;
 pub use monitor::request::{Request, RequestId};
+pub use node::{Identity, Sentinel, StartError};
 use std::collections::BTreeMap;
-pub use failover::pre_hook::Verdict;
-pub use fleet::command::failover_args::{Switchover, FailoverRequest};
 
 /// An inbound client connection, numbered by the shell.
 pub use crate::session::SessionId;
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use compat::*;
 
 /// An input to the state machine.
 #[derive(Debug)]

@@ -12,6 +12,8 @@ use crate::commands::CommandError;
 use crate::model::Address;
 use crate::resp::spec::{Arity, CommandSpec, NO_KEYS, WRITE};
 use crate::resp::{Protocol, Writer, encode};
+#[doc(hidden)]
+pub use crate::server::compat::in_migrate::*;
 use crate::session::{Session, SessionId};
 use crate::stdx::number::parse_i64;
 use crate::stdx::time::{Duration, Now};
@@ -242,12 +244,15 @@ impl Server {
                 // The pause may have been ended early (CLIENT UNPAUSE, a slow peer): what was written since
                 // exists only here.
                 None if is_master && !self.is_as_sent(now, *db, key, sum) => {
-                    error.get_or_insert("ERR a key was modified during migration and now exists on both servers".to_owned());
+                    error.get_or_insert(
+                        "ERR a key was modified during migration and now exists on both servers".to_owned(),
+                    );
                 }
                 None if is_master => drop(self.run_data_command(now, *db, &[b"DEL", key])),
                 None => {
                     error.get_or_insert(
-                        "ERR this server is no longer a master: the keys now exist on both servers".to_owned(),
+                        "ERR this server is no longer a master: the keys now exist on both servers"
+                            .to_owned(),
                     );
                 }
                 Some(reason) => {

@@ -6,16 +6,17 @@
 //! as an [`Input`] and leaves as an [`Action`]. Actions run in the order pushed, so pushing a write before a
 //! reply persists it first. This module does not depend on sockets, files, system clocks or threads.
 
-pub mod pipeline;
-pub mod persistence;
-pub mod memory;
-pub mod metrics;
 pub mod admin;
 pub mod blocking;
+mod compat;
 mod connections;
 pub mod function;
+pub mod memory;
+pub mod metrics;
 pub mod migrate;
 pub mod notify;
+pub mod persistence;
+pub mod pipeline;
 pub mod replication;
 mod schedule;
 pub mod script;
@@ -35,6 +36,9 @@ use crate::stdx::time::{Duration, Instant, Now};
 use crate::store::Keyspace;
 use crate::store::garbage::Garbage;
 use bytes::Bytes;
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use compat::*;
 pub use pipeline::gate::Gate;
 use replication::divergent::{Content, Diverged};
 use std::sync::Arc;

@@ -75,10 +75,7 @@ impl Server {
         self.note_cycle(now, "eviction-cycle", began);
         for peer in self.hub.close_over_total(self.config.clients_bytes_max()) {
             self.stats.evicted_clients += 1;
-            self.log(
-                Level::Warning,
-                format!("closed {peer}: total client memory exceeds maxmemory-clients"),
-            );
+            self.log(Level::Warning, format!("closed {peer}: total client memory exceeds maxmemory-clients"));
         }
         self.tick_shutdown(now);
         self.retry_shutdown(now);
@@ -87,8 +84,10 @@ impl Server {
         for peer in self.hub.close_over_limit(now.mono) {
             self.log(
                 Level::Warning,
-                format!("closed {peer}: its output buffer stayed above the soft client-output-buffer-limit for \
-                     too long"),
+                format!(
+                    "closed {peer}: its output buffer stayed above the soft client-output-buffer-limit for \
+                     too long"
+                ),
             );
         }
         self.expire_actively(now);

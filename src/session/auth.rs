@@ -3,6 +3,8 @@
 
 use super::acl::Acl;
 use super::auth_throttle::AuthThrottle;
+#[doc(hidden)]
+pub use crate::session::compat::in_auth::*;
 use crate::stdx::time::Instant;
 use std::net::IpAddr;
 
@@ -40,7 +42,13 @@ impl Auth {
 
     /// Checks credentials from `source`. `None` means loopback, which is never throttled, so that a local
     /// process with a wrong password cannot lock out a sentinel.
-    pub fn check(&mut self, now: Instant, source: Option<IpAddr>, user: &[u8], password: &[u8]) -> AuthResult {
+    pub fn check(
+        &mut self,
+        now: Instant,
+        source: Option<IpAddr>,
+        user: &[u8],
+        password: &[u8],
+    ) -> AuthResult {
         if !self.throttle.may_try(now, source) {
             return AuthResult::Later;
         }
@@ -69,8 +77,8 @@ impl std::fmt::Debug for Auth {
 
 #[cfg(test)]
 mod tests {
-    use crate::session::auth_throttle::BURST;
     use super::*;
+    use crate::session::auth_throttle::BURST;
 
     #[test]
     fn failed_logins_throttle_only_their_source() {
@@ -80,7 +88,11 @@ mod tests {
         for _ in 0..BURST {
             assert_eq!(auth.check(at(0), thief, b"default", b"guess"), AuthResult::Wrong);
         }
-        assert_eq!(auth.check(at(0), thief, b"default", b"secret"), AuthResult::Later, "the password is not checked");
+        assert_eq!(
+            auth.check(at(0), thief, b"default", b"secret"),
+            AuthResult::Later,
+            "the password is not checked"
+        );
         assert_eq!(auth.check(at(0), other, b"default", b"secret"), AuthResult::Right);
         assert_eq!(auth.check(at(1000), thief, b"default", b"guess"), AuthResult::Wrong, "one a second");
         assert_eq!(auth.check(at(1000), thief, b"default", b"secret"), AuthResult::Later);

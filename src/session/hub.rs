@@ -2,6 +2,8 @@
 
 use super::{Auth, Class, Close, Outbox, Pause, PubSub, Session, SessionId, is_loopback, tracking};
 use crate::resp::Protocol;
+#[doc(hidden)]
+pub use crate::session::compat::in_hub::*;
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};

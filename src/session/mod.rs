@@ -4,10 +4,11 @@
 //!
 //! Does not depend on the keyspace, roles or sockets: a session is reached through its ID and its [`Outbox`].
 
-pub mod auth_throttle;
 pub mod acl;
 pub mod auth;
+pub mod auth_throttle;
 pub mod client;
+mod compat;
 pub mod error;
 pub mod handshake;
 pub mod help;
@@ -24,6 +25,9 @@ use crate::resp::spec::CommandSpec;
 use crate::resp::{Protocol, Writer};
 use crate::stdx::time::{Instant, Now};
 pub use auth::Auth;
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use compat::*;
 pub use error::SessionError;
 pub use hub::{Hub, HubSettings, KeysOf, PortCallbacks, Refusal};
 pub use outbox::{Close, Outbox};

@@ -179,6 +179,8 @@ const fn row(
     }
 }
 
+#[doc(hidden)]
+pub use crate::session::compat::in_subscribe::*;
 use Arity::{AtLeast, Exactly};
 pub const COMMANDS: &[SessionCommand] = &[
     row("subscribe", AtLeast(2), 0, subscribe, "Listens for messages published to channels."),

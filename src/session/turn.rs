@@ -1,6 +1,8 @@
 //! The result of running a batch of requests, as reported to the connection.
 
 use super::outbox::Hold;
+#[doc(hidden)]
+pub use crate::session::compat::in_turn::*;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Turn {

@@ -1,10 +1,10 @@
 //! General-purpose utilities with no domain knowledge. Nothing here reads a clock or a system source of
 //! randomness.
 
-pub mod split_args;
 pub mod bits;
 pub mod c_number;
 pub mod calendar;
+mod compat;
 pub mod cursor;
 pub mod geohash;
 pub mod glob;
@@ -13,10 +13,14 @@ pub mod number;
 pub mod prefetch;
 pub mod queue;
 pub mod sha1;
+pub mod split_args;
 pub mod tally;
 pub(crate) mod text;
 pub mod time;
 pub(crate) mod version;
 
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use compat::*;
 /// An RNG that its user owns and seeds, so that core logic never uses system randomness.
 pub use fastrand::Rng;

@@ -2,6 +2,8 @@
 //! minutes and a logarithmic counter that decays over time. Does not depend on the eviction policy.
 
 use crate::stdx::Rng;
+#[doc(hidden)]
+pub use crate::store::compat::in_access::*;
 
 /// Initial LFU counter, so that new keys are not evicted first.
 pub const FRESH: u8 = 5;

@@ -2,9 +2,9 @@
 
 use super::bytes::SmallBytes;
 use super::footprint::estimate;
-use super::packed::{PAIRS_MAX, Packed, ElementBytes, encode};
+use super::packed::{ElementBytes, PAIRS_MAX, Packed, encode};
 use super::seed::HashSeed;
-use super::table::{Keyed, CowEntry, Table};
+use super::table::{CowEntry, Keyed, Table};
 use crate::stdx::Rng;
 
 #[derive(Clone, Debug)]
@@ -152,7 +152,9 @@ impl Hash {
                 let mut words = pairs.words(Packed::FIRST);
                 Box::new(std::iter::from_fn(move || Some((words.next()?, words.next()?))))
             }
-            Repr::Large(table) => Box::new(table.iter().map(|f| (ElementBytes::from(&f.name), ElementBytes::from(&f.value)))),
+            Repr::Large(table) => {
+                Box::new(table.iter().map(|f| (ElementBytes::from(&f.name), ElementBytes::from(&f.value))))
+            }
         }
     }
 
@@ -174,7 +176,9 @@ impl Hash {
                 let (name, next) = pairs.get(at)?;
                 Some((name, pairs.get(next)?.0))
             }
-            Repr::Large(table) => table.random(rng).map(|f| (ElementBytes::from(&f.name), ElementBytes::from(&f.value))),
+            Repr::Large(table) => {
+                table.random(rng).map(|f| (ElementBytes::from(&f.name), ElementBytes::from(&f.value)))
+            }
         }
     }
 

@@ -2,6 +2,8 @@
 //! followed by 16384 6-bit registers (dense), or by their run-length encoding while that is smaller (sparse).
 //! GET, DUMP and replicas see the same bytes that Redis would write.
 
+#[doc(hidden)]
+pub use crate::store::compat::in_hyperloglog::*;
 use std::ops::Range;
 
 const MAGIC: &[u8; 4] = b"HYLL";

@@ -1,7 +1,7 @@
 //! Key access data for OBJECT and eviction, and the scan for keys with an expiry. Does not depend on the
 //! eviction policy.
 
-use super::access::{AccessClock, Tracking, KeyUsage};
+use super::access::{AccessClock, KeyUsage, Tracking};
 use super::entry::{Entry, NEVER};
 use super::keyspace::{Db, DbTable, Keyspace, Place};
 use crate::stdx::Rng;

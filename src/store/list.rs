@@ -2,8 +2,8 @@
 //! is a chain of nodes of a few kilobytes each.
 
 use super::bytes::SmallBytes;
-use super::list_node::{Item, LentNode, Node};
 use super::cow::Retained;
+use super::list_node::{Item, LentNode, Node};
 use super::packed::ElementBytes;
 use super::seed::HashSeed;
 use std::collections::VecDeque;

@@ -1,8 +1,8 @@
 //! A list node: contiguous items in listpack encoding, each followed by its length so that the node can be
 //! read from both ends. Spare capacity is kept at the end that grew last.
 
-use super::listpack::{self, Element, Head};
 use super::cow::{CowCell, CowView, Retained};
+use super::listpack::{self, Element, Head};
 use crate::stdx::number::parse_i64;
 
 /// Nodes up to this size keep almost no spare capacity, because most lists are short.

@@ -5,11 +5,10 @@
 //! value, and [`keyspace`] holds the entries. [`snapshot`] writes a point-in-time copy while the data
 //! changes, and shares large collections as copy-on-write [`pieces`].
 
-mod prefetch;
-pub mod cow;
-mod key_usage;
 pub mod access;
 pub mod bytes;
+mod compat;
+pub mod cow;
 mod entry;
 pub mod eviction;
 pub mod footprint;
@@ -18,6 +17,7 @@ pub mod hash;
 pub mod hyperloglog;
 mod index;
 pub mod ints;
+mod key_usage;
 pub mod keyspace;
 pub mod limits;
 pub mod list;
@@ -25,6 +25,7 @@ pub mod list_node;
 pub mod listpack;
 pub mod packed;
 pub mod pieces;
+mod prefetch;
 mod rows;
 pub mod seed;
 pub mod set;
@@ -43,8 +44,10 @@ pub mod zset;
 #[cfg(test)]
 mod tests;
 
-pub use prefetch::PlaceHint;
 pub use bytes::SmallBytes;
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use compat::*;
 pub use entry::Entry;
 pub use garbage::Lazy;
 pub use hash::Hash;
@@ -52,6 +55,7 @@ pub use keyspace::{DATABASES, Keyspace, NoDatabase, Place};
 pub use limits::Limits;
 pub use list::List;
 pub use packed::ElementBytes;
+pub use prefetch::PlaceHint;
 pub use seed::HashSeed;
 pub use set::Set;
 pub use snapshot::{SliceSize, SnapshotSink};

@@ -4,6 +4,8 @@
 use super::bytes::SmallBytes;
 use super::listpack::{self, Element};
 use crate::stdx::number::parse_i64;
+#[doc(hidden)]
+pub use crate::store::compat::in_packed::*;
 use smallvec::SmallVec;
 use std::ops::Deref;
 

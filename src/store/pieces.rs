@@ -4,9 +4,9 @@
 //! Creating the view reads no elements. It takes time proportional to the number of pieces, which hold a few
 //! hundred elements each.
 
+use super::cow::{CowView, Retained};
 use super::hash::Field;
 use super::list_node::LentNode;
-use super::cow::{CowView, Retained};
 use super::rows::Rows;
 use super::tree::Scored;
 use super::{SmallBytes, Value, stream_node};

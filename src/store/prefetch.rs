@@ -99,12 +99,7 @@ impl Keyspace {
     }
 
     /// Prefetches for up to [`AHEAD_MAX`] requests. `arg(request, index)` returns an argument.
-    pub fn look_ahead<'k>(
-        &self,
-        db: usize,
-        requests: usize,
-        arg: impl Fn(usize, usize) -> Option<&'k [u8]>,
-    ) {
+    pub fn look_ahead<'k>(&self, db: usize, requests: usize, arg: impl Fn(usize, usize) -> Option<&'k [u8]>) {
         let table = &self.dbs[db].table;
         let Some(first) = arg(0, 1) else { return };
         if !table.is_far() || arg(1, 1) == Some(first) {

@@ -5,7 +5,7 @@ use super::footprint::estimate;
 use super::ints::Ints;
 use super::packed::{Packed, encode, encode_integer};
 use super::seed::HashSeed;
-use super::table::{Keyed, CowEntry, Table};
+use super::table::{CowEntry, Keyed, Table};
 use crate::stdx::Rng;
 use crate::stdx::number::parse_i64;
 
@@ -314,7 +314,8 @@ mod tests {
     #[test]
     fn small_sets_stay_packed_up_to_the_limits() {
         let seed = HashSeed::new(1);
-        let few = |set: &Set| matches!(&set.0, Repr::Strings(words) if matches!(**words, StringMembers::Few(_)));
+        let few =
+            |set: &Set| matches!(&set.0, Repr::Strings(words) if matches!(**words, StringMembers::Few(_)));
         let mut set = Set::default();
         (0..128).for_each(|n| assert!(set.insert(&seed, format!("m{n}").as_bytes())));
         assert!(few(&set) && set.parts() == 1);

@@ -4,9 +4,9 @@
 use super::bytes::SmallBytes;
 use super::footprint::estimate;
 use super::listpack::Element;
-use super::packed::{self, Encoded, PAIRS_MAX, Packed, ElementBytes};
+use super::packed::{self, ElementBytes, Encoded, PAIRS_MAX, Packed};
 use super::seed::HashSeed;
-use super::table::{Keyed, CowEntry, Table};
+use super::table::{CowEntry, Keyed, Table};
 use super::tree::{Scored, Tree};
 use crate::stdx::Rng;
 use std::cmp::Ordering;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
-use vedette::commands::{self, CommandError, DataCommand, Effects, Propagate, CommandContext};
+use vedette::commands::{self, CommandContext, CommandError, DataCommand, Effects, Propagate};
 use vedette::resp::{Protocol, Writer};
 use vedette::stdx::Rng;
 use vedette::stdx::time::{Instant, Now, Wall};

@@ -1,8 +1,8 @@
 //! FUNCTION, FCALL and the Lua libraries on real processes. Replies must match redis-server, and functions
 //! must transfer between the two servers by every path that data does.
 
-mod persistence;
 mod generated;
+mod persistence;
 
 use super::support::{Process, Wire};
 use vedette::resp::Reply;

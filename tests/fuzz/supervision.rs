@@ -5,7 +5,7 @@ use super::{Target, Verdict};
 use vedette::model::Address;
 use vedette::server::Action;
 use vedette::server::replication::handshake::{Handshake, Outcome};
-use vedette::server::supervised::{Record, ReleasedRole, AssignedRole};
+use vedette::server::supervised::{AssignedRole, Record, ReleasedRole};
 use vedette::stdx::Rng;
 
 fn state_file(input: &[u8], _: &mut Rng) -> Verdict {
@@ -29,8 +29,15 @@ fn role_file(input: &[u8], _: &mut Rng) -> Verdict {
 fn group_reply(input: &[u8], _: &mut Rng) -> Verdict {
     let mut bench = Bench::new();
     let (node, group, peers) = ("n".to_owned(), "g".to_owned(), vec![Address::new("127.0.0.1", 9)]);
-    let record =
-        Record { node, group, epoch: 1, told: AssignedRole::Replica, peers, known: Vec::new(), history: None };
+    let record = Record {
+        node,
+        group,
+        epoch: 1,
+        told: AssignedRole::Replica,
+        peers,
+        known: Vec::new(),
+        history: None,
+    };
     bench.server.restore(bench.now, Some(record));
     bench.server.take_up_role(bench.now, None);
     let generation = bench.tick().into_iter().find_map(|action| match action {

@@ -13,8 +13,8 @@ use vedette::resp::{Batch, Limits, Parser};
 use vedette::sentinel::PeerMessage;
 use vedette::sentinel::fleet::peer::codec as peer_codec;
 use vedette::server::persistence::aof::replay::Replay;
-use vedette::server::replication::snapshot_receiver::{SnapshotReceiver, SnapshotFraming};
 use vedette::server::replication::handshake::{Handshake, Outcome};
+use vedette::server::replication::snapshot_receiver::{SnapshotFraming, SnapshotReceiver};
 use vedette::server::{Action, Input, Server};
 use vedette::session::acl::Acl;
 use vedette::stdx::{Rng, cursor, glob};
@@ -395,9 +395,9 @@ fn peers(input: &[u8], _: &mut Rng) -> Verdict {
 
 /// The readers that look at a version marker before anything else.
 fn versioned(input: &[u8], _: &mut Rng) -> Verdict {
-    use vedette::sentinel::ledger::decision::Entry;
     use vedette::sentinel::fleet::bootstrap::Statement;
     use vedette::sentinel::ledger::Ledger;
+    use vedette::sentinel::ledger::decision::Entry;
     match Ledger::decode(input) {
         Ok(ledger) => same("read back", Ledger::decode(&ledger.encode()), Ok(ledger))?,
         Err(error) => says(&error, &["is damaged", "upgrade Vedette"])?,

@@ -8,8 +8,8 @@ use vedette::consensus::MAX_STATE;
 use vedette::model::{Address, ReplId, RunId};
 use vedette::sentinel::fleet::command::Command;
 use vedette::sentinel::ledger::decision::{Decision, Entry};
-use vedette::sentinel::ledger::{Ancestor, GROUPS_MAX, Ledger};
 use vedette::sentinel::ledger::settings::group::Settings;
+use vedette::sentinel::ledger::{Ancestor, GROUPS_MAX, Ledger};
 
 /// A fleet of one whose groups point at a loopback port where nothing listens.
 struct Lone {

@@ -1,10 +1,9 @@
 //! End-to-end tests of the documented guarantees, with real processes, sockets and signals.
 
-mod configuration_errors;
-mod notifications_and_slow_scripts;
 mod addresses;
 mod bootstrap;
 mod clients;
+mod configuration_errors;
 mod discovery;
 mod dropin;
 mod failover;
@@ -14,6 +13,7 @@ mod languages;
 mod listening;
 mod members;
 mod newest_copy;
+mod notifications_and_slow_scripts;
 mod rebuilt;
 mod recover;
 mod refusals;

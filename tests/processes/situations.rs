@@ -1,8 +1,8 @@
 //! Situations that need real processes: a full disk under the Raft log, a cloned sentinel, and a foreign
 //! stock server at a group address.
 
-use super::fleet::{Data, Fleet, GROUP, PATIENCE, Plan, Process, free_ports, vedette};
 use super::configuration_errors::ended;
+use super::fleet::{Data, Fleet, GROUP, PATIENCE, Plan, Process, free_ports, vedette};
 use super::wire::Wire;
 use std::fs;
 use std::io::Write;

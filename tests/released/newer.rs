@@ -10,10 +10,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use vedette::consensus::{LogEntry, Persist, SnapshotRecord, codec};
 use vedette::disk::raft_log::{self, OpenError};
-use vedette::sentinel::ledger::decision::{BadEntry, ENTRY_BYTES_MAX, Entry, LOG_VERSION};
 use vedette::sentinel::fleet::bootstrap::Statement;
-use vedette::sentinel::ledger::Ledger;
 use vedette::sentinel::fleet::peer::codec as peer_codec;
+use vedette::sentinel::ledger::Ledger;
+use vedette::sentinel::ledger::decision::{BadEntry, ENTRY_BYTES_MAX, Entry, LOG_VERSION};
 
 /// A `vedette` process whose stderr is kept. Killed when dropped.
 struct Run {

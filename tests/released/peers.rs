@@ -4,8 +4,8 @@ use super::{fixture, fixture_text};
 use vedette::consensus::codec;
 use vedette::model::Address;
 use vedette::sentinel::fleet::bootstrap::{BootstrapPeer, BootstrapState, Stage, Statement};
-use vedette::sentinel::fleet::peer::{PeerMessage, View};
 use vedette::sentinel::fleet::peer::codec as peer_codec;
+use vedette::sentinel::fleet::peer::{PeerMessage, View};
 
 fn unhex(text: &str) -> Vec<u8> {
     (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).unwrap()).collect()
@@ -48,7 +48,8 @@ fn messages() -> Vec<PeerMessage> {
 
 /// The statements in `statements.jsonl`, in order.
 fn statements() -> Vec<Statement> {
-    let founder = |id: &str, port| BootstrapPeer { run_id: id.repeat(40), address: Address::new("10.0.1.1", port) };
+    let founder =
+        |id: &str, port| BootstrapPeer { run_id: id.repeat(40), address: Address::new("10.0.1.1", port) };
     let set = vec![founder("a", 26379), founder("b", 26380)];
     let stages = [
         (Stage::Gathering, None),

@@ -1,11 +1,11 @@
 //! Replication and supervision between real bundled and stock servers, in both directions.
 
-mod bad_snapshots;
-mod idle_periods;
 mod apply_errors;
+mod bad_snapshots;
 mod failover;
 mod group_identity;
 mod hosts;
+mod idle_periods;
 mod migrate;
 mod mixed_groups;
 mod mock_master;

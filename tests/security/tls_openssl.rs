@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::Command;
 use vedette::config::tls_rules::{TlsRules, Versions};
 use vedette::model::TlsFault;
-use vedette::net::tls::{Acceptor, ClientAuth, ClientPems, Connector, TlsContextError, ServerPems, TlsError};
+use vedette::net::tls::{Acceptor, ClientAuth, ClientPems, Connector, ServerPems, TlsContextError, TlsError};
 
 const ALT_NAME: &str = "subjectAltName=DNS:other.example";
 const NO_ALT_NAME: &str = "keyUsage=digitalSignature,keyEncipherment";

@@ -92,7 +92,9 @@ fn a_renewed_certificate_counts_at_once_and_a_bad_one_never() {
 
     // Half a file: what was good stays in force, and the log says so.
     fs::write(&expired.certificate, "-----BEGIN CERTIFICATE-----\nnonsense").unwrap();
-    eventually("the change is seen and refused", || process.log().contains("keeping the previous certificates"));
+    eventually("the change is seen and refused", || {
+        process.log().contains("keeping the previous certificates")
+    });
     assert_eq!(redis_cli(port, &flags, &["PING"]), "PONG");
     assert_eq!(process.log().matches("new certificates loaded").count(), 1, "{}", process.log());
 }

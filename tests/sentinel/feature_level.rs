@@ -2,8 +2,8 @@
 
 use super::world::World;
 use vedette::model::Address;
-use vedette::sentinel::ledger::decision::LOG_VERSION;
 use vedette::sentinel::ledger::BASE_LEVEL;
+use vedette::sentinel::ledger::decision::LOG_VERSION;
 
 fn levels(world: &World) -> Vec<u16> {
     world.sentinels.values().map(|sentinel| sentinel.ledger().feature_level()).collect()

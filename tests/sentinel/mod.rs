@@ -2,10 +2,10 @@
 //! resulting events and actions. `VEDETTE_BLESS=1` rewrites the expected output; review it before committing.
 
 mod commands_without_leader;
-mod server_faults;
 mod feature_level;
 mod incidents;
 mod node;
+mod server_faults;
 mod shutdown;
 mod silence;
 mod storm;
@@ -14,7 +14,7 @@ mod world;
 use std::collections::BTreeSet;
 use std::path::Path;
 use vedette::model::Address;
-use vedette::sentinel::{Command, Sentinel, Verdict, FailoverRequest};
+use vedette::sentinel::{Command, FailoverRequest, Sentinel, Verdict};
 use vedette::stdx::time::Now;
 use world::World;
 

@@ -3,8 +3,8 @@
 
 mod recovery;
 
-use super::server_faults::Illness;
 use super::node::Node;
+use super::server_faults::Illness;
 use std::collections::{BTreeMap, BTreeSet};
 use vedette::config::sentinel::{SentinelConfig, parse};
 use vedette::consensus::{Persist, Stored};

@@ -129,7 +129,10 @@ fn a_reply_is_not_made_beyond_the_hard_limit() {
     assert_eq!(wire.line("GET done").as_str(), Some("1"), "what a transaction writes is written");
     let refused =
         wire.ask(&["EVAL", "return #redis.call('srandmember', 'set', '-4611686018427387903')", "0"]);
-    assert!(refused.error().is_some_and(|why| why.contains("exceeds the memory limit for scripts")), "{refused:?}");
+    assert!(
+        refused.error().is_some_and(|why| why.contains("exceeds the memory limit for scripts")),
+        "{refused:?}"
+    );
 }
 
 #[test]

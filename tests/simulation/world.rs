@@ -1,11 +1,11 @@
 //! One simulated world: sentinel cores with Raft, modelled data nodes, a client, a clock and a seed. The
 //! cores are the daemon's own; only their environment is simulated.
 
-mod inject;
 mod addresses;
 mod copies;
 mod disk;
 mod event;
+mod inject;
 mod joining;
 mod members;
 mod nodes;

@@ -1,12 +1,12 @@
 //! Alerting and monitoring tests with real Alertmanager, Prometheus, promtool and HAProxy, and with failing
 //! webhook receivers.
 
-mod prometheus;
 mod alertmanager;
 mod bodies;
 mod hanging;
 mod haproxy;
 mod held;
+mod prometheus;
 mod receiver;
 mod settings;
 mod tools;

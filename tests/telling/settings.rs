@@ -101,7 +101,8 @@ fn url_key_and_header_files_are_read_again() {
     assert!(is_new(&sentinel.await_request(&new)));
 
     write(dir.path(), "url", "not a url");
-    sentinel.wait("the bad file is reported", || sentinel.process.log().contains("keeping the previous secrets"));
+    sentinel
+        .wait("the bad file is reported", || sentinel.process.log().contains("keeping the previous secrets"));
     sentinel.test("pd");
     sentinel
         .wait("the last good secrets stay in use", || new.got().iter().filter(|got| is_new(got)).count() > 1);

@@ -17,7 +17,7 @@ use crate::alerts::{HttpRequest, Target, Vendor};
 use crate::model::event::Event;
 use crate::model::problem_id::{OpenProblems, ProblemId};
 use crate::model::status::WebhookStatus;
-use crate::model::webhook::{WebhookAssignment, Progress};
+use crate::model::webhook::{Progress, WebhookAssignment};
 use crate::stdx::Rng;
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeMap;

@@ -52,7 +52,10 @@ impl Story {
     }
 
     fn own(&mut self, webhook: &str, from: u64) -> Vec<Action> {
-        self.give(Input::Own { webhook: webhook.into(), office: WebhookAssignment { from, ..WebhookAssignment::default() } })
+        self.give(Input::Own {
+            webhook: webhook.into(),
+            office: WebhookAssignment { from, ..WebhookAssignment::default() },
+        })
     }
 
     fn answer(&mut self, webhook: &str, code: u16) -> Vec<Action> {
@@ -211,7 +214,8 @@ fn gone_means_gone_until_an_operator_says_otherwise() {
     assert!(told[0].disabled.as_deref().unwrap().contains("410 (Gone)"));
     assert!(sent(&story.event(2, EventKind::SwitchMaster)).is_empty());
     assert_eq!(story.delivery.next_wakeup(), None);
-    let disabled = WebhookAssignment { from: 1, disabled: told[0].disabled.clone(), ..WebhookAssignment::default() };
+    let disabled =
+        WebhookAssignment { from: 1, disabled: told[0].disabled.clone(), ..WebhookAssignment::default() };
     assert!(story.give(Input::Own { webhook: "ops".into(), office: disabled.clone() }).is_empty());
     let mut next = Story::with(&["ops"]);
     next.event(1, EventKind::SwitchMaster);
@@ -296,7 +300,10 @@ fn a_replay_counts_what_the_filter_lets_through() {
     story.own("ops", 3);
     story.event(3, EventKind::ODown);
     let replay = vec![event(1, EventKind::RoleChange), event(2, EventKind::ODown)];
-    story.give(Input::Own { webhook: "ops".into(), office: WebhookAssignment { from: 3, replay, ..WebhookAssignment::default() } });
+    story.give(Input::Own {
+        webhook: "ops".into(),
+        office: WebhookAssignment { from: 3, replay, ..WebhookAssignment::default() },
+    });
     assert_eq!(story.delivery.status()[0].pending, 2, "the one on its way, and one of the two");
 }
 

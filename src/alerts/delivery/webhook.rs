@@ -10,7 +10,7 @@ use crate::alerts::{
 };
 use crate::model::problem_id::ProblemId;
 use crate::model::status::WebhookStatus;
-use crate::model::webhook::{DeadLetter, WebhookAssignment, Progress};
+use crate::model::webhook::{DeadLetter, Progress, WebhookAssignment};
 use crate::stdx::time::{Duration, Instant, Now, Wall};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -7,7 +7,7 @@ use super::{FleetOptions, show};
 use crate::cli::Failure;
 use crate::cli::up::child::{Keeper, News, NewsKind};
 use crate::cli::up::plan::{self, GROUP, Node, Plan, Wish};
-use crate::daemon::drill::{DrillTarget, DrillPlan, run_drill, health_problems};
+use crate::daemon::drill::{DrillPlan, DrillTarget, health_problems, run_drill};
 use crate::daemon::process::shutdown::Shutdown;
 use crate::model::Address;
 use crate::model::drill::{Scenario, Scorecard, Verdict};

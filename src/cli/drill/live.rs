@@ -96,7 +96,9 @@ fn confirm(options: &DrillOptions, status: &Status, group: &str, scenario: Scena
         && options.to.password_file.is_none()
         && std::env::var_os("CI").is_some()
     {
-        return Err(Failure::usage("no terminal to confirm the drill on; pass --yes to run it without confirmation"));
+        return Err(Failure::usage(
+            "no terminal to confirm the drill on; pass --yes to run it without confirmation",
+        ));
     }
     show::note(&format!(
         "This runs '{}' on a live fleet: {}.\nGroup {group}, master {}. All safety checks passed.\nClients \

@@ -157,8 +157,11 @@ async fn plan(options: &UpOptions, dir: &Path) -> Result<(Plan, Vec<String>), Fa
         None => {
             let mut said = vec![format!("starting the fleet of {} again", dir.display())];
             if options.asks_for_more_than(&plan) {
-                said.push("the existing fleet keeps its settings: --replicas, --sentinels, --down-after and \
-                     --port-base apply only to a new --dir".to_owned());
+                said.push(
+                    "the existing fleet keeps its settings: --replicas, --sentinels, --down-after and \
+                     --port-base apply only to a new --dir"
+                        .to_owned(),
+                );
             }
             Ok((plan, said))
         }

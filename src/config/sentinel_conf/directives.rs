@@ -3,15 +3,15 @@
 //!
 //! Checks that span several lines run after the whole file is read.
 
-use super::{Group, ConfParser};
+use super::{ConfParser, Group};
 use crate::config::bind::Bind;
 use crate::config::{ConfigError, Secret};
 use crate::model::Address;
 
-const FOREGROUND_REASON: &str =
-    "Vedette runs in the foreground and logs to stderr; use systemd or a shell to daemonize it or redirect \
+const FOREGROUND_REASON: &str = "Vedette runs in the foreground and logs to stderr; use systemd or a shell to daemonize it or redirect \
      the log";
-const STATE: &str = "runtime state written by Redis Sentinel; Vedette rediscovers it and replicates it among the sentinels";
+const STATE: &str =
+    "runtime state written by Redis Sentinel; Vedette rediscovers it and replicates it among the sentinels";
 
 /// Directives that do not apply to Vedette, with the reason.
 const SKIPPED_DIRECTIVES: &[(&[&str], &str)] = &[
@@ -107,12 +107,18 @@ impl ConfParser {
                 self.keys.extend(known.map(|known| (*known, one(&args))));
             }
             "include" => {
-                self.refuse(&name, "other files are not read: replace this line with the contents of the included file");
+                self.refuse(
+                    &name,
+                    "other files are not read: replace this line with the contents of the included file",
+                );
             }
             key => match SKIPPED_DIRECTIVES.iter().find(|(names, _)| names.contains(&key)) {
                 Some((_, reason)) => self.skip(key, reason),
-                None => self.refuse(key, "unknown directive; remove the line, and see the sentinel.yaml shipped with Vedette \
-                     for the supported settings"),
+                None => self.refuse(
+                    key,
+                    "unknown directive; remove the line, and see the sentinel.yaml shipped with Vedette \
+                     for the supported settings",
+                ),
             },
         }
     }

@@ -12,6 +12,8 @@ use super::bind::Bind;
 use super::renames::Renames;
 use super::sentinel::SentinelConfig;
 use super::{ConfigError, Secret, limits};
+#[doc(hidden)]
+pub use crate::config::compat::in_sentinel_conf::*;
 use crate::model::{Address, NodeId};
 use crate::stdx::split_args::split_words;
 use std::collections::BTreeMap;

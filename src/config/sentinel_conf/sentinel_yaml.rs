@@ -3,7 +3,7 @@
 //! If the file omits a setting whose Redis default differs from ours, the Redis default is written
 //! explicitly.
 
-use super::{Fleet, Import, ConfParser};
+use super::{ConfParser, Fleet, Import};
 use crate::config::bind::Bind;
 use crate::config::renames::Renames;
 use crate::model::NodeId;

@@ -1,7 +1,7 @@
 //! Whole-file checks of a `sentinel.conf`: replicas listed in two groups, settings without a group, this
 //! sentinel's ID, and TLS between peers.
 
-use super::{Fleet, Import, ConfParser};
+use super::{ConfParser, Fleet, Import};
 use crate::config::{ConfigError, limits};
 use crate::model::{Address, NodeId};
 use std::collections::{BTreeMap, BTreeSet};

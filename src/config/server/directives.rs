@@ -3,7 +3,7 @@
 use super::ServerConfig;
 use super::aof::{Fsync, plain_name};
 use super::values::*;
-use super::{shutdown, memory, notify, oom, stock, tls, unix};
+use super::{memory, notify, oom, shutdown, stock, tls, unix};
 use crate::config::Secret;
 use crate::model::Address;
 use std::path::PathBuf;
@@ -296,7 +296,11 @@ const GENERAL: &[Directive] = &[
         ),
         "slaveof",
     ),
-    live("masterauth", |c| secret_text(&c.masterauth), |c, w| maybe(w).map(|v| c.masterauth = v.map(Secret::new))),
+    live(
+        "masterauth",
+        |c| secret_text(&c.masterauth),
+        |c, w| maybe(w).map(|v| c.masterauth = v.map(Secret::new)),
+    ),
     live(
         "masteruser",
         |c| c.masteruser.clone().unwrap_or_default(),

@@ -1,7 +1,6 @@
 //! The data server's configuration, with Redis directive names, defaults and derived values. Every directive
 //! is one row of [`directives::DIRECTIVES`], the only table that file parsing, CONFIG GET and CONFIG SET use.
 
-pub mod shutdown;
 pub mod aof;
 pub mod directives;
 pub mod latency;
@@ -10,6 +9,7 @@ pub mod notify;
 pub mod oom;
 pub mod rewrite;
 mod scripts;
+pub mod shutdown;
 mod sources;
 pub mod stock;
 pub mod sync;
@@ -20,6 +20,8 @@ pub mod unix;
 mod values;
 
 use crate::config::Secret;
+#[doc(hidden)]
+pub use crate::config::compat::in_server::*;
 use crate::config::tls::AuthClients;
 use crate::model::Address;
 use crate::stdx::time::Duration;

@@ -5,6 +5,8 @@
 //! is never written.
 
 use super::{DIRECTIVES, Directive, Reader, ServerConfig, directives};
+#[doc(hidden)]
+pub use crate::config::compat::in_server_rewrite::*;
 use crate::stdx::split_args::{quote, split_words};
 
 /// Header above appended directives, as in Redis.
@@ -68,7 +70,10 @@ impl ServerConfig {
         add(&mut lines, again);
         let new = join_lines(&lines);
         if let Some(row) = self.differing_directives(&ServerConfig::said_by(&new, read)).first() {
-            return Err(format!("the current value of '{}' cannot be expressed in a configuration file", row.name));
+            return Err(format!(
+                "the current value of '{}' cannot be expressed in a configuration file",
+                row.name
+            ));
         }
         match (strict(text), strict(&new)) {
             (Ok(()), Err(error)) => Err(format!("{error}; nothing was written")),

@@ -13,7 +13,11 @@ pub struct ShutdownConfig {
 
 impl Default for ShutdownConfig {
     fn default() -> Self {
-        ShutdownConfig { timeout_s: 10, on_interrupt: ShutdownOptions::default(), on_terminate: ShutdownOptions::default() }
+        ShutdownConfig {
+            timeout_s: 10,
+            on_interrupt: ShutdownOptions::default(),
+            on_terminate: ShutdownOptions::default(),
+        }
     }
 }
 

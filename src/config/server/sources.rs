@@ -101,7 +101,9 @@ impl ServerConfig {
         while let Some((flag, more)) = rest.split_first() {
             let place = || flag.clone();
             let Some(name) = flag.strip_prefix("--").filter(|name| !name.is_empty()) else {
-                let what = "is not a flag; flags start with --, and a value that contains spaces must be quoted".into();
+                let what =
+                    "is not a flag; flags start with --, and a value that contains spaces must be quoted"
+                        .into();
                 return Err(ConfigError { place: place(), what });
             };
             let count = more.iter().take_while(|word| !word.starts_with("--")).count();

@@ -123,12 +123,7 @@ fn host_name(args: &[String]) -> Result<String, String> {
 
 macro_rules! pinned {
     ($name:literal) => {
-        fixed!(
-            start,
-            $name,
-            "",
-            "CPU pinning is not supported; use systemd's CPUAffinity or taskset"
-        )
+        fixed!(start, $name, "", "CPU pinning is not supported; use systemd's CPUAffinity or taskset")
     };
 }
 
@@ -227,7 +222,12 @@ pub(super) const ROWS: &[Directive] = &[
     ),
     // There are no modules, so MODULE lists none.
     kept!(start, "enable-module-command", "no", |w| choice(w, &["yes", "no", "local"])),
-    fixed!(start, "syslog-enabled", "no", "syslog is not supported; logs go to stderr, where systemd or a shell can collect them"),
+    fixed!(
+        start,
+        "syslog-enabled",
+        "no",
+        "syslog is not supported; logs go to stderr, where systemd or a shell can collect them"
+    ),
     kept!(start, "syslog-ident", "redis", text),
     kept!(start, "syslog-facility", "local0", text),
     live(

@@ -4,7 +4,7 @@ use super::ServerConfig;
 use super::directives::{Directive, live, start};
 use super::values::{choice, maybe, number, yes_no, yes_no_text};
 use crate::config::tls::{AuthClients, ClientFiles, ServerFiles, VerifyName};
-use crate::config::tls_rules::{TlsRules, Versions, parse_tls13_suites, parse_tls12_suites};
+use crate::config::tls_rules::{TlsRules, Versions, parse_tls12_suites, parse_tls13_suites};
 use std::path::PathBuf;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -58,8 +58,11 @@ impl ServerConfig {
             return Err("tls-port: TLS needs a certificate; set tls-cert-file and tls-key-file".into());
         };
         if self.tls_auth_clients != AuthClients::No && self.tls_ca().is_none() {
-            return Err("tls-auth-clients: a CA is needed to verify client certificates; set tls-ca-cert-file, or \
-                 tls-auth-clients no".into());
+            return Err(
+                "tls-auth-clients: a CA is needed to verify client certificates; set tls-ca-cert-file, or \
+                 tls-auth-clients no"
+                    .into(),
+            );
         }
         Ok(Some(ServerFiles { certificate, key, ca: self.tls_ca(), rules: self.tls.rules.clone() }))
     }

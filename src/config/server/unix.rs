@@ -14,8 +14,8 @@ pub struct UnixConfig {
 }
 
 fn set_mode(config: &mut ServerConfig, words: &[String]) -> Result<(), String> {
-    let mode =
-        u32::from_str_radix(single_arg(words)?, 8).map_err(|_| "argument couldn't be parsed as an octal number")?;
+    let mode = u32::from_str_radix(single_arg(words)?, 8)
+        .map_err(|_| "argument couldn't be parsed as an octal number")?;
     if mode > 0o777 {
         return Err("argument must be between 0 and 777 inclusive".into());
     }

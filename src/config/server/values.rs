@@ -138,8 +138,7 @@ pub(super) fn save_points(args: &[String]) -> Result<Vec<SavePoint>, String> {
     if !args.len().is_multiple_of(2) {
         return Err(WANT.into());
     }
-    args
-        .chunks_exact(2)
+    args.chunks_exact(2)
         .map(|pair| match (pair[0].parse(), pair[1].parse()) {
             (Ok(seconds), Ok(changes)) if seconds >= 1 => Ok(SavePoint { seconds, changes }),
             _ => Err(WANT.into()),

@@ -37,7 +37,8 @@ pub(super) fn read<T: DeserializeOwned>(text: &str, file: &str) -> Result<T, Vec
         let path = watch.current_path();
         let message = strip_location(&error, &path);
         // A key that is missing only because it was skipped has already been reported.
-        let already_reported = key_after_prefix(&message, "missing field `").is_some_and(|key| watch.is_skipped(&path, key));
+        let already_reported =
+            key_after_prefix(&message, "missing field `").is_some_and(|key| watch.is_skipped(&path, key));
         if !already_reported {
             errors.push(to_config_error(text, &path, &error, &message, file));
         }
@@ -100,7 +101,13 @@ fn unknown_field_message(message: &str, key: &str) -> String {
     }
 }
 
-fn to_config_error(text: &str, path: &str, error: &serde_yaml::Error, message: &str, file: &str) -> ConfigError {
+fn to_config_error(
+    text: &str,
+    path: &str,
+    error: &serde_yaml::Error,
+    message: &str,
+    file: &str,
+) -> ConfigError {
     let at = place::find(text, path, 0);
     if let Some(key) = key_after_prefix(message, "unknown field `") {
         // The message already names the key.
@@ -114,7 +121,11 @@ fn to_config_error(text: &str, path: &str, error: &serde_yaml::Error, message: &
     let whole = if path.is_empty() { format!("; is it a {file}?") } else { String::new() };
     // A missing top-level key has no meaningful position.
     let at = at.or_else(|| position(error).filter(|_| !message.starts_with("missing field")));
-    ConfigError { at, key: path.to_owned(), message: describe_expected_type(elide_long_value(message, &whole), path) }
+    ConfigError {
+        at,
+        key: path.to_owned(),
+        message: describe_expected_type(elide_long_value(message, &whole), path),
+    }
 }
 
 /// Elides a quoted value unless it is a single short word. The parser quotes the offending text, which may be

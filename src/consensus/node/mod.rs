@@ -101,9 +101,8 @@ impl Consensus {
             ..Config::default()
         };
         let mirror = Mirror::new(snapshot, stored.entries, stored.hard_state);
-        let node = RawNode::new(&config, mirror, logger).map_err(|error| StartError::Settings {
-            what: format!("invalid raft settings: {error}"),
-        })?;
+        let node = RawNode::new(&config, mirror, logger)
+            .map_err(|error| StartError::Settings { what: format!("invalid raft settings: {error}") })?;
         let standing = (Role::Follower, stored.hard_state.term, None);
         let conf = node.raft.prs().conf().to_conf_state();
         let mut this = Consensus {

@@ -13,16 +13,16 @@
 //!
 //! [`status`]: AlertSender::status
 
+use super::webhook_client::WebhookClient;
 use crate::alerts::delivery::{Action, Answer, Delivery, Input};
 use crate::alerts::target::BadTarget;
 use crate::alerts::{Endpoint, Files, Target};
 use crate::config::Secret;
 use crate::config::webhook::{TEMPLATE_BYTES_MAX, WebhookConfig};
-use super::webhook_client::WebhookClient;
 use crate::model::event::Event;
 use crate::model::problem_id::OpenProblems;
 use crate::model::status::WebhookStatus;
-use crate::model::webhook::{WebhookAssignment, Progress};
+use crate::model::webhook::{Progress, WebhookAssignment};
 use crate::sentinel::ledger::Ledger;
 use crate::stdx::Rng;
 use crate::stdx::time::{Instant, Now};
@@ -46,7 +46,9 @@ pub enum StartError {
     Target(#[from] BadTarget),
     #[error("webhook '{0}': {1} {2}: {3}")]
     File(String, &'static str, PathBuf, String),
-    #[error("webhook '{0}': cannot create an HTTPS client ({1}); are the system's CA certificates installed?")]
+    #[error(
+        "webhook '{0}': cannot create an HTTPS client ({1}); are the system's CA certificates installed?"
+    )]
     Client(String, String),
 }
 
@@ -418,7 +420,12 @@ fn read_ca_certificates(webhook: &WebhookConfig) -> Result<Vec<reqwest::Certific
     if certificates.is_empty() { Err(refuse("contains no PEM certificate")) } else { Ok(certificates) }
 }
 
-fn read(webhook: &WebhookConfig, key: &'static str, path: &Path, max_bytes: usize) -> Result<String, StartError> {
+fn read(
+    webhook: &WebhookConfig,
+    key: &'static str,
+    path: &Path,
+    max_bytes: usize,
+) -> Result<String, StartError> {
     let refuse = |why: String| StartError::File(webhook.name.clone(), key, path.to_owned(), why);
     let mut bytes = Vec::new();
     let file = std::fs::File::open(path).map_err(|error| refuse(error.to_string()))?;

@@ -119,7 +119,8 @@ fn certificate_fault(error: &reqwest::Error) -> Option<String> {
             "does not match the URL's host name".to_owned()
         }
         Fault::UnknownIssuer => {
-            "is signed by an untrusted CA: add the CA to the system trust store or to the webhook's `ca-file`".to_owned()
+            "is signed by an untrusted CA: add the CA to the system trust store or to the webhook's `ca-file`"
+                .to_owned()
         }
         Fault::Revoked => "was revoked".to_owned(),
         other => format!("is not accepted: {other}"),

@@ -4,15 +4,15 @@
 //! follow the webhook address rules (`alerts::reach`): no redirects, no proxy, no second DNS lookup. No call
 //! blocks the sentinel loop.
 
+use super::guarded_http::{self, GuardedClient};
 use crate::alerts::target::Endpoint;
 use crate::config::hooks::HookConfig;
-use super::guarded_http::{self, GuardedClient};
 use crate::model::Epoch;
 use crate::model::event::{Event, EventKind};
 use crate::sentinel::Verdict;
 use crate::sentinel::api::ScriptFacts;
-use crate::sentinel::hooks::queue::{Action, Done, Ending, HookQueue, Input, JobId, ScriptTimers, State};
 use crate::sentinel::hooks::job::HookJob;
+use crate::sentinel::hooks::queue::{Action, Done, Ending, HookQueue, Input, JobId, ScriptTimers, State};
 use crate::stdx::time::{Duration, Instant};
 use slog::{Logger, info, warn};
 use std::os::unix::process::ExitStatusExt;

@@ -1,8 +1,8 @@
 //! The HTTP client of one webhook: sends a request and turns the response into an [`Answer`].
 
+use super::guarded_http::{self, GuardedClient};
 use crate::alerts::delivery::Answer;
 use crate::alerts::{Endpoint, HttpRequest, Target, Vendor, error_body, retry};
-use super::guarded_http::{self, GuardedClient};
 use crate::stdx::time::Wall;
 use std::time::Duration;
 use tokio::sync::OnceCell;
@@ -35,7 +35,10 @@ impl WebhookClient {
         secrets.extend(tokens.map(|token| token.reveal().to_owned()).filter(|value| value.len() > 3));
         WebhookClient {
             endpoint: target.endpoint.clone(),
-            resolver: GuardedClient { host: target.endpoint.host().clone(), allow_private: target.allow_private },
+            resolver: GuardedClient {
+                host: target.endpoint.host().clone(),
+                allow_private: target.allow_private,
+            },
             proxy,
             ca_certificates: authority,
             vendor: target.vendor(),
@@ -48,8 +51,12 @@ impl WebhookClient {
     pub(crate) fn build(&self) -> Result<reqwest::Client, String> {
         // A second installation is refused, which is harmless.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let built =
-            self.resolver.clone().client(&self.endpoint, self.proxy.as_ref(), &self.ca_certificates, TOTAL_TIMEOUT);
+        let built = self.resolver.clone().client(
+            &self.endpoint,
+            self.proxy.as_ref(),
+            &self.ca_certificates,
+            TOTAL_TIMEOUT,
+        );
         built.map_err(|error| {
             let why = guarded_http::innermost(&error);
             format!(

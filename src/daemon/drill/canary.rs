@@ -62,7 +62,12 @@ impl Canary {
     }
 
     /// Writes until `stop` is true.
-    pub(super) async fn run(self, field: DrillTarget, discovery: Arc<Discovery>, stop: watch::Receiver<bool>) {
+    pub(super) async fn run(
+        self,
+        field: DrillTarget,
+        discovery: Arc<Discovery>,
+        stop: watch::Receiver<bool>,
+    ) {
         let mut master_updates = discovery.subscribe();
         let mut connection: Option<(Address, Client)> = None;
         let mut number = 0;

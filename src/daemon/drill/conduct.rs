@@ -4,12 +4,12 @@
 //! On every exit path the fault is reverted, all drill tasks are stopped, and the drill's keys are deleted if
 //! a master is reachable.
 
-use super::initial_state::{wait_for_healthy_group, not_started_scorecard};
-use super::canary::{Canary, WriteLog, StaleWrites, lock_write_log, write_to_old_master};
+use super::canary::{Canary, StaleWrites, WriteLog, lock_write_log, write_to_old_master};
 use super::discovery::Discovery;
+use super::initial_state::{not_started_scorecard, wait_for_healthy_group};
 use super::{DrillTarget, Keys, POLL, observer};
 use crate::daemon::process::clock;
-use crate::drill::{Record, figure, evaluate};
+use crate::drill::{Record, evaluate, figure};
 use crate::model::Address;
 use crate::model::drill::{Scenario, Scorecard};
 use crate::model::event::Event;
@@ -298,7 +298,10 @@ impl<'a> Drill<'a> {
 
     async fn await_recovery(&mut self) {
         let limit = self.elapsed() + RECOVERY_TIMEOUT;
-        let moved = lock_write_log(&self.write_log).attempts.iter().any(|a| a.server != 0 && a.acknowledged_us.is_some());
+        let moved = lock_write_log(&self.write_log)
+            .attempts
+            .iter()
+            .any(|a| a.server != 0 && a.acknowledged_us.is_some());
         loop {
             if let Some(status) = observer::fresh_status(self.field).await {
                 self.collect_events(&status);
@@ -382,8 +385,11 @@ impl<'a> Drill<'a> {
                 return Ok(());
             }
             if self.elapsed() > limit {
-                let why =
-                    if back { problems.join("; ") } else { "the switchover back was not committed".to_owned() };
+                let why = if back {
+                    problems.join("; ")
+                } else {
+                    "the switchover back was not committed".to_owned()
+                };
                 return Err(why);
             }
             tokio::time::sleep(POLL).await;
@@ -416,6 +422,6 @@ impl<'a> Drill<'a> {
         self.record.servers = write_log.servers;
         self.record.attempts = write_log.attempts;
         self.record.events = self.events.into_values().collect();
-        judge(&self.record)
+        evaluate(&self.record)
     }
 }

@@ -11,7 +11,10 @@ use std::time::Duration;
 const READY_WITHIN: Duration = Duration::from_secs(10);
 
 /// Waits until a sentinel with quorum contact reports the group as healthy, and returns that status.
-pub(super) async fn wait_for_healthy_group(field: &DrillTarget, began: Instant) -> Result<GroupStatus, String> {
+pub(super) async fn wait_for_healthy_group(
+    field: &DrillTarget,
+    began: Instant,
+) -> Result<GroupStatus, String> {
     let mut why = "no sentinel with quorum contact answers".to_owned();
     while clock::mono().since(began) < READY_WITHIN {
         if let Some(status) = observer::fresh_status(field).await {
@@ -29,7 +32,12 @@ pub(super) async fn wait_for_healthy_group(field: &DrillTarget, began: Instant) 
 }
 
 /// The scorecard of a drill that never started. It has no master and no results.
-pub(super) fn not_started_scorecard(field: &DrillTarget, order: &DrillPlan, began: Now, why: &str) -> Scorecard {
+pub(super) fn not_started_scorecard(
+    field: &DrillTarget,
+    order: &DrillPlan,
+    began: Now,
+    why: &str,
+) -> Scorecard {
     Scorecard {
         name: order.name.clone(),
         live: order.live,
@@ -47,8 +55,8 @@ mod tests {
     use crate::daemon::drill::{FaultInjector, run_drill};
     use crate::model::Address;
     use crate::model::drill::{Scenario, Verdict};
-    use crate::sentinel::ledger::decision::{Decision, Entry};
     use crate::sentinel::drill::DrillDecision;
+    use crate::sentinel::ledger::decision::{Decision, Entry};
     use tokio::sync::{mpsc, watch};
 
     struct Idle;

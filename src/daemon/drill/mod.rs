@@ -4,18 +4,20 @@
 //! The submodules cover master discovery, the canary, status queries, the checks before a drill, the sequence
 //! of steps, and fault injection for live deployments.
 
-mod initial_state;
-mod preflight;
-mod observer;
 mod canary;
 mod conduct;
 mod discovery;
+mod initial_state;
 mod live;
+mod observer;
+mod preflight;
 
-pub use conduct::{FaultInjector, DrillPlan, Progress, run_drill};
+pub use conduct::{DrillPlan, FaultInjector, Progress, run_drill};
 pub use live::run as run_live;
 pub use preflight::preflight_check;
 
+#[doc(hidden)]
+pub use crate::daemon::compat::in_drill::*;
 use crate::model::Address;
 use crate::net::client::{Client, ClientError};
 use crate::net::dial::Dialer;

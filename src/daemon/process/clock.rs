@@ -43,7 +43,10 @@ mod tests {
     fn cached_wall_clock_is_accurate() {
         for _ in 0..100_000 {
             let (before_ms, cached, after_ms) = (wall_micros() / 1000, now().wall, wall_micros() / 1000);
-            assert!((before_ms..=after_ms).contains(&cached.as_millis()), "{before_ms} {cached:?} {after_ms}");
+            assert!(
+                (before_ms..=after_ms).contains(&cached.as_millis()),
+                "{before_ms} {cached:?} {after_ms}"
+            );
         }
     }
 }

@@ -153,7 +153,10 @@ mod tests {
     #[test]
     fn sizes_are_those_of_the_allocator() {
         let sizes = [1, 16, 17, 100, 128, 129, 160, 161, 1000, 4096, 4097, 70_000];
-        assert_eq!(sizes.map(size_class_bytes), [16, 16, 32, 112, 128, 160, 160, 192, 1024, 4096, 5120, 73_728]);
+        assert_eq!(
+            sizes.map(size_class_bytes),
+            [16, 16, 32, 112, 128, 160, 160, 192, 1024, 4096, 5120, 73_728]
+        );
     }
 
     #[test]

@@ -1,6 +1,5 @@
 //! Services that every daemon process needs: logging, signals, clocks, systemd and memory accounting.
 
-pub(crate) mod timer;
 pub mod clock;
 pub(crate) mod log_lines;
 pub mod logging;
@@ -12,4 +11,4 @@ pub mod reload;
 pub mod shutdown;
 pub(crate) mod small_text;
 pub mod systemd;
-
+pub(crate) mod timer;

@@ -42,9 +42,16 @@ mod tests {
     #[test]
     fn only_own_text_and_constants_are_released() {
         let line = |permissions, path| format!("5600-5700 {permissions} 00001000 fd:00 42   {path}");
-        assert_eq!(releasable_range(&line("r-xp", "/usr/bin/vedette"), "/usr/bin/vedette"), Some(0x5600..0x5700));
+        assert_eq!(
+            releasable_range(&line("r-xp", "/usr/bin/vedette"), "/usr/bin/vedette"),
+            Some(0x5600..0x5700)
+        );
         assert_eq!(releasable_range(&line("rw-p", "/usr/bin/vedette"), "/usr/bin/vedette"), None);
-        assert_eq!(releasable_range(&line("r--p", "/usr/bin/vedette"), "/usr/bin/vedette"), None, "relocated tables");
+        assert_eq!(
+            releasable_range(&line("r--p", "/usr/bin/vedette"), "/usr/bin/vedette"),
+            None,
+            "relocated tables"
+        );
         let first = "5600-5700 r--p 00000000 fd:00 42   /usr/bin/vedette";
         assert_eq!(releasable_range(first, "/usr/bin/vedette"), Some(0x5600..0x5700));
         assert_eq!(releasable_range(&line("r-xp", "/lib/libc.so.6"), "/usr/bin/vedette"), None);
@@ -55,7 +62,8 @@ mod tests {
     fn resident_kib() -> u64 {
         let program = std::fs::read_link("/proc/self/exe").unwrap();
         let smaps = std::fs::read_to_string("/proc/self/smaps").unwrap();
-        let mut lines = smaps.lines().skip_while(|line| releasable_range(line, program.to_str().unwrap()).is_none());
+        let mut lines =
+            smaps.lines().skip_while(|line| releasable_range(line, program.to_str().unwrap()).is_none());
         let rss = lines.find_map(|line| line.strip_prefix("Rss:")).unwrap();
         rss.trim().strip_suffix(" kB").unwrap().trim().parse().unwrap()
     }

@@ -3,4 +3,3 @@
 pub(crate) mod acl_file;
 pub(crate) mod secret_file;
 pub mod tls_files;
-

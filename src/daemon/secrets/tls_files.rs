@@ -137,8 +137,10 @@ impl TlsClientFiles {
     /// Like `start`, with the `tls-verify-name` setting.
     pub(crate) fn verifying(files: ClientFiles, verify: VerifyName, logger: &Logger) -> Result<Self, String> {
         let current = client_pems(&files)?;
-        let connector = Connector::verifying(&current, files.server_name.clone(), verify)
-            .map_err(|error| describe_error(files.identity.as_ref().map_or(&files.ca, |(own, _)| own), &error))?;
+        let connector =
+            Connector::verifying(&current, files.server_name.clone(), verify).map_err(|error| {
+                describe_error(files.identity.as_ref().map_or(&files.ca, |(own, _)| own), &error)
+            })?;
         if let (Some((path, key)), Some((pem, _))) = (&files.identity, &current.identity) {
             warn_if_key_readable(key, logger);
             warn_if_expiring(path, pem, logger);

@@ -67,7 +67,9 @@ pub(super) async fn accept(
         let (clients, peers) = (clients.clone(), peers.clone());
         let (tls, logger) = (tls.clone(), logger.clone());
         tokio::spawn(async move {
-            let greeted = timeout(FIRST_BYTE_TIMEOUT, handshake(stream, tls, handshake_permit.and_then(Result::ok))).await;
+            let greeted =
+                timeout(FIRST_BYTE_TIMEOUT, handshake(stream, tls, handshake_permit.and_then(Result::ok)))
+                    .await;
             drop(silent_permit);
             match greeted {
                 Ok(Ok((stream, Some(PEER_BYTE)))) => drop(peers.send(stream).await),

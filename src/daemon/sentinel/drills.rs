@@ -1,10 +1,10 @@
 //! The drills that this sentinel runs. Each gets a preflight check before it is proposed and starts once it
 //! is committed. The result is reported to the core.
 
-use super::transport::TlsContext;
 use super::secrets::Secrets;
+use super::transport::TlsContext;
 use crate::config::Secret;
-use crate::daemon::drill::{self, DrillTarget, DrillPlan};
+use crate::daemon::drill::{self, DrillPlan, DrillTarget};
 use crate::model::Address;
 use crate::sentinel::drill::Drill;
 use crate::sentinel::{Input, Sentinel};
@@ -25,7 +25,8 @@ pub(super) struct DrillRunner {
 impl DrillRunner {
     pub(super) fn new(secrets: &Secrets, material: TlsContext, logger: Logger) -> Self {
         let (sender, news) = mpsc::unbounded_channel();
-        let mut runner = DrillRunner { sentinel_pass: None, tls: material, logger, abort: None, results: news, sender };
+        let mut runner =
+            DrillRunner { sentinel_pass: None, tls: material, logger, abort: None, results: news, sender };
         runner.renew(secrets);
         runner
     }

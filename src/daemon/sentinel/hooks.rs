@@ -2,8 +2,8 @@
 //! iteration, never while actions are being executed.
 
 use super::{Fatal, Shell};
-use crate::daemon::process::clock;
 use crate::daemon::delivery::hook_runner::{HookEvent, Report};
+use crate::daemon::process::clock;
 use crate::model::event::Event;
 use crate::sentinel::Input;
 use crate::sentinel::hooks::queue::{Done, Input as Errand, ScriptTimers};

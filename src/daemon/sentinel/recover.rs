@@ -2,8 +2,8 @@
 //! result. Also the check by which a sentinel learns at its start that its fleet was recovered without it.
 
 use super::identity::my_id;
-use super::transport::TlsContext;
 use super::secrets::Secrets;
+use super::transport::TlsContext;
 use super::{Fatal, bootstrap, start};
 use crate::config::sentinel::SentinelConfig;
 use crate::daemon::process::clock;
@@ -15,8 +15,8 @@ use crate::net::peer_link::{
     self, HandshakeError, LinkEvent, LinkSettings, PeerIdentity, PeerTransport, Refusal, Secret,
 };
 use crate::sentinel::Identity;
-use crate::sentinel::ledger::decision::LOG_VERSION;
 use crate::sentinel::fleet::recovery::{Plan, plan};
+use crate::sentinel::ledger::decision::LOG_VERSION;
 use slog::Logger;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -214,7 +214,8 @@ fn query_identity(cluster: String) -> PeerIdentity {
 }
 
 async fn presence(address: &Address, way: &PeerTransport, secret: &Secret, cluster: &str) -> Presence {
-    match peer_link::connect(address, way, &query_identity(String::new()), secret, ANYONE, &|_| Ok(())).await {
+    match peer_link::connect(address, way, &query_identity(String::new()), secret, ANYONE, &|_| Ok(())).await
+    {
         Ok(connection) => match connection.peer.cluster.as_str() {
             "" => Presence::Empty,
             theirs if theirs == cluster => Presence::Member,

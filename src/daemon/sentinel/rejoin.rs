@@ -8,8 +8,8 @@ use crate::config::sentinel::SentinelConfig;
 use crate::disk::raft_log::{self, OpenError};
 use crate::model::{Address, NodeId};
 use crate::net::peer_link::{self, PeerIdentity, PeerTransport, Secret};
-use crate::sentinel::ledger::decision::{Entry, LOG_VERSION};
 use crate::sentinel::fleet::bootstrap::Statement;
+use crate::sentinel::ledger::decision::{Entry, LOG_VERSION};
 use crate::sentinel::ledger::{BadSnapshot, Ledger};
 use tokio::task::JoinSet;
 

@@ -1,14 +1,14 @@
 //! Client handling in the sentinel loop: accepts clients, answers requests, and executes the actions that
 //! requests need from the core or the process.
 
-use super::clients::{Clients, ClientRequest};
+use super::clients::{ClientRequest, Clients};
 use super::connection::{self, NewClient};
-use super::view::{self, ReplySource, QUORUM_WAIT_MAX};
+use super::view::{self, QUORUM_WAIT_MAX, ReplySource};
 use super::{Fatal, Shell};
 use crate::config::Secret;
-use crate::daemon::secrets::acl_file;
 use crate::daemon::process::clock;
 use crate::daemon::process::logging;
+use crate::daemon::secrets::acl_file;
 use crate::net::served::Arrived;
 use crate::session::{Outbox, acl};
 use crate::stdx::time::Now;
@@ -46,7 +46,9 @@ impl Shell {
         if has_quorum {
             self.cache.last_quorum_contact = now.mono;
         }
-        if self.clients.holds_any() && (has_quorum || now.mono >= self.cache.last_quorum_contact + QUORUM_WAIT_MAX) {
+        if self.clients.holds_any()
+            && (has_quorum || now.mono >= self.cache.last_quorum_contact + QUORUM_WAIT_MAX)
+        {
             let mut requests = Vec::new();
             let (mut source, clients) = self.answers(now);
             clients.answer_held(now, &mut source, &mut requests);
@@ -65,10 +67,16 @@ impl Shell {
     }
 
     /// Executes the actions that client requests need.
-    pub(super) fn execute_client_requests(&mut self, now: Now, requests: Vec<ClientRequest>) -> Result<(), Fatal> {
+    pub(super) fn execute_client_requests(
+        &mut self,
+        now: Now,
+        requests: Vec<ClientRequest>,
+    ) -> Result<(), Fatal> {
         for request in requests {
             match request {
-                ClientRequest::Shutdown { session } => self.stopping = Some(format!("SHUTDOWN of session {session}")),
+                ClientRequest::Shutdown { session } => {
+                    self.stopping = Some(format!("SHUTDOWN of session {session}"))
+                }
                 ClientRequest::AclFile { session, order } => {
                     let result = acl_file::execute(self.core.config().aclfile.as_deref(), &order);
                     let text = match (&order, &result) {

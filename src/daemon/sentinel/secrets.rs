@@ -5,9 +5,9 @@ use super::{Fatal, Shell, start};
 use crate::config::Secret;
 use crate::config::http_users::HttpUser;
 use crate::config::sentinel::SentinelConfig;
-use crate::daemon::secrets::acl_file;
 use crate::daemon::delivery::alert_sender::WebhookSecrets;
 use crate::daemon::process::clock;
+use crate::daemon::secrets::acl_file;
 use crate::daemon::secrets::secret_file::read;
 use crate::sentinel::{Auth, Input};
 use slog::{Logger, error, info, warn};
@@ -163,7 +163,8 @@ impl Shell {
                         (secrets.proxy != old.proxy, "proxy-file of a webhook"),
                         (secrets.headers != old.headers, "header-files of a webhook"),
                     ];
-                    changed_keys.extend(changes.into_iter().filter_map(|(changed, key)| changed.then_some(key)));
+                    changed_keys
+                        .extend(changes.into_iter().filter_map(|(changed, key)| changed.then_some(key)));
                 }
                 Err(why) => {
                     error!(self.logger, "{}; keeping the previous secrets", why);

@@ -1,25 +1,25 @@
 //! Sentinel start-up: builds a running `Shell` from the configuration. Every start-up error includes its
 //! remedy.
 
-use super::http_requests::HttpCommands;
 use super::capacity::{Descriptors, LimitWarnings};
 use super::clients::Clients;
 use super::connection::NewClient;
 use super::drills::DrillRunner;
 use super::housekeeping::START;
+use super::http_requests::HttpCommands;
 use super::identity::my_id;
-use super::transport::TlsContext;
 use super::publisher::Publisher;
 use super::secrets::Secrets;
 use super::sources::Sources;
+use super::transport::TlsContext;
 use super::view::{Cache, QUORUM_WAIT_MAX};
 use super::voters::Voters;
-use super::{Fatal, Shell, connection, bootstrap, rejoin};
+use super::{Fatal, Shell, bootstrap, connection, rejoin};
 use crate::config::sentinel::SentinelConfig;
 use crate::consensus::Stored;
 use crate::daemon::delivery::alert_sender::AlertSender;
-use crate::daemon::process::clock;
 use crate::daemon::delivery::hook_runner::HookRunner;
+use crate::daemon::process::clock;
 use crate::daemon::process::shutdown::Shutdown;
 use crate::daemon::process::systemd::Notifier;
 use crate::disk::raft_log::{self, NodeIdentity, OpenError, RaftLog};
@@ -272,7 +272,8 @@ pub(super) fn cluster_secret(secrets: &Secrets) -> Result<peer_link::Secret, Fat
 }
 
 fn listen(key: &str, hosts: &[String], port: u16, logger: &Logger) -> Result<Vec<TcpListener>, Fatal> {
-    let missing = |host: &str| warn!(logger, "bind: address {} is not available on this host; skipping it", host);
+    let missing =
+        |host: &str| warn!(logger, "bind: address {} is not available on this host; skipping it", host);
     let listeners = listener::bind(hosts, port, BACKLOG, missing).map_err(|error| {
         let host = &error.host;
         Fatal::Failed(match error.kind {

@@ -7,7 +7,7 @@ use crate::config::sentinel::SentinelConfig;
 use crate::config::tls::ClientFiles;
 use crate::daemon::process::reload::{self, ReloadReason};
 use crate::daemon::secrets::tls_files::{self, TlsClientFiles, TlsServerFiles};
-use crate::net::dial::{NatMap, Dialer};
+use crate::net::dial::{Dialer, NatMap};
 use crate::net::link::Route;
 use crate::net::names::Names;
 use crate::net::peer_link::PeerTransport;
@@ -74,8 +74,9 @@ impl TlsContext {
         let port = serve(config.tls_port != 0, None).map_err(Fatal::Failed)?;
         let page =
             serve(config.tls_http && config.http.is_some(), Some("http/1.1")).map_err(Fatal::Failed)?;
-        let peers =
-            config.tls_to_peers().map(|files| TlsClientFiles::verifying(files, config.tls_verify_name, logger));
+        let peers = config
+            .tls_to_peers()
+            .map(|files| TlsClientFiles::verifying(files, config.tls_verify_name, logger));
         let mut groups = BTreeMap::new();
         // The empty name stands for groups that are not in the configuration file.
         for name in config.masters.iter().map(|master| master.name.as_str()).chain([""]) {
@@ -91,7 +92,8 @@ impl TlsContext {
         let names = Names::of_system(Box::new(move |host, old, new| {
             warn!(dns_logger, "host name {} now resolves to {} (before: {})", host, new, old);
         }));
-        let acceptor = |serving: &Option<TlsServerFiles>| serving.as_ref().map(|serving| serving.acceptor.clone());
+        let acceptor =
+            |serving: &Option<TlsServerFiles>| serving.as_ref().map(|serving| serving.acceptor.clone());
         Ok(TlsContext {
             acceptor: acceptor(&port),
             https: acceptor(&page),
@@ -139,7 +141,8 @@ impl TlsContext {
     fn paths(&self) -> Vec<PathBuf> {
         let files = self.files.lock();
         let dialling = files.peers.iter().chain(files.groups.values()).flat_map(TlsClientFiles::paths);
-        let mut paths: Vec<PathBuf> = files.serving.iter().flat_map(TlsServerFiles::paths).chain(dialling).collect();
+        let mut paths: Vec<PathBuf> =
+            files.serving.iter().flat_map(TlsServerFiles::paths).chain(dialling).collect();
         paths.sort();
         paths.dedup();
         paths

@@ -7,8 +7,8 @@ use super::announce;
 use super::clients::{Clients, Source};
 use super::process::Process;
 use crate::daemon::delivery::alert_sender::merge_status;
-use crate::daemon::process::clock;
 use crate::daemon::delivery::hook_runner::HookRunner;
+use crate::daemon::process::clock;
 use crate::model::Address;
 use crate::model::status::{Status, WebhookStatus};
 use crate::net::names::Names;
@@ -112,7 +112,9 @@ impl Source for ReplySource<'_> {
 
     fn awaits_majority(&self, group: Option<&[u8]>) -> bool {
         let now = self.now.mono;
-        if self.core.is_fresh(now) || self.core.is_removed() || self.cache.last_quorum_contact + QUORUM_WAIT_MAX <= now
+        if self.core.is_fresh(now)
+            || self.core.is_removed()
+            || self.cache.last_quorum_contact + QUORUM_WAIT_MAX <= now
         {
             return false;
         }
@@ -155,7 +157,11 @@ impl ReplySource<'_> {
         let now = self.now;
         // Freshness can expire without any event, so check it on every call.
         let fresh = self.core.is_fresh(now.mono);
-        let kept = self.cache.snapshot.take().filter(|snapshot| now.mono < snapshot.until && snapshot.facts.fresh == fresh);
+        let kept = self
+            .cache
+            .snapshot
+            .take()
+            .filter(|snapshot| now.mono < snapshot.until && snapshot.facts.fresh == fresh);
         let snapshot = kept.unwrap_or_else(|| {
             let process = self.process.collect(now, self.core.config());
             let mut facts = self.core.facts(now.mono, process);

@@ -1,15 +1,15 @@
 //! Executes the engine's actions in order.
 
-use crate::daemon::secrets::acl_file;
-use crate::daemon::process::clock;
 use super::engine::Engine;
-use crate::daemon::process::machine;
-use crate::daemon::process::memory_meter;
 use super::snapshot_writer::SnapshotJob;
 use super::state_writer;
+use crate::daemon::process::clock;
+use crate::daemon::process::machine;
+use crate::daemon::process::memory_meter;
+use crate::daemon::secrets::acl_file;
 use crate::disk::divergent;
 use crate::net::replica_link::ReplicaLink;
-use crate::server::migrate::{MigrateTransport, MigrateRequest, Outcome};
+use crate::server::migrate::{MigrateRequest, MigrateTransport, Outcome};
 use crate::server::replication::divergent::Content;
 use crate::server::{Action, Input, Level};
 use crate::session::SessionId;
@@ -77,9 +77,12 @@ pub(super) fn execute(engine: &Arc<Engine>, workers: &Workers, actions: Vec<Acti
                 let result = acl_file::execute(workers.aclfile.as_deref(), &order);
                 engine.server.lock().acl_file_done(session, &order, result);
             }
-            Action::Keep { ticket, record } => drop(workers.state.send(state_writer::StateWrite { ticket, record })),
+            Action::Keep { ticket, record } => {
+                let _ = workers.state.send(state_writer::StateWrite { ticket, record });
+            }
             Action::KeepWithGroupId { ticket, record, group_id } => {
-                let _ = workers.state.send_with_group_id(state_writer::StateWrite { ticket, record }, group_id);
+                let _ =
+                    workers.state.send_with_group_id(state_writer::StateWrite { ticket, record }, group_id);
             }
             Action::Release { ticket, master } => workers.state.release(ticket, master),
             Action::RoleConfigured(replicaof) => workers.state.set_configured_role(replicaof),

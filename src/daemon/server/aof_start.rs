@@ -3,13 +3,13 @@
 //! With `appendonly yes`, no AOF and an existing RDB snapshot, the snapshot becomes the AOF base, so that
 //! enabling the AOF does not empty the server.
 
-use crate::daemon::process::clock;
-use super::loading::{ProgressReader, load_error};
 use super::ServerError;
+use super::loading::{ProgressReader, load_error};
 use crate::config::server::ServerConfig;
+use crate::daemon::process::clock;
 use crate::disk::aof::manifest::Manifest;
 use crate::disk::aof::{BaseKind, Folder, Log, ManifestError};
-use crate::rdb::{RdbWriter, Loaded, RdbWriteOptions, Position, RdbError};
+use crate::rdb::{Loaded, Position, RdbError, RdbWriteOptions, RdbWriter};
 use crate::server::Server;
 use crate::server::persistence::aof::replay::{End, Replay, ReplayFault};
 use crate::server::persistence::loading::Progress;

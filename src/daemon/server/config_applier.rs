@@ -4,15 +4,15 @@
 //!
 //! A change is applied completely or not at all. The file is replaced atomically and keeps its permissions.
 
-use super::file_locks::Claims;
 use super::engine::Engine;
-use crate::daemon::process::logging;
-use crate::daemon::process::machine;
+use super::file_locks::Claims;
 use super::ports::Ports;
 use super::tls::Credentials;
 use crate::config::server::ServerConfig;
+use crate::daemon::process::logging;
+use crate::daemon::process::machine;
 use crate::disk::{atomic_file, config_files};
-use crate::server::admin::config::{Change, Edit, ConfigApplier};
+use crate::server::admin::config::{Change, ConfigApplier, Edit};
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 

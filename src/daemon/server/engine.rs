@@ -2,13 +2,13 @@
 //! call that leaves work for the server loop wakes the loop.
 
 use super::aof_writer::AofWriter;
-use crate::daemon::process::clock;
 use crate::config::server::ServerConfig;
+use crate::daemon::process::clock;
 use crate::net::service::Service;
 use crate::resp::{Batch, Limits};
 use crate::server::{Gate, Input, Server};
 use crate::session::outbox::Hold;
-use crate::session::{Outbox, GateDecision, Refusal, SessionId, Turn};
+use crate::session::{GateDecision, Outbox, Refusal, SessionId, Turn};
 use crate::stdx::time::{Duration, Instant, Now};
 use parking_lot::Mutex;
 use slog::{Logger, error, warn};

@@ -1,12 +1,12 @@
 //! Loads the data set on a separate thread while connections are already accepted, then starts the AOF writer
 //! and admits requests. A corrupt data set is never replaced with an empty one.
 
+use super::ServerError;
 use super::aof_start;
 use super::aof_writer::AofWriter;
-use crate::daemon::process::clock;
 use super::engine::Engine;
-use super::ServerError;
 use crate::config::server::ServerConfig;
+use crate::daemon::process::clock;
 use crate::rdb::{Position, RdbError};
 use crate::server::persistence::aof::queue::Queue;
 use crate::server::persistence::loading::Progress;
@@ -70,9 +70,10 @@ impl Loader {
         };
         let log_bytes = log.bytes();
         let writer_engine = engine.clone();
-        let writer =
-            AofWriter::start(log, self.queue.clone(), engine.gate.clone(), move |input| writer_engine.send_input(input))
-                .map_err(|error| ServerError(format!("cannot start the AOF writer thread: {error}")))?;
+        let writer = AofWriter::start(log, self.queue.clone(), engine.gate.clone(), move |input| {
+            writer_engine.send_input(input)
+        })
+        .map_err(|error| ServerError(format!("cannot start the AOF writer thread: {error}")))?;
         // Cannot fail: the writer is set only here.
         let _ = engine.log.set(writer);
         let mut server = engine.server.lock();

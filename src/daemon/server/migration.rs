@@ -2,7 +2,7 @@
 //! on its own thread because it blocks on the network.
 
 use crate::net::tls::Connector;
-use crate::server::migrate::{MigrateTransport, MigrateRequest, Outcome};
+use crate::server::migrate::{MigrateRequest, MigrateTransport, Outcome};
 use rustls::{ClientConnection, StreamOwned};
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -16,7 +16,9 @@ const WRITING: &str = "IOERR error or timeout writing to target instance";
 const READING: &str = "IOERR error or timeout reading to target instance";
 
 /// `connector` returns the TLS connector, if any. It is called for each migration.
-pub(crate) fn carrier(connector: impl Fn() -> Option<Arc<Connector>> + Send + Sync + 'static) -> MigrateTransport {
+pub(crate) fn carrier(
+    connector: impl Fn() -> Option<Arc<Connector>> + Send + Sync + 'static,
+) -> MigrateTransport {
     Arc::new(move |request| {
         let mut outcome = Outcome::default();
         outcome.failed = migrate(request, connector().as_deref(), &mut outcome.answers).err();

@@ -1,35 +1,29 @@
 //! `vedette server`: the engine behind its lock, the listeners and I/O threads that feed it requests, and the
 //! loop that executes its actions. Contains no decision logic.
 
+mod actions;
 pub(crate) mod aof_start;
 pub mod aof_writer;
-pub(crate) mod file_locks;
+pub(crate) mod config_applier;
 pub(crate) mod engine;
+pub(crate) mod file_locks;
 pub(crate) mod lazy_free;
 pub(crate) mod loading;
 pub(crate) mod migration;
+pub mod passwords;
 pub(crate) mod ports;
 pub(crate) mod replica_follower;
-pub mod passwords;
-pub(crate) mod tls;
 pub mod snapshot_writer;
-pub mod state_writer;
-pub(crate) mod config_applier;
-mod actions;
 mod start;
+pub mod state_writer;
+pub(crate) mod tls;
 
-use file_locks::Claims;
 use super::process::clock;
-use engine::Engine;
-use loading::{Loader, Loading};
 use super::process::machine::{self, cpu_seconds, resident_bytes};
 use super::process::memory_meter;
 use super::process::panics;
 use super::process::pid_file::PidFile;
-use ports::{Kind, Ports};
-use tls::Credentials;
 use super::process::shutdown::Signals;
-use config_applier::ProcessConfigApplier;
 use super::process::systemd::Notifier;
 use crate::config::server::ServerConfig;
 use crate::net::cooperative_yield::Yielder;
@@ -40,11 +34,17 @@ use crate::server::Input;
 use crate::server::pipeline::gate::Durability;
 use crate::stdx::time::{Duration, Instant};
 use actions::{Workers, execute};
+use config_applier::ProcessConfigApplier;
+use engine::Engine;
+use file_locks::Claims;
+use loading::{Loader, Loading};
 use parking_lot::MutexGuard;
+use ports::{Kind, Ports};
 use slog::{Logger, error, info, warn};
 use start::{build_server, open_state, start_workers};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use tls::Credentials;
 
 /// Time allowed at exit for clients to receive pending replies.
 const EXIT_FLUSH_TIME: Duration = Duration::from_millis(50);
@@ -105,8 +105,12 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
     };
     let (mut state, kept) = open_state(&config)?;
     state.load_released_role(&mut config.replicaof).map_err(ServerError)?;
-    let (server, progress) =
-        build_server(&config, kept, state.group_id().cloned(), [port_of(&listeners), port_of(&tls_listeners)])?;
+    let (server, progress) = build_server(
+        &config,
+        kept,
+        state.group_id().cloned(),
+        [port_of(&listeners), port_of(&tls_listeners)],
+    )?;
     let queue = server.log_queue();
     let engine = Arc::new(Engine::new(server, logger.clone()));
     engine.set_limits(&config);
@@ -128,8 +132,8 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
     let loader = Loader { engine: engine.clone(), config, snapshot, queue, progress };
     let ended = runtime.block_on(async {
         let mut loading = Loading::begin(loader)?;
-        let mut signals =
-            Signals::listen().map_err(|error| ServerError(format!("cannot install signal handlers: {error}")))?;
+        let mut signals = Signals::listen()
+            .map_err(|error| ServerError(format!("cannot install signal handlers: {error}")))?;
         // Let a small data set finish loading before the first client is accepted.
         tokio::select! {
             result = loading.ended() => result?,
@@ -269,10 +273,7 @@ fn finish_log(engine: &Engine) {
     }
     engine.gate.require(Durability::Synced);
     if engine.log.get().is_some_and(|log| !log.finish()) {
-        error!(
-            engine.logger,
-            "timed out flushing the append-only file; its end may be missing"
-        );
+        error!(engine.logger, "timed out flushing the append-only file; its end may be missing");
     }
 }
 

@@ -4,9 +4,9 @@
 //! An invalid file is fatal at start-up; on reload the old password stays in use. Errors never include the
 //! file's content.
 
-use crate::daemon::secrets::secret_file::read;
 use crate::config::Secret;
 use crate::config::server::ServerConfig;
+use crate::daemon::secrets::secret_file::read;
 use crate::server::NewSecrets;
 use slog::Logger;
 use std::path::PathBuf;

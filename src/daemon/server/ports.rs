@@ -51,7 +51,8 @@ impl Kind {
 
 /// Listens on `port` at every configured address that exists on this host.
 pub(crate) fn bind(config: &ServerConfig, port: u16, logger: &Logger) -> Result<Vec<TcpListener>, BindError> {
-    let missing = |host: &str| warn!(logger, "bind: address {} is not available on this host; skipping it", host);
+    let missing =
+        |host: &str| warn!(logger, "bind: address {} is not available on this host; skipping it", host);
     listener::bind(&config.bind, port, config.tcp_backlog, missing)
 }
 
@@ -122,7 +123,8 @@ impl Ports {
                 return;
             }
         };
-        let greeting = tls.map(|acceptor| Arc::new(TlsHandshaker::new(acceptor.clone(), self.handshakes_max)));
+        let greeting =
+            tls.map(|acceptor| Arc::new(TlsHandshaker::new(acceptor.clone(), self.handshakes_max)));
         for listener in listeners {
             if let Ok(address) = listener.local_addr() {
                 info!(engine.logger, "ready to accept connections"; "address" => %address, "tls" => tls.is_some());

@@ -1,13 +1,13 @@
 //! The engine interface used by the replication link to a master. Each call takes the engine lock once.
 
-use crate::daemon::process::clock;
 use super::engine::Engine;
+use crate::daemon::process::clock;
 use crate::model::{Address, Offset, ReplId};
 use crate::net::replica_link::Follower;
 use crate::rdb::{Loaded, RdbError};
 use crate::server::Server;
 use crate::server::replication::apply::Applied;
-use crate::server::replication::handshake::{Fault, Membership, HandshakeParams};
+use crate::server::replication::handshake::{Fault, HandshakeParams, Membership};
 use crate::server::replication::upstream::{LinkFault, LinkPhase};
 use crate::stdx::time::{Duration, Now};
 

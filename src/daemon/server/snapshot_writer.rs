@@ -3,7 +3,7 @@
 
 use crate::disk::snapshot::SnapshotFile;
 use crate::net::cooperative_yield::{Yielder, lower_priority};
-use crate::rdb::{PartEncoder, Part};
+use crate::rdb::{Part, PartEncoder};
 use crate::server::Input;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Sender, channel};

@@ -3,13 +3,13 @@
 
 use super::ServerError;
 use super::actions::Workers;
-use crate::config::server::ServerConfig;
 use super::engine::Engine;
-use crate::daemon::process::machine::{machine_bytes, place_of};
 use super::tls::Credentials;
-use crate::daemon::secrets::acl_file;
 use super::{aof_start, lazy_free, migration, snapshot_writer, state_writer};
+use crate::config::server::ServerConfig;
+use crate::daemon::process::machine::{machine_bytes, place_of};
 use crate::daemon::process::{clock, memory_meter};
+use crate::daemon::secrets::acl_file;
 use crate::disk::state_file::StateFile;
 use crate::model::GroupId;
 use crate::net::io_threads::IoThreads;

@@ -78,7 +78,11 @@ impl StateWriter {
     }
 
     /// Like [`StateWriter::send`], for a server that has a group id.
-    pub(crate) fn send_with_group_id(&self, order: StateWrite, group_id: GroupId) -> Result<(), SendError<()>> {
+    pub(crate) fn send_with_group_id(
+        &self,
+        order: StateWrite,
+        group_id: GroupId,
+    ) -> Result<(), SendError<()>> {
         self.jobs.send(Job::Keep(order, Some(group_id))).map_err(|_| SendError(()))
     }
 
@@ -122,7 +126,8 @@ mod tests {
         };
         let writer = StateWriter::start(file, block).unwrap();
         let (node, group, peers, known) = ("n".into(), "g".into(), Vec::new(), Vec::new());
-        let record = Record { node, group, epoch: 1, told: AssignedRole::Master, peers, known, history: None };
+        let record =
+            Record { node, group, epoch: 1, told: AssignedRole::Master, peers, known, history: None };
         writer.send(StateWrite { ticket: 1, record }).unwrap();
         told.recv().unwrap();
         assert!(dir.path().join("vedette-6379.state.lock").exists());

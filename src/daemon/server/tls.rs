@@ -3,12 +3,12 @@
 //!
 //! Lock order: callers may hold the engine lock, so never take the engine lock while holding this one.
 
-use crate::daemon::secrets::acl_file;
 use super::engine::Engine;
-use crate::daemon::process::reload;
 use super::passwords::SecretFiles;
-use crate::daemon::secrets::tls_files::{self, TlsClientFiles, TlsServerFiles};
 use crate::config::server::ServerConfig;
+use crate::daemon::process::reload;
+use crate::daemon::secrets::acl_file;
+use crate::daemon::secrets::tls_files::{self, TlsClientFiles, TlsServerFiles};
 use crate::net::tls::{Acceptor, Connector};
 use crate::server::Input;
 use parking_lot::Mutex;
@@ -38,9 +38,11 @@ pub(crate) struct Tls {
 impl Tls {
     fn read(config: &ServerConfig, logger: &Logger) -> Result<Self, String> {
         let serving = config.tls_server()?;
-        let serving = serving.map(|files| TlsServerFiles::start(files, config.tls_auth_clients, None, logger));
-        let dialling =
-            config.tls_dialling()?.map(|files| TlsClientFiles::verifying(files, config.tls.verify_name, logger));
+        let serving =
+            serving.map(|files| TlsServerFiles::start(files, config.tls_auth_clients, None, logger));
+        let dialling = config
+            .tls_dialling()?
+            .map(|files| TlsClientFiles::verifying(files, config.tls.verify_name, logger));
         Ok(Tls {
             serving: serving.transpose()?,
             dialling: dialling.transpose()?,
@@ -104,7 +106,10 @@ impl Credentials {
         let inner = self.inner.lock();
         let tls = &inner.tls;
         let paths = tls.serving.iter().flat_map(TlsServerFiles::paths);
-        paths.chain(tls.dialling.iter().flat_map(TlsClientFiles::paths)).chain(inner.secrets.paths()).collect()
+        paths
+            .chain(tls.dialling.iter().flat_map(TlsClientFiles::paths))
+            .chain(inner.secrets.paths())
+            .collect()
     }
 
     /// Starts watching the files. An invalid file is logged and the previous values stay in use.
@@ -146,7 +151,8 @@ impl Credentials {
             error!(log, "{why}");
         }
         if !changed.is_empty() {
-            let names = [("requirepass-file", &changed.requirepass), ("masterauth-file", &changed.masterauth)];
+            let names =
+                [("requirepass-file", &changed.requirepass), ("masterauth-file", &changed.masterauth)];
             let new: Vec<&str> =
                 names.iter().filter(|(_, secret)| secret.is_some()).map(|(name, _)| *name).collect();
             info!(log, "new secrets loaded: {}", new.join(", "));

@@ -4,7 +4,7 @@
 //! This only does early, and only in the common case, what [`Connection::run`] and [`Connection::flush`]
 //! would do next. Both are still called, and they handle errors and partial writes.
 
-use super::{Connection, ThreadBuffers, Ended, READ_BYTES};
+use super::{Connection, Ended, READ_BYTES, ThreadBuffers};
 use crate::net::service::{Service, TOGETHER_MAX};
 use crate::session::GateDecision;
 use slab::Slab;
@@ -27,7 +27,9 @@ pub(in crate::net) fn read(
     desk: &mut ThreadBuffers,
 ) -> Few<usize> {
     let mut ended = Few::new();
-    let Some(numbers) = select_batch(connections, numbers, Connection::has_only_to_read) else { return ended };
+    let Some(numbers) = select_batch(connections, numbers, Connection::has_only_to_read) else {
+        return ended;
+    };
     let mut buffers: Few<_> = numbers.iter().map(|_| desk.inputs.pop().unwrap_or_default()).collect();
     buffers.iter_mut().for_each(|buffer| buffer.reserve_exact(READ_BYTES));
     let sockets = numbers.iter().map(|&number| connections[number].socket.as_fd());
@@ -93,7 +95,8 @@ fn select_batch(
 
 impl Connection {
     fn has_only_to_read(&self) -> bool {
-        let is_at_rest = self.input.is_empty() && self.out.is_empty() && !self.blocked && !self.has_runnable_input;
+        let is_at_rest =
+            self.input.is_empty() && self.out.is_empty() && !self.blocked && !self.has_runnable_input;
         is_at_rest
             && self.authenticated
             && self.socket.is_plain()

@@ -227,7 +227,8 @@ impl Connection {
     fn wants_read(&self) -> bool {
         // If the client has disconnected, read to EOF, so that it is not handed the element that it was
         // blocked on.
-        let is_read_ahead_full = self.blocked && self.input.len() >= AHEAD_BYTES_MAX && !self.socket.is_over();
+        let is_read_ahead_full =
+            self.blocked && self.input.len() >= AHEAD_BYTES_MAX && !self.socket.is_over();
         self.socket.is_readable() && !self.closing && !is_read_ahead_full
     }
 

@@ -3,7 +3,7 @@
 //! No byte of a reply that acknowledges a write is passed to the kernel unless the write gate was open
 //! immediately before.
 
-use super::{Connection, ThreadBuffers, Ended, emptied};
+use super::{Connection, Ended, ThreadBuffers, emptied};
 use crate::net::service::Service;
 use crate::session::GateDecision;
 use crate::session::outbox::Hold;
@@ -20,7 +20,11 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Connection {
     /// Writes pending replies and then outbox data, as far as possible without blocking.
-    pub(in crate::net) fn flush(&mut self, service: &impl Service, buffers: &mut ThreadBuffers) -> Result<(), Ended> {
+    pub(in crate::net) fn flush(
+        &mut self,
+        service: &impl Service,
+        buffers: &mut ThreadBuffers,
+    ) -> Result<(), Ended> {
         let mut left = (self.outbox.due_bytes() + CATCH_UP_BYTES).min(TURN_BYTES_MAX);
         loop {
             self.write_out(service, buffers)?;
@@ -101,7 +105,11 @@ impl Connection {
 
     /// A connection that cannot be written to is closed if it was killed or has too much pending output.
     fn check_while_blocked(&self) -> Result<(), Ended> {
-        if self.outbox.is_closed_now() || self.exceeds_unauthenticated_output_limit() { Err(Ended) } else { Ok(()) }
+        if self.outbox.is_closed_now() || self.exceeds_unauthenticated_output_limit() {
+            Err(Ended)
+        } else {
+            Ok(())
+        }
     }
 
     /// Whether the outbox backlog is larger than one turn sends.

@@ -10,6 +10,8 @@
 
 use crate::config::Secret;
 use crate::config::http_users::{HttpRight, HttpView};
+#[doc(hidden)]
+pub use crate::net::compat::in_http_access::*;
 use crate::session::auth_throttle::AuthThrottle;
 use crate::stdx::time as core_time;
 use axum::Json;
@@ -203,13 +205,13 @@ impl IntoResponse for Denial {
                 StatusCode::TOO_MANY_REQUESTS,
                 "Too many failed logins from this address; try again in a second.",
             ),
-            Denial::ViewOnly => {
-                (StatusCode::FORBIDDEN, "This user has read-only access; set `may: act` in `http-users` to allow actions.")
-            }
-            Denial::Foreign => (
+            Denial::ViewOnly => (
                 StatusCode::FORBIDDEN,
-                "Cross-site requests are not allowed; use this sentinel's own page.",
+                "This user has read-only access; set `may: act` in `http-users` to allow actions.",
             ),
+            Denial::Foreign => {
+                (StatusCode::FORBIDDEN, "Cross-site requests are not allowed; use this sentinel's own page.")
+            }
         };
         let body = Json(serde_json::json!({ "error": sentence }));
         match self {

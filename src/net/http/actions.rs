@@ -167,7 +167,10 @@ async fn submit(shared: &Shared, who: String, args: Vec<String>) -> Response {
             };
             (code, axum::Json(serde_json::json!({ "ok": false, "error": text }))).into_response()
         }
-        _ => answer(Answer::new(504, "The request timed out and may still take effect; check the status before you retry.")),
+        _ => answer(Answer::new(
+            504,
+            "The request timed out and may still take effect; check the status before you retry.",
+        )),
     }
 }
 
@@ -199,7 +202,11 @@ mod tests {
             ("acknowledge", &[], Ok("SENTINEL ACKNOWLEDGE m")),
             ("remove", &[], Err(404)),
         ] {
-            assert_eq!(command_line(action, parameters), wanted.map(str::to_owned), "{action} {parameters:?}");
+            assert_eq!(
+                command_line(action, parameters),
+                wanted.map(str::to_owned),
+                "{action} {parameters:?}"
+            );
         }
     }
 }

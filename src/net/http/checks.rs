@@ -56,7 +56,8 @@ async fn check(
     let resolved =
         |host: &str| shared.live.as_ref().map(|live| live.names.all_known(host)).unwrap_or_default();
     let result =
-        after_election(shared, |status| health::with_host_names(status, &question, &resolved, evaluate)).await;
+        after_election(shared, |status| health::with_host_names(status, &question, &resolved, evaluate))
+            .await;
     let certain = result.body["certain"].as_bool();
     let mut response = answer(result);
     if let Some(certain) = certain {

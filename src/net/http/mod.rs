@@ -14,6 +14,8 @@ mod stream;
 mod thread;
 
 use crate::model::status::Status;
+#[doc(hidden)]
+pub use crate::net::compat::in_http::*;
 use crate::net::names::Names;
 use crate::net::stream::Stream;
 use crate::net::tls::Acceptor;
@@ -129,7 +131,11 @@ async fn accept(
     }
 }
 
-async fn serve_connection(stream: Stream, service: TowerToHyperService<axum::Router>, stop: CancellationToken) {
+async fn serve_connection(
+    stream: Stream,
+    service: TowerToHyperService<axum::Router>,
+    stop: CancellationToken,
+) {
     let _ = stream.set_nodelay(true);
     let connection = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())

@@ -144,7 +144,10 @@ async fn events(State(shared): State<Shared>, Query(parameters): Parameters) -> 
     match shared.streams.clone().try_acquire_owned() {
         Ok(place) => stream::answer(shared.snapshots, form, shared.stop, place),
         Err(_) => {
-            let full = Answer::new(503, format!("The limit of {STREAMS_MAX} event streams is reached; try again later."));
+            let full = Answer::new(
+                503,
+                format!("The limit of {STREAMS_MAX} event streams is reached; try again later."),
+            );
             ([(header::RETRY_AFTER, "10")], answer(full)).into_response()
         }
     }

@@ -31,7 +31,8 @@ impl IdleState {
     /// Called when no request is waiting. Returns whether an idle period starts. `stays_silent` waits for
     /// [`SILENCE`] and reports whether no event arrived.
     pub(super) fn begins(&mut self, now: Instant, stays_silent: impl FnOnce() -> bool) -> bool {
-        let begins = matches!(*self, IdleState::Awaited { since } if now >= since + BURST_MAX || stays_silent());
+        let begins =
+            matches!(*self, IdleState::Awaited { since } if now >= since + BURST_MAX || stays_silent());
         if begins {
             *self = IdleState::Begun { steps_left: STEPS };
         }
@@ -42,7 +43,8 @@ impl IdleState {
     pub(super) fn step(&mut self, work: impl FnOnce() -> bool) {
         if let IdleState::Begun { steps_left } = *self {
             let goes_on = work() && steps_left > 1;
-            *self = if goes_on { IdleState::Begun { steps_left: steps_left - 1 } } else { IdleState::Unwanted };
+            *self =
+                if goes_on { IdleState::Begun { steps_left: steps_left - 1 } } else { IdleState::Unwanted };
         }
     }
 }

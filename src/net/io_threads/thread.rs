@@ -204,7 +204,8 @@ impl<S: Service> Thread<S> {
         // Reuse the allocation.
         turn.append(&mut self.turn);
         self.turn = turn;
-        if std::mem::take(&mut self.buffers.had_requests) && (self.service.wants_lull() || !self.delayed.is_empty())
+        if std::mem::take(&mut self.buffers.had_requests)
+            && (self.service.wants_lull() || !self.delayed.is_empty())
         {
             self.idle.want(Instant::now());
         }

@@ -65,7 +65,8 @@ impl Service for EchoService {
     }
 
     fn passage(&self, hold: Hold) -> GateDecision {
-        let usual = if self.is_shut.load(Ordering::Relaxed) { GateDecision::Wait } else { GateDecision::Open };
+        let usual =
+            if self.is_shut.load(Ordering::Relaxed) { GateDecision::Wait } else { GateDecision::Open };
         self.passages.lock().get(&hold.generation).copied().unwrap_or(usual)
     }
 

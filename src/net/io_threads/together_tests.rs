@@ -94,5 +94,5 @@ fn idle_period_starts_after_output_is_sent_and_ends_without_wakeups() {
     stage.turn();
     assert_eq!((arrived(&clients[1]), service.lull_steps.load(Ordering::Relaxed)), ("stream".into(), 0));
     stage.run_without_wakeups_until(|thread| thread.idle == IdleState::Unwanted);
-    assert_eq!(service.lull_steps.load(Ordering::Relaxed), lull::STEPS);
+    assert_eq!(service.lull_steps.load(Ordering::Relaxed), idle::STEPS);
 }

@@ -8,8 +8,8 @@
 //! closes the link. No reply to an earlier request arrives after `Down`. An idle link holds no buffer. Does
 //! not depend on masters, failovers or schedules.
 
-mod task;
 mod login;
+mod task;
 mod trial;
 
 use super::dial::Dialer;
@@ -19,7 +19,6 @@ use crate::model::Address;
 use crate::resp::{Reply, encode};
 use crate::sentinel::monitor::request::RequestId;
 use crate::sentinel::{Auth, LinkError};
-use task::{Carrier, Incoming};
 use login::{Wire, open};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
@@ -27,6 +26,7 @@ use std::io;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
+use task::{Carrier, Incoming};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
@@ -303,11 +303,15 @@ impl<K: Ord + Clone> Links<K> {
     }
 
     fn poll_link(&mut self, number: u64) {
-        let Some(Link { key: whom, state: State::Up(carrier), .. }) = self.links.get_mut(&number) else { return };
+        let Some(Link { key: whom, state: State::Up(carrier), .. }) = self.links.get_mut(&number) else {
+            return;
+        };
         let events = &mut self.events;
         let emit = |incoming| {
             events.push_back(match incoming {
-                Incoming::Response(request, reply) => LinkEvent::Replied { whom: whom.clone(), request, reply },
+                Incoming::Response(request, reply) => {
+                    LinkEvent::Replied { whom: whom.clone(), request, reply }
+                }
                 Incoming::Push(message) => LinkEvent::Called { whom: whom.clone(), message },
             })
         };

@@ -43,7 +43,11 @@ impl Carrier {
     }
 
     /// Reads all available input and passes each complete message to `emit`.
-    pub(super) fn read(&mut self, scratch: &mut [u8], mut emit: impl FnMut(Incoming)) -> Result<(), LinkError> {
+    pub(super) fn read(
+        &mut self,
+        scratch: &mut [u8],
+        mut emit: impl FnMut(Incoming),
+    ) -> Result<(), LinkError> {
         let waker = self.waker.clone();
         let mut context = Context::from_waker(&waker);
         loop {

@@ -16,6 +16,8 @@
 use super::frame::{FrameKey, PeerReader, PeerWriter};
 use super::{Check, HANDSHAKE, HandshakeError, Hello, PREFACE, PeerIdentity, Refusal, Secret};
 use crate::model::{Address, NodeId};
+#[doc(hidden)]
+pub use crate::net::compat::in_peer_link_handshake::*;
 use crate::net::dial::{DialError, Dialer};
 use crate::net::stream::Stream;
 use crate::net::tls::Connector;
@@ -107,7 +109,9 @@ pub async fn accept(
     .await
 }
 
-async fn with_handshake_timeout<T>(work: impl Future<Output = Result<T, HandshakeError>>) -> Result<T, HandshakeError> {
+async fn with_handshake_timeout<T>(
+    work: impl Future<Output = Result<T, HandshakeError>>,
+) -> Result<T, HandshakeError> {
     tokio::time::timeout(HANDSHAKE, work).await.unwrap_or(Err(HandshakeError::Timeout))
 }
 
@@ -169,7 +173,11 @@ impl Side<'_> {
         Ok((peer, Keys { sending, receiving }))
     }
 
-    pub(super) async fn answer<S>(&self, stream: &mut S, is_local: bool) -> Result<(Hello, Keys), HandshakeError>
+    pub(super) async fn answer<S>(
+        &self,
+        stream: &mut S,
+        is_local: bool,
+    ) -> Result<(Hello, Keys), HandshakeError>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {

@@ -11,15 +11,17 @@
 //! No peer is trusted before its proof. A refusal that can stop a process must be authenticated. An
 //! unauthenticated connection costs at most [`HANDSHAKE`] and a few kilobytes. Sending never blocks.
 
-mod one_shot;
 pub mod frame;
 pub mod handshake;
 pub mod links;
+mod one_shot;
 mod queue;
 
 use crate::model::{Address, NodeId, TlsFault};
 use std::time::Duration;
 
+#[doc(hidden)]
+pub use crate::net::compat::in_peer_link::*;
 pub use frame::{PeerReader, PeerWriter};
 pub use handshake::{PeerConnection, PeerTransport, accept, connect};
 pub use links::{LinkEvent, LinkSettings, PeerLinks};

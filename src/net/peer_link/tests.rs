@@ -259,7 +259,8 @@ async fn silent_peer_times_out() {
 #[tokio::test]
 async fn only_loopback_is_dialled_without_a_secret() {
     let far = Address::new("192.0.2.1", 26379);
-    let error = error(connect(&far, &PeerTransport::plain(), &identity(1), &Secret::none(), 2, &anyone).await);
+    let error =
+        error(connect(&far, &PeerTransport::plain(), &identity(1), &Secret::none(), 2, &anyone).await);
     assert!(matches!(error, HandshakeError::Refusing(Refusal::SecretNeeded)), "{error}");
 }
 
@@ -411,7 +412,8 @@ async fn duplicate_and_unknown_ids_are_refused() {
     let mut unknown = identity(9);
     unknown.cluster.clear();
     for (stranger, expected) in [(clone, Refusal::Duplicate), (unknown, Refusal::UnknownPeer)] {
-        let error = error(connect(&second_at, &PeerTransport::plain(), &stranger, &secret(b'a'), 2, &anyone).await);
+        let error =
+            error(connect(&second_at, &PeerTransport::plain(), &stranger, &secret(b'a'), 2, &anyone).await);
         assert!(
             matches!(error, HandshakeError::Refused { refusal, proven: true } if refusal == expected),
             "{expected:?}: {error}"

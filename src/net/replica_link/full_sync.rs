@@ -9,17 +9,25 @@ use crate::model::{Offset, ReplId};
 use crate::net::cooperative_yield::Yielder;
 use crate::net::rdb_pipe::RdbPipe;
 use crate::rdb::{self, Loaded};
-use crate::server::replication::snapshot_receiver::{SnapshotReceiver, SnapshotFraming};
+use crate::server::replication::snapshot_receiver::{SnapshotFraming, SnapshotReceiver};
 use crate::server::replication::upstream::LinkPhase;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 impl<F: Follower> Link<'_, F> {
-    pub(super) async fn full_sync(&self, wire: &mut Wire, replid: ReplId, offset: Offset) -> Result<(), AttemptEnd> {
+    pub(super) async fn full_sync(
+        &self,
+        wire: &mut Wire,
+        replid: ReplId,
+        offset: Offset,
+    ) -> Result<(), AttemptEnd> {
         self.follower.phase(self.generation, LinkPhase::Sync { received: 0, total: None })?;
         let head = wire.line().await?;
         let form = SnapshotFraming::parse(&head).ok_or_else(|| {
-            fault_of(format!("expected an RDB snapshot from the master, but got: {}", String::from_utf8_lossy(&head)))
+            fault_of(format!(
+                "expected an RDB snapshot from the master, but got: {}",
+                String::from_utf8_lossy(&head)
+            ))
         })?;
         let mut pipe = RdbPipe::start(self.follower.hash_seed())
             .map_err(|error| fault_of(format!("cannot start the RDB decoder thread: {error}")))?;

@@ -4,7 +4,7 @@
 use super::wire::Wire;
 use super::{AttemptEnd, Follower, Link, fault_of};
 use crate::net::dial::{DialError, Dialer};
-use crate::server::replication::handshake::{Handshake, Outcome, HandshakeParams};
+use crate::server::replication::handshake::{Handshake, HandshakeParams, Outcome};
 use crate::server::replication::upstream::LinkPhase;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
@@ -51,9 +51,11 @@ impl<F: Follower> Link<'_, F> {
                 // Wait until the master closes the connection or the order is replaced.
                 Outcome::Listed => loop {
                     match listed_until {
-                        Some(until) => tokio::time::timeout_at(until, wire.fill())
-                            .await
-                            .map_err(|_| fault_of("reconnecting to request the replication stream again"))??,
+                        Some(until) => {
+                            tokio::time::timeout_at(until, wire.fill()).await.map_err(|_| {
+                                fault_of("reconnecting to request the replication stream again")
+                            })??
+                        }
                         None => wire.fill().await?,
                     }
                     wire.buffer.clear();

@@ -17,7 +17,7 @@ use super::tls::Connector;
 use crate::model::{Address, Offset, ReplId};
 use crate::rdb::{self, Loaded};
 use crate::server::replication::apply::Applied;
-use crate::server::replication::handshake::{Fault, Membership, HandshakeParams};
+use crate::server::replication::handshake::{Fault, HandshakeParams, Membership};
 use crate::server::replication::upstream::{LinkFault, LinkPhase};
 use std::sync::Arc;
 use std::time::Duration;

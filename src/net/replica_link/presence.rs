@@ -24,7 +24,9 @@ impl<F: Follower> Link<'_, F> {
     async fn announce_to(&self, peer: &Address) {
         let mut pause = RETRY_FIRST;
         while let Some(terms) = self.follower.terms(self.generation) {
-            match timeout(RECONNECT_PERIOD, self.attempt(HandshakeParams { master: peer.clone(), ..terms })).await {
+            match timeout(RECONNECT_PERIOD, self.attempt(HandshakeParams { master: peer.clone(), ..terms }))
+                .await
+            {
                 Ok(AttemptEnd::Stale) => return,
                 Ok(AttemptEnd::Fault { why, .. }) => {
                     self.follower.presence_failed(self.generation, peer, &why);

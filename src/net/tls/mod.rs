@@ -12,10 +12,12 @@ mod verify;
 mod version_1;
 mod x509;
 
+pub use context::{ClientAuth, ClientPems, ServerPems, TlsContextError, common_name_only};
 pub use fault::{TlsError, fault_of};
-pub use context::{ClientAuth, ClientPems, TlsContextError, ServerPems, common_name_only};
 
 use crate::config::tls::VerifyName;
+#[doc(hidden)]
+pub use crate::net::compat::in_tls::*;
 use crate::net::stream::Stream;
 use parking_lot::RwLock;
 use rustls::pki_types::ServerName;

@@ -105,7 +105,9 @@ fn header(status: &Status) -> Element {
     let touch = if status.fresh {
         el("span", "pill ok").attr("contact with a majority of the sentinels", "has quorum").text("in touch")
     } else {
-        el("span", "pill bad").attr("contact with a majority of the sentinels", "no quorum").text("out of touch")
+        el("span", "pill bad")
+            .attr("contact with a majority of the sentinels", "no quorum")
+            .text("out of touch")
     };
     el("header", "top").child(el("div", "brand").child(logo).child(el("strong", "").text("Vedette"))).child(
         el("div", "whoami")
@@ -122,8 +124,7 @@ fn verdict(status: &Status) -> Element {
     let ill: Vec<&str> = ill.map(|group| group.name.as_str()).collect();
     let total = status.groups.len();
     let (class, title, text) = if status.removed {
-        let text =
-            "This page shows the last state it received. Stop it and use another sentinel.".to_owned();
+        let text = "This page shows the last state it received. Stop it and use another sentinel.".to_owned();
         ("bad", "This sentinel was removed from the fleet".to_owned(), text)
     } else if !status.fresh {
         let lost = status.lost_sentinels().map_or(String::new(), |lost| format!("{lost} "));
@@ -133,7 +134,11 @@ fn verdict(status: &Status) -> Element {
         );
         ("bad", "This sentinel has lost contact with the majority".to_owned(), text)
     } else if total == 0 {
-        ("idle", "Nothing to watch".to_owned(), "The sentinels have a quorum; no group is configured.".to_owned())
+        (
+            "idle",
+            "Nothing to watch".to_owned(),
+            "The sentinels have a quorum; no group is configured.".to_owned(),
+        )
     } else if ill.is_empty() {
         let replicas: usize = status.groups.iter().map(|group| group.replicas.len()).sum();
         let watched = || {

@@ -59,9 +59,7 @@ pub(super) fn notes(group: &GroupStatus) -> Vec<Element> {
         )));
     }
     if let Some(to) = &policy.handover_to {
-        notes.push(
-            el("p", "note").text(format!("The master role moves to {to} once it has caught up.")),
-        );
+        notes.push(el("p", "note").text(format!("The master role moves to {to} once it has caught up.")));
     }
     if let Some(at) = group.scheduled_ms {
         notes.push(el("p", "note").text(format!("A switchover is scheduled for {} UTC.", moment(at))));
@@ -80,6 +78,8 @@ pub(super) fn fleet(status: &Status) -> Option<Element> {
                 moment(hold.since_ms),
                 hold.reason.trim_end_matches('.')
             )))
-            .child(el("div", "actions").child(super::actions::button("acknowledge-fleet", "Resume failovers"))),
+            .child(
+                el("div", "actions").child(super::actions::button("acknowledge-fleet", "Resume failovers")),
+            ),
     )
 }

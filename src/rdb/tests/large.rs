@@ -58,7 +58,11 @@ fn with_large_collections() -> Keyspace {
 
 /// Returns the output of each snapshot slice, calling `between` before each.
 fn slices(keyspace: &mut Keyspace, compress: bool, mut between: impl FnMut(&mut Keyspace)) -> Vec<Vec<u8>> {
-    assert!(keyspace.begin_snapshot(Box::new(RdbWriter::new(RdbWriteOptions { compress, sum: true }, None, 0))));
+    assert!(keyspace.begin_snapshot(Box::new(RdbWriter::new(
+        RdbWriteOptions { compress, sum: true },
+        None,
+        0
+    ))));
     let mut slices = Vec::new();
     loop {
         between(keyspace);

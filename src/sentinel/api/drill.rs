@@ -2,8 +2,8 @@
 
 use super::family::Call;
 use super::{DrillQuery, Outcome};
-use crate::sentinel::fleet::command::Command;
 use crate::sentinel::drill::DrillCommand;
+use crate::sentinel::fleet::command::Command;
 
 pub(super) const HELP: &[&str] = &[
     "DRILL START <master-name> <scenario> [SLO-GAP-MS <ms>] [COOL-DOWN-SECONDS <s>] [STAY] [DRYRUN]",

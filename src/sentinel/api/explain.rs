@@ -2,20 +2,20 @@
 //! as a real failover (preview, successor choice, guards, promotion rule) and has no rules of its own, so the
 //! two cannot disagree.
 
-use crate::sentinel::failover::limits::active_hold;
-use crate::sentinel::replicas::lease::{RENEWALS_PER_LEASE, with_margin};
-use crate::sentinel::ledger::{Group, Rule};
-use crate::sentinel::node::Sentinel;
-use crate::sentinel::ledger::policy::Guard;
-use crate::sentinel::failover::preview::{FailoverPreview, preview_failover};
-use crate::sentinel::ledger::settings::group::mode_name;
-use crate::sentinel::failover::successor::{self, Choice};
-use crate::sentinel::failover::loss::Loss;
-use crate::sentinel::monitor::sdown;
 use crate::consensus::Role;
 use crate::model::explain::{Blocker, CandidateExplanation, Explanation};
 use crate::model::recovery::REMEDY;
 use crate::model::{Address, NodeId, lease};
+use crate::sentinel::failover::limits::active_hold;
+use crate::sentinel::failover::loss::Loss;
+use crate::sentinel::failover::preview::{FailoverPreview, preview_failover};
+use crate::sentinel::failover::successor::{self, Choice};
+use crate::sentinel::ledger::policy::Guard;
+use crate::sentinel::ledger::settings::group::mode_name;
+use crate::sentinel::ledger::{Group, Rule};
+use crate::sentinel::monitor::sdown;
+use crate::sentinel::node::Sentinel;
+use crate::sentinel::replicas::lease::{RENEWALS_PER_LEASE, with_margin};
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeSet;
 
@@ -119,7 +119,12 @@ impl Sentinel {
         blockers
     }
 
-    fn candidates(&self, group: &Group, prospect: &FailoverPreview, now: Instant) -> Vec<CandidateExplanation> {
+    fn candidates(
+        &self,
+        group: &Group,
+        prospect: &FailoverPreview,
+        now: Instant,
+    ) -> Vec<CandidateExplanation> {
         let chosen = match &prospect.choice {
             Choice::Promote(address, _) => Some(address),
             Choice::Nobody(_) => None,

@@ -161,7 +161,12 @@ const TABLE: &[Row] = &[
         ],
     ),
     row(&["FAILOVER"], AtLeast(3), failover::failover, failover::HELP),
-    row(&["FLUSHCONFIG"], Exactly(2), flush_config, &["FLUSHCONFIG", "    No effect: all state is already on disk."]),
+    row(
+        &["FLUSHCONFIG"],
+        Exactly(2),
+        flush_config,
+        &["FLUSHCONFIG", "    No effect: all state is already on disk."],
+    ),
     row(
         &["INCIDENTS"],
         AtLeast(2),

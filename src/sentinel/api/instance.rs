@@ -95,8 +95,8 @@ pub fn replica(group: &GroupFacts, replica: &ReplicaFacts, reply: &mut Writer<'_
 
 pub fn sentinel(group: &GroupFacts, facts: &Facts, peer: &PeerFacts, reply: &mut Writer<'_>) {
     let silent_ms = peer.heard_ms.unwrap_or(0);
-    let down =
-        (!peer.connected && silent_ms >= group.down_after_ms).then_some(silent_ms - group.down_after_ms.min(silent_ms));
+    let down = (!peer.connected && silent_ms >= group.down_after_ms)
+        .then_some(silent_ms - group.down_after_ms.min(silent_ms));
     let mut flags = Vec::new();
     flags.extend(down.map(|_| "s_down"));
     flags.push("sentinel");

@@ -8,12 +8,11 @@
 //! Replies are built from [`Facts`] alone, without sockets, sessions or Raft. Commands that change state are
 //! only validated here; the leader executes them.
 
-pub(crate) mod explain;
-pub(crate) mod snapshot;
 pub mod change;
 mod commands;
 pub mod debug;
 mod drill;
+pub(crate) mod explain;
 pub mod facts;
 mod failover;
 pub mod family;
@@ -27,14 +26,15 @@ pub mod policy;
 mod process;
 mod scripts;
 pub mod settings;
+pub(crate) mod snapshot;
 mod vouch;
 pub mod webhooks;
 
 pub use facts::{Facts, GroupFacts, InstanceFacts, PeerFacts, ProcessFacts, ReplicaFacts, ScriptFacts};
 pub use groups::write_address;
 
-use crate::resp::Writer;
 use super::fleet::command::Command;
+use crate::resp::Writer;
 
 const NO_MAJORITY: &str = "NOQUORUM This sentinel is out of touch with the majority, ask another one; \
     if that majority is lost for good, use `vedette recover`";

@@ -129,9 +129,8 @@ pub(crate) fn set_in_steps(facts: &Facts, argv: &[&[u8]]) -> Option<Changes> {
 fn set(call: &mut Call<'_, '_>) -> Outcome {
     match changes(call.facts, &call.argv[3..]) {
         Err(error) => call.error(&error),
-        Ok(changes) if changes.scopes() > 1 => call.error(
-            "ERR fleet settings, per-sentinel settings and loglevel must be set in separate commands",
-        ),
+        Ok(changes) if changes.scopes() > 1 => call
+            .error("ERR fleet settings, per-sentinel settings and loglevel must be set in separate commands"),
         Ok(Changes { mut commands, log_level }) => match commands.pop() {
             Some(command) => Outcome::Submit { command, count: None },
             None => {

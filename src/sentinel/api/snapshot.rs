@@ -1,26 +1,26 @@
 //! Read-only snapshots for the status page, metrics and SENTINEL commands. Committed state comes from the
 //! ledger and observations from the registry. This module makes no decisions.
 
-use crate::sentinel::api;
-use crate::sentinel::ledger::decision::Stage;
-use crate::sentinel::ledger::settings::fleet::FleetSettings;
-use crate::sentinel::ledger::{Group, Pause};
-use crate::sentinel::node::Sentinel;
-use crate::sentinel::ledger::policy::Guard;
-use crate::sentinel::replicas::refusals;
-use crate::sentinel::monitor::instances::{Instance, Registry};
-use crate::sentinel::hooks::job::Script;
-use crate::sentinel::monitor::servers::naming;
-use crate::sentinel::ledger::settings::group::mode_name;
-use crate::sentinel::monitor::situation::Situation;
-use crate::sentinel::ledger::settings::fleet;
-use crate::sentinel::monitor::{probe, sdown};
-use crate::sentinel::replicas::reconcile;
 use crate::config::sentinel::SentinelConfig;
 use crate::model::event::EventKind;
 use crate::model::policy::{HeldStatus, PauseStatus, PolicyStatus};
 use crate::model::status::{FailoverStatus, GroupStatus, InstanceStatus, PeerStatus, ProbeStatus, Status};
 use crate::model::{Address, RunId};
+use crate::sentinel::api;
+use crate::sentinel::hooks::job::Script;
+use crate::sentinel::ledger::decision::Stage;
+use crate::sentinel::ledger::policy::Guard;
+use crate::sentinel::ledger::settings::fleet;
+use crate::sentinel::ledger::settings::fleet::FleetSettings;
+use crate::sentinel::ledger::settings::group::mode_name;
+use crate::sentinel::ledger::{Group, Pause};
+use crate::sentinel::monitor::instances::{Instance, Registry};
+use crate::sentinel::monitor::servers::naming;
+use crate::sentinel::monitor::situation::Situation;
+use crate::sentinel::monitor::{probe, sdown};
+use crate::sentinel::node::Sentinel;
+use crate::sentinel::replicas::reconcile;
+use crate::sentinel::replicas::refusals;
 use crate::stdx::time::{Duration, Instant, Now};
 use std::ops::Bound;
 
@@ -244,7 +244,9 @@ impl Sentinel {
             odown: is_master && group.odown,
             last_reply_ms: instance.and_then(|i| i.answered_at).map(|at| ms(now.since(at))),
             offset: facts.map(|facts| facts.offset),
-            lag_bytes: master_offset.zip(facts).map(|(master_offset, facts)| master_offset.saturating_sub(facts.offset)),
+            lag_bytes: master_offset
+                .zip(facts)
+                .map(|(master_offset, facts)| master_offset.saturating_sub(facts.offset)),
             link_up: facts.filter(|facts| !facts.is_master()).map(|facts| facts.link_up),
             follows: facts.and_then(|facts| facts.master.clone()),
             // A restarted replica counts again once it has caught up.
@@ -409,7 +411,9 @@ impl Sentinel {
             info_age_ms: info_age,
             info: instance.info.clone(),
             // Like Redis, assume the expected role for an instance that cannot be queried.
-            reports_master: instance.current().map_or(is_master, crate::sentinel::monitor::info::InstanceInfo::is_master),
+            reports_master: instance
+                .current()
+                .map_or(is_master, crate::sentinel::monitor::info::InstanceInfo::is_master),
             role_reported_ms: ms(now.since(instance.role_since)),
             bundled: facts.is_some_and(|facts| facts.bundled.is_some()),
             offset: facts.map(|facts| facts.offset),

@@ -16,8 +16,9 @@ pub(super) fn webhooks(call: &mut Call<'_, '_>) -> Outcome {
         let known =
             if call.facts.webhooks.is_empty() { "none".to_owned() } else { call.facts.webhooks.join(", ") };
         let name = quoted(name.as_bytes());
-        return call
-            .error(&format!("ERR No webhook '{name}' in this sentinel's configuration; configured: {known}"));
+        return call.error(&format!(
+            "ERR No webhook '{name}' in this sentinel's configuration; configured: {known}"
+        ));
     }
     Outcome::Submit { command: Command::Webhook { name, wish }, count: None }
 }

@@ -17,15 +17,12 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Sentinel {
     /// Returns the decisions to commit for a drill command, or the error reply.
-    pub(crate) fn drill_decisions(
-        &self,
-        now: Now,
-        command: &DrillCommand,
-    ) -> Result<Vec<Decision>, String> {
+    pub(crate) fn drill_decisions(&self, now: Now, command: &DrillCommand) -> Result<Vec<Decision>, String> {
         match command {
             DrillCommand::Start { group, scenario, slo_gap_ms, cool_down_s, go_back, dry_run } => {
                 let cool_down = Duration::from_secs(*cool_down_s);
-                let blockers = self.drill_blockers(now, DrillRequest { group, scenario: *scenario, cool_down });
+                let blockers =
+                    self.drill_blockers(now, DrillRequest { group, scenario: *scenario, cool_down });
                 if !blockers.is_empty() {
                     return Err(format!("UNSAFE {}", blockers.join("; ")));
                 }
@@ -60,12 +57,7 @@ impl Sentinel {
     }
 
     /// Starts or aborts the local drill when the decision for it is applied.
-    pub(crate) fn drill_applied(
-        &mut self,
-        decision: &Decision,
-        replayed: bool,
-        actions: &mut Vec<Action>,
-    ) {
+    pub(crate) fn drill_applied(&mut self, decision: &Decision, replayed: bool, actions: &mut Vec<Action>) {
         let Decision::Drill(decision) = decision else { return };
         let Some(running) = &self.ledger.drills.running else { return };
         let ours = running.plan.by == self.config.id && running.plan.run_id == self.identity.run_id;
@@ -134,7 +126,8 @@ impl Sentinel {
         // Validation rejects scenarios that cannot run on a live fleet.
         let Some(scenario) = drill.scenario() else { return skip("no such scenario".to_owned()) };
         let cool_down = Duration::from_secs(drill.cool_down_seconds);
-        let mut blockers = self.drill_blockers(now, DrillRequest { group: &drill.group, scenario, cool_down });
+        let mut blockers =
+            self.drill_blockers(now, DrillRequest { group: &drill.group, scenario, cool_down });
         if !drill.window_allows(now.wall.as_millis()) {
             blockers.push(format!("outside its window {}", drill.window.as_deref().unwrap_or("")));
         }

@@ -4,8 +4,8 @@
 use crate::config::drills::DrillConfig;
 use crate::model::drill::Scenario;
 use crate::sentinel::ledger::Rule;
-use crate::sentinel::node::Sentinel;
 use crate::sentinel::monitor::situation::Situation;
+use crate::sentinel::node::Sentinel;
 use crate::stdx::time::{Duration, Now};
 
 /// A request to start a drill.
@@ -67,7 +67,9 @@ impl Sentinel {
         for address in group.instances() {
             let instance = self.registry.get(address);
             let lives = instance.is_some_and(|i| {
-                i.up() && i.current().is_some() && !crate::sentinel::monitor::sdown::suspect(i, group, now.mono)
+                i.up()
+                    && i.current().is_some()
+                    && !crate::sentinel::monitor::sdown::suspect(i, group, now.mono)
             });
             if !lives {
                 refuse(format!("{address} does not answer"));

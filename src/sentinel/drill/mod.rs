@@ -4,10 +4,10 @@
 //! handled for each schedule. The leader runs the drill, and its daemon runs the canary. Scoring (`drill`)
 //! and I/O happen elsewhere.
 
-mod coordinator;
-mod preflight;
 mod command;
+mod coordinator;
 mod interlocks;
+mod preflight;
 mod schedule;
 
 pub use command::DrillCommand;

@@ -31,7 +31,10 @@ pub(super) struct Outcome {
 impl Sentinel {
     /// The group's preflight result, if it is still valid.
     pub(super) fn preflight_result(&self, now: Instant, group: &str) -> Option<&Outcome> {
-        self.drill_preflight.outcome.as_ref().filter(|known| known.group == group && now.since(known.at) < PREFLIGHT_TTL)
+        self.drill_preflight
+            .outcome
+            .as_ref()
+            .filter(|known| known.group == group && now.since(known.at) < PREFLIGHT_TTL)
     }
 
     /// Queues the request and starts a preflight check if the drill could otherwise start and no valid result
@@ -44,7 +47,8 @@ impl Sentinel {
         actions: &mut Vec<Action>,
     ) -> bool {
         let DrillCommand::Start { group, scenario, cool_down_s, .. } = command else { return false };
-        let request = DrillRequest { group, scenario: *scenario, cool_down: Duration::from_secs(*cool_down_s) };
+        let request =
+            DrillRequest { group, scenario: *scenario, cool_down: Duration::from_secs(*cool_down_s) };
         if self.preflight_result(now.mono, group).is_some() || !self.drill_blockers(now, request).is_empty() {
             return false;
         }

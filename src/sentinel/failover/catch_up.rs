@@ -6,15 +6,15 @@
 //! A bundled source stays fenced while it serves the sync. A frozen stock server cannot serve one, so it is a
 //! master for that time, with writes paused. Clients are never sent to it.
 
-use crate::sentinel::ledger::decision::{AbortKind, Decision};
-use crate::sentinel::monitor::info::InstanceInfo;
 use super::FailoverAttempt;
-use crate::sentinel::group::Work;
-use crate::sentinel::ledger::{Ancestor, Failover, IDENTITY_LEVEL};
-use crate::sentinel::monitor::instances::Instance;
-use crate::sentinel::monitor::request::Request;
 use super::successor::{self, FrozenReplica};
 use crate::model::Address;
+use crate::sentinel::group::Work;
+use crate::sentinel::ledger::decision::{AbortKind, Decision};
+use crate::sentinel::ledger::{Ancestor, Failover, IDENTITY_LEVEL};
+use crate::sentinel::monitor::info::InstanceInfo;
+use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::monitor::request::Request;
 
 /// Renewed with every request to a stock source, so it ends by itself when its leader is gone.
 const SOURCE_PAUSE_MS: u64 = 2000;

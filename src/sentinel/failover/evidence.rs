@@ -1,16 +1,16 @@
 //! Adds the leader's observations to its decisions for the incident records: the evidence at the start of a
 //! failover, the frozen replicas at its end, and the old master's return. No decision depends on them.
 
-use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::ledger::Group;
-use crate::sentinel::node::Sentinel;
-use crate::sentinel::monitor::odown;
-use crate::sentinel::monitor::probe;
-use crate::sentinel::monitor::instances::Instance;
-use crate::sentinel::monitor::sdown;
 use super::successor::FrozenReplica;
 use crate::model::incident::{Copy, Evidence, Outcome, Witness};
 use crate::model::{Address, Epoch, NodeId, Offset};
+use crate::sentinel::ledger::Group;
+use crate::sentinel::ledger::decision::Decision;
+use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::monitor::odown;
+use crate::sentinel::monitor::probe;
+use crate::sentinel::monitor::sdown;
+use crate::sentinel::node::Sentinel;
 use crate::stdx::time::{Duration, Instant, Now};
 
 /// Older INFO of a returned master may be from its previous process.
@@ -48,7 +48,9 @@ impl Sentinel {
                 }
                 Decision::Promote { group, epoch, .. }
                 | Decision::Abort { group, epoch, .. }
-                | Decision::Reconfirm { group, epoch, .. } => evidence.extend(self.copies(now, group, *epoch)),
+                | Decision::Reconfirm { group, epoch, .. } => {
+                    evidence.extend(self.copies(now, group, *epoch))
+                }
                 _ => {}
             }
         }
@@ -86,7 +88,9 @@ impl Sentinel {
                 Some(at) => Some(wall_ms(now, at).max(switched_ms)),
                 None => watched_since.then_some(switched_ms),
             },
-            was_lost: suspect || !probe::is_committed_master(master, group) || sdown::is_refusing_service(master),
+            was_lost: suspect
+                || !probe::is_committed_master(master, group)
+                || sdown::is_refusing_service(master),
             complaint: sdown::service_refusal_reason(master).map(str::to_owned),
             suspected_ms: runtime.suspected_since.filter(|_| suspect).map(|at| wall_ms(now, at)),
             votes,

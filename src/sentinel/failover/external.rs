@@ -2,12 +2,12 @@
 //! master now replicates from another master. The fleet adopts that change. A new selection could promote a
 //! replica that missed the writes since, and overwrite the live master with it.
 
+use super::successor::FrozenReplica;
 use crate::model::incident::format_byte_count;
 use crate::model::{Address, Offset, ReplId, RunId};
-use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::ledger::Group;
+use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::{Instance, Registry};
-use super::successor::FrozenReplica;
 
 #[derive(Debug)]
 pub(crate) enum Change {
@@ -57,9 +57,8 @@ pub(crate) fn change(group: &Group, registry: &Registry) -> Option<Change> {
     let ahead = copies().filter(|(_, copy)| copy.history != facts.history).find_map(|(at, copy)| {
         let held = copy.holds(group)?;
         match fork {
-            Some(fork) => {
-                (held > fork).then(|| format!("{at} holds {} that {address} lacks", format_byte_count(held - fork)))
-            }
+            Some(fork) => (held > fork)
+                .then(|| format!("{at} holds {} that {address} lacks", format_byte_count(held - fork))),
             None => Some(format!("what {at} holds cannot be compared with {address}")),
         }
     });

@@ -2,13 +2,13 @@
 //! frozen. Records their state for the selection.
 
 use super::FailoverAttempt;
+use super::successor::FrozenReplica;
 use crate::model::Address;
-use crate::sentinel::ledger::decision::{AbortKind, Cause};
 use crate::sentinel::group::Work;
 use crate::sentinel::ledger::Failover;
+use crate::sentinel::ledger::decision::{AbortKind, Cause};
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::request::Request;
-use super::successor::FrozenReplica;
 use crate::stdx::time::Duration;
 
 /// How long a planned handover waits for a replica to catch up.
@@ -114,7 +114,9 @@ impl Work<'_> {
             attempt.frozen.remove(&address);
             // A foreign server is sent no commands, but counts as read.
             if self.is_foreign(&address) {
-                attempt.frozen.extend(FrozenReplica::from_facts(facts).map(|frozen| (address.clone(), frozen)));
+                attempt
+                    .frozen
+                    .extend(FrozenReplica::from_facts(facts).map(|frozen| (address.clone(), frozen)));
                 continue;
             }
             if facts.bundled.is_some() {

@@ -8,16 +8,16 @@
 //!
 //! `reconcile` repoints them once the master is back unchanged.
 
-use crate::sentinel::monitor::info::InstanceInfo;
 use super::limits::Hold;
-use crate::sentinel::group::Work;
-use crate::sentinel::monitor::odown::Verdict;
-use crate::sentinel::ledger::policy::Guard;
-use crate::sentinel::monitor::instances::Instance;
-use crate::sentinel::monitor::request::Request;
-use crate::sentinel::monitor::servers::naming;
-use crate::sentinel::monitor::sdown;
 use crate::model::Address;
+use crate::sentinel::group::Work;
+use crate::sentinel::ledger::policy::Guard;
+use crate::sentinel::monitor::info::InstanceInfo;
+use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::monitor::odown::Verdict;
+use crate::sentinel::monitor::request::Request;
+use crate::sentinel::monitor::sdown;
+use crate::sentinel::monitor::servers::naming;
 
 impl Work<'_> {
     pub(crate) fn freeze_replicas_while_limited(&mut self, verdict: Verdict) {

@@ -7,17 +7,17 @@
 //! everything its replicas have, since it just keeps its role. Nor does it apply to a restarted stock master,
 //! which must be handled before its replicas sync from it.
 
-use crate::sentinel::Action;
-use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::group::Work;
-use crate::sentinel::ledger::{Group, Ledger};
-use crate::sentinel::node::Sentinel;
-use crate::sentinel::monitor::odown::Verdict;
-use crate::sentinel::ledger::policy::{Guard, PolicyDecision};
 use super::preview::preview_failover;
-use crate::sentinel::monitor::instances::Instance;
 use super::successor::{self, FrozenReplica};
 use crate::model::Address;
+use crate::sentinel::Action;
+use crate::sentinel::group::Work;
+use crate::sentinel::ledger::decision::Decision;
+use crate::sentinel::ledger::policy::{Guard, PolicyDecision};
+use crate::sentinel::ledger::{Group, Ledger};
+use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::monitor::odown::Verdict;
+use crate::sentinel::node::Sentinel;
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -82,7 +82,11 @@ fn hold_lasts_until_masters_return() {
     assert!(active_hold(&ledger.groups["g3"], &guard.view(later, &ledger, 50), 0).is_some());
     let go_on = Decision::Policy(PolicyDecision::ReleaseAll { acknowledged: true });
     ledger.apply(3, &Entry { at_ms: 6, by: 1, decisions: vec![go_on] });
-    assert_eq!(active_hold(&ledger.groups["g3"], &guard.view(now, &ledger, 50), 0), None, "acknowledged by an operator");
+    assert_eq!(
+        active_hold(&ledger.groups["g3"], &guard.view(now, &ledger, 50), 0),
+        None,
+        "acknowledged by an operator"
+    );
     guard.note(later, &ledger.groups["g1"], Verdict::Well, true);
     assert!(guard.cleared(later, &ledger, 50));
 }

@@ -2,8 +2,8 @@
 //! successor's offset. Writes after the last sample are not included, because no surviving node knows of
 //! them.
 
-use crate::sentinel::ledger::Group;
 use crate::model::{Offset, ReplId};
+use crate::sentinel::ledger::Group;
 use crate::stdx::time::{Duration, Instant};
 
 const SAMPLES_MAX: usize = 128;
@@ -32,7 +32,8 @@ pub(crate) struct Loss {
 impl OffsetHistory {
     pub fn note(&mut self, history: &ReplId, at: Instant, offset: Offset, wrote: Option<Offset>) {
         if self.history.as_ref() != Some(history) {
-            *self = OffsetHistory { history: Some(history.clone()), step: STEP_MIN, ..OffsetHistory::default() };
+            *self =
+                OffsetHistory { history: Some(history.clone()), step: STEP_MIN, ..OffsetHistory::default() };
         }
         if self.newest.is_some_and(|(newest, _)| newest >= at) {
             return;
@@ -109,8 +110,8 @@ pub(crate) fn exceeded_limit(group: &Group, loss: Option<Loss>) -> Option<String
 mod tests {
     use super::*;
     use crate::model::Address;
-    use crate::sentinel::ledger::decision::{Decision, Entry};
     use crate::sentinel::ledger::Ledger;
+    use crate::sentinel::ledger::decision::{Decision, Entry};
     use crate::sentinel::ledger::settings::group::Settings;
 
     fn group() -> Group {

@@ -2,11 +2,11 @@
 //! end. A wall-clock jump therefore neither shortens nor extends maintenance. Only a sentinel that started
 //! later derives the end from the wall clock.
 
-use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::group::Work;
-use crate::sentinel::ledger::{Group, Pause};
-use crate::sentinel::ledger::policy::PolicyDecision;
 use crate::model::Address;
+use crate::sentinel::group::Work;
+use crate::sentinel::ledger::decision::Decision;
+use crate::sentinel::ledger::policy::PolicyDecision;
+use crate::sentinel::ledger::{Group, Pause};
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 

@@ -5,36 +5,36 @@
 //! may be behind a write that WAIT has acknowledged. The old master's offset never takes part in the
 //! selection.
 
-pub(crate) mod retry;
+pub(crate) mod catch_up;
+pub(crate) mod evidence;
+pub(super) mod external;
+mod freeze;
+pub(crate) mod hold_replicas;
 pub(crate) mod limits;
 pub(crate) mod loss;
 pub(crate) mod maintenance;
-pub(crate) mod trigger;
+pub(crate) mod pre_hook;
 pub(crate) mod preview;
-pub(crate) mod hold_replicas;
+pub(crate) mod retry;
+mod selection;
 pub(crate) mod successor;
 pub(crate) mod switchover;
-pub(crate) mod catch_up;
-pub(crate) mod evidence;
-pub(crate) mod pre_hook;
-pub(super) mod external;
-mod freeze;
-mod selection;
+pub(crate) mod trigger;
 
-use super::ledger::decision::{AbortKind, Cause, Decision};
-use super::monitor::info::{BundledRole, InstanceInfo};
 use super::group::Work;
+use super::ledger::decision::{AbortKind, Cause, Decision};
 use super::ledger::{Failover, Phase};
+use super::monitor::info::{BundledRole, InstanceInfo};
 use super::monitor::instances::Instance;
 use super::monitor::request::Request;
-use successor::FrozenReplica;
-use switchover::SwitchoverAttempt;
-use pre_hook::HookCall;
 use crate::model::{Address, Epoch};
 use crate::resp::Reply;
 use crate::stdx::time::{Duration, Instant};
 use external::Change;
+use pre_hook::HookCall;
 use std::collections::BTreeMap;
+use successor::FrozenReplica;
+use switchover::SwitchoverAttempt;
 
 const RESEND_INTERVAL: Duration = Duration::from_millis(100);
 const RECHECK_INTERVAL: Duration = Duration::from_millis(10);
@@ -173,8 +173,11 @@ impl Work<'_> {
         let interval = RESEND_INTERVAL.max(self.round_trip(address) * 2);
         let due = attempt.sent.get(address).is_none_or(|asked| self.now.since(asked.last) >= interval);
         if due {
-            attempt.sent.entry(address.clone()).or_insert(SendTimes { first: self.now, last: self.now }).last =
-                self.now;
+            attempt
+                .sent
+                .entry(address.clone())
+                .or_insert(SendTimes { first: self.now, last: self.now })
+                .last = self.now;
         }
         due
     }

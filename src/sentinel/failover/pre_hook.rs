@@ -1,18 +1,18 @@
 //! The pre-failover hook. It is called as soon as a failover begins, in parallel with the freeze, so a quick
 //! answer costs no time. Its verdict is applied before a successor is chosen. A new leader calls it again.
 
-use crate::sentinel::Action;
-use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
-use crate::sentinel::hooks::queue::Done;
 use super::FailoverAttempt;
-use crate::sentinel::group::Work;
-use crate::sentinel::ledger::Failover;
-use crate::sentinel::node::{Sentinel, Timer};
 use super::preview::preview_failover;
-use crate::sentinel::monitor::instances::Instance;
 use crate::config::hooks::{Forced, HookConfig, OnError};
 use crate::model::event::EventKind;
 use crate::model::{Address, Epoch};
+use crate::sentinel::Action;
+use crate::sentinel::group::Work;
+use crate::sentinel::hooks::queue::Done;
+use crate::sentinel::ledger::Failover;
+use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
+use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::node::{Sentinel, Timer};
 use crate::stdx::time::{Duration, Instant, Now};
 use serde_json::json;
 
@@ -91,7 +91,12 @@ impl Sentinel {
 impl Work<'_> {
     /// Whether the failover must wait for its hook or was aborted by it. `waits`: nothing may proceed before
     /// the hook has answered.
-    pub(crate) fn blocked_by_hook(&mut self, failover: &Failover, attempt: &mut FailoverAttempt, waits: bool) -> bool {
+    pub(crate) fn blocked_by_hook(
+        &mut self,
+        failover: &Failover,
+        attempt: &mut FailoverAttempt,
+        waits: bool,
+    ) -> bool {
         let Some(hook) = self.hook.clone() else { return false };
         if failover.cause == Cause::Forced && hook.forced == Forced::Skip {
             return false;

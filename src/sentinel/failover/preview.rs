@@ -1,12 +1,12 @@
 //! Previews a failover: which replicas could be frozen, whether they meet the promotion rule, and which would
 //! be chosen. The leader uses it before freezing replicas, and EXPLAIN shows the same result to operators.
 
-use crate::sentinel::ledger::{Group, Rule};
 use super::loss::{self, Loss, OffsetHistory};
-use crate::sentinel::monitor::instances::Registry;
-use crate::sentinel::monitor::sdown;
 use super::successor::{self, Choice, FrozenReplica};
 use crate::model::{Address, RunId};
+use crate::sentinel::ledger::{Group, Rule};
+use crate::sentinel::monitor::instances::Registry;
+use crate::sentinel::monitor::sdown;
 use crate::stdx::time::Instant;
 use std::collections::BTreeMap;
 
@@ -25,7 +25,12 @@ pub(crate) struct FailoverPreview {
     pub loss_refusal: Option<String>,
 }
 
-pub(crate) fn preview_failover(group: &Group, registry: &Registry, offsets: &OffsetHistory, now: Instant) -> FailoverPreview {
+pub(crate) fn preview_failover(
+    group: &Group,
+    registry: &Registry,
+    offsets: &OffsetHistory,
+    now: Instant,
+) -> FailoverPreview {
     let mut reachable = BTreeMap::new();
     let mut candidates = BTreeMap::new();
     for address in &group.replicas {

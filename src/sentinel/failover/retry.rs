@@ -2,13 +2,13 @@
 //! there is no retry until one changes: it would only freeze the replicas again. The backoff between other
 //! failed attempts is handled elsewhere.
 
-use crate::sentinel::ledger::decision::Cause;
-use crate::sentinel::ledger::Group;
 use super::preview::FailoverPreview;
-use crate::sentinel::monitor::instances::{Instance, Registry};
-use crate::sentinel::ledger::settings::group::Settings;
 use super::successor::FrozenReplica;
 use crate::model::{Address, Offset, ReplId, RunId};
+use crate::sentinel::ledger::Group;
+use crate::sentinel::ledger::decision::Cause;
+use crate::sentinel::ledger::settings::group::Settings;
+use crate::sentinel::monitor::instances::{Instance, Registry};
 use std::collections::BTreeMap;
 
 /// The properties of a server that affect the selection.
@@ -51,7 +51,11 @@ impl AttemptInputs {
     /// Whether every replica that was reachable at the start was frozen. One that was too slow may succeed
     /// next time with unchanged inputs. The same holds for a restarted master, whose reply the selection
     /// waits for.
-    pub(crate) fn all_answered(&self, frozen: &BTreeMap<Address, FrozenReplica>, master_answered: bool) -> bool {
+    pub(crate) fn all_answered(
+        &self,
+        frozen: &BTreeMap<Address, FrozenReplica>,
+        master_answered: bool,
+    ) -> bool {
         if self.cause == Cause::Restarted && self.master.is_some() && !master_answered {
             return false;
         }
@@ -60,7 +64,12 @@ impl AttemptInputs {
     }
 }
 
-pub(crate) fn inputs(cause: Cause, group: &Group, registry: &Registry, prospect: &FailoverPreview) -> AttemptInputs {
+pub(crate) fn inputs(
+    cause: Cause,
+    group: &Group,
+    registry: &Registry,
+    prospect: &FailoverPreview,
+) -> AttemptInputs {
     let shown = |address: &Address| {
         let reachable = prospect.reachable.contains_key(address);
         prospect.candidates.get(address).filter(|_| reachable).map(CandidateState::from)

@@ -5,19 +5,19 @@
 //! the old master may still hold a write lease.
 
 use super::FailoverAttempt;
+use super::loss;
+use super::successor::{self, Choice, FrozenReplica};
 use crate::model::incident::format_byte_count;
 use crate::model::{Address, Offset, RunId, lease};
-use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
-use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::group::Work;
-use crate::sentinel::replicas::lease::with_margin;
+use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
 use crate::sentinel::ledger::{Failover, Rule};
+use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::request::Request;
-use crate::sentinel::monitor::servers::copies::{self, UnreadReplicas};
-use super::successor::{self, Choice, FrozenReplica};
-use super::loss;
 use crate::sentinel::monitor::sdown;
+use crate::sentinel::monitor::servers::copies::{self, UnreadReplicas};
+use crate::sentinel::replicas::lease::with_margin;
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
@@ -70,8 +70,8 @@ impl Work<'_> {
             // Stock replicas without the group's history may have resynced from the server that took the master's address.
             false => forced || (!self.group.settings.safe() && !self.master().is_some_and(is_foreign)),
         };
-        let no_better_copy =
-            no_better_copy || (self.all_copies_read(failover, attempt) && self.only_replicas_have_keys(attempt));
+        let no_better_copy = no_better_copy
+            || (self.all_copies_read(failover, attempt) && self.only_replicas_have_keys(attempt));
         let last_resort = (no_better_copy && holding.is_empty())
             .then(|| {
                 let mut own = attempt.frozen.clone();
@@ -158,7 +158,8 @@ impl Work<'_> {
                     }
                 },
             };
-        let risk = risk.or_else(|| successor::loss_to_ineligible_replica(self.group, &attempt.frozen, offset));
+        let risk =
+            risk.or_else(|| successor::loss_to_ineligible_replica(self.group, &attempt.frozen, offset));
         let least = attempt.frozen.iter().filter_map(|(a, f)| Some((f.holds(self.group)?, a.clone()))).min();
         let (address, offset) = match least.filter(|_| self.bugs.least_is_chosen) {
             Some((offset, address)) => (address, offset),
@@ -229,7 +230,9 @@ impl Work<'_> {
     /// A stock master came back empty, and its replicas have keys under a replication ID that was never committed: the
     /// master before it lived for only a moment.
     fn only_replicas_have_keys(&self, attempt: &FailoverAttempt) -> bool {
-        let Some(master) = attempt.stopped_master.as_ref().filter(|_| !self.group.bundled) else { return false };
+        let Some(master) = attempt.stopped_master.as_ref().filter(|_| !self.group.bundled) else {
+            return false;
+        };
         let has_keys = |(address, copy): (&Address, &FrozenReplica)| {
             let is_ours = !self.is_foreign(address) && !self.took_foreign_data(copy);
             is_ours && copy.synced && copy.keys > 0 && copy.history != master.history
@@ -248,7 +251,12 @@ impl Work<'_> {
     }
 
     /// Describes a copy that will be overwritten although it holds writes that the successor lacks.
-    fn newer_copy(&self, failover: &Failover, attempt: &FailoverAttempt, chosen: &FrozenReplica) -> Option<String> {
+    fn newer_copy(
+        &self,
+        failover: &Failover,
+        attempt: &FailoverAttempt,
+        chosen: &FrozenReplica,
+    ) -> Option<String> {
         let master = attempt.stopped_master.as_ref().filter(|_| self.master_may_stay(failover.cause));
         let (had, has) = (master.and_then(|master| master.holds(self.group)), chosen.holds(self.group));
         if let Some((had, has)) = had.zip(has).filter(|(had, has)| had > has) {
@@ -305,7 +313,8 @@ impl Work<'_> {
         let by_replicas = by_replicas.or(restarted);
         // The master uses the last lease length it received, possibly from another leader.
         let granted = authority.lease + self.runtime.lease_extension.earlier_excess();
-        let lease_length = if self.runtime.lease.has_acknowledged(&self.group.master) { granted } else { authority.longest };
+        let lease_length =
+            if self.runtime.lease.has_acknowledged(&self.group.master) { granted } else { authority.longest };
         let vouched = by_replicas.map(|at| at + with_margin(lease::ack_validity(lease_length)));
         self.runtime.lease.end.max(vouched.unwrap_or(self.now))
     }

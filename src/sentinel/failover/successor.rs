@@ -1,12 +1,12 @@
 //! Chooses the successor: the frozen replica with the largest offset in the committed replication history.
 //! These are pure functions, with no I/O or clock.
 
-use crate::sentinel::monitor::info::InstanceInfo;
-use crate::sentinel::ledger::Group;
-use crate::sentinel::monitor::servers::copies::UnreadReplicas;
 use crate::model::incident::format_byte_count;
 use crate::model::{Address, Offset, ReplId, RunId};
 use crate::resp::Reply;
+use crate::sentinel::ledger::Group;
+use crate::sentinel::monitor::info::InstanceInfo;
+use crate::sentinel::monitor::servers::copies::UnreadReplicas;
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
@@ -151,7 +151,8 @@ pub fn choose(
         holders
             .iter()
             .filter(|(a, f, offset)| {
-                *offset >= least && (wanted == Some(*a) && f.priority != 0 || ineligible_reason(group, a, f).is_none())
+                *offset >= least
+                    && (wanted == Some(*a) && f.priority != 0 || ineligible_reason(group, a, f).is_none())
             })
             .min_by_key(|(a, f, offset)| {
                 (
@@ -171,12 +172,13 @@ pub fn choose(
         }
         (Some((address, offset)), _) => Choice::Promote(address, offset),
         (None, _) => {
-            let each = |(address, frozen, offset): &(&Address, &FrozenReplica, Offset)| match ineligible_reason(
-                group, address, frozen,
-            ) {
-                Some(why) => format!("{address} has {offset} ({why})"),
-                None => format!("{address} has {offset}"),
-            };
+            let each =
+                |(address, frozen, offset): &(&Address, &FrozenReplica, Offset)| match ineligible_reason(
+                    group, address, frozen,
+                ) {
+                    Some(why) => format!("{address} has {offset} ({why})"),
+                    None => format!("{address} has {offset}"),
+                };
             let offsets: Vec<String> = holders.iter().map(each).collect();
             Choice::Nobody(format!(
                 "only replicas that may not be master hold everything: {}",
@@ -243,7 +245,11 @@ pub fn ineligible_reason(group: &Group, address: &Address, frozen: &FrozenReplic
 }
 
 /// Describes the loss from a successor at `offset` when an ineligible frozen replica holds more.
-pub fn loss_to_ineligible_replica(group: &Group, frozen: &BTreeMap<Address, FrozenReplica>, offset: Offset) -> Option<String> {
+pub fn loss_to_ineligible_replica(
+    group: &Group,
+    frozen: &BTreeMap<Address, FrozenReplica>,
+    offset: Offset,
+) -> Option<String> {
     let held = frozen.iter().filter_map(|(address, frozen)| Some((frozen.holds(group)?, address, frozen)));
     let (most, address, holder) = held.max_by_key(|(held, address, _)| (*held, *address))?;
     let why = ineligible_reason(group, address, holder).filter(|_| most > offset)?;
@@ -292,7 +298,9 @@ pub fn preferred_over(
     let least = preference(group, chosen, known.priority);
     frozen
         .iter()
-        .filter(|(a, f)| f.holds(group).is_some_and(|offset| offset < had) && ineligible_reason(group, a, f).is_none())
+        .filter(|(a, f)| {
+            f.holds(group).is_some_and(|offset| offset < had) && ineligible_reason(group, a, f).is_none()
+        })
         .filter(|(a, f)| preference(group, a, f.priority) < least)
         .min_by_key(|(a, f)| {
             (preference(group, a, f.priority), std::cmp::Reverse(f.holds(group)), (*a).clone())

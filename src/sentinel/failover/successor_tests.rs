@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::sentinel::ledger::decision::{Decision, Entry};
-use crate::sentinel::ledger::{Ancestor, Ledger, Rule, SyncSet};
 use crate::sentinel::ledger::settings::group::Settings;
+use crate::sentinel::ledger::{Ancestor, Ledger, Rule, SyncSet};
 use std::collections::BTreeMap;
 
 fn address(port: u16) -> Address {

@@ -1,20 +1,20 @@
 //! Decides whether a group needs a failover now, and whether an attempt justifies freezing its replicas.
 
-use crate::sentinel::ledger::decision::{Cause, Decision};
-use crate::sentinel::monitor::info::Role;
 use super::external::{self, Change};
-use super::retry;
-use crate::sentinel::group::Work;
-use crate::sentinel::ledger::{Rule, refusal_summary};
-use crate::sentinel::monitor::odown::Verdict;
 use super::preview::preview_failover;
-use crate::sentinel::monitor::reboot_grace::in_reboot_grace;
-use crate::sentinel::monitor::instances::Instance;
-use crate::sentinel::monitor::servers::copies::{self, UnreadReplicas};
-use crate::sentinel::monitor::sdown;
+use super::retry;
 use super::successor::{self, FrozenReplica};
 use crate::model::Address;
 use crate::model::event::EventKind;
+use crate::sentinel::group::Work;
+use crate::sentinel::ledger::decision::{Cause, Decision};
+use crate::sentinel::ledger::{Rule, refusal_summary};
+use crate::sentinel::monitor::info::Role;
+use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::monitor::odown::Verdict;
+use crate::sentinel::monitor::reboot_grace::in_reboot_grace;
+use crate::sentinel::monitor::sdown;
+use crate::sentinel::monitor::servers::copies::{self, UnreadReplicas};
 use std::collections::BTreeMap;
 
 impl Work<'_> {
@@ -36,7 +36,9 @@ impl Work<'_> {
             Verdict::Down { .. } => Cause::Silent,
             Verdict::Crashed { .. } => Cause::Crashed,
             _ if self.master_is_foreign() && self.master_has_witness() => return,
-            _ if restarted && self.master().is_some_and(|m| in_reboot_grace(m, self.group, self.now)) => return,
+            _ if restarted && self.master().is_some_and(|m| in_reboot_grace(m, self.group, self.now)) => {
+                return;
+            }
             _ if restarted => Cause::Restarted,
             _ if wrong_for.is_some_and(|long| long > self.group.settings.down_after()) => Cause::WrongRole,
             Verdict::Well => {
@@ -63,7 +65,8 @@ impl Work<'_> {
         let unknown = self.unknown_master_reason();
         let feasible = feasible && too_much.is_none();
         let master = self.master().and_then(Instance::current).and_then(FrozenReplica::from_facts);
-        let all_here = UnreadReplicas::of(self.group, master.as_ref(), &preview.candidates).awaited.is_empty();
+        let all_here =
+            UnreadReplicas::of(self.group, master.as_ref(), &preview.candidates).awaited.is_empty();
         // A restarted master may hold the best copy. That is also decided in a failover.
         let may_stay = self.master_may_stay(cause) && (all_here || !self.group.settings.safe());
         let moved = all_here && copies::master_moved(self.group, &preview.candidates);
@@ -130,7 +133,12 @@ impl Work<'_> {
 
     /// Explains why the promotion rule refuses a promotion with these frozen replicas, and what an operator
     /// can do.
-    pub(crate) fn refusal_reason(&self, rule: &Rule, frozen: &BTreeMap<Address, FrozenReplica>, cause: Cause) -> String {
+    pub(crate) fn refusal_reason(
+        &self,
+        rule: &Rule,
+        frozen: &BTreeMap<Address, FrozenReplica>,
+        cause: Cause,
+    ) -> String {
         let refused_replicaof = |address: &Address| self.runtime.refusals.replicaof_refusal(address);
         let loads = |address: &Address| self.registry.get(address).is_some_and(Instance::loads);
         let mut rule = rule.clone();
@@ -176,7 +184,8 @@ impl Work<'_> {
         }
         // Forcing does not promote a replica that is barred from promotion.
         let fit = |(address, frozen): (&Address, &FrozenReplica)| {
-            frozen.holds(self.group).is_some() && successor::ineligible_reason(self.group, address, frozen).is_none()
+            frozen.holds(self.group).is_some()
+                && successor::ineligible_reason(self.group, address, frozen).is_none()
         };
         let force_helps = self.master_restarted()
             || frozen.iter().any(fit)

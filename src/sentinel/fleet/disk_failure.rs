@@ -3,13 +3,13 @@
 //! be written to the log first. This is best effort: a hung disk produces no notice, and `PEERS` then just
 //! shows a missing peer.
 
-use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::ledger::MemberDecision;
 use super::membership::PeerCommand;
-use crate::sentinel::node::Sentinel;
-use crate::sentinel::{Action, PeerMessage};
 use crate::model::NodeId;
 use crate::model::event::{Event, EventKind};
+use crate::sentinel::ledger::MemberDecision;
+use crate::sentinel::ledger::decision::Decision;
+use crate::sentinel::node::Sentinel;
+use crate::sentinel::{Action, PeerMessage};
 use crate::stdx::time::{Duration, Now};
 
 /// Longer than the election that follows if the failing sentinel was the leader.

@@ -1,10 +1,10 @@
 //! When the leader raises the feature level: once every member of the fleet, learners included, has reported support in
 //! its handshake. A member that was never heard holds the level back until it returns or is removed.
 
-use crate::sentinel::ledger::decision::{Decision, LOG_VERSION};
-use crate::sentinel::ledger::Ledger;
-use crate::sentinel::node::Peer;
 use crate::model::NodeId;
+use crate::sentinel::ledger::Ledger;
+use crate::sentinel::ledger::decision::{Decision, LOG_VERSION};
+use crate::sentinel::node::Peer;
 use std::collections::BTreeMap;
 
 /// The decision that raises the level, if it can rise. `others`: all members but the leader.

@@ -4,8 +4,8 @@
 //! Invariant: a time counts as confirmed only if a majority acknowledged a heartbeat *sent* at that time in
 //! the current term, so no other leader can have been elected before it.
 
-use crate::sentinel::monitor::latency::Latency;
 use crate::model::NodeId;
+use crate::sentinel::monitor::latency::Latency;
 use crate::stdx::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

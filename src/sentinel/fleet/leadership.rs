@@ -1,16 +1,16 @@
 //! Leadership: taking it over, the leader's fleet-wide duties, and the cleanup when it ends. Also records
 //! sentinels as they connect.
 
-use crate::sentinel::ledger::decision::{Decision, ENTRY_BYTES_MAX, LOG_VERSION};
 use super::feature_level;
-use crate::sentinel::ledger::settings::fleet::{BLAST_RADIUS, LONGEST_LEASE, RESOLVE_HOSTNAMES};
-use crate::sentinel::ledger::{BASE_LEVEL, MemberDecision, groups_max};
-use crate::sentinel::node::{Peer, Sentinel, Timer};
 use super::proposals::{OUTCOME_UNKNOWN, respond};
-use crate::sentinel::ledger::settings::group::Settings;
-use crate::sentinel::{Action, PeerMessage};
 use crate::consensus::Role;
 use crate::model::{Address, NodeId, RunId};
+use crate::sentinel::ledger::decision::{Decision, ENTRY_BYTES_MAX, LOG_VERSION};
+use crate::sentinel::ledger::settings::fleet::{BLAST_RADIUS, LONGEST_LEASE, RESOLVE_HOSTNAMES};
+use crate::sentinel::ledger::settings::group::Settings;
+use crate::sentinel::ledger::{BASE_LEVEL, MemberDecision, groups_max};
+use crate::sentinel::node::{Peer, Sentinel, Timer};
+use crate::sentinel::{Action, PeerMessage};
 use crate::stdx::time::{Duration, Now};
 use std::collections::BTreeSet;
 

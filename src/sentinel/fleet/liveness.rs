@@ -4,11 +4,11 @@
 //! Invariant: time during which the leader was not yet leader, was paused, or had no quorum contact does not
 //! count as a peer's silence.
 
-use crate::sentinel::Action;
-use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::ledger::Group;
-use crate::sentinel::node::Sentinel;
 use crate::model::NodeId;
+use crate::sentinel::Action;
+use crate::sentinel::ledger::Group;
+use crate::sentinel::ledger::decision::Decision;
+use crate::sentinel::node::Sentinel;
 use crate::stdx::time::{Duration, Instant, Now};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -23,7 +23,8 @@ impl Sentinel {
         }
         self.next_peer_check = now.mono + CHECK_INTERVAL;
         let known = self.ledger.voters.iter().filter(|(_, voter)| voter.address.is_some());
-        let mut decisions: Vec<Decision> = known.filter_map(|(id, _)| self.liveness_change(*id, now.mono)).collect();
+        let mut decisions: Vec<Decision> =
+            known.filter_map(|(id, _)| self.liveness_change(*id, now.mono)).collect();
         decisions.extend(self.shorten_lease_decision(now.mono));
         if !decisions.is_empty() {
             // If the proposal is lost, the next check repeats it.

@@ -3,12 +3,11 @@
 //! Every stored entry is applied, also beyond the stored commit index. That index is written lazily, so such entries
 //! were most likely committed, and a Raft leader with this log would commit them too.
 
-
-use crate::sentinel::ledger::{Ledger, Survivor, Voter};
-use crate::sentinel::node::{Identity, Sentinel, StartError};
 use crate::config::sentinel::SentinelConfig;
 use crate::consensus::{HardState, MAX_STATE, Persist, SnapshotRecord, Stored};
 use crate::model::{Address, NodeId};
+use crate::sentinel::ledger::{Ledger, Survivor, Voter};
+use crate::sentinel::node::{Identity, Sentinel, StartError};
 use crate::stdx::tally;
 use crate::stdx::time::Now;
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,10 +6,10 @@
 //! state, and a follower that differs adopts the leader's state. The leader's may be the wrong one, but it is
 //! the one that is acted on.
 
-use crate::sentinel::node::Sentinel;
-use crate::sentinel::{Action, PeerMessage};
 use crate::model::NodeId;
 use crate::sentinel::ledger::decision::LOG_VERSION;
+use crate::sentinel::node::Sentinel;
+use crate::sentinel::{Action, PeerMessage};
 use crate::stdx::time::{Duration, Instant, Now};
 
 const DIGEST_INTERVAL: Duration = Duration::from_secs(10);

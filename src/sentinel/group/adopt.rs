@@ -7,13 +7,13 @@
 //! or one that a fleet of this group made the configured master follow. A group counts as new again when its
 //! servers show that later decisions were lost. This module sends no commands to servers.
 
+use super::Work;
+use crate::model::{Address, Epoch, ReplId};
+use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::info::{BundledRole, InstanceInfo, Role};
-use super::Work;
-use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::sdown;
-use crate::model::{Address, Epoch, ReplId};
 
 /// Whether the configured master of a new group reports the replica role.
 pub(crate) fn is_displaced(group: &Group, master: &Instance) -> bool {
@@ -41,8 +41,9 @@ impl Work<'_> {
         // A master without replicas may belong to another installation, unless the group had a master before.
         let least = usize::from(self.group.history.is_none());
         let named_rank = self.master_rank(named);
-        let better =
-            |to: &&Address| self.master_rank(to).is_some_and(|reign| reign.1 >= least && Some(reign) > named_rank);
+        let better = |to: &&Address| {
+            self.master_rank(to).is_some_and(|reign| reign.1 >= least && Some(reign) > named_rank)
+        };
         let decision = match most.filter(better) {
             Some(to) => Decision::Relocate { group, to: to.clone() },
             None => match self.assigned_upstream() {
@@ -70,8 +71,9 @@ impl Work<'_> {
     /// moved to another group.
     fn shares_data_with_master(&self, address: &Address) -> bool {
         let facts = |a: &Address| self.registry.get(a).and_then(Instance::current);
-        let assigned =
-            |facts: &InstanceInfo| facts.bundled.as_ref().is_some_and(|b| b.epoch > 0 && b.group == self.group.name);
+        let assigned = |facts: &InstanceInfo| {
+            facts.bundled.as_ref().is_some_and(|b| b.epoch > 0 && b.group == self.group.name)
+        };
         if self.group.history.is_some() && facts(address).is_some_and(assigned) {
             return true;
         }

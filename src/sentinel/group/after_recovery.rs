@@ -4,11 +4,11 @@
 //! Bundled servers show a missed failover by their epoch. Stock servers have none: there a promoted replica
 //! is recognized by its replication IDs, and is adopted or left alone, never overwritten.
 
+use super::Work;
 use crate::model::Address;
 use crate::sentinel::ledger::decision::{Cause, Decision};
-use crate::sentinel::monitor::info::InstanceInfo;
-use super::Work;
 use crate::sentinel::ledger::{Failover, Phase};
+use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
@@ -99,7 +99,8 @@ impl Work<'_> {
             ours.then(|| (followers(address), facts.offset, address))
         });
         let (followed_by, _, address) = promoted.max()?;
-        (!self.master_matches_ledger() || followed_by > followers(&self.group.master)).then(|| address.clone())
+        (!self.master_matches_ledger() || followed_by > followers(&self.group.master))
+            .then(|| address.clone())
     }
 
     /// A stock master under a replication ID that the ledger never saw, which continues the group's data.

@@ -1,15 +1,15 @@
 //! Derives a group's `Situation` from observations and the ledger. The first match wins, most severe first.
 //! For display only: no decision depends on it.
 
-use crate::sentinel::monitor::info::{InstanceInfo, Role};
 use super::Work;
+use crate::model::Address;
 use crate::sentinel::ledger::Phase;
+use crate::sentinel::monitor::info::{InstanceInfo, Role};
+use crate::sentinel::monitor::instances::{Instance, PingError};
 use crate::sentinel::monitor::odown::Verdict;
-use crate::sentinel::monitor::instances::{PingError, Instance};
+use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::situation::{ReplicaProblem, Situation};
 use crate::sentinel::replicas::refusals;
-use crate::sentinel::monitor::sdown;
-use crate::model::Address;
 
 impl Work<'_> {
     pub(crate) fn situation(&self, verdict: Verdict, restarted: bool) -> Situation {
@@ -67,7 +67,8 @@ impl Work<'_> {
         }
         if let Some(facts) = facts.filter(|facts| facts.role == Role::Replica) {
             let owner = facts.master.as_ref().map_or_else(|| "nobody".to_owned(), |other| other.to_string());
-            let description = format!("{} should be the master and is a replica of {owner}", self.group.master);
+            let description =
+                format!("{} should be the master and is a replica of {owner}", self.group.master);
             return Situation::MasterWrongRole(description);
         }
         if verdict == Verdict::Suspect {
@@ -109,7 +110,9 @@ impl Work<'_> {
         let problem = |address: &Address| {
             let answers = |i: &&Instance| i.up() && !sdown::suspect(i, self.group, self.now);
             let known = self.registry.get(address);
-            if let Some(problem) = known.and_then(|replica| ReplicaProblem::from_ping_error(replica.complaint?)) {
+            if let Some(problem) =
+                known.and_then(|replica| ReplicaProblem::from_ping_error(replica.complaint?))
+            {
                 return Some(problem);
             }
             if known.is_some_and(Instance::refuses_login) {
@@ -121,7 +124,9 @@ impl Work<'_> {
                 Some(facts) if facts.loading => Some(ReplicaProblem::Loads),
                 Some(facts) if facts.syncing => Some(ReplicaProblem::Sync),
                 Some(facts) if facts.cannot_persist => Some(ReplicaProblem::Disk),
-                Some(facts) if !facts.link_up || !facts.follows(&self.group.master) => Some(ReplicaProblem::Stream),
+                Some(facts) if !facts.link_up || !facts.follows(&self.group.master) => {
+                    Some(ReplicaProblem::Stream)
+                }
                 _ => (!members.contains_key(address)).then_some(ReplicaProblem::Sync),
             }
         };

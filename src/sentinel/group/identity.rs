@@ -1,15 +1,15 @@
 //! Commits server identity to the log: the master's run id and replication ID, and epochs issued by an
 //! earlier or rival fleet.
 
-use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::monitor::info::BundledRole;
-use crate::sentinel::failover::limits::Hold;
 use super::Work;
-use crate::sentinel::ledger::{Ancestor, IDENTITY_LEVEL, ServerRecord};
+use crate::model::{Address, EPOCH_MAX, Epoch};
+use crate::sentinel::failover::limits::Hold;
+use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::policy::Guard;
+use crate::sentinel::ledger::{Ancestor, IDENTITY_LEVEL, ServerRecord};
+use crate::sentinel::monitor::info::BundledRole;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::servers::{group_id, records};
-use crate::model::{Address, EPOCH_MAX, Epoch};
 use crate::stdx::time::{Duration, Instant};
 
 /// If the servers' epoch overtakes ours again within this time, another fleet is raising it.

@@ -2,32 +2,32 @@
 //! with quorum contact takes. Everything is derived afresh from the ledger and the registry, so a skipped
 //! check loses nothing.
 
-pub(crate) mod diagnosis;
 pub(crate) mod adopt;
+pub(crate) mod after_recovery;
+pub(crate) mod diagnosis;
+pub(crate) mod events;
 pub(crate) mod identity;
 pub(crate) mod recover_master;
 pub(crate) mod runtime;
-pub(crate) mod after_recovery;
-pub(crate) mod events;
 
 use super::Action;
-use super::injected_bugs::InjectedBugs;
-use super::ledger::decision::Decision;
 use super::failover::limits::{FleetView, Hold};
+use super::injected_bugs::InjectedBugs;
 use super::ledger::Group;
-use super::node::{Peer, Sentinel, Timer};
+use super::ledger::decision::Decision;
+use super::monitor::instances::{Instance, Registry};
 use super::monitor::odown::{self, Verdict};
 use super::monitor::probe;
-use super::monitor::instances::{Instance, Registry};
 use super::monitor::request::Request;
 use super::monitor::sdown;
+use super::node::{Peer, Sentinel, Timer};
 
-use runtime::{MasterSample, Supervision};
 use crate::config::hooks::{HookConfig, HookKind};
 use crate::model::event::EventKind;
 use crate::model::{Address, NodeId};
 use crate::resp::Reply;
 use crate::stdx::time::{Duration, Instant, Now};
+use runtime::{MasterSample, Supervision};
 use std::collections::BTreeMap;
 
 /// Check interval for a healthy group. Events and silence deadlines trigger earlier checks.
@@ -45,7 +45,7 @@ const PROPOSAL_LIMIT: Duration = Duration::from_secs(2);
 
 /// What a leader with quorum contact may rely on.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct LeaderAuthority {
+pub(crate) struct LeaderAuthority {
     pub confirmed_at: Instant,
     /// The lease length that this leader grants.
     pub lease: Duration,
@@ -110,7 +110,8 @@ impl Sentinel {
             Request::Lease { quorum, .. } => {
                 let changed = runtime.lease.answered(now, address, generation, reply);
                 let withdrawn = runtime.lease.quorum_answered(address, *quorum, reply);
-                return changed || (withdrawn && self.ledger.group(group).is_some_and(|g| !g.settings.safe()));
+                return changed
+                    || (withdrawn && self.ledger.group(group).is_some_and(|g| !g.settings.safe()));
             }
             Request::Fence { epoch, .. } => {
                 let master = self.ledger.group(group).map(|group| &group.master);
@@ -136,10 +137,14 @@ impl Sentinel {
     pub(super) fn check_group(&mut self, now: Now, name: &str, actions: &mut Vec<Action>) {
         let may_act = self.is_active_leader()
             && (self.bugs.acts_unconfirmed || self.heartbeats.leads(now.mono, self.leader_limit()));
-        let confirmed_at = if self.bugs.acts_unconfirmed { Some(now.mono) } else { self.heartbeats.confirmed_at() };
+        let confirmed_at =
+            if self.bugs.acts_unconfirmed { Some(now.mono) } else { self.heartbeats.confirmed_at() };
         let (lease, longest) = self.lease_lengths();
-        let authority =
-            confirmed_at.filter(|_| may_act).map(|confirmed_at| LeaderAuthority { confirmed_at, lease, longest });
+        let authority = confirmed_at.filter(|_| may_act).map(|confirmed_at| LeaderAuthority {
+            confirmed_at,
+            lease,
+            longest,
+        });
         let authority = authority.map(|authority| self.extend_lease(now, name, authority, actions));
         let failing_over = self.ledger.groups.get(name).is_some_and(Group::failing_over);
         let hook = failing_over.then(|| self.hook_of(name, HookKind::PreFailover)).flatten().cloned();
@@ -155,7 +160,8 @@ impl Sentinel {
             now.mono.since(*at) < SWITCH_PROPAGATION_LIMIT.max(fleet_round_trip * 2)
                 && !self.consensus.is_known_to(*index, connected)
         });
-        if let Some(since) = self.leader_since.filter(|_| authority.is_some() && !self.bugs.old_leases_forgotten)
+        if let Some(since) =
+            self.leader_since.filter(|_| authority.is_some() && !self.bugs.old_leases_forgotten)
         {
             runtime.lease.cover_earlier_leases(since, longest);
         }
@@ -306,7 +312,8 @@ impl Work<'_> {
                 live && !members.contains_key(a)
             });
         let restarted = self.master_restarted();
-        self.runtime.suspected_since = master_suspect.then(|| self.runtime.suspected_since.unwrap_or(self.now));
+        self.runtime.suspected_since =
+            master_suspect.then(|| self.runtime.suspected_since.unwrap_or(self.now));
         self.runtime.maintenance.note(self.now, self.wall_ms, self.group);
         self.runtime.degraded = any_suspect || restarted;
         let demoted = self.master().and_then(Instance::current).is_some_and(|facts| !facts.is_master());
@@ -359,7 +366,11 @@ impl Work<'_> {
 
     /// The order matters: record observations, then run or start a failover, then maintain the replicas.
     fn run_leader_steps(&mut self, verdict: Verdict) {
-        if self.catch_up_after_recovery() || self.readd_returned_replicas() || self.raise_epochs() || self.find_master() {
+        if self.catch_up_after_recovery()
+            || self.readd_returned_replicas()
+            || self.raise_epochs()
+            || self.find_master()
+        {
             if self.hold.is_some() {
                 self.update_hold(verdict);
             }

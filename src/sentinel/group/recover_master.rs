@@ -7,16 +7,16 @@
 //! Invariant: nothing happens until all of them have answered, unless an operator accepts the loss. A group
 //! that was never supervised is not affected: its servers keep their roles.
 
-use crate::sentinel::fleet::command::Command;
-use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::monitor::info::{BundledRole, InstanceInfo, Role};
 use super::Work;
-use crate::sentinel::ledger::{Ancestor, Group};
-use crate::sentinel::node::Sentinel;
-use crate::sentinel::monitor::instances::{PingError, Instance, Registry};
-use crate::sentinel::monitor::request::Request;
-use crate::sentinel::fleet::command::failover_args::FailoverRequest;
 use crate::model::{Address, Epoch, ReplId};
+use crate::sentinel::fleet::command::Command;
+use crate::sentinel::fleet::command::failover_args::FailoverRequest;
+use crate::sentinel::ledger::decision::Decision;
+use crate::sentinel::ledger::{Ancestor, Group};
+use crate::sentinel::monitor::info::{BundledRole, InstanceInfo, Role};
+use crate::sentinel::monitor::instances::{Instance, PingError, Registry};
+use crate::sentinel::monitor::request::Request;
+use crate::sentinel::node::Sentinel;
 use crate::stdx::time::Duration;
 
 /// A server awaiting a role contacts a reachable peer within 1 s of that peer's start.
@@ -72,7 +72,8 @@ impl Work<'_> {
                 return true;
             }
         }
-        let shown_at = |address: &Address| self.registry.get(address).map(|i| i.role_since + PEER_CONTACT_WAIT);
+        let shown_at =
+            |address: &Address| self.registry.get(address).map(|i| i.role_since + PEER_CONTACT_WAIT);
         if let Some(until) = self.group.instances().filter_map(shown_at).max().filter(|at| *at > self.now) {
             self.next_check = self.next_check.min(until);
             return true;
@@ -209,7 +210,8 @@ impl Sentinel {
     pub(crate) fn accept_data_loss(&mut self, command: &Command) -> bool {
         let Command::Failover { name, wish: FailoverRequest::Now(how) } = command else { return false };
         let group = self.ledger.group(name).filter(|_| how.force);
-        let over = group.is_some_and(|group| ReportedEpochs { group, registry: &self.registry }.has_no_master());
+        let over =
+            group.is_some_and(|group| ReportedEpochs { group, registry: &self.registry }.has_no_master());
         let own = self.groups.get_mut(name).filter(|_| over);
         own.map(|own| own.data_loss_accepted = true).is_some()
     }
@@ -232,7 +234,8 @@ fn newest_history(master: &InstanceInfo, all: &[&InstanceInfo]) -> Option<(ReplI
             || loaded_stale_data(facts)
             || holders().any(|other| other.history2 == *id && other.history != *id)
     };
-    let latest = |facts: &&InstanceInfo| (facts.bundled.as_ref().map_or(0, |bundled| bundled.epoch), facts.offset);
+    let latest =
+        |facts: &&InstanceInfo| (facts.bundled.as_ref().map_or(0, |bundled| bundled.epoch), facts.offset);
     let newest = || holders().filter(|facts| !left(facts)).max_by_key(latest);
     let own = Some(master).filter(|master| master.holds_data() && !left(master));
     let first = own.or_else(newest).unwrap_or(master);

@@ -1,20 +1,20 @@
 //! A sentinel's in-memory state for one group. It may be lost at any time: everything durable is in the
 //! ledger.
 
-use crate::sentinel::failover::FailoverAttempt;
-use crate::sentinel::failover::retry::AttemptInputs;
 use super::identity::EpochRaise;
-use crate::sentinel::replicas::lease::LeaseTracker;
-use crate::sentinel::replicas::lease::extension::LeaseExtension;
+use crate::model::{Address, Epoch, Offset, ReplId, RunId};
+use crate::sentinel::failover::FailoverAttempt;
+use crate::sentinel::failover::evidence::ReturnedMaster;
 use crate::sentinel::failover::loss::OffsetHistory;
 use crate::sentinel::failover::maintenance::MaintenanceDeadlines;
-use crate::sentinel::replicas::min_replicas::MinReplicasState;
-use crate::sentinel::replicas::refusals::Refusals;
+use crate::sentinel::failover::retry::AttemptInputs;
 use crate::sentinel::failover::switchover::on_shutdown::SwitchoverRequest;
 use crate::sentinel::monitor::situation::Situation;
+use crate::sentinel::replicas::lease::LeaseTracker;
+use crate::sentinel::replicas::lease::extension::LeaseExtension;
+use crate::sentinel::replicas::min_replicas::MinReplicasState;
+use crate::sentinel::replicas::refusals::Refusals;
 use crate::sentinel::replicas::sync_set::Settling;
-use crate::sentinel::failover::evidence::ReturnedMaster;
-use crate::model::{Address, Epoch, Offset, ReplId, RunId};
 use crate::stdx::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 

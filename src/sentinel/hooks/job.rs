@@ -1,11 +1,11 @@
 //! Selects the scripts and hooks that an event triggers, and builds their arguments. The leader's daemon runs
 //! them.
 
-use crate::sentinel::ledger::Group;
-use crate::sentinel::node::Sentinel;
 use crate::config::hooks::{HookConfig, HookKind};
 use crate::config::sentinel::MasterConfig;
 use crate::model::event::{Event, EventKind, Severity};
+use crate::sentinel::ledger::Group;
+use crate::sentinel::node::Sentinel;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 

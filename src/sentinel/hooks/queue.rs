@@ -238,7 +238,14 @@ impl HookQueue {
     }
 
     /// Exit status 1 and signals are retried with exponential backoff. Any other status is final.
-    fn ended(&mut self, now: Instant, timers: ScriptTimers, id: JobId, ending: Ending, actions: &mut Vec<Action>) {
+    fn ended(
+        &mut self,
+        now: Instant,
+        timers: ScriptTimers,
+        id: JobId,
+        ending: Ending,
+        actions: &mut Vec<Action>,
+    ) {
         let Some(at) = self.queue.iter().position(|job| job.id == id) else { return };
         if !self.is_owner {
             // The current leader reruns the job and reports its result.

@@ -1,11 +1,11 @@
 //! Assigns webhook delivery to the leader, and batches its delivery progress into the log a few times per
 //! second. The deliveries themselves happen elsewhere.
 
+use crate::model::status::{DeadLetterStatus, WebhookStatus};
+use crate::model::webhook::{DeadLetter, Progress, WebhookAssignment};
 use crate::sentinel::Action;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::node::Sentinel;
-use crate::model::status::{DeadLetterStatus, WebhookStatus};
-use crate::model::webhook::{DeadLetter, WebhookAssignment, Progress};
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeMap;
 

@@ -1,9 +1,9 @@
 //! Applies a failover abort: the phases that allow it, and the resulting group state.
 
+use super::decision::{AbortKind, Cause};
 use super::events::{EventWriter, detail};
 use super::{Group, Phase};
 use crate::model::Epoch;
-use super::decision::{AbortKind, Cause};
 
 impl Group {
     /// `master_epoch` is the master's next epoch. It is set if a server may have seen the aborted epoch.

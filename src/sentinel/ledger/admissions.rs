@@ -1,8 +1,8 @@
 //! Members that the leader admitted at their own request: sentinels that came back with an empty directory, and
 //! non-voters. Used from feature level 6 on.
 
-use super::membership::emit_member_event;
 use super::events::EventWriter;
+use super::membership::emit_member_event;
 use super::{IDENTITY_LEVEL, Ledger, Member};
 use crate::model::event::EventKind;
 use crate::model::{Address, NodeId};

@@ -111,9 +111,9 @@ mod tests {
     use super::*;
     use crate::model::Address;
     use crate::model::drill::Scenario;
-    use crate::sentinel::ledger::decision::{Decision, Entry};
     use crate::sentinel::drill::Plan;
     use crate::sentinel::ledger::Group;
+    use crate::sentinel::ledger::decision::{Decision, Entry};
     use crate::sentinel::ledger::settings::group::Settings;
 
     fn commit(ledger: &mut Ledger, decision: DrillDecision) -> Vec<EventKind> {

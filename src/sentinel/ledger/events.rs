@@ -5,7 +5,7 @@ use crate::model::Address;
 use crate::model::event::{Event, EventKind, Subject};
 
 /// Collects the events of one entry.
-pub(super) struct EventWriter<'a> {
+pub(crate) struct EventWriter<'a> {
     pub(super) at_ms: u64,
     /// The ledger's feature level, which selects the apply rules.
     pub(super) level: u16,

@@ -1,11 +1,11 @@
 //! The replicated state of one group, and the sync set calculations.
 
+use super::decision::{Cause, Stage};
+use super::settings::group::Settings;
 use super::{IDENTITY_LEVEL, Policy, ServerRecord};
 use crate::model::status::PUBLISHED;
 use crate::model::{Address, Epoch, GroupId, NodeId, Offset, ReplId, RunId};
-use super::decision::{Cause, Stage};
 use crate::sentinel::replicas::min_replicas::MinReplicas;
-use super::settings::group::Settings;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

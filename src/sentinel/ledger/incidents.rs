@@ -2,10 +2,12 @@
 //! state, and the number and size of records are bounded. Local observations enter only through decisions.
 
 use super::Group;
+use super::decision::{Decision, Entry};
 use crate::model::Address;
 use crate::model::event::{Event, EventKind};
-use crate::model::incident::{Copy, Evidence, Incident, Outcome, LossReport, Step, StepKind, format_byte_count};
-use super::decision::{Decision, Entry};
+use crate::model::incident::{
+    Copy, Evidence, Incident, LossReport, Outcome, Step, StepKind, format_byte_count,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -135,7 +137,8 @@ impl Incidents {
         for health_event in down_events(earlier, &event.group, &old_master) {
             let step = if health_event.kind == EventKind::ODown { StepKind::Quorum } else { StepKind::Down };
             let text = health_event.payload.split_once('#').map_or("", |(_, text)| text);
-            let text = health_event.detail("reason").map_or(text.to_owned(), |said| format!("{text}: {said}"));
+            let text =
+                health_event.detail("reason").map_or(text.to_owned(), |said| format!("{text}: {said}"));
             incident.add_step(entry, step, health_event.at_ms, Some(&old_master), &text);
         }
         let cause = incident.cause.clone();
@@ -215,7 +218,14 @@ fn reason(event: &Event) -> Option<String> {
 impl Incident {
     /// Inserts a step in failover order. The clocks of two leaders may differ, so log order takes precedence
     /// over timestamps.
-    fn add_step(&mut self, entry: &Entry, kind: StepKind, at_ms: u64, instance: Option<&Address>, text: &str) {
+    fn add_step(
+        &mut self,
+        entry: &Entry,
+        kind: StepKind,
+        at_ms: u64,
+        instance: Option<&Address>,
+        text: &str,
+    ) {
         if !self.leaders.contains(&entry.by) {
             self.leaders.push(entry.by);
         }
@@ -281,8 +291,12 @@ impl Incident {
                     Some(bytes) => format!("at least {} of writes: {text}", format_byte_count(bytes)),
                 };
             }
-            EventKind::MonitorEnd => self.record_abort(entry, Some("the group is no longer watched".to_owned())),
-            kind if kind.ends_attempt() && event.epoch == self.epoch => self.record_abort(entry, reason(event)),
+            EventKind::MonitorEnd => {
+                self.record_abort(entry, Some("the group is no longer watched".to_owned()))
+            }
+            kind if kind.ends_attempt() && event.epoch == self.epoch => {
+                self.record_abort(entry, reason(event))
+            }
             _ => {}
         }
     }
@@ -398,7 +412,9 @@ impl Incident {
         self.receipt.divergent_bytes = bytes;
         let text = match bytes {
             Some(0) => format!("at offset {offset}, with nothing of its own"),
-            Some(bytes) => format!("at offset {offset}, with {} that nobody else has", format_byte_count(bytes)),
+            Some(bytes) => {
+                format!("at offset {offset}, with {} that nobody else has", format_byte_count(bytes))
+            }
             None => format!("at offset {offset} of another history"),
         };
         self.add_step(entry, StepKind::Returned, entry.at_ms, Some(&master), &text);

@@ -4,8 +4,8 @@ use super::*;
 use crate::consensus::MAX_STATE;
 use crate::model::{Offset, ReplId, RunId};
 use crate::sentinel::ledger::decision::{AbortKind, Cause, Stage};
-use crate::sentinel::ledger::{Ledger, REPLICAS_MAX};
 use crate::sentinel::ledger::settings::group::Settings;
+use crate::sentinel::ledger::{Ledger, REPLICAS_MAX};
 
 struct Fleet {
     ledger: Ledger,

@@ -5,10 +5,10 @@
 //! Raft configuration. This module does not depend on links or liveness.
 
 use super::events::EventWriter;
+use super::settings::group::Settings;
 use super::{Group, Ledger};
 use crate::model::event::{EventKind, Subject};
 use crate::model::{Address, NodeId};
-use super::settings::group::Settings;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -172,7 +172,12 @@ impl Ledger {
             MemberDecision::Admit { id, address } => self.admit(*id, address, writer),
             MemberDecision::Expire { id } => self.expire_non_voter(*id, writer),
             MemberDecision::Duplicate { id } => {
-                emit_member_event(writer, EventKind::SentinelDuplicate, *id, "another living process has the same id");
+                emit_member_event(
+                    writer,
+                    EventKind::SentinelDuplicate,
+                    *id,
+                    "another living process has the same id",
+                );
             }
             MemberDecision::Failing { id } => {
                 let text = "cannot write its log and ended; see to the space and health of its disk, then start it again";
@@ -225,7 +230,13 @@ impl Ledger {
     }
 
     /// Updates a member's address.
-    pub(super) fn move_member(&mut self, id: NodeId, to: &Address, run_id: &str, writer: &mut EventWriter<'_>) {
+    pub(super) fn move_member(
+        &mut self,
+        id: NodeId,
+        to: &Address,
+        run_id: &str,
+        writer: &mut EventWriter<'_>,
+    ) {
         let Some(member) = self.membership.members.get_mut(&id).filter(|member| member.address != *to) else {
             return;
         };

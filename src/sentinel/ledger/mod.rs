@@ -3,47 +3,51 @@
 //!
 //! `apply` is the only writer and the only source of events, whose IDs are consecutive.
 
-mod expiry;
-mod events;
-mod sentinel_down;
-pub mod decision;
-pub mod policy;
-pub mod settings;
 mod abort;
 mod admissions;
 mod apply;
+pub mod decision;
 mod drills;
+mod events;
+mod expiry;
 mod features;
 mod group;
 mod incidents;
 mod limits;
 mod membership;
 mod plans;
+pub mod policy;
 mod problems;
 mod recovered;
 mod relocation;
+mod sentinel_down;
 mod servers;
+pub mod settings;
 mod switch;
 pub mod webhooks;
 
+use super::hooks::job::Purpose;
+use super::hooks::queue::Done;
 use crate::model::event::{Event, EventKind};
 use crate::model::{Address, Epoch, NodeId};
 use crate::sentinel::drill::Drills;
-use super::hooks::queue::Done;
+use serde::{Deserialize, Serialize};
 use settings::fleet::FleetSettings;
 use settings::node::OwnSettings;
-use super::hooks::job::Purpose;
-use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+#[doc(hidden)]
+pub use crate::sentinel::compat::in_ledger::*;
+pub use apply::policy::{FleetHeld, Handover, Held, Pause, Policy, Recovery};
 pub use features::{BASE_LEVEL, IDENTITY_LEVEL};
 pub(crate) use group::quorum_for;
-pub use group::{Ancestor, Failover, Group, Managed, Phase, Rule, Scheduled, StandBy, SyncSet, refusal_summary};
+pub use group::{
+    Ancestor, Failover, Group, Managed, Phase, Rule, Scheduled, StandBy, SyncSet, refusal_summary,
+};
 pub use incidents::{INCIDENTS_MAX, Incidents};
 pub(crate) use limits::groups_max;
 pub use membership::{Job, Member, MemberDecision, Membership};
-pub use apply::policy::{FleetHeld, Handover, Held, Pause, Policy, Recovery};
 pub(crate) use recovered::Survivor;
 pub use servers::{Absence, ServerRecord};
 

@@ -1,9 +1,9 @@
 //! Applies decisions about scheduled switchovers and the managed `min-replicas-to-write` of stock servers.
 
+use super::decision::Decision;
 use super::events::{EventWriter, detail};
 use super::{Group, Scheduled};
 use crate::model::event::EventKind;
-use super::decision::Decision;
 use crate::sentinel::replicas::min_replicas::describe;
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;

@@ -1,8 +1,8 @@
 //! Decisions and commands for maintenance pauses (by operators) and holds (by guards). `ledger::policy`
 //! applies the decisions.
 
-use super::decision::Decision;
 use super::Ledger;
+use super::decision::Decision;
 use super::settings::group::printable;
 use crate::model::{Address, Epoch, Offset};
 use serde::{Deserialize, Serialize};
@@ -161,9 +161,9 @@ impl PolicyCommand {
             rest = &after[1..];
             match option.to_ascii_uppercase().as_str() {
                 "INSTANCE" => {
-                    let place = value
-                        .parse()
-                        .map_err(|_| format!("ERR '{}' is not a valid instance; write HOST:PORT", printable(value)))?;
+                    let place = value.parse().map_err(|_| {
+                        format!("ERR '{}' is not a valid instance; write HOST:PORT", printable(value))
+                    })?;
                     instance = Some(place);
                 }
                 "FOR" if pause => {

@@ -87,7 +87,8 @@ mod tests {
 
     #[test]
     fn every_kind_of_problem_is_listed() {
-        let kinds = CATALOGUE.iter().map(|row| row.kind).filter(|kind| kind.turn() == ProblemTransition::Begins);
+        let kinds =
+            CATALOGUE.iter().map(|row| row.kind).filter(|kind| kind.turn() == ProblemTransition::Begins);
         assert_eq!(kinds.collect::<BTreeSet<_>>(), OpenProblems::KINDS.iter().copied().collect());
     }
 

@@ -5,11 +5,11 @@
 //! has compared it with its servers (`recovery::catch_up`), because a server with a higher epoch is how a missed
 //! failover shows.
 
+use super::decision::{AbortKind, Decision, Entry};
 use super::events::{EventWriter, detail};
 use super::{EVENTS_MAX, Group, IDENTITY_LEVEL, Ledger, Member, MemberDecision, Voter};
 use crate::model::event::EventKind;
 use crate::model::{Address, Epoch, NodeId, ReplId, recovery};
-use super::decision::{AbortKind, Decision, Entry};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 

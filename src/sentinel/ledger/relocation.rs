@@ -1,10 +1,10 @@
 //! Publishes a new master address, after a failover or because the configured address was not the master.
 
 use super::Group;
+use super::decision::Cause;
 use super::events::{EventWriter, detail};
 use crate::model::event::EventKind;
 use crate::model::{Address, Epoch, Offset};
-use super::decision::Cause;
 
 impl Group {
     /// Makes `to` the master, at a new epoch. Allowed only while no master has been seen.
@@ -54,8 +54,8 @@ impl Group {
 mod tests {
     use super::*;
     use crate::model::{ReplId, RunId};
-    use crate::sentinel::ledger::decision::{Decision, Entry};
     use crate::sentinel::ledger::Ledger;
+    use crate::sentinel::ledger::decision::{Decision, Entry};
     use crate::sentinel::ledger::settings::group::Settings;
 
     #[test]

@@ -39,8 +39,8 @@ impl Ledger {
 mod tests {
     use super::*;
     use crate::model::Address;
-    use crate::sentinel::ledger::decision::{Decision, Entry};
     use crate::sentinel::ledger::MemberDecision;
+    use crate::sentinel::ledger::decision::{Decision, Entry};
     use crate::sentinel::ledger::settings::group::Settings;
 
     fn commit(ledger: &mut Ledger, decisions: Vec<Decision>) -> Vec<String> {

@@ -56,7 +56,12 @@ impl Group {
         record.and_then(|record| record.listed_as.as_ref()).unwrap_or(address)
     }
 
-    pub(super) fn set_record(&mut self, address: &Address, record: ServerRecord, writer: &mut EventWriter<'_>) {
+    pub(super) fn set_record(
+        &mut self,
+        address: &Address,
+        record: ServerRecord,
+        writer: &mut EventWriter<'_>,
+    ) {
         let had_error = self.servers.remove(address).is_some_and(|old| old.apply_error.is_some());
         match (&record.apply_error, had_error) {
             (Some(error), false) => {

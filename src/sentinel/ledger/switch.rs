@@ -1,7 +1,7 @@
 //! Applies the switch to a new master: resets the old master's state and carries over the rest.
 
-use super::group::ANCESTORS_MAX;
 use super::events::EventWriter;
+use super::group::ANCESTORS_MAX;
 use super::{Ancestor, Group, IDENTITY_LEVEL, Phase};
 use crate::model::event::EventKind;
 use crate::model::{Epoch, ReplId, RunId};

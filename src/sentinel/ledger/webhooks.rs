@@ -4,6 +4,8 @@
 use super::Ledger;
 use crate::model::event::Event;
 use crate::model::webhook::{DEAD_LETTERS_MAX, DeadLetter, WebhookAssignment};
+#[doc(hidden)]
+pub use crate::sentinel::compat::in_ledger_webhooks::*;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 

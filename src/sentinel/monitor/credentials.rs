@@ -1,13 +1,13 @@
 //! Credentials for the data servers of each group. They come from password files, and are overridden by
 //! passwords set at run time, which are stored encrypted in the log ([`Vault`]).
 
-use crate::sentinel::fleet::command::Command;
-use crate::sentinel::node::Sentinel;
 use super::instances::Instance;
 use super::seal::{self, Vault};
-use crate::sentinel::{Action, Auth};
 use crate::config::Secret;
 use crate::model::Address;
+use crate::sentinel::fleet::command::Command;
+use crate::sentinel::node::Sentinel;
+use crate::sentinel::{Action, Auth};
 use std::collections::BTreeMap;
 
 pub(crate) const NO_KEY: &str = "ERR storing a password requires a cluster secret: set cluster-secret-file on every sentinel, or put \

@@ -3,16 +3,15 @@
 
 pub(crate) mod credentials;
 pub(crate) mod info;
+pub mod instances;
 pub(crate) mod latency;
 pub(crate) mod odown;
 pub(crate) mod probe;
 pub(crate) mod reboot_grace;
-pub mod instances;
 pub(crate) mod rejection;
 pub mod request;
-pub(crate) mod timers;
-pub(crate) mod servers;
-pub(crate) mod situation;
 pub(crate) mod sdown;
 pub(crate) mod seal;
-
+pub(crate) mod servers;
+pub(crate) mod situation;
+pub(crate) mod timers;

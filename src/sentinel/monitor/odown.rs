@@ -2,12 +2,12 @@
 //! last for down-after. A refused connection needs only the crash grace period, but the replicas must have
 //! lost the master too. While a replica still receives data from it, the master is unreachable, not down.
 
-use crate::sentinel::ledger::Group;
-use crate::sentinel::node::Peer;
-use crate::sentinel::fleet::peer::View;
 use super::instances::{Instance, Registry};
 use super::sdown;
 use crate::model::{Address, NodeId};
+use crate::sentinel::fleet::peer::View;
+use crate::sentinel::ledger::Group;
+use crate::sentinel::node::Peer;
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 

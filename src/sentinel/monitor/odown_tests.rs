@@ -1,11 +1,11 @@
 //! Table tests of the objective verdict on a master.
 
 use super::*;
-use crate::sentinel::ledger::decision::{Decision, Entry};
-use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::ledger::Ledger;
-use crate::sentinel::monitor::instances::Link;
+use crate::sentinel::ledger::decision::{Decision, Entry};
 use crate::sentinel::ledger::settings::group::Settings;
+use crate::sentinel::monitor::info::InstanceInfo;
+use crate::sentinel::monitor::instances::Link;
 
 /// Group `m`, down-after 5 s, quorum 2; master h:1, replica h:2; one peer.
 struct Fixture {

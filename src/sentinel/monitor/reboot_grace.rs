@@ -1,8 +1,8 @@
 //! Implements `master-reboot-down-after-period`: how long to wait for a restarted master to load its data set
 //! before failing over. With 0, the default, loading counts as silence and down-after applies.
 
+use super::instances::{Instance, PingError};
 use crate::sentinel::ledger::Group;
-use super::instances::{PingError, Instance};
 use crate::stdx::time::{Duration, Instant};
 
 impl Instance {

@@ -1,7 +1,7 @@
 //! Subjective failure detection: one sentinel's own assessment of one instance.
 
+use super::instances::{Instance, PingError};
 use crate::sentinel::ledger::Group;
-use super::instances::{PingError, Instance};
 use crate::stdx::time::{Duration, Instant};
 
 /// Subjectively down: no valid reply for longer than down-after.

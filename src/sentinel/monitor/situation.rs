@@ -1,11 +1,11 @@
 //! The named states of a group, each with a sentence for operators. Derived from observations and the ledger.
 //! No decision depends on them.
 
-use crate::sentinel::Rejection;
-use crate::sentinel::ledger::decision::Cause;
 use super::instances::PingError;
 use crate::model::status::REPLICA_AWAY;
 use crate::model::{Address, TlsFault};
+use crate::sentinel::Rejection;
+use crate::sentinel::ledger::decision::Cause;
 
 /// Why a replica cannot currently back up its master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,10 +29,14 @@ impl ReplicaProblem {
             ReplicaProblem::Sync => "is not in sync yet",
             ReplicaProblem::Disk => "cannot save to its disk",
             ReplicaProblem::Loads => "is loading its data set",
-            ReplicaProblem::Busy => "is busy with a script (SCRIPT KILL, or SHUTDOWN NOSAVE if that has written)",
+            ReplicaProblem::Busy => {
+                "is busy with a script (SCRIPT KILL, or SHUTDOWN NOSAVE if that has written)"
+            }
             ReplicaProblem::RefusesUs => "wants other credentials than ours",
             ReplicaProblem::Apply => "cannot apply what it sends",
-            ReplicaProblem::Rejects(Rejection::MaxClients) => "rejects connections (max number of clients reached)",
+            ReplicaProblem::Rejects(Rejection::MaxClients) => {
+                "rejects connections (max number of clients reached)"
+            }
             ReplicaProblem::Rejects(Rejection::ProtectedMode) => "rejects connections (protected mode)",
         }
     }
@@ -257,7 +261,11 @@ mod tests {
     #[test]
     fn unavailable_replicas_are_listed_with_their_problems() {
         let at = |port| Address::new("10.0.0.1", port);
-        let away = vec![(at(1), ReplicaProblem::Answer), (at(2), ReplicaProblem::Stream), (at(3), ReplicaProblem::Sync)];
+        let away = vec![
+            (at(1), ReplicaProblem::Answer),
+            (at(2), ReplicaProblem::Stream),
+            (at(3), ReplicaProblem::Sync),
+        ];
         assert_eq!(
             Situation::ReplicaAway(away).sentence(),
             "The master serves, but 10.0.0.1:1 does not answer, 10.0.0.1:2 does not stream from it, \

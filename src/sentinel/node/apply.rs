@@ -1,15 +1,15 @@
 //! Executes the actions of the Raft core and applies committed entries: emits events, starts or stops
 //! monitoring instances, and replies to the requesting client.
 
-use crate::sentinel::ledger::decision::{Decision, Entry};
-use crate::sentinel::ledger::{Ledger, MemberDecision};
 use super::{Sentinel, Timer};
-use crate::sentinel::fleet::proposals::OUTCOME_UNKNOWN;
-use crate::sentinel::monitor::instances::Instance;
-use crate::sentinel::group::runtime::Supervision;
-use crate::sentinel::{Action, PeerMessage};
 use crate::consensus;
 use crate::model::Address;
+use crate::sentinel::fleet::proposals::OUTCOME_UNKNOWN;
+use crate::sentinel::group::runtime::Supervision;
+use crate::sentinel::ledger::decision::{Decision, Entry};
+use crate::sentinel::ledger::{Ledger, MemberDecision};
+use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::{Action, PeerMessage};
 use crate::stdx::time::Now;
 use std::collections::BTreeSet;
 
@@ -72,7 +72,11 @@ impl Sentinel {
         let mut entry = match Entry::decode(data) {
             Ok(entry) => entry,
             Err(error) => {
-                return self.stop_fatally(format!("cannot go on at log index {index}: {error}"), false, actions);
+                return self.stop_fatally(
+                    format!("cannot go on at log index {index}: {error}"),
+                    false,
+                    actions,
+                );
             }
         };
         if self.bugs.dated_by_own_clock {

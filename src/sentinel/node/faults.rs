@@ -2,11 +2,11 @@
 //! recovery. The step is committed by then, so the other sentinels know of it, but this node sends nothing
 //! further.
 
-use crate::sentinel::Action;
-use crate::sentinel::api::debug::{CRASH_AFTER_ELECTION, CRASH_AFTER_PROMOTION};
 use super::Sentinel;
 use crate::consensus::Role;
 use crate::model::event::EventKind;
+use crate::sentinel::Action;
+use crate::sentinel::api::debug::{CRASH_AFTER_ELECTION, CRASH_AFTER_PROMOTION};
 
 /// The exit status of Redis Sentinel in this case.
 const STATUS: i32 = 99;

@@ -15,7 +15,8 @@ impl Sentinel {
         if self.bugs.stale_answers {
             return true;
         }
-        let leads = || self.consensus.leads_and_is_current() && self.heartbeats.leads(now, self.leader_limit());
+        let leads =
+            || self.consensus.leads_and_is_current() && self.heartbeats.leads(now, self.leader_limit());
         let applied = if self.bugs.behind_is_fresh { u64::MAX } else { self.consensus.applied() };
         (self.consensus.role() != Role::Leader || leads())
             && self.heartbeats.follows(now, self.staleness_limit(), applied)

@@ -7,17 +7,17 @@ mod pause;
 mod peers;
 mod start;
 
-use super::fleet::heartbeat::HeartbeatTracker;
-use super::injected_bugs::InjectedBugs;
-use super::monitor::credentials::Credentials;
 use super::drill::Preflight;
-use super::hooks::queue::Done;
 use super::failover::limits::FleetGuard;
+use super::fleet::heartbeat::HeartbeatTracker;
 use super::fleet::membership::MembershipJobState;
 use super::fleet::proposals::forward::QueuedCommand;
+use super::group::runtime::Supervision;
+use super::hooks::queue::Done;
+use super::injected_bugs::InjectedBugs;
+use super::monitor::credentials::Credentials;
 use super::monitor::instances::Registry;
 use super::monitor::timers::Schedule;
-use super::group::runtime::Supervision;
 use super::{Action, Input, SessionId};
 use crate::config::sentinel::SentinelConfig;
 use crate::consensus::{self, Consensus, Role};
@@ -145,7 +145,9 @@ impl Sentinel {
         self.detect_own_pause(now.mono);
         match input {
             Input::Tick => {}
-            Input::Persisted { count } => self.step_consensus(now, consensus::Input::Persisted { count }, actions),
+            Input::Persisted { count } => {
+                self.step_consensus(now, consensus::Input::Persisted { count }, actions)
+            }
             Input::PeerUp { id, uuid, run_id, address, log_version } => {
                 if !self.has_removed(id) {
                     self.peers.entry(id).or_default().log_version = log_version;

@@ -6,11 +6,11 @@
 use super::{Sentinel, Timer};
 use crate::consensus::{self, Role};
 use crate::model::{Address, NodeId};
-use crate::sentinel::replicas::lease::LeaseReply;
 use crate::sentinel::fleet::peer::View;
+use crate::sentinel::fleet::proposals;
+use crate::sentinel::replicas::lease::LeaseReply;
 use crate::sentinel::replicas::lease::relay::RelayRequest;
 use crate::sentinel::{Action, PeerMessage};
-use crate::sentinel::fleet::proposals;
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeSet;
 
@@ -56,7 +56,9 @@ impl Sentinel {
         let Some(peer) = self.peers.get_mut(&from).filter(|peer| is_raft || !peer.rejected) else { return };
         peer.heard_at = Some(now.mono);
         match message {
-            PeerMessage::Raft(bytes) => self.step_consensus(now, consensus::Input::Message { from, bytes }, actions),
+            PeerMessage::Raft(bytes) => {
+                self.step_consensus(now, consensus::Input::Message { from, bytes }, actions)
+            }
             PeerMessage::Beat { term, sequence, confirmed_ms_ago, commit, echo_us } => {
                 if term == self.consensus.term() && self.consensus.leader() == Some(from) {
                     // A stamp from before a reboot can lie in the future, and would keep this sentinel fresh until then.

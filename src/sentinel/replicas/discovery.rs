@@ -1,13 +1,13 @@
 //! Replica discovery. The committed master lists its replicas, and any server of the group lists the servers
 //! awaiting a role that have contacted it.
 
+use crate::model::Address;
+use crate::sentinel::group::Work;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::info::{InstanceInfo, ListedReplica};
-use crate::sentinel::group::Work;
 use crate::sentinel::monitor::instances::Instance;
-use crate::sentinel::monitor::servers::records;
 use crate::sentinel::monitor::sdown;
-use crate::model::Address;
+use crate::sentinel::monitor::servers::records;
 use crate::stdx::time::Duration;
 use std::collections::BTreeSet;
 
@@ -19,7 +19,8 @@ impl Work<'_> {
         // A restarted stock master that no known replica can succeed serves on, and its replicas may have restarted with
         // it at new addresses.
         let stays = !self.group.bundled && self.master_restarted() && self.group.refused.is_some();
-        let master = self.master().and_then(Instance::current).filter(|_| stays || self.master_matches_ledger());
+        let master =
+            self.master().and_then(Instance::current).filter(|_| stays || self.master_matches_ledger());
         let new = self.undiscovered(master.iter().flat_map(|facts| &facts.replicas));
         self.add_replicas(new);
         self.discover_waiting();
@@ -29,8 +30,7 @@ impl Work<'_> {
     /// If no bundled server answers at its known address, tries the addresses in the configuration file. The
     /// group id shows whether a server found there belongs to the group.
     fn try_configured_addresses(&mut self) {
-        let gone =
-            |address| self.registry.get(address).is_some_and(|i| sdown::down(i, self.group, self.now));
+        let gone = |address| self.registry.get(address).is_some_and(|i| sdown::down(i, self.group, self.now));
         if !self.group.bundled || self.group.id.is_none() || !self.group.instances().all(gone) {
             return;
         }

@@ -5,13 +5,13 @@
 //! is in maintenance, or before this process has observed its absence itself. The start of the absence is
 //! committed (`ledger::Group::gone_since`), so it survives a leader change.
 
-use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::monitor::info::InstanceInfo;
-use crate::sentinel::group::Work;
-use crate::sentinel::monitor::instances::Instance;
-use crate::sentinel::monitor::sdown;
 use crate::model::Address;
 use crate::model::event::EventKind;
+use crate::sentinel::group::Work;
+use crate::sentinel::ledger::decision::Decision;
+use crate::sentinel::monitor::info::InstanceInfo;
+use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::monitor::sdown;
 use crate::stdx::time::Duration;
 use std::collections::BTreeMap;
 

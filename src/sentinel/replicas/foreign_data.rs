@@ -12,12 +12,12 @@
 //! Invariants: this module proposes only events, and a server that cannot be classified counts as foreign if
 //! it has keys.
 
-use crate::sentinel::monitor::info::InstanceInfo;
-use crate::sentinel::group::Work;
-use crate::sentinel::ledger::Group;
-use crate::sentinel::monitor::instances::Instance;
 use crate::model::event::EventKind;
 use crate::model::{Address, ReplId, RunId};
+use crate::sentinel::group::Work;
+use crate::sentinel::ledger::Group;
+use crate::sentinel::monitor::info::InstanceInfo;
+use crate::sentinel::monitor::instances::Instance;
 use crate::stdx::time::{Duration, Instant};
 
 /// The state of an address when it last held this group's data, or started empty.
@@ -85,7 +85,8 @@ impl Work<'_> {
 
     pub(crate) fn is_foreign(&self, address: &Address) -> bool {
         let is_replica = *address != self.group.master;
-        let foreign = |i: &Instance| holds_foreign_data(self.group, i) && !self.matches_master_data(address, i);
+        let foreign =
+            |i: &Instance| holds_foreign_data(self.group, i) && !self.matches_master_data(address, i);
         is_replica && self.registry.get(address).is_some_and(foreign)
     }
 
@@ -99,7 +100,9 @@ impl Work<'_> {
     /// address held, and an AOF stores no replication ID. A server matches if it shares a replication ID with
     /// the committed master, or if it belonged to the group and its key count fits the master's current one.
     fn matches_master_data(&self, address: &Address, instance: &Instance) -> bool {
-        let (Some(facts), Some(master)) = (instance.current(), self.committed_master_info()) else { return false };
+        let (Some(facts), Some(master)) = (instance.current(), self.committed_master_info()) else {
+            return false;
+        };
         let theirs = [&master.history, &master.history2];
         let shared = [&facts.history, &facts.history2].iter().any(|id| id.is_some() && theirs.contains(id));
         // A server that this fleet never supervised is left to the operator. For the others, the last

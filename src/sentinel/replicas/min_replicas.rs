@@ -6,17 +6,17 @@
 //! reports it. Every value is committed before it is set, so a later leader can tell the fleet's values from
 //! an operator's.
 
-use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::monitor::info::Role;
-use crate::sentinel::group::Work;
-use crate::sentinel::ledger::Managed;
-use crate::sentinel::node::Sentinel;
-use crate::sentinel::monitor::instances::Instance;
-use crate::sentinel::monitor::request::Request;
-use crate::sentinel::Action;
-use crate::sentinel::monitor::{probe, sdown};
 use crate::model::Address;
 use crate::resp::Reply;
+use crate::sentinel::Action;
+use crate::sentinel::group::Work;
+use crate::sentinel::ledger::Managed;
+use crate::sentinel::ledger::decision::Decision;
+use crate::sentinel::monitor::info::Role;
+use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::monitor::request::Request;
+use crate::sentinel::monitor::{probe, sdown};
+use crate::sentinel::node::Sentinel;
 use crate::stdx::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -64,7 +64,8 @@ impl MinReplicasState {
             self.refused_at = Some(now);
         } else if let Some(shown) = read(reply) {
             self.observed = Some(shown);
-            self.slow_ping_period = value(reply, "repl-ping-replica-period").is_some_and(|seconds| seconds > 1);
+            self.slow_ping_period =
+                value(reply, "repl-ping-replica-period").is_some_and(|seconds| seconds > 1);
         }
     }
 }
@@ -135,7 +136,8 @@ impl Work<'_> {
         let state = &mut self.runtime.min_replicas;
         if state.connection != of {
             let given_back = std::mem::take(&mut state.restored_at);
-            *state = MinReplicasState { connection: of, restored_at: given_back, ..MinReplicasState::default() };
+            *state =
+                MinReplicasState { connection: of, restored_at: given_back, ..MinReplicasState::default() };
         }
         if state.refused_at.is_some_and(|at| self.now.since(at) < READ_EVERY) {
             return;
@@ -200,8 +202,7 @@ impl Work<'_> {
     fn wanted_min_replicas(&self) -> (usize, u64) {
         let set = self.group.sync_set();
         let streams = |address: &Address| {
-            let replica =
-                self.registry.get(address).filter(|i| !sdown::suspect(i, self.group, self.now));
+            let replica = self.registry.get(address).filter(|i| !sdown::suspect(i, self.group, self.now));
             let facts = replica.and_then(Instance::current);
             facts.is_some_and(|facts| facts.follows(&self.group.master) && facts.link_up)
         };
@@ -232,8 +233,7 @@ impl Work<'_> {
 
     fn restore_min_replicas(&mut self, address: &Address, own: MinReplicas) -> bool {
         let last = self.runtime.min_replicas.restored_at.get(address);
-        if last.is_some_and(|at| self.now.since(*at) < RESTORE_RETRY)
-            || !self.set_min_replicas(address, own)
+        if last.is_some_and(|at| self.now.since(*at) < RESTORE_RETRY) || !self.set_min_replicas(address, own)
         {
             return false;
         }
@@ -288,7 +288,8 @@ mod tests {
             text("min-replicas-to-write"),
             text("2"),
         ]);
-        let mut state = MinReplicasState { connection: Some((address.clone(), 3)), ..MinReplicasState::default() };
+        let mut state =
+            MinReplicasState { connection: Some((address.clone(), 3)), ..MinReplicasState::default() };
         state.answered(Instant::ZERO, &address, 2, &reply);
         assert_eq!(state.observed, None);
         state.answered(Instant::ZERO, &address, 3, &Reply::Array(vec![text("min-replicas-to-write")]));

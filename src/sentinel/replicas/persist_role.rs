@@ -6,12 +6,12 @@
 //! failover's freeze address or the managed `min-replicas-to-write`. A refusal is not fatal, since a server
 //! without a file has nothing to persist.
 
-use crate::sentinel::monitor::info::InstanceInfo;
+use crate::model::Address;
+use crate::sentinel::failover::successor::FrozenReplica;
 use crate::sentinel::group::Work;
+use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::request::Request;
-use crate::sentinel::failover::successor::FrozenReplica;
-use crate::model::Address;
 
 impl Work<'_> {
     /// Sends CONFIG REWRITE. Call it right after a role command on the same connection, or when the server
@@ -33,7 +33,8 @@ impl Work<'_> {
     /// file rewrite can wait too, because a server that restarts as an unelected master is demoted again.
     pub(crate) fn finish_demotion(&mut self, address: &Address) {
         let Some(demoted_at) = self.runtime.demoted.get(address).copied() else { return };
-        let shown = self.registry.get(address).and_then(|i| i.since(demoted_at)).is_some_and(|f| !f.is_master());
+        let shown =
+            self.registry.get(address).and_then(|i| i.since(demoted_at)).is_some_and(|f| !f.is_master());
         let kinds = [false, true].map(|subscribers| Request::Disconnect { subscribers });
         if shown && kinds.into_iter().all(|kind| self.send(address, kind)) && self.persist_role(address) {
             self.runtime.demoted.remove(address);
@@ -50,7 +51,9 @@ impl Work<'_> {
         if self.group.sync_set().members.is_empty() {
             return true;
         }
-        let holds = |facts: &InstanceInfo| FrozenReplica::from_facts(facts).and_then(|frozen| frozen.holds(self.group));
+        let holds = |facts: &InstanceInfo| {
+            FrozenReplica::from_facts(facts).and_then(|frozen| frozen.holds(self.group))
+        };
         let replicas =
             self.group.replicas.iter().filter_map(|a| self.registry.get(a).and_then(Instance::current));
         holds(facts).is_some() && replicas.map(holds).max().flatten() <= holds(facts)

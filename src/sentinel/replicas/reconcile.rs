@@ -4,16 +4,16 @@
 //! Invariant: no replica is pointed at a master whose state differs from the ledger, because that could wipe
 //! its data.
 
-use crate::sentinel::ledger::decision::{Decision, Stage};
-use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
+use crate::model::Address;
+use crate::model::event::EventKind;
+use crate::sentinel::failover::switchover::PROPAGATION_POLL;
 use crate::sentinel::group::Work;
+use crate::sentinel::ledger::decision::{Decision, Stage};
 use crate::sentinel::ledger::{Failover, Phase};
+use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
-use crate::sentinel::failover::switchover::PROPAGATION_POLL;
-use crate::model::Address;
-use crate::model::event::EventKind;
 use crate::stdx::time::Duration;
 
 pub(crate) const REPEAT_AFTER: Duration = Duration::from_millis(300);
@@ -99,8 +99,7 @@ impl Work<'_> {
         let spared = self.protect_rogue_masters();
         for address in self.group.replicas.clone() {
             let Some(replica) = self.registry.get(&address) else { continue };
-            let reachable =
-                replica.ownership.is_ours() && !sdown::suspect(replica, self.group, self.now);
+            let reachable = replica.ownership.is_ours() && !sdown::suspect(replica, self.group, self.now);
             let Some(facts) = replica.current() else {
                 all_done &= !reachable;
                 continue;
@@ -238,7 +237,9 @@ impl Work<'_> {
     /// Counts replicas that were repointed in this failover, committed or not, and have not finished syncing.
     fn syncing_count(&self) -> usize {
         let began = self.runtime.attempt.as_ref().map(|attempt| attempt.since);
-        let was_sent = |address: &Address| self.runtime.corrections_sent_at.get(address).copied() >= began && began.is_some();
+        let was_sent = |address: &Address| {
+            self.runtime.corrections_sent_at.get(address).copied() >= began && began.is_some()
+        };
         let done = |instance: &Instance| {
             let facts = instance.current();
             facts.is_some_and(|f| f.follows(&self.group.master) && f.link_up && !f.syncing)
@@ -260,7 +261,9 @@ impl Work<'_> {
     /// Sends a rate-limited corrective command followed by INFO. Returns whether it was sent.
     pub(crate) fn send_correction(&mut self, address: &Address, request: Request) -> bool {
         let interval = REPEAT_AFTER.max(self.round_trip(address) * 2);
-        if let Some(at) = self.runtime.corrections_sent_at.get(address).map(|at| *at + interval).filter(|at| *at > self.now) {
+        if let Some(at) =
+            self.runtime.corrections_sent_at.get(address).map(|at| *at + interval).filter(|at| *at > self.now)
+        {
             self.next_check = self.next_check.min(at);
             return false;
         }

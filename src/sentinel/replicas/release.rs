@@ -3,12 +3,12 @@
 //! Every sentinel sends `VEDETTE RELEASE` when it applies the removal, and not before: a released master needs no lease, which
 //! is safe only once no failover can follow. The links stay open until the servers have answered.
 
-use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::node::{ReplyTo, Sentinel};
-use crate::sentinel::monitor::request::{Request, RequestId};
-use crate::sentinel::Action;
-use crate::sentinel::monitor::probe;
 use crate::model::Address;
+use crate::sentinel::Action;
+use crate::sentinel::ledger::decision::Decision;
+use crate::sentinel::monitor::probe;
+use crate::sentinel::monitor::request::{Request, RequestId};
+use crate::sentinel::node::{ReplyTo, Sentinel};
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 

@@ -2,13 +2,13 @@
 //! replica may hold the last copy of writes that WAIT acknowledged. A replica that answers as a member of the
 //! group is not stale either.
 
-use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::monitor::info::Bundled;
-use crate::sentinel::node::Sentinel;
-use crate::sentinel::monitor::instances::Instance;
-use crate::sentinel::monitor::sdown;
 use crate::model::Address;
 use crate::model::event::EventKind;
+use crate::sentinel::ledger::decision::Decision;
+use crate::sentinel::monitor::info::Bundled;
+use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::monitor::sdown;
+use crate::sentinel::node::Sentinel;
 use crate::stdx::time::Instant;
 
 impl Sentinel {

@@ -4,13 +4,13 @@
 //! Invariant: a protected server stays protected while it is unreachable, in maintenance, or overtaken by the
 //! elected master, until it is seen to be empty or no longer master.
 
-use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::monitor::info::InstanceInfo;
+use crate::model::{Address, ReplId};
 use crate::sentinel::failover::limits::Hold;
 use crate::sentinel::group::Work;
+use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::policy::{Guard, PolicyDecision};
+use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
-use crate::model::{Address, ReplId};
 use crate::stdx::time::Duration;
 use std::collections::BTreeSet;
 

@@ -3,10 +3,10 @@
 //! written cannot be killed, so after down-after the master counts as failed
 //! (`subjective::is_refusing_service`).
 
+use crate::model::event::EventKind;
 use crate::sentinel::group::Work;
 use crate::sentinel::monitor::instances::PingError;
 use crate::sentinel::monitor::request::Request;
-use crate::model::event::EventKind;
 
 impl Work<'_> {
     pub(crate) fn kill_long_scripts(&mut self) {

@@ -6,12 +6,12 @@
 //! The sync quorum follows the number of live replicas, because a stale address would otherwise make `WAIT 1`
 //! meaningless.
 
-use crate::sentinel::ledger::decision::Decision;
+use crate::model::{Address, Offset, RunId};
 use crate::sentinel::group::Work;
+use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::quorum_for;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::sdown;
-use crate::model::{Address, Offset, RunId};
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
@@ -63,8 +63,7 @@ impl Work<'_> {
     /// again with every failover.
     fn wanted_quorum(&self, members: usize) -> usize {
         let alive = |replica: &&Address| {
-            let answers =
-                |i: &Instance| i.current().is_some() && !sdown::suspect(i, self.group, self.now);
+            let answers = |i: &Instance| i.current().is_some() && !sdown::suspect(i, self.group, self.now);
             self.registry.get(replica).is_some_and(answers) && !self.is_foreign(replica)
         };
         let kept =
@@ -76,9 +75,8 @@ impl Work<'_> {
     /// before down-after if its process has ended, if another replica is admitted, or if it keeps the quorum
     /// high. The last members stay, because an empty set allows no promotion either.
     fn drop_absent_members(&mut self, members: &mut BTreeMap<Address, RunId>) {
-        let suspect = |at: &&Address| {
-            self.registry.get(at).is_some_and(|i| sdown::suspect(i, self.group, self.now))
-        };
+        let suspect =
+            |at: &&Address| self.registry.get(at).is_some_and(|i| sdown::suspect(i, self.group, self.now));
         let absent: Vec<Address> = members.keys().filter(suspect).cloned().collect();
         let present = members.len() - absent.len();
         if absent.is_empty() || present == 0 {

@@ -2,10 +2,10 @@
 
 use super::super::Server;
 use super::interface::{self, KeySpec};
-use crate::server::pipeline::key_spec;
 use crate::commands::CommandError;
 use crate::resp::Writer;
 use crate::resp::spec::{CommandSpec, FLAG_NAMES};
+use crate::server::pipeline::key_spec;
 use crate::session::Session;
 use crate::session::acl::catalogue;
 use crate::session::client::{help, unknown_subcommand};

@@ -5,6 +5,8 @@ use super::super::{NewSecrets, Server};
 use crate::commands::CommandError;
 use crate::config::server::{DIRECTIVES, Reader, ServerConfig, directives};
 use crate::resp::Writer;
+#[doc(hidden)]
+pub use crate::server::compat::in_admin_config::*;
 use crate::session::Session;
 use crate::session::client::{help, unknown_subcommand};
 use crate::stdx::glob;
@@ -109,7 +111,9 @@ fn get(server: &Server, patterns: &[&[u8]], out: &mut Writer<'_>) {
 
 fn set(server: &mut Server, now: Now, pairs: &[&[u8]]) -> Done {
     let failed = |name: &str, reason: &str| {
-        CommandError::Text(format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}"))
+        CommandError::Text(format!(
+            "ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}"
+        ))
     };
     let mut next = server.config.clone();
     let mut seen: Vec<&str> = Vec::new();

@@ -4,10 +4,10 @@
 //! extra memory.
 
 use super::documents::Document;
-use crate::server::pipeline::key_spec::leading_number;
 use super::sorted_text;
 use crate::resp::Writer;
 use crate::resp::spec::Arity;
+use crate::server::pipeline::key_spec::leading_number;
 use crate::stdx::number::parse_i64;
 
 /// Tab-separated columns: name, arity, flags, first/last/step, categories, tips, key specs, group, since,

@@ -299,9 +299,11 @@ fn doctor(account: &MemoryUsage) -> String {
     }
     let mut text = String::new();
     if account.peak > account.used + account.used / 2 {
-        text.push_str(" * Peak memory: in the past this instance used more than 150% of its current memory. The \
+        text.push_str(
+            " * Peak memory: in the past this instance used more than 150% of its current memory. The \
              allocator may retain pages until MEMORY PURGE, so a resident size above used memory is \
-             expected.\n\n");
+             expected.\n\n",
+        );
     }
     if account.fragmentation() > 1.4 && account.fragmentation_bytes() > 10 << 20 {
         text.push_str(&format!(
@@ -312,12 +314,16 @@ fn doctor(account: &MemoryUsage) -> String {
         ));
     }
     if account.replicas > 10 << 20 {
-        text.push_str(" * Big replica buffers: more than 10 MB is queued for replicas. Use INFO replication and \
-             CLIENT LIST to find the slow one.\n\n");
+        text.push_str(
+            " * Big replica buffers: more than 10 MB is queued for replicas. Use INFO replication and \
+             CLIENT LIST to find the slow one.\n\n",
+        );
     }
     if account.clients > 200 * 1024 * 16 {
-        text.push_str(" * Big client buffers: some clients send requests faster than they read the replies. Use \
-             CLIENT LIST (omem) to find them.\n\n");
+        text.push_str(
+            " * Big client buffers: some clients send requests faster than they read the replies. Use \
+             CLIENT LIST (omem) to find them.\n\n",
+        );
     }
     match text.is_empty() {
         true => "No memory problem was found in this instance.".into(),

@@ -1,6 +1,5 @@
 //! Administrative commands: introspection, configuration, snapshots and shutdown.
 
-mod unsupported;
 mod command;
 pub mod config;
 mod debug;
@@ -14,12 +13,13 @@ mod operate;
 mod rewrite;
 pub mod shutdown;
 mod sorted_text;
+mod unsupported;
 
+use super::pipeline::table::CommandId;
 use super::{Handler, Server, ServerCommand};
 use crate::resp::spec::{
     ADMIN, Arity, CommandSpec, FAST, Flags, KEY_1, Keys, LOADING, NO_KEYS, NO_MULTI, READONLY, STALE,
 };
-use super::pipeline::table::CommandId;
 use crate::session::Session;
 use crate::stdx::time::{Duration, Now};
 
@@ -75,6 +75,8 @@ const fn row(
 
 const ANYTIME: Flags = LOADING | STALE;
 
+#[doc(hidden)]
+pub use crate::server::compat::in_admin::*;
 use Arity::{AtLeast, Exactly};
 /// The administrative command tables.
 pub const COMMANDS: &[&[ServerCommand]] = &[&[
@@ -83,14 +85,7 @@ pub const COMMANDS: &[&[ServerCommand]] = &[&[
     row("command", AtLeast(1), ANYTIME, NO_KEYS, command::command, "Returns details about commands."),
     row("time", Exactly(1), FAST | ANYTIME, NO_KEYS, operate::time, "Returns the server time."),
     row("debug", AtLeast(2), ADMIN | ANYTIME, NO_KEYS, debug::debug, "Debugging and test commands."),
-    row(
-        "memory",
-        AtLeast(2),
-        READONLY,
-        Keys { first: 2, ..KEY_1 },
-        memory::memory,
-        "Reports memory usage.",
-    ),
+    row("memory", AtLeast(2), READONLY, Keys { first: 2, ..KEY_1 }, memory::memory, "Reports memory usage."),
     row("cluster", AtLeast(2), ANYTIME, NO_KEYS, unsupported::cluster, "Cluster mode is not supported."),
     row("asking", Exactly(1), FAST | ANYTIME, NO_KEYS, unsupported::without_cluster, "For clusters only."),
     row("readonly", Exactly(1), FAST | ANYTIME, NO_KEYS, unsupported::without_cluster, "For clusters only."),
@@ -106,9 +101,23 @@ pub const COMMANDS: &[&[ServerCommand]] = &[&[
         super::metrics::latency_command::latency,
         "Reports latency spikes.",
     ),
-    row("monitor", Exactly(1), ADMIN | ANYTIME, NO_KEYS, super::metrics::monitor::monitor, "Shows every command."),
+    row(
+        "monitor",
+        Exactly(1),
+        ADMIN | ANYTIME,
+        NO_KEYS,
+        super::metrics::monitor::monitor,
+        "Shows every command.",
+    ),
     row("shutdown", AtLeast(1), ADMIN | ANYTIME | NO_MULTI, NO_KEYS, shutdown::shutdown, "Stops the server."),
-    row("save", Exactly(1), ADMIN | NO_MULTI, NO_KEYS, super::persistence::snapshot::save, "Writes a snapshot and waits for it."),
+    row(
+        "save",
+        Exactly(1),
+        ADMIN | NO_MULTI,
+        NO_KEYS,
+        super::persistence::snapshot::save,
+        "Writes a snapshot and waits for it.",
+    ),
     row("bgsave", AtLeast(1), ADMIN, NO_KEYS, super::persistence::snapshot::bgsave, "Writes a snapshot."),
     row(
         "lastsave",

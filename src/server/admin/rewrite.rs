@@ -49,7 +49,11 @@ impl Server {
             known => {
                 let plain = known.map_or_else(|_| String::new(), |(_, plain)| plain);
                 let lines = effective_acl.lines().filter(|line| !plain.lines().any(|known| known == *line));
-                Some(lines.map(|line| line.split(' ').map(quote_argument).collect::<Vec<_>>().join(" ")).collect())
+                Some(
+                    lines
+                        .map(|line| line.split(' ').map(quote_argument).collect::<Vec<_>>().join(" "))
+                        .collect(),
+                )
             }
         };
         let new = config.rewrite(text, read, users.as_deref())?;

@@ -6,6 +6,8 @@
 use super::super::{Level, Server};
 use crate::commands::CommandError;
 use crate::resp::{Protocol, Writer};
+#[doc(hidden)]
+pub use crate::server::compat::in_admin_shutdown::*;
 use crate::server::replication::Role;
 use crate::server::supervised::shutdown_switchover::SwitchoverWait;
 use crate::session::{Session, SessionId};

@@ -11,6 +11,8 @@ mod waits;
 use super::Server;
 use crate::commands::{CommandError, stream_read};
 use crate::resp::{Argv, Writer};
+#[doc(hidden)]
+pub use crate::server::compat::in_blocking::*;
 use crate::session::client::wrong_subcommand;
 use crate::session::{Close, Session, SessionId};
 use crate::stdx::number::{parse_f64, parse_i64, read_f64};

@@ -42,7 +42,11 @@ impl Server {
     }
 
     fn load_budget(&self, session: &Session) -> LoadBudget {
-        if self.is_replayed(session) { LoadBudget::unlimited() } else { LoadBudget::limited(self.scripting.clock()) }
+        if self.is_replayed(session) {
+            LoadBudget::unlimited()
+        } else {
+            LoadBudget::limited(self.scripting.clock())
+        }
     }
 
     /// Counts a library change and propagates it to replicas and the AOF.
@@ -243,7 +247,13 @@ fn fcall_ro(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut
 use Arity::AtLeast;
 pub const COMMANDS: &[ServerCommand] = &[
     // Not flagged WRITE, so that replicas can serve LIST. The writing subcommands check for themselves.
-    row("function", AtLeast(2), MAY_REPLICATE, function, "Manages function libraries: LOAD, DELETE, LIST, ..."),
+    row(
+        "function",
+        AtLeast(2),
+        MAY_REPLICATE,
+        function,
+        "Manages function libraries: LOAD, DELETE, LIST, ...",
+    ),
     row("fcall", AtLeast(3), STALE | MAY_REPLICATE, fcall, "Calls a function."),
     row("fcall_ro", AtLeast(3), STALE | READONLY, fcall_ro, "Calls a function that may not write."),
 ];

@@ -4,7 +4,7 @@
 use super::library::Library;
 use super::register::{self, Collector, LibraryEnv};
 use super::{Functions, metadata};
-use crate::server::script::channel::{ScriptResponse, ScriptRequest};
+use crate::server::script::channel::{ScriptRequest, ScriptResponse};
 use crate::server::script::machine::{Outcome, Step};
 use crate::server::script::{Machine, build};
 use crate::stdx::time::{Duration, Instant};
@@ -52,9 +52,10 @@ impl Functions {
     /// reloaded into it.
     fn machine(&mut self) -> Result<&mut Machine, String> {
         if self.machine.is_none() {
-            let world =
-                build(|_, _| Ok(())).map_err(|error| format!("cannot initialize Lua for functions: {error}"))?;
-            register::prepare(&world.lua).map_err(|error| format!("cannot initialize Lua for functions: {error}"))?;
+            let world = build(|_, _| Ok(()))
+                .map_err(|error| format!("cannot initialize Lua for functions: {error}"))?;
+            register::prepare(&world.lua)
+                .map_err(|error| format!("cannot initialize Lua for functions: {error}"))?;
             let machine = Machine::new(world)
                 .map_err(|error| format!("cannot allocate the stack for functions: {error}"))?;
             self.machine = Some(Box::new(machine));
@@ -101,9 +102,11 @@ impl Functions {
         let mut others = Functions::default();
         // Load them on the same machine, because their callbacks are kept on success.
         std::mem::swap(&mut others.machine, &mut self.machine);
-        let loaded = texts.iter().try_for_each(|text| others.load(text, false, budget(), log_lines).map(drop));
+        let loaded =
+            texts.iter().try_for_each(|text| others.load(text, false, budget(), log_lines).map(drop));
         std::mem::swap(&mut others.machine, &mut self.machine);
-        let fits = loaded.and_then(|()| if flush { Ok(()) } else { self.check_all_conflicts(&others, replace) });
+        let fits =
+            loaded.and_then(|()| if flush { Ok(()) } else { self.check_all_conflicts(&others, replace) });
         if let Err(reason) = fits {
             for library in others.libraries.values() {
                 self.drop_callbacks(library);
@@ -164,7 +167,12 @@ impl Functions {
     }
 
     /// Runs a library's source. Its callbacks are stored in the machine, but the library is not added yet.
-    fn evaluate(&mut self, text: &[u8], mut budget: LoadBudget, log_lines: &mut LogLines) -> Result<Library, String> {
+    fn evaluate(
+        &mut self,
+        text: &[u8],
+        mut budget: LoadBudget,
+        log_lines: &mut LogLines,
+    ) -> Result<Library, String> {
         let (name, code) = metadata::parse(text)?;
         let machine = self.machine()?;
         let program = machine

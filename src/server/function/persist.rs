@@ -42,9 +42,9 @@ impl Server {
     /// because it acknowledges the offset of the snapshot.
     pub(crate) fn load_all_functions(&mut self, texts: &[Vec<u8>]) -> Result<Functions, String> {
         let (mut functions, mut log_lines) = (Functions::default(), Vec::new());
-        let result = texts
-            .iter()
-            .try_for_each(|text| functions.load(text, false, LoadBudget::unlimited(), &mut log_lines).map(drop));
+        let result = texts.iter().try_for_each(|text| {
+            functions.load(text, false, LoadBudget::unlimited(), &mut log_lines).map(drop)
+        });
         self.emit_library_logs(log_lines);
         result.map(|()| functions)
     }

@@ -5,9 +5,9 @@
 //! gets OOM only when nothing can be evicted. A master without a write lease does not evict, nor does a
 //! replica that ignores `maxmemory`. Slices are measured in keys, so no clock is read.
 
-use crate::server::{Action, Level, Server};
 use crate::commands::CommandError;
 use crate::config::server::memory::MemoryConfig;
+use crate::server::{Action, Level, Server};
 use crate::stdx::time::{Duration, Instant, Now};
 use crate::store::access::{Lfu, Tracking};
 use crate::store::eviction::{Policy, Pool};

@@ -3,8 +3,8 @@
 //! accumulate, and no request waits longer than one cycle. A cycle is bounded by an entry count; the clock
 //! only measures its duration.
 
-use crate::server::Server;
 use crate::config::server::notify;
+use crate::server::Server;
 use crate::stdx::time::{Duration, Instant, Now};
 
 /// Maximum entries examined per cycle: about 1 ms of work.

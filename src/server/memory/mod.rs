@@ -3,4 +3,3 @@
 pub mod evict;
 pub(crate) mod expiry;
 pub(crate) mod in_flight;
-

@@ -1,9 +1,9 @@
 //! Latency statistics: a histogram per command, and a history of events that reached
 //! `latency-monitor-threshold`. They are used only for reporting.
 
+use crate::model::info::InfoWriter;
 use crate::server::Server;
 use crate::server::pipeline::table::CommandId;
-use crate::model::info::InfoWriter;
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::{BTreeMap, VecDeque};
 

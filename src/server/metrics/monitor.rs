@@ -2,11 +2,11 @@
 //! not shown. A monitor that does not read is disconnected like a slow subscriber. Without monitors the cost
 //! is one branch.
 
-use crate::server::Server;
-use crate::server::pipeline::table::CommandId;
 use crate::commands::CommandError;
 use crate::resp::Writer;
 use crate::resp::spec::SUPERVISOR;
+use crate::server::Server;
+use crate::server::pipeline::table::CommandId;
 use crate::session::acl::catalogue;
 use crate::session::{Class, Outbox, Session, SessionId};
 use crate::stdx::time::Now;

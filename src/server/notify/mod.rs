@@ -8,6 +8,8 @@ use super::{Server, admin};
 use crate::commands::Effects;
 use crate::commands::effects::Note;
 use crate::config::server::notify::{Classes, GENERIC, KEYEVENT, KEYSPACE, MISSED, NEW};
+#[doc(hidden)]
+pub use crate::server::compat::in_notify::*;
 use crate::session::Class;
 pub use rules::{Event, ExecutedWrite};
 

@@ -1,9 +1,9 @@
 //! The loading phase at startup. Connections are accepted, almost all requests get LOADING, and no background
 //! work runs. The I/O layer reads the files and reports its progress.
 
+use crate::model::info::InfoWriter;
 use crate::server::Server;
 use crate::server::replication::Role;
-use crate::model::info::InfoWriter;
 use crate::stdx::time::{Duration, Instant, Now};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

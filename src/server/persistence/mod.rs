@@ -1,8 +1,7 @@
 //! RDB snapshots, the AOF, and loading the data set at startup.
 
-pub mod snapshot;
 pub mod aof;
 pub mod loading;
 pub(crate) mod pacer;
+pub mod snapshot;
 pub mod startup;
-

@@ -1,16 +1,16 @@
 //! Startup: creates an empty server, installs the loaded data, and determines the initial role.
 
-use crate::server::replication::{self, Role};
-use crate::server::supervised::Record;
-use crate::server::{Gate, Level, REDIS_VERSION, Server, admin, blocking, function, migrate, script};
 use super::aof;
-use crate::server::memory::evict;
-use crate::server::metrics::{latency, monitor, stats};
-use crate::server::pipeline::{permissions, propagate, renames, table, transaction};
 use crate::commands::Effects;
 use crate::config::server::ServerConfig;
 use crate::model::{ReplId, RunId};
 use crate::rdb::Position;
+use crate::server::memory::evict;
+use crate::server::metrics::{latency, monitor, stats};
+use crate::server::pipeline::{permissions, propagate, renames, table, transaction};
+use crate::server::replication::{self, Role};
+use crate::server::supervised::Record;
+use crate::server::{Gate, Level, REDIS_VERSION, Server, admin, blocking, function, migrate, script};
 use crate::session::{Hub, HubSettings};
 use crate::stdx::Rng;
 use crate::stdx::time::Now;
@@ -117,7 +117,9 @@ impl Server {
         self.restore_supervision(now, record);
         self.log(
             Level::Warning,
-            format!("supervised (group '{group}', epoch {epoch}): waiting for the sentinels to assign a role"),
+            format!(
+                "supervised (group '{group}', epoch {epoch}): waiting for the sentinels to assign a role"
+            ),
         );
     }
 

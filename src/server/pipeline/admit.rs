@@ -1,11 +1,11 @@
 //! Admission checks that run before a request is executed. They run in a fixed order, and the first refusal
 //! wins.
 
-use crate::server::Server;
-use crate::server::admin::interface;
 use super::table::{CommandId, LookupError};
 use crate::commands::CommandError;
 use crate::resp::spec::{DENYOOM, Flags, LOADING, NO_AUTH, STALE, WRITE};
+use crate::server::Server;
+use crate::server::admin::interface;
 use crate::session::client::unknown_subcommand;
 use crate::session::{Session, subscribe};
 use crate::stdx::time::Now;
@@ -26,8 +26,15 @@ struct Candidate<'a> {
 
 type Check = fn(&Candidate<'_>) -> Option<CommandError>;
 
-const CHECKS: &[Check] =
-    &[check_authenticated, check_not_busy, check_persistence, check_writable, check_not_stale, check_memory, check_subscribe_mode];
+const CHECKS: &[Check] = &[
+    check_authenticated,
+    check_not_busy,
+    check_persistence,
+    check_writable,
+    check_not_stale,
+    check_memory,
+    check_subscribe_mode,
+];
 
 impl Server {
     /// Returns the command's ID, or the error that rejects it. Queueing in MULTI happens afterwards.
@@ -165,11 +172,12 @@ fn check_memory(candidate: &Candidate<'_>) -> Option<CommandError> {
 
 fn check_subscribe_mode(candidate: &Candidate<'_>) -> Option<CommandError> {
     let name = candidate.name;
-    (candidate.session.is_in_subscribe_mode() && !subscribe::is_allowed_while_subscribed(name.as_bytes())).then(|| {
-        let arg = candidate.argv.get(1).map(|arg| String::from_utf8_lossy(arg).to_lowercase());
-        let full = arg.map(|arg| format!("{name}|{arg}"));
-        let known = full.filter(|full| interface::subcommands(name).any(|line| line.name() == full));
-        let name = known.as_deref().unwrap_or(name);
-        CommandError::Text(subscribe::subscribe_mode_error(name))
-    })
+    (candidate.session.is_in_subscribe_mode() && !subscribe::is_allowed_while_subscribed(name.as_bytes()))
+        .then(|| {
+            let arg = candidate.argv.get(1).map(|arg| String::from_utf8_lossy(arg).to_lowercase());
+            let full = arg.map(|arg| format!("{name}|{arg}"));
+            let known = full.filter(|full| interface::subcommands(name).any(|line| line.name() == full));
+            let name = known.as_deref().unwrap_or(name);
+            CommandError::Text(subscribe::subscribe_mode_error(name))
+        })
 }

@@ -2,10 +2,10 @@
 
 use super::admit::unknown;
 use super::table::{CommandId, Run};
-use crate::server::{Action, Level, Server};
-use crate::commands::{CommandError, CommandContext};
+use crate::commands::{CommandContext, CommandError};
 use crate::resp::spec::{MAY_REPLICATE, READONLY, WRITE};
 use crate::resp::{Batch, Writer};
+use crate::server::{Action, Level, Server};
 use crate::session::outbox::{Drained, Hold};
 use crate::session::{Class, Close, ReplyMode, Session, SessionId, Stop, Turn};
 use crate::stdx::time::{Instant, Now};
@@ -134,7 +134,13 @@ impl Server {
         self.hub.settings.output_bytes_max(class).min(half)
     }
 
-    fn request(&mut self, now: Now, session: &mut Session, argv: &[&[u8]], out: &mut Writer<'_>) -> RequestOutcome {
+    fn request(
+        &mut self,
+        now: Now,
+        session: &mut Session,
+        argv: &[&[u8]],
+        out: &mut Writer<'_>,
+    ) -> RequestOutcome {
         if self.hub.is_leaving() && self.waits_for_a_master(session, argv) {
             return RequestOutcome::Paused;
         }

@@ -117,7 +117,9 @@ impl Gate {
     /// The decision for a reply whose write is not yet durable enough, or `None` if it is.
     fn pending_durability(&self, hold: Hold) -> Option<GateDecision> {
         match self.needs.load(Ordering::Acquire) {
-            needs if needs == Durability::Synced as u8 => (self.durable() < hold.logged).then_some(GateDecision::Wait),
+            needs if needs == Durability::Synced as u8 => {
+                (self.durable() < hold.logged).then_some(GateDecision::Wait)
+            }
             needs if needs == Durability::Written as u8 => {
                 (self.written() < hold.logged).then_some(GateDecision::Unwritten)
             }
@@ -215,7 +217,11 @@ mod tests {
         gate.silence();
         assert_eq!(gate.passage(produced(0), at(10)), GateDecision::Never);
         gate.vouch_until(Instant::from_millis(99));
-        assert_eq!(gate.passage(produced(0), at(10)), GateDecision::Never, "a new lease does not release old replies");
+        assert_eq!(
+            gate.passage(produced(0), at(10)),
+            GateDecision::Never,
+            "a new lease does not release old replies"
+        );
         assert_eq!(gate.passage(produced(1), at(10)), GateDecision::Open);
     }
 }

@@ -1,14 +1,13 @@
 //! The path of a command: lookup, admission, execution and propagation.
 
-pub mod key_spec;
 pub mod admit;
-pub(crate) mod prefetch;
 pub mod execute;
 pub mod gate;
+pub mod key_spec;
 pub mod permissions;
+pub(crate) mod prefetch;
 pub mod propagate;
 pub mod renames;
 pub mod table;
 pub mod transaction;
 pub(crate) mod write_hold;
-

@@ -1,10 +1,10 @@
 //! ACL enforcement for the data server: checks a request's command, keys and channels, and connects the ACL
 //! file to the I/O layer.
 
-use crate::server::Server;
 use super::key_spec;
 use super::table::{CommandId, Table};
 use crate::commands::CommandError;
+use crate::server::Server;
 use crate::session::acl::{Denied, Order, catalogue};
 use crate::session::{PortCallbacks, Session, SessionId};
 use crate::stdx::time::Now;
@@ -65,7 +65,8 @@ impl Server {
         let denied = self.hub.denies(session, now, argv, positions);
         session.in_exec = false;
         let Some(denied) = denied else {
-            let refusal = is_sort(spec.name).then(|| self.hub.refuses_sort(session, argv, positions)).flatten();
+            let refusal =
+                is_sort(spec.name).then(|| self.hub.refuses_sort(session, argv, positions)).flatten();
             return refusal.map(CommandError::Text);
         };
         let reason = match denied {

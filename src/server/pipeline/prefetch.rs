@@ -1,9 +1,9 @@
 //! Prefetches keyspace memory for requests that arrive together: from several clients, in a pipeline, or from
 //! a master. It has no effect on state or results.
 
-use crate::server::Server;
 use crate::resp::Batch;
 use crate::resp::peek::first_args;
+use crate::server::Server;
 use crate::session::SessionId;
 use crate::store::AHEAD_MAX;
 

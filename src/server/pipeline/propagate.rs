@@ -1,11 +1,11 @@
 //! Applies the effects of a command: updates counters, feeds the replication stream and the AOF, and signals
 //! watchers and blocked sessions. Runs once per command, after its handler.
 
-use crate::server::Server;
-use crate::server::script::{Capture, Captured};
 use crate::commands::{Effects, Propagate};
 use crate::config::server::notify;
 use crate::resp::Argv;
+use crate::server::Server;
+use crate::server::script::{Capture, Captured};
 
 #[derive(Debug, Default)]
 pub struct Propagation {

@@ -1,8 +1,8 @@
 //! `rename-command`: aliases that clients and scripts use instead of a command's original name. The original
 //! name is restored before admission, so ACL rules, replicas and the AOF never see an alias.
 
-use crate::server::Server;
 use super::table::Table;
+use crate::server::Server;
 use std::collections::BTreeMap;
 
 /// Maps a lowercase name to the original command name, or to `None` if the name is disabled.
@@ -48,7 +48,8 @@ impl Renames {
 impl Server {
     /// Resolves a client-facing name to the original name of a command or subcommand (`config|get`).
     pub(crate) fn original_command_name(&self, given: &str) -> Option<String> {
-        let (container, form) = given.split_once('|').map_or((given, None), |(name, form)| (name, Some(form)));
+        let (container, form) =
+            given.split_once('|').map_or((given, None), |(name, form)| (name, Some(form)));
         let own = self.renames.resolve(&self.table, container.as_bytes())?;
         Some(form.map_or_else(|| own.to_owned(), |form| format!("{own}|{form}")))
     }

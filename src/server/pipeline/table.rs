@@ -1,10 +1,10 @@
 //! The command table: data, session and server commands, indexed by name.
 
-use crate::server::admin::interface;
-use crate::server::{Handler, ServerCommand, admin, blocking, function, replication, script};
 use super::transaction;
 use crate::commands::{self, DataCommand};
 use crate::resp::spec::{Arity, CommandSpec};
+use crate::server::admin::interface;
+use crate::server::{Handler, ServerCommand, admin, blocking, function, replication, script};
 use crate::session;
 use crate::session::acl::catalogue;
 use foldhash::fast::FixedState;
@@ -73,7 +73,9 @@ impl Table {
         }
         let own =
             [transaction::COMMANDS, blocking::COMMANDS, script::COMMANDS, function::COMMANDS].into_iter();
-        let own = own.chain([crate::server::migrate::COMMANDS]).chain(crate::server::persistence::aof::COMMANDS.iter().copied());
+        let own = own
+            .chain([crate::server::migrate::COMMANDS])
+            .chain(crate::server::persistence::aof::COMMANDS.iter().copied());
         let own = own.chain(admin::COMMANDS.iter().copied()).chain(replication::COMMANDS.iter().copied());
         for ServerCommand { spec, handler } in own.flatten() {
             table.add(*spec, Run::Server(*handler));

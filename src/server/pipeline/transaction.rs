@@ -1,14 +1,14 @@
 //! MULTI, EXEC, DISCARD, WATCH, UNWATCH. Queued commands were admitted when they were queued; EXEC is
 //! admitted with the flags of all of them.
 
-use crate::server::replication::READ_ONLY;
 use super::table::CommandId;
-use crate::server::{Server, ServerCommand};
 use crate::commands::CommandError;
 use crate::resp::spec::{
     Arity, CommandSpec, FAST, Flags, KEYS_ALL, Keys, LOADING, NO_KEYS, NO_MULTI, STALE, WRITE,
 };
 use crate::resp::{Argv, Writer};
+use crate::server::replication::READ_ONLY;
+use crate::server::{Server, ServerCommand};
 use crate::session::{Session, SessionId};
 use crate::stdx::time::{Instant, Now};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

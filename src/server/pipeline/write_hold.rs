@@ -4,9 +4,9 @@
 //! `CLIENT PAUSE WRITE`, and are refused only after down-after without a lease. The reply gate, not this hold, keeps
 //! guarantee P3: a write that does run without a lease is not acknowledged.
 
+use crate::resp::spec::{CommandSpec, MAY_REPLICATE, WRITE};
 use crate::server::metrics::monitor::runs_script;
 use crate::server::{Level, Server};
-use crate::resp::spec::{CommandSpec, MAY_REPLICATE, WRITE};
 use crate::session::{Session, SessionId};
 use crate::stdx::time::{Duration, Instant};
 use bytes::Bytes;
@@ -93,12 +93,7 @@ impl Server {
 
     /// For a master without a lease: queues the session if its request may write. Returns whether it has to wait.
     #[cold]
-    pub(crate) fn hold_write(
-        &mut self,
-        session: &Session,
-        spec: &CommandSpec,
-        argv: &[&[u8]],
-    ) -> bool {
+    pub(crate) fn hold_write(&mut self, session: &Session, spec: &CommandSpec, argv: &[&[u8]]) -> bool {
         let holds = !self.replication.write_hold.timed_out && self.may_write_data(session, spec, argv);
         if holds {
             self.replication.write_hold.sessions.insert(session.id, runs_script(spec.name));

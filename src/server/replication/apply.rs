@@ -233,11 +233,7 @@ pub(crate) fn is_replayed(name: &str) -> bool {
 
 /// Checks that the databases named by a replicated or AOF command exist. A Redis replica ignores a failed
 /// SELECT and then applies all later commands to the wrong database.
-pub(crate) fn find_databases(
-    keyspace: &Keyspace,
-    name: &str,
-    argv: &[&[u8]],
-) -> Result<(), NoDatabase> {
+pub(crate) fn find_databases(keyspace: &Keyspace, name: &str, argv: &[&[u8]]) -> Result<(), NoDatabase> {
     let names_from = match name {
         "select" | "swapdb" => 1,
         "move" => 2,

@@ -9,12 +9,12 @@ use crate::resp::Writer;
 use crate::resp::spec::{
     ADMIN, Arity, BLOCKING, CommandSpec, FAST, Flags, LOADING, NO_KEYS, NO_MULTI, STALE,
 };
-use crate::server::supervised::{GroupIdentity, AssignedRole};
+use crate::server::supervised::{AssignedRole, GroupIdentity};
 use crate::server::{Action, Level, Server, ServerCommand};
 use crate::session::{Class, Session};
 use crate::stdx::number::parse_i64;
-use crate::stdx::time::{Duration, Now};
 use crate::stdx::split_args::split_words;
+use crate::stdx::time::{Duration, Now};
 use bytes::Bytes;
 
 type Done = Result<(), CommandError>;
@@ -338,7 +338,10 @@ impl Server {
                 replica.go_online(&limit);
                 replica.send(Bytes::from(bytes), &limit);
                 self.stats.sync_partial_ok += 1;
-                self.log(Level::Info, format!("replica {address}: partial resynchronization accepted, sending {count} bytes"));
+                self.log(
+                    Level::Info,
+                    format!("replica {address}: partial resynchronization accepted, sending {count} bytes"),
+                );
             }
             Resume::Full => {
                 replica.phase = Phase::WaitingImage;
@@ -370,11 +373,41 @@ const fn row(
 
 use Arity::{AtLeast, Exactly};
 pub const COMMANDS: &[ServerCommand] = &[
-    row("replconf", AtLeast(1), ADMIN | LOADING | STALE, replconf, "Configures the replication link. Used by replicas."),
-    row("psync", AtLeast(3), ADMIN | NO_MULTI, psync, "Starts a partial or full resynchronization. Used by replicas."),
-    row("sync", Exactly(1), ADMIN | NO_MULTI, sync, "Starts a full resynchronization. The predecessor of PSYNC."),
-    row("replicaof", Exactly(3), ADMIN | STALE, replicaof, "Makes the server a replica of another, or promotes it to master."),
+    row(
+        "replconf",
+        AtLeast(1),
+        ADMIN | LOADING | STALE,
+        replconf,
+        "Configures the replication link. Used by replicas.",
+    ),
+    row(
+        "psync",
+        AtLeast(3),
+        ADMIN | NO_MULTI,
+        psync,
+        "Starts a partial or full resynchronization. Used by replicas.",
+    ),
+    row(
+        "sync",
+        Exactly(1),
+        ADMIN | NO_MULTI,
+        sync,
+        "Starts a full resynchronization. The predecessor of PSYNC.",
+    ),
+    row(
+        "replicaof",
+        Exactly(3),
+        ADMIN | STALE,
+        replicaof,
+        "Makes the server a replica of another, or promotes it to master.",
+    ),
     row("slaveof", Exactly(3), ADMIN | STALE, replicaof, "The older name of REPLICAOF."),
-    row("role", Exactly(1), LOADING | STALE | FAST, role, "Returns the replication role and the master or replicas."),
+    row(
+        "role",
+        Exactly(1),
+        LOADING | STALE | FAST,
+        role,
+        "Returns the replication role and the master or replicas.",
+    ),
     row("wait", Exactly(3), BLOCKING, wait, "Blocks until replicas have acknowledged earlier writes."),
 ];

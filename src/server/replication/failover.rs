@@ -169,7 +169,8 @@ impl Server {
 
     /// Checks whether a replica has caught up or the timeout has expired.
     pub(crate) fn tick_failover(&mut self, now: Now) {
-        let Some(running) = self.replication.failover.0.as_mut().filter(|running| !running.is_promoting) else {
+        let Some(running) = self.replication.failover.0.as_mut().filter(|running| !running.is_promoting)
+        else {
             return;
         };
         let offset = self.replication.stream.offset();

@@ -5,7 +5,7 @@
 //! an older generation is told to stop.
 
 use super::apply_error::describe_snapshot;
-use super::handshake::{Membership, HandshakeParams};
+use super::handshake::{HandshakeParams, Membership};
 use super::upstream::{LinkFault, LinkPhase};
 use crate::model::{Address, Offset, ReplId};
 use crate::rdb::{Loaded, RdbError};
@@ -140,8 +140,10 @@ impl Server {
         upstream.should_announce = why.contains("NOMASTERLINK");
         let message = format!("link to master {}: {why}", upstream.master);
         // The link is retried every second, so repeats of the same error are rate-limited.
-        let known =
-            upstream.last_logged.as_ref().is_some_and(|(told, at)| told == why && now.mono.since(*at) < REPEAT_LOG_INTERVAL);
+        let known = upstream
+            .last_logged
+            .as_ref()
+            .is_some_and(|(told, at)| told == why && now.mono.since(*at) < REPEAT_LOG_INTERVAL);
         if !known {
             upstream.last_logged = Some((why.to_owned(), now.mono));
         }

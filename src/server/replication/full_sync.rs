@@ -3,10 +3,10 @@
 //!
 //! Ticks produce slices in bursts, unless idle periods are doing the work and defer the ticks.
 
-use super::rdb_transfer::{SyncSnapshot, MARK_BYTES};
+use super::rdb_transfer::{MARK_BYTES, SyncSnapshot};
 use super::replica::{Phase, Replica, WithoutKeys};
 use super::{FULL_SYNC_PERIOD, Role, Settings};
-use crate::rdb::{RdbWriter, RdbWriteOptions};
+use crate::rdb::{RdbWriteOptions, RdbWriter};
 use crate::server::persistence::pacer;
 use crate::server::{Level, Server};
 use crate::session::SessionId;

@@ -3,6 +3,8 @@
 
 use crate::config::Secret;
 use crate::model::{Address, Epoch, Offset, ReplId, RunId};
+#[doc(hidden)]
+pub use crate::server::compat::in_replication_handshake::*;
 use crate::server::supervised::GroupIdentity;
 use std::net::IpAddr;
 
@@ -148,7 +150,11 @@ impl Handshake {
             },
             Step::Epoch if self.terms.presence_in.is_some() => {
                 self.step = Step::Presence;
-                send_command(&["REPLCONF", "vedette-awaits", self.terms.presence_in.as_deref().unwrap_or_default()])
+                send_command(&[
+                    "REPLCONF",
+                    "vedette-awaits",
+                    self.terms.presence_in.as_deref().unwrap_or_default(),
+                ])
             }
             Step::Presence => match error {
                 Some(why) => Outcome::Failed(Fault::Presence(why.to_owned())),

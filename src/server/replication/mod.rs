@@ -8,8 +8,6 @@
 //!
 //! Whether writes are accepted depends on the [`Role`] and on what the sentinels allow ([`Supervision`]).
 
-pub mod snapshot_receiver;
-pub mod rdb_transfer;
 pub mod apply;
 mod apply_error;
 pub mod backlog;
@@ -21,23 +19,27 @@ pub mod freshness;
 pub mod full_sync;
 pub mod handshake;
 pub mod presence;
+pub mod rdb_transfer;
 mod recovery;
 pub mod replica;
 pub mod replicas;
 pub mod report;
 pub mod roles;
+pub mod snapshot_receiver;
 pub mod stream;
 pub mod upstream;
 pub mod waits;
 
-use super::supervised::{self, Supervision, AssignedRole};
+use super::memory::in_flight::Transit;
+use super::persistence::pacer::Pace;
+use super::pipeline::write_hold::WriteHold;
+use super::supervised::{self, AssignedRole, Supervision};
 use super::{Gate, Server, ServerCommand};
 use crate::commands::CommandError;
 use crate::config::server::ServerConfig;
 use crate::model::{Offset, ReplId};
-use super::persistence::pacer::Pace;
-use super::memory::in_flight::Transit;
-use super::pipeline::write_hold::WriteHold;
+#[doc(hidden)]
+pub use crate::server::compat::in_replication::*;
 use crate::session::SessionId;
 use crate::stdx::Rng;
 use crate::stdx::time::{Duration, Instant, Now};
@@ -411,7 +413,10 @@ impl Server {
                 replication.replicas.keep_waiting_alive(&limit);
             }
             for cut in replication.replicas.check_limits(now.mono, timeout, &limit) {
-                self.log(super::Level::Warning, format!("replica {} disconnected: it {}", cut.address, cut.why));
+                self.log(
+                    super::Level::Warning,
+                    format!("replica {} disconnected: it {}", cut.address, cut.why),
+                );
             }
         }
         self.expire_unused_backlog(now);

@@ -4,6 +4,8 @@ use super::freshness::Freshness;
 use super::rdb_transfer::SyncSnapshot;
 use super::replica::{OutputLimit, Phase, Progress, Replica};
 use crate::model::{Address, Epoch, Offset};
+#[doc(hidden)]
+pub use crate::server::compat::in_replication_replicas::*;
 use crate::session::{Outbox, SessionId};
 use crate::stdx::time::{Duration, Instant};
 use bytes::Bytes;
@@ -53,7 +55,8 @@ impl Replicas {
         let replica = self.by_session.remove(&session)?;
         self.disconnected_sent_bytes += replica.sent_bytes;
         if let (Some(epoch), Some(fresh_at)) = (replica.epoch, replica.fresh_at) {
-            self.disconnected.retain(|parted| parted.address != replica.address || parted.fresh_at > fresh_at);
+            self.disconnected
+                .retain(|parted| parted.address != replica.address || parted.fresh_at > fresh_at);
             self.disconnected.push(DisconnectedReplica { address: replica.address.clone(), epoch, fresh_at });
             if self.disconnected.len() > DISCONNECTED_MAX {
                 self.disconnected.remove(0);
@@ -228,7 +231,12 @@ impl Replicas {
 
     /// Disconnects replicas that timed out or read too slowly. A replica that is loading a snapshot may be
     /// silent.
-    pub fn check_limits(&mut self, now: Instant, timeout: Duration, limit: &OutputLimit) -> Vec<ReplicaDisconnect> {
+    pub fn check_limits(
+        &mut self,
+        now: Instant,
+        timeout: Duration,
+        limit: &OutputLimit,
+    ) -> Vec<ReplicaDisconnect> {
         let mut cuts = Vec::new();
         for replica in self.by_session.values_mut().filter(|replica| replica.is_attached()) {
             let silent =

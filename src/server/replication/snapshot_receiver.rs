@@ -123,7 +123,10 @@ mod tests {
     #[test]
     fn parses_snapshot_headers() {
         assert_eq!(SnapshotFraming::parse(b"$12"), Some(SnapshotFraming::Length(12)));
-        assert!(matches!(SnapshotFraming::parse(format!("$EOF:{}", "a".repeat(40)).as_bytes()), Some(SnapshotFraming::Mark(_))));
+        assert!(matches!(
+            SnapshotFraming::parse(format!("$EOF:{}", "a".repeat(40)).as_bytes()),
+            Some(SnapshotFraming::Mark(_))
+        ));
         for bad in [&b"$EOF:abc"[..], b"12", b"$-1", b"$", b"-ERR no"] {
             assert_eq!(SnapshotFraming::parse(bad), None);
         }

@@ -1,8 +1,8 @@
 //! The `redis` table of scripts. Functions that need the server reach it through the [`Link`].
 
+use super::channel::{Link, ScriptRequest, ScriptResponse};
 use super::convert;
 use super::exchange::{self, NOT_RUNNING};
-use super::channel::{ScriptResponse, ScriptRequest, Link};
 use super::lua::raising;
 use crate::server::REDIS_VERSION;
 use crate::stdx::sha1;
@@ -68,8 +68,8 @@ fn ask_with_args(
     if args.is_empty() {
         return Err("ERR Please specify at least one argument for this redis lib call");
     }
-    let argv =
-        convert::command_args(args).ok_or("ERR Lua redis lib command arguments must be strings or integers")?;
+    let argv = convert::command_args(args)
+        .ok_or("ERR Lua redis lib command arguments must be strings or integers")?;
     link.ask(ask(argv)).ok_or(NOT_RUNNING)
 }
 
@@ -183,11 +183,13 @@ fn set_repl(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Function> {
 
 fn acl_check_cmd(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Function> {
     let link = link.clone();
-    raising(lua, move |lua, args| match ask_with_args(&link, &args, |argv| ScriptRequest::Permitted { argv }) {
-        Ok(ScriptResponse::Yes) => one(Value::Boolean(true)),
-        Ok(ScriptResponse::Refused(text)) => fail(lua, &text),
-        Ok(_) => one(Value::Boolean(false)),
-        Err(text) => fail(lua, text),
+    raising(lua, move |lua, args| {
+        match ask_with_args(&link, &args, |argv| ScriptRequest::Permitted { argv }) {
+            Ok(ScriptResponse::Yes) => one(Value::Boolean(true)),
+            Ok(ScriptResponse::Refused(text)) => fail(lua, &text),
+            Ok(_) => one(Value::Boolean(false)),
+            Err(text) => fail(lua, text),
+        }
     })
 }
 

@@ -3,14 +3,14 @@
 //! that reads the whole data set may start meanwhile.
 
 use super::channel::ScriptResponse;
-use super::machine::Outcome;
 use super::flags;
+use super::machine::Outcome;
 use super::run::{Kind, Run};
 use crate::commands::CommandError;
 use crate::resp::Writer;
 use crate::resp::spec::Flags;
-use crate::server::replication::Role;
 use crate::server::pipeline::transaction::PendingExec;
+use crate::server::replication::Role;
 use crate::server::{Level, Server};
 use crate::session::{Session, SessionId};
 use crate::stdx::time::{Duration, Now};
@@ -45,12 +45,7 @@ impl Server {
     }
 
     /// The BUSY error, unless the request is allowed while a script is running.
-    pub(crate) fn busy_refusal(
-        &self,
-        name: &str,
-        flags: Flags,
-        argv: &[&[u8]],
-    ) -> Option<CommandError> {
+    pub(crate) fn busy_refusal(&self, name: &str, flags: Flags, argv: &[&[u8]]) -> Option<CommandError> {
         if flags::is_allowed_while_busy(name, flags, argv) {
             return None;
         }
@@ -68,11 +63,7 @@ impl Server {
     }
 
     /// SCRIPT KILL and FUNCTION KILL.
-    pub(crate) fn kill_script(
-        &mut self,
-        kind: Kind,
-        out: &mut Writer<'_>,
-    ) -> Result<(), CommandError> {
+    pub(crate) fn kill_script(&mut self, kind: Kind, out: &mut Writer<'_>) -> Result<(), CommandError> {
         let run = self.scripting.suspended.as_mut().ok_or("NOTBUSY No scripts in execution right now.")?;
         if run.obeys {
             return Err("UNKILLABLE The busy script was sent by a master instance in the context of replication and cannot be killed.".into());

@@ -2,18 +2,18 @@
 //! their effects until the script ends.
 
 use super::api;
+use super::args::PackedArgs;
 use super::channel::ScriptResponse;
 use super::run::{Call, Run};
 use super::sandbox::MEMORY_BYTES_MAX;
-use super::args::PackedArgs;
 use crate::commands::CommandError;
 use crate::resp::spec::{DENYOOM, MAY_REPLICATE, NO_SCRIPT, READONLY, STALE, WRITE};
 use crate::resp::{Argv, Writer};
 use crate::server::Server;
 use crate::server::pipeline::key_spec;
 use crate::server::pipeline::permissions::is_sort;
-use crate::server::replication::READ_ONLY;
 use crate::server::pipeline::table::LookupError;
+use crate::server::replication::READ_ONLY;
 use crate::session::acl::selector::Denied;
 use crate::stdx::time::{Instant, Now};
 use std::borrow::Cow;
@@ -41,7 +41,12 @@ pub struct Capture {
 
 impl Server {
     /// The error that prevents a script from starting, if any.
-    pub(super) fn script_start_refusal(&self, now: Now, is_replayed: bool, call: &Call) -> Option<CommandError> {
+    pub(super) fn script_start_refusal(
+        &self,
+        now: Now,
+        is_replayed: bool,
+        call: &Call,
+    ) -> Option<CommandError> {
         let flags = call.flags;
         if is_replayed {
             return None;
@@ -110,7 +115,8 @@ impl Server {
         }
         if !run.obeys
             && is_sort(spec.name)
-            && let Some(text) = self.hub.refuses_sort(&run.speaker, &argv, || key_spec::positions(&spec, &argv))
+            && let Some(text) =
+                self.hub.refuses_sort(&run.speaker, &argv, || key_spec::positions(&spec, &argv))
         {
             return Err(text.into());
         }

@@ -41,9 +41,9 @@ impl Machine {
         }
         let text = text.ok_or(NO_SCRIPT_TEXT)?;
         let (flags, code) = shebang::parse(text).map_err(CommandError::Text)?;
-        let function = self
-            .compile("@user_script", code)
-            .map_err(|reason| CommandError::Text(format!("ERR Error compiling script (new function): {reason}")))?;
+        let function = self.compile("@user_script", code).map_err(|reason| {
+            CommandError::Text(format!("ERR Error compiling script (new function): {reason}"))
+        })?;
         let key = self.world().lua.create_registry_value(&function).map_err(failed)?;
         self.programs.insert(digest.into(), Program { function: key, flags, text_bytes: text.len() });
         Ok((function, flags))
@@ -183,7 +183,8 @@ fn script(s: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], out: &mut Wri
         b"debug" if argv.len() != 3 => return arity("debug"),
         b"debug" => {
             return Err("ERR SCRIPT DEBUG is not supported; debug scripts on a separate redis-server with \
-                 redis-cli --ldb".into());
+                 redis-cli --ldb"
+                .into());
         }
         b"help" if argv.len() == 2 => help(out, SCRIPT),
         _ => return Err(unknown_subcommand("script", argv).into()),

@@ -4,9 +4,9 @@
 //! As in `native`, a function that can raise a Lua error must own nothing that needs dropping. The arguments
 //! and the reply therefore stay in the [`Link`] while Lua may run out of memory.
 
-use super::channel::{ScriptResponse, ScriptRequest, Link};
-use super::lua::closure;
 use super::args::PackedArgs;
+use super::channel::{Link, ScriptRequest, ScriptResponse};
+use super::lua::closure;
 use crate::stdx::number::{format_f64, parse_f64, parse_i64};
 use mlua::ffi::*;
 use mlua::{Function, LightUserData, Lua};

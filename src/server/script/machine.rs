@@ -4,7 +4,7 @@
 //!
 //! This module does not depend on keys, sessions or clocks.
 
-use super::channel::{ScriptResponse, ScriptRequest};
+use super::channel::{ScriptRequest, ScriptResponse};
 use super::sandbox::Sandbox;
 use corosensei::stack::DefaultStack;
 use corosensei::{Coroutine, CoroutineResult};
@@ -94,9 +94,12 @@ impl Machine {
         };
         let (guard, handler) = (self.world.guard.clone(), self.world.handler.clone());
         let link = self.world.link.clone();
-        let running = Coroutine::with_stack(stack, move |yielder: &super::channel::ScriptYielder, _: ScriptResponse| {
-            outcome(link.during(yielder, || guard.call::<MultiValue>((handler, function, args))))
-        });
+        let running = Coroutine::with_stack(
+            stack,
+            move |yielder: &super::channel::ScriptYielder, _: ScriptResponse| {
+                outcome(link.during(yielder, || guard.call::<MultiValue>((handler, function, args))))
+            },
+        );
         self.running = Some(running);
         Ok(self.resume(ScriptResponse::Yes))
     }

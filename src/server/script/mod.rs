@@ -7,18 +7,18 @@
 //!
 //! The entry point is [`Server::run_script`] with a [`Call`].
 
-mod random;
-pub mod channel;
-pub mod flags;
-pub mod lua;
-mod args;
 mod api;
+mod args;
 mod busy;
 mod calls;
+pub mod channel;
 mod convert;
 mod eval;
 mod exchange;
+pub mod flags;
+pub mod lua;
 pub mod machine;
+mod random;
 mod run;
 mod sandbox;
 pub mod shebang;
@@ -37,6 +37,8 @@ pub use shebang::Flags;
 use super::Server;
 use super::pipeline::transaction::PendingExec;
 use crate::commands::CommandError;
+#[doc(hidden)]
+pub use crate::server::compat::in_script::*;
 use crate::session::{Outbox, Session};
 use crate::stdx::time::{Duration, Instant};
 use std::net::{Ipv4Addr, SocketAddr};

@@ -1,7 +1,7 @@
 //! Runs one script, from its first instruction to its reply.
 
 use super::calls::Captured;
-use super::channel::{ScriptResponse, ScriptRequest};
+use super::channel::{ScriptRequest, ScriptResponse};
 use super::machine::{Failure, Machine, Outcome, Step, is_counted};
 use super::{Flags, api, convert};
 use crate::commands::CommandError;

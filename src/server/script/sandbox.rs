@@ -2,9 +2,9 @@
 //! change the environment of the next.
 
 use super::channel::Link;
+use super::lua::libraries;
 use super::lua::{self, ReadonlyProxies};
 use super::{api, random};
-use super::lua::libraries;
 use mlua::{Lua, LuaOptions, StdLib, Table, Value};
 use std::cell::Cell;
 use std::rc::Rc;

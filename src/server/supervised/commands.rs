@@ -8,7 +8,7 @@
 use super::identity::is_valid_name;
 pub use super::orders::Orders;
 use super::orders::{Order, Pending};
-use super::{Grant, GroupIdentity, Record, Refusal, AssignedRole};
+use super::{AssignedRole, Grant, GroupIdentity, Record, Refusal};
 use crate::commands::CommandError;
 use crate::model::{Address, EPOCH_MAX, Epoch, GroupId, ReplId};
 use crate::resp::Writer;
@@ -48,8 +48,11 @@ fn split_option<'a, 'b>(argv: Args<'a, 'b>, name: &[u8]) -> (Args<'a, 'b>, Optio
 }
 
 fn parse_down_after(word: &str) -> Result<Duration, CommandError> {
-    let ms =
-        word.parse().ok().filter(|ms| *ms > 0).ok_or("ERR DOWNAFTER must be a positive number of milliseconds")?;
+    let ms = word
+        .parse()
+        .ok()
+        .filter(|ms| *ms > 0)
+        .ok_or("ERR DOWNAFTER must be a positive number of milliseconds")?;
     Ok(Duration::from_millis(ms))
 }
 
@@ -208,7 +211,13 @@ impl Server {
         }))
     }
 
-    fn take_order(&mut self, session: &mut Session, now: Now, request: Pending, out: &mut Writer<'_>) -> Done {
+    fn take_order(
+        &mut self,
+        session: &mut Session,
+        now: Now,
+        request: Pending,
+        out: &mut Writer<'_>,
+    ) -> Done {
         let must_persist = self.must_persist(&request)?;
         self.replication.orders.check(request.epoch, request.order.assigned_role()).map_err(refused)?;
         if !must_persist {
@@ -262,10 +271,13 @@ impl Server {
         let id_is_stored =
             supervision.group_id.is_some() && self.replication.orders.group_id_write_at.is_none();
         let brings_id = request.group_id.is_some() && !id_is_stored;
-        let new = supervision.check_order(&request.group, request.epoch, request.order.assigned_role()).map_err(refused)?;
+        let new = supervision
+            .check_order(&request.group, request.epoch, request.order.assigned_role())
+            .map_err(refused)?;
         let role = Some(request.order.assigned_role());
         let peers_changed = request.order.peers().is_some_and(|peers| supervision.peers != peers);
-        Ok(brings_id || (new && (request.epoch > supervision.epoch || supervision.told != role || peers_changed)))
+        Ok(brings_id
+            || (new && (request.epoch > supervision.epoch || supervision.told != role || peers_changed)))
     }
 
     fn check_supply(&self, epoch: Epoch) -> Done {

@@ -27,8 +27,11 @@ pub(super) fn drill(
         _ => false,
     };
     if !allowed {
-        return Err("ERR drills are not allowed from this connection; set enable-drill-command to yes (any client) \
-             or local (loopback clients) and restart the server".into());
+        return Err(
+            "ERR drills are not allowed from this connection; set enable-drill-command to yes (any client) \
+             or local (loopback clients) and restart the server"
+                .into(),
+        );
     }
     let supervision = &server.replication.supervision;
     let is_current_master = matches!(server.replication.role, Role::Master)

@@ -5,10 +5,10 @@
 //! This module does no I/O: persistent state leaves as a [`Record`] in an action, and the reply is sent after
 //! it is written.
 
-mod lease_request;
 pub mod commands;
 mod drill;
 pub(crate) mod identity;
+mod lease_request;
 mod orders;
 mod pause;
 pub mod record;
@@ -17,10 +17,12 @@ mod released_role;
 pub(super) mod shutdown_switchover;
 
 use crate::model::{Address, Epoch, GroupId, ReplId, lease};
+#[doc(hidden)]
+pub use crate::server::compat::in_supervised::*;
 use crate::session::SessionId;
 use crate::stdx::time::{Duration, Instant};
 pub use identity::GroupIdentity;
-pub use record::{Record, AssignedRole};
+pub use record::{AssignedRole, Record};
 pub(crate) use release::Releases;
 pub use released_role::ReleasedRole;
 use std::collections::BTreeSet;
@@ -216,7 +218,13 @@ impl Supervision {
     }
 
     /// The record to persist for the state after [`Supervision::enter`].
-    pub fn record_of(&self, group: &str, epoch: Epoch, role: AssignedRole, peers: Option<Vec<Address>>) -> Record {
+    pub fn record_of(
+        &self,
+        group: &str,
+        epoch: Epoch,
+        role: AssignedRole,
+        peers: Option<Vec<Address>>,
+    ) -> Record {
         let (node, group) = (self.node.clone(), group.to_owned());
         let (old, known) = (self.peers.clone(), self.known.clone());
         let history = self.history.clone().filter(|_| role != AssignedRole::Replica);
@@ -347,7 +355,10 @@ mod tests {
         assert_eq!(state.check_order("orders", 1, AssignedRole::Still), Err(Refusal::Stale(1)));
         assert_eq!(state.check_order("orders", 1, AssignedRole::Replica), Err(Refusal::Taken(1)));
         assert_eq!(state.check_order("orders", 0, AssignedRole::Still), Err(Refusal::Stale(1)));
-        assert_eq!(state.check_order("other", 2, AssignedRole::Still), Err(Refusal::OtherGroup("orders".into())));
+        assert_eq!(
+            state.check_order("other", 2, AssignedRole::Still),
+            Err(Refusal::OtherGroup("orders".into()))
+        );
         assert_eq!(state.check_order("orders", 2, AssignedRole::Still), Ok(true));
     }
 }

@@ -1,6 +1,6 @@
 //! Orders from sentinels, and the queue of those that wait for the state file to be written.
 
-use super::{Grant, Refusal, AssignedRole};
+use super::{AssignedRole, Grant, Refusal};
 use crate::model::{Address, Epoch, GroupId};
 use crate::resp::Protocol;
 use crate::server::replication::divergent::Fork;

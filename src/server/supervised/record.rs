@@ -1,6 +1,8 @@
 //! The supervision state that survives a restart, and its text format in the state file.
 
 use crate::model::{Address, Epoch, GroupId, ReplId};
+#[doc(hidden)]
+pub use crate::server::compat::in_supervised_record::*;
 
 /// The role that a sentinel last assigned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -128,8 +130,15 @@ mod tests {
         for peers in [Vec::new(), vec![Address::new("::1", 6380), Address::new("h", 6381)]] {
             let (node, group) = ("n-1".to_owned(), "orders".to_owned());
             let history = ReplId::parse("abc");
-            let record =
-                Record { node, group, epoch: 7, told: AssignedRole::Still, peers, known: Vec::new(), history };
+            let record = Record {
+                node,
+                group,
+                epoch: 7,
+                told: AssignedRole::Still,
+                peers,
+                known: Vec::new(),
+                history,
+            };
             let text = record.encode();
             assert_eq!(Record::decode(&text), Some(record.clone()));
             let later = record.with_peers(vec![Address::new("new", 1)]);

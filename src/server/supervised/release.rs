@@ -3,7 +3,7 @@
 //! Sentinels send it with the group's last epoch after `SENTINEL REMOVE`; an operator sends it without one. It takes effect
 //! in memory at once and is answered when the state file is gone.
 
-use super::{Refusal, Supervision, AssignedRole};
+use super::{AssignedRole, Refusal, Supervision};
 use crate::commands::CommandError;
 use crate::model::{Address, Epoch, GroupId};
 use crate::resp::{Protocol, Writer};

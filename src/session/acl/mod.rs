@@ -5,8 +5,8 @@
 //! request of every session. The user table and the log are bounded. File I/O is left to the daemon,
 //! requested with an [`Order`].
 
-mod check;
 pub mod catalogue;
+mod check;
 pub mod command;
 pub mod log;
 pub mod selector;

@@ -218,7 +218,8 @@ impl Hub {
                 return;
             }
             let table = &self.tracking.table;
-            let next = table.range(self.tracking.eviction_cursor.clone()..).next().or_else(|| table.iter().next());
+            let next =
+                table.range(self.tracking.eviction_cursor.clone()..).next().or_else(|| table.iter().next());
             let Some(key) = next.map(|(key, _)| key.clone()) else { return };
             self.invalidate_key(&key, None);
             self.tracking.eviction_cursor = key;

@@ -5,19 +5,21 @@
 //! exists for its whole duration at least once, regardless of concurrent inserts and removals. The table does
 //! not depend on values, expiry or snapshots; callers keep per-segment state in the mark `M`.
 
-mod prefetch;
 mod cow;
+mod prefetch;
 mod scan;
 
-use super::index::{Index, PLACES_MAX};
 use super::cow::CowCell;
+use super::index::{Index, PLACES_MAX};
 use super::rows::Rows;
 use super::seed::HashSeed;
 use crate::stdx::Rng;
 use smallvec::SmallVec;
 
-pub use prefetch::AHEAD_MAX;
+#[doc(hidden)]
+pub use crate::store::compat::in_table::*;
 pub use cow::CowEntry;
+pub use prefetch::AHEAD_MAX;
 
 /// Maximum entries per segment, set by the capacity of its index.
 pub const SEGMENT_ENTRIES_MAX: usize = PLACES_MAX;

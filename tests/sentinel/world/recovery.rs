@@ -1,9 +1,9 @@
 //! `vedette recover` in a story.
 
 use super::{World, keep};
-use vedette::sentinel::ledger::Ledger;
 use vedette::sentinel::Identity;
 use vedette::sentinel::fleet::recovery;
+use vedette::sentinel::ledger::Ledger;
 
 impl World {
     /// Every sentinel is lost but sentinel 1, which is recovered and started. With `stale`, its log ends at the last

@@ -7,8 +7,8 @@ use crate::simulation::schedule::{Fault, Kind};
 use std::collections::{BTreeMap, BTreeSet};
 use vedette::model::Address;
 use vedette::sentinel::Command;
-use vedette::sentinel::ledger::decision::LOG_VERSION;
 use vedette::sentinel::fleet::membership::{JoinReply, JoinRequest, LinkRefusal, PeerCommand};
+use vedette::sentinel::ledger::decision::LOG_VERSION;
 
 #[derive(Default)]
 pub struct Joining {

@@ -7,7 +7,7 @@ use crate::simulation::network::Host;
 use crate::simulation::schedule::{Fault, Kind};
 use vedette::sentinel::fleet::membership::PeerCommand;
 use vedette::sentinel::ledger::policy::PolicyCommand;
-use vedette::sentinel::{Command, Input, Sentinel, Switchover, FailoverRequest};
+use vedette::sentinel::{Command, FailoverRequest, Input, Sentinel, Switchover};
 
 /// Interval at which all missing links are redialled.
 const REDIAL_US: u64 = 500 * MS;

@@ -3,7 +3,7 @@
 
 use super::Fatal;
 use crate::disk::{atomic_file, raft_log};
-use crate::sentinel::fleet::bootstrap::{FILE, BootstrapState};
+use crate::sentinel::fleet::bootstrap::{BootstrapState, FILE};
 use crate::stdx::version;
 use rustix::fs::{FlockOperation, flock};
 use std::fs::{DirBuilder, File};
@@ -45,8 +45,9 @@ impl Directory {
     pub(super) fn save(&self, kept: &BootstrapState) -> Result<(), String> {
         let path = self.path.join(FILE);
         let text = serde_json::to_vec_pretty(kept).unwrap_or_default();
-        atomic_file::replace(&path, &text)
-            .map_err(|error| format!("{} cannot be written: {error}; check the free disk space", path.display()))
+        atomic_file::replace(&path, &text).map_err(|error| {
+            format!("{} cannot be written: {error}; check the free disk space", path.display())
+        })
     }
 }
 

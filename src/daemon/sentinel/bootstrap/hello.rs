@@ -36,7 +36,11 @@ pub(super) enum HelloEvent {
 }
 
 /// Runs until the event receiver is dropped. Publishes nothing until `own` is known.
-pub(super) async fn run_hello_channel(master: Master, own: watch::Receiver<Option<BootstrapPeer>>, events: mpsc::Sender<HelloEvent>) {
+pub(super) async fn run_hello_channel(
+    master: Master,
+    own: watch::Receiver<Option<BootstrapPeer>>,
+    events: mpsc::Sender<HelloEvent>,
+) {
     let mut last_state = None;
     loop {
         let Err(why) = exchange_hellos(&master, &own, &events, &mut last_state).await else { return };

@@ -5,17 +5,17 @@
 //! as if its `peers` were configured. A running sentinel answers the bootstrap queries of others with
 //! [`statement`].
 
-mod listener;
-mod hello;
 mod file;
+mod hello;
 mod late;
+mod listener;
 mod search;
 
 pub(super) use search::PeerSearch;
 
 use super::connection::NewClient;
-use super::transport::TlsContext;
 use super::secrets::Secrets;
+use super::transport::TlsContext;
 use super::{Fatal, start};
 use crate::config::sentinel::{PeerConfig, SentinelConfig};
 use crate::daemon::process::clock;
@@ -25,12 +25,14 @@ use crate::model::{Address, NodeId};
 use crate::net::peer_link::{self, PeerIdentity, PeerTransport, Refusal};
 use crate::net::stream::Stream;
 use crate::sentinel::Sentinel;
-use crate::sentinel::ledger::decision::LOG_VERSION;
 use crate::sentinel::fleet::bootstrap::statement::VERSION;
-use crate::sentinel::fleet::bootstrap::{Action, BootstrapPeer, Bootstrap, Input, BootstrapState, Stage, Statement};
-use listener::BootstrapListener;
+use crate::sentinel::fleet::bootstrap::{
+    Action, Bootstrap, BootstrapPeer, BootstrapState, Input, Stage, Statement,
+};
+use crate::sentinel::ledger::decision::LOG_VERSION;
 use file::Directory;
 use hello::{HelloEvent, Master};
+use listener::BootstrapListener;
 use slog::{Logger, info, warn};
 use std::sync::Arc;
 use std::time::Duration;

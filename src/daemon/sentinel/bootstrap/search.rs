@@ -4,8 +4,8 @@
 use super::configured_host;
 use super::hello::{self, HelloEvent, Master};
 use crate::config::sentinel::SentinelConfig;
-use crate::daemon::sentinel::transport::TlsContext;
 use crate::daemon::sentinel::secrets::Secrets;
+use crate::daemon::sentinel::transport::TlsContext;
 use crate::model::Address;
 use crate::sentinel::Sentinel;
 use crate::sentinel::fleet::bootstrap::BootstrapPeer;
@@ -46,8 +46,10 @@ impl PeerSearch {
         let configured = config.masters.iter().map(|master| (&master.name, &master.address));
         let committed = ledger.groups.values().map(|group| (&group.name, &group.master));
         let servers: BTreeSet<_> = configured.chain(committed).collect();
-        let (_, founder) =
-            watch::channel(Some(BootstrapPeer { run_id: core.identity().run_id.clone(), address: own.clone() }));
+        let (_, founder) = watch::channel(Some(BootstrapPeer {
+            run_id: core.identity().run_id.clone(),
+            address: own.clone(),
+        }));
         let (sender, heard) = mpsc::channel(QUEUE);
         let mut tasks = JoinSet::new();
         for (group, address) in servers.into_iter().take(SERVERS_MAX) {

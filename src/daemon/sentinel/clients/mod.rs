@@ -266,7 +266,12 @@ impl Clients {
     }
 
     /// Reruns the held requests after quorum contact has returned or the wait has timed out.
-    pub(super) fn answer_held(&mut self, now: Now, source: &mut dyn Source, requests: &mut Vec<ClientRequest>) {
+    pub(super) fn answer_held(
+        &mut self,
+        now: Now,
+        source: &mut dyn Source,
+        requests: &mut Vec<ClientRequest>,
+    ) {
         for id in std::mem::take(&mut self.held) {
             let Some(client) = self.clients.get_mut(&id) else { continue };
             if client.waiting.take_if(|waiting| matches!(waiting, Waiting::Majority)).is_some() {

@@ -3,7 +3,7 @@
 //! The discovery commands that clients send on every new connection are answered without building a status
 //! snapshot. Does not depend on sockets or on other requests.
 
-use super::{PUBSUB_BYTES_MAX, Source, ClientRequest};
+use super::{ClientRequest, PUBSUB_BYTES_MAX, Source};
 use crate::resp::Writer;
 use crate::resp::spec::NO_AUTH;
 use crate::sentinel::REMOVED;

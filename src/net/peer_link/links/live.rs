@@ -1,6 +1,6 @@
 //! The lifecycle of one peer link: admission, traffic and closing.
 
-use super::{LinkEvent, ActiveLink, Shared};
+use super::{ActiveLink, LinkEvent, Shared};
 use crate::model::NodeId;
 use crate::net::peer_link::frame::FrameError;
 use crate::net::peer_link::handshake::PeerConnection;
@@ -35,11 +35,9 @@ impl Shared {
             (self.check)(peer)?;
             return Err(Refusal::UnknownPeer);
         }
-        let is_duplicate = self
-            .live
-            .lock()
-            .get(&peer.id)
-            .is_some_and(|link| link.peer.run_id != peer.run_id && link.last_received.lock().elapsed() < ALIVE);
+        let is_duplicate = self.live.lock().get(&peer.id).is_some_and(|link| {
+            link.peer.run_id != peer.run_id && link.last_received.lock().elapsed() < ALIVE
+        });
         if is_duplicate {
             // Best effort: the peer retries within 1 s.
             let _ = self.events.try_send(LinkEvent::Duplicate { id: peer.id });

@@ -16,8 +16,8 @@ use super::queue::SendQueue;
 use super::{Check, HandshakeError, Hello, PeerIdentity, Refusal, Secret};
 use crate::model::{Address, NodeId};
 use crate::net::stream::Stream;
-use crate::sentinel::fleet::membership::{JoinReply, JoinRequest};
 use crate::sentinel::PeerMessage;
+use crate::sentinel::fleet::membership::{JoinReply, JoinRequest};
 use crate::sentinel::fleet::peer::codec;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -220,7 +220,8 @@ impl PeerLinks {
         let mut tasks = self.tasks.lock();
         while tasks.try_join_next().is_some() {}
         tasks.spawn(async move {
-            let whom = stream.peer_addr().map_or_else(|_| "an unknown address".to_owned(), |from| from.to_string());
+            let whom =
+                stream.peer_addr().map_or_else(|_| "an unknown address".to_owned(), |from| from.to_string());
             let source = stream.peer_addr().ok().map(|from| from.ip());
             let identity = shared.identity.lock().clone();
             let check = |peer: &Hello| shared.check_peer(peer);

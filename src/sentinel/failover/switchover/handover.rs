@@ -3,14 +3,14 @@
 
 use super::promotion_limit;
 use crate::model::{Address, Offset, ReplId, RunId};
-use crate::sentinel::ledger::decision::{AbortKind, Decision};
-use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
 use crate::sentinel::failover::FailoverAttempt;
+use crate::sentinel::failover::successor::FrozenReplica;
 use crate::sentinel::group::Work;
+use crate::sentinel::ledger::decision::{AbortKind, Decision};
 use crate::sentinel::ledger::{Failover, StandBy};
+use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::request::Request;
-use crate::sentinel::failover::successor::FrozenReplica;
 use crate::stdx::time::Duration;
 use std::collections::BTreeMap;
 
@@ -125,8 +125,9 @@ impl Work<'_> {
         }
         let master = self.group.master.clone();
         let facts = self.registry.get(&master).and_then(Instance::current);
-        let is_frozen =
-            |facts: &&InstanceInfo| facts.run_id == self.group.run_id && facts.follows(&Request::frozen_master());
+        let is_frozen = |facts: &&InstanceInfo| {
+            facts.run_id == self.group.run_id && facts.follows(&Request::frozen_master())
+        };
         if let Some(facts) = facts.filter(is_frozen) {
             attempt.switchover.fenced = true;
             attempt.switchover.goal = Some((facts.offset, self.now));
@@ -139,7 +140,12 @@ impl Work<'_> {
         false
     }
 
-    pub(super) fn promote_standby(&mut self, failover: &Failover, standby: &StandBy, attempt: &mut FailoverAttempt) {
+    pub(super) fn promote_standby(
+        &mut self,
+        failover: &Failover,
+        standby: &StandBy,
+        attempt: &mut FailoverAttempt,
+    ) {
         let address = &standby.address;
         let Some(facts) = self.registry.get(address).and_then(Instance::current) else { return };
         if facts.run_id.as_ref() != Some(&standby.run_id) {
@@ -183,14 +189,17 @@ impl Work<'_> {
             // had.
             None => {
                 let stopped = attempt.switchover.refusal.is_none() || attempt.stopped_master.is_some();
-                let goal = attempt.switchover.goal.is_some_and(|(goal, _)| stopped && branched && from >= goal);
+                let goal =
+                    attempt.switchover.goal.is_some_and(|(goal, _)| stopped && branched && from >= goal);
                 let old = self.registry.get(&self.group.master).and_then(Instance::current);
                 let yielded = old.is_some_and(|old: &InstanceInfo| old.follows(&standby.address));
                 facts.is_master() && (goal || yielded)
             }
         };
-        let from =
-            attempt.stopped_master.as_ref().map_or(from, |handed| if branched { from } else { handed.offset });
+        let from = attempt
+            .stopped_master
+            .as_ref()
+            .map_or(from, |handed| if branched { from } else { handed.offset });
         done.then_some(PromotedStandby { run_id, history, from, bundled: facts.bundled.is_some() })
     }
 

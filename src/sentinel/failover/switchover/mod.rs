@@ -7,29 +7,29 @@
 //! Until then a rollback costs no epoch and loses nothing. A forced switchover takes the same path as far as
 //! possible, then continues as an unplanned failover.
 
-pub(crate) mod preferred;
-pub(crate) mod scheduled;
-pub(crate) mod on_shutdown;
 mod handover;
+pub(crate) mod on_shutdown;
 mod paused_master;
+pub(crate) mod preferred;
 pub(crate) mod replies;
+pub(crate) mod scheduled;
 mod standby;
 
-use crate::sentinel::fleet::command::Command;
-use crate::sentinel::ledger::decision::{AbortKind, Cause};
-use crate::sentinel::monitor::info::InstanceInfo;
 use super::FailoverAttempt;
-use crate::sentinel::group::Work;
-use crate::sentinel::ledger::{Failover, Rule, StandBy};
-use crate::sentinel::node::Sentinel;
 use super::preview::preview_failover;
-use crate::sentinel::monitor::instances::Instance;
-use crate::sentinel::monitor::request::Request;
-use crate::sentinel::monitor::situation::Situation;
-use crate::sentinel::monitor::sdown;
-use crate::sentinel::fleet::command::failover_args::FailoverRequest;
 use crate::model::{Address, Offset};
 use crate::resp::Reply;
+use crate::sentinel::fleet::command::Command;
+use crate::sentinel::fleet::command::failover_args::FailoverRequest;
+use crate::sentinel::group::Work;
+use crate::sentinel::ledger::decision::{AbortKind, Cause};
+use crate::sentinel::ledger::{Failover, Rule, StandBy};
+use crate::sentinel::monitor::info::InstanceInfo;
+use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::monitor::request::Request;
+use crate::sentinel::monitor::sdown;
+use crate::sentinel::monitor::situation::Situation;
+use crate::sentinel::node::Sentinel;
 use crate::stdx::time::{Duration, Instant};
 use paused_master::StreamWatch;
 
@@ -120,7 +120,8 @@ impl Work<'_> {
             return !gone;
         }
         let Some(standby) = &failover.standby else {
-            attempt.switchover.unplanned |= gone && (failover.cause == Cause::Forced || self.has_lost_master());
+            attempt.switchover.unplanned |=
+                gone && (failover.cause == Cause::Forced || self.has_lost_master());
             if attempt.switchover.unplanned {
                 return false;
             }
@@ -162,8 +163,8 @@ impl Work<'_> {
         }
         let since = *attempt.switchover.stopped_since.get_or_insert(self.now);
         if failover.cause == Cause::Forced {
-            let stopped =
-                attempt.switchover.goal.is_some() && (!self.group.bundled || attempt.stopped_master.is_some());
+            let stopped = attempt.switchover.goal.is_some()
+                && (!self.group.bundled || attempt.stopped_master.is_some());
             let late = self.now.since(since) > failover.pause_limit(attempt);
             if late || (gone && !stopped) {
                 attempt.switchover.unplanned = true;
@@ -204,9 +205,15 @@ impl Work<'_> {
     fn timeout_reason(&self, failover: &Failover, standby: &StandBy, attempt: &FailoverAttempt) -> String {
         let limit = failover.pause_limit(attempt).as_millis();
         let master = &self.group.master;
-        if let Some(refusal) = attempt.switchover.refusal.as_ref().filter(|_| attempt.stopped_master.is_none()) {
-            let other =
-                self.runtime.refusals.replicaof_refusal(master).unwrap_or_default().trim_start_matches("#command");
+        if let Some(refusal) =
+            attempt.switchover.refusal.as_ref().filter(|_| attempt.stopped_master.is_none())
+        {
+            let other = self
+                .runtime
+                .refusals
+                .replicaof_refusal(master)
+                .unwrap_or_default()
+                .trim_start_matches("#command");
             return format!("{master} did not stop taking writes within {limit} ms: {refusal}{other}");
         }
         match (attempt.switchover.goal, attempt.switchover.paused_at) {
@@ -257,9 +264,7 @@ impl Sentinel {
             return Some(format!("NOGOODSLAVE No suitable replica to promote: {why}"));
         }
         let live = |address: &Address| {
-            self.registry
-                .get(address)
-                .filter(|i| i.current().is_some() && !sdown::suspect(i, group, now))
+            self.registry.get(address).filter(|i| i.current().is_some() && !sdown::suspect(i, group, now))
         };
         let master = live(&group.master).and_then(Instance::current);
         let well = master.is_some_and(|f| f.is_master() && !f.awaiting() && f.run_id == group.run_id);
@@ -271,7 +276,8 @@ impl Sentinel {
             ));
         }
         let refuse = |why: &str| Some(format!("NOGOODSLAVE No suitable replica to promote: {why}"));
-        let reachable: Vec<&Address> = group.replicas.iter().filter(|address| live(address).is_some()).collect();
+        let reachable: Vec<&Address> =
+            group.replicas.iter().filter(|address| live(address).is_some()).collect();
         // A restarted master may get its role back even if all replicas are unreachable.
         let current = self.registry.get(&group.master).and_then(Instance::current);
         let restarted =

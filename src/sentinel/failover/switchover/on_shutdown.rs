@@ -2,11 +2,11 @@
 //!
 //! The master repeats its request until it exits, so nothing about it is in the ledger. One attempt is made.
 
-use crate::sentinel::ledger::decision::{Cause, Decision};
+use crate::model::{Epoch, RunId};
 use crate::sentinel::group::Work;
+use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::monitor::odown::Verdict;
 use crate::sentinel::monitor::request::Request;
-use crate::model::{Epoch, RunId};
 use crate::stdx::time::{Duration, Instant};
 
 /// The master repeats the request every 100 ms. Without it, the shutdown was aborted or is over.
@@ -39,7 +39,9 @@ impl SwitchoverRequest {
 impl Work<'_> {
     pub(crate) fn switch_over_for_shutdown(&mut self, verdict: Verdict) {
         let (now, group) = (self.now, self.group);
-        self.runtime.switchover_request.take_if(|r| !r.is_valid(now) || group.run_id.as_ref() != Some(&r.run_id));
+        self.runtime
+            .switchover_request
+            .take_if(|r| !r.is_valid(now) || group.run_id.as_ref() != Some(&r.run_id));
         let Some(request) = &self.runtime.switchover_request else { return };
         if group.failover.is_some() || group.confirm {
             return;
@@ -68,6 +70,9 @@ impl Work<'_> {
 
     fn decline_switchover(&mut self) {
         let group = self.group;
-        self.send_correction(&group.master, Request::NoSwitchover { group: group.name.clone(), epoch: group.epoch });
+        self.send_correction(
+            &group.master,
+            Request::NoSwitchover { group: group.name.clone(), epoch: group.epoch },
+        );
     }
 }

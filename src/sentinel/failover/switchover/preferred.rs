@@ -3,15 +3,15 @@
 //! switchover moves the role to it, which loses nothing and pauses writes for milliseconds. This is tried
 //! once, within failover-timeout.
 
-use crate::sentinel::ledger::decision::{Cause, Decision};
+use crate::model::{Address, Offset};
 use crate::sentinel::failover::FailoverAttempt;
 use crate::sentinel::failover::limits::active_hold;
+use crate::sentinel::failover::successor;
 use crate::sentinel::group::Work;
 use crate::sentinel::ledger::Failover;
-use crate::sentinel::monitor::odown::Verdict;
+use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::ledger::policy::PolicyDecision;
-use crate::sentinel::failover::successor;
-use crate::model::{Address, Offset};
+use crate::sentinel::monitor::odown::Verdict;
 use crate::stdx::time::Duration;
 
 /// Maximum age of replica INFO that counts as current.

@@ -4,13 +4,13 @@
 //! Invariant: starting a switchover and removing it from the schedule are one log entry, so it runs once
 //! across leader changes. Uses the wall clock, because operators give wall-clock times.
 
-use crate::sentinel::fleet::command::Command;
-use crate::sentinel::ledger::decision::{Cause, Decision};
-use crate::sentinel::group::Work;
-use crate::sentinel::node::Sentinel;
-use crate::sentinel::monitor::odown::Verdict;
-use crate::sentinel::fleet::command::failover_args::FailoverRequest;
 use crate::model::Address;
+use crate::sentinel::fleet::command::Command;
+use crate::sentinel::fleet::command::failover_args::FailoverRequest;
+use crate::sentinel::group::Work;
+use crate::sentinel::ledger::decision::{Cause, Decision};
+use crate::sentinel::monitor::odown::Verdict;
+use crate::sentinel::node::Sentinel;
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::{Duration, Now, Wall};
 
@@ -22,7 +22,9 @@ const INFO_AGE_MAX: Duration = Duration::from_secs(3);
 impl Sentinel {
     /// Rejects a past time in the reply, because a caller that gets OK does not watch for a refusal event.
     pub(crate) fn past_schedule_error(&self, now: Now, command: &Command) -> Option<String> {
-        let Command::Failover { name, wish: FailoverRequest::At { at_ms, .. } } = command else { return None };
+        let Command::Failover { name, wish: FailoverRequest::At { at_ms, .. } } = command else {
+            return None;
+        };
         self.ledger.group(name)?;
         let now_ms = now.wall.as_millis();
         (now_ms.saturating_sub(*at_ms) > LATE_MAX_MS).then(|| {
@@ -66,11 +68,7 @@ impl Work<'_> {
     }
 
     /// Why a switchover cannot start now, if so.
-    pub(crate) fn switchover_obstacle(
-        &self,
-        verdict: Verdict,
-        target: Option<&Address>,
-    ) -> Option<String> {
+    pub(crate) fn switchover_obstacle(&self, verdict: Verdict, target: Option<&Address>) -> Option<String> {
         if self.group.failover.is_some() || self.group.confirm {
             return Some("a failover was under way".to_owned());
         }

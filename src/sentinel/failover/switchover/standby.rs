@@ -2,14 +2,14 @@
 //! before any write is paused.
 
 use crate::model::{Address, Offset, RunId};
-use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
 use crate::sentinel::failover::FailoverAttempt;
+use crate::sentinel::failover::successor;
 use crate::sentinel::group::Work;
+use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
 use crate::sentinel::ledger::{Failover, StandBy};
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
-use crate::sentinel::failover::successor;
 use crate::stdx::time::{Duration, Instant};
 
 /// How long to wait for all replicas to answer before choosing among them.

@@ -114,7 +114,13 @@ pub struct Bootstrap {
 
 impl Bootstrap {
     /// `kept` is the state loaded from disk, and holds this sentinel's run ID.
-    pub fn new(address: Address, expect: usize, mut groups: Vec<String>, kept: BootstrapState, now: Instant) -> Self {
+    pub fn new(
+        address: Address,
+        expect: usize,
+        mut groups: Vec<String>,
+        kept: BootstrapState,
+        now: Instant,
+    ) -> Self {
         // Keep the address that was promised to the peers.
         let before = kept.promised.iter().find(|one| one.run_id == kept.run_id);
         let own = BootstrapPeer {
@@ -176,7 +182,8 @@ impl Bootstrap {
         }
         let promised = &self.state.promised;
         self.candidates.retain(|address, candidate| {
-            now.since(candidate.last_seen) < CANDIDATE_TTL || promised.iter().any(|one| one.address == *address)
+            now.since(candidate.last_seen) < CANDIDATE_TTL
+                || promised.iter().any(|one| one.address == *address)
         });
         for (address, candidate) in &mut self.candidates {
             if !candidate.asking && candidate.ask_at <= now {
@@ -301,7 +308,8 @@ impl Bootstrap {
             _ => None,
         });
         let everybody: BTreeSet<&BootstrapPeer> = with.keys().chain([&self.own]).collect();
-        let set: Vec<BootstrapPeer> = bound.unwrap_or_else(|| everybody.iter().map(|one| (*one).clone()).collect());
+        let set: Vec<BootstrapPeer> =
+            bound.unwrap_or_else(|| everybody.iter().map(|one| (*one).clone()).collect());
         let here: Vec<String> = everybody.iter().map(|one| one.address.to_string()).collect();
         for (address, candidate) in &self.candidates {
             if let Some(reason) = &candidate.error
@@ -385,7 +393,10 @@ impl Bootstrap {
         match &other.stage {
             Stage::Promised { set } if !set.contains(&self.own) => {
                 let set: Vec<String> = set.iter().map(|one| one.address.to_string()).collect();
-                Some(format!("{address} has promised to bootstrap with {}, without this sentinel", set.join(", ")))
+                Some(format!(
+                    "{address} has promised to bootstrap with {}, without this sentinel",
+                    set.join(", ")
+                ))
             }
             _ => None,
         }

@@ -158,7 +158,11 @@ fn late_sentinel_gets_join_instructions() {
     world.join();
     world.steps(50);
     assert_eq!(world.founded(), 3);
-    assert!(world.nodes[3].message.contains("vedette peer add 4 10.0.0.1:26382"), "{}", world.nodes[3].message);
+    assert!(
+        world.nodes[3].message.contains("vedette peer add 4 10.0.0.1:26382"),
+        "{}",
+        world.nodes[3].message
+    );
 }
 
 #[test]
@@ -167,10 +171,18 @@ fn mismatched_peers_are_reported_and_not_counted() {
     let disk = world.nodes[1].disk.clone();
     world.nodes[1].core = Bootstrap::new(address(1), 5, groups(), disk.clone(), world.now);
     world.steps(20);
-    assert!(world.nodes[0].message.contains("expects 5 sentinels and this one 3"), "{}", world.nodes[0].message);
+    assert!(
+        world.nodes[0].message.contains("expects 5 sentinels and this one 3"),
+        "{}",
+        world.nodes[0].message
+    );
     world.nodes[1].core = Bootstrap::new(address(1), 3, vec!["other".to_owned()], disk, world.now);
     world.steps(20);
-    assert!(world.nodes[0].message.contains("watches other and this one mymaster"), "{}", world.nodes[0].message);
+    assert!(
+        world.nodes[0].message.contains("watches other and this one mymaster"),
+        "{}",
+        world.nodes[0].message
+    );
     assert_eq!(world.founded(), 0);
 }
 

@@ -5,12 +5,12 @@
 //! can be executed is checked elsewhere.
 
 use super::Command;
+use super::failover_args::FailoverRequest;
 use crate::model::Address;
-use crate::sentinel::ledger::decision::WebhookRequest;
 use crate::sentinel::drill::DrillCommand;
 use crate::sentinel::fleet::membership::PeerCommand;
+use crate::sentinel::ledger::decision::WebhookRequest;
 use crate::sentinel::ledger::policy::PolicyCommand;
-use super::failover_args::FailoverRequest;
 
 impl Command {
     /// Encodes the command as arguments for forwarding to the leader.

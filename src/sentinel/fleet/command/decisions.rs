@@ -4,14 +4,14 @@
 //! nothing succeeds with no decisions.
 
 use super::Command;
+use super::failover_args::FailoverRequest;
 use crate::config::limits::NAME_BYTES_MAX;
 use crate::model::Address;
 use crate::model::event::EventKind;
 use crate::sentinel::ledger::decision::{Cause, Decision};
-use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::ledger::policy::Guard;
 use crate::sentinel::ledger::settings::group::Settings;
-use super::failover_args::FailoverRequest;
+use crate::sentinel::ledger::{Group, Ledger};
 use crate::stdx::glob;
 
 const OPTIONS_MAX: usize = 64;

@@ -2,16 +2,16 @@
 //! leader. The reply is sent after the commit.
 
 mod args;
-pub mod failover_args;
 mod decisions;
+pub mod failover_args;
 
-use crate::model::{Address, NodeId};
-use crate::sentinel::ledger::decision::WebhookRequest;
-use crate::sentinel::drill::DrillCommand;
 use super::membership::PeerCommand;
+use crate::model::{Address, NodeId};
+use crate::sentinel::drill::DrillCommand;
+use crate::sentinel::ledger::decision::WebhookRequest;
 use crate::sentinel::ledger::policy::PolicyCommand;
-use failover_args::FailoverRequest;
 pub(crate) use args::webhook;
+use failover_args::FailoverRequest;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {

@@ -103,7 +103,9 @@ impl Sentinel {
             // This process may not have had the time to connect.
             None => recent(self.started_at),
         });
-        id == self.config.id || linked || self.membership_jobs.requests.admitted.get(&id).is_some_and(|at| recent(*at))
+        id == self.config.id
+            || linked
+            || self.membership_jobs.requests.admitted.get(&id).is_some_and(|at| recent(*at))
     }
 
     /// The first membership change for a request. Only the leader's own assessment counts.

@@ -100,8 +100,8 @@ impl Applicant {
             Mode::LateInitialVoter => {
                 let has_fleet =
                     |reply: &JoinReply| reply.from == from && reply.verdict != JoinVerdict::NoFleet;
-                let in_fleet =
-                    !self.bootstrap_peers.contains_key(&from) || self.replies.values().flatten().any(has_fleet);
+                let in_fleet = !self.bootstrap_peers.contains_key(&from)
+                    || self.replies.values().flatten().any(has_fleet);
                 in_fleet && class != MessageClass::Response
             }
             Mode::Joining => class == MessageClass::Replication,
@@ -143,7 +143,8 @@ impl Sentinel {
         let (id, empty_log) = (self.config.id, self.has_empty_log());
         // The leader cannot tell a non-voter that it has expired, because that happens while it is unreachable.
         let may_have_expired = !self.consensus.members().voters.contains(&id) && !self.is_fresh(now);
-        if self.removed || !(empty_log || may_have_expired) || !self.membership_jobs.applicant.take_turn(now) {
+        if self.removed || !(empty_log || may_have_expired) || !self.membership_jobs.applicant.take_turn(now)
+        {
             return Vec::new();
         }
         let configured = self.config.announce_ip.as_deref();

@@ -56,7 +56,12 @@ impl Sentinel {
                     Some(leaves) => Change::Replace { joins: id, leaves },
                     None => Change::Promote(id),
                 };
-                self.propose_member_step(now, change, MemberDecision::Voter { id, replaced: leaves }, actions);
+                self.propose_member_step(
+                    now,
+                    change,
+                    MemberDecision::Voter { id, replaced: leaves },
+                    actions,
+                );
             }
             Job::Remove { id } if id == own => self.transfer_leadership_for_job(now, actions),
             Job::Remove { id } if members.contains(id) => {
@@ -75,7 +80,13 @@ impl Sentinel {
         }
     }
 
-    fn propose_member_step(&mut self, now: Now, change: Change, decision: MemberDecision, actions: &mut Vec<Action>) {
+    fn propose_member_step(
+        &mut self,
+        now: Now,
+        change: Change,
+        decision: MemberDecision,
+        actions: &mut Vec<Action>,
+    ) {
         // Back off unless the proposal is accepted. The next check sees the resulting state either way.
         self.membership_jobs.not_before = Some(now.mono + RETRY);
         if self.propose_change(now, change, vec![Decision::Member(decision)], actions) {

@@ -20,14 +20,14 @@ pub use bindings::{Bindings, LinkRefusal};
 pub use command::PeerCommand;
 pub use join::{JoinReply, JoinRequest, JoinVerdict};
 
+use super::proposals::REMOVED;
+use crate::consensus::{Members, Role};
+use crate::model::{Address, NodeId};
 use crate::sentinel::api::peers::MemberFacts;
 use crate::sentinel::ledger::decision::{Decision, LOG_VERSION};
 use crate::sentinel::ledger::{Job, MemberDecision};
 use crate::sentinel::node::{Peer, Sentinel};
-use super::proposals::REMOVED;
 use crate::sentinel::{Action, PeerMessage};
-use crate::consensus::{Members, Role};
-use crate::model::{Address, NodeId};
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeMap;
 
@@ -144,7 +144,11 @@ impl Sentinel {
     /// Reports that another process claims the ID of a live peer. Rate-limited.
     pub(crate) fn report_duplicate_id(&mut self, now: Now, id: NodeId, actions: &mut Vec<Action>) {
         let known = self.peers.contains_key(&id) || id == self.config.id;
-        let recently_reported = self.membership_jobs.duplicate_reported_at.get(&id).is_some_and(|at| now.mono.since(*at) < DUPLICATE_REPORT_INTERVAL);
+        let recently_reported = self
+            .membership_jobs
+            .duplicate_reported_at
+            .get(&id)
+            .is_some_and(|at| now.mono.since(*at) < DUPLICATE_REPORT_INTERVAL);
         if !known || recently_reported {
             return;
         }

@@ -2,9 +2,9 @@
 //!
 //! Decoding never panics. Every list and string is bounded, and a frame is at most [`MAX_FRAME`] bytes.
 
-use crate::sentinel::fleet::membership::JoinRequest;
 use super::{PeerMessage, View};
 use crate::model::Address;
+use crate::sentinel::fleet::membership::JoinRequest;
 use crate::stdx::cursor::{Malformed, Put, Reader};
 
 /// The largest frame between peers, in bytes.
@@ -150,7 +150,9 @@ pub fn decode(bytes: &[u8]) -> Result<PeerMessage, Malformed> {
             vouched: reader.flag()?,
             version: reader.u64()?,
         },
-        30 => PeerMessage::Join(JoinRequest::decode(reader.bytes(MAX_ARG_BYTES)?).ok_or(Malformed::Meaningless)?),
+        30 => PeerMessage::Join(
+            JoinRequest::decode(reader.bytes(MAX_ARG_BYTES)?).ok_or(Malformed::Meaningless)?,
+        ),
         kind => return Err(Malformed::NewerKind(kind)),
     };
     reader.end()?;

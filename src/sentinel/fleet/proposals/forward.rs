@@ -4,9 +4,9 @@
 use super::NO_LEADER;
 use crate::consensus::Role;
 use crate::sentinel::fleet::command::Command;
-use crate::sentinel::node::{ReplyTo, FORWARD_LIMIT, Sentinel};
-use crate::sentinel::{Action, PeerMessage};
 use crate::sentinel::fleet::peer::codec;
+use crate::sentinel::node::{FORWARD_LIMIT, ReplyTo, Sentinel};
+use crate::sentinel::{Action, PeerMessage};
 use crate::stdx::time::{Duration, Instant, Now};
 
 const TOO_LONG: &str = "ERR the command is too long to forward to the leader: split it into several commands";
@@ -82,7 +82,9 @@ impl Sentinel {
         for QueuedCommand { reply_to, command, until } in std::mem::take(&mut self.queued_commands) {
             match self.route_command(now, reply_to, command, actions) {
                 Ok(()) => {}
-                Err(command) if now.mono < until => self.queued_commands.push_back(QueuedCommand { reply_to, command, until }),
+                Err(command) if now.mono < until => {
+                    self.queued_commands.push_back(QueuedCommand { reply_to, command, until })
+                }
                 Err(_) => self.answer(reply_to, Some(NO_LEADER), actions),
             }
         }

@@ -2,27 +2,25 @@
 //! client gets exactly one reply. Commands that find no leader are queued in [`held`].
 
 pub(crate) mod batch;
-pub(crate) mod latency;
 pub(crate) mod forward;
-
+pub(crate) mod latency;
 
 use super::command::Command;
-use crate::sentinel::ledger::decision::{BadEntry, Decision, Entry, WebhookRequest};
 use super::membership::PeerCommand;
-use crate::sentinel::node::{ReplyTo, Sentinel};
-use crate::sentinel::{Action, PeerMessage, SessionId};
 use super::peer::codec;
 use crate::consensus::ProposeError;
 use crate::model::NodeId;
 use crate::resp::{Protocol, Writer};
+use crate::sentinel::ledger::decision::{BadEntry, Decision, Entry, WebhookRequest};
+use crate::sentinel::node::{ReplyTo, Sentinel};
+use crate::sentinel::{Action, PeerMessage, SessionId};
 use crate::stdx::time::Now;
 
 const NO_LEADER: &str = "ERR no sentinel leads: a majority of the fleet cannot be reached; nothing was changed, try again; \
     if that majority is lost for good, use `vedette recover`";
 /// The reply of a sentinel that was removed from the fleet.
 pub const REMOVED: &str = "ERR this sentinel was removed from the fleet; ask another one, and stop this one";
-pub(crate) const OUTCOME_UNKNOWN: &str =
-    "ERR leadership changed before the command was committed; it may or may not take effect: check the \
+pub(crate) const OUTCOME_UNKNOWN: &str = "ERR leadership changed before the command was committed; it may or may not take effect: check the \
      state, then try again";
 
 /// An encoded reply: OK, or an error that includes its code.

@@ -1,11 +1,11 @@
 //! Reports instance changes that no sentinel caused: a restart or an unexpected role. The leader emits each
 //! event once for the fleet. No decision depends on them.
 
-use crate::sentinel::group::Work;
-use crate::sentinel::node::Sentinel;
-use crate::sentinel::monitor::instances::Instance;
 use crate::model::Address;
 use crate::model::event::{Event, EventKind};
+use crate::sentinel::group::Work;
+use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::node::Sentinel;
 
 impl Sentinel {
     /// Clears pending reports that this committed event covers.

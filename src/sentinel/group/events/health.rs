@@ -1,12 +1,12 @@
 //! Reports health changes that the log does not have yet: subjectively down, objectively down, unreachable,
 //! and write lease lost. Takes no action on them.
 
-use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::group::Work;
-use crate::sentinel::monitor::odown::Verdict;
-use crate::sentinel::monitor::sdown;
 use crate::model::Address;
 use crate::model::event::EventKind;
+use crate::sentinel::group::Work;
+use crate::sentinel::ledger::decision::Decision;
+use crate::sentinel::monitor::odown::Verdict;
+use crate::sentinel::monitor::sdown;
 use crate::stdx::time::Duration;
 
 /// How long a master must be without a write lease before an event is emitted.

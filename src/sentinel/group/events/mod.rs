@@ -3,4 +3,3 @@
 pub(crate) mod changes;
 pub(crate) mod health;
 pub(crate) mod other_sentinels;
-

@@ -6,10 +6,10 @@
 //! includes pattern subscribers (`PSUBSCRIBE *`), so PUBSUB NUMSUB is sent with the next hello. By then a
 //! sentinel that is joining this fleet has unsubscribed.
 
-use crate::sentinel::group::Work;
-use crate::sentinel::monitor::instances::Instance;
 use crate::model::event::EventKind;
 use crate::resp::Reply;
+use crate::sentinel::group::Work;
+use crate::sentinel::monitor::instances::Instance;
 
 /// Subscribers to the hello channel on an instance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

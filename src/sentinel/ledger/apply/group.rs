@@ -3,18 +3,13 @@
 use crate::model::event::EventKind;
 use crate::model::{Address, Epoch};
 use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::ledger::group::ANCESTORS_MAX;
 use crate::sentinel::ledger::events::{EventWriter, detail};
+use crate::sentinel::ledger::group::ANCESTORS_MAX;
 use crate::sentinel::ledger::{Ancestor, Failover, Group, IDENTITY_LEVEL, Phase, StandBy, SyncSet};
 use std::collections::BTreeMap;
 
 impl Group {
-    pub(crate) fn apply_decision(
-        &mut self,
-        epoch: Epoch,
-        decision: &Decision,
-        writer: &mut EventWriter<'_>,
-    ) {
+    pub(crate) fn apply_decision(&mut self, epoch: Epoch, decision: &Decision, writer: &mut EventWriter<'_>) {
         match decision {
             Decision::Set { options, .. } => self.set(options, writer),
             Decision::Reset { forget, .. } => {

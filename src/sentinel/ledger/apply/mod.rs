@@ -1,15 +1,15 @@
 //! Applies committed decisions. Applying never fails: a decision whose precondition does not hold is a no-op.
 //! Event texts and order match Redis Sentinel.
 
-pub(crate) mod policy;
 mod group;
+pub(crate) mod policy;
 
+use super::decision::{Decision, Entry, WebhookRequest};
 use super::events::{EventWriter, detail};
+use super::settings::group::Settings;
 use super::{EVENTS_MAX, Group, Ledger, REPLICAS_MAX, Voter, groups_max};
 use crate::model::event::{Event, EventKind, Subject};
 use crate::model::{Address, Epoch};
-use super::decision::{Decision, Entry, WebhookRequest};
-use super::settings::group::Settings;
 use std::collections::BTreeMap;
 
 impl Ledger {
@@ -20,7 +20,8 @@ impl Ledger {
         let leader = self.leader.and_then(|id| self.voters.get(&id)).map(|voter| voter.run_id.clone());
         let leader = leader.unwrap_or_default();
         let level = self.feature_level();
-        let mut writer = EventWriter { at_ms: entry.at_ms, level, leader, last_id: &mut last_id, out: Vec::new() };
+        let mut writer =
+            EventWriter { at_ms: entry.at_ms, level, leader, last_id: &mut last_id, out: Vec::new() };
         for decision in &entry.decisions {
             self.apply_decision(index, decision, &mut writer);
         }
@@ -225,7 +226,13 @@ impl Ledger {
 
     /// Applies a decision about one group. A failover caused by a drill is expected, so it does not count
     /// towards flapping.
-    fn apply_to_group(&mut self, name: &str, epoch: Epoch, decision: &Decision, writer: &mut EventWriter<'_>) {
+    fn apply_to_group(
+        &mut self,
+        name: &str,
+        epoch: Epoch,
+        decision: &Decision,
+        writer: &mut EventWriter<'_>,
+    ) {
         let drilled = self.is_drilled(name);
         let Some(group) = self.groups.get_mut(name) else { return };
         let counted = (group.policy.automatic_ms.clone(), group.policy.flapping);

@@ -1,12 +1,12 @@
 //! Replicated state of maintenance, holds and failover counts. It is deterministic: time comes only from log
 //! entries.
 
-use crate::sentinel::ledger::events::{EventWriter, detail};
-use crate::sentinel::ledger::{Group, IDENTITY_LEVEL, Ledger};
 use crate::config::policy::Policy as Limits;
 use crate::model::event::EventKind;
 use crate::model::{Address, Offset, RunId};
+use crate::sentinel::ledger::events::{EventWriter, detail};
 use crate::sentinel::ledger::policy::{Guard, PolicyDecision};
+use crate::sentinel::ledger::{Group, IDENTITY_LEVEL, Ledger};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

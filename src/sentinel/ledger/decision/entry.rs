@@ -52,7 +52,8 @@ impl Entry {
                 // Byte 0 is the version and the JSON is a single line, so columns equal byte offsets.
                 let before = bytes.get(1..=error.column()).unwrap_or_default();
                 let near =
-                    String::from_utf8_lossy(&before[before.len().saturating_sub(ERROR_CONTEXT_BYTES)..]).into_owned();
+                    String::from_utf8_lossy(&before[before.len().saturating_sub(ERROR_CONTEXT_BYTES)..])
+                        .into_owned();
                 Err(BadEntry::Unreadable { why: error.to_string(), near })
             }
         }

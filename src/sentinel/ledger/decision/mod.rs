@@ -10,18 +10,18 @@ mod subject;
 pub use entry::{BadEntry, ENTRY_BYTES_MAX, Entry};
 pub use failover::{AbortKind, Cause, Stage};
 
+use super::policy::PolicyDecision;
+use super::settings::group::Settings;
 use crate::model::event::EventKind;
 use crate::model::incident::{Copy, Evidence};
 use crate::model::webhook::DeadLetter;
 use crate::model::{Address, Epoch, GroupId, NodeId, Offset, ReplId, RunId};
 use crate::sentinel::drill::DrillDecision;
+use crate::sentinel::hooks::job::Purpose;
 use crate::sentinel::ledger::Ancestor;
 use crate::sentinel::ledger::Managed;
 use crate::sentinel::ledger::MemberDecision;
 use crate::sentinel::ledger::{IDENTITY_LEVEL, ServerRecord};
-use super::policy::PolicyDecision;
-use crate::sentinel::hooks::job::Purpose;
-use super::settings::group::Settings;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,5 @@
 //! Settings that an operator can change at run time: for one group, for the fleet and for one sentinel.
 
 pub mod fleet;
-pub mod node;
 pub mod group;
-
+pub mod node;

@@ -2,13 +2,13 @@
 //! `announce-hostnames`, and the credentials for other sentinels. They are committed to the log, so they
 //! survive restarts and peers learn the new address. Passwords are stored only in encrypted form (`vault`).
 
+use super::fleet::yes_no;
+use crate::model::Address;
 use crate::sentinel::Auth;
 use crate::sentinel::fleet::command::Command;
 use crate::sentinel::monitor::credentials::NO_KEY;
-use super::fleet::yes_no;
-use crate::sentinel::node::Sentinel;
 use crate::sentinel::monitor::seal;
-use crate::model::Address;
+use crate::sentinel::node::Sentinel;
 use serde::{Deserialize, Serialize};
 
 /// An unset field falls back to this sentinel's configuration file.

@@ -120,7 +120,10 @@ fn listed(info: &Info<'_>) -> Vec<(ListedReplica, u64)> {
         let address = format!("{}:{}", bracketed(field("ip")?), field("port")?).parse().ok()?;
         let state = field("state");
         let lag = field("lag").and_then(|lag| lag.parse().ok()).unwrap_or(0);
-        Some((ListedReplica { address, online: state == Some("online"), awaiting: state == Some("awaiting") }, lag))
+        Some((
+            ListedReplica { address, online: state == Some("online"), awaiting: state == Some("awaiting") },
+            lag,
+        ))
     };
     info.fields().filter_map(line).take(LISTED_MAX).collect()
 }

@@ -6,8 +6,8 @@ mod info;
 #[cfg(test)]
 mod tests;
 
-use crate::sentinel::ledger::Group;
 use crate::model::{Address, Offset, ReplId, RunId};
+use crate::sentinel::ledger::Group;
 use crate::stdx::time::{Duration, Instant};
 pub use bundled::{Bundled, BundledRole};
 

@@ -5,8 +5,8 @@
 use super::{DIAL_PACE_MAX, DIAL_PACE_MIN, healthy_ping_interval};
 use crate::model::Address;
 use crate::sentinel::LinkError;
+use crate::sentinel::monitor::instances::{Link, PingError};
 use crate::sentinel::node::Sentinel;
-use crate::sentinel::monitor::instances::{PingError, Link};
 use crate::stdx::time::{Duration, Instant};
 
 /// A link that ends sooner, or before any reply, counts as a failed connection attempt.

@@ -6,13 +6,13 @@ mod replies;
 mod requests;
 mod views;
 
-use crate::sentinel::Action;
-use crate::sentinel::ledger::Group;
-use crate::sentinel::node::{Sentinel, Timer};
 use super::instances::{Instance, Link};
 use super::request::Request;
 use super::timers;
 use crate::model::Address;
+use crate::sentinel::Action;
+use crate::sentinel::ledger::Group;
+use crate::sentinel::node::{Sentinel, Timer};
 use crate::stdx::time::{Duration, Instant};
 pub(crate) use replies::is_committed_master;
 pub(crate) use requests::send;
@@ -58,7 +58,8 @@ fn reply_timeout(down_after: Duration, instance: &Instance) -> Duration {
 }
 
 fn dial_limit(down_after: Duration, instance: &Instance) -> Duration {
-    let usual = reply_timeout(down_after, instance).min(DIAL_LIMIT).max(instance.round_trip() * DIAL_ROUND_TRIPS);
+    let usual =
+        reply_timeout(down_after, instance).min(DIAL_LIMIT).max(instance.round_trip() * DIAL_ROUND_TRIPS);
     let retries_long = instance.dial_failures % LONG_DIAL_EVERY == LONG_DIAL_EVERY - 1;
     if instance.latency.is_measured() && !retries_long { usual } else { usual.max(DIAL_LIMIT_LONG) }
 }

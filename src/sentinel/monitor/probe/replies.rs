@@ -6,14 +6,14 @@
 use crate::model::Address;
 use crate::resp::Reply;
 use crate::sentinel::Action;
-use crate::sentinel::monitor::info::{InstanceInfo, Role};
 use crate::sentinel::group::adopt::is_displaced;
+use crate::sentinel::group::events::other_sentinels::{on_hello_reply, on_numsub_reply};
 use crate::sentinel::ledger::Group;
-use crate::sentinel::node::Sentinel;
-use crate::sentinel::group::events::other_sentinels::{on_numsub_reply, on_hello_reply};
+use crate::sentinel::monitor::info::{InstanceInfo, Role};
+use crate::sentinel::monitor::instances::{Instance, PendingRequest, PingError};
 use crate::sentinel::monitor::reboot_grace;
-use crate::sentinel::monitor::instances::{PendingRequest, PingError, Instance};
 use crate::sentinel::monitor::request::Request;
+use crate::sentinel::node::Sentinel;
 use crate::stdx::time::Instant;
 use std::sync::Arc;
 
@@ -108,7 +108,9 @@ fn on_ping_reply(instance: &mut Instance, now: Instant, reply: &Reply, as_master
     if valid {
         instance.valid_at = now;
         instance.ever_valid = true;
-        if ping_error != Some(PingError::Loading) && as_master.is_some_and(|group| is_committed_master(instance, group)) {
+        if ping_error != Some(PingError::Loading)
+            && as_master.is_some_and(|group| is_committed_master(instance, group))
+        {
             instance.reigned_at = Some(now);
         }
     }

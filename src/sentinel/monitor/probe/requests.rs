@@ -2,9 +2,9 @@
 
 use crate::model::Address;
 use crate::sentinel::Action;
-use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::ledger::Group;
-use crate::sentinel::monitor::instances::{PendingRequest, Instance};
+use crate::sentinel::monitor::info::InstanceInfo;
+use crate::sentinel::monitor::instances::{Instance, PendingRequest};
 use crate::sentinel::monitor::request::Request;
 use crate::stdx::time::{Duration, Instant};
 

@@ -2,13 +2,13 @@
 //! whether an instance is down.
 
 use crate::model::Address;
-use crate::sentinel::monitor::info::InstanceInfo;
-use crate::sentinel::ledger::Group;
-use crate::sentinel::node::Sentinel;
 use crate::sentinel::fleet::peer::View;
 use crate::sentinel::fleet::peer::codec::MAX_VIEWS;
+use crate::sentinel::ledger::Group;
+use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::sdown;
+use crate::sentinel::node::Sentinel;
 use crate::stdx::time::Instant;
 
 impl Sentinel {
@@ -32,7 +32,8 @@ fn view(name: &str, address: &Address, instance: &Instance, group: &Group, now: 
     let facts = instance.current();
     let run_id = facts.and_then(|facts| facts.run_id.as_ref());
     // What a replica receives from another replica says nothing about the master.
-    let is_chained = |facts: &InstanceInfo| facts.master.as_ref().is_some_and(|from| group.replicas.contains(from));
+    let is_chained =
+        |facts: &InstanceInfo| facts.master.as_ref().is_some_and(|from| group.replicas.contains(from));
     View {
         group: name.to_owned(),
         instance: address.clone(),

@@ -5,8 +5,8 @@
 //! another.
 
 use crate::model::Address;
-use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::ledger::{Group, IDENTITY_LEVEL};
+use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 
 /// The other addresses of the group at which this process answers.

@@ -9,8 +9,8 @@
 use super::aliases;
 use super::ownership::Verdict;
 use crate::model::{Address, GroupId, ReplId};
-use crate::sentinel::monitor::info::{Bundled, InstanceInfo};
 use crate::sentinel::ledger::Group;
+use crate::sentinel::monitor::info::{Bundled, InstanceInfo};
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
@@ -58,7 +58,9 @@ pub(super) fn classify<'a>(
         };
         if *address == group.master {
             rules.master = classification.verdict.clone();
-        } else if classification.verdict == Verdict::Ours && aliases::is_alias(group, registry, address, level) {
+        } else if classification.verdict == Verdict::Ours
+            && aliases::is_alias(group, registry, address, level)
+        {
             classification.verdict = Verdict::Alias;
         }
         verdicts.push((address, classification));
@@ -77,7 +79,12 @@ struct Rules<'a> {
 }
 
 impl Rules<'_> {
-    fn classify_server(&self, address: &Address, instance: &Instance, facts: &InstanceInfo) -> Classification {
+    fn classify_server(
+        &self,
+        address: &Address,
+        instance: &Instance,
+        facts: &InstanceInfo,
+    ) -> Classification {
         let proven = Classification { proven: true, ..Verdict::Ours.into() };
         let supervised = facts.supervised();
         if let Some((ours, theirs)) = self.id.zip(supervised.and_then(|bundled| bundled.group_id.as_ref())) {
@@ -149,7 +156,12 @@ impl Rules<'_> {
     }
 
     /// A stock server, or a bundled one without a state file.
-    fn classify_unsupervised(&self, address: &Address, instance: &Instance, facts: &InstanceInfo) -> Classification {
+    fn classify_unsupervised(
+        &self,
+        address: &Address,
+        instance: &Instance,
+        facts: &InstanceInfo,
+    ) -> Classification {
         if let Some(upstream) = facts.master.as_ref().filter(|master| self.is_inside(master)) {
             // It gets the same verdict as its upstream server, so that one is classified first.
             let unseen = facts.link_up
@@ -186,7 +198,9 @@ impl Rules<'_> {
             Some(_) if replaced => facts.keys > 0,
             Some(_) => !migrated && !instance.ownership.began_empty(facts),
             None => {
-                !was_master && facts.keys > 0 && (replaced || self.is_master_of_foreign_pair(address, instance, facts))
+                !was_master
+                    && facts.keys > 0
+                    && (replaced || self.is_master_of_foreign_pair(address, instance, facts))
             }
         };
         if unexplained {
@@ -201,7 +215,12 @@ impl Rules<'_> {
 
     /// It loaded data and has a replica, while our master runs on. A replica of ours that restarts has no replicas, so
     /// another installation has taken two of our addresses.
-    fn is_master_of_foreign_pair(&self, address: &Address, instance: &Instance, facts: &InstanceInfo) -> bool {
+    fn is_master_of_foreign_pair(
+        &self,
+        address: &Address,
+        instance: &Instance,
+        facts: &InstanceInfo,
+    ) -> bool {
         let master = self.registry.get(&self.group.master).and_then(Instance::latest_info);
         *address != self.group.master
             && master.is_some_and(|master| master.run_id == self.group.run_id)
@@ -237,7 +256,12 @@ impl Rules<'_> {
         (unknown > silent.len()).then_some(false)
     }
 
-    fn unless_other_fleet(&self, instance: &Instance, facts: &InstanceInfo, verdict: Verdict) -> Classification {
+    fn unless_other_fleet(
+        &self,
+        instance: &Instance,
+        facts: &InstanceInfo,
+        verdict: Verdict,
+    ) -> Classification {
         if self.group.other_sentinels {
             // They watch our own servers too, so their presence says nothing.
             return verdict.into();

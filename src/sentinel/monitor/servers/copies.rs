@@ -3,8 +3,8 @@
 //! whichever address its node answers.
 
 use crate::model::{Address, Offset};
-use crate::sentinel::ledger::Group;
 use crate::sentinel::failover::successor::FrozenReplica;
+use crate::sentinel::ledger::Group;
 use std::collections::BTreeMap;
 
 /// The replicas that were not read.
@@ -18,7 +18,11 @@ pub(crate) struct UnreadReplicas {
 
 impl UnreadReplicas {
     /// `master`: the state read at the master's address. `replicas`: the states read at the other addresses.
-    pub fn of(group: &Group, master: Option<&FrozenReplica>, replicas: &BTreeMap<Address, FrozenReplica>) -> Self {
+    pub fn of(
+        group: &Group,
+        master: Option<&FrozenReplica>,
+        replicas: &BTreeMap<Address, FrozenReplica>,
+    ) -> Self {
         let copies = || master.into_iter().chain(replicas.values());
         let best = copies().filter_map(|copy| copy.holds(group)).max().unwrap_or(0);
         // A stock server that loaded an append-only file has its data and no offset to compare.

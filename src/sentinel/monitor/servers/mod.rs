@@ -22,12 +22,12 @@ pub(crate) mod records;
 
 pub(crate) use ownership::Ownership;
 
-use crate::sentinel::Action;
-use crate::sentinel::node::{Peer, Sentinel, Timer};
 use super::probe;
 use super::request::Request;
 use crate::model::Address;
 use crate::resp::Reply;
+use crate::sentinel::Action;
+use crate::sentinel::node::{Peer, Sentinel, Timer};
 use crate::stdx::time::Instant;
 use ownership::Verdict;
 

@@ -2,10 +2,10 @@
 //! moment, or is held back.
 
 use crate::model::Address;
-use crate::sentinel::monitor::info::InstanceInfo;
-use crate::sentinel::ledger::Group;
-use crate::sentinel::monitor::instances::Registry;
 use crate::sentinel::failover::successor::FrozenReplica;
+use crate::sentinel::ledger::Group;
+use crate::sentinel::monitor::info::InstanceInfo;
+use crate::sentinel::monitor::instances::Registry;
 
 /// Why the master's address is withheld from clients, if it is.
 pub(crate) fn withheld(group: &Group, registry: &Registry) -> Option<&'static str> {
@@ -24,8 +24,9 @@ pub(crate) fn is_emptied(group: &Group, registry: &Registry) -> bool {
     if group.run_id.is_none() || master.run_id == group.run_id || master.loading {
         return false;
     }
-    let holds =
-        |facts: &InstanceInfo| FrozenReplica::from_facts(facts).and_then(|copy| copy.holds(group)).is_some_and(|n| n > 0);
+    let holds = |facts: &InstanceInfo| {
+        FrozenReplica::from_facts(facts).and_then(|copy| copy.holds(group)).is_some_and(|n| n > 0)
+    };
     // Keys that clients wrote since an empty start do not count. Those from an append-only file come without an offset.
     let loaded = master.bundled.is_none() && master.keys > 0 && master.began_empty.is_none();
     if loaded || holds(master) {

@@ -2,8 +2,8 @@
 
 use super::aliases;
 use crate::model::{Address, Offset};
-use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::ledger::{Absence, Group, ServerRecord};
+use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::sdown;
 use crate::stdx::time::Instant;
@@ -51,8 +51,7 @@ pub(crate) fn replaced(
     configured: &[Address],
     now: Instant,
 ) -> Vec<(Address, ServerRecord)> {
-    let is_gone =
-        |instance: &Instance| instance.current().is_none() && sdown::suspect(instance, group, now);
+    let is_gone = |instance: &Instance| instance.current().is_none() && sdown::suspect(instance, group, now);
     let may_be_replaced = |address: &&Address| {
         let is_named = !address.is_ip() && configured.contains(address);
         !is_named && !group.policy.instances.contains_key(*address) && !group.is_replaced(address)

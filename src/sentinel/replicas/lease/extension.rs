@@ -4,14 +4,14 @@
 //! use up part of it. Where they would leave too little, the leader grants more than `lease-milliseconds`. It first commits
 //! the longer length, because the next leader waits out what the ledger names.
 
+use crate::model::Address;
 use crate::sentinel::Action;
-use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::ledger::settings::fleet::LONGEST_LEASE;
 use crate::sentinel::group::LeaderAuthority;
 use crate::sentinel::ledger::Group;
-use crate::sentinel::node::Sentinel;
+use crate::sentinel::ledger::decision::Decision;
+use crate::sentinel::ledger::settings::fleet::LONGEST_LEASE;
 use crate::sentinel::monitor::sdown;
-use crate::model::Address;
+use crate::sentinel::node::Sentinel;
 use crate::stdx::time::{Duration, Instant, Now};
 
 /// The delay is the minimum over one to two such windows, so that a stall is not taken for distance.
@@ -103,11 +103,13 @@ impl Sentinel {
         if let Some(delay) = delay {
             runtime.lease_extension.observe(now.mono, delay, authority.lease);
         }
-        let allowed = if is_settled { authority.longest.saturating_sub(authority.lease) } else { Duration::ZERO };
+        let allowed =
+            if is_settled { authority.longest.saturating_sub(authority.lease) } else { Duration::ZERO };
         runtime.lease_extension.update(now.mono, allowed, runtime.lease.answered_at());
         let LeaseExtension { wanted, granted, .. } = runtime.lease_extension;
         if is_settled && wanted > allowed {
-            let options = vec![(LONGEST_LEASE.to_owned(), (authority.lease + wanted).as_millis().to_string())];
+            let options =
+                vec![(LONGEST_LEASE.to_owned(), (authority.lease + wanted).as_millis().to_string())];
             // If the proposal is lost, the next check repeats it.
             let _ = self.propose(now, vec![Decision::Configure { options }], actions);
         }

@@ -13,19 +13,19 @@
 pub(crate) mod extension;
 pub(crate) mod relay;
 
-use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::ledger::settings::fleet::LONGEST_LEASE;
-use crate::sentinel::group::Work;
-use crate::sentinel::ledger::{Group, Phase};
-use crate::sentinel::node::Sentinel;
-use crate::sentinel::monitor::instances::Instance;
-use relay::Path;
-use crate::sentinel::monitor::request::Request;
-use crate::sentinel::failover::switchover::on_shutdown::SwitchoverRequest;
-use crate::sentinel::monitor::{probe, timers};
 use crate::model::{Address, Epoch, NodeId, lease};
 use crate::resp::Reply;
+use crate::sentinel::failover::switchover::on_shutdown::SwitchoverRequest;
+use crate::sentinel::group::Work;
+use crate::sentinel::ledger::decision::Decision;
+use crate::sentinel::ledger::settings::fleet::LONGEST_LEASE;
+use crate::sentinel::ledger::{Group, Phase};
+use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::monitor::request::Request;
+use crate::sentinel::monitor::{probe, timers};
+use crate::sentinel::node::Sentinel;
 use crate::stdx::time::{Duration, Instant};
+use relay::Path;
 
 /// A grant starts at the timestamp of the previous reply, so renewing every quarter lease tolerates two
 /// missed renewals.
@@ -73,7 +73,8 @@ impl LeaseTracker {
 
     /// Notes the answer to a LEASE with this `quorum`. Returns whether it is the first to confirm a withdrawal.
     pub fn quorum_answered(&mut self, from: &Address, quorum: usize, reply: &Reply) -> bool {
-        let confirms = quorum == 0 && self.quorum_sent == 0 && self.has_acknowledged(from) && reply.error().is_none();
+        let confirms =
+            quorum == 0 && self.quorum_sent == 0 && self.has_acknowledged(from) && reply.error().is_none();
         confirms && !std::mem::replace(&mut self.quorum_withdrawn, true)
     }
 
@@ -116,7 +117,13 @@ impl LeaseTracker {
 
     /// Handles a master's lease request, which carries the same fields as a LEASE reply. The next grant
     /// becomes due at once.
-    fn on_lease_request(&mut self, now: Instant, from: &Address, generation: u64, stamped: LeaseReply) -> bool {
+    fn on_lease_request(
+        &mut self,
+        now: Instant,
+        from: &Address,
+        generation: u64,
+        stamped: LeaseReply,
+    ) -> bool {
         let path = Path::Direct { generation };
         let known = self.holder.as_ref().is_some_and(|(address, by)| address == from && *by == path);
         if known {
@@ -157,7 +164,14 @@ impl LeaseTracker {
     }
 
     /// Records a reply relayed by `peer`, whose connection to the master has this `generation`.
-    pub fn relayed(&mut self, now: Instant, from: &Address, peer: NodeId, generation: u64, stamped: LeaseReply) {
+    pub fn relayed(
+        &mut self,
+        now: Instant,
+        from: &Address,
+        peer: NodeId,
+        generation: u64,
+        stamped: LeaseReply,
+    ) {
         let Some((address, Path::Via { peer: by, generation: known })) = &mut self.holder else { return };
         if address != from || *by != peer || known.is_some_and(|known| known != generation) {
             return;
@@ -166,7 +180,11 @@ impl LeaseTracker {
         self.record_reply(now, stamped);
     }
 
-    fn record_reply(&mut self, now: Instant, LeaseReply { stamp, vouched, renewed_by_replicas: carried, version }: LeaseReply) -> bool {
+    fn record_reply(
+        &mut self,
+        now: Instant,
+        LeaseReply { stamp, vouched, renewed_by_replicas: carried, version }: LeaseReply,
+    ) -> bool {
         let first = self.stamp.is_none();
         if first {
             self.next_at = now;
@@ -308,7 +326,8 @@ impl Work<'_> {
         let informed = tracker.adopted_set.is_some_and(|(version, _)| version == set.version);
         // A master that waits for a switchover takes frequent leases as the sign that a leader is at work.
         let busy = self.runtime.degraded || self.runtime.urgent || self.runtime.switchover_request.is_some();
-        let idle = on_call && tracker.renewed_by_replicas && informed && quorum == tracker.quorum_sent && !busy;
+        let idle =
+            on_call && tracker.renewed_by_replicas && informed && quorum == tracker.quorum_sent && !busy;
         let usual = authority.lease / RENEWALS_PER_LEASE;
         let pace = if idle { probe::healthy_ping_interval(self.group, self.ping_period) } else { usual };
         if !idle {
@@ -460,7 +479,10 @@ mod tests {
         let timeout = Duration::from_millis(100);
         let mut tracker = LeaseTracker::new(at(0));
         tracker.set_path(at(0), master, Path::Direct { generation: 1 });
-        tracker.record_reply(at(10), LeaseReply { stamp: 1, vouched: true, renewed_by_replicas: true, version: 1 });
+        tracker.record_reply(
+            at(10),
+            LeaseReply { stamp: 1, vouched: true, renewed_by_replicas: true, version: 1 },
+        );
         assert!(tracker.has_lease(at(5000), timeout), "no LEASE is outstanding");
         tracker.unanswered_since = Some(at(5000));
         assert!(tracker.has_lease(at(5099), timeout));

@@ -5,16 +5,16 @@
 //! leader dates by the time it *received* it, however long the relay took. It is also shortened by the age of
 //! the majority's confirmation. The relay changes nothing and forwards only to the committed master process.
 
-use crate::sentinel::Action;
-use crate::sentinel::group::Work;
 use super::{LeaseReply, reply_timeout};
-use crate::sentinel::node::Sentinel;
-use crate::sentinel::fleet::peer::PeerMessage;
-use crate::sentinel::monitor::probe;
-use crate::sentinel::monitor::instances::Instance;
-use crate::sentinel::monitor::request::Request;
 use crate::model::{Address, NodeId};
 use crate::resp::Reply;
+use crate::sentinel::Action;
+use crate::sentinel::fleet::peer::PeerMessage;
+use crate::sentinel::group::Work;
+use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::monitor::probe;
+use crate::sentinel::monitor::request::Request;
+use crate::sentinel::node::Sentinel;
 use crate::stdx::time::{Duration, Instant};
 
 /// The route of a lease. A timestamp received on one path is never echoed on another.
@@ -46,7 +46,8 @@ impl Work<'_> {
         let Some((_, path)) = tracker.holder.as_ref().filter(|(holder, _)| holder == address) else {
             return direct.or_else(|| self.next_relay(None));
         };
-        let answers = tracker.is_responsive(self.now, reply_timeout(lease) + self.runtime.lease_extension.wanted());
+        let answers =
+            tracker.is_responsive(self.now, reply_timeout(lease) + self.runtime.lease_extension.wanted());
         match path {
             Path::Direct { generation } => match direct {
                 Some(Path::Direct { generation: now }) if now != *generation => direct,

@@ -4,13 +4,13 @@
 
 mod reasons;
 
-use crate::sentinel::group::Work;
-use crate::sentinel::ledger::Group;
-use crate::sentinel::monitor::instances::{PingError, Instance};
-use crate::sentinel::monitor::request::Request;
 use crate::model::Address;
 use crate::model::event::EventKind;
 use crate::resp::Reply;
+use crate::sentinel::group::Work;
+use crate::sentinel::ledger::Group;
+use crate::sentinel::monitor::instances::{Instance, PingError};
+use crate::sentinel::monitor::request::Request;
 use crate::stdx::time::{Duration, Instant};
 use reasons::{LOGIN, Outcome, subject};
 use std::collections::BTreeMap;
@@ -187,7 +187,9 @@ mod tests {
         let expected = "#command SLAVEOF not permitted: its user there needs +slaveof";
         assert_eq!(refusals.replicaof_refusal(&address), Some(expected));
         refusals.note(&address, &Request::ReplicaOfNoOne, &no("ERR unknown command 'SLAVEOF', with args"));
-        assert!(refusals.replicaof_refusal(&address).is_some_and(|expected| expected.contains("rename-commands")));
+        assert!(
+            refusals.replicaof_refusal(&address).is_some_and(|expected| expected.contains("rename-commands"))
+        );
         refusals.note(&address, &Request::Freeze, &no("LOADING Redis is loading the dataset in memory"));
         assert!(refusals.replicaof_refusal(&address).is_some());
         let check = reasons::check("slaveof").unwrap();

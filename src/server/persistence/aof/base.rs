@@ -4,7 +4,7 @@
 //! The output does not depend on when it is loaded: all times are absolute. The replication ID and offset
 //! come last, so they apply only if the file is complete.
 
-use crate::rdb::{RdbWriter, Part, Position};
+use crate::rdb::{Part, Position, RdbWriter};
 use crate::resp::encode;
 use crate::store::access::KeyUsage;
 use crate::store::stream_group::Group;

@@ -6,7 +6,6 @@
 //! transaction never spans two files; queued bytes are bounded by refusing writes. File names and manifests
 //! belong to the disk layer.
 
-mod stall;
 pub mod base;
 mod checkpoint;
 pub mod feed;
@@ -15,16 +14,17 @@ pub mod queue;
 pub mod replay;
 pub mod report;
 pub mod rewrite;
+mod stall;
 pub mod waits;
 
-use crate::server::pipeline::gate::Durability;
-use crate::server::{Level, Server, ServerCommand};
 use crate::commands::CommandError;
 use crate::config::server::aof::Fsync;
 use crate::model::{Offset, ReplId};
+use crate::server::pipeline::gate::Durability;
+use crate::server::{Level, Server, ServerCommand};
 use crate::session::outbox::Hold;
 use crate::stdx::time::{Duration, Instant, Now};
-use pace::{DiskMonitor, Positions, DiskTransition};
+use pace::{DiskMonitor, DiskTransition, Positions};
 use queue::{Policy, Queue};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -237,7 +237,10 @@ impl Server {
             AofWriterEvent::Recovered => {
                 // If the base file is missing, only a rewrite clears the error.
                 if self.aof.is_on() && self.aof.error.take().is_some() {
-                    self.log(Level::Warning, "append-only file: write error resolved; accepting writes again");
+                    self.log(
+                        Level::Warning,
+                        "append-only file: write error resolved; accepting writes again",
+                    );
                 }
             }
             AofWriterEvent::Poisoned(reason) => {

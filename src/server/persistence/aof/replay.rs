@@ -9,8 +9,8 @@
 use crate::model::ReplId;
 use crate::rdb::Position;
 use crate::resp::{Argv, Limits, Parser, Writer};
-use crate::server::replication::apply;
 use crate::server::pipeline::table::Run;
+use crate::server::replication::apply;
 use crate::server::{Level, Server};
 use crate::session::{Outbox, Session};
 use crate::stdx::time::Now;
@@ -26,9 +26,7 @@ const LIMITS: Limits = Limits { inline_bytes_max: 0, ..Limits::TRUSTED };
 pub enum ReplayFault {
     #[error("damaged at byte {at}: {what}")]
     Damaged { at: u64, what: String },
-    #[error(
-        "unsupported command '{name}' at byte {at}: starting without it would silently lose data"
-    )]
+    #[error("unsupported command '{name}' at byte {at}: starting without it would silently lose data")]
     Unknown { at: u64, name: String },
     #[error("at byte {at} '{name}' failed: {why}")]
     Failed { at: u64, name: String, why: String },
@@ -132,7 +130,8 @@ impl Replay {
             self.replid = ReplId::parse(id);
         } else if let Some(place) = text.strip_prefix("#P:") {
             let place = place.split_once(':');
-            self.offset_and_db = place.and_then(|(offset, db)| Some((offset.parse().ok()?, db.parse().ok()?)));
+            self.offset_and_db =
+                place.and_then(|(offset, db)| Some((offset.parse().ok()?, db.parse().ok()?)));
         }
     }
 }
@@ -181,7 +180,9 @@ impl Server {
                             replay.annotation(head[..end].trim_ascii_end());
                             replay.used += end + 1;
                         }
-                        None if head.len() == LINE_BYTES_MAX => return Err(damaged("unterminated annotation line")),
+                        None if head.len() == LINE_BYTES_MAX => {
+                            return Err(damaged("unterminated annotation line"));
+                        }
                         None => return Ok(()),
                     }
                 }

@@ -16,7 +16,8 @@ pub(super) struct StallTimer {
 impl StallTimer {
     /// Records position `at` and returns the stall duration. `is_due` is set if work is pending.
     pub(super) fn update(&mut self, now: Instant, at: u64, is_due: bool) -> Duration {
-        let step = self.last_check.replace(now).map_or(Duration::ZERO, |looked| now.since(looked).min(STEP_MAX));
+        let step =
+            self.last_check.replace(now).map_or(Duration::ZERO, |looked| now.since(looked).min(STEP_MAX));
         let moves = std::mem::replace(&mut self.at, at) != at;
         self.stalled_for = if moves || !is_due { Duration::ZERO } else { self.stalled_for + step };
         self.stalled_for

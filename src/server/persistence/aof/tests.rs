@@ -45,7 +45,10 @@ fn failed_fsync_blocks_writes_and_replies_until_rewrite() {
     assert!(items.iter().any(|item| matches!(item, Item::Rotate { fresh: true, .. })), "{items:?}");
     assert_eq!(items.back(), Some(&Item::BaseReady));
     server.handle(at(now), Input::Log(AofWriterEvent::Recovered), &mut actions);
-    assert!(server.aof.refuse_write().is_some() && !passes(), "a successful write must not clear an fsync failure");
+    assert!(
+        server.aof.refuse_write().is_some() && !passes(),
+        "a successful write must not clear an fsync failure"
+    );
     server.handle(at(now), Input::Log(AofWriterEvent::Rewritten(Ok(50))), &mut actions);
     assert!(server.aof.is_on() && server.aof.refuse_write().is_none());
     gate.disk_reached(hold.logged);

@@ -8,11 +8,11 @@
 mod flushed;
 
 use super::super::{Action, Level, Server};
-use crate::commands::CommandError;
-use crate::rdb::{RdbWriter, RdbWriteOptions, PART_BYTES};
-use crate::resp::Writer;
 use super::aof::base::FileWriter;
 use super::pacer::{self, Pace};
+use crate::commands::CommandError;
+use crate::rdb::{PART_BYTES, RdbWriteOptions, RdbWriter};
+use crate::resp::Writer;
 use crate::session::{Session, SessionId};
 use crate::stdx::time::{Duration, Instant, Now, Wall};
 use crate::store::{SliceSize, SnapshotSink};

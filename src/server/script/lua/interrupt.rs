@@ -3,7 +3,7 @@
 //!
 //! Invariant: a killed script makes no further progress, even if it catches the error.
 
-use crate::server::script::channel::{ScriptResponse, ScriptRequest, Link};
+use crate::server::script::channel::{Link, ScriptRequest, ScriptResponse};
 use mlua::Lua;
 use mlua::ffi::*;
 use std::ffi::{c_int, c_void};

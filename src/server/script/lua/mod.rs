@@ -5,19 +5,19 @@
 //! One rule applies here and in the submodules: a Lua error skips frames with `longjmp`, so a function that
 //! can raise one must hold no value that needs dropping.
 
-pub mod libraries;
-mod interrupt;
-mod readonly;
 mod entry;
+mod interrupt;
+pub mod libraries;
 mod patches;
+mod readonly;
 
-use libraries::native::{Failure, failing};
-pub use interrupt::{reset_hook, set_hook};
 pub use entry::{guard, list, set_lists};
-pub use readonly::{ReadonlyProxies, nonexistent_global};
+pub use interrupt::{reset_hook, set_hook};
+use libraries::native::{Failure, failing};
 use mlua::ffi::*;
 use mlua::{Function, Lua, MultiValue, Value};
 pub use patches::patch;
+pub use readonly::{ReadonlyProxies, nonexistent_global};
 use std::ffi::{CStr, c_int};
 
 /// Wraps a Rust function that may raise any Lua value as its error, as `redis.call` raises a table. The

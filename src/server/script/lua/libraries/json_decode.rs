@@ -3,9 +3,9 @@
 //! are kept on an explicit stack instead of using recursion.
 
 use super::STACK_SLOTS;
+use super::builder::{TableHandle, ValueBuilder};
 use super::json::Settings;
 use super::native::{Failure, message};
-use super::builder::{TableHandle, ValueBuilder};
 use crate::stdx::c_number;
 use mlua::{Lua, Value};
 
@@ -57,8 +57,14 @@ pub fn decode(settings: &Settings, lua: &Lua, text: &[u8]) -> Result<Value, Fail
     if text.len() >= 2 && (text.first() == Some(&0) || text.get(1) == Some(&0)) {
         return message("JSON parser does not support UTF-16 or UTF-32");
     }
-    let mut reader =
-        Reader { settings, text, at: 0, token_start: 0, buffer: Vec::new(), builder: ValueBuilder::default() };
+    let mut reader = Reader {
+        settings,
+        text,
+        at: 0,
+        token_start: 0,
+        buffer: Vec::new(),
+        builder: ValueBuilder::default(),
+    };
     reader.document()?;
     match reader.next() {
         Token::End => Ok(reader.builder.make_one(lua)?),
@@ -149,7 +155,11 @@ impl Reader<'_> {
     }
 
     fn unexpected_token<T>(&self, expected: &str, found: &Token) -> Result<T, Failure> {
-        message(format!("Expected {expected} but found {} at character {}", found.name(), self.token_start + 1))
+        message(format!(
+            "Expected {expected} but found {} at character {}",
+            found.name(),
+            self.token_start + 1
+        ))
     }
 
     fn descend(&self, depth: usize, slots: usize) -> Result<(), Failure> {

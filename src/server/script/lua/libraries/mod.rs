@@ -2,8 +2,8 @@
 //! of that name byte for byte, including error texts. Output size and recursion depth are bounded, so no
 //! input can overflow a buffer or the stack, or exhaust memory. They do not depend on the server.
 
-mod builder;
 mod bits;
+mod builder;
 mod json;
 mod json_decode;
 mod json_encode;

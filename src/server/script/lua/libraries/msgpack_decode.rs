@@ -2,8 +2,8 @@
 //! with the same depth limit and errors as the C library.
 
 use super::STACK_SLOTS;
-use super::native::{Arguments, Failure, message};
 use super::builder::ValueBuilder;
+use super::native::{Arguments, Failure, message};
 use mlua::{Lua, MultiValue, Value};
 
 pub fn unpack(lua: &Lua, arguments: &Arguments<'_>) -> Result<MultiValue, Failure> {

@@ -1,0 +1,8 @@
+//! Deprecated aliases for public items that were moved or renamed after their release.
+
+#![allow(deprecated)]
+
+#[deprecated = "moved to `alerts::destination_guard`"]
+pub mod reach {
+    pub use crate::alerts::destination_guard::Host;
+}

@@ -1,0 +1,11 @@
+//! Deprecated aliases for public items that were moved or renamed after their release.
+
+#![allow(deprecated)]
+
+#[deprecated = "use the name that this alias refers to"]
+pub use crate::commands::CommandContext as Unit;
+
+pub(super) mod in_stream_read {
+    #[deprecated = "use the name that this alias refers to"]
+    pub use crate::commands::stream_read::{ReadRequest as Asked, resolve_last_ids as fixed_words};
+}
