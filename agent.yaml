@@ -1,43 +1,46 @@
-# Vedette host agent: stands beside one stock Redis or Valkey server, on the same host, and makes it
-# hold writes back while no sentinel in touch with the majority says that it is master.
-# Start it with: vedette agent --config agent.yaml
+# Configuration of a Vedette agent. The agent runs on the host of one Redis or Valkey server. It pauses
+# the server's writes unless a sentinel with a majority confirms that the server is the master.
+# See docs/agent.md and docs/configuration.md.
 #
-# A key after a bare '#' is optional and off; its value is an example. Unknown keys are errors.
+# Start: vedette agent --config agent.yaml
+#
+# Commented-out keys are optional and show examples. Unknown keys are errors.
 
-# The group, as the sentinels name it.
+# Name of the group, as configured on the sentinels.
 group: mymaster
 
-# Where the agent reaches the server.
+# Address at which the agent connects to the server.
 server: 127.0.0.1:6379
 
-# The server as the sentinels know it, where that is another address.
+# Address under which the sentinels know the server. Default: `server`.
 #announced: 10.0.0.5:6379
 
-# Every sentinel of the fleet; one that is in touch with the majority is enough.
+# List all sentinels. A confirmation from any one of them is enough.
 sentinels: ["127.0.0.1:26379", "127.0.0.1:26479", "127.0.0.1:26579"]
 
-# How long the server may take writes after the last word that it is master. Never more than half of
-# the group's down-after-milliseconds, so that a server that is cut off stops before it is replaced.
+# How long the server may take writes after a confirmation. The agent caps this at half of the group's
+# down-after-milliseconds, so that an isolated master stops before it is replaced.
 lease-milliseconds: 2000
 
-# Credentials of the server, and the password of the sentinels.
+# Credentials for the server (auth-*) and for the sentinels (sentinel-*). They are read at startup only.
 #auth-user: agent
 #auth-pass-file: /etc/vedette/agent.pass
 #sentinel-user: agent
 #sentinel-pass-file: /etc/vedette/sentinel.pass
-# Commands that rename-command in the server's redis.conf has renamed.
+# Commands that the server has renamed with rename-command.
 #rename-commands: { CLIENT: "b840fc02d524045429941cc15f59e41cb7be6c52" }
 
-# TLS to the server and to the sentinels (`sentinels` then names their TLS ports). Files that change are
-# taken up while it runs, or at once with SIGHUP.
+# TLS to the server and to the sentinels. With `tls-sentinels`, `sentinels` must list TLS ports.
+# Certificate and key files are reloaded when they change, or on SIGHUP.
 tls-server: no
 tls-sentinels: no
 #tls-ca-cert-file: /etc/vedette/ca.crt
-# Shown to those who ask for one (tls-auth-clients).
+# Client certificate, for a server or sentinel with tls-auth-clients.
 #tls-cert-file: /etc/vedette/agent.crt
 #tls-key-file: /etc/vedette/agent.key
-# Expected in their certificates instead of the host that is dialled: 127.0.0.1 is seldom in one.
+# Name to expect in the server's certificate. Usually needed, because few certificates list 127.0.0.1.
 #tls-server-name: redis.example
-# optional: a certificate without a subjectAltName is verified by its CA alone. no: every certificate is.
+# Name check. yes: always. optional: only if the certificate has a subjectAltName. no: verify the CA only.
 #tls-verify-name: yes
+# Name to expect in the sentinels' certificates. Default: the host in `sentinels`.
 #tls-sentinel-name: sentinel.example

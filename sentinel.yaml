@@ -1,260 +1,259 @@
-# Vedette sentinel, every key with its default. Start it with: vedette sentinel --config sentinel.yaml
-# Check it without starting: vedette check sentinel.yaml
+# Configuration of one Vedette sentinel. docs/configuration.md is the reference.
 #
-# A key after a bare '#' is optional and off; its value is an example. Unknown keys are errors. This
-# file is never rewritten: what changes at run time (SENTINEL SET, failovers) is agreed among the
-# sentinels and kept in `dir`. The groups under `masters` are taken up when the fleet first starts;
-# afterwards a group that is new here is added, and one that is already known keeps its agreed settings.
+# Start:    vedette sentinel --config sentinel.yaml
+# Validate: vedette check sentinel.yaml
+#
+# Active keys show their defaults, apart from the required ones. Commented-out keys show examples.
+# Unknown keys are errors. Vedette reads this file at startup and never rewrites it; runtime changes
+# are stored in the Raft log. Certificate and secret files are reloaded when they change, or on SIGHUP.
 
-# ---- this sentinel ------------------------------------------------------------------------------
+# ---- This sentinel ------------------------------------------------------------------------------
 
-# Number of this voter; unique in the fleet, from 1 on. Everything else may be the same everywhere.
+# Raft member id, 1 or higher. It must be unique in the fleet (the sentinels that share one Raft log).
 id: 1
 
-# Where clients, operators and the other sentinels connect: one address, or a list of them in Redis' words.
-# "*" is every IPv4 address, "::*" every IPv6 one, and "-::1" may be missing on this machine.
+# Listener for clients and other sentinels. `bind` takes one address or a list, as in Redis:
+# "*" is all IPv4 addresses, "::*" all IPv6 addresses, and a leading "-" marks an address as optional.
 bind: 127.0.0.1
 port: 26379
 
-# TLS for clients, operators and peers on a port of its own; `port: 0` turns plain text off. The
-# certificate also serves https, and is shown to peers and data servers that want one. Files that
-# change are taken up while it runs (or at once with SIGHUP); a bad one leaves the old in force.
+# TLS listener; 0 disables it. Set `port: 0` to accept TLS only. The certificate is also used for
+# HTTPS, and as the client certificate for peers and data servers.
 tls-port: 0
 #tls-cert-file: /etc/vedette/sentinel.crt
 #tls-key-file: /etc/vedette/sentinel.key
 #tls-ca-cert-file: /etc/vedette/ca.crt
-# yes: clients and peers must show a certificate of that CA; optional: judged if shown; no: not asked.
+# Client certificates. yes: required. optional: verified if presented. no: not requested.
 tls-auth-clients: yes
-# Whether the certificate of a data server or a peer must name it. optional: only one that has a
-# subjectAltName must. no: the CA alone decides, as in Redis.
+# Name check for the certificates of data servers and peers. yes: always. optional: only if the
+# certificate has a subjectAltName. no: verify the CA only, as Redis does.
 tls-verify-name: yes
-# yes: peers are dialled by TLS and not let in without it (`peers` then names TLS ports). They prove
-# the cluster secret inside all the same.
+# Require TLS between sentinels. `peers` must then list TLS ports. The cluster secret is still needed.
 tls-peers: no
-# Expected in the peers' certificates instead of the host in `peers`.
+# Name to expect in peer certificates. Default: the host in `peers`.
 #tls-peer-name: sentinel.example
-# yes: data servers are dialled by TLS. A group may say otherwise (`tls`).
+# Connect to data servers with TLS. A group can override this with `tls`.
 tls-replication: no
-# yes: the status page is https.
+# Serve `http` over TLS.
 tls-http: no
 
-# What others are told, where it is not this sentinel's address in `peers` (behind NAT).
+# Address to advertise if it differs from this sentinel's entry in `peers`, for example behind NAT.
 #announce-ip: 203.0.113.5
 #announce-port: 26379
-# Addresses or hosts as data servers and peers announce them, and where to dial instead.
+# Maps the addresses or hosts that data servers and peers announce to the ones to connect to.
 nat-map: []
 #nat-map:
 #  - { announced: "10.0.0.5:6379", dial: "203.0.113.7:7001" }
 #  - { announced: 10.0.0.6, dial: 203.0.113.8 }
-# no: only IP addresses may be written where an address stands.
+# Allow host names in addresses. This is the fleet's initial value; change it with SENTINEL CONFIG SET.
 resolve-hostnames: yes
-# yes: clients are told names as they were written; no: the address that a name leads to.
+# yes: give clients host names as configured. no: give them the resolved IP addresses.
 announce-hostnames: yes
 
-# Status page, /metrics, health answers and JSON. Off when absent.
+# Listener for the status page, /metrics, health checks and the JSON API. Default: disabled.
 #http: 127.0.0.1:26380
-# anybody: whoever reaches that address may look. users: only those below. Health answers are for all.
+# Read access. anybody: no login. users: `http-users` only. Health checks never need a login.
 http-view: anybody
-# A user's one secret is its password in a browser and its token for programs (Authorization: Bearer).
-# may: view (look) or act (also do what the page and the API offer: switch over, pause, resume, acknowledge;
-# docs/monitoring.md has the paths). Without users nobody can act there.
+# A user's secret serves as both Basic password and Bearer token. `may: view` is read-only. `may: act`
+# also allows switchover, pause, resume and acknowledge. Without users, the HTTP API is read-only.
 http-users: []
 #http-users:
 #  - name: ops
 #    secret-file: /etc/vedette/http-ops.secret
 #    may: act
 
-# The agreed log lives here; one directory per sentinel. Losing it makes this id unusable (see README).
+# Directory of the Raft log. Each sentinel needs its own. See docs/operations.md if it is lost.
 dir: /var/lib/vedette/sentinel-1
 
-# Shared secret by which sentinels prove themselves to each other: the same file content on each.
-# Required as soon as one peer is not on loopback. Keep it readable by this user only (mode 0600).
+# Secret with which sentinels authenticate each other. It must be the same on all of them, and is
+# required if any peer is not on loopback. Give the file mode 0600.
 #cluster-secret-file: /etc/vedette/cluster.secret
 
-# Password that clients must give (AUTH) before anything else: the default user's, whatever `users` says of him.
-# None when absent.
+# Password of the default user. It overrides a password for that user in `users`. Default: none.
 #requirepass-file: /etc/vedette/sentinel.pass
 
-# With what this sentinel logs in where it is a client of sentinels itself (the canary of a live drill);
-# the password of requirepass-file when absent. Among themselves sentinels prove the cluster secret.
+# Login for the test client of a live drill, which connects to the sentinels as an ordinary client.
+# Default: the default user with `requirepass-file`.
 #sentinel-user: drill
 #sentinel-pass-file: /etc/vedette/sentinel-login.pass
 
-# Users of this port and what they may do, in the words of Redis' ACL. With users of their own for
-# people and programs, take the rights of the default one (or turn it off). Discovery needs no more than
-# +@connection +@pubsub +ping +sentinel|get-master-addr-by-name +sentinel|replicas +sentinel|sentinels.
+# Redis ACL rules for the sentinel port. If you add users, restrict or disable the default user too.
+# Client libraries need at most these rules for discovery:
+# +@connection +@pubsub +ping +sentinel|get-master-addr-by-name +sentinel|replicas +sentinel|sentinels
 users: []
 #users:
 #  - "default off"
 #  - "app on >a-long-secret resetchannels &* +@connection +sentinel|get-master-addr-by-name"
 #  - "ops on #9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08 ~* &* +@all"
-# Or in a file of their own (one `user ...` a line), which ACL LOAD reads and ACL SAVE writes.
+# Replaces `users` with a file of `user ...` lines, which ACL LOAD reads and ACL SAVE writes.
 #aclfile: /etc/vedette/users.acl
 
-# yes: clients that are not on this machine are refused unless a password is set above.
+# Refuse clients from other machines while no password is set.
 protected-mode: yes
 
-# ---- the fleet ----------------------------------------------------------------------------------
+# ---- Fleet --------------------------------------------------------------------------------------
 
-# Every voter, this one too, at the address by which the others and the clients reach it. Used when the
-# fleet first starts; afterwards the sentinels agree on who they are (vedette peer list, add, replace,
-# remove).
+# All initial voters, including this one, at addresses that both peers and clients can reach.
+# After bootstrap the Raft log holds the membership; change it with `vedette peer`.
 peers:
   - { id: 1, address: "127.0.0.1:26379" }
   - { id: 2, address: "127.0.0.1:26479" }
   - { id: 3, address: "127.0.0.1:26579" }
 
-# In place of `id` and `peers`: found the fleet as soon as this many sentinels of the same masters see each
-# other (they look at the masters' __sentinel__:hello channel and then ask each other). It is the number of
-# all of them, the same on each; one that comes later is told how to join.
+# Alternative to `id` and `peers`: bootstrap when exactly this many sentinels have found each other
+# through the masters' __sentinel__:hello channel. Use the total number, because a smaller one can
+# produce two fleets.
 #bootstrap-expect: 3
 
-# A new sentinel of a fleet that stands: it joins as a non-voter, and votes after `vedette peer add ID HOST:PORT`.
+# Members of an existing fleet. This sentinel joins as a non-voter until `vedette peer add ID HOST:PORT`.
 #join: ["10.0.0.1:26379", "10.0.0.2:26379"]
 
-# Pace of the agreement. Election timeouts grow with the measured round trip; above 450 ms multiply all three alike.
+# Raft timing. Election timeouts grow with the measured round trip. For round trips above 450 ms,
+# multiply all three values by the same factor.
 raft:
-  # The leader shows itself this often.
+  # Interval between the leader's heartbeats.
   heartbeat-milliseconds: 75
-  # A follower that hears nothing for a time between these two stands for election.
+  # Range of the random election timeout. The minimum must be at least three heartbeats.
   election-milliseconds-min: 300
   election-milliseconds-max: 600
 
-# How long a bundled master may acknowledge writes after the last word of the leader. The leader lengthens it on a slow network.
+# Write lease of a bundled master (`vedette server`): how long it may acknowledge writes after a
+# renewal. A failover waits for the lease to expire. The leader extends it on slow networks.
 lease-milliseconds: 500
 
-# When more than this part of all groups lose their master within 30 seconds, automatic failovers are
-# held and +failovers-held is told: a network or a rack is more likely than so many servers. Counts with
-# 3 groups or more. It ends when the masters are back, or with SENTINEL ACKNOWLEDGE *. 0: off. The first
-# value of the fleet; then SENTINEL CONFIG SET blast-radius-percent N changes it for all.
+# Hold all automatic failovers if more than this share of the groups lose their master within 30 s,
+# because a network fault is then the likely cause. Needs at least 3 groups; 0 disables it. The hold
+# ends when the masters return, or with `vedette acknowledge --fleet`. This is the fleet's initial
+# value; change it with SENTINEL CONFIG SET.
 blast-radius-percent: 0
 
-# ---- what is watched ----------------------------------------------------------------------------
+# ---- Monitored groups ---------------------------------------------------------------------------
 
-# Up to 2048 groups of 128 replicas; docs/limits.md lists every limit.
+# A group is one master and its replicas. The fleet stores a group's settings when it first sees the
+# name. After that, change them with SENTINEL SET. Credentials, TLS settings, scripts and hooks are
+# the exception: each sentinel takes them from its own file. docs/limits.md lists the size limits.
 masters:
   - name: mymaster
-    # Where the master is when this group is first watched; later the sentinels know better.
+    # Initial address of the master.
     address: 127.0.0.1:6379
-    # Other servers of the group, by the addresses that its master lists (INFO), as far as it may not do so when
-    # the fleet first starts: an old master that is down now is made a replica when it returns. With all of them
-    # here an `address` that is a replica by now does no harm either: the group is taken over at the one that the
-    # others follow.
+    # Other servers of the group, at the addresses that the master's INFO would show. Replicas are
+    # discovered automatically, so this list matters in two cases: a former master that is down at
+    # bootstrap is demoted when it returns, and an outdated `address` is corrected.
     #replicas: ["127.0.0.1:6380", "127.0.0.1:6381"]
-    # How many sentinels must find the master down.
+    # Number of sentinels that must find the master down.
     quorum: 2
-    # Silence after which a sentinel holds an instance to be down.
+    # Time without a valid reply after which a sentinel marks a server as down.
     down-after-milliseconds: 5000
-    # A refused or reset connection, seen by a quorum while the replicas lost their master too, is
-    # proof enough after this time. 0, or down-after above a minute: only silence counts.
+    # Shorter delay for a crash: a quorum sees refused or reset connections, and the replicas have lost
+    # the master too. 0 disables it, and so does a down-after above 1 minute.
     crash-grace-milliseconds: 300
-    # A failover step that takes longer is abandoned or tried again.
+    # Milliseconds after which a failover step is aborted or retried.
     failover-timeout: 60000
-    # How many replicas may sync with a new master at the same time.
+    # Number of replicas that may sync with a new master at the same time.
     parallel-syncs: 1
-    # safe: refuse a failover that could lose a write acknowledged with WAIT.
-    # available: promote the best replica that can be seen, and say so.
+    # safe: refuse a failover that could lose a write confirmed by WAIT.
+    # available: promote the best reachable replica and report the risk.
     mode: safe
-    # So many automatic failovers in so many milliseconds; then one per window, until a person has said
-    # SENTINEL ACKNOWLEDGE (vedette acknowledge). 0: no limit.
+    # Automatic failovers allowed per window (in milliseconds). Beyond that, the group gets one per
+    # window until `vedette acknowledge NAME`. 0 disables the limit.
     failovers-max: 3
     failovers-window: 1800000
-    # An automatic promotion that would lose more than this (as estimated) is refused. Off when absent.
+    # Refuse an automatic promotion whose estimated loss is larger. Default: no limit.
     #max-loss-bytes: 1048576
     #max-loss-seconds: 5
-    # How many replicas must acknowledge before WAIT's promise holds; auto: half of the live data servers.
+    # Replica acknowledgements (WAIT n) that a write needs to survive a failover.
+    # auto: half of the live data servers.
     sync-quorum: auto
-    # Where servers stand, and where the master should be: among replicas with equal data the one with
-    # the lowest replica-priority is chosen, then the one in this zone.
+    # Zone of each server, and the preferred zone for the master. Among replicas with the same data,
+    # the lowest replica-priority wins, then the preferred zone.
     #zones: { "127.0.0.1:6379": east, "127.0.0.1:6380": west }
     #prefer-zone: east
-    # A preferred replica that was behind when the master was lost is made master afterwards, by a
-    # switchover without loss, as soon as it caught up.
+    # If the preferred replica was behind during a failover, switch over to it once it has caught up.
     prefer-handover: yes
-    # A master that rebooted and answers LOADING is left for so many milliseconds (never less than
-    # down-after). 0: loading is silence like any other. Refused connections count as ever.
+    # Milliseconds that a restarted master may answer LOADING, if longer than down-after.
+    # It does not cover refused connections.
     master-reboot-down-after-period: 0
-    # Commands that rename-command in the redis.conf of these servers has renamed.
+    # Commands that the servers have renamed with rename-command.
     #rename-commands: { CONFIG: "b840fc02d524045429941cc15f59e41cb7be6c52" }
-    # yes: a stock Redis or Valkey master takes writes only while enough of its replicas in sync stream
-    # from it (min-replicas-to-write, min-replicas-max-lag), so one that is cut off stops by itself. A
-    # higher value of your own stays; what was there comes back when it is master no longer.
+    # Maintain min-replicas-to-write and min-replicas-max-lag on a Redis or Valkey master, so that it
+    # stops taking writes when it is cut off. A higher value of your own stays in force. Your values
+    # are restored when the server is demoted.
     manage-min-replicas: yes
-    # A replica that is down, and on no master's list, for so many milliseconds is forgotten (told as
-    # -slave). 0: never; else a minute to a year.
+    # Milliseconds after which a replica is forgotten (-slave) if it is down and no master lists it.
+    # 1 minute to 365 days, or 0 for never. Default: 7 days.
     #forget-replicas-after: 604800000
-    # Credentials for the data servers of this group.
+    # Credentials for the group's data servers.
     #auth-user: sentinel
     #auth-pass-file: /etc/vedette/mymaster.pass
-    # Redis Sentinel's scripts, run once for the fleet by the sentinel that leads: for every event of severity
-    # warning with its name and payload, and when the master has changed.
+    # Scripts as in Redis Sentinel, for warning events and for a change of master. Only the leader
+    # runs them.
     #notification-script: /usr/local/bin/notify
     #client-reconfig-script: /usr/local/bin/reconfigure
-    # Hooks of this group in place of those for all (below).
+    # Each hook here replaces the top-level hook of the same kind.
     #hooks:
     #  post-failover-master: { program: /usr/local/bin/moved }
-    # TLS to them (default: tls-replication), with files of its own where they differ from those above.
+    # TLS to the group's servers. Defaults: `tls-replication` and the top-level files.
     #tls: yes
     #tls-ca-cert-file: /etc/vedette/mymaster-ca.crt
     #tls-cert-file: /etc/vedette/mymaster-client.crt
     #tls-key-file: /etc/vedette/mymaster-client.key
-    # Expected in their certificates instead of the host that is dialled.
+    # Name to expect in the servers' certificates. Default: the host connected to.
     #tls-server-name: redis.example
 
-# ---- what is run --------------------------------------------------------------------------------
+# ---- Scripts and hooks --------------------------------------------------------------------------
 
-# yes: SENTINEL SET may not name scripts, and this sentinel runs none that were named so.
+# Refuse script paths in SENTINEL SET, and never run a script that was set through another sentinel.
 deny-scripts-reconfig: yes
 
-# Around every failover, for groups that have none of their own; each a program (JSON on its standard input)
-# or a url (JSON by POST), run once for the fleet. pre-failover may refuse: a status other than 0 or 2xx is a
-# veto, its first line the reason. on-error is what a hook that fails or is late counts for: allow or deny.
+# The leader runs these hooks around each failover. A `program` gets JSON on standard input, and a `url`
+# gets it by POST. pre-failover can veto with a nonzero exit status or an HTTP 4xx status; the first line
+# of its output is the reason. `on-error` (allow or deny) applies if it fails or misses its deadline.
 #hooks:
 #  pre-failover:
 #    url: https://ops.example/may-it
 #    deadline-milliseconds: 500
 #    on-error: allow
-#    # Whether it is also asked about a failover that an operator forces: ask or skip.
+#    # Whether to run the hook for a forced failover: ask or skip.
 #    forced: ask
-#    # As for webhooks (below): whether the host *name* may lead to loopback or a private network.
+#    # Allow the host name to resolve to a loopback or private address.
 #    allow-private: no
 #  post-failover: { program: /usr/local/bin/done }
 #  post-failover-master: { program: /usr/local/bin/moved, deadline-milliseconds: 60000 }
 #  on-failure: { program: /usr/local/bin/call-someone }
 
-# ---- who is told --------------------------------------------------------------------------------
+# ---- Webhooks -----------------------------------------------------------------------------------
 
-# Each agreed event is delivered at least once, with a stable id, in order; see docs/webhooks.md.
+# The leader delivers events in order, at least once, with stable ids. Any sentinel can lead, so use
+# the same list on each. See docs/webhooks.md.
 webhooks: []
 #webhooks:
 #  - name: ops
 #    url: https://ops.example/hook
-#    # generic, cloudevents, slack, teams, discord, pagerduty, alertmanager, telegram or template.
+#    # One of generic, cloudevents, slack, teams, discord, pagerduty, alertmanager, telegram, template.
 #    format: generic
-#    # Names as on pub/sub; * and ? are allowed. Empty: what the severity says.
+#    # Event names as on pub/sub, with * and ? as wildcards.
 #    events: ["+switch-master", "*odown"]
-#    # The least severity told: warning, notice or verbose. Without this and `events` a chat (slack, teams,
-#    # discord, telegram) is told what people want to know, a failover in a few messages; pagerduty and
-#    # alertmanager what should wake somebody; the others every warning.
+#    # Minimum severity: warning, notice or verbose. Without `severity` and `events`, chat formats get
+#    # the main events, pagerduty and alertmanager get alerts, and other formats get all warnings.
 #    severity: warning
-#    # Groups; * and ? are allowed. Empty: all.
+#    # Group names, with * and ? as wildcards. Default: all groups.
 #    groups: ["orders-*"]
-#    # Signs each request (Standard Webhooks); one secret a line, two while they are being rotated.
+#    # Signing secrets (Standard Webhooks), one per line. Use two during a rotation.
 #    secret-file: /etc/vedette/hook.secret
-#    # Further headers; values that are secret stand in files.
+#    # Extra request headers. Put secret values in files.
 #    headers: { X-Team: data }
 #    header-files: { Authorization: /etc/vedette/hook.token }
-#    # The authority (PEM) of the receiver's certificate, instead of the system's.
+#    # CA certificates (PEM) for the receiver. Default: the system's.
 #    ca-file: /etc/vedette/hook-ca.pem
-#    # Whether the host *name* may lead to loopback or a private network; an IP address may anyway.
+#    # Allow the host name to resolve to a loopback or private address. IP addresses do not need this.
 #    allow-private: no
-#    # An HTTP proxy for this webhook. Proxy variables of the environment are ignored.
+#    # HTTP proxy for this webhook. Proxy environment variables are ignored.
 #    proxy: http://proxy.example:3128
 #  - name: chat
-#    # Where the URL itself is the password (Slack, Teams, Discord, Telegram) it stands in a file.
+#    # Slack, Teams, Discord and Telegram URLs contain a secret, so they belong in a file.
 #    url-file: /etc/vedette/slack.url
 #    format: slack
-#    # Instead of `proxy`, for one with credentials: the file holds http://user:password@host:port.
+#    # For a proxy with credentials. The file contains http://user:password@host:port.
 #    proxy-file: /etc/vedette/proxy.url
 #  - name: pager
 #    url: https://events.pagerduty.com/v2/enqueue
@@ -273,22 +272,22 @@ webhooks: []
 #    format: template
 #    template-file: /etc/vedette/hook.jinja
 
-# ---- practice -----------------------------------------------------------------------------------
+# ---- Drills -------------------------------------------------------------------------------------
 
-# Failover drills on a schedule (cron, UTC), run by the leader when every interlock holds; see
-# docs/drills.md. The same list on every sentinel.
+# Scheduled practice failovers (cron, UTC). The leader runs one only if all safety checks pass.
+# Use the same list on every sentinel. See docs/drills.md.
 drills: []
 #drills:
 #  - name: weekly-kill
 #    group: mymaster
-#    # planned, hang or kill; hang and kill need bundled servers that allow it (enable-drill-command)
+#    # One of planned, hang, kill. hang and kill need bundled servers and their enable-drill-command.
 #    scenario: planned
 #    schedule: "0 3 * * 2"
-#    # No drill of this group begins outside, not even one that a person asks for.
+#    # Drills of this group, including manual ones, may start only in this window (UTC).
 #    window: "02:00-05:00"
-#    # Least time since the group's last failover and the end of the last drill.
+#    # Minimum time since the group's last failover and since the end of the last drill.
 #    cool-down-seconds: 3600
-#    # A longer time without an acknowledged write is told as +drill-slo-missed.
+#    # Report +drill-slo-missed if no write is acknowledged for longer than this.
 #    slo-gap-ms: 1500
-#    # The master of before gets its place back by a planned switchover.
+#    # Switch back to the original master afterwards.
 #    return-master: yes
