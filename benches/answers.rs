@@ -4,7 +4,7 @@
 ///
 /// # Panics
 /// On an error reply, because it would invalidate the measurement.
-pub fn answer(bytes: &[u8]) -> Option<usize> {
+pub fn reply_length(bytes: &[u8]) -> Option<usize> {
     let line = memchr::memchr(b'\n', bytes)? + 1;
     let number =
         || bytes[1..line - 2].iter().fold(0, |number, digit| number * 10 + usize::from(digit - b'0'));
@@ -12,7 +12,7 @@ pub fn answer(bytes: &[u8]) -> Option<usize> {
         b'-' => panic!("the server refused: {}", bytes[..line].escape_ascii()),
         b'$' if bytes[1] != b'-' => line + number() + 2,
         b'*' if bytes[1] != b'-' => {
-            (0..number()).try_fold(line, |end, _| Some(end + answer(&bytes[end..])?))?
+            (0..number()).try_fold(line, |end, _| Some(end + reply_length(&bytes[end..])?))?
         }
         _ => line,
     };

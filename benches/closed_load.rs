@@ -57,7 +57,7 @@ impl Batch {
         Batch { bytes, numbers }
     }
 
-    fn draw(&mut self, random: &mut fastrand::Rng) {
+    fn randomize(&mut self, random: &mut fastrand::Rng) {
         for &at in &self.numbers {
             let mut number = random.u64(..KEYS);
             for digit in self.bytes[at..at + NUMBER.len()].iter_mut().rev().take(5) {
@@ -97,7 +97,7 @@ fn main() {
     let (mut sent, mut answered) = (0, 0);
     let mut send = |connection: &mut Connection| {
         if sent < requests {
-            batch.draw(&mut random);
+            batch.randomize(&mut random);
             connection.stream.write_all(&batch.bytes).expect("the server takes it");
             connection.unanswered = pipeline;
             sent += pipeline;
@@ -116,7 +116,7 @@ fn main() {
             assert!(count > 0, "the server hung up");
             connection.unparsed.extend_from_slice(&buffer[..count]);
             let mut used = 0;
-            while let Some(length) = answers::answer(&connection.unparsed[used..]) {
+            while let Some(length) = answers::reply_length(&connection.unparsed[used..]) {
                 used += length;
                 answered += 1;
                 connection.unanswered -= 1;

@@ -42,7 +42,7 @@ impl Connection {
         Connection { id, input, batch: Batch::default(), out: Vec::new() }
     }
 
-    fn cut(&mut self) {
+    fn parse_batch(&mut self) {
         self.out.clear();
         let mut parser = Parser::default();
         self.batch.fill(&mut parser, &self.input, &Limits::AFTER_AUTH, 1024).expect("well-formed");
@@ -74,7 +74,7 @@ fn with_lock(server: Server, threads: usize, pipeline: usize) -> f64 {
             let (start, mut done) = (Instant::now(), 0);
             while start.elapsed() < RUN {
                 for connection in &mut mine {
-                    connection.cut();
+                    connection.parse_batch();
                     connection.execute(&mut server.lock());
                     done += pipeline;
                 }
@@ -105,7 +105,7 @@ fn with_queue(server: Server, threads: usize, pipeline: usize) -> f64 {
             let (back, done_jobs) = channel();
             let (start, mut done) = (Instant::now(), 0);
             let send = |mut connection: Connection| {
-                connection.cut();
+                connection.parse_batch();
                 queue.send((connection, back.clone())).expect("the engine lives");
             };
             mine.into_iter().for_each(send);

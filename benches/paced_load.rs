@@ -57,10 +57,10 @@ fn main() {
     let mut random = fastrand::Rng::new();
     let value: Vec<u8> = (0..value_bytes).map(|_| random.u8(..)).collect();
     let ended = Arc::new(AtomicBool::new(false));
-    let told = Arc::clone(&ended);
+    let stop_flag = Arc::clone(&ended);
     std::thread::spawn(move || {
         let _ = std::io::stdin().read_to_end(&mut Vec::new());
-        told.store(true, Ordering::Relaxed);
+        stop_flag.store(true, Ordering::Relaxed);
     });
 
     let poll = epoll::create(epoll::CreateFlags::CLOEXEC).expect("epoll");
@@ -88,9 +88,9 @@ fn main() {
             sent += 1;
         }
         events.clear();
-        let patience = Timespec::try_from(due_at(sent).saturating_duration_since(Instant::now())).ok();
+        let timeout = Timespec::try_from(due_at(sent).saturating_duration_since(Instant::now())).ok();
         // epoll rounds its timeout up to 1 ms, which would delay every request.
-        let _ = rustix::event::poll(&mut [PollFd::new(&poll, PollFlags::IN)], patience.as_ref());
+        let _ = rustix::event::poll(&mut [PollFd::new(&poll, PollFlags::IN)], timeout.as_ref());
         match epoll::wait(&poll, rustix::buffer::spare_capacity(&mut events), Some(&Timespec::default())) {
             Ok(_) | Err(Errno::INTR) => {}
             Err(error) => panic!("epoll: {error}"),
@@ -104,7 +104,7 @@ fn main() {
                 Err(error) => panic!("{error}"),
             }
             let (now, mut used) = (Instant::now(), 0);
-            while let Some(length) = answers::answer(&connection.unparsed[used..]) {
+            while let Some(length) = answers::reply_length(&connection.unparsed[used..]) {
                 used += length;
                 let due = connection.due.pop_front().expect("one answer for each request");
                 took.push(u32::try_from((now - due).as_micros()).unwrap_or(u32::MAX));

@@ -2,17 +2,17 @@
 
 use std::process::{Command, Output};
 
-fn vedette(words: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_vedette")).args(words).output().unwrap()
+fn vedette(args: &[&str]) -> Output {
+    Command::new(env!("CARGO_BIN_EXE_vedette")).args(args).output().unwrap()
 }
 
-fn said(output: &Output) -> String {
+fn stderr_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
 #[test]
 fn a_wrong_command_line_ends_with_status_2() {
-    for words in [
+    for args in [
         &["frobnicate"][..],
         &["status", "--sentinel", "nonsense"],
         &["up", "--sentinels", "0"],
@@ -21,8 +21,8 @@ fn a_wrong_command_line_ends_with_status_2() {
         &["pause", "m", "--for", "100000d"],
         &[],
     ] {
-        let output = vedette(words);
-        assert_eq!(output.status.code(), Some(2), "{words:?}: {}", said(&output));
+        let output = vedette(args);
+        assert_eq!(output.status.code(), Some(2), "{args:?}: {}", stderr_text(&output));
     }
 }
 
@@ -30,23 +30,27 @@ fn a_wrong_command_line_ends_with_status_2() {
 fn an_unknown_directive_is_named() {
     let output = vedette(&["server", "--prot", "1"]);
     assert_eq!(output.status.code(), Some(2));
-    assert!(said(&output).contains("prot"), "{}", said(&output));
+    assert!(stderr_text(&output).contains("prot"), "{}", stderr_text(&output));
 }
 
 #[test]
-fn nobody_listening_is_a_sentence_with_a_remedy() {
+fn refused_connection_error_suggests_a_fix() {
     // Bound but not listening: the port is refused, and nobody else can take it meanwhile.
     let holder = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
     holder.bind(&std::net::SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
     let free = holder.local_addr().unwrap().as_socket().unwrap().to_string();
     let output = vedette(&["status", "--sentinel", &free]);
     assert_eq!(output.status.code(), Some(1));
-    assert!(said(&output).contains(&free) && said(&output).contains("--sentinel"), "{}", said(&output));
+    assert!(
+        stderr_text(&output).contains(&free) && stderr_text(&output).contains("--sentinel"),
+        "{}",
+        stderr_text(&output)
+    );
     assert!(output.stdout.is_empty());
 }
 
 #[test]
-fn check_says_everything_that_is_wrong_at_once() {
+fn check_reports_all_errors_at_once() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("sentinel.yaml");
     let text = "id: 7\ndir: x\npeers:\n  - { id: 1, address: \"127.0.0.1:26379\" }\nmasters:\n  \
@@ -55,27 +59,27 @@ fn check_says_everything_that_is_wrong_at_once() {
     let output = vedette(&["check", file.to_str().unwrap()]);
     assert_eq!(output.status.code(), Some(2));
     for part in ["id 7", "a b", "quorum"] {
-        assert!(said(&output).contains(part), "{part} is missing: {}", said(&output));
+        assert!(stderr_text(&output).contains(part), "{part} is missing: {}", stderr_text(&output));
     }
     // A referenced file that is missing would make startup fail.
     let text = "id: 1\ndir: x\npeers:\n  - { id: 1, address: \"127.0.0.1:26379\" }\nrequirepass-file: /no/such/file\n";
     std::fs::write(&file, text).unwrap();
     let output = vedette(&["check", file.to_str().unwrap()]);
     assert_eq!(output.status.code(), Some(2));
-    assert!(said(&output).contains("requirepass-file: /no/such/file"), "{}", said(&output));
-    assert!(said(&output).contains("line 5 column 1: "), "{}", said(&output));
+    assert!(stderr_text(&output).contains("requirepass-file: /no/such/file"), "{}", stderr_text(&output));
+    assert!(stderr_text(&output).contains("line 5 column 1: "), "{}", stderr_text(&output));
     let shipped = concat!(env!("CARGO_MANIFEST_DIR"), "/sentinel.yaml");
     let output = vedette(&["check", shipped]);
-    assert_eq!(output.status.code(), Some(0), "{}", said(&output));
+    assert_eq!(output.status.code(), Some(0), "{}", stderr_text(&output));
 }
 
 /// If `check` accepted a file that fails at startup, systemd would restart the sentinel in a loop.
 #[test]
-fn what_no_start_gets_over_is_said_by_the_check_and_by_the_start() {
+fn check_and_startup_report_the_same_fatal_errors() {
     let dir = tempfile::tempdir().unwrap();
     let (file, users) = (dir.path().join("sentinel.yaml"), dir.path().join("users.acl"));
     std::fs::write(&users, "user app on +foo\n").unwrap();
-    for (extra, words) in [
+    for (extra, args) in [
         ("users: [\"app on +foo\"]".to_owned(), "line 5 column 9: users[0]: user 'app': "),
         (format!("aclfile: {}", users.display()), "users.acl:1: user 'app': "),
         ("bind: 300.1.1.1".to_owned(), "line 5 column 1: bind: '300.1.1.1' is no address"),
@@ -90,8 +94,8 @@ fn what_no_start_gets_over_is_said_by_the_check_and_by_the_start() {
         std::fs::write(&file, text).unwrap();
         for command in ["check", "sentinel"] {
             let output = vedette(&[command, file.to_str().unwrap()]);
-            assert_eq!(output.status.code(), Some(2), "{command} {extra}: {}", said(&output));
-            assert!(said(&output).contains(words), "{command} {extra}: {}", said(&output));
+            assert_eq!(output.status.code(), Some(2), "{command} {extra}: {}", stderr_text(&output));
+            assert!(stderr_text(&output).contains(args), "{command} {extra}: {}", stderr_text(&output));
         }
         assert!(!home.exists(), "nothing was begun");
     }
@@ -105,8 +109,8 @@ fn a_fleet_that_finds_no_ports_leaves_no_directory() {
         .env("TMPDIR", temporary.path())
         .output()
         .unwrap();
-    assert_eq!(output.status.code(), Some(2), "{}", said(&output));
-    assert!(said(&output).contains("--port-base"), "{}", said(&output));
+    assert_eq!(output.status.code(), Some(2), "{}", stderr_text(&output));
+    assert!(stderr_text(&output).contains("--port-base"), "{}", stderr_text(&output));
     assert_eq!(std::fs::read_dir(temporary.path()).unwrap().count(), 0);
 }
 
@@ -122,7 +126,7 @@ fn completions_and_manual_are_printed() {
 fn a_child_does_not_outlive_the_parent_it_names() {
     let output = vedette(&["--parent", "1", "status"]);
     assert_eq!(output.status.code(), Some(1));
-    assert!(said(&output).contains("parent process 1 is gone"), "{}", said(&output));
+    assert!(stderr_text(&output).contains("parent process 1 is gone"), "{}", stderr_text(&output));
 }
 
 /// Environment variables apply only when the command line gives no alternative.
@@ -133,7 +137,7 @@ fn servers_in_the_environment_do_not_forbid_groups() {
         .args(["lock", "x", "-n", "--group", "a", "--sentinel", "127.0.0.1:1", "--", "true"])
         .output()
         .unwrap();
-    assert_eq!(output.status.code(), Some(69), "nobody answers: {}", said(&output));
+    assert_eq!(output.status.code(), Some(69), "nobody answers: {}", stderr_text(&output));
 }
 
 /// Parsing it as YAML would echo the whole file, including passwords, in the error.
@@ -144,5 +148,5 @@ fn a_sentinel_conf_is_known_under_any_name() {
     let text = "port 26379\nsentinel monitor m 127.0.0.1 6379 2\nsentinel auth-pass m hunter2\n";
     std::fs::write(&file, text).unwrap();
     let output = vedette(&["check", file.to_str().unwrap()]);
-    assert_eq!(output.status.code(), Some(0), "{}", said(&output));
+    assert_eq!(output.status.code(), Some(0), "{}", stderr_text(&output));
 }

@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A running `vedette up` whose stdout is read line by line. Killed when dropped: its children end with it.
 struct Up {
@@ -38,7 +38,7 @@ impl Up {
 
     /// The first line from now on that contains `words`.
     fn wait_for(&mut self, words: &str) -> String {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             match self.lines.recv_timeout(left) {
@@ -86,7 +86,7 @@ fn is_running(pid: i32) -> bool {
 }
 
 fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !condition() {
         assert!(Instant::now() < deadline, "not in time: {what}");
         std::thread::sleep(Duration::from_millis(20));
@@ -224,7 +224,7 @@ fn a_directory_keeps_the_data_however_the_fleet_ended() {
 }
 
 #[test]
-fn a_client_library_finds_its_way_through_a_switchover() {
+fn client_library_follows_a_switchover() {
     let python = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/venv/bin/python");
     assert!(python.exists(), "{} is missing; tests/run makes it", python.display());
     let dir = tempfile::tempdir().unwrap();
@@ -264,12 +264,12 @@ fn a_drill_on_it_ends_with_its_verdict() {
             .stdin(Stdio::null())
             .output()
             .unwrap();
-        let told = [output.stdout, output.stderr].concat();
-        (output.status.code(), String::from_utf8_lossy(&told).into_owned())
+        let output_text = [output.stdout, output.stderr].concat();
+        (output.status.code(), String::from_utf8_lossy(&output_text).into_owned())
     };
-    let (code, told) = drill(&[]);
-    assert!(code == Some(0) && told.contains("PASSED  planned"), "{code:?} {told}");
+    let (code, output_text) = drill(&[]);
+    assert!(code == Some(0) && output_text.contains("PASSED  planned"), "{code:?} {output_text}");
     // A write gap of 0 ms cannot be met.
-    let (code, told) = drill(&["--slo-gap-ms", "0"]);
-    assert!(code == Some(1) && told.contains("SLO MISSED"), "{code:?} {told}");
+    let (code, output_text) = drill(&["--slo-gap-ms", "0"]);
+    assert!(code == Some(1) && output_text.contains("SLO MISSED"), "{code:?} {output_text}");
 }

@@ -191,7 +191,7 @@ fn answer(facts: &Facts, protocol: Protocol, line: &str) -> String {
 }
 
 #[test]
-fn scripts_hold() {
+fn replies_match_golden_scripts() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts/sentinel_api");
     let bless = std::env::var_os("VEDETTE_BLESS").is_some();
     let mut count = 0;

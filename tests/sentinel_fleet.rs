@@ -124,7 +124,7 @@ fn master_is(sentinel: u16, port: u16) -> bool {
 }
 
 #[test]
-fn three_sentinels_tell_every_client_of_the_new_master() {
+fn three_sentinels_announce_new_master() {
     let [master, replica] = free_ports::<2>();
     let home = tempfile::tempdir().unwrap();
     let mut first = redis(home.path(), master, None);

@@ -7,6 +7,7 @@
     reason = "helpers of tests may fail loudly"
 )]
 
+mod alerting;
 mod aof;
 mod chaos;
 mod command_line;
@@ -32,4 +33,3 @@ mod server;
 mod simulation;
 mod support;
 mod systemd;
-mod telling;

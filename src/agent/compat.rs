@@ -4,5 +4,8 @@
 
 #[deprecated = "moved to `agent::problem`"]
 pub mod trouble {
-    pub use crate::agent::problem::Trouble;
+    pub use crate::agent::problem::LinkProblem as Trouble;
 }
+
+#[deprecated = "renamed to `Peer`"]
+pub use super::Peer as Whom;

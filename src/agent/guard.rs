@@ -1,17 +1,17 @@
 //! The lease that the agent holds for its server, and the fence while there is none.
 
-use super::{Action, Agent, Question, Whom};
+use super::{Action, Agent, Peer, RequestKind};
 use crate::resp::Reply;
 use crate::stdx::time::{Duration, Instant};
 
 const FENCE_AGAIN: Duration = Duration::from_secs(1);
 /// Interval between warnings that the server is not guarded.
-const SAID_AGAIN: Duration = Duration::from_secs(60);
+const UNGUARDED_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Agent {
     /// Handles a `SENTINEL VOUCH` reply: the verdict (`master`, `other` or `undecided`), the group's epoch,
     /// and its down-after in milliseconds.
-    pub(super) fn vouched(
+    pub(super) fn on_lease_reply(
         &mut self,
         now: Instant,
         asked_at: Instant,
@@ -65,7 +65,7 @@ impl Agent {
             }
             let released = self.fenced || (self.inherited && self.epoch > 0);
             if released && self.server.up {
-                self.ask(now, Whom::Server, Question::Release, actions);
+                self.ask(now, Peer::Server, RequestKind::Release, actions);
                 if self.fenced {
                     let why = if self.replica { "it is a replica now" } else { "its lease was renewed" };
                     let text = format!("released: {why}");
@@ -75,12 +75,12 @@ impl Agent {
             }
             return;
         }
-        if self.is_set_up_wrongly() {
+        if self.is_misconfigured() {
             // Let an existing fence expire instead of lifting it: a previous, correctly configured agent may
             // have set it.
             self.fenced = false;
             if self.unguarded.is_none_or(|again| again <= now) {
-                self.unguarded = Some(now + SAID_AGAIN);
+                self.unguarded = Some(now + UNGUARDED_WARNING_INTERVAL);
                 let text = format!(
                     "{} is NOT GUARDED: no sentinel has ever granted it a lease, and all reachable \
                      sentinels refuse this agent{}. Compare `group`, `sentinels` and `sentinel-pass-file` \
@@ -94,12 +94,12 @@ impl Agent {
         }
         self.unguarded = None;
         if !self.fenced {
-            (self.fenced, self.fence_told) = (true, false);
+            (self.fenced, self.fence_logged) = (true, false);
             self.next_fence = now;
         }
         if self.next_fence <= now {
             self.next_fence = now + FENCE_AGAIN;
-            self.ask(now, Whom::Server, Question::Fence, actions);
+            self.ask(now, Peer::Server, RequestKind::Fence, actions);
         }
     }
 }

@@ -17,13 +17,13 @@ use crate::stdx::time::{Duration, Instant};
 #[doc(hidden)]
 #[allow(deprecated)]
 pub use compat::*;
-use problem::Trouble;
+use problem::LinkProblem;
 
 const DIAL_PACE: Duration = Duration::from_millis(250);
 
 /// The other end of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Whom {
+pub enum Peer {
     Server,
     Sentinel(usize),
 }
@@ -31,20 +31,20 @@ pub enum Whom {
 #[derive(Clone, Debug)]
 pub enum Input {
     Tick,
-    Up(Whom),
-    Down { whom: Whom, why: Trouble },
-    Replied { whom: Whom, id: u64, reply: Reply },
+    Up(Peer),
+    Down { whom: Peer, why: LinkProblem },
+    Replied { whom: Peer, id: u64, reply: Reply },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     Dial {
-        whom: Whom,
+        whom: Peer,
         timeout: Duration,
     },
-    Hangup(Whom),
+    Hangup(Peer),
     Send {
-        whom: Whom,
+        whom: Peer,
         id: u64,
         argv: Vec<Vec<u8>>,
     },
@@ -68,7 +68,7 @@ pub struct Plan {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Question {
+enum RequestKind {
     Vouch,
     Role,
     Fence,
@@ -76,32 +76,32 @@ enum Question {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Asked {
+struct PendingRequest {
     id: u64,
-    question: Question,
+    question: RequestKind,
     at: Instant,
 }
 
 #[derive(Clone, Debug)]
-struct Line {
+struct Link {
     up: bool,
     next_dial: Instant,
     next_ask: Instant,
-    asked: Vec<Asked>,
+    asked: Vec<PendingRequest>,
     /// Why the link is currently unusable.
-    trouble: Option<Trouble>,
+    error: Option<LinkProblem>,
     /// Whether the peer's last reply rejected this agent's configuration.
     refused: Option<bool>,
     /// Consecutive connections that the peer accepted and then closed.
     hang_ups: u32,
     /// The last message logged about this link; cleared on recovery.
-    told: Option<String>,
+    last_logged: Option<String>,
 }
 
 pub struct Agent {
     plan: Plan,
-    server: Line,
-    sentinels: Vec<Line>,
+    server: Link,
+    sentinels: Vec<Link>,
     /// Expiry time of the write lease.
     lease_until: Instant,
     /// Highest epoch reported by any sentinel. Replies with an older epoch are ignored.
@@ -113,7 +113,7 @@ pub struct Agent {
     /// End of the write pause that the server has confirmed.
     held_until: Option<Instant>,
     /// Whether the current fence has been logged.
-    fence_told: bool,
+    fence_logged: bool,
     /// Whether any sentinel has granted a lease since the agent started.
     ever_vouched: bool,
     /// Time of the next warning that the agent is misconfigured and the server unguarded.
@@ -129,8 +129,16 @@ impl Agent {
     /// Begins with one lease: a healthy server is not fenced because its agent starts.
     pub fn new(plan: Plan, now: Instant) -> Self {
         let (asked, trouble, refused, told) = (Vec::new(), None, None, None);
-        let line =
-            Line { up: false, next_dial: now, next_ask: now, asked, trouble, refused, hang_ups: 0, told };
+        let line = Link {
+            up: false,
+            next_dial: now,
+            next_ask: now,
+            asked,
+            error: trouble,
+            refused,
+            hang_ups: 0,
+            last_logged: told,
+        };
         Agent {
             sentinels: vec![line.clone(); plan.sentinels.len()],
             server: line,
@@ -141,7 +149,7 @@ impl Agent {
             fenced: false,
             next_fence: now,
             held_until: None,
-            fence_told: false,
+            fence_logged: false,
             ever_vouched: false,
             unguarded: None,
             lapses: None,
@@ -154,7 +162,7 @@ impl Agent {
     pub fn standing(&self, now: Instant) -> &'static str {
         if self.unguarded.is_some() {
             "NOT GUARDED: the sentinels refuse this agent, see its log"
-        } else if self.fenced && self.fence_told {
+        } else if self.fenced && self.fence_logged {
             "fenced: the server has no lease, its writes are paused"
         } else if self.fenced {
             "the server has no lease and does not respond"
@@ -184,35 +192,35 @@ impl Agent {
         match input {
             Input::Tick => {}
             Input::Up(whom) => {
-                let line = self.line(whom);
+                let line = self.link(whom);
                 (line.up, line.next_ask) = (true, now);
                 line.asked.clear();
-                if whom == Whom::Server {
-                    (line.trouble, line.told) = (None, None);
+                if whom == Peer::Server {
+                    (line.error, line.last_logged) = (None, None);
                     // The server may have restarted and lost the pause.
                     self.next_fence = now;
                 }
             }
             Input::Down { whom, why } => {
-                let line = self.line(whom);
+                let line = self.link(whom);
                 (line.up, line.next_dial) = (false, now + DIAL_PACE);
                 line.asked.clear();
-                self.suffer(whom, why, actions);
+                self.record_error(whom, why, actions);
             }
             Input::Replied { whom, id, reply } => self.replied(now, whom, id, &reply, actions),
         }
         self.guard(now, actions);
         self.lapses = self.is_vouched(now).then_some(self.lease_until);
-        for whom in self.everybody() {
-            self.keep_asking(now, whom, actions);
+        for whom in self.peers() {
+            self.poll(now, whom, actions);
         }
     }
 
     /// When `handle` wants a [`Input::Tick`] at the latest.
     pub fn next_wakeup(&self) -> Instant {
         let lines = std::iter::once(&self.server).chain(&self.sentinels);
-        let patience = self.patience();
-        let line = |line: &Line| {
+        let patience = self.reply_timeout();
+        let line = |line: &Link| {
             let next = if line.up { line.next_ask } else { line.next_dial };
             line.asked.first().map_or(next, |asked| next.min(asked.at + patience))
         };
@@ -221,13 +229,13 @@ impl Agent {
         own.map_or(earliest, |own| earliest.min(own))
     }
 
-    fn everybody(&self) -> impl Iterator<Item = Whom> + use<> {
-        std::iter::once(Whom::Server).chain((0..self.sentinels.len()).map(Whom::Sentinel))
+    fn peers(&self) -> impl Iterator<Item = Peer> + use<> {
+        std::iter::once(Peer::Server).chain((0..self.sentinels.len()).map(Peer::Sentinel))
     }
 
-    fn line(&mut self, whom: Whom) -> &mut Line {
+    fn link(&mut self, whom: Peer) -> &mut Link {
         match whom {
-            Whom::Sentinel(index) if index < self.sentinels.len() => &mut self.sentinels[index],
+            Peer::Sentinel(index) if index < self.sentinels.len() => &mut self.sentinels[index],
             _ => &mut self.server,
         }
     }

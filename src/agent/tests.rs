@@ -2,12 +2,12 @@
 
 use super::*;
 
-fn down(whom: Whom) -> Input {
-    let why = Trouble { text: "nothing listens there".into(), refuses: false, hangs_up: false };
+fn down(whom: Peer) -> Input {
+    let why = LinkProblem { text: "nothing listens there".into(), refuses: false, hangs_up: false };
     Input::Down { whom, why }
 }
 
-struct Story {
+struct Harness {
     agent: Agent,
     now: u64,
     /// Each sentinel's reply. `None` is no reply; a negative epoch is an error reply.
@@ -16,10 +16,10 @@ struct Story {
     reachable: bool,
     /// Writes wait at the server until then.
     paused_until: u64,
-    told: Vec<String>,
+    logged: Vec<String>,
 }
 
-impl Story {
+impl Harness {
     fn new() -> Self {
         let plan = Plan {
             group: "m".into(),
@@ -28,14 +28,14 @@ impl Story {
             sentinels: (1..=3).map(|n| Address::new(format!("10.0.0.{n}"), 26379)).collect(),
             lease: Duration::from_millis(1000),
         };
-        Story {
+        Harness {
             agent: Agent::new(plan, Instant::from_millis(1000)),
             now: 1000,
             says: vec![Some(("master", 5)); 3],
             role: "master",
             reachable: true,
             paused_until: 0,
-            told: Vec::new(),
+            logged: Vec::new(),
         }
     }
 
@@ -46,13 +46,13 @@ impl Story {
             match action {
                 Action::Dial { whom, .. } => {
                     let there = match whom {
-                        Whom::Server => self.reachable,
-                        Whom::Sentinel(index) => self.says[index].is_some(),
+                        Peer::Server => self.reachable,
+                        Peer::Sentinel(index) => self.says[index].is_some(),
                     };
                     self.handle(if there { Input::Up(whom) } else { down(whom) });
                 }
                 Action::Hangup(whom) => self.handle(down(whom)),
-                Action::Tell { text, .. } => self.told.push(text),
+                Action::Tell { text, .. } => self.logged.push(text),
                 Action::Send { whom, id, argv } => {
                     let words: Vec<String> =
                         argv.into_iter().map(|word| String::from_utf8(word).unwrap()).collect();
@@ -64,10 +64,10 @@ impl Story {
         }
     }
 
-    fn reply(&mut self, whom: Whom, words: &[String]) -> Option<Reply> {
+    fn reply(&mut self, whom: Peer, words: &[String]) -> Option<Reply> {
         let text = |text: &str| Reply::Bulk(text.as_bytes().to_vec());
         match whom {
-            Whom::Sentinel(index) => {
+            Peer::Sentinel(index) => {
                 assert_eq!(words, ["SENTINEL", "VOUCH", "m", "10.0.0.1", "6379"]);
                 let (word, epoch) = self.says[index]?;
                 if epoch < 0 {
@@ -75,8 +75,8 @@ impl Story {
                 }
                 Some(Reply::Array(vec![text(word), Reply::Integer(epoch), Reply::Integer(5000)]))
             }
-            Whom::Server if !self.reachable => None,
-            Whom::Server => match words[0].as_str() {
+            Peer::Server if !self.reachable => None,
+            Peer::Server => match words[0].as_str() {
                 "ROLE" => Some(Reply::Array(vec![text(self.role)])),
                 _ => {
                     self.paused_until = match words[1].as_str() {
@@ -104,18 +104,18 @@ impl Story {
 }
 
 #[test]
-fn a_vouched_server_is_left_alone_and_one_sentinel_in_touch_is_enough() {
-    let mut story = Story::new();
+fn one_sentinel_keeps_the_lease_alive() {
+    let mut story = Harness::new();
     story.run(5000);
     assert!(story.writes() && !story.agent.fenced);
     story.says = vec![None, Some(("master", 5)), None];
     story.run(5000);
-    assert!(story.writes() && story.told.is_empty(), "{:?}", story.told);
+    assert!(story.writes() && story.logged.is_empty(), "{:?}", story.logged);
 }
 
 #[test]
-fn without_a_word_its_writes_wait_within_one_lease_and_go_on_when_it_is_vouched_for() {
-    let mut story = Story::new();
+fn writes_pause_on_lease_expiry_and_resume_on_renewal() {
+    let mut story = Harness::new();
     story.run(3000);
     story.says = vec![None; 3];
     story.run(1001);
@@ -124,12 +124,12 @@ fn without_a_word_its_writes_wait_within_one_lease_and_go_on_when_it_is_vouched_
     assert!(!story.writes(), "the fence is renewed");
     story.says = vec![None, None, Some(("master", 5))];
     story.run(1000);
-    assert!(story.writes(), "{:?}", story.told);
+    assert!(story.writes(), "{:?}", story.logged);
 }
 
 #[test]
 fn a_resumed_machine_fences_before_anything_else() {
-    let mut story = Story::new();
+    let mut story = Harness::new();
     story.run(3000);
     story.now += 60_000;
     story.says = vec![None; 3];
@@ -138,12 +138,12 @@ fn a_resumed_machine_fences_before_anything_else() {
 }
 
 #[test]
-fn a_newer_epoch_revokes_at_once_and_an_older_word_gives_nothing_back() {
-    let mut story = Story::new();
+fn newer_epoch_revokes_lease_and_older_epoch_is_ignored() {
+    let mut story = Harness::new();
     story.run(3000);
     story.says = vec![Some(("master", 5)), Some(("master", 5)), Some(("other", 6))];
     story.run(1500);
-    assert!(!story.writes(), "{:?}", story.told);
+    assert!(!story.writes(), "{:?}", story.logged);
     // After demotion clients get READONLY instead of blocking.
     story.role = "slave";
     story.run(1000);
@@ -159,12 +159,12 @@ fn a_newer_epoch_revokes_at_once_and_an_older_word_gives_nothing_back() {
 
 #[test]
 fn a_server_that_restarts_while_it_is_fenced_is_fenced_again() {
-    let mut story = Story::new();
+    let mut story = Harness::new();
     story.run(2000);
     story.says = vec![None; 3];
     story.run(2000);
     story.reachable = false;
-    story.handle(down(Whom::Server));
+    story.handle(down(Peer::Server));
     story.paused_until = 0;
     story.run(1000);
     story.reachable = true;
@@ -173,8 +173,8 @@ fn a_server_that_restarts_while_it_is_fenced_is_fenced_again() {
 }
 
 #[test]
-fn a_fence_of_the_agent_before_is_lifted_once_somebody_vouches() {
-    let mut story = Story::new();
+fn inherited_fence_is_lifted_on_first_lease() {
+    let mut story = Harness::new();
     story.paused_until = 50_000;
     story.run(1000);
     assert!(story.writes());
@@ -184,18 +184,18 @@ const NO_GROUP: Option<(&str, i64)> = Some(("ERR No such master with that name",
 const NO_QUORUM: Option<(&str, i64)> = Some(("NOQUORUM This sentinel is out of touch", -1));
 
 #[test]
-fn an_agent_that_is_set_up_wrongly_says_so_and_fences_nothing() {
-    let mut story = Story::new();
+fn misconfigured_agent_warns_and_does_not_fence() {
+    let mut story = Harness::new();
     story.says = vec![NO_GROUP, NO_GROUP, None];
     story.run(90_000);
-    assert_eq!(story.paused_until, 0, "{:?}", story.told);
-    let said = |story: &Story, words: &str| story.told.iter().filter(|text| text.contains(words)).count();
-    assert_eq!(said(&story, "refuses: ERR No such master"), 2, "once for each: {:?}", story.told);
-    assert_eq!(said(&story, "NOT GUARDED"), 2, "and again after a minute: {:?}", story.told);
+    assert_eq!(story.paused_until, 0, "{:?}", story.logged);
+    let said = |story: &Harness, words: &str| story.logged.iter().filter(|text| text.contains(words)).count();
+    assert_eq!(said(&story, "refuses: ERR No such master"), 2, "once for each: {:?}", story.logged);
+    assert_eq!(said(&story, "NOT GUARDED"), 2, "and again after a minute: {:?}", story.logged);
     // A restart of the sentinels changes nothing.
     story.says = vec![None; 3];
     story.run(10_000);
-    assert_eq!(story.paused_until, 0, "{:?}", story.told);
+    assert_eq!(story.paused_until, 0, "{:?}", story.logged);
     // The group was added there.
     story.says = vec![Some(("master", 1)); 3];
     story.run(2000);
@@ -208,27 +208,27 @@ fn an_agent_that_is_set_up_wrongly_says_so_and_fences_nothing() {
 /// A missing `tls-sentinels` setting must not get a healthy master fenced.
 #[test]
 fn sentinels_that_close_every_connection_refuse() {
-    let mut story = Story::new();
+    let mut story = Harness::new();
     story.says = vec![None; 3];
-    let why = Trouble { text: "it closed the connection".into(), refuses: false, hangs_up: true };
+    let why = LinkProblem { text: "it closed the connection".into(), refuses: false, hangs_up: true };
     for round in 0..40 {
         for index in 0..3 {
-            story.handle(Input::Down { whom: Whom::Sentinel(index), why: why.clone() });
+            story.handle(Input::Down { whom: Peer::Sentinel(index), why: why.clone() });
         }
         story.run(100);
-        assert_eq!(story.paused_until, 0, "round {round}: {:?}", story.told);
+        assert_eq!(story.paused_until, 0, "round {round}: {:?}", story.logged);
     }
-    assert!(story.told.iter().any(|text| text.contains("NOT GUARDED")), "{:?}", story.told);
+    assert!(story.logged.iter().any(|text| text.contains("NOT GUARDED")), "{:?}", story.logged);
 }
 
 #[test]
-fn sentinels_out_of_touch_are_no_mistake_of_the_configuration() {
+fn lost_quorum_is_not_a_misconfiguration() {
     for says in [vec![NO_QUORUM; 3], vec![NO_GROUP, NO_QUORUM, None], vec![None; 3]] {
-        let mut story = Story::new();
+        let mut story = Harness::new();
         story.says = says;
         story.run(2000);
         assert!(!story.writes());
-        let told = story.told.iter().find(|text| text.contains("its writes are paused")).unwrap();
+        let told = story.logged.iter().find(|text| text.contains("its writes are paused")).unwrap();
         assert!(told.contains("10.0.0.3:26379: "), "with the reasons: {told}");
         let words = story.agent.last_words(Instant::from_millis(story.now)).unwrap();
         assert!(words.contains("60 s") && words.contains("CLIENT UNPAUSE"), "{words}");
@@ -236,17 +236,17 @@ fn sentinels_out_of_touch_are_no_mistake_of_the_configuration() {
 }
 
 #[test]
-fn nothing_is_said_of_writes_at_a_server_that_is_not_reached() {
-    let mut story = Story::new();
+fn no_fence_is_logged_for_unreachable_server() {
+    let mut story = Harness::new();
     (story.reachable, story.says) = (false, vec![None; 3]);
     story.run(5000);
-    assert_eq!(story.told, ["the server at 127.0.0.1:6379 cannot be reached: nothing listens there"]);
+    assert_eq!(story.logged, ["the server at 127.0.0.1:6379 cannot be reached: nothing listens there"]);
     assert_eq!(story.agent.last_words(Instant::from_millis(story.now)), None);
 }
 
 #[test]
-fn beside_a_replica_it_sleeps_between_its_questions() {
-    let mut story = Story::new();
+fn agent_of_replica_sleeps_between_polls() {
+    let mut story = Harness::new();
     (story.role, story.says) = ("slave", vec![Some(("other", 5)); 3]);
     story.run(5000);
     assert!(story.agent.next_wakeup() > Instant::from_millis(story.now));

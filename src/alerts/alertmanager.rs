@@ -1,7 +1,7 @@
 //! Alertmanager's API v2: a list of alerts, identified by their labels. The alert of a problem expires
 //! unless it is renewed (`delivery::renewal`), so a lost end cannot leave it firing for long.
 
-use super::Letter;
+use super::AlertContext;
 use super::problems::Problem;
 use super::render::{self, facts, fit, plain};
 use crate::model::event::{Event, EventKind};
@@ -35,12 +35,12 @@ enum State {
     },
 }
 
-pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
+pub(super) fn body(letter: &AlertContext<'_>) -> Result<Vec<u8>, String> {
     Ok(body_at(letter, &BTreeSet::new(), Wall(letter.event.at_ms)))
 }
 
 /// `further_ends` are resolved in the same request.
-pub(super) fn body_at(letter: &Letter<'_>, further_ends: &BTreeSet<ProblemId>, now: Wall) -> Vec<u8> {
+pub(super) fn body_at(letter: &AlertContext<'_>, further_ends: &BTreeSet<ProblemId>, now: Wall) -> Vec<u8> {
     let event = letter.event;
     let ended = State::Ended { since_ms: None, at_ms: event.at_ms };
     let (kind, state) = match event.kind.turn() {

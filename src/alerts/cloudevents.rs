@@ -1,11 +1,11 @@
 //! CloudEvents 1.0 in structured JSON: the envelope that event buses route by, our own body inside.
 
-use super::{Letter, render};
+use super::{AlertContext, render};
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
 use serde_json::json;
 
-pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
+pub(super) fn body(letter: &AlertContext<'_>) -> Result<Vec<u8>, String> {
     let event = letter.event;
     let mut envelope = json!({
         "specversion": "1.0",

@@ -6,3 +6,6 @@
 pub mod reach {
     pub use crate::alerts::destination_guard::Host;
 }
+
+#[deprecated = "renamed to `AlertContext`"]
+pub use super::AlertContext as Letter;

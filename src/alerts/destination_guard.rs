@@ -59,10 +59,10 @@ impl Host {
     }
 
     fn literal(ip: IpAddr) -> Result<Host, &'static str> {
-        if never(unwrap(ip)) {
+        if is_forbidden(embedded_ipv4(ip)) {
             return Err("link-local, multicast and unspecified addresses receive no webhooks");
         }
-        if METADATA_SERVICES.contains(&unwrap(ip)) {
+        if METADATA_SERVICES.contains(&embedded_ipv4(ip)) {
             return Err("this is the address of a cloud metadata service, which receives no webhooks");
         }
         Ok(Host::Literal(ip))
@@ -70,8 +70,8 @@ impl Host {
 
     /// Whether `ip`, to which this host was resolved, may be connected to.
     pub fn admits(&self, ip: IpAddr, allow_private: bool) -> Result<(), &'static str> {
-        let ip = unwrap(ip);
-        if never(ip) {
+        let ip = embedded_ipv4(ip);
+        if is_forbidden(ip) {
             return Err("it resolves to a link-local, multicast or unspecified address");
         }
         if METADATA_SERVICES.contains(&ip) {
@@ -81,14 +81,14 @@ impl Host {
             Host::Literal(_) => Ok(()),
             Host::Localhost if ip.is_loopback() => Ok(()),
             Host::Localhost => Err("localhost resolves to an address that is not loopback"),
-            Host::Name(_) if allow_private || !inside(ip) => Ok(()),
+            Host::Name(_) if allow_private || !is_private(ip) => Ok(()),
             Host::Name(_) => Err("it resolves to a private address; set allow-private: yes if that is meant"),
         }
     }
 }
 
 /// The IPv4 address that an IPv6 address stands for: mapped, NAT64 or 6to4.
-fn unwrap(ip: IpAddr) -> IpAddr {
+fn embedded_ipv4(ip: IpAddr) -> IpAddr {
     let IpAddr::V6(v6) = ip else { return ip };
     let segments = v6.segments();
     let v4 = |high: u16, low: u16| {
@@ -102,7 +102,7 @@ fn unwrap(ip: IpAddr) -> IpAddr {
     }
 }
 
-fn never(ip: IpAddr) -> bool {
+fn is_forbidden(ip: IpAddr) -> bool {
     match ip {
         IpAddr::V4(ip) => {
             ip.octets()[0] == 0 || ip.is_link_local() || ip.is_multicast() || ip.octets()[0] >= 240
@@ -111,7 +111,7 @@ fn never(ip: IpAddr) -> bool {
     }
 }
 
-fn inside(ip: IpAddr) -> bool {
+fn is_private(ip: IpAddr) -> bool {
     match ip {
         IpAddr::V4(ip) => {
             let [a, b, ..] = ip.octets();

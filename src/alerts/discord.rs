@@ -2,7 +2,7 @@
 //! and values of 1024, and 6000 together. Values stand in code quotes, because Discord makes links of
 //! bare URLs, and nobody is mentioned whatever the text says.
 
-use super::Letter;
+use super::AlertContext;
 use super::render::facts;
 use super::render::{self, Tone, fit, plain};
 use crate::stdx::calendar::rfc3339;
@@ -15,7 +15,7 @@ const FIELD_NAME: usize = 64;
 /// Eighteen facts at most, so that all of it stays below 6000.
 const FIELD_VALUE: usize = 150;
 
-pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
+pub(super) fn body(letter: &AlertContext<'_>) -> Result<Vec<u8>, String> {
     let event = letter.event;
     let color = match render::tone(event) {
         Tone::Bad => 0x00d9_2d20,
@@ -25,12 +25,16 @@ pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
     let fields: Vec<Value> = facts(event, letter.cluster)
         .iter()
         .map(|(name, value)| {
-            json!({ "name": fit(name, FIELD_NAME, marked), "value": code(value, FIELD_VALUE), "inline": true })
+            json!({ "name": fit(name, FIELD_NAME, escape_markdown), "value": code(value, FIELD_VALUE), "inline": true })
         })
         .collect();
     let payload = format!("{} {}", event.kind.name(), event.payload);
     let headline = render::headline(event);
-    let title = if headline.contains("://") { code(&headline, TITLE) } else { fit(&headline, TITLE, marked) };
+    let title = if headline.contains("://") {
+        code(&headline, TITLE)
+    } else {
+        fit(&headline, TITLE, escape_markdown)
+    };
     let body = json!({
         "username": "Vedette",
         "allowed_mentions": { "parse": [] },
@@ -57,7 +61,7 @@ fn code(text: &str, most: usize) -> String {
 }
 
 /// Escapes characters that can start Markdown, a mention or a link.
-fn marked(c: char, out: &mut String) {
+fn escape_markdown(c: char, out: &mut String) {
     if "\\*_~`|>#[]<@".contains(c) {
         out.push('\\');
     }

@@ -1,7 +1,7 @@
 //! Our own body: flat JSON that a script or an automation tool reads without documentation.
 
-use super::{Letter, render};
+use super::{AlertContext, render};
 
-pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
+pub(super) fn body(letter: &AlertContext<'_>) -> Result<Vec<u8>, String> {
     Ok(render::object(letter.event, letter.cluster).to_string().into_bytes())
 }

@@ -48,7 +48,7 @@ pub struct Format {
     /// As `format:` of a webhook names it.
     pub name: &'static str,
     pub content_type: &'static str,
-    pub body: fn(&Letter<'_>) -> Result<Vec<u8>, String>,
+    pub body: fn(&AlertContext<'_>) -> Result<Vec<u8>, String>,
     /// Carries the headers of Standard Webhooks; vendors with a form of their own do not look at them.
     pub standard: bool,
 }
@@ -74,13 +74,13 @@ pub const FORMATS: &[Format] = &[
 ];
 
 /// The input of a format: the event, its cluster and its target.
-pub struct Letter<'a> {
+pub struct AlertContext<'a> {
     pub event: &'a Event,
     pub cluster: &'a str,
     pub target: &'a Target,
 }
 
-impl Letter<'_> {
+impl AlertContext<'_> {
     /// Stable per event and cluster. The dot separates the signed parts and so must not occur in it.
     fn id(&self) -> String {
         format!("evt_{}_{}", self.plain_cluster(), self.event.id)
@@ -110,7 +110,7 @@ impl fmt::Debug for HttpRequest {
 /// is identical for every attempt and on every node. An error, such as a failing template, is therefore
 /// permanent.
 pub fn request(event: &Event, target: &Target, cluster: &str, at: Wall) -> Result<HttpRequest, String> {
-    let letter = Letter { event, cluster, target };
+    let letter = AlertContext { event, cluster, target };
     let body = match target.vendor() {
         Vendor::Alertmanager => alertmanager::body_at(&letter, &BTreeSet::new(), at),
         _ => (target.format.body)(&letter)?,

@@ -2,7 +2,7 @@
 //! so repeats form one incident. A master switch resolves the old master's open alert. Limits: 1024
 //! characters per summary, 512 KB per event.
 
-use super::Letter;
+use super::AlertContext;
 use super::render::{self, facts, fit, plain};
 use crate::model::event::EventKind;
 use crate::model::problem::ProblemTransition;
@@ -18,12 +18,12 @@ const DETAIL: usize = 1024;
 const TRIGGER: &str = "trigger";
 const RESOLVE: &str = "resolve";
 
-pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
+pub(super) fn body(letter: &AlertContext<'_>) -> Result<Vec<u8>, String> {
     event_body(letter, false)
 }
 
 /// With `legacy_keys` a problem is triggered under the key of the first release.
-pub(super) fn event_body(letter: &Letter<'_>, legacy_keys: bool) -> Result<Vec<u8>, String> {
+pub(super) fn event_body(letter: &AlertContext<'_>, legacy_keys: bool) -> Result<Vec<u8>, String> {
     let event = letter.event;
     let (action, key) =
         match opened(letter).map(|id| (TRIGGER, id)).or_else(|| Some((RESOLVE, resolved(letter)?))) {
@@ -44,7 +44,7 @@ pub(super) fn event_body(letter: &Letter<'_>, legacy_keys: bool) -> Result<Vec<u
         body["payload"] = json!({
             "summary": fit(&render::headline(event), SUMMARY, plain),
             "source": fit(&source, KEY, plain),
-            "severity": render::grade(event),
+            "severity": render::vendor_severity(event),
             "timestamp": rfc3339(Wall(event.at_ms)),
             "component": "redis",
             "group": event.group,
@@ -56,12 +56,12 @@ pub(super) fn event_body(letter: &Letter<'_>, legacy_keys: bool) -> Result<Vec<u
 }
 
 /// The API takes one key for each request, so every further end needs a request of its own.
-pub(super) fn resolve_body(letter: &Letter<'_>, id: &ProblemId) -> Result<Vec<u8>, String> {
+pub(super) fn resolve_body(letter: &AlertContext<'_>, id: &ProblemId) -> Result<Vec<u8>, String> {
     Ok(envelope(letter, RESOLVE, &dedup_key(letter, id))?.to_string().into_bytes())
 }
 
 /// The problem that the event's own request resolves.
-pub(super) fn resolved(letter: &Letter<'_>) -> Option<ProblemId> {
+pub(super) fn resolved(letter: &AlertContext<'_>) -> Option<ProblemId> {
     let kind = match letter.event.kind.turn() {
         ProblemTransition::Ends(begun) => begun,
         ProblemTransition::Begins | ProblemTransition::Moment => *letter.event.kind.also_ends().first()?,
@@ -69,7 +69,7 @@ pub(super) fn resolved(letter: &Letter<'_>) -> Option<ProblemId> {
     Some(ProblemId::new(kind, letter.event))
 }
 
-fn opened(letter: &Letter<'_>) -> Option<ProblemId> {
+fn opened(letter: &AlertContext<'_>) -> Option<ProblemId> {
     let kind = match letter.event.kind {
         // A failover that cannot be done keeps the dead master's alert open.
         EventKind::AbortNoGoodReplica | EventKind::AbortReplicaTimeout => EventKind::ODown,
@@ -79,12 +79,12 @@ fn opened(letter: &Letter<'_>) -> Option<ProblemId> {
     Some(ProblemId::new(kind, letter.event))
 }
 
-fn envelope(letter: &Letter<'_>, action: &str, dedup_key: &str) -> Result<Value, String> {
+fn envelope(letter: &AlertContext<'_>, action: &str, dedup_key: &str) -> Result<Value, String> {
     let key = letter.target.key.as_ref().ok_or("it has no key-file")?;
     Ok(json!({ "routing_key": key.reveal(), "event_action": action, "dedup_key": dedup_key }))
 }
 
-fn dedup_key(letter: &Letter<'_>, id: &ProblemId) -> String {
+fn dedup_key(letter: &AlertContext<'_>, id: &ProblemId) -> String {
     let group = &id.group;
     let subject = match &id.scope {
         Scope::Whole => group.clone(),

@@ -9,7 +9,7 @@ use crate::stdx::time::Wall;
 use serde_json::{Map, Value, json};
 
 /// Marks a summary whose reason is in the event payload.
-const TEXT_SAYS: &str = "; the text says";
+const SEE_PAYLOAD_MARKER: &str = "; the text says";
 /// Details shown by a chat message; the generic body has all.
 const DETAILS_SHOWN: usize = 12;
 
@@ -53,7 +53,7 @@ pub(super) fn headline(event: &Event) -> String {
     let reason = event.detail("reason").or_else(|| event.detail("summary"));
     let reason = reason.or_else(|| Some(event.payload.split_once(" #")?.1));
     // Phone notifications show only this line, so it includes the reason.
-    let told = summary.split_once(TEXT_SAYS).and_then(|(what, _)| Some((what, reason?)));
+    let told = summary.split_once(SEE_PAYLOAD_MARKER).and_then(|(what, _)| Some((what, reason?)));
     text.push_str(told.map_or(summary, |(what, _)| what));
     match (event.kind, event.detail("from"), event.detail("to")) {
         (EventKind::SwitchMaster, Some(from), Some(to)) => text.push_str(&format!(" ({from} -> {to})")),
@@ -116,7 +116,7 @@ pub(super) fn object(event: &Event, cluster: &str) -> Value {
 }
 
 /// The event's severity, in the names that most vendors use.
-pub(super) fn grade(event: &Event) -> &'static str {
+pub(super) fn vendor_severity(event: &Event) -> &'static str {
     match (tone(event), event.kind.row().severity) {
         (Tone::Bad, Severity::Warning) => match event.kind {
             EventKind::SDown | EventKind::WebhookDropped | EventKind::WebhookDisabled => "warning",
@@ -158,7 +158,7 @@ pub(super) fn plain(c: char, out: &mut String) {
 }
 
 /// Escapes the three special characters of Slack and Telegram markup.
-pub(super) fn angles(c: char, out: &mut String) {
+pub(super) fn escape_markup(c: char, out: &mut String) {
     match c {
         '&' => out.push_str("&amp;"),
         '<' => out.push_str("&lt;"),
@@ -175,11 +175,11 @@ mod tests {
     fn a_cut_is_marked_never_inside_an_escape_and_never_too_long() {
         assert_eq!(fit("short", 5, plain), "short");
         assert_eq!(fit("longer", 5, plain), "long…");
-        assert_eq!(fit("a<b", 5, angles), "a…");
-        assert_eq!(fit("a<b", 6, angles), "a&lt;b");
+        assert_eq!(fit("a<b", 5, escape_markup), "a…");
+        assert_eq!(fit("a<b", 6, escape_markup), "a&lt;b");
         assert_eq!(fit("a\u{7}\nb", 9, plain), "a\u{fffd}\nb");
         for most in 1..12 {
-            let cut = fit("ä𝄞<&é>text", most, angles);
+            let cut = fit("ä𝄞<&é>text", most, escape_markup);
             assert!(cut.encode_utf16().count() <= most, "{cut} in {most}");
         }
     }

@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn patience_is_read_in_every_form_and_bounded() {
+    fn retry_after_is_parsed_and_capped() {
         let now = Wall(1_700_000_000_000);
         for (text, ms) in [
             ("3", Some(3_000_u128)),

@@ -2,9 +2,9 @@
 //! 3000, a field 2000, a section at most 10 fields; `text` is what notifications show. `&`, `<` and
 //! `>` are escaped, values stand in code quotes, so nothing in them is mark-up, link or mention.
 
-use super::Letter;
+use super::AlertContext;
 use super::render::facts;
-use super::render::{self, Tone, angles, fit, plain};
+use super::render::{self, Tone, escape_markup, fit, plain};
 use serde_json::{Value, json};
 
 const HEADER: usize = 150;
@@ -13,7 +13,7 @@ const FIELDS: usize = 10;
 const SECTION: usize = 3000;
 const TEXT: usize = 3000;
 
-pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
+pub(super) fn body(letter: &AlertContext<'_>) -> Result<Vec<u8>, String> {
     let event = letter.event;
     let headline = render::headline(event);
     let mark = match render::tone(event) {
@@ -30,7 +30,7 @@ pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
         })
         .collect();
     let body = json!({
-        "text": fit(&headline, TEXT, angles),
+        "text": fit(&headline, TEXT, escape_markup),
         "blocks": [
             { "type": "header", "text": {
                 "type": "plain_text", "emoji": false, "text": fit(&format!("{mark} {headline}"), HEADER, plain),
@@ -50,6 +50,6 @@ fn quoted(c: char, out: &mut String) {
     match c {
         '`' => out.push('\''),
         '\n' => out.push(' '),
-        c => angles(c, out),
+        c => escape_markup(c, out),
     }
 }

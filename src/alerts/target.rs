@@ -109,12 +109,12 @@ impl Target {
             headers,
             allow_private: config.allow_private,
         };
-        target.rehearse()?;
+        target.test_render()?;
         Ok(target)
     }
 
     /// Renders a sample event so that template errors appear at startup.
-    fn rehearse(&self) -> Result<(), BadTarget> {
+    fn test_render(&self) -> Result<(), BadTarget> {
         let event = Event {
             id: 1,
             at_ms: 1_700_000_000_000,

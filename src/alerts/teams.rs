@@ -1,7 +1,7 @@
 //! Microsoft Teams Workflows webhooks: one adaptive card (1.4), at most 28 KB. All text uses text runs,
 //! because a text block would interpret Markdown in untrusted names.
 
-use super::Letter;
+use super::AlertContext;
 use super::render::facts;
 use super::render::{self, Tone, fit, plain};
 use serde_json::{Value, json};
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 const HEADLINE: usize = 300;
 const VALUE: usize = 1000;
 
-pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
+pub(super) fn body(letter: &AlertContext<'_>) -> Result<Vec<u8>, String> {
     let event = letter.event;
     let headline = fit(&render::headline(event), HEADLINE, plain);
     let (style, color) = match render::tone(event) {

@@ -1,15 +1,15 @@
 //! Telegram's `sendMessage`: HTML in which only `&`, `<` and `>` must be escaped; 4096 characters.
 
-use super::Letter;
+use super::AlertContext;
 use super::render::facts;
-use super::render::{self, Tone, angles, fit};
+use super::render::{self, Tone, escape_markup, fit};
 use serde_json::json;
 
 const HEADLINE: usize = 400;
 const VALUE: usize = 150;
 const PAYLOAD: usize = 600;
 
-pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
+pub(super) fn body(letter: &AlertContext<'_>) -> Result<Vec<u8>, String> {
     let event = letter.event;
     let chat = letter.target.chat.as_deref().ok_or("it has no chat")?;
     let mark = match render::tone(event) {
@@ -18,12 +18,13 @@ pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
         Tone::Plain => "🔵",
     };
     // Outside code tags Telegram makes links of URLs and host names, and mentions of @names.
-    let mut text = format!("{mark} <code>{}</code>\n", fit(&render::headline(event), HEADLINE, angles));
+    let mut text =
+        format!("{mark} <code>{}</code>\n", fit(&render::headline(event), HEADLINE, escape_markup));
     for (name, value) in facts(event, letter.cluster) {
-        let (name, value) = (fit(&name, 40, angles), fit(&value, VALUE, angles));
+        let (name, value) = (fit(&name, 40, escape_markup), fit(&value, VALUE, escape_markup));
         text.push_str(&format!("{name}: <code>{value}</code>\n"));
     }
-    text.push_str(&format!("<code>{}</code>", fit(&event.payload, PAYLOAD, angles)));
+    text.push_str(&format!("<code>{}</code>", fit(&event.payload, PAYLOAD, escape_markup)));
     let body = json!({
         "chat_id": chat,
         "parse_mode": "HTML",

@@ -82,7 +82,7 @@ fn signatures_agree_with_another_implementation_of_standard_webhooks() {
 }
 
 #[test]
-fn two_secrets_sign_twice_and_none_signs_not_at_all() {
+fn one_signature_per_secret() {
     let both = Target::new(&config("https://a.example"), &secret("old secret\n\nnew secret\n")).unwrap();
     let sent = request(&switch_master(), &both, "c", Wall(0)).unwrap();
     let signatures: Vec<&str> = header(&sent, "webhook-signature").unwrap().split(' ').collect();
@@ -103,15 +103,15 @@ fn bad_targets_are_refused_with_the_place_and_the_remedy() {
     };
     let mut unknown_format = config("https://a.example");
     unknown_format.format = "carrier-pigeon".into();
-    let told = refused(&unknown_format, None);
+    let error = refused(&unknown_format, None);
     assert!(
-        told.starts_with("webhook 'ops': format 'carrier-pigeon' is not known; known are: generic, "),
-        "{told}"
+        error.starts_with("webhook 'ops': format 'carrier-pigeon' is not known; known are: generic, "),
+        "{error}"
     );
     for secrets in ["", "short", "whsec_!!!!", "one secret\ntwo secrets\nthree secrets"] {
-        let told = refused(&config("https://a.example"), Some(secrets));
-        assert!(told.contains("secret-file, line"), "{told}");
-        assert!(!told.contains("three secrets"), "a secret is never repeated: {told}");
+        let error = refused(&config("https://a.example"), Some(secrets));
+        assert!(error.contains("secret-file, line"), "{error}");
+        assert!(!error.contains("three secrets"), "a secret is never repeated: {error}");
     }
     for url in [
         "ftp://a.example",
@@ -144,7 +144,7 @@ fn an_endpoint_prints_neither_userinfo_nor_path_nor_query() {
 }
 
 #[test]
-fn names_do_not_lead_inside_unless_the_operator_says_so() {
+fn private_addresses_need_allow_private() {
     let admits = |url: &str, ip: &str, allow_private| {
         let ip: IpAddr = ip.parse().unwrap();
         Endpoint::parse(url).unwrap().host().admits(ip, allow_private).is_ok()

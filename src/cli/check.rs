@@ -26,29 +26,29 @@ pub(super) fn run(file: &Path) -> Result<(), Failure> {
     };
     match read {
         Ok(config) => {
-            surroundings(&config, &text, &shown.to_string())?;
-            let mut said: String = validate::warnings(&config)
+            check_environment(&config, &text, &shown.to_string())?;
+            let mut output: String = validate::warnings(&config)
                 .into_iter()
                 .chain(super::check_certificates::notes(&config))
                 .map(|warning| format!("{shown}: note: {warning}\n"))
                 .collect();
-            said.push_str(&format!(
+            output.push_str(&format!(
                 "{shown}: good: {}, {}\n",
-                if is_conf { NAMED_LATER.to_owned() } else { place(&config) },
+                if is_conf { NAMED_LATER.to_owned() } else { describe_membership(&config) },
                 match config.masters.as_slice() {
                     [] => "no groups yet (add them with SENTINEL MONITOR)".to_owned(),
                     [one] => format!("watching {}", one.name),
                     many => format!("watching {} groups", many.len()),
                 }
             ));
-            print(said)
+            print(output)
         }
         Err(errors) => {
             for error in &errors {
                 eprintln!("{shown}: {error}");
             }
             eprintln!("{shown}: note: referenced files and users are checked once these errors are fixed");
-            Err(Failure::said(2))
+            Err(Failure::silent(2))
         }
     }
 }
@@ -58,7 +58,7 @@ const NAMED_LATER: &str =
     "a sentinel whose fleet is named when it starts (--id and --peers, or --bootstrap-expect)";
 
 /// Describes this sentinel's membership in its fleet.
-fn place(config: &sentinel::SentinelConfig) -> String {
+fn describe_membership(config: &sentinel::SentinelConfig) -> String {
     match config.bootstrap_expect {
         Some(expect) if config.founds() => format!("one of {expect} sentinels that bootstrap a fleet"),
         _ if config.joins() => format!("sentinel {}, which joins a fleet", config.id),
@@ -68,9 +68,9 @@ fn place(config: &sentinel::SentinelConfig) -> String {
 
 /// Checks users, host names and all referenced files. Webhook templates and files are read as at startup.
 /// Files that only the daemon's user may read are skipped.
-fn surroundings(config: &sentinel::SentinelConfig, text: &str, shown: &str) -> Result<(), Failure> {
-    let mut complaints = start_check::complaints(config);
-    complaints.extend(check_files::complaints(config));
+fn check_environment(config: &sentinel::SentinelConfig, text: &str, shown: &str) -> Result<(), Failure> {
+    let mut complaints = start_check::errors(config);
+    complaints.extend(check_files::errors(config));
     let complaints = placed(text, complaints);
     complaints.iter().for_each(|complaint| eprintln!("{shown}: {complaint}"));
     let mut wrong = !complaints.is_empty();
@@ -87,7 +87,7 @@ fn surroundings(config: &sentinel::SentinelConfig, text: &str, shown: &str) -> R
             eprintln!("{shown}: warning: {warning}");
         }
     }
-    if wrong { Err(Failure::said(2)) } else { Ok(()) }
+    if wrong { Err(Failure::silent(2)) } else { Ok(()) }
 }
 
 #[cfg(test)]
@@ -95,13 +95,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sentinel_is_told_its_place() {
-        let said = |fleet: &str| place(&sentinel::parse(&format!("dir: /x\n{fleet}\n")).unwrap());
-        assert_eq!(said("id: 1\npeers: [{ id: 1, address: \"127.0.0.1:1\" }]"), "sentinel 1 of 1");
-        assert_eq!(said("id: 4\njoin: [\"127.0.0.1:1\"]"), "sentinel 4, which joins a fleet");
+    fn membership_is_described() {
+        let output =
+            |fleet: &str| describe_membership(&sentinel::parse(&format!("dir: /x\n{fleet}\n")).unwrap());
+        assert_eq!(output("id: 1\npeers: [{ id: 1, address: \"127.0.0.1:1\" }]"), "sentinel 1 of 1");
+        assert_eq!(output("id: 4\njoin: [\"127.0.0.1:1\"]"), "sentinel 4, which joins a fleet");
         let masters = "masters: [{ name: m, address: \"127.0.0.1:6379\" }]";
         assert_eq!(
-            said(&format!("bootstrap-expect: 3\n{masters}")),
+            output(&format!("bootstrap-expect: 3\n{masters}")),
             "one of 3 sentinels that bootstrap a fleet"
         );
     }

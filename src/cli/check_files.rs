@@ -12,7 +12,7 @@ use std::io::{ErrorKind, Read};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-const HANDED_OVER: &str = "/run/credentials/";
+const SYSTEMD_CREDENTIALS_DIR: &str = "/run/credentials/";
 const SECRET_BYTES_MAX: u64 = 4096;
 const TLS_BYTES_MAX: u64 = 4 << 20;
 const ACL_BYTES_MAX: u64 = 16 << 20;
@@ -41,7 +41,7 @@ impl Kind {
 }
 
 /// Returns one error per unusable file.
-pub(super) fn complaints(config: &SentinelConfig) -> Vec<ConfigError> {
+pub(super) fn errors(config: &SentinelConfig) -> Vec<ConfigError> {
     let mut found = Vec::new();
     let mut look = |key: String, path: Option<&Path>, kind: Kind| {
         let why = path.and_then(|path| Some((path, fault(path, kind)?)));
@@ -109,7 +109,7 @@ fn fault(path: &Path, kind: Kind) -> Option<String> {
         Ok(data) => data,
         Err(error) if error.kind() == ErrorKind::PermissionDenied => return None,
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            let comes = path.starts_with(HANDED_OVER);
+            let comes = path.starts_with(SYSTEMD_CREDENTIALS_DIR);
             return (!comes).then(|| "does not exist; create it, or correct the path".to_owned());
         }
         Err(error) => return Some(format!("cannot be accessed: {error}")),
@@ -143,7 +143,7 @@ mod tests {
     use crate::config::sentinel;
 
     #[test]
-    fn each_file_that_would_fail_later_is_named_with_its_key() {
+    fn unusable_files_are_reported_with_their_keys() {
         let dir = tempfile::tempdir().unwrap();
         let at = |name: &str| dir.path().join(name).display().to_string();
         let write = |name: &str, text: &str, mode| {
@@ -170,7 +170,7 @@ mod tests {
             at("none"),
             at("empty"),
         );
-        let found = complaints(&sentinel::parse(&text).unwrap());
+        let found = errors(&sentinel::parse(&text).unwrap());
         let expected = [
             ("cluster-secret-file: ", "does not exist"),
             ("requirepass-file: ", "empty"),

@@ -20,9 +20,9 @@ const REPLY_BYTES_MAX: usize = 64 << 20;
 pub(super) struct Client {
     address: Address,
     stream: Transport,
-    waiting: Vec<u8>,
+    input: Vec<u8>,
     /// True once a valid reply has arrived, which rules out a TLS mismatch.
-    heard: bool,
+    has_replied: bool,
 }
 
 impl Client {
@@ -61,30 +61,30 @@ impl Client {
         bounded.map_err(refused)?;
         let stream = match tls {
             None => Transport::Plain(stream),
-            Some(tls) => tls.dress(stream, address)?,
+            Some(tls) => tls.wrap(stream, address)?,
         };
-        Ok(Client { address: address.clone(), stream, waiting: Vec::new(), heard: false })
+        Ok(Client { address: address.clone(), stream, input: Vec::new(), has_replied: false })
     }
 
     /// Sends one command and waits for its reply; an error reply is a failure.
-    pub(super) fn call(&mut self, words: &[&str]) -> Result<Reply, Failure> {
-        self.exchange(words, false)
+    pub(super) fn call(&mut self, args: &[&str]) -> Result<Reply, Failure> {
+        self.exchange(args, false)
     }
 
     /// Like `call`, for a command whose reply may take several seconds.
-    pub(super) fn call_slow(&mut self, words: &[&str]) -> Result<Reply, Failure> {
-        self.exchange(words, true)
+    pub(super) fn call_slow(&mut self, args: &[&str]) -> Result<Reply, Failure> {
+        self.exchange(args, true)
     }
 
-    fn exchange(&mut self, words: &[&str], slow: bool) -> Result<Reply, Failure> {
+    fn exchange(&mut self, args: &[&str], slow: bool) -> Result<Reply, Failure> {
         let mut bytes = Vec::new();
-        encode::command(&mut bytes, words);
+        encode::command(&mut bytes, args);
         self.stream
             .write_all(&bytes)
             .and_then(|()| self.stream.flush())
-            .map_err(|error| self.broken(&error))?;
+            .map_err(|error| self.io_failure(&error))?;
         match self.read(slow)? {
-            Reply::Error(text) => Err(self.explain(&text, words)),
+            Reply::Error(text) => Err(self.explain(&text, args)),
             reply => Ok(reply),
         }
     }
@@ -92,27 +92,27 @@ impl Client {
     fn read(&mut self, slow: bool) -> Result<Reply, Failure> {
         let started = Instant::now();
         loop {
-            if !self.heard && self.waiting.first() == Some(&TLS_ALERT) {
-                return Err(self.broken(&ErrorKind::UnexpectedEof.into()));
+            if !self.has_replied && self.input.first() == Some(&TLS_ALERT) {
+                return Err(self.io_failure(&ErrorKind::UnexpectedEof.into()));
             }
-            let cut = reply::parse(&self.waiting, REPLY_BYTES_MAX)
+            let cut = reply::parse(&self.input, REPLY_BYTES_MAX)
                 .map_err(|bad| Failure::new(format!("{} does not speak RESP: {bad}", self.address)))?;
             if let Some((reply, taken)) = cut {
-                self.heard = true;
-                self.waiting.drain(..taken);
+                self.has_replied = true;
+                self.input.drain(..taken);
                 return Ok(reply);
             }
             if started.elapsed() > DEADLINE * 5 {
-                return Err(self.broken(&ErrorKind::TimedOut.into()));
+                return Err(self.io_failure(&ErrorKind::TimedOut.into()));
             }
             let mut chunk = [0; 16 * 1024];
             match self.stream.read(&mut chunk) {
-                Ok(0) => return Err(self.broken(&ErrorKind::UnexpectedEof.into())),
-                Ok(count) => self.waiting.extend_from_slice(&chunk[..count]),
+                Ok(0) => return Err(self.io_failure(&ErrorKind::UnexpectedEof.into())),
+                Ok(count) => self.input.extend_from_slice(&chunk[..count]),
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) if slow && matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                 }
-                Err(error) => return Err(self.broken(&error)),
+                Err(error) => return Err(self.io_failure(&error)),
             }
         }
     }
@@ -130,7 +130,7 @@ impl Client {
         })
     }
 
-    fn broken(&self, error: &std::io::Error) -> Failure {
+    fn io_failure(&self, error: &std::io::Error) -> Failure {
         if let Some(fault) = crate::net::tls::fault_of(error) {
             return super::transport::failure(&self.address, fault);
         }
@@ -138,7 +138,7 @@ impl Client {
             error.kind(),
             ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe
         );
-        if hung_up && !self.heard && matches!(self.stream, Transport::Plain(_)) {
+        if hung_up && !self.has_replied && matches!(self.stream, Transport::Plain(_)) {
             return Failure::new(format!(
                 "{} closed the connection without replying; if that is a TLS port, add --tls --cacert \
                  FILE, otherwise try another sentinel with --sentinel HOST:PORT",
@@ -156,7 +156,7 @@ impl Client {
         ))
     }
 
-    fn explain(&self, error: &str, words: &[&str]) -> Failure {
+    fn explain(&self, error: &str, args: &[&str]) -> Failure {
         let remedy = match error.split(' ').next().unwrap_or("") {
             "NOAUTH" => "; give its password with --password-file FILE",
             "WRONGPASS" => "; the password in --password-file is wrong",
@@ -165,46 +165,46 @@ impl Client {
             }
             _ => "",
         };
-        if let Some(said) = error.strip_prefix("ERR ").filter(|_| remedy.is_empty()) {
+        if let Some(reason) = error.strip_prefix("ERR ").filter(|_| remedy.is_empty()) {
             // The sentinel understood the command and refused it. Its reason is meant for the user.
-            let said = said.split("; SENTINEL ").next().unwrap_or(said);
-            let remedy = match said {
+            let reason = reason.split("; SENTINEL ").next().unwrap_or(reason);
+            let remedy = match reason {
                 "No such master with that name" => "; vedette status lists the groups that it watches",
                 "No such incident" => "; vedette incidents lists the recorded ones",
                 _ => "",
             };
-            let message = format!("the sentinel at {} says: {said}{remedy}", self.address);
-            return if is_mistake(said) { Failure::usage(message) } else { Failure::new(message) };
+            let message = format!("the sentinel at {} says: {reason}{remedy}", self.address);
+            return if is_usage_error(reason) { Failure::usage(message) } else { Failure::new(message) };
         }
         // Arguments may be secrets: only the command is named.
-        let command = words.first().unwrap_or(&"");
+        let command = args.first().unwrap_or(&"");
         Failure::new(format!("{} answered {command} with: {error}{remedy}", self.address))
     }
 }
 
 /// Whether the error names something unknown to the fleet, or a time in the past, so that a retry cannot
 /// succeed.
-fn is_mistake(said: &str) -> bool {
+fn is_usage_error(reason: &str) -> bool {
     const STARTS: &[&str] = &["No such master", "No such incident", "No webhook ", "there is no sentinel "];
     const PARTS: &[&str] = &[" is not a known replica of ", " is the master; pause ", " is over, it is "];
-    STARTS.iter().any(|start| said.starts_with(start)) || PARTS.iter().any(|part| said.contains(part))
+    STARTS.iter().any(|start| reason.starts_with(start)) || PARTS.iter().any(|part| reason.contains(part))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::is_mistake;
+    use super::is_usage_error;
 
     /// The inputs are error texts that sentinels send.
     #[test]
-    fn what_names_nothing_is_told_from_what_cannot_be_done_now() {
-        for said in [
+    fn usage_errors_differ_from_transient_errors() {
+        for reason in [
             "there is no sentinel 9; the fleet is 1, 2, 3",
             "10.0.0.9:1 is not a known replica of 'm'",
             "10.0.0.1:1 is the master; pause the whole group, or move the master away first with SENTINEL FAILOVER m",
             "2020-01-01T00:00:00.000Z is over, it is 2026-12-23T00:00:00.000Z; without AT the switchover begins at once",
         ] {
-            assert!(is_mistake(said), "{said}");
+            assert!(is_usage_error(reason), "{reason}");
         }
-        assert!(!is_mistake("no sentinel leads: a majority of the fleet cannot be reached"));
+        assert!(!is_usage_error("no sentinel leads: a majority of the fleet cannot be reached"));
     }
 }

@@ -24,9 +24,9 @@ fn read_source(path: &Path) -> std::io::Result<Vec<ConfigFile>> {
 }
 
 /// `[redis.conf] [--directive value ...]`, as redis-server takes them.
-pub(super) fn server(process: &ProcessOptions, words: &[String]) -> Result<(), Failure> {
-    let (process, words) = take_process_options(process, words)?;
-    let mut config = ServerConfig::from_arguments(&words, read_source)
+pub(super) fn server(process: &ProcessOptions, args: &[String]) -> Result<(), Failure> {
+    let (process, args) = take_process_options(process, args)?;
+    let mut config = ServerConfig::from_arguments(&args, read_source)
         .map_err(|error| Failure::usage(error.to_string()))?;
     let level = process.log_level.or_else(|| logging::level_named(&config.loglevel));
     let level = level.unwrap_or(LogLevel(Level::Info));
@@ -54,7 +54,7 @@ pub(super) fn server(process: &ProcessOptions, words: &[String]) -> Result<(), F
     }
     server::run(config, logger.clone()).map_err(|error| {
         crit!(logger, "{error}");
-        Failure::said(1)
+        Failure::silent(1)
     })
 }
 
@@ -126,7 +126,7 @@ pub(super) fn read_sentinel(options: &SentinelStart) -> Result<(SentinelConfig, 
         .map_err(|error| Failure::usage(format!("cannot read {shown}: {error}")))?;
     let complain = |errors: Vec<ConfigError>| {
         errors.iter().for_each(|error| eprintln!("{shown}: {error}"));
-        Failure::said(2)
+        Failure::silent(2)
     };
     let FleetOptions { id, peers, join, bootstrap_expect } = &options.fleet;
     let secret = options.cluster_secret_file.as_deref();
@@ -151,7 +151,7 @@ pub(super) fn read_sentinel(options: &SentinelStart) -> Result<(SentinelConfig, 
         };
         (SentinelConfig::read(&text, adjust).map_err(complain)?, Vec::new())
     };
-    let refused = super::start_check::complaints(&config);
+    let refused = super::start_check::errors(&config);
     if !refused.is_empty() {
         return Err(complain(placed(&text, refused)));
     }
@@ -171,7 +171,7 @@ pub(super) fn sentinel(process: &ProcessOptions, options: &SentinelStart) -> Res
     sentinel::run(config, logger.clone()).map_err(|error| {
         crit!(logger, "{error}");
         // A service manager restarts the process after status 1, but not after status 2.
-        Failure::said(if matches!(error, sentinel::Fatal::Failed(_)) { 1 } else { 2 })
+        Failure::silent(if matches!(error, sentinel::Fatal::Failed(_)) { 1 } else { 2 })
     })
 }
 
@@ -182,13 +182,13 @@ pub(super) fn agent(process: &ProcessOptions, file: &std::path::Path) -> Result<
         .map_err(|error| Failure::usage(format!("cannot read {shown}: {error}")))?;
     let config = crate::config::agent::parse(&text).map_err(|errors| {
         errors.iter().for_each(|error| eprintln!("{shown}: {error}"));
-        Failure::said(2)
+        Failure::silent(2)
     })?;
     let level = process.log_level.unwrap_or(LogLevel(Level::Info));
     let (logger, _guard) = logging::start(process.log_format, level);
     agent::run(config, logger.clone()).map_err(|error| {
         crit!(logger, "{error}");
-        Failure::said(1)
+        Failure::silent(1)
     })
 }
 
@@ -196,12 +196,12 @@ pub(super) fn agent(process: &ProcessOptions, file: &std::path::Path) -> Result<
 /// same there as before it.
 fn take_process_options(
     process: &ProcessOptions,
-    words: &[String],
+    args: &[String],
 ) -> Result<(ProcessOptions, Vec<String>), Failure> {
     let mut process = process.clone();
     let mut rest = Vec::new();
-    let mut words = words.iter();
-    while let Some(word) = words.next() {
+    let mut args = args.iter();
+    while let Some(word) = args.next() {
         let (name, glued) = match word.split_once('=') {
             Some((name, value)) => (name, Some(value.to_owned())),
             None => (word.as_str(), None),
@@ -211,7 +211,7 @@ fn take_process_options(
             continue;
         }
         let value = glued
-            .or_else(|| words.next().cloned())
+            .or_else(|| args.next().cloned())
             .ok_or_else(|| Failure::usage(format!("{name} needs a value; see vedette server --help")))?;
         if name == "--log-level" {
             process.log_level = Some(value.parse().map_err(Failure::usage)?);
@@ -232,9 +232,9 @@ mod tests {
     #[test]
     fn log_options_are_understood_among_directives() {
         let process = ProcessOptions { log_level: None, log_format: LogFormat::Auto, parent: None };
-        let words =
+        let args =
             ["--port", "1", "--log-level", "debug", "--log-format=json", "--save", ""].map(String::from);
-        let (process, rest) = take_process_options(&process, &words).unwrap();
+        let (process, rest) = take_process_options(&process, &args).unwrap();
         assert_eq!(rest, ["--port", "1", "--save", ""]);
         assert_eq!(process.log_level, Some(LogLevel(slog::Level::Debug)));
         assert_eq!(process.log_format, LogFormat::Json);

@@ -9,28 +9,28 @@ use std::time::SystemTime;
 
 /// Tracks the ID of the last reported event.
 #[derive(Debug, Default)]
-pub(super) struct Teller {
-    told: u64,
+pub(super) struct EventCursor {
+    last_id: u64,
 }
 
-impl Teller {
+impl EventCursor {
     /// Skips the events that are already in `status`.
     pub(super) fn from_now(status: &Status) -> Self {
-        Teller { told: newest(status) }
+        EventCursor { last_id: newest(status) }
     }
 
     /// Skips the events before `at_ms`.
     pub(super) fn since(status: &Status, at_ms: u64) -> Self {
         let old = status.events.iter().filter(|event| event.at_ms < at_ms);
-        Teller { told: old.map(|event| event.id).max().unwrap_or(0) }
+        EventCursor { last_id: old.map(|event| event.id).max().unwrap_or(0) }
     }
 
     /// Returns unreported events, oldest first. A sentinel that lags behind the previously queried one yields
     /// none.
-    pub(super) fn news<'a>(&mut self, status: &'a Status) -> Vec<&'a Event> {
-        let told = self.told;
-        self.told = told.max(newest(status));
-        status.events.iter().filter(|event| event.id > told).collect()
+    pub(super) fn take_new<'a>(&mut self, status: &'a Status) -> Vec<&'a Event> {
+        let last_id = self.last_id;
+        self.last_id = last_id.max(newest(status));
+        status.events.iter().filter(|event| event.id > last_id).collect()
     }
 }
 
@@ -51,10 +51,10 @@ pub(super) fn is_warning(event: &Event) -> bool {
 /// Formats Unix milliseconds as a UTC time of day, with the date if it is not today.
 pub(super) fn clock(unix_ms: u64) -> String {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    moment(unix_ms, u64::try_from(now.as_millis()).unwrap_or(u64::MAX))
+    format_time(unix_ms, u64::try_from(now.as_millis()).unwrap_or(u64::MAX))
 }
 
-fn moment(unix_ms: u64, now_ms: u64) -> String {
+fn format_time(unix_ms: u64, now_ms: u64) -> String {
     const DAY_MS: u64 = 24 * 3600 * 1000;
     let text = calendar::rfc3339(Wall(unix_ms));
     let (date, time) = (text.get(..10).unwrap_or_default(), text.get(11..19).unwrap_or_default());
@@ -81,14 +81,14 @@ mod tests {
     }
 
     #[test]
-    fn each_event_is_told_once_even_when_another_sentinel_lags() {
+    fn each_event_is_reported_once_even_if_a_sentinel_lags() {
         let with =
             |ids: &[u64]| Status { events: ids.iter().map(|&id| event(id)).collect(), ..Status::default() };
-        let mut teller = Teller::from_now(&with(&[1, 2]));
+        let mut cursor = EventCursor::from_now(&with(&[1, 2]));
         let ids = |events: Vec<&Event>| events.iter().map(|event| event.id).collect::<Vec<_>>();
-        assert_eq!(ids(teller.news(&with(&[1, 2, 3, 4]))), [3, 4]);
-        assert!(teller.news(&with(&[1, 2, 3])).is_empty());
-        assert_eq!(ids(teller.news(&with(&[3, 4, 5]))), [5]);
+        assert_eq!(ids(cursor.take_new(&with(&[1, 2, 3, 4]))), [3, 4]);
+        assert!(cursor.take_new(&with(&[1, 2, 3])).is_empty());
+        assert_eq!(ids(cursor.take_new(&with(&[3, 4, 5]))), [5]);
     }
 
     #[test]
@@ -97,7 +97,7 @@ mod tests {
             line(&event(1)).ends_with("22:13:20.042Z  +switch-master           m 127.0.0.1 1 127.0.0.1 2")
         );
         let at = event(1).at_ms;
-        assert_eq!(moment(at, at + 3_600_000), "22:13:20.042Z");
-        assert_eq!(moment(at, at + 2 * 3_600_000), "2023-11-14 22:13:20.042Z");
+        assert_eq!(format_time(at, at + 3_600_000), "22:13:20.042Z");
+        assert_eq!(format_time(at, at + 2 * 3_600_000), "2023-11-14 22:13:20.042Z");
     }
 }

@@ -84,7 +84,7 @@ mod tests {
     use crate::model::explain::Blocker;
 
     #[test]
-    fn people_read_who_and_why_not() {
+    fn text_shows_successor_and_reasons() {
         let candidate = |port: u16, chosen: bool, why: &str| CandidateExplanation {
             address: Address::new("10.0.0.1", port),
             chosen,

@@ -1,7 +1,7 @@
 //! `vedette failover NAME`: requests a switchover and prints the committed events until it ends.
 
 use super::client::Client;
-use super::events::{self, Teller};
+use super::events::{self, EventCursor};
 use super::{Failure, SentinelOptions, print};
 use crate::model::Address;
 use crate::model::event::EventKind;
@@ -14,10 +14,10 @@ use std::time::{Duration, Instant};
 const POLL: Duration = Duration::from_millis(100);
 /// If the master is down, an attempt that was aborted in favour of a new one is followed by it within this
 /// time.
-const ANEW: Duration = Duration::from_secs(2);
+const RETRY_GRACE: Duration = Duration::from_secs(2);
 /// With FORCE, an abort that was already in flight may be reported first, and reaching the servers takes
 /// time.
-const FORCED: Duration = Duration::from_secs(5);
+const FORCE_GRACE: Duration = Duration::from_secs(5);
 
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct FailoverOptions {
@@ -32,7 +32,7 @@ pub(super) struct FailoverOptions {
     #[arg(long, value_name = "MILLISECONDS", value_parser = clap::value_parser!(u64).range(10..=60_000))]
     timeout: Option<u64>,
     /// Schedule the switchover for this time: Unix seconds, or for example 2026-11-22T03:00:00Z
-    #[arg(long, value_name = "TIME", value_parser = moment, conflicts_with = "force")]
+    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "force")]
     at: Option<String>,
     /// Cancel the scheduled switchover
     #[arg(long, conflicts_with_all = ["at", "force", "successor", "timeout"])]
@@ -62,23 +62,23 @@ pub(super) fn run(options: &FailoverOptions) -> Result<(), Failure> {
     }
     let old_master = group.master.address.clone();
     check_successor(options, group)?;
-    let mut teller = Teller::from_now(&before);
-    let mut words = vec!["SENTINEL".to_owned(), "FAILOVER".to_owned(), name.to_owned()];
+    let mut cursor = EventCursor::from_now(&before);
+    let mut args = vec!["SENTINEL".to_owned(), "FAILOVER".to_owned(), name.to_owned()];
     if let Some(successor) = &options.successor {
-        words.extend(["TO".to_owned(), successor.to_string()]);
+        args.extend(["TO".to_owned(), successor.to_string()]);
     }
     if let Some(timeout) = options.timeout {
-        words.extend(["TIMEOUT".to_owned(), timeout.to_string()]);
+        args.extend(["TIMEOUT".to_owned(), timeout.to_string()]);
     }
     if let Some(at) = &options.at {
-        words.extend(["AT".to_owned(), at.clone()]);
+        args.extend(["AT".to_owned(), at.clone()]);
     }
     if options.force {
-        words.push("FORCE".to_owned());
+        args.push("FORCE".to_owned());
     }
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    let args: Vec<&str> = args.iter().map(String::as_str).collect();
     // A switchover that began and was undone is reported below, with its events.
-    if let Err(failure) = client.call_slow(&words)
+    if let Err(failure) = client.call_slow(&args)
         && !failure.message.contains(FAILOVER_GIVEN_UP)
     {
         return Err(failure);
@@ -95,7 +95,7 @@ pub(super) fn run(options: &FailoverOptions) -> Result<(), Failure> {
     loop {
         // Retry on errors: the failover is in the Raft log and does not depend on this sentinel.
         if let Ok(status) = client.status() {
-            for event in teller.news(&status).into_iter().filter(|event| event.group == name) {
+            for event in cursor.take_new(&status).into_iter().filter(|event| event.group == name) {
                 print(events::line(event) + "\n")?;
                 switched |= event.kind == EventKind::SwitchMaster;
                 if event.kind == EventKind::Reconfirmed {
@@ -106,12 +106,12 @@ pub(super) fn run(options: &FailoverOptions) -> Result<(), Failure> {
                     given_up = None;
                 } else if event.kind.ends_attempt() {
                     let reason = event.detail("reason").unwrap_or(event.kind.row().summary);
-                    let patience = match event.kind {
-                        _ if options.force => FORCED,
-                        EventKind::AbortCaughtUp => ANEW,
+                    let grace = match event.kind {
+                        _ if options.force => FORCE_GRACE,
+                        EventKind::AbortCaughtUp => RETRY_GRACE,
                         _ => Duration::ZERO,
                     };
-                    given_up = Some((Instant::now() + patience, reason.to_owned()));
+                    given_up = Some((Instant::now() + grace, reason.to_owned()));
                 }
             }
             if let Some((_, reason)) = given_up.as_ref().filter(|(at, _)| *at <= Instant::now()) {
@@ -142,7 +142,7 @@ pub(super) fn run(options: &FailoverOptions) -> Result<(), Failure> {
 }
 
 /// Accepts the same time formats as the sentinels.
-fn moment(text: &str) -> Result<String, String> {
+fn parse_time(text: &str) -> Result<String, String> {
     let is_seconds = text.parse::<f64>().is_ok() && text.bytes().all(|b| b.is_ascii_digit() || b == b'.');
     if is_seconds || chrono::DateTime::parse_from_rfc3339(text).is_ok() {
         return Ok(text.to_owned());

@@ -16,7 +16,7 @@ pub(super) fn run(file: &Path, fleet: &FleetOptions, out: Option<&PathBuf>) -> R
         .map_err(|error| Failure::usage(format!("cannot read {shown}: {error}")))?;
     let import = sentinel_conf::import(&text, &fleet.as_fleet()).map_err(|errors| {
         errors.iter().for_each(|error| eprintln!("{shown}: {error}"));
-        Failure::said(2)
+        Failure::silent(2)
     })?;
     for line in &import.left_out {
         eprintln!("{shown}: left out: {line}");
@@ -34,12 +34,12 @@ pub(super) fn run(file: &Path, fleet: &FleetOptions, out: Option<&PathBuf>) -> R
     };
     let folder = out.parent().unwrap_or(Path::new("."));
     let mut missing = Vec::new();
-    if !is_there(out, &yaml, "name another file with -o")? {
+    if !is_already_written(out, &yaml, "name another file with -o")? {
         missing.push((out.clone(), yaml, 0o644));
     }
     for (name, password) in &secrets {
         let (path, text) = (folder.join(name), format!("{password}\n"));
-        if !is_there(&path, &text, "name a file in another directory with -o")? {
+        if !is_already_written(&path, &text, "name a file in another directory with -o")? {
             missing.push((path, text, 0o600));
         }
     }
@@ -97,7 +97,7 @@ fn with_password_files(import: &Import, out: Option<&Path>) -> String {
 
 /// Whether the file already has exactly this content, from an earlier import. Different content is an error.
 /// All files are checked before any is written, so that a refused import writes nothing.
-fn is_there(path: &Path, text: &str, remedy: &str) -> Result<bool, Failure> {
+fn is_already_written(path: &Path, text: &str, remedy: &str) -> Result<bool, Failure> {
     // One byte more than expected is enough to tell that the file differs.
     let mut found = Vec::new();
     let read =
@@ -129,7 +129,7 @@ mod tests {
     /// A second import into a directory must accept identical password files from the first, and must not
     /// leave a YAML file behind if it is refused.
     #[test]
-    fn a_directory_takes_several_imports_and_none_is_left_half_done() {
+    fn repeated_imports_succeed_or_write_nothing() {
         let dir = tempfile::tempdir().unwrap();
         let conf = dir.path().join("sentinel.conf");
         let import = |out: &str, password: &str| {

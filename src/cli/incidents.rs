@@ -10,9 +10,9 @@ use crate::stdx::calendar;
 use crate::stdx::time::Wall;
 
 pub(super) fn list(options: &SentinelOptions, name: Option<&str>, json: bool) -> Result<(), Failure> {
-    let mut words = vec!["SENTINEL", "INCIDENTS"];
-    words.extend(name);
-    let incidents: Vec<Incident> = ask(options, &words)?;
+    let mut args = vec!["SENTINEL", "INCIDENTS"];
+    args.extend(name);
+    let incidents: Vec<Incident> = ask(options, &args)?;
     if json {
         return print_json(&incidents);
     }
@@ -36,11 +36,11 @@ pub(super) fn list(options: &SentinelOptions, name: Option<&str>, json: bool) ->
 
 pub(super) fn show(options: &SentinelOptions, id: &str, json: bool) -> Result<(), Failure> {
     let incident: Incident = ask(options, &["SENTINEL", "INCIDENT", id])?;
-    if json { print_json(&incident) } else { print(fitted(story(&incident))) }
+    if json { print_json(&incident) } else { print(fitted(timeline(&incident))) }
 }
 
-fn ask<T: serde::de::DeserializeOwned>(options: &SentinelOptions, words: &[&str]) -> Result<T, Failure> {
-    let reply = Client::connect(options)?.call(words)?;
+fn ask<T: serde::de::DeserializeOwned>(options: &SentinelOptions, args: &[&str]) -> Result<T, Failure> {
+    let reply = Client::connect(options)?.call(args)?;
     serde_json::from_slice(reply.as_bytes().unwrap_or_default()).map_err(|error| {
         Failure::new(format!(
             "{} sent a record that this version cannot read ({error}); use the same vedette version as \
@@ -81,7 +81,7 @@ fn lost(receipt: &LossReport) -> String {
     verdict.split([':', ';', ',']).next().unwrap_or(verdict).to_owned()
 }
 
-fn story(incident: &Incident) -> String {
+fn timeline(incident: &Incident) -> String {
     let mut text = format!(
         "{}  {}  {}\n  {}\n",
         incident.id,

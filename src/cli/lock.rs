@@ -171,7 +171,7 @@ impl LockOptions {
         Ok(plan)
     }
 
-    fn say(&self, text: &str) {
+    fn log_verbose(&self, text: &str) {
         if self.verbose {
             eprintln!("vedette: {}: {text}", self.name);
         }
@@ -188,9 +188,9 @@ fn login(file: Option<&Path>, user: Option<&str>) -> Result<Option<Auth>, Failur
 
 /// Rejects `vedette lock -- COMMAND`, which would use the command as the lock name and run its first
 /// argument.
-fn check_name(name: &str, words: &[OsString]) -> Result<(), Failure> {
-    let Some(dashes) = words.iter().position(|word| word == "--") else { return Ok(()) };
-    match words[..dashes].iter().any(|word| word == name) {
+fn check_name(name: &str, args: &[OsString]) -> Result<(), Failure> {
+    let Some(dashes) = args.iter().position(|word| word == "--") else { return Ok(()) };
+    match args[..dashes].iter().any(|word| word == name) {
         true => Ok(()),
         false => Err(Failure::usage("the name of the lock is missing: vedette lock NAME -- COMMAND")),
     }
@@ -203,7 +203,7 @@ pub(super) fn run(options: &LockOptions) -> Result<(), Failure> {
     // The parent-death signal fires when the spawning thread exits, so spawn from the main thread.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let status = runtime.block_on(hold(options, access, plan, &argv))?;
-    if status == 0 { Ok(()) } else { Err(Failure::said(status)) }
+    if status == 0 { Ok(()) } else { Err(Failure::silent(status)) }
 }
 
 async fn hold(options: &LockOptions, access: Access, plan: Plan, argv: &[OsString]) -> Result<u8, Failure> {
@@ -224,20 +224,20 @@ async fn hold(options: &LockOptions, access: Access, plan: Plan, argv: &[OsStrin
         keeper.release().await;
         return Err(lost(options, "before the command began"));
     };
-    options.say(&format!("held, fencing token {}", grant.fence));
-    let surroundings = [
+    options.log_verbose(&format!("held, fencing token {}", grant.fence));
+    let env = [
         ("VEDETTE_LOCK_NAME", options.name.clone()),
         ("VEDETTE_LOCK_TOKEN", grant.token),
         ("VEDETTE_FENCING_TOKEN", grant.fence.to_string()),
     ];
-    let mut child = Child::start(argv, &surroundings)?;
+    let mut child = Child::start(argv, &env)?;
     let ended = lock_child::watch(&mut child, &mut keeper, &mut signals, grace).await;
     keeper.release().await;
     let (status, stopped) = ended?;
     if let Some(why) = stopped {
         return Err(lost(options, &format!("{why}; the command was stopped")));
     }
-    options.say("released");
+    options.log_verbose("released");
     Ok(status)
 }
 
@@ -251,13 +251,13 @@ async fn wait(
     keeper: &mut Keeper,
     signals: &mut Signals,
 ) -> Result<Option<u8>, Failure> {
-    let mut told: Vec<String> = Vec::new();
-    while let State::Waiting(troubles) = keeper.state() {
-        for trouble in troubles {
+    let mut reported: Vec<String> = Vec::new();
+    while let State::Waiting(errors) = keeper.state() {
+        for problem in errors {
             // Print each error once, so that a long wait shows its cause without flooding stderr.
-            if !options.nonblock && !told.contains(&trouble) && told.len() < 64 {
-                eprintln!("vedette: {}: {trouble}", options.name);
-                told.push(trouble);
+            if !options.nonblock && !reported.contains(&problem) && reported.len() < 64 {
+                eprintln!("vedette: {}: {problem}", options.name);
+                reported.push(problem);
             }
         }
         tokio::select! {
@@ -268,7 +268,7 @@ async fn wait(
     match keeper.acquired().await {
         Ok(_) => Ok(None),
         Err(NotHeld::Conflict) => {
-            options.say("held by another client");
+            options.log_verbose("held by another client");
             Ok(Some(options.conflict_exit_code))
         }
         Err(error @ NotHeld::Unreachable(_)) => {
@@ -289,9 +289,9 @@ mod tests {
     }
 
     #[test]
-    fn servers_of_the_environment_give_way_to_the_command_line() {
-        let servers = |words: &[&str]| {
-            let line = <Line as clap::Parser>::parse_from(["lock", "name"].iter().chain(words));
+    fn command_line_servers_override_environment() {
+        let servers = |args: &[&str]| {
+            let line = <Line as clap::Parser>::parse_from(["lock", "name"].iter().chain(args));
             let found = line.options.servers(Some("10.0.0.1:1,10.0.0.2:1"));
             found.map(|servers| servers.len()).map_err(|failure| failure.status)
         };
@@ -303,11 +303,11 @@ mod tests {
     }
 
     #[test]
-    fn a_name_stands_before_the_dashes() {
+    fn lock_name_must_precede_dashes() {
         let check = |line: &str| {
-            let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
-            let name = words.iter().skip(2).find(|word| !word.to_string_lossy().starts_with('-')).unwrap();
-            check_name(&name.to_string_lossy(), &words).is_ok()
+            let args: Vec<OsString> = line.split(' ').map(OsString::from).collect();
+            let name = args.iter().skip(2).find(|word| !word.to_string_lossy().starts_with('-')).unwrap();
+            check_name(&name.to_string_lossy(), &args).is_ok()
         };
         assert!(check("vedette lock nightly -- backup /data"));
         assert!(check("vedette lock nightly backup /data"));
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn seconds_may_have_a_fraction_and_an_end() {
+    fn seconds_accept_fractions_and_are_bounded() {
         assert_eq!(seconds("0.5"), Ok(Duration::from_millis(500)));
         for bad in ["", "-1", "soon", "inf", "NaN", "1e300", "99999999"] {
             assert!(seconds(bad).is_err(), "{bad}");

@@ -24,8 +24,8 @@ const CANNOT_RUN: u8 = 126;
 const NOT_FOUND: u8 = 127;
 
 /// Runs in the child: executes the command, after `--parent` has tied this process to its parent.
-pub(super) fn become_command(words: &[OsString]) -> Failure {
-    let Some((program, arguments)) = words.split_first() else { return Failure::usage("no command") };
+pub(super) fn exec_command(args: &[OsString]) -> Failure {
+    let Some((program, arguments)) = args.split_first() else { return Failure::usage("no command") };
     let error = std::process::Command::new(program).args(arguments).exec();
     let status = if error.kind() == ErrorKind::NotFound { NOT_FOUND } else { CANNOT_RUN };
     Failure { status, message: format!("cannot run {}: {error}", program.display()) }
@@ -70,11 +70,11 @@ pub(super) struct Child {
 }
 
 impl Child {
-    pub(super) fn start(argv: &[OsString], surroundings: &[(&str, String)]) -> Result<Child, Failure> {
+    pub(super) fn start(argv: &[OsString], env: &[(&str, String)]) -> Result<Child, Failure> {
         let program = std::env::current_exe()?;
         let mut command = tokio::process::Command::new(program);
         command.arg("--parent").arg(std::process::id().to_string()).arg("lock-child").arg("--").args(argv);
-        command.envs(surroundings.iter().map(|(name, value)| (name, value)));
+        command.envs(env.iter().map(|(name, value)| (name, value)));
         let own_group = !std::io::stdin().is_terminal();
         if own_group {
             command.process_group(0);
@@ -94,7 +94,7 @@ impl Child {
     }
 
     /// Forwards a signal, unless the terminal already delivered it to the child (as with Ctrl-C).
-    fn pass_on(&self, signal: Signal) {
+    fn forward(&self, signal: Signal) {
         let from_terminal = !self.own_group && (signal == Signal::INT || signal == Signal::QUIT);
         if !from_terminal {
             self.signal(signal);
@@ -142,7 +142,7 @@ pub(super) async fn watch(
                 }
                 return Ok((status_of(status?), stopped));
             }
-            signal = signals.next() => child.pass_on(signal),
+            signal = signals.next() => child.forward(signal),
             next = keeper.changed() => state = next,
             () = until(left) => {}
         }

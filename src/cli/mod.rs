@@ -178,7 +178,7 @@ enum Command {
         #[command(flatten)]
         to: SentinelOptions,
         #[command(subcommand)]
-        wish: webhooks::Wish,
+        wish: webhooks::WebhookAction,
     },
     /// Run a failover drill on a temporary or live fleet and print a scorecard
     Drill(drill::DrillOptions),
@@ -241,7 +241,7 @@ impl Failure {
     }
 
     /// Exits with `status` and no message, because the error was already printed.
-    fn said(status: u8) -> Self {
+    fn silent(status: u8) -> Self {
         Failure { status, message: String::new() }
     }
 }
@@ -288,7 +288,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Webhooks { to, wish } => webhooks::run(&to, &wish),
         Command::Drill(options) => drill::run(&options),
         Command::Lock(options) => lock::run(&options),
-        Command::LockChild { words } => Err(lock_child::become_command(&words)),
+        Command::LockChild { words } => Err(lock_child::exec_command(&words)),
         Command::Agent { config } => daemons::agent(&cli.process, &config),
         Command::Import { file, fleet, output } => import::run(&file, &fleet, output.as_ref()),
         Command::Check { file } => check::run(&file),
@@ -323,7 +323,7 @@ fn print(bytes: impl AsRef<[u8]>) -> Result<(), Failure> {
     let mut stdout = std::io::stdout().lock();
     match stdout.write_all(bytes.as_ref()).and_then(|()| stdout.flush()) {
         // The reader closed the pipe, as `| head` does.
-        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Err(Failure::said(0)),
+        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Err(Failure::silent(0)),
         other => Ok(other?),
     }
 }
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn the_sentinel_may_be_named_before_and_behind_a_subcommand() {
+    fn sentinel_flag_works_before_and_after_subcommand() {
         for words in ["webhooks list -s 10.0.0.1:1 --tls", "webhooks -s 10.0.0.1:1 --tls list"] {
             let cli = Cli::try_parse_from(["vedette"].into_iter().chain(words.split(' '))).unwrap();
             let Command::Webhooks { to, .. } = cli.command else { panic!("{words}") };

@@ -12,9 +12,9 @@ use std::time::{Duration, Instant};
 const HINT_AFTER: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(200);
 /// Longer than a leader election takes.
-const ELECTION: Duration = Duration::from_secs(20);
+const ELECTION_WAIT: Duration = Duration::from_secs(20);
 /// Delays the retry notice, because most elections finish sooner.
-const TOLD_AFTER: Duration = Duration::from_secs(1);
+const NOTICE_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Subcommand)]
 pub(super) enum PeerAction {
@@ -32,13 +32,13 @@ pub(super) enum PeerAction {
         #[arg(value_name = "HOST:PORT")]
         address: Address,
         #[command(flatten)]
-        how: How,
+        how: ChangeOptions,
     },
     /// Remove a sentinel permanently
     Remove {
         id: NodeId,
         #[command(flatten)]
-        how: How,
+        how: ChangeOptions,
     },
     /// Replace a sentinel, which may be down, with a new one
     Replace {
@@ -49,12 +49,12 @@ pub(super) enum PeerAction {
         #[arg(value_name = "HOST:PORT")]
         address: Address,
         #[command(flatten)]
-        how: How,
+        how: ChangeOptions,
     },
 }
 
 #[derive(clap::Args)]
-pub(super) struct How {
+pub(super) struct ChangeOptions {
     #[command(flatten)]
     to: SentinelOptions,
     /// Return as soon as the fleet has accepted the change
@@ -78,7 +78,7 @@ struct Peer {
 }
 
 pub(super) fn run(action: &PeerAction) -> Result<(), Failure> {
-    let (words, how, wanted): (Vec<String>, &How, Vec<(NodeId, bool)>) = match action {
+    let (words, how, wanted): (Vec<String>, &ChangeOptions, Vec<(NodeId, bool)>) = match action {
         PeerAction::List { to, json } => return list(to, *json),
         PeerAction::Add { id, address, how } => {
             (vec!["ADD".into(), id.to_string(), address.to_string()], how, vec![(*id, true)])
@@ -102,21 +102,21 @@ pub(super) fn run(action: &PeerAction) -> Result<(), Failure> {
 
 /// Sends the request and retries during a leader election, which is likely right after a sentinel died. The
 /// request is idempotent.
-fn ask(client: &mut Client, how: &How, request: &[&str]) -> Result<(), Failure> {
+fn ask(client: &mut Client, how: &ChangeOptions, request: &[&str]) -> Result<(), Failure> {
     let started = Instant::now();
-    let mut told = false;
+    let mut notified = false;
     loop {
         let failure = match client.call(request) {
             Ok(_) => return Ok(()),
             Err(failure) => failure,
         };
-        let passes =
+        let is_transient =
             ["no sentinel leads", "leadership changed"].iter().any(|why| failure.message.contains(why));
-        if !passes || started.elapsed() > ELECTION {
+        if !is_transient || started.elapsed() > ELECTION_WAIT {
             return Err(failure);
         }
-        if started.elapsed() > TOLD_AFTER && !std::mem::replace(&mut told, true) {
-            let (why, left) = (&failure.message, (ELECTION - started.elapsed()).as_secs());
+        if started.elapsed() > NOTICE_AFTER && !std::mem::replace(&mut notified, true) {
+            let (why, left) = (&failure.message, (ELECTION_WAIT - started.elapsed()).as_secs());
             eprintln!("{why}; retrying for {left} s, Ctrl-C cancels");
         }
         std::thread::sleep(POLL);
@@ -127,7 +127,7 @@ fn ask(client: &mut Client, how: &How, request: &[&str]) -> Result<(), Failure> 
 }
 
 /// Polls until each added sentinel is a voter and each removed one is gone.
-fn follow(mut client: Client, how: &How, wanted: &[(NodeId, bool)]) -> Result<(), Failure> {
+fn follow(mut client: Client, how: &ChangeOptions, wanted: &[(NodeId, bool)]) -> Result<(), Failure> {
     let started = Instant::now();
     let mut shown = String::new();
     let mut hinted = false;

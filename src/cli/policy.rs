@@ -6,7 +6,7 @@ use crate::model::Address;
 use crate::model::status::GroupStatus;
 use std::time::{Duration, Instant};
 
-const HEARD_WITHIN: Duration = Duration::from_secs(2);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Sentinels reject longer pauses.
 const PAUSE_S_MAX: u64 = 366 * 86_400;
 const POLL: Duration = Duration::from_millis(50);
@@ -55,21 +55,21 @@ pub(super) struct AcknowledgeOptions {
 }
 
 pub(super) fn pause(options: &PauseOptions) -> Result<(), Failure> {
-    let mut words = vec!["SENTINEL".to_owned(), "PAUSE".to_owned(), options.name.clone()];
+    let mut args = vec!["SENTINEL".to_owned(), "PAUSE".to_owned(), options.name.clone()];
     let instance = options.instance.as_ref().map(Address::to_string);
     let length = options.length.map(|seconds| seconds.to_string());
-    let said = [
+    let optional = [
         ("INSTANCE", instance.as_ref()),
         ("FOR", length.as_ref()),
         ("OWNER", options.owner.as_ref()),
         ("REASON", options.reason.as_ref()),
     ];
-    for (word, value) in said {
+    for (word, value) in optional {
         if let Some(value) = value {
-            words.extend([word.to_owned(), value.clone()]);
+            args.extend([word.to_owned(), value.clone()]);
         }
     }
-    call(&mut Client::connect(&options.to)?, &words)?;
+    call(&mut Client::connect(&options.to)?, &args)?;
     let about = instance.as_ref().map_or(options.name.clone(), |i| format!("{i} of {}", options.name));
     let end = match (&length, &instance) {
         (Some(seconds), _) => format!("for {seconds} s"),
@@ -80,20 +80,20 @@ pub(super) fn pause(options: &PauseOptions) -> Result<(), Failure> {
 }
 
 pub(super) fn resume(options: &ResumeOptions) -> Result<(), Failure> {
-    let mut words = vec!["SENTINEL".to_owned(), "RESUME".to_owned(), options.name.clone()];
+    let mut args = vec!["SENTINEL".to_owned(), "RESUME".to_owned(), options.name.clone()];
     if let Some(instance) = &options.instance {
-        words.extend(["INSTANCE".to_owned(), instance.to_string()]);
+        args.extend(["INSTANCE".to_owned(), instance.to_string()]);
     }
     let mut client = Client::connect(&options.to)?;
-    call(&mut client, &words)?;
+    call(&mut client, &args)?;
     if let Some(instance) = &options.instance {
         return print(format!(
             "{instance} of {}: maintenance is over, it can be promoted again\n",
             options.name
         ));
     }
-    let left = explained(&mut client, &options.name, "pause");
-    print(format!("{}: maintenance is over{}\n", options.name, outlook(&options.name, left)))
+    let left = remaining_blockers(&mut client, &options.name, "pause");
+    print(format!("{}: maintenance is over{}\n", options.name, describe_blockers(&options.name, left)))
 }
 
 pub(super) fn acknowledge(options: &AcknowledgeOptions) -> Result<(), Failure> {
@@ -102,20 +102,20 @@ pub(super) fn acknowledge(options: &AcknowledgeOptions) -> Result<(), Failure> {
     let mut client = Client::connect(&options.to)?;
     call(&mut client, &["SENTINEL".to_owned(), "ACKNOWLEDGE".to_owned(), asked])?;
     let left = match &name {
-        Some(name) => explained(&mut client, name, "anti-flap"),
+        Some(name) => remaining_blockers(&mut client, name, "anti-flap"),
         None => held_groups(&mut client),
     };
-    print(format!("acknowledged{}\n", outlook(name.as_deref().unwrap_or("NAME"), left)))
+    print(format!("acknowledged{}\n", describe_blockers(name.as_deref().unwrap_or("NAME"), left)))
 }
 
-fn call(client: &mut Client, words: &[String]) -> Result<(), Failure> {
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    client.call(&words).map(|_| ())
+fn call(client: &mut Client, args: &[String]) -> Result<(), Failure> {
+    let args: Vec<&str> = args.iter().map(String::as_str).collect();
+    client.call(&args).map(|_| ())
 }
 
 /// Ends the confirmation message with the remaining failover blockers, one per line. The command has already
 /// succeeded, so a failed lookup is not an error.
-fn outlook(name: &str, left: Result<Vec<String>, Failure>) -> String {
+fn describe_blockers(name: &str, left: Result<Vec<String>, Failure>) -> String {
     match left {
         Ok(left) if left.is_empty() => ", automatic failovers are enabled again".to_owned(),
         Ok(left) => format!(", but automatic failovers are still held back\n  {}", left.join("\n  ")),
@@ -124,16 +124,18 @@ fn outlook(name: &str, left: Result<Vec<String>, Failure>) -> String {
 }
 
 /// Returns what still blocks automatic failover of this group after the blocker `lifted` is removed.
-fn explained(client: &mut Client, name: &str, lifted: &str) -> Result<Vec<String>, Failure> {
-    let explanation =
-        settled(|| explain::ask(client, name), |e| e.blockers.iter().all(|blocker| blocker.what != lifted))?;
+fn remaining_blockers(client: &mut Client, name: &str, lifted: &str) -> Result<Vec<String>, Failure> {
+    let explanation = poll_until(
+        || explain::ask(client, name),
+        |e| e.blockers.iter().all(|blocker| blocker.what != lifted),
+    )?;
     let blockers = explanation.blockers.iter().filter(|blocker| blocker.what != "failing-over");
     Ok(blockers.map(|blocker| format!("{}: {}", blocker.what, blocker.reason)).collect())
 }
 
 /// Returns the holds that remain after the fleet-wide hold is released.
 fn held_groups(client: &mut Client) -> Result<Vec<String>, Failure> {
-    let status = settled(|| client.status(), |status| status.held.is_none())?;
+    let status = poll_until(|| client.status(), |status| status.held.is_none())?;
     let fleet = status.held.iter().map(|held| format!("the whole fleet: {}", held.reason));
     let groups = status.groups.iter().filter_map(|group| {
         let (name, policy) = (&group.name, &group.policy);
@@ -147,11 +149,14 @@ fn held_groups(client: &mut Client) -> Result<Vec<String>, Failure> {
 }
 
 /// Polls until the change is visible, because a follower may apply it slightly later than the leader.
-fn settled<T>(mut ask: impl FnMut() -> Result<T, Failure>, heard: impl Fn(&T) -> bool) -> Result<T, Failure> {
+fn poll_until<T>(
+    mut ask: impl FnMut() -> Result<T, Failure>,
+    is_applied: impl Fn(&T) -> bool,
+) -> Result<T, Failure> {
     let started = Instant::now();
     loop {
         let answer = ask()?;
-        if heard(&answer) || started.elapsed() > HEARD_WITHIN {
+        if is_applied(&answer) || started.elapsed() > APPLY_TIMEOUT {
             return Ok(answer);
         }
         std::thread::sleep(POLL);
@@ -208,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lengths_read_as_people_write_them() {
+    fn durations_parse_with_units() {
         for (text, wanted) in [("90", 90), ("90s", 90), ("30m", 1800), ("2h", 7200), ("1d", 86_400)] {
             assert_eq!(seconds(text), Ok(wanted), "{text}");
         }
@@ -218,15 +223,15 @@ mod tests {
     }
 
     #[test]
-    fn what_still_holds_failovers_back_is_named() {
-        assert_eq!(outlook("m", Ok(Vec::new())), ", automatic failovers are enabled again");
-        let text = outlook("m", Ok(vec!["pause: the group is in maintenance".to_owned()]));
+    fn remaining_blockers_are_listed() {
+        assert_eq!(describe_blockers("m", Ok(Vec::new())), ", automatic failovers are enabled again");
+        let text = describe_blockers("m", Ok(vec!["pause: the group is in maintenance".to_owned()]));
         assert!(text.contains("still held back") && text.contains("in maintenance"), "{text}");
-        assert!(outlook("m", Err(Failure::said(1))).contains("vedette explain m"));
+        assert!(describe_blockers("m", Err(Failure::silent(1))).contains("vedette explain m"));
     }
 
     #[test]
-    fn a_group_in_maintenance_says_so() {
+    fn maintenance_is_shown_in_status() {
         let mut group = crate::cli::render::tests::healthy().groups.remove(0);
         assert!(lines(&group).is_empty());
         group.policy.paused = Some(crate::model::policy::PauseStatus {

@@ -11,7 +11,7 @@ pub(super) const INSTANCE_COLUMNS: [&str; 7] =
     ["role", "address", "kind", "state", "offset", "lag", "vouched by"];
 
 /// True if this sentinel has quorum contact, no sentinel is down, and every group is `ok`.
-pub(super) fn is_well(status: &Status) -> bool {
+pub(super) fn is_healthy(status: &Status) -> bool {
     let all_watch = status.peers.iter().all(|peer| !peer.down);
     status.fresh
         && all_watch
@@ -236,34 +236,34 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_healthy_fleet_reads_at_a_glance() {
+    fn healthy_fleet_is_rendered() {
         let text = status(&healthy());
         for words in
             ["mymaster  ok  epoch 2", "127.0.0.1:6380", "in sync", "lease", "2 127.0.0.1:26479 leader"]
         {
             assert!(text.contains(words), "{words} is missing in:\n{text}");
         }
-        assert!(is_well(&healthy()));
+        assert!(is_healthy(&healthy()));
     }
 
     #[test]
-    fn trouble_is_named_and_makes_the_fleet_unwell() {
+    fn problems_are_shown_and_make_fleet_unhealthy() {
         let mut sick = healthy();
         sick.groups[0].situation = "master down".into();
         sick.groups[0].master.sdown = true;
         sick.groups[0].master.reachable = false;
         sick.peers[2].connected = false;
         let text = status(&sick);
-        assert!(!is_well(&sick));
+        assert!(!is_healthy(&sick));
         assert!(text.contains("(no link)") && text.contains(" down "), "{text}");
 
         // The groups are healthy, but losing one more sentinel would prevent failover.
         let mut thin = healthy();
         thin.peers[2].down = true;
         let text = status(&thin);
-        assert!(!is_well(&thin) && text.contains("(down)"), "{text}");
-        let said = "Sentinel 3 (127.0.0.1:26579) is down: 2 of 3 are left, and a failover needs 2.\n";
-        assert!(text.starts_with(said), "{text}");
+        assert!(!is_healthy(&thin) && text.contains("(down)"), "{text}");
+        let expected = "Sentinel 3 (127.0.0.1:26579) is down: 2 of 3 are left, and a failover needs 2.\n";
+        assert!(text.starts_with(expected), "{text}");
         thin.peers[1].down = true;
         assert!(
             status(&thin).starts_with(
@@ -279,14 +279,14 @@ pub(super) mod tests {
 
         let mut stale = healthy();
         stale.fresh = false;
-        assert!(!is_well(&stale));
+        assert!(!is_healthy(&stale));
         assert!(status(&stale).starts_with("This sentinel has lost contact"));
         // Without a majority, peers cannot be committed as down.
         stale.peers[0].connected = false;
         stale.peers[1].connected = false;
         stale.peers[2].connected = false;
-        let said = "Sentinels 2 (127.0.0.1:26479) and 3 (127.0.0.1:26579) are out of reach: 1 of 3 are in touch, and a \
+        let expected = "Sentinels 2 (127.0.0.1:26479) and 3 (127.0.0.1:26579) are out of reach: 1 of 3 are in touch, and a \
                     failover needs 2.\n";
-        assert!(status(&stale).contains(said), "{}", status(&stale));
+        assert!(status(&stale).contains(expected), "{}", status(&stale));
     }
 }

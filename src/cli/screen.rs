@@ -21,7 +21,7 @@ pub(super) struct View {
     pub(super) title: String,
     pub(super) status: Option<Status>,
     /// Why `status` is missing or old.
-    pub(super) trouble: Option<String>,
+    pub(super) error: Option<String>,
     /// Processes of a local fleet; empty for a fleet that is only watched.
     pub(super) processes: Vec<ProcessLine>,
     /// Process events, oldest first, each with its Unix time in ms.
@@ -37,7 +37,7 @@ pub(super) struct ProcessLine {
     /// `None`: not running now.
     pub(super) pid: Option<u32>,
     pub(super) restarts: u32,
-    pub(super) doing: String,
+    pub(super) state: String,
 }
 
 pub(super) struct Screen {
@@ -106,7 +106,7 @@ pub(super) fn draw(frame: &mut Frame, view: &View) {
     draw_title(frame, title, view);
     draw_groups(frame, body, view);
     draw_processes(frame, processes, &view.processes);
-    draw_happened(frame, happened, view);
+    draw_events(frame, happened, view);
     frame.render_widget(Paragraph::new(hint).style(dim()), foot);
 }
 
@@ -115,7 +115,7 @@ fn draw_title(frame: &mut Frame, area: Rect, view: &View) {
         Span::styled("vedette ", Style::new().add_modifier(Modifier::BOLD)),
         Span::raw(view.title.clone()),
     ];
-    if let Some(trouble) = &view.trouble {
+    if let Some(trouble) = &view.error {
         spans.push(Span::styled(format!("  {trouble}"), Style::new().fg(Color::Red)));
     } else if let Some(status) = view.status.as_ref().filter(|status| !status.fresh) {
         let lost = status.lost_sentinels().map_or(String::new(), |lost| format!(": {lost}"));
@@ -171,7 +171,7 @@ fn draw_processes(frame: &mut Frame, area: Rect, processes: &[ProcessLine]) {
         let pid = process.pid.map_or("-".to_owned(), |pid| pid.to_string());
         let style = if process.pid.is_some() { Style::new() } else { Style::new().fg(Color::Red) };
         let restarts = if process.restarts == 0 { String::new() } else { process.restarts.to_string() };
-        Row::new([process.name.clone(), process.address.clone(), pid, restarts, process.doing.clone()])
+        Row::new([process.name.clone(), process.address.clone(), pid, restarts, process.state.clone()])
             .style(style)
     });
     let widths = [12, 22, 10, 9, 30].map(Constraint::Length);
@@ -180,7 +180,7 @@ fn draw_processes(frame: &mut Frame, area: Rect, processes: &[ProcessLine]) {
 }
 
 /// Draws the newest committed events and process notes that fit.
-fn draw_happened(frame: &mut Frame, area: Rect, view: &View) {
+fn draw_events(frame: &mut Frame, area: Rect, view: &View) {
     let mut lines: Vec<(u64, Line)> = Vec::new();
     if let Some(status) = &view.status {
         lines.extend(status.events.iter().map(|event| {
@@ -223,7 +223,7 @@ mod tests {
     use ratatui::Terminal;
     use ratatui::backend::TestBackend;
 
-    fn seen(view: &View, width: u16, height: u16) -> String {
+    fn render_to_string(view: &View, width: u16, height: u16) -> String {
         let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
         terminal.draw(|frame| draw(frame, view)).unwrap();
         terminal.backend().to_string()
@@ -233,13 +233,13 @@ mod tests {
         View {
             title: "fleet in /tmp/x".into(),
             status: Some(render::tests::healthy()),
-            trouble: None,
+            error: None,
             processes: vec![ProcessLine {
                 name: "server-1".into(),
                 address: "127.0.0.1:6379".into(),
                 pid: None,
                 restarts: 2,
-                doing: "restarts in 1 s".into(),
+                state: "restarts in 1 s".into(),
             }],
             notes: vec![(1_700_000_000_042, "server-1 was killed (SIGKILL)".into())],
             hint: "q stops".into(),
@@ -248,7 +248,7 @@ mod tests {
 
     #[test]
     fn one_screen_shows_master_processes_and_what_happened() {
-        let text = seen(&fleet(), 110, 24);
+        let text = render_to_string(&fleet(), 110, 24);
         for words in ["mymaster  ok", "127.0.0.1:6380", "server-1", "restarts in 1 s", "was killed (SIGKILL)"]
         {
             assert!(text.contains(words), "{words} is missing in:\n{text}");
@@ -261,15 +261,15 @@ mod tests {
     fn eighty_columns_hold_every_address() {
         let mut view = fleet();
         view.status.as_mut().unwrap().groups[0].replicas[0].link_up = Some(false);
-        let text = seen(&view, 80, 24);
+        let text = render_to_string(&view, 80, 24);
         for words in ["127.0.0.1:6379", "127.0.0.1:6381", "up, not streaming, in sync", "lease", "q stops"] {
             assert!(text.contains(words), "{words} is missing in:\n{text}");
         }
     }
 
     #[test]
-    fn a_narrow_terminal_still_tells_the_servers_apart() {
-        let text = seen(&fleet(), 50, 24);
+    fn narrow_terminal_shows_full_addresses() {
+        let text = render_to_string(&fleet(), 50, 24);
         for address in ["127.0.0.1:6379", "127.0.0.1:6380", "127.0.0.1:6381"] {
             assert!(text.contains(address), "{address} is missing in:\n{text}");
         }
@@ -278,8 +278,8 @@ mod tests {
     #[test]
     fn the_smallest_terminal_does_not_panic() {
         for (width, height) in [(1, 1), (5, 3), (40, 6), (200, 60)] {
-            seen(&fleet(), width, height);
-            seen(&View::default(), width, height);
+            render_to_string(&fleet(), width, height);
+            render_to_string(&View::default(), width, height);
         }
     }
 }

@@ -13,7 +13,7 @@ use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::FileExt;
 
 /// Index of `arg_start` among the fields of `/proc/self/stat` that follow the program name.
-const BEGINS_AT_FIELD: usize = 45;
+const ARG_START_FIELD: usize = 45;
 
 pub(super) fn hide(config: &ServerConfig, logger: &Logger) {
     let line: Vec<u8> = std::env::args_os().flat_map(|word| [word.into_vec(), vec![0]].concat()).collect();
@@ -54,7 +54,7 @@ fn secrets(line: &[u8]) -> Vec<Range<usize>> {
 fn overwrite(line: &[u8], secrets: &[Range<usize>]) -> Result<(), String> {
     let stat = fs::read_to_string("/proc/self/stat").map_err(|error| format!("/proc/self/stat: {error}"))?;
     let fields = stat.rsplit_once(") ").map_or("", |(_, fields)| fields);
-    let begin = fields.split(' ').nth(BEGINS_AT_FIELD).and_then(|field| field.parse::<u64>().ok());
+    let begin = fields.split(' ').nth(ARG_START_FIELD).and_then(|field| field.parse::<u64>().ok());
     let begin = begin.ok_or("/proc/self/stat has no arg_start field")?;
     let over = || {
         let memory = File::options().read(true).write(true).open("/proc/self/mem")?;

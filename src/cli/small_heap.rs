@@ -16,8 +16,8 @@ pub(super) fn ensure() {
         return;
     }
     let Ok(program) = std::env::current_exe() else { return };
-    let mut words = std::env::args_os();
-    let Some(name) = words.next() else { return };
+    let mut args = std::env::args_os();
+    let Some(name) = args.next() else { return };
     // Returns only when it failed.
-    let _ = std::process::Command::new(program).arg0(name).args(words).envs(OPTIONS).exec();
+    let _ = std::process::Command::new(program).arg0(name).args(args).envs(OPTIONS).exec();
 }

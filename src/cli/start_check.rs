@@ -7,7 +7,7 @@ use crate::config::sentinel::SentinelConfig;
 use crate::daemon::sentinel;
 use std::net::ToSocketAddrs;
 
-pub(super) fn complaints(config: &SentinelConfig) -> Vec<ConfigError> {
+pub(super) fn errors(config: &SentinelConfig) -> Vec<ConfigError> {
     let mut found = sentinel::check_users(config);
     let http = config.http.as_ref().map(|http| Bind::from(http.host.as_str()));
     for (key, bind) in [("bind", Some(&config.bind)), ("http", http.as_ref())] {

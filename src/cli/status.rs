@@ -11,5 +11,5 @@ pub(super) fn run(options: &SentinelOptions, json: bool) -> Result<(), Failure> 
     } else {
         print(fitted(render::status(&status)))?;
     }
-    if render::is_well(&status) { Ok(()) } else { Err(Failure::said(1)) }
+    if render::is_healthy(&status) { Ok(()) } else { Err(Failure::silent(1)) }
 }

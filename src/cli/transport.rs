@@ -42,10 +42,10 @@ pub(super) enum Transport {
 impl TlsOptions {
     /// Returns the TLS connector, or `None` without `--tls`.
     pub(super) fn connector(&self) -> Result<Option<Connector>, Failure> {
-        if self.tls { self.require().map(Some) } else { Ok(None) }
+        if self.tls { self.build_connector().map(Some) } else { Ok(None) }
     }
 
-    fn require(&self) -> Result<Connector, Failure> {
+    fn build_connector(&self) -> Result<Connector, Failure> {
         let Some(ca) = &self.cacert else {
             return Err(Failure::usage(
                 "--tls needs --cacert FILE: the CA that signed the server's certificate",
@@ -62,11 +62,11 @@ impl TlsOptions {
     }
 
     /// Wraps the stream in TLS if `--tls` is set.
-    pub(super) fn dress(&self, stream: TcpStream, to: &Address) -> Result<Transport, Failure> {
+    pub(super) fn wrap(&self, stream: TcpStream, to: &Address) -> Result<Transport, Failure> {
         if !self.tls {
             return Ok(Transport::Plain(stream));
         }
-        let connector = self.require()?;
+        let connector = self.build_connector()?;
         let made = connector.parts(&to.host);
         let (config, name) = made.map_err(|error| Failure::usage(format!("TLS: {error}")))?;
         let session =

@@ -1,7 +1,7 @@
 //! `vedette watch`: the fleet live on a terminal; without one, a line per event until it is stopped.
 
 use super::client::Client;
-use super::events::{self, Teller};
+use super::events::{self, EventCursor};
 use super::screen::{self, Screen, View};
 use super::{Failure, SentinelOptions, print};
 use crate::daemon::process::shutdown::Shutdown;
@@ -20,70 +20,70 @@ pub(super) fn run(options: &SentinelOptions) -> Result<(), Failure> {
 }
 
 fn on_screen(options: &SentinelOptions, client: Client) -> Result<(), Failure> {
-    let is_to_end = ending()?;
+    let should_exit = shutdown_flag()?;
     let mut screen = Screen::open()?;
     let mut client = Some(client);
     let mut view = View { title: format!("sentinel {}", options.sentinel), ..View::default() };
     loop {
-        view.trouble = None;
+        view.error = None;
         match fetch(options, &mut client) {
             Ok(status) => view.status = Some(status),
-            Err(failure) => view.trouble = Some(failure.message),
+            Err(failure) => view.error = Some(failure.message),
         }
         screen.draw(&view)?;
         // Exit from the loop rather than in the signal handler, so that the terminal is restored.
-        if screen::asked_to_quit(POLL)? || is_to_end.load(Ordering::Relaxed) {
+        if screen::asked_to_quit(POLL)? || should_exit.load(Ordering::Relaxed) {
             return Ok(());
         }
     }
 }
 
 /// Returns a flag that is set on SIGTERM, SIGINT or SIGHUP.
-fn ending() -> Result<Arc<AtomicBool>, Failure> {
+fn shutdown_flag() -> Result<Arc<AtomicBool>, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut shutdown = {
         let _inside = runtime.enter();
         Shutdown::on_signals_and_hangup()?
     };
-    let is_to_end = Arc::new(AtomicBool::new(false));
-    let told = is_to_end.clone();
+    let should_exit = Arc::new(AtomicBool::new(false));
+    let flag = should_exit.clone();
     std::thread::spawn(move || {
         runtime.block_on(async {
             shutdown.requested().await;
-            told.store(true, Ordering::Relaxed);
+            flag.store(true, Ordering::Relaxed);
             // Keep the runtime alive so that a second signal exits immediately.
             std::future::pending::<()>().await;
         });
     });
-    Ok(is_to_end)
+    Ok(should_exit)
 }
 
 fn as_lines(options: &SentinelOptions, client: Client) -> Result<(), Failure> {
     let mut client = Some(client);
-    let mut teller = Teller::default();
-    let mut in_touch = true;
+    let mut cursor = EventCursor::default();
+    let mut connected = true;
     loop {
         match fetch(options, &mut client) {
             Ok(status) => {
-                in_touch = true;
-                for event in teller.news(&status) {
+                connected = true;
+                for event in cursor.take_new(&status) {
                     print(events::line(event) + "\n")?;
                 }
             }
-            Err(failure) if in_touch => {
-                in_touch = false;
+            Err(failure) if connected => {
+                connected = false;
                 eprintln!("vedette: {}; retrying", failure.message);
             }
             Err(_) => {}
         }
-        if nobody_reads_within(POLL)? {
+        if stdout_closes_within(POLL)? {
             return Ok(());
         }
     }
 }
 
 /// Waits up to `wait`. Returns true if the reader closed stdout, as `| head` does.
-fn nobody_reads_within(wait: Duration) -> Result<bool, Failure> {
+fn stdout_closes_within(wait: Duration) -> Result<bool, Failure> {
     let stdout = std::io::stdout();
     let mut asked = [PollFd::new(&stdout, PollFlags::empty())];
     let wait = Timespec::try_from(wait).ok();

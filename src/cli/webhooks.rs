@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 
 const POLL: Duration = Duration::from_millis(100);
 /// Delays the progress notice, because most deliveries finish sooner.
-const TOLD_AFTER: Duration = Duration::from_secs(2);
+const NOTICE_AFTER: Duration = Duration::from_secs(2);
 
 #[derive(clap::Subcommand, Clone, Debug)]
-pub(super) enum Wish {
+pub(super) enum WebhookAction {
     /// List all webhooks with their state and their pending and failed deliveries
     List {
         /// Print as JSON
@@ -52,25 +52,25 @@ pub(super) enum Wish {
     },
 }
 
-pub(super) fn run(options: &SentinelOptions, wish: &Wish) -> Result<(), Failure> {
+pub(super) fn run(options: &SentinelOptions, action: &WebhookAction) -> Result<(), Failure> {
     let mut client = Client::connect(options)?;
-    match wish {
-        Wish::List { json: true } => print_json(&client.status()?.webhooks),
-        Wish::List { json: false } => list(&client.status()?),
-        Wish::Dead { name, json } => dead(&client.status()?, name.as_deref(), *json),
-        Wish::Test { name, timeout } => test(&mut client, name, Duration::from_secs(*timeout)),
-        Wish::Enable { name } => {
+    match action {
+        WebhookAction::List { json: true } => print_json(&client.status()?.webhooks),
+        WebhookAction::List { json: false } => list(&client.status()?),
+        WebhookAction::Dead { name, json } => dead(&client.status()?, name.as_deref(), *json),
+        WebhookAction::Test { name, timeout } => test(&mut client, name, Duration::from_secs(*timeout)),
+        WebhookAction::Enable { name } => {
             client.call(&["SENTINEL", "WEBHOOKS", "ENABLE", name])?;
             print(format!("{name}: enabled; delivery resumes with the oldest pending event\n"))
         }
-        Wish::Replay { name, from } => {
+        WebhookAction::Replay { name, from } => {
             let before = find(&client.status()?, name)?.pending;
             let from = from.map(|id| id.to_string());
-            let mut words = vec!["SENTINEL", "WEBHOOKS", "REPLAY", name];
+            let mut args = vec!["SENTINEL", "WEBHOOKS", "REPLAY", name];
             if let Some(id) = &from {
-                words.extend(["FROM", id]);
+                args.extend(["FROM", id]);
             }
-            client.call(&words)?;
+            client.call(&args)?;
             let after = find(&client.status()?, name)?.pending;
             print(format!("{name}: {} more to deliver, {after} in all\n", after.saturating_sub(before)))
         }
@@ -157,11 +157,11 @@ fn test(client: &mut Client, name: &str, timeout: Duration) -> Result<(), Failur
     let known = before.events.last().map_or(0, |event| event.id);
     client.call(&["SENTINEL", "WEBHOOKS", "TEST", name])?;
     let started = Instant::now();
-    let mut told = false;
+    let mut notified = false;
     loop {
         let status = client.status()?;
         let webhook = find(&status, name)?;
-        if started.elapsed() > TOLD_AFTER && !std::mem::replace(&mut told, true) {
+        if started.elapsed() > NOTICE_AFTER && !std::mem::replace(&mut notified, true) {
             let (state, left) =
                 (state(&status, webhook), timeout.saturating_sub(started.elapsed()).as_secs());
             eprintln!(
@@ -201,7 +201,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_follower_calls_nothing_well_that_only_the_leader_knows() {
+    fn follower_defers_to_leader_for_pending_deliveries() {
         let mut status = render::tests::healthy();
         let mut webhook = WebhookStatus { name: "ops".into(), ..WebhookStatus::default() };
         status.raft_leader = Some(status.node);

@@ -4,7 +4,7 @@
 use std::io::IsTerminal;
 
 /// Extra indent of continuation lines.
-const FURTHER: usize = 4;
+const CONTINUATION_INDENT: usize = 4;
 /// Narrower output would be unreadable.
 const COLUMNS_MIN: usize = 40;
 
@@ -19,7 +19,7 @@ pub(super) fn fitted(text: String) -> String {
 fn wrapped(text: &str, columns: usize) -> String {
     let mut out = String::with_capacity(text.len());
     for line in text.lines() {
-        let inner = line.len() - line.trim_start().len() + FURTHER;
+        let inner = line.len() - line.trim_start().len() + CONTINUATION_INDENT;
         let (mut rest, mut room, mut indent) = (line, columns, 0);
         while rest.chars().count() > room {
             let end = rest.char_indices().nth(room).map_or(rest.len(), |(at, _)| at);
@@ -46,7 +46,7 @@ mod tests {
     use super::wrapped;
 
     #[test]
-    fn long_lines_go_on_between_words() {
+    fn long_lines_wrap_at_word_boundaries() {
         assert_eq!(wrapped("short\n", 10), "short\n");
         assert_eq!(wrapped("  one two three four\nfive\n", 14), "  one two\n      three\n      four\nfive\n");
         assert_eq!(wrapped("abcdefghijklmnop qr\n", 10), "abcdefghijklmnop\n    qr\n");

@@ -6,8 +6,8 @@ use super::process::shutdown::Shutdown;
 use super::process::systemd::Notifier;
 use super::secrets::secret_file;
 use super::secrets::tls_files::{self, TlsClientFiles};
-use crate::agent::problem::Trouble;
-use crate::agent::{Action, Agent, Input, Plan, Whom};
+use crate::agent::problem::LinkProblem;
+use crate::agent::{Action, Agent, Input, Peer, Plan};
 use crate::config::agent::AgentConfig;
 use crate::config::renames::Renames;
 use crate::config::tls::ClientFiles;
@@ -62,9 +62,9 @@ pub fn run(config: AgentConfig, logger: Logger) -> Result<(), Fatal> {
             ways: ways.clone(),
             tls: dialling.as_ref().map(|dialling| dialling.connector.clone()),
         };
-        links.add(Whom::Server, config.server.clone(), server_auth.clone(), route(&to_server));
+        links.add(Peer::Server, config.server.clone(), server_auth.clone(), route(&to_server));
         for (index, address) in config.sentinels.iter().enumerate() {
-            let whom = Whom::Sentinel(index);
+            let whom = Peer::Sentinel(index);
             links.add(whom, address.clone(), sentinel_auth.clone(), route(&to_sentinels));
         }
         watch_certificates(to_server.into_iter().chain(to_sentinels).collect(), &logger)?;
@@ -89,7 +89,7 @@ pub fn run(config: AgentConfig, logger: Logger) -> Result<(), Fatal> {
                     Action::Dial { whom, timeout } => links.dial(&whom, timeout),
                     Action::Hangup(whom) => links.hangup(&whom),
                     Action::Send { whom, id, mut argv } => {
-                        if whom == Whom::Server {
+                        if whom == Peer::Server {
                             renames.apply(&mut argv);
                         }
                         links.send(&whom, id, &argv);
@@ -129,7 +129,7 @@ pub fn run(config: AgentConfig, logger: Logger) -> Result<(), Fatal> {
 
 /// Describes a link error. An interrupted TLS handshake is not a refusal, because the peer may be shutting
 /// down.
-fn describe_link_error(why: LinkError) -> Trouble {
+fn describe_link_error(why: LinkError) -> LinkProblem {
     let (text, refuses) = match why {
         LinkError::Refused => ("connection refused", false),
         LinkError::Reset => ("connection closed by the peer; does it require TLS?", false),
@@ -140,7 +140,7 @@ fn describe_link_error(why: LinkError) -> Trouble {
         LinkError::Malformed => ("the peer does not speak the Redis protocol", true),
         LinkError::Rejected(rejection) => (rejection.sentence(), true),
     };
-    Trouble { text: text.to_owned(), refuses, hangs_up: why == LinkError::Reset }
+    LinkProblem { text: text.to_owned(), refuses, hangs_up: why == LinkError::Reset }
 }
 
 /// Reloads certificates when their files change. Only new connections use the new certificates.

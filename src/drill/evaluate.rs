@@ -188,7 +188,7 @@ fn checks(record: &Record, gap: &Gap, writes: &WriteCounts, lost: &[u64]) -> Vec
                 "{} of {} promised writes are lost (numbers {})",
                 lost.len(),
                 writes.promised,
-                few(lost.iter())
+                abbreviated_list(lost.iter())
             ),
         },
     );
@@ -209,7 +209,7 @@ fn checks(record: &Record, gap: &Gap, writes: &WriteCounts, lost: &[u64]) -> Vec
             Some(address) => format!("all {} sentinels report {address}", record.named.len()),
             None => format!(
                 "the sentinels report {}",
-                few(record.named.iter().map(|(sentinel, named)| {
+                abbreviated_list(record.named.iter().map(|(sentinel, named)| {
                     format!(
                         "{} (by {sentinel})",
                         named.as_ref().map_or("no master".to_owned(), Address::to_string)
@@ -236,7 +236,9 @@ fn checks(record: &Record, gap: &Gap, writes: &WriteCounts, lost: &[u64]) -> Vec
             short.is_empty(),
             match short.as_slice() {
                 [] => format!("every server still holds the {} baseline keys", record.baseline),
-                short => format!("of the {} baseline keys, {}", record.baseline, few(short.iter())),
+                short => {
+                    format!("of the {} baseline keys, {}", record.baseline, abbreviated_list(short.iter()))
+                }
             },
         );
     }
@@ -285,7 +287,7 @@ fn one_master(record: &Record, named: Option<&Address>, check: &mut impl FnMut(&
     let detail = match masters.as_slice() {
         [] => "no server reports the master role".to_owned(),
         [one] if only => format!("only {one} reports the master role"),
-        some => format!("servers that report the master role: {}", few(some.iter())),
+        some => format!("servers that report the master role: {}", abbreviated_list(some.iter())),
     };
     check("one-master", only, detail);
 }
@@ -329,7 +331,7 @@ fn same_data(record: &Record, check: &mut impl FnMut(&str, bool, String)) {
         different.is_empty(),
         match different.as_slice() {
             [] => format!("all {} servers hold the same {} writes", record.holdings.len(), reference.len()),
-            different => few(different.iter()),
+            different => abbreviated_list(different.iter()),
         },
     );
 }
@@ -339,7 +341,7 @@ fn server(record: &Record, index: usize) -> &Address {
 }
 
 /// Lists the first 5 items and counts the rest.
-fn few(items: impl ExactSizeIterator<Item = impl ToString>) -> String {
+fn abbreviated_list(items: impl ExactSizeIterator<Item = impl ToString>) -> String {
     let count = items.len();
     let mut text = items.take(5).map(|item| item.to_string()).collect::<Vec<_>>().join(", ");
     if count > 5 {
@@ -349,8 +351,8 @@ fn few(items: impl ExactSizeIterator<Item = impl ToString>) -> String {
 }
 
 fn verdict(record: &Record, gap: &Gap, writes: &WriteCounts, checks: &[Check]) -> (Verdict, String) {
-    if let Some(trouble) = &record.trouble {
-        return (Verdict::Aborted, format!("did not finish: {trouble}"));
+    if let Some(error) = &record.trouble {
+        return (Verdict::Aborted, format!("did not finish: {error}"));
     }
     let broken: Vec<&Check> =
         checks.iter().filter(|check| !check.passed && check.name != "slo-gap").collect();

@@ -136,7 +136,7 @@ fn a_longer_stall_after_the_first_write_is_the_gap_but_not_the_first_write() {
 }
 
 #[test]
-fn a_missed_objective_is_told_apart_from_a_broken_promise() {
+fn missed_slo_is_distinct_from_failure() {
     let card = evaluate(&Record { slo_gap_ms: Some(1), ..killed() });
     assert_eq!((card.verdict, broken(&card)), (Verdict::SloMissed, vec!["slo-gap"]));
     assert!(card.summary.contains("410 ms") && card.summary.contains("1.0 ms"), "{}", card.summary);
@@ -169,7 +169,7 @@ fn a_write_without_the_promise_may_be_lost_and_is_counted() {
 
 /// Each row breaks one thing, and that thing is named.
 #[test]
-fn whatever_is_broken_is_named() {
+fn each_violation_fails_its_check() {
     type Break = fn(&mut Record);
     let rows: &[(&str, Break)] = &[
         ("writes-came-back", |r| {
@@ -208,7 +208,7 @@ fn a_flapping_master_that_is_replaced_fails_and_one_that_stays_passes() {
 }
 
 #[test]
-fn trouble_is_neither_success_nor_failure() {
+fn aborted_drill_has_its_own_exit_status() {
     let card = evaluate(&Record { trouble: Some("no port was free".into()), ..killed() });
     assert_eq!(card.verdict, Verdict::Aborted);
     assert_eq!(crate::drill::exit_status(std::slice::from_ref(&card)), 2);
@@ -219,7 +219,7 @@ fn trouble_is_neither_success_nor_failure() {
 }
 
 #[test]
-fn a_record_of_nothing_is_a_scorecard_all_the_same() {
+fn empty_record_fails() {
     let empty = Record {
         attempts: Vec::new(),
         events: Vec::new(),

@@ -13,7 +13,7 @@ const STYLE: &str = include_str!("report.css");
 pub fn document(cards: &[Scorecard]) -> String {
     let passed = cards.iter().filter(|card| card.verdict == Verdict::Passed).count();
     let headline = match (cards, passed) {
-        ([one], _) => format!("{}: {}", one.scenario.name(), words(one.verdict).to_lowercase()),
+        ([one], _) => format!("{}: {}", one.scenario.name(), verdict_label(one.verdict).to_lowercase()),
         (all, n) if n == all.len() => format!("All {n} drills passed"),
         (all, n) => format!("{n} of {} drills passed", all.len()),
     };
@@ -215,11 +215,11 @@ fn badge(verdict: Verdict) -> String {
     format!(
         "<span class=\"badge {}\"><i aria-hidden=\"true\">{mark}</i>{}</span>",
         verdict.name(),
-        words(verdict)
+        verdict_label(verdict)
     )
 }
 
-fn words(verdict: Verdict) -> &'static str {
+fn verdict_label(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Passed => "Passed",
         Verdict::SloMissed => "SLO missed",
@@ -248,7 +248,7 @@ mod tests {
     use crate::drill::record::Record;
 
     #[test]
-    fn the_file_needs_nothing_from_elsewhere_and_names_stay_text() {
+    fn report_is_self_contained_and_escapes_names() {
         let mut record = killed();
         record.group = "<script>alert(1)</script>".into();
         record.attempts[0].error = Some("<img alt=x>".into());
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_drill_that_never_began_is_a_page_all_the_same() {
+    fn aborted_drill_still_renders() {
         let card = evaluate(&Record { fault_us: None, trouble: Some("no port was free".into()), ..killed() });
         let html = document(&[card]);
         assert!(html.contains("Aborted") && html.contains("no port was free") && !html.contains("<svg"));

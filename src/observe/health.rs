@@ -111,14 +111,14 @@ pub fn replica(status: &Status, question: &Question<'_>) -> Answer {
                 Answer::new(503, format!("{asked} is the master of '{name}', not a replica."))
             }
             None => Answer::new(503, format!("{asked} is not a replica of '{name}'.")),
-            Some(replica) => match unfit(replica, lag_max) {
+            Some(replica) => match replica_problem(replica, lag_max) {
                 None => Answer::new(200, format!("{asked} is a healthy replica of '{name}'.")),
                 Some(why) => Answer::new(503, format!("{asked} is a replica of '{name}', but {why}.")),
             }
             .with("lag_bytes", replica.lag_bytes),
         },
         None => {
-            let fit = group.replicas.iter().filter(|replica| unfit(replica, lag_max).is_none());
+            let fit = group.replicas.iter().filter(|replica| replica_problem(replica, lag_max).is_none());
             let fit: Vec<String> = fit.map(|replica| replica.address.to_string()).collect();
             let text = format!("{} of {} replicas of '{name}' are healthy.", fit.len(), group.replicas.len());
             Answer::new(if fit.is_empty() { 503 } else { 200 }, text).with("addresses", fit)
@@ -199,7 +199,7 @@ fn stamp(answer: Answer, status: &Status, group: &GroupStatus) -> Answer {
 }
 
 /// Why reads should not go to this replica.
-fn unfit(replica: &InstanceStatus, lag_max: Option<u64>) -> Option<&'static str> {
+fn replica_problem(replica: &InstanceStatus, lag_max: Option<u64>) -> Option<&'static str> {
     if replica.sdown || !replica.reachable {
         return Some("this sentinel cannot reach it");
     }

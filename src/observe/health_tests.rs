@@ -21,9 +21,9 @@ fn ask(status: &Status, path: &str) -> u16 {
 /// Each row gives the status code when healthy, without quorum contact in safe mode, and with the master down
 /// and both replica links broken.
 #[test]
-fn what_load_balancers_hear() {
-    let well = sample::well();
-    let mut lost = sample::well();
+fn status_codes_by_fleet_state() {
+    let well = sample::healthy();
+    let mut lost = sample::healthy();
     lost.fresh = false;
     let mut dead = sample::failing_over();
     dead.groups.swap(0, 1);
@@ -69,7 +69,7 @@ fn a_master_that_refuses_writes_gets_no_clients() {
             200,
         ),
     ] {
-        let mut status = sample::well();
+        let mut status = sample::healthy();
         broken(&mut status.groups[0]);
         assert_eq!(at_master(&status), code, "{:?}", status.groups[0].why_not_served());
         assert_eq!(ask(&status, "/master/mymaster"), 200, "who it is to be is known all the same");
@@ -78,7 +78,7 @@ fn a_master_that_refuses_writes_gets_no_clients() {
 
 #[test]
 fn available_mode_answers_from_the_last_agreement_and_says_so() {
-    let mut status = sample::well();
+    let mut status = sample::healthy();
     status.fresh = false;
     status.groups[0].mode = "available".into();
     let question = Question { group: "mymaster", address: Some("10.0.0.1:6379"), lag: None };
@@ -89,7 +89,7 @@ fn available_mode_answers_from_the_last_agreement_and_says_so() {
 
 #[test]
 fn a_replica_is_offered_only_within_the_lag_asked_for() {
-    let mut status = sample::well();
+    let mut status = sample::healthy();
     let at =
         |status: &Status, lag| ask(status, &format!("/replica/mymaster?address=10.0.0.2:6379&lag={lag}"));
     status.groups[0].replicas[0].lag_bytes = Some(1025);
@@ -106,7 +106,7 @@ fn a_replica_is_offered_only_within_the_lag_asked_for() {
         |replica: &mut InstanceStatus| replica.link_up = None,
         |replica: &mut InstanceStatus| replica.role = "master".into(),
     ] {
-        let mut status = sample::well();
+        let mut status = sample::healthy();
         broken(&mut status.groups[0].replicas[0]);
         assert_eq!(ask(&status, "/replica/mymaster?address=10.0.0.2:6379"), 503);
         let all = replica(&status, &Question { group: "mymaster", ..Question::default() });
@@ -115,12 +115,12 @@ fn a_replica_is_offered_only_within_the_lag_asked_for() {
 }
 
 #[test]
-fn not_knowing_differs_from_knowing_that_a_node_is_unfit() {
+fn certain_distinguishes_unknown_from_unhealthy() {
     let verdict = |status: &Status, address| {
         let answer = master(status, &Question { group: "mymaster", address: Some(address), lag: None });
         (code(&answer), answer.body["certain"].as_bool().unwrap())
     };
-    let mut status = sample::well();
+    let mut status = sample::healthy();
     assert_eq!(verdict(&status, "10.0.0.1:6379"), (200, true));
     assert_eq!(verdict(&status, "10.0.0.2:6379"), (503, true));
     status.groups[0].master.role = "slave".into();
@@ -136,7 +136,7 @@ fn not_knowing_differs_from_knowing_that_a_node_is_unfit() {
 
 #[test]
 fn a_server_with_a_host_name_is_found_by_its_ip_address() {
-    let mut status = sample::well();
+    let mut status = sample::healthy();
     status.groups[0].master.address = Address::new("a", 6379);
     status.groups[0].replicas[0].address = Address::new("b", 6379);
     let verdict = |status: &Status, known: &[(&str, &str)], address| {
@@ -162,7 +162,7 @@ fn a_server_with_a_host_name_is_found_by_its_ip_address() {
 
 #[test]
 fn ready_means_fresh_and_led() {
-    let mut status = sample::well();
+    let mut status = sample::healthy();
     assert_eq!(code(&ready(&status)), 200);
     status.raft_leader = None;
     assert_eq!(code(&ready(&status)), 503);
@@ -173,8 +173,8 @@ fn ready_means_fresh_and_led() {
 }
 
 #[test]
-fn an_old_snapshot_vouches_for_nothing() {
-    let status = sample::well();
+fn stale_snapshot_gives_503() {
+    let status = sample::healthy();
     assert!(aged(&status, 3_000).is_none());
     let old = aged(&status, 3_001).unwrap();
     assert_eq!(ask(&old, "/master/mymaster"), 503);

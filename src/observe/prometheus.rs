@@ -45,8 +45,8 @@ pub fn text(
     groups(&metrics, status)?;
     policy(&metrics, status)?;
     instances(&metrics, status)?;
-    told(&metrics, events)?;
-    more::agreement(&metrics, status)?;
+    event_metrics(&metrics, events)?;
+    more::raft_commits(&metrics, status)?;
     more::probes(&metrics, status)?;
     more::failovers(&metrics, status)?;
     more::webhooks(&metrics, status)?;
@@ -314,7 +314,7 @@ fn instances(m: &Metrics, status: &Status) -> Result<(), prometheus::Error> {
     )
 }
 
-fn told(m: &Metrics, events: &EventCounts) -> Result<(), prometheus::Error> {
+fn event_metrics(m: &Metrics, events: &EventCounts) -> Result<(), prometheus::Error> {
     m.counter(
         "vedette_events_total",
         "Events committed since this sentinel started counting.",

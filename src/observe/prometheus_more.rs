@@ -9,7 +9,7 @@ fn micros(us: u64) -> f64 {
     us as f64 / 1_000_000.0
 }
 
-pub(super) fn agreement(m: &Metrics, status: &Status) -> Result<(), prometheus::Error> {
+pub(super) fn raft_commits(m: &Metrics, status: &Status) -> Result<(), prometheus::Error> {
     let one = |value: f64| [([], value)];
     let commits = &status.commits;
     m.counter(

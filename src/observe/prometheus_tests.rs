@@ -37,7 +37,7 @@ fn samples(text: &str) -> BTreeMap<String, f64> {
 
 #[test]
 fn a_paused_replica_has_the_same_address_label_as_in_other_metrics() {
-    let mut status = sample::well();
+    let mut status = sample::healthy();
     let pause = PauseStatus { owner: "ann".into(), reason: "disk".into(), since_ms: 1, until_ms: None };
     status.groups[0].replicas[0].paused = Some(pause);
     let series =
@@ -86,7 +86,7 @@ fn every_metric_has_help_and_type_and_says_what_the_snapshot_says() {
 
 #[test]
 fn events_are_counted_once_however_often_they_are_seen() {
-    let status = sample::well();
+    let status = sample::healthy();
     let mut events = EventCounts::default();
     events.observe(&status);
     events.observe(&status);
@@ -100,8 +100,8 @@ fn events_are_counted_once_however_often_they_are_seen() {
 }
 
 #[test]
-fn names_from_outside_stay_inside_their_label() {
-    let mut status = sample::well();
+fn label_values_are_escaped() {
+    let mut status = sample::healthy();
     status.groups[0].name = "a\"} 1\nevil 1 \\".into();
     let text = scrape(&status);
     assert!(!text.lines().any(|line| line.starts_with("evil")));

@@ -70,7 +70,7 @@ fn event(id: u64, at_ms: u64, kind: EventKind, group: &str, payload: &str) -> Ev
     }
 }
 
-pub(crate) fn well() -> Status {
+pub(crate) fn healthy() -> Status {
     let peer = |id: u64| PeerStatus {
         id,
         address: Address::new("10.0.9.1", 26378 + u16::try_from(id).unwrap()),
@@ -189,7 +189,7 @@ fn drills(at: u64) -> DrillsStatus {
 
 /// The same fleet while the master of one group is dead and its successor is being promoted.
 pub(crate) fn failing_over() -> Status {
-    let mut status = well();
+    let mut status = healthy();
     status.peers[1].connected = false;
     status.peers[1].last_heard_ms = Some(73_000);
     let group = &mut status.groups[1];

@@ -12,7 +12,7 @@
 //! arrived. A read t after all its electors had granted, so after B read s; by symmetry B read s after A read
 //! t, a contradiction. So one fence is greater, and if A finished before B began, it is B's.
 
-use super::round::{Round, Said};
+use super::round::{Round, Vote};
 use super::validity::{counts_from, old_enough, valid_until};
 use super::{Action, Answer, Grant, Input, Loss, Plan, Refusal, Request, Wait};
 use crate::stdx::Rng;
@@ -64,12 +64,12 @@ pub struct Lock {
     plan: Plan,
     secret: String,
     attempt: u32,
-    chance: Rng,
+    rng: Rng,
     give_up_at: Option<Instant>,
     phase: Phase,
     round: Round,
     next_id: u64,
-    troubles: Vec<Option<String>>,
+    errors: Vec<Option<String>>,
 }
 
 impl Lock {
@@ -86,12 +86,12 @@ impl Lock {
             plan,
             secret: secret.to_owned(),
             attempt: 0,
-            chance: Rng::with_seed(seed),
+            rng: Rng::with_seed(seed),
             give_up_at,
             phase: Phase::Over,
-            round: Round { id: 0, started: now, deadline: now, said: vec![Said::NotAsked; servers] },
+            round: Round { id: 0, started: now, deadline: now, votes: vec![Vote::NotAsked; servers] },
             next_id: 1,
-            troubles: vec![None; servers],
+            errors: vec![None; servers],
         };
         let mut actions = Vec::new();
         lock.begin(now, &mut actions);
@@ -117,8 +117,8 @@ impl Lock {
 
     /// The last error of each server that did not count.
     pub fn troubles(&self) -> Vec<(usize, &str)> {
-        let told = self.troubles.iter().enumerate();
-        told.filter_map(|(server, trouble)| Some((server, trouble.as_deref()?))).collect()
+        let told = self.errors.iter().enumerate();
+        told.filter_map(|(server, error)| Some((server, error.as_deref()?))).collect()
     }
 
     pub fn is_over(&self) -> bool {
@@ -152,13 +152,13 @@ impl Lock {
             Input::Tick => {}
             Input::Answered { server, id, answer } => {
                 if id == self.round.id && server < self.plan.servers {
-                    self.hear(server, answer, &mut actions);
+                    self.on_reply(server, answer, &mut actions);
                 }
             }
             Input::GiveBack => match self.phase {
                 Phase::Over | Phase::Returning { .. } => {}
-                Phase::Held(_) => self.give_back(now, Action::Released, &mut actions),
-                _ => self.give_back(now, Action::Refused(Refusal::GivenBack), &mut actions),
+                Phase::Held(_) => self.release(now, Action::Released, &mut actions),
+                _ => self.release(now, Action::Refused(Refusal::GivenBack), &mut actions),
             },
         }
         self.proceed(now, &mut actions);
@@ -191,63 +191,63 @@ impl Lock {
 
     fn lose(&mut self, now: Instant, loss: Loss, actions: &mut Vec<Action>) {
         actions.push(Action::Lost(loss));
-        self.give_back(now, Action::Released, actions);
+        self.release(now, Action::Released, actions);
     }
 
     /// Deletes the token on all servers, including those that did not reply.
-    fn give_back(&mut self, now: Instant, then: Action, actions: &mut Vec<Action>) {
+    fn release(&mut self, now: Instant, then: Action, actions: &mut Vec<Action>) {
         self.ask(now, &vec![true; self.plan.servers], &Request::Release, actions);
         self.phase = Phase::Returning { then };
     }
 
-    fn hear(&mut self, server: usize, answer: Answer, actions: &mut Vec<Action>) {
-        if self.round.said[server] != Said::Silent {
+    fn on_reply(&mut self, server: usize, answer: Answer, actions: &mut Vec<Action>) {
+        if self.round.votes[server] != Vote::Silent {
             return;
         }
         if matches!(self.phase, Phase::Waiting { .. } | Phase::Returning { .. } | Phase::Over) {
             // A rollback's result must not overwrite the error that caused it.
-            self.round.said[server] = Said::Yes;
+            self.round.votes[server] = Vote::Yes;
             return;
         }
         let guard = self.plan.restart_guard;
-        let mut trouble = None;
+        let mut error = None;
         let said = match (&mut self.phase, answer) {
-            (Phase::Setting { .. }, Answer::Granted { uptime }) if old_enough(uptime, guard) => Said::Yes,
+            (Phase::Setting { .. }, Answer::Granted { uptime }) if old_enough(uptime, guard) => Vote::Yes,
             (Phase::Setting { .. }, Answer::Granted { .. }) => {
                 // The text is constant because a waiting caller logs each distinct error once.
-                trouble = Some(format!(
+                error = Some(format!(
                     "it restarted recently and may have lost a lock: it counts once its uptime reaches {} s",
                     counts_from(guard).as_secs()
                 ));
-                Said::No
+                Vote::No
             }
             (Phase::Setting { holders, .. }, Answer::Taken { holder }) => {
                 holders[server] = Some(holder);
-                Said::No
+                Vote::No
             }
             (Phase::Reading { greatest, .. }, Answer::Fence(fence)) => {
                 *greatest = (*greatest).max(fence);
-                Said::Yes
+                Vote::Yes
             }
-            (Phase::Raising { .. } | Phase::Held(_), Answer::Renewed) => Said::Yes,
+            (Phase::Raising { .. } | Phase::Held(_), Answer::Renewed) => Vote::Yes,
             (Phase::Held(_), Answer::NotOurs) => {
                 // The server restarted or missed the grant. Reacquiring helps from the next round on; this
                 // round cannot count it, because another client may have held the key meanwhile.
-                trouble = Some("the key is missing or held by another client".to_owned());
+                error = Some("the key is missing or held by another client".to_owned());
                 let (id, token) = (self.next_id, self.token());
                 let request = Request::Acquire { ttl: self.plan.ttl };
                 self.next_id += 1;
                 actions.push(Action::Ask { server, id, token, request });
-                Said::Gone
+                Vote::Gone
             }
             (_, Answer::Failed(why)) => {
-                trouble = Some(why);
-                Said::No
+                error = Some(why);
+                Vote::No
             }
-            (_, _) => Said::No,
+            (_, _) => Vote::No,
         };
-        self.round.said[server] = said;
-        self.troubles[server] = trouble;
+        self.round.votes[server] = said;
+        self.errors[server] = error;
     }
 
     /// Advances the state machine based on the current round and time.
@@ -320,7 +320,7 @@ impl Lock {
 
     fn keep(&mut self, now: Instant, verdict: Verdict, actions: &mut Vec<Action>) {
         let (ttl, servers, patience) = (self.plan.ttl, self.plan.servers, self.plan.patience);
-        let (started, gone) = (self.round.started, self.round.count(Said::Gone));
+        let (started, gone) = (self.round.started, self.round.count(Vote::Gone));
         let Phase::Held(holding) = &mut self.phase else { return };
         if holding.renewing {
             match verdict {
@@ -348,18 +348,18 @@ impl Lock {
 
     /// This attempt came to nothing: roll back, and try again or give up.
     fn fail(&mut self, now: Instant, actions: &mut Vec<Action>) {
-        for (trouble, said) in self.troubles.iter_mut().zip(&self.round.said) {
-            if *said == Said::Silent && now >= self.round.deadline {
-                *trouble = Some(format!("no answer within {} ms", self.plan.patience.as_millis()));
+        for (error, said) in self.errors.iter_mut().zip(&self.round.votes) {
+            if *said == Vote::Silent && now >= self.round.deadline {
+                *error = Some(format!("no answer within {} ms", self.plan.patience.as_millis()));
             }
         }
-        let (refusal, split) = self.judge(now);
+        let (refusal, split) = self.classify_failure(now);
         let again = match self.give_up_at {
             None => true,
             Some(end) => now < end || (split && self.plan.wait == Wait::No && self.attempt < SPLIT_ATTEMPTS),
         };
         if !again {
-            return self.give_back(now, Action::Refused(refusal), actions);
+            return self.release(now, Action::Refused(refusal), actions);
         }
         self.ask(now, &vec![true; self.plan.servers], &Request::Release, actions);
         let until = now + self.delay();
@@ -369,12 +369,12 @@ impl Lock {
 
     /// Returns why the attempt failed and whether the vote was split. Servers that may still reply count as
     /// neither unreachable nor free.
-    fn judge(&self, now: Instant) -> (Refusal, bool) {
+    fn classify_failure(&self, now: Instant) -> (Refusal, bool) {
         let Phase::Setting { holders, .. } = &self.phase else { return (Refusal::Unreachable, false) };
         let majority = majority(self.plan.servers);
         let taken: Vec<&Vec<u8>> = holders.iter().flatten().collect();
         let open = if now >= self.round.deadline { 0 } else { self.round.silent() };
-        if taken.len() + self.round.count(Said::Yes) + open < majority {
+        if taken.len() + self.round.count(Vote::Yes) + open < majority {
             return (Refusal::Unreachable, false);
         }
         let has_it = |holder: &&Vec<u8>| taken.iter().filter(|other| *other == holder).count() >= majority;
@@ -384,6 +384,6 @@ impl Lock {
 
     fn delay(&mut self) -> Duration {
         let (least, most) = (self.plan.retry.0.as_micros() as u64, self.plan.retry.1.as_micros() as u64);
-        Duration::from_micros(self.chance.u64(least..=most.max(least)))
+        Duration::from_micros(self.rng.u64(least..=most.max(least)))
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 const TTL_MIN: Duration = Duration::from_millis(100);
 const TTL_MAX: Duration = Duration::from_secs(24 * 3600);
-const PATIENCE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(2));
+const REPLY_TIMEOUT_RANGE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(2));
 pub(super) const SERVERS_MAX: usize = 15;
 
 /// How long somebody else's lock is waited for.
@@ -52,7 +52,7 @@ impl Plan {
             servers,
             ttl,
             restart_guard: ttl,
-            patience: (ttl / 10).clamp(PATIENCE.0, PATIENCE.1),
+            patience: (ttl / 10).clamp(REPLY_TIMEOUT_RANGE.0, REPLY_TIMEOUT_RANGE.1),
             wait: Wait::No,
             retry: (Duration::from_millis(50), Duration::from_millis(250)),
             stop_margin: ttl / 6,

@@ -5,7 +5,7 @@ use crate::stdx::tally::{Verdict, majority, verdict};
 use crate::stdx::time::Instant;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Said {
+pub(super) enum Vote {
     NotAsked,
     Silent,
     Yes,
@@ -20,7 +20,7 @@ pub(super) struct Round {
     pub(super) started: Instant,
     /// Replies are not awaited beyond this time.
     pub(super) deadline: Instant,
-    pub(super) said: Vec<Said>,
+    pub(super) votes: Vec<Vote>,
 }
 
 impl Round {
@@ -36,31 +36,31 @@ impl Round {
             if *asked {
                 let (token, request) = (token.to_owned(), request.clone());
                 actions.push(Action::Ask { server, id, token, request });
-                Said::Silent
+                Vote::Silent
             } else {
-                Said::NotAsked
+                Vote::NotAsked
             }
         };
         let said = whom.iter().enumerate().map(asked).collect();
-        Round { id, started, deadline, said }
+        Round { id, started, deadline, votes: said }
     }
 
-    pub(super) fn count(&self, wanted: Said) -> usize {
-        self.said.iter().filter(|said| **said == wanted).count()
+    pub(super) fn count(&self, wanted: Vote) -> usize {
+        self.votes.iter().filter(|said| **said == wanted).count()
     }
 
     pub(super) fn silent(&self) -> usize {
-        self.count(Said::Silent)
+        self.count(Vote::Silent)
     }
 
     /// The result against a majority of all servers, asked or not. After the deadline, missing replies count
     /// as no.
     pub(super) fn verdict(&self, now: Instant) -> Verdict {
         let silent = if now >= self.deadline { 0 } else { self.silent() };
-        verdict(self.count(Said::Yes), silent, majority(self.said.len()))
+        verdict(self.count(Vote::Yes), silent, majority(self.votes.len()))
     }
 
     pub(super) fn yes(&self) -> Vec<bool> {
-        self.said.iter().map(|said| *said == Said::Yes).collect()
+        self.votes.iter().map(|said| *said == Vote::Yes).collect()
     }
 }

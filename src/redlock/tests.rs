@@ -6,25 +6,25 @@ use std::time::Duration;
 const TTL: Duration = Duration::from_secs(10);
 const HOUR: Duration = Duration::from_secs(3600);
 
-struct Story {
+struct Harness {
     lock: Lock,
     now: Instant,
     asked: Vec<(usize, u64, Request)>,
     said: Vec<Action>,
 }
 
-impl Story {
-    fn of(wait: Wait) -> Story {
+impl Harness {
+    fn of(wait: Wait) -> Harness {
         let plan = Plan { wait, ..Plan::new(3, TTL).unwrap() };
         let (lock, actions) = Lock::acquire(plan, "t", 7, Instant::from_millis(0));
-        let mut story = Story { lock, now: Instant::ZERO, asked: Vec::new(), said: Vec::new() };
+        let mut story = Harness { lock, now: Instant::ZERO, asked: Vec::new(), said: Vec::new() };
         story.take(actions);
         story
     }
 
     /// Held by all three, with fence 1, since the moment 0.
-    fn held() -> Story {
-        let mut story = Story::of(Wait::No);
+    fn held() -> Harness {
+        let mut story = Harness::of(Wait::No);
         story.answer([&granted(), &granted(), &granted()]);
         story.answer([&Answer::Fence(0), &Answer::Fence(0), &Answer::Fence(0)]);
         story.answer([&Answer::Renewed, &Answer::Renewed, &Answer::Renewed]);
@@ -79,7 +79,7 @@ fn taken(by: &str) -> Answer {
 
 #[test]
 fn a_majority_decides_and_the_fence_is_one_above_the_greatest_it_saw() {
-    let mut story = Story::of(Wait::No);
+    let mut story = Harness::of(Wait::No);
     story.answer([&granted(), &Answer::Failed("down".into()), &granted()]);
     assert_eq!(story.requests(), [&Request::ReadFence; 2]);
     story.answer([&Answer::Fence(3), &Answer::Failed("down".into()), &Answer::Fence(9)]);
@@ -93,7 +93,7 @@ fn a_majority_decides_and_the_fence_is_one_above_the_greatest_it_saw() {
 
 #[test]
 fn a_minority_is_rolled_back_everywhere_also_where_nobody_answered() {
-    let mut story = Story::of(Wait::No);
+    let mut story = Harness::of(Wait::No);
     story.asked.remove(2);
     story.answer([&granted(), &Answer::Failed("down".into()), &granted()]);
     story.at(1000);
@@ -107,11 +107,11 @@ fn a_minority_is_rolled_back_everywhere_also_where_nobody_answered() {
 
 #[test]
 fn a_holder_on_a_majority_is_a_conflict_at_once_and_a_split_is_tried_again() {
-    let mut story = Story::of(Wait::No);
+    let mut story = Harness::of(Wait::No);
     story.answer([&granted(), &taken("x"), &taken("x")]);
     story.answer([&Answer::Released, &Answer::NotOurs, &Answer::NotOurs]);
     assert_eq!(story.said, [Action::Refused(Refusal::Conflict)]);
-    let mut story = Story::of(Wait::No);
+    let mut story = Harness::of(Wait::No);
     story.answer([&granted(), &taken("x"), &taken("y")]);
     story.answer([&Answer::Released, &Answer::NotOurs, &Answer::NotOurs]);
     assert_eq!((&story.said[..], story.lock.token().as_str()), (&[][..], "t"));
@@ -122,9 +122,9 @@ fn a_holder_on_a_majority_is_a_conflict_at_once_and_a_split_is_tried_again() {
 
 /// With one of three servers down, a held lock must be reported as a conflict, not as a missing majority.
 #[test]
-fn taken_by_the_first_that_answers_is_a_conflict_while_the_others_may_still_say_so() {
+fn early_taken_reply_is_a_conflict() {
     for first in [Answer::Failed("down".into()), taken("x")] {
-        let mut story = Story::of(Wait::No);
+        let mut story = Harness::of(Wait::No);
         for (server, answer) in [(0, first), (1, taken("x"))] {
             let id = story.asked[server].1;
             let actions = story.lock.handle(story.now, Input::Answered { server, id, answer });
@@ -135,7 +135,7 @@ fn taken_by_the_first_that_answers_is_a_conflict_while_the_others_may_still_say_
         story.answer([&Answer::NotOurs, &Answer::NotOurs, &Answer::NotOurs]);
         assert_eq!(story.said, [Action::Refused(Refusal::Conflict)]);
     }
-    let mut story = Story::of(Wait::No);
+    let mut story = Harness::of(Wait::No);
     story.answer([&Answer::Failed("down".into()), &Answer::Failed("down".into()), &taken("x")]);
     story.answer([&Answer::NotOurs, &Answer::NotOurs, &Answer::NotOurs]);
     assert_eq!(story.said, [Action::Refused(Refusal::Unreachable)]);
@@ -143,7 +143,7 @@ fn taken_by_the_first_that_answers_is_a_conflict_while_the_others_may_still_say_
 
 #[test]
 fn waiting_ends_when_it_was_to_end() {
-    let mut story = Story::of(Wait::For(Duration::from_secs(2)));
+    let mut story = Harness::of(Wait::For(Duration::from_secs(2)));
     let x = taken("x");
     let mut attempts = 0;
     while story.said.is_empty() {
@@ -164,7 +164,7 @@ fn waiting_ends_when_it_was_to_end() {
 #[test]
 fn a_server_that_started_a_moment_ago_does_not_count() {
     let young = Answer::Granted { uptime: Duration::from_secs(3) };
-    let mut story = Story::of(Wait::No);
+    let mut story = Harness::of(Wait::No);
     story.answer([&young, &granted(), &young]);
     assert_eq!(story.requests(), [&Request::Release; 3]);
     assert!(!story.lock.troubles()[0].1.contains("3 s"), "what changes with time would be told each time");
@@ -173,7 +173,7 @@ fn a_server_that_started_a_moment_ago_does_not_count() {
 
 #[test]
 fn answers_that_come_too_late_make_no_holder() {
-    let mut story = Story::of(Wait::No);
+    let mut story = Harness::of(Wait::No);
     story.answer([&granted(), &granted(), &granted()]);
     // A pause of the process: the keys are gone by now.
     story.now = Instant::from_millis(60_000);
@@ -183,7 +183,7 @@ fn answers_that_come_too_late_make_no_holder() {
 
 #[test]
 fn it_is_renewed_every_third_of_the_ttl() {
-    let mut story = Story::held();
+    let mut story = Harness::held();
     story.at(3400);
     assert_eq!(story.requests(), [&Request::Renew { ttl: TTL, fence: 1 }; 3]);
     story.answer([&Answer::Renewed, &Answer::Renewed, &Answer::Failed("down".into())]);
@@ -194,7 +194,7 @@ fn it_is_renewed_every_third_of_the_ttl() {
 
 #[test]
 fn what_it_protects_is_told_to_stop_before_it_ends() {
-    let mut story = Story::held();
+    let mut story = Harness::held();
     story.at(8000);
     assert_eq!(story.said, []);
     story.at(9000);
@@ -205,8 +205,8 @@ fn what_it_protects_is_told_to_stop_before_it_ends() {
 }
 
 #[test]
-fn after_a_pause_the_first_thing_said_is_that_it_is_lost() {
-    let mut story = Story::held();
+fn loss_is_reported_first_after_a_pause() {
+    let mut story = Harness::held();
     story.at(3400);
     story.now = Instant::from_millis(20_000);
     story.answer([&Answer::Renewed, &Answer::Renewed, &Answer::Renewed]);
@@ -216,7 +216,7 @@ fn after_a_pause_the_first_thing_said_is_that_it_is_lost() {
 
 #[test]
 fn one_server_that_forgot_is_given_the_key_again_and_a_majority_is_a_loss() {
-    let mut story = Story::held();
+    let mut story = Harness::held();
     story.at(3400);
     story.answer([&Answer::Renewed, &Answer::NotOurs, &Answer::Renewed]);
     assert_eq!(story.requests(), [&Request::Acquire { ttl: TTL }]);
@@ -229,7 +229,7 @@ fn one_server_that_forgot_is_given_the_key_again_and_a_majority_is_a_loss() {
 
 #[test]
 fn given_back_it_is_deleted_everywhere() {
-    let mut story = Story::held();
+    let mut story = Harness::held();
     let actions = story.lock.handle(Instant::from_millis(5), Input::GiveBack);
     story.take(actions);
     story.at(6);

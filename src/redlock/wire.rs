@@ -113,13 +113,17 @@ impl<'a> Exchange<'a> {
                     [b"SET".as_slice(), &self.keys.lock, self.token.as_bytes(), b"NX", b"PX", ttl.as_bytes()];
                 (
                     Stage::Taking,
-                    vec![words(&[b"INFO", b"server"]), words(&set), words(&[b"GET", &self.keys.lock])],
+                    vec![
+                        build_command(&[b"INFO", b"server"]),
+                        build_command(&set),
+                        build_command(&[b"GET", &self.keys.lock]),
+                    ],
                 )
             }
             (Request::ReadFence, _) => (Stage::Reading, vec![self.get_both()]),
             (Request::Renew { .. } | Request::Release, Way::Script) => (Stage::Scripted, vec![self.script()]),
             (Request::Renew { .. } | Request::Release, Way::Watch) => {
-                let watch = words(&[b"WATCH", &self.keys.lock, &self.keys.fence]);
+                let watch = build_command(&[b"WATCH", &self.keys.lock, &self.keys.fence]);
                 (Stage::Watched, vec![watch, self.get_both()])
             }
         };
@@ -129,7 +133,7 @@ impl<'a> Exchange<'a> {
 
     /// Both in one step of the server.
     fn get_both(&self) -> Command {
-        words(&[b"MGET", &self.keys.lock, &self.keys.fence])
+        build_command(&[b"MGET", &self.keys.lock, &self.keys.fence])
     }
 
     fn script(&self) -> Command {
@@ -138,7 +142,7 @@ impl<'a> Exchange<'a> {
             Request::Renew { ttl, fence } => {
                 let (ttl, fence) = (millis(*ttl), fence.to_string());
                 let keys: [&[u8]; 2] = [&self.keys.lock, &self.keys.fence];
-                words(&[
+                build_command(&[
                     b"EVAL",
                     RENEW.as_bytes(),
                     b"2",
@@ -149,18 +153,18 @@ impl<'a> Exchange<'a> {
                     fence.as_bytes(),
                 ])
             }
-            _ => words(&[b"EVAL", RELEASE.as_bytes(), b"1", &self.keys.lock, token]),
+            _ => build_command(&[b"EVAL", RELEASE.as_bytes(), b"1", &self.keys.lock, token]),
         }
     }
 
     fn taken(&mut self, replies: &[Reply]) -> Step {
-        let [info, set, get] = replies else { return odd(replies) };
+        let [info, set, get] = replies else { return unexpected_reply(replies) };
         match set {
             // Without the uptime, a recent restart cannot be ruled out.
             Reply::Simple(ok) if ok == "OK" => match uptime(info) {
                 Some(uptime) => {
                     self.uptime = uptime;
-                    self.copy()
+                    self.wait_for_replicas()
                 }
                 None => Step::Done(Answer::Failed(format!(
                     "INFO does not report the uptime ({})",
@@ -171,7 +175,7 @@ impl<'a> Exchange<'a> {
                 let holder = get.as_bytes().unwrap_or_default().to_vec();
                 Step::Done(Answer::Taken { holder })
             }
-            other => odd(std::slice::from_ref(other)),
+            other => unexpected_reply(std::slice::from_ref(other)),
         }
     }
 
@@ -183,13 +187,13 @@ impl<'a> Exchange<'a> {
     }
 
     /// Sends WAIT if replicas must acknowledge the change.
-    fn copy(&mut self) -> Step {
+    fn wait_for_replicas(&mut self) -> Step {
         let (count, within) = self.replicas;
         if count == 0 {
             return Step::Done(self.done());
         }
         self.stage = Stage::Copying;
-        Step::Send(vec![words(&[b"WAIT", count.to_string().as_bytes(), millis(within).as_bytes()])])
+        Step::Send(vec![build_command(&[b"WAIT", count.to_string().as_bytes(), millis(within).as_bytes()])])
     }
 
     fn fence_read(&self, replies: &[Reply]) -> Step {
@@ -202,7 +206,9 @@ impl<'a> Exchange<'a> {
 
     /// Whether the key is ours, and the fence.
     fn both(&self, replies: &[Reply]) -> Result<(bool, u64), Step> {
-        let Some([lock, fence]) = replies.last().and_then(Reply::as_array) else { return Err(odd(replies)) };
+        let Some([lock, fence]) = replies.last().and_then(Reply::as_array) else {
+            return Err(unexpected_reply(replies));
+        };
         let number = match fence {
             Reply::Null => Some(0),
             other => other.as_str().and_then(|text| text.parse().ok()),
@@ -214,14 +220,14 @@ impl<'a> Exchange<'a> {
     }
 
     fn scripted(&mut self, replies: &[Reply]) -> Step {
-        let [reply] = replies else { return odd(replies) };
+        let [reply] = replies else { return unexpected_reply(replies) };
         match reply {
             Reply::Integer(done) => self.concluded(*done != 0),
             Reply::Error(text) if has_no_scripts(text) => {
                 self.way = Way::Watch;
                 self.begin()
             }
-            _ => odd(replies),
+            _ => unexpected_reply(replies),
         }
     }
 
@@ -229,7 +235,7 @@ impl<'a> Exchange<'a> {
         match (self.request, done) {
             (Request::Release, true) => Step::Done(Answer::Released),
             (_, false) => Step::Done(Answer::NotOurs),
-            (_, true) => self.copy(),
+            (_, true) => self.wait_for_replicas(),
         }
     }
 
@@ -240,20 +246,20 @@ impl<'a> Exchange<'a> {
         };
         self.stage = Stage::Committed;
         if !ours {
-            return Step::Send(vec![words(&[b"UNWATCH"])]);
+            return Step::Send(vec![build_command(&[b"UNWATCH"])]);
         }
         let change = match self.request {
             Request::Renew { ttl, fence } => {
-                let mut change = vec![words(&[b"PEXPIRE", &self.keys.lock, millis(*ttl).as_bytes()])];
+                let mut change = vec![build_command(&[b"PEXPIRE", &self.keys.lock, millis(*ttl).as_bytes()])];
                 if stands < *fence {
-                    change.push(words(&[b"SET", &self.keys.fence, fence.to_string().as_bytes()]));
+                    change.push(build_command(&[b"SET", &self.keys.fence, fence.to_string().as_bytes()]));
                 }
                 change
             }
-            _ => vec![words(&[b"DEL", &self.keys.lock])],
+            _ => vec![build_command(&[b"DEL", &self.keys.lock])],
         };
-        let begin = std::iter::once(words(&[b"MULTI"]));
-        Step::Send(begin.chain(change).chain([words(&[b"EXEC"])]).collect())
+        let begin = std::iter::once(build_command(&[b"MULTI"]));
+        Step::Send(begin.chain(change).chain([build_command(&[b"EXEC"])]).collect())
     }
 
     fn committed(&mut self, replies: &[Reply]) -> Step {
@@ -261,7 +267,7 @@ impl<'a> Exchange<'a> {
             [unwatched] if unwatched.is_ok() => Step::Done(Answer::NotOurs),
             [_, .., Reply::Array(done)] => match done.first() {
                 Some(Reply::Integer(done)) => self.concluded(*done != 0),
-                _ => odd(done),
+                _ => unexpected_reply(done),
             },
             [_, .., Reply::Null] if self.tries < TRIES => {
                 self.tries += 1;
@@ -270,7 +276,7 @@ impl<'a> Exchange<'a> {
             [_, .., Reply::Null] => {
                 Step::Done(Answer::Failed("another client keeps changing the key".to_owned()))
             }
-            _ => odd(replies),
+            _ => unexpected_reply(replies),
         }
     }
 }
@@ -283,7 +289,7 @@ fn copied(replies: &[Reply], wanted: usize, done: Answer) -> Step {
         [Reply::Integer(count)] => {
             Step::Done(Answer::Failed(format!("only {count} of {wanted} replicas have it")))
         }
-        _ => odd(replies),
+        _ => unexpected_reply(replies),
     }
 }
 
@@ -298,7 +304,7 @@ fn uptime(info: &Reply) -> Option<Duration> {
 }
 
 /// The first error among the replies, or that they make no sense.
-fn odd(replies: &[Reply]) -> Step {
+fn unexpected_reply(replies: &[Reply]) -> Step {
     let error = replies.iter().find_map(Reply::error);
     Step::Done(Answer::Failed(error.unwrap_or("unexpected reply").to_owned()))
 }
@@ -307,7 +313,7 @@ fn millis(duration: Duration) -> String {
     duration.as_millis().to_string()
 }
 
-fn words(words: &[&[u8]]) -> Command {
+fn build_command(words: &[&[u8]]) -> Command {
     words.iter().map(|word| word.to_vec()).collect()
 }
 

@@ -10,19 +10,19 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use vedette::resp::Reply;
 
 #[test]
-fn nothing_that_was_acknowledged_with_always_is_lost_by_a_crash() {
+fn crash_loses_no_acked_write_with_fsync_always() {
     nothing_acknowledged_is_lost("always", 400);
     nothing_acknowledged_is_lost("always", 90);
 }
 
 #[test]
-fn nothing_that_was_acknowledged_with_everysec_is_lost_by_a_crash_of_the_process_alone() {
+fn process_crash_loses_no_acked_write_with_fsync_everysec() {
     nothing_acknowledged_is_lost("everysec", 3000);
     nothing_acknowledged_is_lost("everysec", 700);
 }
 
 #[test]
-fn nothing_that_was_acknowledged_without_syncing_is_lost_by_a_crash_of_the_process_alone() {
+fn process_crash_loses_no_acked_write_with_fsync_no() {
     nothing_acknowledged_is_lost("no", 2000);
 }
 
@@ -132,7 +132,7 @@ fn a_rewrite_under_writes_changes_nothing() {
 }
 
 #[test]
-fn a_torn_end_is_cut_off_or_refused_as_configured_and_a_damaged_middle_never_passes() {
+fn torn_tail_follows_config_and_corrupt_middle_is_rejected() {
     let mut server = Process::vedette(&["--appendonly", "yes"]);
     let mut wire = server.connect();
     wire.line("SET a 1");
@@ -185,7 +185,7 @@ fn a_torn_end_is_cut_off_or_refused_as_configured_and_a_damaged_middle_never_pas
 }
 
 #[test]
-fn sigterm_leaves_nothing_behind_that_was_acknowledged() {
+fn sigterm_flushes_all_acked_writes() {
     let mut server = Process::vedette(&["--appendonly", "yes", "--appendfsync", "no"]);
     let mut wires: Vec<Wire> = (0..3).map(|_| server.connect()).collect();
     for number in 0..600 {

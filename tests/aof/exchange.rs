@@ -45,7 +45,7 @@ fn start_with(server: &mut Process, log: &Path) {
     start(server);
 }
 
-fn tell(server: &Process, lines: &[&str]) {
+fn run_commands(server: &Process, lines: &[&str]) {
     let mut wire = server.connect();
     for line in lines {
         assert!(wire.line(line).error().is_none(), "{line}");
@@ -53,12 +53,12 @@ fn tell(server: &Process, lines: &[&str]) {
 }
 
 #[test]
-fn redis_reads_ours_and_we_read_what_redis_made_of_it() {
+fn aof_round_trips_through_redis() {
     let mut redis = Process::redis(&["--appendonly", "yes"]);
     let mut server = Process::vedette(&["--appendonly", "yes", "--aof-timestamp-enabled", "yes"]);
-    tell(&server, ALL_TYPES);
+    run_commands(&server, ALL_TYPES);
     rewrite(&mut server.connect());
-    tell(&server, LATER);
+    run_commands(&server, LATER);
     let before = content(&server);
     all_written(&mut server.connect());
     server.kill();
@@ -66,7 +66,7 @@ fn redis_reads_ours_and_we_read_what_redis_made_of_it() {
     start_with(&mut redis, &server.path("appendonlydir"));
     assert_eq!(content(&redis), before);
     // And back, with what Redis appended, and with a base that it wrote.
-    tell(&redis, &["SET from redis", "SPOP terms"]);
+    run_commands(&redis, &["SET from redis", "SPOP terms"]);
     let theirs = content(&redis);
     // Redis postpones AOF writes during an fsync, so SIGKILL could lose an acknowledged write.
     assert_eq!(redis.terminate(), Some(0));
@@ -74,9 +74,9 @@ fn redis_reads_ours_and_we_read_what_redis_made_of_it() {
     assert_eq!(content(&server), theirs);
     start(&mut redis);
     // A stream rewritten as commands loses some of its internal counters.
-    tell(&redis, &["CONFIG SET aof-use-rdb-preamble no", "DEL stream"]);
+    run_commands(&redis, &["CONFIG SET aof-use-rdb-preamble no", "DEL stream"]);
     rewrite(&mut redis.connect());
-    tell(&redis, &["SET from again"]);
+    run_commands(&redis, &["SET from again"]);
     let theirs = content(&redis);
     all_written(&mut redis.connect());
     redis.kill();
@@ -110,11 +110,11 @@ fn the_single_file_of_an_older_redis_becomes_the_base() {
 }
 
 #[test]
-fn a_snapshot_with_commands_behind_it_is_read_to_its_end() {
+fn rdb_preamble_and_following_commands_are_loaded() {
     // What Redis 4 to 6 wrote: one file, a snapshot in front.
     let saved = Process::vedette(&[]);
-    tell(&saved, ALL_TYPES);
-    tell(&saved, &["SAVE"]);
+    run_commands(&saved, ALL_TYPES);
+    run_commands(&saved, &["SAVE"]);
     let mut file = std::fs::read(saved.path("dump.rdb")).unwrap();
     for line in ["SELECT 0", "APPEND text !"] {
         encode::command(&mut file, &line.split(' ').collect::<Vec<_>>());
@@ -124,7 +124,7 @@ fn a_snapshot_with_commands_behind_it_is_read_to_its_end() {
     std::fs::remove_dir_all(server.path("appendonlydir")).unwrap();
     std::fs::write(server.path("appendonly.aof"), file).unwrap();
     server.restart();
-    tell(&saved, &["APPEND text !"]);
+    run_commands(&saved, &["APPEND text !"]);
     assert_eq!(content(&server), content(&saved));
 }
 

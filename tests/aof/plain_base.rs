@@ -81,7 +81,7 @@ fn a_base_of_commands_is_read_here_and_by_redis() {
 }
 
 #[test]
-fn history_stays_until_it_need_not() {
+fn history_files_are_kept_until_auto_gc_is_enabled() {
     let mut server = Process::vedette(&["--appendonly", "yes", "--aof-disable-auto-gc", "yes"]);
     let mut wire = server.connect();
     assert!(wire.line("SET a 1").is_ok());

@@ -13,7 +13,7 @@ fn stat(server: &Process, field: &str) -> u64 {
 }
 
 #[test]
-fn a_replica_goes_on_from_its_log_after_a_crash() {
+fn replica_resyncs_partially_from_its_aof_after_crash() {
     let master = Process::vedette(&[]);
     let mut writer = master.connect();
     for number in 0..300 {
@@ -69,7 +69,7 @@ fn waitaof_counts_replicas_that_have_it_on_their_disks() {
 }
 
 #[test]
-fn a_supervised_server_knows_its_place_in_history_after_a_crash() {
+fn supervised_server_keeps_replid_and_offset_after_crash() {
     let mut master = Process::vedette(&["--appendonly", "yes", "--appendfsync", "always"]);
     let place = |server: &Process, field: &str| crate::replication::info(&mut server.connect(), field);
     let lease = |server: &Process, epoch: &str| {

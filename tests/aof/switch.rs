@@ -6,7 +6,7 @@ use crate::support::{Process, eventually};
 use vedette::resp::Reply;
 
 #[test]
-fn turned_on_while_running_it_holds_what_was_there_before() {
+fn enabling_aof_at_runtime_includes_existing_data() {
     let mut server = Process::vedette(&["--appendonly", "yes"]);
     let mut wire = server.connect();
     wire.line("SET old 1");
@@ -28,7 +28,7 @@ fn turned_on_while_running_it_holds_what_was_there_before() {
 }
 
 #[test]
-fn a_snapshot_is_not_forgotten_when_the_log_begins() {
+fn new_aof_includes_existing_rdb() {
     let saved = Process::vedette(&[]);
     let mut wire = saved.connect();
     for number in 0..500 {
@@ -50,7 +50,7 @@ fn a_snapshot_is_not_forgotten_when_the_log_begins() {
 }
 
 #[test]
-fn it_rewrites_itself_when_it_has_grown() {
+fn aof_growth_triggers_rewrite() {
     let server = Process::vedette(&[
         "--appendonly",
         "yes",
@@ -74,7 +74,7 @@ fn it_rewrites_itself_when_it_has_grown() {
 }
 
 #[test]
-fn waitaof_tells_when_it_is_on_the_disk() {
+fn waitaof_reports_local_fsync() {
     let server = Process::vedette(&["--appendonly", "yes", "--appendfsync", "everysec"]);
     let mut wire = server.connect();
     wire.line("SET a 1");
@@ -88,7 +88,7 @@ fn waitaof_tells_when_it_is_on_the_disk() {
 }
 
 #[test]
-fn a_rewrite_by_hand_works_without_a_log_and_begins_none() {
+fn bgrewriteaof_works_without_enabling_aof() {
     let server = Process::vedette(&[]);
     let mut wire = server.connect();
     for round in 1..=2 {

@@ -118,7 +118,7 @@ fn a_sync_that_fails_with_everysec_refuses_writes_loses_nothing_and_recovers() {
 /// If the directory fsync fails, the new manifest may still be on disk, so the file it names must not be
 /// deleted.
 #[test]
-fn a_list_of_files_that_may_not_outlive_a_power_cut_names_none_that_is_gone() {
+fn failed_directory_fsync_keeps_files_named_in_manifest() {
     let dir = tempfile::tempdir().unwrap();
     let (library, trigger) = (shim(dir.path()), dir.path().join("fail"));
     let mut server = Process::vedette_with(

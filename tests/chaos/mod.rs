@@ -10,7 +10,7 @@ fn here(name: &str) -> PathBuf {
 }
 
 #[test]
-fn the_judges_find_what_was_planted() {
+fn checkers_detect_injected_violations() {
     let output = Command::new("python3")
         .arg(here("test_checks.py"))
         .stdin(Stdio::null())
@@ -20,7 +20,7 @@ fn the_judges_find_what_was_planted() {
 }
 
 #[test]
-fn a_killed_and_a_cut_off_master_lose_nothing_that_was_promised() {
+fn killed_or_partitioned_master_loses_no_guaranteed_write() {
     let dir = tempfile::tempdir().unwrap();
     let found = dir.path().join("found.json");
     let output = Command::new("python3")
@@ -43,18 +43,18 @@ fn a_killed_and_a_cut_off_master_lose_nothing_that_was_promised() {
         .stdin(Stdio::null())
         .output()
         .expect("python3 (the Debian package is 'python3')");
-    let told =
+    let report =
         format!("{}\n{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    let text = std::fs::read_to_string(&found).unwrap_or_else(|error| panic!("{error}:\n{told}"));
+    let text = std::fs::read_to_string(&found).unwrap_or_else(|error| panic!("{error}:\n{report}"));
     let rows: Vec<(String, String, Value)> = serde_json::from_str(&text).unwrap();
     // The partition scenario is skipped where network namespaces are not permitted.
-    assert!(!rows.is_empty(), "{told}");
+    assert!(!rows.is_empty(), "{report}");
     for (scenario, _, figures) in rows {
-        assert!(figures["acked"].as_u64() > Some(100), "{scenario}: hardly anything was done\n{told}");
-        assert!(figures["failovers"].as_u64() >= Some(1), "{scenario}\n{told}");
-        assert!(figures["converged_s"].is_number(), "{scenario}\n{told}");
+        assert!(figures["acked"].as_u64() > Some(100), "{scenario}: hardly anything was done\n{report}");
+        assert!(figures["failovers"].as_u64() >= Some(1), "{scenario}\n{report}");
+        assert!(figures["converged_s"].is_number(), "{scenario}\n{report}");
         let errors = ["refused", "failed"].map(|kind| figures[kind].as_u64());
-        assert!(errors.into_iter().sum::<Option<u64>>() > Some(0), "{scenario}: no error counted\n{told}");
+        assert!(errors.into_iter().sum::<Option<u64>>() > Some(0), "{scenario}: no error counted\n{report}");
         // The number of failovers depends on machine load; these invariants do not.
         for nothing in [
             "lost_waited",
@@ -66,7 +66,7 @@ fn a_killed_and_a_cut_off_master_lose_nothing_that_was_promised() {
             "lists",
             "told_twice",
         ] {
-            assert_eq!(figures[nothing].as_u64(), Some(0), "{scenario}: {nothing}\n{told}");
+            assert_eq!(figures[nothing].as_u64(), Some(0), "{scenario}: {nothing}\n{report}");
         }
     }
 }

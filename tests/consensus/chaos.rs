@@ -5,12 +5,12 @@ use super::fleet::Fleet;
 use vedette::consensus::Change;
 use vedette::stdx::Rng;
 
-struct Truth {
+struct AppliedLog {
     /// The longest sequence of values applied by any node.
     agreed: Vec<String>,
 }
 
-impl Truth {
+impl AppliedLog {
     fn check(&mut self, fleet: &Fleet, seed: u64) {
         for (id, member) in &fleet.members {
             let common = member.values.len().min(self.agreed.len());
@@ -31,7 +31,7 @@ fn play(seed: u64) -> Vec<String> {
     let mut rng = Rng::with_seed(seed);
     let size = [3, 3, 5][rng.usize(0..3)];
     let mut fleet = Fleet::new(size, seed, 8);
-    let mut truth = Truth { agreed: Vec::new() };
+    let mut truth = AppliedLog { agreed: Vec::new() };
     let mut next = 0;
     for _ in 0..120 {
         let id = rng.u64(1..=size);
@@ -89,7 +89,7 @@ fn play(seed: u64) -> Vec<String> {
 }
 
 #[test]
-fn whatever_falls_all_apply_one_history() {
+fn nodes_apply_same_log_under_random_faults() {
     let mut most = 0;
     for seed in 0..60 {
         most = most.max(play(seed).len());
@@ -129,7 +129,7 @@ fn change_something(fleet: &mut Fleet, rng: &mut Rng, newest: &mut u64) {
 fn play_with_members(seed: u64) -> (usize, usize) {
     let mut rng = Rng::with_seed(seed);
     let mut fleet = Fleet::new(3, seed, 8);
-    let mut truth = Truth { agreed: Vec::new() };
+    let mut truth = AppliedLog { agreed: Vec::new() };
     let (mut newest, mut next) = (3, 0);
     for _ in 0..150 {
         let ids: Vec<u64> = fleet.members.keys().copied().collect();
@@ -198,7 +198,7 @@ fn play_with_members(seed: u64) -> (usize, usize) {
 }
 
 #[test]
-fn members_come_and_go_and_all_apply_one_history() {
+fn nodes_apply_same_log_across_membership_changes() {
     let mut changes = 0;
     for seed in 0..60 {
         changes += play_with_members(seed).1;
@@ -207,7 +207,7 @@ fn members_come_and_go_and_all_apply_one_history() {
 }
 
 #[test]
-fn the_same_seed_tells_the_same_story() {
+fn same_seed_gives_same_trace() {
     let story = |seed| {
         let mut fleet = Fleet::new(5, seed, 8);
         fleet.trace = true;

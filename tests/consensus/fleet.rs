@@ -83,11 +83,11 @@ impl Fleet {
         Now::at_millis(self.now_ms)
     }
 
-    fn tell(&mut self, id: NodeId, what: String) {
+    fn record(&mut self, id: NodeId, what: String) {
         self.story.push(format!("@{} n{id} {what}", self.now_ms));
     }
 
-    fn founders(&self, asking: NodeId) -> Vec<NodeId> {
+    fn initial_voters(&self, asking: NodeId) -> Vec<NodeId> {
         let founders = self.members.iter().filter(|(_, member)| !member.joins).map(|(id, _)| *id);
         if self.members[&asking].joins { Vec::new() } else { founders.collect() }
     }
@@ -119,7 +119,7 @@ impl Fleet {
     pub fn start(&mut self, id: NodeId) {
         let settings = Settings {
             id,
-            voters: self.founders(id),
+            voters: self.initial_voters(id),
             heartbeat_ms: 50,
             election_ms_min: 300,
             election_ms_max: 600,
@@ -140,7 +140,7 @@ impl Fleet {
     }
 
     fn refuse(&mut self, id: NodeId, error: &StartError) {
-        self.tell(id, format!("refuses to start: {error}"));
+        self.record(id, format!("refuses to start: {error}"));
     }
 
     /// Whether the node has applied its own removal.
@@ -227,7 +227,7 @@ impl Fleet {
         let node = self.members[&id].consensus.as_ref();
         let gone = |members: &Members| !members.voters.is_empty() && !members.contains(id);
         if node.is_some_and(|node| gone(node.members())) {
-            self.tell(id, "leaves".to_owned());
+            self.record(id, "leaves".to_owned());
             self.left.insert(id);
             self.stop(id);
         }
@@ -239,12 +239,12 @@ impl Fleet {
             Action::Persist(persist) => {
                 commit(&mut self.members.get_mut(&id).unwrap().disk, &persist);
                 if self.trace {
-                    self.tell(id, describe(&persist));
+                    self.record(id, describe(&persist));
                 }
             }
             Action::Send { to, bytes } => {
                 if self.trace {
-                    self.tell(id, format!("-> n{to} {}", codec::describe(&bytes)));
+                    self.record(id, format!("-> n{to} {}", codec::describe(&bytes)));
                 }
                 if !self.cut.contains(&id) && !self.cut.contains(&to) {
                     self.packets.push(Packet { due_ms: self.now_ms + 1, from: id, to, bytes });
@@ -252,25 +252,25 @@ impl Fleet {
             }
             Action::Apply { index, term, data } => {
                 let value = String::from_utf8_lossy(&data).into_owned();
-                self.tell(id, format!("applies {index}/{term} {value}"));
+                self.record(id, format!("applies {index}/{term} {value}"));
                 self.members.get_mut(&id).unwrap().values.push(value);
             }
             Action::Restore { index, state } => {
                 let state = String::from_utf8_lossy(&state).into_owned();
-                self.tell(id, format!("restores up to {index}: {state}"));
+                self.record(id, format!("restores up to {index}: {state}"));
                 self.members.get_mut(&id).unwrap().values =
                     state.split_whitespace().map(str::to_owned).collect();
             }
             Action::RoleChanged { role, term, leader } => {
                 let leader = leader.map_or("nobody".to_owned(), |id| format!("n{id}"));
-                self.tell(id, format!("{} in term {term}, follows {leader}", role.name()));
+                self.record(id, format!("{} in term {term}, follows {leader}", role.name()));
                 if role == vedette::consensus::Role::Leader {
                     let known = *self.led.entry(term).or_insert(id);
                     assert_eq!(known, id, "two leaders in term {term}");
                 }
             }
             Action::Fatal { message } => {
-                self.tell(id, format!("ends: {message}"));
+                self.record(id, format!("ends: {message}"));
                 self.stop(id);
                 return false;
             }

@@ -6,7 +6,7 @@ use super::stock::Stock;
 use vedette::resp::Protocol;
 use vedette::resp::reply::parse;
 
-fn words(line: &str) -> Vec<Vec<u8>> {
+fn split_args(line: &str) -> Vec<Vec<u8>> {
     line.split(' ').map(|word| word.as_bytes().to_vec()).collect()
 }
 
@@ -49,7 +49,7 @@ fn values_are_restored_on_the_other_side() {
         "GEOADD geo 13.361389 38.115556 Palermo 15.087269 37.502669 Catania".to_owned(),
     ];
     for maker in &makers {
-        let argv = words(maker);
+        let argv = split_args(maker);
         let ours_said = ours.execute(&argv, Protocol::Resp2);
         assert_eq!(ours_said, ask(&mut stock, &argv), "{maker}");
         let key = if argv[0] == b"XGROUP" { &argv[2] } else { &argv[1] };
@@ -68,9 +68,10 @@ fn values_are_restored_on_the_other_side() {
             b"ZADD" | b"GEOADD" => "ZRANGE copy 0 -1 WITHSCORES",
             _ => "GET copy",
         };
-        let (a, b) = (ours.execute(&words(question), Protocol::Resp2), ask(&mut stock, &words(question)));
+        let (a, b) =
+            (ours.execute(&split_args(question), Protocol::Resp2), ask(&mut stock, &split_args(question)));
         compare::compare(Mode::AnyOrder, &a, &b).unwrap_or_else(|why| panic!("{maker}: {why}"));
-        let kind = words("TYPE copy");
+        let kind = split_args("TYPE copy");
         assert_eq!(ours.execute(&kind, Protocol::Resp2), ask(&mut stock, &kind), "{maker}");
     }
 }

@@ -81,7 +81,7 @@ pub struct Generator {
     rng: Rng,
     payloads: Vec<Vec<u8>>,
     templates: Vec<&'static str>,
-    streams: streams::Words,
+    streams: streams::ArgGenerator,
 }
 
 /// Valid and corrupt DUMP payloads.
@@ -140,54 +140,54 @@ impl Generator {
         Generator {
             rng: Rng::with_seed(seed),
             templates: templates.concat(),
-            streams: streams::Words::default(),
+            streams: streams::ArgGenerator::default(),
             payloads: payloads(),
         }
     }
 
     pub fn next(&mut self) -> Vec<Vec<u8>> {
         let template = self.templates[self.rng.usize(..self.templates.len())];
-        let mut words = Vec::new();
-        self.expand(template, &mut words);
+        let mut args = Vec::new();
+        self.expand(template, &mut args);
         // Server-level templates are not corrupted, because some arity errors are worded differently.
         let may_spoil = !self.templates.contains(&"EXEC");
         if self.rng.u32(..30) == 0 && may_spoil {
-            self.spoil(&mut words);
+            self.corrupt_args(&mut args);
         }
         if self.rng.u32(..8) == 0 {
-            words[0].make_ascii_lowercase();
+            args[0].make_ascii_lowercase();
         }
-        words
+        args
     }
 
     /// Adds, removes or replaces an argument. Never changes the command name or makes an invalid FLUSHALL
     /// valid.
-    fn spoil(&mut self, words: &mut Vec<Vec<u8>>) {
+    fn corrupt_args(&mut self, args: &mut Vec<Vec<u8>>) {
         // Lexicographic ranges are only defined for equal scores, and a corrupted bit offset could allocate
         // 512 MB.
-        if words[0].starts_with(b"FLUSH")
-            || words[0] == b"SETBIT"
-            || words[0] == b"BITFIELD"
-            || words.get(1).is_some_and(|key| key.starts_with(b"y"))
+        if args[0].starts_with(b"FLUSH")
+            || args[0] == b"SETBIT"
+            || args[0] == b"BITFIELD"
+            || args.get(1).is_some_and(|key| key.starts_with(b"y"))
         {
             return;
         }
-        let at = self.rng.usize(..words.len());
+        let at = self.rng.usize(..args.len());
         // Redis adds the TTL to the clock without an overflow check and loses the key on overflow.
-        if words[0] == b"RESTORE" && at == 2 {
+        if args[0] == b"RESTORE" && at == 2 {
             return;
         }
         match self.rng.u32(..4) {
             0 if at > 0 => {
-                words.remove(at);
+                args.remove(at);
             }
-            1 => words.push(b"extra".to_vec()),
-            2 if at > 0 => words[at] = self.no_soon_time().into(),
-            _ => words.truncate(at.max(1)),
+            1 => args.push(b"extra".to_vec()),
+            2 if at > 0 => args[at] = self.non_imminent_ttl().into(),
+            _ => args.truncate(at.max(1)),
         }
     }
 
-    fn expand(&mut self, template: &str, words: &mut Vec<Vec<u8>>) {
+    fn expand(&mut self, template: &str, args: &mut Vec<Vec<u8>>) {
         let mut rest = template.trim_start();
         while !rest.is_empty() {
             let (open, repeats) = match rest.strip_prefix('*') {
@@ -202,7 +202,7 @@ impl Generator {
             match token.as_bytes()[0] {
                 b'[' => {
                     if self.rng.u32(..3) == 0 {
-                        self.expand(&token[1..token.len() - 1], words);
+                        self.expand(&token[1..token.len() - 1], args);
                     }
                 }
                 b'(' => {
@@ -210,11 +210,11 @@ impl Generator {
                     let choices: Vec<&str> = inner.split('|').collect();
                     for _ in 0..repeats {
                         let choice = choices[self.rng.usize(..choices.len())];
-                        self.expand(choice, words);
+                        self.expand(choice, args);
                     }
                 }
-                b'{' => self.word(&token[1..token.len() - 1], words),
-                _ => words.push(token.into()),
+                b'{' => self.word(&token[1..token.len() - 1], args),
+                _ => args.push(token.into()),
             }
             rest = after.trim_start();
         }
@@ -222,7 +222,7 @@ impl Generator {
 
     /// An integer that is not a near-term TTL, because the two servers would expire the key at different
     /// times.
-    fn no_soon_time(&mut self) -> String {
+    fn non_imminent_ttl(&mut self) -> String {
         let text = self.pick(INTEGERS);
         if text.trim().trim_start_matches('+').parse().is_ok_and(|n: i64| (1..=100).contains(&n)) {
             "0".into()
@@ -235,15 +235,15 @@ impl Generator {
         from[self.rng.usize(..from.len())].to_owned()
     }
 
-    fn word(&mut self, kind: &str, words: &mut Vec<Vec<u8>>) {
+    fn word(&mut self, kind: &str, args: &mut Vec<Vec<u8>>) {
         let family = |rng: &mut Rng, name: char| format!("{name}{}", rng.u32(..4));
         let now_s = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs();
         if let Some(word) = self.streams.word(kind, &mut self.rng) {
-            words.push(word.into_bytes());
+            args.push(word.into_bytes());
             return;
         }
         if let Some(word) = served::word(kind, &mut self.rng) {
-            words.push(word.into_bytes());
+            args.push(word.into_bytes());
             return;
         }
         let text = match kind {
@@ -267,7 +267,7 @@ impl Generator {
             "n" => self.pick(INTEGERS),
             // Redis wraps this counter to a negative value on overflow.
             "nread" => self.pick(INTEGERS).replace("9223372036854775807", "9223372036854770000"),
-            "nt" => self.no_soon_time(),
+            "nt" => self.non_imminent_ttl(),
             // A large negative count is an answer of as many elements.
             "n2" => self.pick(&[
                 "0",
@@ -337,24 +337,24 @@ impl Generator {
             },
             "ow" if self.rng.u32(..30) == 0 => "foo".into(),
             "ow" => self.pick(&["WRAP", "SAT", "FAIL", "wrap"]),
-            "at2" => return self.place(words),
+            "at2" => return self.place(args),
             "rad" if self.rng.u32(..20) == 0 => self.pick(FLOATS),
             "rad" => self.pick(&["0", "1", "50", "120.5", "500", "1500", "4000", "9000", "20000", "100000"]),
             "gu" => self.pick(&["m", "km", "km", "km", "ft", "mi", "KM", "yards"]),
             "by" => self.pick(&["s*", "h*->f1", "h*->f2", "#", "*", "h*->", "s*x", "l*", "b*", "h1->f1"]),
             "payload" => {
                 let at = self.rng.usize(..self.payloads.len());
-                words.push(self.payloads[at].clone());
+                args.push(self.payloads[at].clone());
                 return;
             }
-            many => return self.many(many, words),
+            many => return self.many(many, args),
         };
-        words.push(text.into_bytes());
+        args.push(text.into_bytes());
     }
 
     /// Longitude and latitude; half of them near each other. Many decimals, so that no two places
     /// are equally far from a third: their order would be left to chance.
-    fn place(&mut self, words: &mut Vec<Vec<u8>>) {
+    fn place(&mut self, args: &mut Vec<Vec<u8>>) {
         let (longitude, latitude) = match self.rng.u32(..20) {
             0 => (self.pick(FLOATS), format!("{:.6}", self.rng.f64() * 180.0 - 90.0)),
             1..9 => (
@@ -365,20 +365,20 @@ impl Generator {
                 (format!("{:.6}", 13.0 + self.rng.f64() * 3.0), format!("{:.6}", 38.0 + self.rng.f64() * 2.0))
             }
         };
-        words.extend([longitude.into_bytes(), latitude.into_bytes()]);
+        args.extend([longitude.into_bytes(), latitude.into_bytes()]);
     }
 
     /// Enough to outgrow every small representation.
-    fn many(&mut self, kind: &str, words: &mut Vec<Vec<u8>>) {
+    fn many(&mut self, kind: &str, args: &mut Vec<Vec<u8>>) {
         let count = self.rng.usize(100..700);
         for _ in 0..count {
             let n = self.rng.u32(..2000);
             match kind {
-                "many" => words.push(format!("m{n}").into()),
-                "manyints" => words.push(n.to_string().into()),
-                "manypairs" => words.extend([format!("f{n}").into(), n.to_string().into()]),
-                "manysame" => words.extend([b"0".to_vec(), format!("m{n}").into()]),
-                "manyscored" => words.extend([(n % 37).to_string().into(), format!("m{n}").into()]),
+                "many" => args.push(format!("m{n}").into()),
+                "manyints" => args.push(n.to_string().into()),
+                "manypairs" => args.extend([format!("f{n}").into(), n.to_string().into()]),
+                "manysame" => args.extend([b"0".to_vec(), format!("m{n}").into()]),
+                "manyscored" => args.extend([(n % 37).to_string().into(), format!("m{n}").into()]),
                 unknown => panic!("no such word in a template: {unknown}"),
             }
         }

@@ -61,7 +61,7 @@ fn shown(reply: &[u8]) -> String {
 }
 
 #[test]
-fn scripts_say_what_we_answer() {
+fn vedette_matches_golden_scripts() {
     for path in scripts() {
         let mut executor = Executor::new(1);
         for step in steps(&std::fs::read_to_string(&path).expect("a script")) {
@@ -73,7 +73,7 @@ fn scripts_say_what_we_answer() {
 }
 
 #[test]
-fn scripts_say_what_stock_redis_answers() {
+fn stock_redis_matches_golden_scripts() {
     let bless = std::env::var_os("VEDETTE_BLESS").is_some();
     let mut stock = Stock::start();
     for path in scripts() {

@@ -68,7 +68,7 @@ fn show(argv: &[Vec<u8>]) -> String {
 
 /// SORT in Redis 7.0 mistakes a stale `errno` for a range error. This command clears `errno` and creates no
 /// key.
-const FORGETS_ERRNO: &[&str] = &["ZADD", "no key", "XX", "1", "member"];
+const CLEAR_ERRNO: &[&str] = &["ZADD", "no key", "XX", "1", "member"];
 
 fn is_sort(argv: &[Vec<u8>]) -> bool {
     argv[0].eq_ignore_ascii_case(b"sort") || argv[0].eq_ignore_ascii_case(b"sort_ro")
@@ -116,7 +116,7 @@ fn run_seed(
                 propagated.len()
             } else {
                 if is_sort(&argv) {
-                    vedette::resp::encode::command(&mut out, FORGETS_ERRNO);
+                    vedette::resp::encode::command(&mut out, CLEAR_ERRNO);
                 }
                 vedette::resp::encode::command(&mut out, &argv);
                 1

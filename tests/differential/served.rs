@@ -345,7 +345,7 @@ pub fn word(kind: &str, rng: &mut Rng) -> Option<String> {
 /// Resets the settings that the templates change.
 const LISTPACKS: &str = "CONFIG SET hash-max-listpack-entries 128 maxmemory 0\r\n";
 
-struct Asker {
+struct CommandSource {
     served: Generator,
     data: Generator,
     rng: Rng,
@@ -353,9 +353,9 @@ struct Asker {
     hello: &'static str,
 }
 
-impl Asker {
-    fn new(seed: u64, protocol: Protocol) -> Asker {
-        Asker {
+impl CommandSource {
+    fn new(seed: u64, protocol: Protocol) -> CommandSource {
+        CommandSource {
             served: Generator::served(seed),
             data: Generator::new(seed ^ 0x5eed),
             rng: Rng::with_seed(seed),
@@ -433,7 +433,7 @@ fn ask_both(seed: u64, commands: usize, ours: &mut Stock, theirs: &mut Stock) ->
             server.receive();
         }
     }
-    let mut asker = Asker::new(seed, protocol);
+    let mut asker = CommandSource::new(seed, protocol);
     let mut done = 0;
     let mut before: VecDeque<Vec<Vec<u8>>> = VecDeque::new();
     while done < commands {
@@ -501,7 +501,7 @@ fn every_command_is_compared_or_left_out_for_a_reason() {
     });
     let [ours, theirs] = &mut lists;
     let (mut data, mut streams) = (Generator::new(1), Generator::streams(1));
-    let mut asker = Asker::new(1, Protocol::Resp2);
+    let mut asker = CommandSource::new(1, Protocol::Resp2);
     let mut asked = BTreeSet::new();
     for _ in 0..20_000 {
         for argv in [data.next(), streams.next(), asker.next()] {

@@ -95,12 +95,12 @@ pub const AROUND: &[&str] = &[
 ];
 
 #[derive(Default)]
-pub struct Words {
+pub struct ArgGenerator {
     /// The time of the newest entry.
     ms: u64,
 }
 
-impl Words {
+impl ArgGenerator {
     /// Returns an argument of this kind, or `None` if the kind is not stream-specific.
     pub fn word(&mut self, kind: &str, rng: &mut Rng) -> Option<String> {
         Some(match kind {

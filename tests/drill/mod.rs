@@ -32,7 +32,7 @@ fn broken(card: &Value) -> Vec<&str> {
 }
 
 /// Whether a process has this directory on its command line.
-fn anybody_names(dir: &std::path::Path) -> bool {
+fn any_process_mentions(dir: &std::path::Path) -> bool {
     let name = dir.to_string_lossy().into_owned();
     let processes = std::fs::read_dir("/proc").unwrap().flatten();
     processes.into_iter().any(|process| {
@@ -71,7 +71,7 @@ fn every_scenario_passes_and_leaves_nothing_behind() {
     assert_eq!((xml.matches("<testsuite ").count(), xml.matches("<failure").count()), (7, 0));
     let left: Vec<_> = std::fs::read_dir(&scratch).unwrap().flatten().map(|entry| entry.path()).collect();
     assert!(left.is_empty(), "{left:?}");
-    eventually("no process of a fleet is left", || !anybody_names(&scratch));
+    eventually("no process of a fleet is left", || !any_process_mentions(&scratch));
 }
 
 /// No failover takes under 1 ms, so the guarantees hold but the SLO is missed.
@@ -86,7 +86,7 @@ fn an_objective_that_cannot_be_met_is_missed() {
 }
 
 #[test]
-fn a_mistake_on_the_command_line_is_status_2_and_names_what_there_is() {
+fn usage_error_exits_2_and_lists_scenarios() {
     let output = drill(&["dance"]).output().unwrap();
     assert_eq!(output.status.code(), Some(2));
     assert!(String::from_utf8_lossy(&output.stderr).contains("leader-and-master"));
@@ -146,7 +146,7 @@ fn keys_left(fleet: &Fleet) -> usize {
 /// On a live fleet the master exits and later regains its role. The drill leaves no keys, and the next one is
 /// refused during the cool-down.
 #[test]
-fn a_live_kill_passes_and_gives_the_place_back() {
+fn live_kill_passes_and_restores_master() {
     let mut fleet = Fleet::start(&Plan::default());
     let master = fleet.master().unwrap();
     let index = fleet.index_of(master);
@@ -209,7 +209,7 @@ fn a_lost_write_fails_a_live_drill() {
 
 /// The CLI must not keep waiting for a dead sentinel. An aborted drill exits with status 2.
 #[test]
-fn a_drill_is_followed_though_the_sentinel_that_was_asked_dies() {
+fn cli_follows_drill_after_its_sentinel_dies() {
     let mut fleet = Fleet::start(&Plan::default());
     let leader = fleet.leader();
     let asked = (leader + 1) % fleet.sentinels.len();
@@ -230,7 +230,7 @@ fn a_drill_is_followed_though_the_sentinel_that_was_asked_dies() {
 
 /// Regression: such a drill started without data, and its scorecard crashed every sentinel permanently.
 #[test]
-fn a_drill_whose_canary_is_not_let_in_never_begins() {
+fn drill_is_refused_if_canary_lacks_permission() {
     let extra = "users: [\"default on nopass ~* &* +@all -sentinel|status\"]\n";
     let fleet = Fleet::start(&Plan { extra: extra.to_owned(), ..Plan::default() });
     let port = fleet.sentinels[0].port;
@@ -248,7 +248,7 @@ fn a_drill_whose_canary_is_not_let_in_never_begins() {
 
 /// From sentinel.yaml: the leader runs it by itself, and a missed objective is an event.
 #[test]
-fn a_scheduled_drill_runs_by_itself_and_tells_of_a_missed_objective() {
+fn scheduled_drill_runs_and_reports_missed_slo() {
     let extra = "drills:\n  - name: often\n    group: mymaster\n    scenario: planned\n    schedule: \"*/5 * * * * *\"\n    cool-down-seconds: 0\n    slo-gap-ms: 1\n    return-master: no\n";
     let fleet = Fleet::start(&Plan { extra: extra.to_owned(), ..Plan::default() });
     let began = Instant::now();

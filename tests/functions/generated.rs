@@ -6,9 +6,9 @@ use vedette::stdx::Rng;
 /// Shows what a script returns, byte for byte.
 const SHOW: &str = include_str!("../../src/server/script/lua/libraries/show.lua");
 
-struct Dice(Rng);
+struct ScriptGenerator(Rng);
 
-impl Dice {
+impl ScriptGenerator {
     fn number(&mut self) -> String {
         match self.0.usize(0..9) {
             0 => self.0.i64(-300..300).to_string(),
@@ -139,13 +139,13 @@ impl Dice {
 }
 
 #[test]
-fn libraries_of_scripts_answer_alike_whatever_they_are_given() {
+fn lua_libraries_match_redis_on_random_input() {
     let (ours, theirs) = (Process::vedette(&[]), Process::redis(&[]));
     let (mut us, mut them) = (ours.connect(), theirs.connect());
     let show = SHOW.trim_end();
     let mut different = Vec::new();
     let seed = std::env::var("VEDETTE_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(7);
-    let mut dice = Dice(Rng::with_seed(seed));
+    let mut dice = ScriptGenerator(Rng::with_seed(seed));
     for _ in 0..6000 {
         let script = dice.script();
         let text =

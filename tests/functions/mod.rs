@@ -166,7 +166,7 @@ const REQUESTS: &[&str] = &[
 ];
 
 #[test]
-fn both_servers_say_the_same_of_libraries_and_functions() {
+fn function_commands_match_redis() {
     let (ours, theirs) = (Process::vedette(&[]), Process::redis(&[]));
     let mut different = Vec::new();
     for protocol in ["2", "3"] {
@@ -195,7 +195,7 @@ fn both_servers_say_the_same_of_libraries_and_functions() {
 }
 
 #[test]
-fn a_library_that_never_ends_is_given_up_and_a_function_that_never_ends_is_killed() {
+fn endless_library_load_times_out_and_endless_function_is_killed() {
     let server = Process::vedette(&["--busy-reply-threshold", "50"]);
     let mut wire = server.connect();
     let reply = wire.ask(&["FUNCTION", "LOAD", &library("#!lua name=a|while true do end")]);

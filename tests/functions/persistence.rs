@@ -84,7 +84,7 @@ fn functions_reach_replicas_of_either_kind() {
 }
 
 #[test]
-fn functions_go_to_the_other_kind_in_a_file_and_in_a_dump() {
+fn functions_transfer_to_and_from_redis_by_rdb_and_dump() {
     let ours = Process::vedette(&[]);
     load(&mut ours.connect());
     assert!(ours.connect().line("SAVE").is_ok());

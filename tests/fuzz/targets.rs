@@ -23,7 +23,7 @@ use vedette::store::Keyspace;
 const MIB: u64 = 1 << 20;
 
 /// Checks that the error is not empty and contains one of `place`, if any are given.
-fn says(error: &impl ToString, place: &[&str]) -> Verdict {
+fn check_error(error: &impl ToString, place: &[&str]) -> Verdict {
     let text = error.to_string();
     let named = place.is_empty() || place.iter().any(|place| text.contains(place));
     if !text.is_empty() && named {
@@ -92,7 +92,7 @@ fn snapshot(input: &[u8], rng: &mut Rng) -> Verdict {
             server.load(now(), loaded);
             Ok(())
         }
-        Err(error) => says(&error, &[]),
+        Err(error) => check_error(&error, &[]),
     }
 }
 
@@ -144,7 +144,7 @@ fn restore(input: &[u8], rng: &mut Rng) -> Verdict {
     let payload = signed(input, rng);
     let keyspace = Keyspace::new(7);
     match rdb::restore(&payload, keyspace.seed()) {
-        Err(error) => says(&error, &[])?,
+        Err(error) => check_error(&error, &[])?,
         Ok(value) => {
             let dumped = rdb::dump(&value);
             if let Err(error) = rdb::restore(&dumped, keyspace.seed()) {
@@ -182,14 +182,14 @@ fn log(input: &[u8], rng: &mut Rng) -> Verdict {
     let whole = replayed(input, input.len().max(1));
     let step = 1 + rng.usize(..64);
     same(&format!("pieces of {step}"), &replayed(input, step), &whole)?;
-    if whole.0.is_empty() { Ok(()) } else { says(&whole.0, &["at byte"]) }
+    if whole.0.is_empty() { Ok(()) } else { check_error(&whole.0, &["at byte"]) }
 }
 
 fn manifest(input: &[u8], _: &mut Rng) -> Verdict {
     let text = String::from_utf8_lossy(input);
     match Manifest::parse(&text) {
         Ok(manifest) => same("read back", Manifest::parse(&manifest.text()), Ok(manifest)),
-        Err(error) => says(&error, &["line ", "no file"]),
+        Err(error) => check_error(&error, &["line ", "no file"]),
     }
 }
 
@@ -218,7 +218,7 @@ fn followed(input: &[u8], rng: &mut Rng) -> Result<Bench, String> {
         outcome = handshake.answer(answer);
     }
     let stream = match outcome {
-        Outcome::Failed(fault) => return says(&fault, &[]).map(|()| bench),
+        Outcome::Failed(fault) => return check_error(&fault, &[]).map(|()| bench),
         Outcome::Continue { replid } => {
             let _ = bench.server.link_continue(bench.now, generation, replid);
             rest.to_vec()
@@ -238,7 +238,7 @@ fn followed(input: &[u8], rng: &mut Rng) -> Result<Bench, String> {
                 stream.extend(took.rest.unwrap_or_default());
             }
             match rdb::load(&signed(&image, rng)[..], 7, None) {
-                Err(error) => return says(&error, &[]).map(|()| bench),
+                Err(error) => return check_error(&error, &[]).map(|()| bench),
                 Ok(loaded) => {
                     let db = loaded.position.map_or(0, |position| position.stream_db);
                     let _ =
@@ -254,7 +254,7 @@ fn followed(input: &[u8], rng: &mut Rng) -> Result<Bench, String> {
         waiting.extend_from_slice(chunk);
         match bench.server.link_stream(bench.now, generation, &waiting) {
             Ok(applied) => drop(waiting.drain(..applied.consumed)),
-            Err(fault) => return says(&fault, &[]).map(|()| bench),
+            Err(fault) => return check_error(&fault, &[]).map(|()| bench),
         }
         bench.tick();
     }
@@ -308,10 +308,10 @@ fn acl(input: &[u8], _: &mut Rng) -> Verdict {
     let text = String::from_utf8_lossy(input);
     let words: Vec<Vec<u8>> = input.split(|byte| byte.is_ascii_whitespace()).map(<[u8]>::to_vec).collect();
     if let Err(error) = acl.set_user("someone", &words) {
-        says(&error, &[])?;
+        check_error(&error, &[])?;
     }
     match acl.load(&text, "users.acl") {
-        Err(error) => says(&error, &["users.acl"]),
+        Err(error) => check_error(&error, &["users.acl"]),
         Ok(()) => {
             let written = acl.text();
             let mut again = Acl::default();
@@ -336,10 +336,10 @@ fn pattern(input: &[u8], _: &mut Rng) -> Verdict {
 fn sentinel_conf(input: &[u8], _: &mut Rng) -> Verdict {
     let text = String::from_utf8_lossy(input);
     if let Err(errors) = sentinel_conf::import(&text, &Fleet::default()) {
-        errors.iter().try_for_each(|error| says(error, &[]))?;
+        errors.iter().try_for_each(|error| check_error(error, &[]))?;
     }
     match sentinel_conf::read(&text, &Fleet::default(), None) {
-        Err(errors) => errors.iter().try_for_each(|error| says(error, &[])),
+        Err(errors) => errors.iter().try_for_each(|error| check_error(error, &[])),
         Ok(_) => Ok(()),
     }
 }
@@ -347,7 +347,7 @@ fn sentinel_conf(input: &[u8], _: &mut Rng) -> Verdict {
 fn sentinel_yaml(input: &[u8], _: &mut Rng) -> Verdict {
     match vedette::config::sentinel::parse(&String::from_utf8_lossy(input)) {
         Err(errors) if errors.is_empty() => Err("refused without a word".into()),
-        Err(errors) => errors.iter().try_for_each(|error| says(error, &[])),
+        Err(errors) => errors.iter().try_for_each(|error| check_error(error, &[])),
         Ok(_) => Ok(()),
     }
 }
@@ -356,7 +356,7 @@ fn template(input: &[u8], _: &mut Rng) -> Verdict {
     let mut config = vedette::config::webhook::WebhookConfig::new("ops", "http://127.0.0.1/");
     (config.format, config.template) = ("template".into(), Some(String::from_utf8_lossy(input).into_owned()));
     match vedette::alerts::Target::new(&config, &vedette::alerts::Files::default()) {
-        Err(error) => says(&error, &["webhook 'ops': template: "]),
+        Err(error) => check_error(&error, &["webhook 'ops': template: "]),
         Ok(_) => Ok(()),
     }
 }
@@ -371,7 +371,7 @@ fn webhook_error(input: &[u8], _: &mut Rng) -> Verdict {
 
 fn server_conf(input: &[u8], _: &mut Rng) -> Verdict {
     match ServerConfig::default().apply_text(&String::from_utf8_lossy(input), "redis.conf") {
-        Err(error) => says(&error, &["redis.conf line "]),
+        Err(error) => check_error(&error, &["redis.conf line "]),
         Ok(()) => Ok(()),
     }
 }
@@ -381,7 +381,7 @@ fn peers(input: &[u8], _: &mut Rng) -> Verdict {
     let _ = codec::read_entry(&mut reader).is_ok() && codec::read_snapshot(&mut reader).is_ok();
     codec::describe(input);
     match peer_codec::decode(input) {
-        Err(error) => says(&error, &[]),
+        Err(error) => check_error(&error, &[]),
         Ok(message) => {
             if let PeerMessage::Raft(bytes) = &message {
                 codec::describe(bytes);
@@ -400,14 +400,14 @@ fn versioned(input: &[u8], _: &mut Rng) -> Verdict {
     use vedette::sentinel::ledger::decision::Entry;
     match Ledger::decode(input) {
         Ok(ledger) => same("read back", Ledger::decode(&ledger.encode()), Ok(ledger))?,
-        Err(error) => says(&error, &["is damaged", "upgrade Vedette"])?,
+        Err(error) => check_error(&error, &["is damaged", "upgrade Vedette"])?,
     }
     if let Err(error) = Entry::decode(input) {
-        says(&error, &["log entry"])?;
+        check_error(&error, &["log entry"])?;
     }
     match Statement::decode(input) {
         Ok(statement) => same("read back", Statement::decode(&statement.encode()), Ok(statement)),
-        Err(error) => says(&error, &["statement"]),
+        Err(error) => check_error(&error, &["statement"]),
     }
 }
 
@@ -458,7 +458,7 @@ targets! {
 
 /// Mutations of invalid corpus files would only exercise the first validity check.
 #[test]
-fn the_corpus_reaches_what_it_is_for() {
+fn corpus_files_are_valid_inputs() {
     for (name, bytes) in corpus("rdb_snapshots") {
         assert!(rdb::load(&bytes[..], 7, None).is_ok(), "{name}");
     }

@@ -81,7 +81,7 @@ fn a_file_at_the_group_limit_may_share_settings_through_an_alias() {
 }
 
 #[test]
-fn a_list_of_errors_that_is_cut_short_says_so() {
+fn truncated_error_list_is_marked() {
     let unknown: String = (0..60).map(|n| format!("key{n}: 1\n")).collect();
     let errors = parse(&format!("{}{unknown}", head(Path::new("/x"), 2))).unwrap_err();
     assert_eq!(errors.len(), 51);

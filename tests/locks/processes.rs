@@ -83,7 +83,7 @@ fn said(output: &Output) -> String {
 
 /// Many processes increment a counter under the lock. No update may be lost, and fencing tokens must
 /// increase.
-fn nobody_loses_an_update(servers: &[Process]) {
+fn assert_no_lost_updates(servers: &[Process]) {
     const WORKERS: usize = 5;
     const ROUNDS: usize = 4;
     let dir = tempfile::tempdir().unwrap();
@@ -118,17 +118,17 @@ fn nobody_loses_an_update(servers: &[Process]) {
 
 #[test]
 fn many_processes_count_without_a_lost_update_on_redis() {
-    nobody_loses_an_update(&three(Process::redis));
+    assert_no_lost_updates(&three(Process::redis));
 }
 
 #[test]
 fn many_processes_count_without_a_lost_update_on_bundled_servers() {
-    nobody_loses_an_update(&three(Process::vedette));
+    assert_no_lost_updates(&three(Process::vedette));
 }
 
 /// Matches flock(1) for exit statuses, conflicts, waiting and commands that cannot be run.
 #[test]
-fn it_ends_as_flock_does() {
+fn exit_statuses_match_flock() {
     let servers = three(Process::redis);
     let status = |options: &[&str]| code(&lock(&servers, "job", options).output().unwrap());
     assert_eq!(status(&["-c", "exit 7"]), Some(7));
@@ -186,7 +186,7 @@ fn a_minority_of_the_servers_may_die_while_it_is_held() {
 
 /// When the majority dies, the command is stopped before the next holder starts, even if it ignores SIGTERM.
 #[test]
-fn a_lost_majority_stops_the_command_before_somebody_else_can_hold_it() {
+fn lost_majority_stops_command_before_next_holder() {
     let mut servers = three(Process::vedette);
     let dir = tempfile::tempdir().unwrap();
     let log = dir.path().join("log");
@@ -212,7 +212,7 @@ fn a_lost_majority_stops_the_command_before_somebody_else_can_hold_it() {
 /// A paused holder cannot stop its command. Another holder gets the lock, and only the fencing token
 /// distinguishes them.
 #[test]
-fn a_holder_that_stands_still_is_told_by_its_fence() {
+fn paused_holder_has_older_fencing_token() {
     let servers = three(Process::redis);
     let dir = tempfile::tempdir().unwrap();
     let log = dir.path().join("log");
@@ -274,7 +274,7 @@ fn signals_reach_the_command_and_nothing_outlives_its_holder() {
 
 /// The error names each unreachable server and the reason.
 #[test]
-fn without_a_majority_it_says_who_is_missing() {
+fn no_majority_error_names_unreachable_servers() {
     let mut servers = three(Process::redis);
     servers[0].kill();
     servers[1].kill();

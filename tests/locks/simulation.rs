@@ -1,7 +1,7 @@
 //! Checks the lock's guarantees over dozens of seeds. Runs that violate its assumptions must fail the same
 //! checks, which shows that the checks work.
 
-use super::world::{Weather, World};
+use super::world::{FaultProfile, World};
 
 /// Set `VEDETTE_LOCK_SEEDS` to run more.
 fn seeds() -> u64 {
@@ -10,7 +10,7 @@ fn seeds() -> u64 {
 
 /// Runs `check` for every seed. Returns how often the lock was held.
 #[track_caller]
-fn every_world(weather: &Weather, check: impl Fn(&World, u64)) -> usize {
+fn every_world(weather: &FaultProfile, check: impl Fn(&World, u64)) -> usize {
     let mut held = 0;
     for seed in 0..seeds() {
         let world = World::run(seed, weather.clone());
@@ -31,9 +31,9 @@ fn fenced(world: &World, seed: u64) {
 
 /// Covers bounded clock drift, late and lost messages, and holders paused for longer than the TTL.
 #[test]
-fn nobody_holds_it_beside_another_while_clocks_keep_their_pace() {
+fn lock_is_exclusive_under_bounded_drift() {
     for (servers, pause_ms) in [(3, 0), (3, 5000), (5, 5000), (1, 3000)] {
-        let weather = Weather { servers, pause_ms, ..Weather::default() };
+        let weather = FaultProfile { servers, pause_ms, ..FaultProfile::default() };
         let held = every_world(&weather, exclusive_and_fenced);
         assert!(held > 100, "{held} tenures with {servers} servers are no test");
     }
@@ -41,14 +41,19 @@ fn nobody_holds_it_beside_another_while_clocks_keep_their_pace() {
 
 /// Servers restart and have forgotten every lock; they keep their fences (appendonly).
 #[test]
-fn a_server_that_forgot_does_not_count_until_what_it_forgot_is_over() {
-    let weather =
-        Weather { restarts: true, forgets: true, pause_ms: 3000, run_ms: 240_000, ..Weather::default() };
+fn restarted_server_is_ignored_until_lost_locks_expire() {
+    let weather = FaultProfile {
+        restarts: true,
+        forgets: true,
+        pause_ms: 3000,
+        run_ms: 240_000,
+        ..FaultProfile::default()
+    };
     let held = every_world(&weather, exclusive_and_fenced);
     println!("{held} tenures while servers forget");
     assert!(held > 100, "{held} tenures are no test");
     // Without the restart guard, such a server allows two holders.
-    let trusting = Weather { guard_ms: 0, ..weather };
+    let trusting = FaultProfile { guard_ms: 0, ..weather };
     let overlaps: usize = (0..seeds()).map(|seed| World::run(seed, trusting.clone()).overlaps().len()).sum();
     assert!(overlaps > 0, "restarts without a guard harmed nobody: the check sees nothing");
 }
@@ -58,8 +63,13 @@ fn a_server_that_forgot_does_not_count_until_what_it_forgot_is_over() {
 #[test]
 fn fences_grow_whatever_the_clocks_do() {
     for servers in [3, 5] {
-        let weather =
-            Weather { servers, pace_error: 6000, pause_ms: 4000, restarts: true, ..Weather::default() };
+        let weather = FaultProfile {
+            servers,
+            pace_error: 6000,
+            pause_ms: 4000,
+            restarts: true,
+            ..FaultProfile::default()
+        };
         let (mut overlaps, mut held) = (0, 0);
         for seed in 0..seeds() {
             let world = World::run(seed, weather.clone());
@@ -75,12 +85,12 @@ fn fences_grow_whatever_the_clocks_do() {
 /// The guarantee requires servers to persist their fencing tokens.
 #[test]
 fn fences_need_a_majority_that_keeps_its_data() {
-    let weather = Weather {
+    let weather = FaultProfile {
         restarts: true,
         forgets: true,
         forgets_fences: true,
         run_ms: 240_000,
-        ..Weather::default()
+        ..FaultProfile::default()
     };
     let wrong: usize = (0..seeds()).map(|seed| World::run(seed, weather.clone()).misfenced().len()).sum();
     assert!(wrong > 0, "lost fences were not noticed: the check sees nothing");
@@ -89,8 +99,8 @@ fn fences_need_a_majority_that_keeps_its_data() {
 /// The resource must check the fencing token, because a write sent in time can arrive after the next
 /// holder's.
 #[test]
-fn a_write_that_arrives_late_is_told_by_its_fence_only() {
-    let weather = Weather { pause_ms: 5000, late_ms: 3000, ..Weather::default() };
+fn only_fencing_token_detects_late_write() {
+    let weather = FaultProfile { pause_ms: 5000, late_ms: 3000, ..FaultProfile::default() };
     let (mut late, mut writes) = (0, 0);
     for seed in 0..seeds() {
         let world = World::run(seed, weather.clone());
@@ -109,8 +119,8 @@ fn a_write_that_arrives_late_is_told_by_its_fence_only() {
 
 /// The seed determines the run.
 #[test]
-fn a_world_can_be_run_again() {
-    let weather = Weather { pause_ms: 5000, restarts: true, ..Weather::default() };
+fn same_seed_gives_same_run() {
+    let weather = FaultProfile { pause_ms: 5000, restarts: true, ..FaultProfile::default() };
     let told = |seed| format!("{:?}", World::run(seed, weather.clone()).tenures);
     assert_eq!(told(7), told(7));
     assert_ne!(told(7), told(8));

@@ -9,7 +9,7 @@ use vedette::stdx::time::Instant;
 
 /// The faults to inject and their severity.
 #[derive(Clone, Debug)]
-pub struct Weather {
+pub struct FaultProfile {
     pub servers: usize,
     pub holders: usize,
     /// Maximum clock drift, in parts per 10,000.
@@ -30,9 +30,9 @@ pub struct Weather {
     pub run_ms: u64,
 }
 
-impl Default for Weather {
+impl Default for FaultProfile {
     fn default() -> Self {
-        Weather {
+        FaultProfile {
             servers: 3,
             holders: 4,
             pace_error: 45,
@@ -52,7 +52,7 @@ pub const TTL_MS: u64 = 2000;
 
 /// One period of holding the lock, in simulation microseconds.
 #[derive(Clone, Debug)]
-pub struct Tenure {
+pub struct HoldPeriod {
     pub holder: usize,
     pub fence: u64,
     pub asked_at: u64,
@@ -119,14 +119,14 @@ enum Event {
 }
 
 pub struct World {
-    weather: Weather,
+    weather: FaultProfile,
     chance: Rng,
     now: u64,
     servers: Vec<Server>,
     holders: Vec<Holder>,
     events: BTreeMap<(u64, u64), Event>,
     next: u64,
-    pub tenures: Vec<Tenure>,
+    pub tenures: Vec<HoldPeriod>,
     pub writes: Vec<Write>,
     greatest: u64,
 }
@@ -135,7 +135,7 @@ pub struct World {
 const STEP_US: u64 = 2000;
 
 impl World {
-    pub fn run(seed: u64, weather: Weather) -> World {
+    pub fn run(seed: u64, weather: FaultProfile) -> World {
         let mut chance = Rng::with_seed(seed);
         let server = |chance: &mut Rng| Server {
             clock: Clock::new(chance, weather.pace_error),
@@ -282,7 +282,7 @@ impl World {
                     holder.fence = fence;
                     holder.give_back_at = self.now + stay;
                     let asked_at = holder.asked_at;
-                    self.tenures.push(Tenure {
+                    self.tenures.push(HoldPeriod {
                         holder: index,
                         fence,
                         asked_at,
@@ -332,7 +332,7 @@ impl World {
     }
 
     /// Pairs of running holders that believed they held the lock at the same time.
-    pub fn overlaps(&self) -> Vec<(Tenure, Tenure)> {
+    pub fn overlaps(&self) -> Vec<(HoldPeriod, HoldPeriod)> {
         let mut found = Vec::new();
         for (index, one) in self.tenures.iter().enumerate() {
             for other in &self.tenures[index + 1..] {
@@ -346,7 +346,7 @@ impl World {
 
     /// Pairs whose fencing tokens are equal, or decrease although the first lock was held before the second
     /// was requested.
-    pub fn misfenced(&self) -> Vec<(Tenure, Tenure)> {
+    pub fn misfenced(&self) -> Vec<(HoldPeriod, HoldPeriod)> {
         let mut found = Vec::new();
         for one in &self.tenures {
             for other in &self.tenures {

@@ -25,7 +25,7 @@ fn page_of(fleet: &Fleet, sentinel: usize) -> String {
 }
 
 #[test]
-fn a_person_sees_a_failover_and_makes_one() {
+fn page_shows_and_triggers_a_failover() {
     let secrets = tempfile::tempdir().unwrap();
     let secret = secrets.path().join("ops.secret");
     std::fs::write(&secret, "a long enough secret\n").unwrap();

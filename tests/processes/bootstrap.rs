@@ -33,14 +33,14 @@ fn voters(port: u16) -> Vec<(u64, String)> {
     peers(port).into_iter().filter(|peer| peer.2 == "voter").map(|(id, address, _)| (id, address)).collect()
 }
 
-fn says(fleet: &Fleet, at: usize, words: &str) {
+fn await_log(fleet: &Fleet, at: usize, words: &str) {
     fleet.wait(&format!("sentinel {} says: {words}", at + 1), LONG, || {
         fleet.sentinels[at].log().contains(words)
     });
 }
 
 #[test]
-fn three_unmodified_files_found_one_fleet_and_a_fourth_joins_without_a_vote() {
+fn three_unmodified_configs_bootstrap_and_a_fourth_joins_as_non_voter() {
     let mut fleet = Fleet::data_only(&Plan::default());
     let master = fleet.data[0].port;
     let mut files = Vec::new();
@@ -50,8 +50,8 @@ fn three_unmodified_files_found_one_fleet_and_a_fourth_joins_without_a_vote() {
         files.push((file, text));
     }
     // With 2 of 3, the sentinels respond, name no master and report what is missing.
-    says(&fleet, 0, "2 of 3 sentinels are here");
-    says(&fleet, 1, "2 of 3 sentinels are here");
+    await_log(&fleet, 0, "2 of 3 sentinels are here");
+    await_log(&fleet, 1, "2 of 3 sentinels are here");
     for sentinel in &fleet.sentinels {
         assert_eq!(Wire::once(sentinel.port, &["PING"]).as_ref().and_then(Reply::as_str), Some("PONG"));
         assert_eq!(fleet.named_by(sentinel), None);

@@ -16,7 +16,7 @@ fn python() -> PathBuf {
     venv
 }
 
-const PYTHON_STORY: &str = r#"
+const PYTHON_SCRIPT: &str = r#"
 import sys, time
 from redis.sentinel import Sentinel, MasterNotFoundError
 import redis
@@ -73,13 +73,13 @@ while True:
 print("switched", second[1], flush=True)
 "#;
 
-fn python_goes_through(protocol: u8) {
+fn run_python_failover(protocol: u8) {
     let mut fleet = Fleet::start(&Plan::default());
     let old = fleet.master().unwrap();
     let ports: Vec<_> = fleet.sentinels.iter().map(|sentinel| sentinel.port.to_string()).collect();
     let mut client = Command::new(python())
         .arg("-c")
-        .arg(PYTHON_STORY)
+        .arg(PYTHON_SCRIPT)
         .arg(protocol.to_string())
         .args(&ports)
         .stdin(Stdio::piped())
@@ -111,12 +111,12 @@ fn python_goes_through(protocol: u8) {
 
 #[test]
 fn redis_py_goes_through_a_failover_in_resp2() {
-    python_goes_through(2);
+    run_python_failover(2);
 }
 
 #[test]
 fn redis_py_goes_through_a_failover_in_resp3() {
-    python_goes_through(3);
+    run_python_failover(3);
 }
 
 #[test]

@@ -46,7 +46,7 @@ fn yaml(dir: &std::path::Path, port: u16, extra: &str) -> String {
 }
 
 #[test]
-fn a_wrong_configuration_is_placed() {
+fn config_error_names_its_location() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("sentinel.yaml");
     let file = path.to_str().unwrap();
@@ -148,7 +148,7 @@ fn a_corrupted_log_and_a_foreign_cluster_are_refused() {
 
 /// The output must not claim that automatic failovers have resumed while something else still blocks them.
 #[test]
-fn what_still_holds_failovers_back_is_said() {
+fn remaining_failover_blockers_are_reported() {
     let fleet = Fleet::start(&Plan::default());
     let sentinel = format!("127.0.0.1:{}", fleet.sentinels[(fleet.leader() + 1) % 3].port);
     let ask = |command: &str| {
@@ -176,7 +176,7 @@ pub(super) fn ended(process: &mut Process) -> std::process::ExitStatus {
 
 /// PING is answered within two seconds of the start, leader or not.
 #[test]
-fn a_lonely_sentinel_answers_ping_and_names_nobody() {
+fn sentinel_without_quorum_answers_ping_and_names_no_master() {
     let dir = tempfile::tempdir().unwrap();
     let ports = free_ports(4);
     let path = dir.path().join("sentinel.yaml");
@@ -215,7 +215,7 @@ fn a_lonely_sentinel_answers_ping_and_names_nobody() {
 
 /// Malformed input gets an error or a disconnect, and other clients are still served.
 #[test]
-fn malformed_bytes_hurt_nobody() {
+fn malformed_input_does_not_affect_other_clients() {
     let fleet = Fleet::start(&Plan::default());
     let hostile: [&[u8]; 8] = [
         b"*1\r\n$9223372036854775807\r\n",

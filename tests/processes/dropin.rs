@@ -17,69 +17,77 @@ const PATIENCE: Duration = Duration::from_secs(120);
 /// Used by both fleets. Longer than the scheduling stalls of a busy machine.
 const DOWN_AFTER_MS: u64 = 3000;
 
-struct Wanted {
+struct KnownDifference {
     request: &'static str,
     /// How our answer begins, masked.
     ours: &'static str,
     why: &'static str,
 }
 
-const WANTED: &[Wanted] = &[
-    Wanted {
+const WANTED: &[KnownDifference] = &[
+    KnownDifference {
         request: "SENTINEL PRIMARIES",
         ours: "[%{name=",
         why: "the aliases that Valkey 8 added are taken too",
     },
-    Wanted {
+    KnownDifference {
         request: "SENTINEL GET-MASTER-ADDR mymaster",
         ours: "[",
         why: "so is the short form that people type",
     },
-    Wanted { request: "QUIT", ours: "+OK", why: "clients of the data port say it and wait for the answer" },
-    Wanted { request: "ECHO x", ours: "$", why: "a probe of some clients" },
-    Wanted { request: "SELECT 0", ours: "+OK", why: "clients that were given a database number ask for it" },
-    Wanted { request: "RESET", ours: "+RESET", why: "pools give connections back with it" },
-    Wanted {
+    KnownDifference {
+        request: "QUIT",
+        ours: "+OK",
+        why: "clients of the data port say it and wait for the answer",
+    },
+    KnownDifference { request: "ECHO x", ours: "$", why: "a probe of some clients" },
+    KnownDifference {
+        request: "SELECT 0",
+        ours: "+OK",
+        why: "clients that were given a database number ask for it",
+    },
+    KnownDifference { request: "RESET", ours: "+RESET", why: "pools give connections back with it" },
+    KnownDifference {
         request: "SENTINEL MONITOR mymaster 127.0.0.1 $M 2",
         ours: "+OK",
         why: "automation tells each sentinel in turn, and the first one told them all",
     },
-    Wanted {
+    KnownDifference {
         request: "SENTINEL SET mymaster quorum x",
         ours: "-ERR Invalid argument 'x' for SENTINEL SET 'quorum': expected",
         why: "says what would be right",
     },
-    Wanted {
+    KnownDifference {
         request: "SENTINEL SET mymaster parallel-syncs -1",
         ours: "-ERR Invalid argument '-1' for SENTINEL SET 'parallel-syncs': expected",
         why: "says what would be right",
     },
-    Wanted {
+    KnownDifference {
         request: "SENTINEL CONFIG GET *",
         ours: "%{resolve-hostnames=$;announce-hostnames=$;announce-ip=$;announce-port=$;sentinel-user=$;sentinel-pass=$;",
         why: "and loglevel, as Redis 7.2 has it",
     },
-    Wanted {
+    KnownDifference {
         request: "SENTINEL CONFIG DANCE x",
         ours: "-ERR Only SENTINEL CONFIG GET <param> [<param> <param> ...] / SET",
         why: "the text of Redis 7.2, which takes several",
     },
-    Wanted {
+    KnownDifference {
         request: "SENTINEL CONFIG SET announce-ip",
         ours: "-ERR Only SENTINEL CONFIG GET <param>",
         why: "the text of Redis 7.2, which takes several",
     },
-    Wanted {
+    KnownDifference {
         request: "SENTINEL DEBUG",
         ours: "%{INFO-PERIOD=$;PING-PERIOD=$;ASK-PERIOD=$;PUBLISH-PERIOD=$;DEFAULT-DOWN-AFTER=$;DEFAULT-FAILOVER-TIMEOUT=$;TILT-TRIGGER=$;TILT-PERIOD=$;SLAVE-RECONF-TIMEOUT=$;MIN-LINK-RECONNECT-PERIOD=$;ELECTION-TIMEOUT=$;SCRIPT-MAX-RUNTIME=$;SCRIPT-RETRY-DELAY=$;",
         why: "then the timers of the agreement",
     },
-    Wanted {
+    KnownDifference {
         request: "SENTINEL FAILOVER mymaster extra",
         ours: "-ERR Unknown failover option specified",
         why: "options may follow the name, as in Valkey 9",
     },
-    Wanted {
+    KnownDifference {
         request: "SENTINEL INFO-CACHE mymaster",
         ours: "[$,[[:,$],[:,$],[:,$]]]",
         why: "the last INFO of a dead master is kept for those who look into its death",
@@ -345,11 +353,11 @@ fn info_fields(port: u16) -> BTreeMap<String, Vec<String>> {
 }
 
 /// Sentinel port, event name and payload.
-type Heard = (u16, String, String);
+type ReceivedEvent = (u16, String, String);
 
 /// Collects the events that sentinels publish.
 struct Listener {
-    heard: Arc<Mutex<Vec<Heard>>>,
+    heard: Arc<Mutex<Vec<ReceivedEvent>>>,
 }
 
 impl Listener {
@@ -396,7 +404,7 @@ impl Listener {
     }
 
     /// Whether one sentinel published these events in this order, ignoring others in between.
-    fn told_by_one(&self, port: u16, order: &[&str]) -> bool {
+    fn published_in_order(&self, port: u16, order: &[&str]) -> bool {
         let heard = self.heard.lock().unwrap();
         let mut names = heard.iter().filter(|(from, _, _)| *from == port).map(|(_, name, _)| name);
         order.iter().all(|wanted| names.any(|name| name == wanted))
@@ -533,7 +541,7 @@ fn answers_and_events_are_those_of_redis_sentinel() {
         complaints.push(format!("order of events: {places:?} of {order:?}"));
     }
     // Only the Redis Sentinel leader publishes the full sequence, possibly after split votes.
-    if !stock.sentinels.iter().any(|sentinel| theirs_heard.told_by_one(sentinel.port, &order)) {
+    if !stock.sentinels.iter().any(|sentinel| theirs_heard.published_in_order(sentinel.port, &order)) {
         complaints.push(format!("none of theirs told {order:?}"));
     }
     // What two clients listen to instead.

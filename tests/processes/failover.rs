@@ -136,7 +136,7 @@ fn master_and_leader_die_together() {
 /// Some client libraries treat the first nil reply as final, so a master lookup during an election must wait
 /// for the new leader.
 #[test]
-fn who_asks_for_the_master_between_two_leaders_waits_for_the_second() {
+fn master_lookup_during_election_waits_for_new_leader() {
     let mut fleet = Fleet::start(&Plan::default());
     let master = fleet.master().unwrap();
     let first = fleet.leader();
@@ -198,20 +198,20 @@ fn a_group_of_two_fails_over() {
 
 /// State that must not change in a healthy fleet.
 #[derive(Debug, PartialEq)]
-struct Story {
+struct FleetState {
     term: u64,
     epoch: u64,
     master: Address,
     events: Vec<String>,
 }
 
-fn story(fleet: &Fleet) -> Story {
+fn fleet_state(fleet: &Fleet) -> FleetState {
     let reply = Wire::once(fleet.sentinels[0].port, &["SENTINEL", "STATUS"]).expect("an answer");
     let status: Status = serde_json::from_str(reply.as_str().expect("text")).expect("a status");
     let group = &status.groups[0];
     // A lease may lapse briefly when the leader is starved of CPU, which is not a fault of the fleet.
     let events = status.events.iter().filter(|event| !event.kind.name().ends_with("lease-lost"));
-    Story {
+    FleetState {
         term: status.raft_term,
         epoch: group.epoch,
         master: group.master.address.clone(),
@@ -226,15 +226,15 @@ fn a_healthy_fleet_is_left_alone() {
     let fleet =
         Fleet::start(&Plan { down_after_ms: 5000, extra: PATIENT_RAFT.to_owned(), ..Plan::default() });
     fleet.wait("all that belongs to the start is told", PATIENCE, || {
-        let told = story(&fleet).events;
+        let told = fleet_state(&fleet).events;
         let count = |name: &str| told.iter().filter(|event| event.contains(name)).count();
         (count(" +sentinel "), count(" +slave ")) == (3, 2)
     });
-    let before = story(&fleet);
+    let before = fleet_state(&fleet);
     let writer = Writer::start(sentinel_ports(&fleet));
     fleet.wait("two thousand writes", PATIENCE, || writer.acknowledged().len() > 2000);
     writer.finish();
-    assert_eq!(story(&fleet), before);
+    assert_eq!(fleet_state(&fleet), before);
 }
 
 /// A master that is silent for less than down-after is not replaced.

@@ -57,7 +57,7 @@ impl Client {
     }
 
     /// The numbers of the next line, which must begin with `word`.
-    fn says(&self, word: &str, within: Duration, fleet: &Fleet) -> Vec<u64> {
+    fn expect_line(&self, word: &str, within: Duration, fleet: &Fleet) -> Vec<u64> {
         let line = self.lines.recv_timeout(within).unwrap_or_default();
         let mut words = line.split(' ');
         if words.next() != Some(word) {
@@ -79,14 +79,14 @@ fn value_at(port: u16, key: &str) -> Option<String> {
     Wire::once(port, &["GET", key])?.as_str().map(str::to_owned)
 }
 
-fn goes_through(interpreter: &str, package: &str, script: &str) {
+fn run_client_failover(interpreter: &str, package: &str, script: &str) {
     let mut fleet = Fleet::start(&Plan::default());
     let old = fleet.master().unwrap();
     let client = Client::start(interpreter, package, script, &fleet);
-    assert_eq!(client.says("writing", START_MAX, &fleet), [u64::from(old)]);
+    assert_eq!(client.expect_line("writing", START_MAX, &fleet), [u64::from(old)]);
     let index = fleet.index_of(old);
     fleet.data[index].kill();
-    let switched = client.says("switched", SWITCH_MAX, &fleet);
+    let switched = client.expect_line("switched", SWITCH_MAX, &fleet);
     let (successor, _) = fleet.await_switch(old, SWITCH_MAX);
     // The client ends with that write, so that it is the last.
     let written = value_at(successor, KEY).expect("the successor serves");
@@ -95,32 +95,32 @@ fn goes_through(interpreter: &str, package: &str, script: &str) {
 
 #[test]
 fn ioredis_goes_through_a_failover() {
-    goes_through("node", "nodejs, and ioredis into target/node", "ioredis.js");
+    run_client_failover("node", "nodejs, and ioredis into target/node", "ioredis.js");
 }
 
 #[test]
 fn node_redis_goes_through_a_failover() {
-    goes_through("node", "nodejs, and redis into target/node", "node_redis.js");
+    run_client_failover("node", "nodejs, and redis into target/node", "node_redis.js");
 }
 
 #[test]
 fn phpredis_goes_through_a_failover() {
-    goes_through("php", "php-cli and php-redis", "phpredis.php");
+    run_client_failover("php", "php-cli and php-redis", "phpredis.php");
 }
 
 #[test]
 fn ruby_goes_through_a_failover() {
-    goes_through("ruby", "ruby-redis", "redis_rb.rb");
+    run_client_failover("ruby", "ruby-redis", "redis_rb.rb");
 }
 
 #[test]
 fn predis_goes_through_a_failover() {
-    goes_through("php", "php-cli and php-predis", "predis.php");
+    run_client_failover("php", "php-cli and php-predis", "predis.php");
 }
 
 #[test]
 fn perl_goes_through_a_failover() {
-    goes_through("perl", "libredis-perl", "perl_redis.pl");
+    run_client_failover("perl", "libredis-perl", "perl_redis.pl");
 }
 
 #[test]

@@ -14,7 +14,7 @@ fn answers(host: &str, port: u16) -> bool {
 }
 
 #[test]
-fn a_sentinel_conf_is_heard_at_every_address_that_redis_would_take() {
+fn sentinel_conf_binds_the_same_addresses_as_redis() {
     let dir = tempfile::tempdir().unwrap();
     let has_ipv6 = TcpListener::bind("[::1]:0").is_ok();
     let cases: [(&str, &str, &[&str], &[&str]); 2] = [

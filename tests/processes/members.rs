@@ -49,9 +49,9 @@ fn three_grow_to_five_under_a_writer_with_a_failover_between() {
         if id == 4 {
             continue_after(&fleet, &[1, 2, 3, 4]);
             // Loss can only be detected with confirmed writes both before and after the change.
-            await_promise(&fleet, &writer);
+            await_confirmed_write(&fleet, &writer);
             fleet.fail_over(PATIENCE);
-            await_promise(&fleet, &writer);
+            await_confirmed_write(&fleet, &writer);
         }
     }
     await_members(&fleet, &[1, 2, 3, 4, 5]);
@@ -72,7 +72,7 @@ fn three_grow_to_five_under_a_writer_with_a_failover_between() {
 }
 
 /// Waits until one more write is confirmed by WAIT.
-fn await_promise(fleet: &Fleet, writer: &Writer) {
+fn await_confirmed_write(fleet: &Fleet, writer: &Writer) {
     let before = promised(&writer.acknowledged());
     fleet.wait("a write is promised", PATIENCE, || promised(&writer.acknowledged()) > before);
 }
@@ -84,7 +84,7 @@ fn continue_after(fleet: &Fleet, expected: &[u64]) {
 
 /// A removed leader transfers leadership, reports its removal and stops naming a master.
 #[test]
-fn a_removed_leader_falls_silent_and_the_others_go_on() {
+fn removed_leader_stops_serving_and_others_continue() {
     let fleet = Fleet::start(&Plan::default());
     let leader = fleet.leader();
     let id = (leader + 1).to_string();
@@ -152,7 +152,7 @@ fn a_damaged_log_rejoins_by_the_printed_command() {
 
 /// Settings and membership changed at runtime survive a rolling restart.
 #[test]
-fn a_rolling_restart_keeps_what_was_agreed() {
+fn rolling_restart_keeps_committed_state() {
     let mut fleet = Fleet::start(&Plan::default());
     let port = fleet.sentinels[0].port;
     fleet.order(port, &["SENTINEL", "SET", super::fleet::GROUP, "parallel-syncs", "7"]);
@@ -238,7 +238,7 @@ fn an_unmodified_sentinel_conf_starts_a_fleet() {
 
 /// Followers exchange no Raft messages, but the reported silence between them must stay bounded.
 #[test]
-fn a_follower_hears_that_the_other_one_lives() {
+fn follower_sees_other_follower_as_alive() {
     let fleet = Fleet::start(&Plan::default());
     let leader = fleet.leader();
     let [asked, other] = [1, 2].map(|step| (leader + step) % 3);

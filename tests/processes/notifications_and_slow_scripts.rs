@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use vedette::resp::Reply;
 
 #[test]
-fn redis_py_is_told_of_a_planned_switchover() {
+fn redis_py_is_notified_of_planned_switchover() {
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
     let python = root.join("target/venv/bin/python");
     assert!(python.exists(), "{} is missing: tests/run makes it, with redis-py", python.display());

@@ -61,7 +61,7 @@ fn a_replica_that_comes_back_at_another_address_is_found() {
 
 /// Returns a fleet and its current master after a failover and further writes. The sentinels have lost their
 /// state, and their files name the original master, which lacks those writes.
-fn forgotten() -> (Fleet, u16) {
+fn fleet_with_wiped_sentinels() -> (Fleet, u16) {
     let mut fleet = Fleet::start(&Plan { append_only: true, ..Plan::default() });
     let first = fleet.master().unwrap();
     let at = fleet.index_of(first);
@@ -87,8 +87,8 @@ fn situation(fleet: &Fleet) -> String {
 }
 
 #[test]
-fn an_old_master_that_starts_first_waits_for_those_that_know_better() {
-    let (mut fleet, master) = forgotten();
+fn stale_master_starting_first_waits_for_newer_servers() {
+    let (mut fleet, master) = fleet_with_wiped_sentinels();
     let first = fleet.data.iter().position(|server| server.port != master).unwrap();
     for sentinel in &mut fleet.sentinels {
         sentinel.start();
@@ -110,8 +110,8 @@ fn an_old_master_that_starts_first_waits_for_those_that_know_better() {
 }
 
 #[test]
-fn an_operator_takes_the_loss_of_a_master_that_nobody_remembers() {
-    let (mut fleet, master) = forgotten();
+fn operator_accepts_loss_of_unknown_last_master() {
+    let (mut fleet, master) = fleet_with_wiped_sentinels();
     for sentinel in &mut fleet.sentinels {
         sentinel.start();
     }
@@ -179,7 +179,7 @@ fn a_backup_comes_back_when_all_servers_start_with_it() {
 /// Control messages in the replication stream are not in the AOF. Without the final offset, a replica would
 /// appear to be ahead.
 #[test]
-fn a_master_that_is_restarted_in_order_keeps_its_role() {
+fn cleanly_restarted_master_keeps_its_role() {
     let extra = "    crash-grace-milliseconds: 60000\n".to_owned();
     let mut fleet =
         Fleet::start(&Plan { append_only: true, down_after_ms: 60_000, extra, ..Plan::default() });
@@ -202,7 +202,7 @@ fn a_master_that_is_restarted_in_order_keeps_its_role() {
 
 /// Both servers stopped and only the master returned. The operator confirms that the replica will not.
 #[test]
-fn a_restarted_master_without_a_replica_in_sight_has_its_role_back_by_force() {
+fn forced_failover_restores_restarted_master_without_replicas() {
     let mut fleet = Fleet::start(&Plan { append_only: true, nodes: 2, ..Plan::default() });
     let master = fleet.master().unwrap();
     fleet.write(master, &["SET", "k", "v"]);

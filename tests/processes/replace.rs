@@ -60,7 +60,7 @@ fn a_dead_sentinel_is_replaced_and_the_fleet_fails_over_without_it() {
 
 /// Only the own file of the one that moves changes; those of the others still name its old place.
 #[test]
-fn a_sentinel_that_moves_keeps_its_id_and_tells_where_it_is() {
+fn moved_sentinel_keeps_id_and_announces_address() {
     let mut fleet = Fleet::start(&Plan::default());
     let old = fleet.sentinels[2].port;
     let new = free_ports(1)[0];

@@ -120,7 +120,7 @@ fn scripts_and_hooks_run_once_for_the_fleet_and_survive_its_leader() {
 
 /// The command must return as soon as the attempt is vetoed, not wait for its timeout.
 #[test]
-fn a_veto_is_the_end_of_an_asked_failover_and_of_its_record() {
+fn veto_ends_manual_failover_and_its_record() {
     let dir = tempfile::tempdir().unwrap();
     let refuses = program(dir.path(), "refuses", "echo 'not before noon'; exit 1");
     let extra = format!(

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Instant;
 
 /// Whether this sentinel's recent events contain this text.
-fn told(port: u16, words: &str) -> bool {
+fn has_event(port: u16, words: &str) -> bool {
     let status = Wire::once(port, &["SENTINEL", "STATUS"]);
     status.as_ref().and_then(|reply| reply.as_str()).is_some_and(|text| text.contains(words))
 }
@@ -72,7 +72,7 @@ fn a_sentinel_with_a_full_disk_says_so_and_ends() {
     }
     assert!(!text.contains("panicked"), "{text}");
     fleet.wait("the others know why it is gone", PATIENCE, || {
-        fleet.sentinels[..2].iter().all(|sentinel| told(sentinel.port, "+sentinel-disk-failed"))
+        fleet.sentinels[..2].iter().all(|sentinel| has_event(sentinel.port, "+sentinel-disk-failed"))
     });
     let index = fleet.index_of(master);
     fleet.data[index].kill();
@@ -123,7 +123,7 @@ fn a_copied_sentinel_is_turned_away_and_told_of() {
     fs::write(&copied_config, text).unwrap();
     clone.start();
     fleet.wait("the fleet is told", PATIENCE, || {
-        fleet.sentinels.iter().all(|sentinel| told(sentinel.port, "+sentinel-duplicate-id"))
+        fleet.sentinels.iter().all(|sentinel| has_event(sentinel.port, "+sentinel-duplicate-id"))
     });
     assert_eq!(fleet.named_by(&clone), None, "the copy must name nobody");
     let master = fleet.master().unwrap();
@@ -180,7 +180,7 @@ fn a_foreign_stock_server_is_left_alone_and_a_restarted_one_is_not() {
     let mut foreign = stock("foreign", port, &elsewhere, &[]);
     foreign.start();
     fleet.wait("the fleet says whose data it is not", PATIENCE, || {
-        fleet.sentinels.iter().all(|sentinel| told(sentinel.port, "+foreign-data"))
+        fleet.sentinels.iter().all(|sentinel| has_event(sentinel.port, "+foreign-data"))
     });
     assert_eq!(role(port).as_deref(), Some("master"));
     assert_eq!(integer(port, &["DBSIZE"]), Some(50), "nobody may touch it");
@@ -188,7 +188,7 @@ fn a_foreign_stock_server_is_left_alone_and_a_restarted_one_is_not() {
 
     fleet.data[index].start();
     fleet.await_replicas(master);
-    fleet.wait("that is over", PATIENCE, || told(fleet.sentinels[0].port, "-foreign-data"));
+    fleet.wait("that is over", PATIENCE, || has_event(fleet.sentinels[0].port, "-foreign-data"));
     let home = fleet.dir.path().join(&fleet.data[index].name);
     let taken_back = |fleet: &Fleet| {
         fleet.await_replicas(master);
@@ -257,7 +257,7 @@ fn an_emptied_stock_master_that_was_written_to_is_taken_back() {
     let keys = integer(new, &["DBSIZE"]);
     assert!(keys >= Some(200), "{keys:?} keys are left of the group's 200");
     fleet.wait("it has the group's data", PATIENCE, || integer(old, &["DBSIZE"]) == keys);
-    assert!(!told(fleet.sentinels[0].port, "+foreign-data"), "{}", fleet.logs());
+    assert!(!has_event(fleet.sentinels[0].port, "+foreign-data"), "{}", fleet.logs());
 }
 
 /// A foreign server without persistence moves to a replica's address. Its data also came from clients, but
@@ -282,7 +282,7 @@ fn a_stock_server_that_moved_here_with_its_data_is_left_alone() {
     fleet.data[index].kill();
     assert!(Wire::once(first_port, &["CONFIG", "SET", "port", &port.to_string()]).unwrap().is_ok());
     fleet.wait("the fleet says whose data it is not", PATIENCE, || {
-        fleet.sentinels.iter().all(|sentinel| told(sentinel.port, "+foreign-data"))
+        fleet.sentinels.iter().all(|sentinel| has_event(sentinel.port, "+foreign-data"))
     });
     assert_eq!(role(port).as_deref(), Some("master"));
     assert_eq!(integer(port, &["DBSIZE"]), Some(50), "nobody may touch it");

@@ -112,7 +112,7 @@ fn an_agent_fences_its_server_while_nobody_vouches_for_it() {
 
 /// A misspelt group is no reason to stop a healthy master.
 #[test]
-fn an_agent_that_the_sentinels_refuse_says_so_and_leaves_its_server_alone() {
+fn rejected_agent_reports_it_and_does_not_fence() {
     let fleet = Fleet::start(&Plan { data: Data::Stock, ..Plan::default() });
     let master = fleet.master().unwrap();
     let sentinel = fleet.sentinels[0].port;
@@ -173,7 +173,7 @@ fn after_a_power_cut_the_newest_master_has_its_role_and_every_write() {
 /// The failover limit is reached, so a dead master is not replaced and restarts from an older snapshot.
 /// Unprotected, its replicas would sync from it within milliseconds.
 #[test]
-fn replicas_of_a_dead_master_keep_what_its_snapshot_has_not_though_no_failover_is_due() {
+fn replicas_keep_newer_data_when_master_restarts_without_failover() {
     let mut fleet = Fleet::start(&Plan { data: Data::Stock, ..Plan::default() });
     let first = fleet.master().unwrap();
     let index = fleet.index_of(first);

@@ -12,7 +12,7 @@ use vedette::resp::Reply;
 
 /// The replies received by a client that writes without WAIT.
 #[derive(Default)]
-pub(super) struct Told {
+pub(super) struct WriteResults {
     pub acknowledged: BTreeSet<u64>,
     /// Neither OK nor READONLY.
     strange: Vec<String>,
@@ -21,7 +21,7 @@ pub(super) struct Told {
 /// Writes one number after the other at the published address until it is stopped.
 pub(super) struct PlainWriter {
     stop: Arc<AtomicBool>,
-    thread: JoinHandle<Told>,
+    thread: JoinHandle<WriteResults>,
 }
 
 impl PlainWriter {
@@ -29,7 +29,7 @@ impl PlainWriter {
         let stop = Arc::new(AtomicBool::new(false));
         let ended = stop.clone();
         let thread = std::thread::spawn(move || {
-            let (mut told, mut value, mut wire) = (Told::default(), 0_u64, None);
+            let (mut told, mut value, mut wire) = (WriteResults::default(), 0_u64, None);
             while !ended.load(Ordering::Relaxed) {
                 let Some(connection) = wire.as_mut() else {
                     wire = sentinels.iter().find_map(|&port| {
@@ -59,7 +59,7 @@ impl PlainWriter {
         PlainWriter { stop, thread }
     }
 
-    pub fn finish(self) -> Told {
+    pub fn finish(self) -> WriteResults {
         self.stop.store(true, Ordering::Relaxed);
         self.thread.join().unwrap()
     }
@@ -116,7 +116,7 @@ fn a_planned_switchover_of_stock_servers_loses_nothing_and_fails_no_write() {
 
 /// The target replica is frozen: the old master keeps accepting writes in the same epoch, and the reason is
 /// reported.
-fn undone(data: Data) {
+fn assert_rolled_back(data: Data) {
     let fleet = Fleet::start(&Plan { data, down_after_ms: 5000, ..Plan::default() });
     let old = fleet.master().unwrap();
     let standby = fleet.data.iter().find(|process| process.port != old).unwrap();
@@ -147,13 +147,13 @@ fn undone(data: Data) {
 }
 
 #[test]
-fn a_switchover_that_cannot_be_is_undone() {
-    undone(Data::Bundled);
+fn failed_switchover_is_rolled_back() {
+    assert_rolled_back(Data::Bundled);
 }
 
 #[test]
-fn a_switchover_of_stock_servers_that_cannot_be_is_undone() {
-    undone(Data::Stock);
+fn failed_stock_switchover_is_rolled_back() {
+    assert_rolled_back(Data::Stock);
 }
 
 /// Begun by itself when its time comes.
@@ -176,7 +176,7 @@ fn a_scheduled_switchover_begins_at_its_time() {
 
 /// A writer and a subscriber on the old master are both disconnected. Otherwise they would get READONLY
 /// forever or miss all messages.
-fn clients_are_sent_away(data: Data) {
+fn assert_clients_disconnected(data: Data) {
     let fleet = Fleet::start(&Plan { data, down_after_ms: 5000, ..Plan::default() });
     let old = fleet.master().unwrap();
     let mut listener = Wire::connect(old, PATIENCE).unwrap();
@@ -204,11 +204,11 @@ fn clients_are_sent_away(data: Data) {
 }
 
 #[test]
-fn clients_of_the_old_master_are_sent_away() {
-    clients_are_sent_away(Data::Bundled);
+fn old_master_disconnects_clients() {
+    assert_clients_disconnected(Data::Bundled);
 }
 
 #[test]
-fn clients_of_an_old_stock_master_are_sent_away() {
-    clients_are_sent_away(Data::Stock);
+fn old_stock_master_disconnects_clients() {
+    assert_clients_disconnected(Data::Stock);
 }

@@ -79,7 +79,7 @@ fn the_old_master_of_a_file_is_made_a_replica_when_it_returns() {
 }
 
 #[test]
-fn and_so_it_is_by_sentinels_that_find_each_other() {
+fn bootstrapped_sentinels_demote_returning_old_master() {
     the_old_master_is_made_a_replica(true);
 }
 

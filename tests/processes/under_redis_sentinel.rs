@@ -13,7 +13,7 @@ fn role(port: u16) -> Option<String> {
 }
 
 #[test]
-fn it_fails_over_and_the_files_say_whom_to_follow() {
+fn failover_updates_replicaof_in_config_files() {
     let dir = tempfile::tempdir().unwrap();
     let ports: Vec<u16> = (0..3).map(|_| free_port()).collect();
     let file = |index: usize| dir.path().join(format!("{index}.conf"));
@@ -77,7 +77,7 @@ fn it_fails_over_and_the_files_say_whom_to_follow() {
 }
 
 #[test]
-fn a_transaction_that_makes_a_replica_writes_nothing_behind_that() {
+fn transaction_cannot_write_after_replicaof() {
     let server = crate::support::Process::vedette(&[]);
     let mut wire = server.connect();
     for line in

@@ -10,10 +10,11 @@ fn redis_benchmark_runs_its_whole_set() {
         ["1", "16"].map(|pipeline| {
             let port = server.port.to_string();
             let words = ["-p", &port, "-n", "500", "-c", "10", "-P", pipeline, "--csv"];
-            let said = run(Command::new("redis-benchmark").args(words));
-            assert!(!said.to_lowercase().contains("error"), "{said}");
+            let output_text = run(Command::new("redis-benchmark").args(words));
+            assert!(!output_text.to_lowercase().contains("error"), "{output_text}");
             // A line a test: its name, then figures.
-            let names = said.lines().map(|line| line.split("\",").next().unwrap_or_default().to_owned());
+            let names =
+                output_text.lines().map(|line| line.split("\",").next().unwrap_or_default().to_owned());
             names.collect::<Vec<_>>()
         })
     };
@@ -61,7 +62,7 @@ echo "== end"
 "#;
 
 #[test]
-fn redis_cli_does_all_it_can() {
+fn redis_cli_special_modes_work() {
     let (ours, theirs) = on_both(&["--repl-diskless-sync-delay", "0"], |server| {
         let dir = tempfile::tempdir().expect("a directory for files");
         let mut bash = Command::new("bash");

@@ -7,7 +7,7 @@ use std::net::{TcpListener, TcpStream};
 const MARK: &str = "0123456789abcdef0123456789abcdef01234567";
 
 /// An RDB snapshot with one key.
-fn image() -> Vec<u8> {
+fn snapshot() -> Vec<u8> {
     let source = Process::vedette(&[]);
     let mut wire = source.connect();
     assert!(wire.line("SET sent whole").is_ok() && wire.line("SAVE").is_ok());
@@ -15,7 +15,7 @@ fn image() -> Vec<u8> {
 }
 
 /// Answers the replication handshake up to the snapshot.
-fn shake_hands(link: &mut TcpStream) {
+fn answer_handshake(link: &mut TcpStream) {
     let (mut heard, mut buffer) = (Vec::new(), [0; 1024]);
     loop {
         let count = link.read(&mut buffer).expect("the replica speaks");
@@ -35,8 +35,8 @@ fn shake_hands(link: &mut TcpStream) {
 }
 
 #[test]
-fn a_damaged_image_leaves_the_data_as_it_was_and_the_next_one_is_taken() {
-    let whole = image();
+fn corrupt_snapshot_keeps_data_and_next_one_is_loaded() {
+    let whole = snapshot();
     let mut wrong_sum = whole.clone();
     *wrong_sum.last_mut().expect("it is not empty") ^= 1;
     let cut_off = whole[..whole.len() - 12].to_vec();
@@ -51,7 +51,7 @@ fn a_damaged_image_leaves_the_data_as_it_was_and_the_next_one_is_taken() {
     assert!(wire.line(&format!("REPLICAOF 127.0.0.1 {port}")).is_ok());
     for bad in [wrong_sum, cut_off, no_image] {
         let (mut link, _) = master.accept().expect("the replica comes");
-        shake_hands(&mut link);
+        answer_handshake(&mut link);
         write!(link, "$EOF:{MARK}\r\n").expect("the replica reads");
         // It may hang up in the middle.
         let _ = link.write_all(&bad).and_then(|()| link.write_all(MARK.as_bytes()));
@@ -60,7 +60,7 @@ fn a_damaged_image_leaves_the_data_as_it_was_and_the_next_one_is_taken() {
         assert_eq!(info(&mut wire, "master_link_status").as_deref(), Some("down"));
     }
     let (mut link, _) = master.accept().expect("the replica comes");
-    shake_hands(&mut link);
+    answer_handshake(&mut link);
     write!(link, "${}\r\n", whole.len()).expect("the replica reads");
     link.write_all(&whole).expect("the replica reads");
     eventually("the image is taken", || follows(&replica));

@@ -68,7 +68,7 @@ fn redis_hands_over_to_a_bundled_replica() {
 }
 
 #[test]
-fn what_cannot_be_handed_over_is_refused_in_the_words_of_redis() {
+fn failover_errors_match_redis() {
     let (ours, theirs) = (Process::vedette(&[]), Process::redis(&[]));
     let same = |lines: &[&str]| {
         for line in lines {

@@ -70,7 +70,7 @@ impl Master {
 }
 
 #[test]
-fn lulls_keep_a_pace_however_many_there_are_and_ticks_take_over_when_they_end() {
+fn idle_slices_are_paced_and_ticks_take_over() {
     let mut master = Master::syncing("");
     let (in_lulls, by_ticks) = master.pass(50, 100);
     assert!((5_000_000..8_000_000).contains(&in_lulls) && by_ticks == 0, "{in_lulls} and {by_ticks}");
@@ -81,7 +81,7 @@ fn lulls_keep_a_pace_however_many_there_are_and_ticks_take_over_when_they_end() 
 
 /// At the slower pace, a large sync would exceed the replica's buffer limit and restart forever.
 #[test]
-fn ticks_are_not_put_off_while_much_of_the_stream_is_held() {
+fn ticks_are_not_deferred_while_stream_buffer_is_large() {
     let narrow = "client-output-buffer-limit replica 2mb 0 0\n";
     for (directives, kilobytes, is_urgent) in [("", 800, false), ("", 3000, true), (narrow, 800, true)] {
         let mut master = Master::syncing(directives);
@@ -92,13 +92,13 @@ fn ticks_are_not_put_off_while_much_of_the_stream_is_held() {
 }
 
 #[test]
-fn one_long_lull_takes_only_a_few_slices() {
+fn long_idle_period_runs_few_slices() {
     let (in_lulls, _) = Master::syncing("").pass(1, 100);
     assert!((100_000..300_000).contains(&in_lulls), "{in_lulls}");
 }
 
 #[test]
-fn the_walk_stays_close_to_a_replica_that_does_not_read() {
+fn snapshot_does_not_run_ahead_of_stalled_replica() {
     let (mut master, mut slices) = (Master::syncing(""), 0);
     for _ in 0..100 {
         master.now.mono = master.now.mono + Duration::from_millis(1);
@@ -110,7 +110,7 @@ fn the_walk_stays_close_to_a_replica_that_does_not_read() {
 }
 
 #[test]
-fn a_sync_that_would_pass_the_limit_in_the_end_hurries_early() {
+fn sync_projected_to_exceed_limit_speeds_up_early() {
     for (limit, is_urgent) in [("3mb", true), ("6mb", false)] {
         let mut master = Master::syncing(&format!("client-output-buffer-limit replica {limit} 0 0\n"));
         // A fifth of the snapshot, and about a fifth of the lower limit.
@@ -137,7 +137,7 @@ fn parts(master: &mut Master, milliseconds: usize, has_lulls: bool) -> (usize, u
 }
 
 #[test]
-fn a_save_in_the_background_goes_on_in_lulls_and_ends_without_them() {
+fn bgsave_uses_idle_periods_and_finishes_without_them() {
     let mut master = Master::asked("", "BGSAVE\r\n");
     assert_eq!(parts(&mut master, 50, true), (50, 0));
     parts(&mut master, 300, false);
@@ -145,13 +145,13 @@ fn a_save_in_the_background_goes_on_in_lulls_and_ends_without_them() {
 }
 
 #[test]
-fn lulls_do_not_slow_a_save_that_somebody_waits_for() {
+fn idle_pacing_does_not_slow_blocking_save() {
     let (in_lulls, by_ticks) = parts(&mut Master::asked("", "SAVE\r\n"), 50, true);
     assert!(in_lulls == 0 && by_ticks > 0, "{in_lulls} and {by_ticks}");
 }
 
 #[test]
-fn lulls_do_not_run_ahead_of_the_disk() {
+fn idle_slices_do_not_outrun_disk() {
     let (mut master, mut slices) = (Master::asked("", "BGSAVE\r\n"), 0);
     for _ in 0..100 {
         master.now.mono = master.now.mono + Duration::from_millis(1);

@@ -53,7 +53,7 @@ fn keys_of_all_types_move_between_bundled_servers_and_to_redis_and_back() {
 }
 
 #[test]
-fn what_cannot_be_moved_stays_and_the_reply_is_that_of_redis() {
+fn failed_migrate_keeps_keys_and_matches_redis() {
     let (ours, theirs) = (Process::vedette(&[]), Process::redis(&[]));
     let locked = Process::redis(&["--requirepass", "secret"]);
     for server in [&ours, &theirs] {
@@ -73,9 +73,9 @@ fn what_cannot_be_moved_stays_and_the_reply_is_that_of_redis() {
         format!("MIGRATE 127.0.0.1 {port} none 0 20000"),
         "MIGRATE 127.0.0.1".to_owned(),
     ] {
-        let said = ours.connect().line(&line);
+        let replies = ours.connect().line(&line);
         assert_eq!(target.line("DBSIZE"), Reply::Integer(0), "nothing is left where it was refused: {line}");
-        assert_eq!(said, theirs.connect().line(&line), "{line}");
+        assert_eq!(replies, theirs.connect().line(&line), "{line}");
         // Redis sends the keys even when the database was refused.
         assert!(target.line("FLUSHALL").is_ok());
         assert_eq!(ours.connect().line("GET key").as_str(), Some("value"), "{line}");
@@ -88,11 +88,11 @@ fn what_cannot_be_moved_stays_and_the_reply_is_that_of_redis() {
 
 /// Inside MULTI and scripts, MIGRATE completes before the next command runs.
 #[test]
-fn in_a_transaction_and_in_a_script_it_is_what_redis_does() {
-    let said = |server: &Process, target: &Process| {
+fn migrate_in_transaction_and_script_matches_redis() {
+    let replies = |server: &Process, target: &Process| {
         let (mut wire, mut other) = (server.connect(), target.connect());
         let port = target.port.to_string();
-        let mut said = Vec::new();
+        let mut replies = Vec::new();
         for line in [
             "SET a 1",
             "SET b 2",
@@ -108,19 +108,19 @@ fn in_a_transaction_and_in_a_script_it_is_what_redis_does() {
             "SET d 4",
             "EXEC",
         ] {
-            said.push(wire.line(line));
+            replies.push(wire.line(line));
         }
         let script = "return redis.call('MIGRATE','127.0.0.1',ARGV[1],'d','0','20000')";
-        said.push(wire.ask(&["EVAL", script, "0", &port]));
-        said.push(wire.ask(&["EVAL", "return redis.pcall('MIGRATE','127.0.0.1','1','b','0','300')", "0"]));
+        replies.push(wire.ask(&["EVAL", script, "0", &port]));
+        replies.push(wire.ask(&["EVAL", "return redis.pcall('MIGRATE','127.0.0.1','1','b','0','300')", "0"]));
         for line in ["GET a", "GET b", "GET c", "GET d"] {
-            said.extend([wire.line(line), other.line(line)]);
+            replies.extend([wire.line(line), other.line(line)]);
         }
         assert!(other.line("FLUSHALL").is_ok());
-        said
+        replies
     };
     let (ours, theirs, target) = (Process::vedette(&[]), Process::redis(&[]), Process::vedette(&[]));
-    assert_eq!(said(&ours, &target), said(&theirs, &target));
+    assert_eq!(replies(&ours, &target), replies(&theirs, &target));
     // Migrated keys are also deleted on replicas and in the AOF, in one transaction.
     assert_eq!(ours.connect().line("DBSIZE"), Reply::Integer(2));
 }

@@ -29,7 +29,7 @@ fn stream(bench: &mut Bench, generation: u64, lines: &[&[&[u8]]]) {
 }
 
 #[test]
-fn scripts_of_the_stream_run_here_though_clients_may_not_write() {
+fn replicated_scripts_run_on_read_only_replica() {
     let (mut bench, generation) = replica();
     let push: &[u8] = b"redis.call('RPUSH', KEYS[1], ARGV[1], redis.call('GET', 'other') or 'none') return 1";
     let refused = bench.ask(&[b"EVAL", push, b"1", b"list", b"x"]);
@@ -64,7 +64,7 @@ fn scripts_of_the_stream_run_here_though_clients_may_not_write() {
 /// Redis 6.2 propagates relative TTLs, so the stream must be applied with the current clock or the keys
 /// expire immediately.
 #[test]
-fn times_from_now_on_are_counted_from_now_on() {
+fn relative_ttls_use_current_time() {
     let (mut bench, generation) = replica();
     stream(
         &mut bench,

@@ -83,29 +83,29 @@ fn master_restarts(mut master: Process, replica: Process) {
 }
 
 #[test]
-fn a_bundled_replica_goes_on_after_its_restart() {
+fn bundled_replica_resumes_after_restart() {
     replica_restarts(bundled(), Process::vedette);
     replica_restarts(redis(), Process::vedette);
 }
 
 #[test]
-fn redis_goes_on_after_its_restart() {
+fn redis_replica_resumes_after_restart() {
     replica_restarts(bundled(), Process::redis);
 }
 
 #[test]
-fn replicas_go_on_after_the_restart_of_a_bundled_master() {
+fn replicas_resume_after_bundled_master_restart() {
     master_restarts(bundled(), bundled());
     master_restarts(bundled(), redis());
 }
 
 #[test]
-fn a_bundled_replica_goes_on_after_the_restart_of_redis() {
+fn bundled_replica_resumes_after_redis_restart() {
     master_restarts(redis(), bundled());
 }
 
 #[test]
-fn what_expired_while_the_master_was_down_goes_from_its_replicas_too() {
+fn keys_expired_during_master_downtime_are_deleted_on_replicas() {
     let (mut master, replica) = (bundled(), bundled());
     begin(&master, &replica);
     assert!(master.connect().line("SET short x PX 300").is_ok());

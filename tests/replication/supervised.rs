@@ -37,7 +37,7 @@ fn is_readonly(reply: &Reply) -> bool {
 /// Waits until writes are refused. Polls INFO, because the reply to a write made just before expiry is held
 /// until the lease is renewed.
 #[track_caller]
-fn until_nobody_vouches(wire: &mut Wire) {
+fn await_lease_expiry(wire: &mut Wire) {
     eventually("nobody vouches", || info(wire, "vedette_vouched_by").as_deref() == Some("none"));
     let reply = wire.line("SET refused 1");
     assert!(is_readonly(&reply), "{reply:?}");
@@ -70,7 +70,7 @@ fn a_stopped_master_whose_lease_ran_out_acknowledges_nothing_when_it_resumes() {
 /// A planned switchover pauses writes before it fences. A client disconnected at the fence would query a
 /// sentinel before the new master is known, and some libraries then back off for 1 second.
 #[test]
-fn clients_of_a_master_that_hands_over_stay_until_there_is_another() {
+fn switchover_keeps_clients_until_new_master_exists() {
     let (master, successor) = (Process::vedette(&[]), Process::vedette(&[]));
     let mut sentinel = master.connect();
     let (mut idle, mut writer, mut reader) = (master.connect(), master.connect(), master.connect());
@@ -107,7 +107,7 @@ fn clients_of_a_master_that_hands_over_stay_until_there_is_another() {
 
 /// If the sentinels die after fencing, clients get an error long before the pause ends.
 #[test]
-fn clients_of_a_fenced_master_do_not_wait_for_a_successor_that_nobody_names() {
+fn fenced_master_without_successor_releases_clients() {
     let master = Process::vedette(&[]);
     let (mut sentinel, mut writer) = (master.connect(), master.connect());
     lease(&mut sentinel, 1, 60_000, 0, 0, "");
@@ -189,7 +189,7 @@ fn replicas_vouch_when_the_sentinels_are_gone_and_stop_when_frozen() {
     eventually("writes are taken long after the last lease", || to_master.line("SET a 1").is_ok());
     assert_eq!(to_master.line("WAIT 1 20000"), Reply::Integer(1));
     assert!(to_replica.line("VEDETTE FENCE g 3").error().is_none());
-    until_nobody_vouches(&mut to_master);
+    await_lease_expiry(&mut to_master);
     assert!(to_replica.line("VEDETTE PROMOTE g 3").is_ok());
     assert_eq!(to_replica.line("GET a").as_str().map(str::to_owned).as_deref(), Some("1"));
 }
@@ -270,9 +270,9 @@ const BIG_BYTES: usize = 48 << 20;
 const QUIET: std::time::Duration = std::time::Duration::from_millis(500);
 
 #[test]
-fn a_reply_that_was_ready_in_time_leaves_only_while_the_master_is_vouched_for() {
+fn buffered_reply_is_sent_only_under_valid_lease() {
     let (_master, mut sentinel, stamp, mut client) = unread_acknowledgement(3000);
-    until_nobody_vouches(&mut sentinel);
+    await_lease_expiry(&mut sentinel);
     let early = client.bytes_until_silent_for(QUIET);
     assert!(early.len() < BIG_BYTES, "the rest is held at the gate, {} bytes came", early.len());
     assert!(lease(&mut sentinel, 1, 60_000, stamp, 0, "").0 > 0);
@@ -345,7 +345,7 @@ fn a_replica_that_restarts_with_its_snapshot_awaits_its_role_and_goes_on_where_i
 }
 
 #[test]
-fn an_unknown_history_is_counted_as_a_partial_sync_that_failed() {
+fn unknown_replid_counts_as_failed_partial_sync() {
     let (master, other) = (Process::vedette(&[]), Process::vedette(&[]));
     let replica = Process::vedette(&[]);
     follow(&replica, &other);
@@ -500,7 +500,7 @@ fn a_master_with_a_long_script_keeps_its_lease_for_as_long_as_it_is_given() {
 
 /// The old connection may be broken only on the replica's side and must not count as a second replica.
 #[test]
-fn a_replica_that_came_twice_counts_once() {
+fn reconnected_replica_counts_once() {
     let master = Process::vedette(&[]);
     let (mut sentinel, mut client) = (master.connect(), master.connect());
     let (stamp, _) = lease(&mut sentinel, 1, 60_000, 0, 0, "");
@@ -528,7 +528,7 @@ fn a_replica_that_came_twice_counts_once() {
 
 /// Otherwise replica readers would stay on the new master indefinitely.
 #[test]
-fn who_reads_from_a_replica_that_becomes_master_is_sent_on_when_there_is_another() {
+fn promoted_replica_disconnects_readers_if_another_replica_exists() {
     let (old, new) = (Process::vedette(&[]), Process::vedette(&[]));
     let (mut to_old, mut to_new) = (old.connect(), new.connect());
     lease(&mut to_old, 1, 60_000, 0, 0, "");

@@ -19,7 +19,7 @@ fn cut(master: &Process) {
 }
 
 /// The first offset of the replica's backlog, which a full sync resets.
-fn record_begins(process: &Process) -> Option<String> {
+fn backlog_start(process: &Process) -> Option<String> {
     info(&mut process.connect(), "repl_backlog_first_byte_offset")
 }
 
@@ -48,11 +48,11 @@ fn both_ways(master: &Process, replica: &Process) {
     same_content(master, replica);
     change(master);
     same_content(master, replica);
-    let began = record_begins(replica);
+    let began = backlog_start(replica);
     cut(master);
     change_a_little(master);
     same_content(master, replica);
-    assert_eq!(record_begins(replica), began, "a cut needs no full sync");
+    assert_eq!(backlog_start(replica), began, "a cut needs no full sync");
     assert_eq!(master.connect().line("WAIT 1 20000"), Reply::Integer(1));
 }
 
@@ -77,21 +77,21 @@ fn a_bundled_replica_follows_redis() {
 }
 
 #[test]
-fn after_a_cut_the_stream_goes_on_where_it_stopped() {
+fn partial_resync_after_disconnect() {
     let (master, middle, last) = (Process::vedette(&[]), Process::vedette(&[]), Process::vedette(&[]));
     fill(&master);
     follow(&middle, &master);
     follow(&last, &middle);
     let replid = |process: &Process| info(&mut process.connect(), "master_replid");
     assert_eq!(replid(&master), replid(&last), "a chain has one history");
-    let began = (record_begins(&middle), record_begins(&last));
+    let began = (backlog_start(&middle), backlog_start(&last));
     for _ in 0..3 {
         cut(&master);
         change_a_little(&master);
         same_content(&master, &middle);
         same_content(&master, &last);
     }
-    assert_eq!((record_begins(&middle), record_begins(&last)), began, "a cut needs no full sync");
+    assert_eq!((backlog_start(&middle), backlog_start(&last)), began, "a cut needs no full sync");
 }
 
 fn change_a_little(master: &Process) {
@@ -102,7 +102,7 @@ fn change_a_little(master: &Process) {
 }
 
 #[test]
-fn after_a_promotion_the_others_go_on_by_the_second_history() {
+fn replicas_resync_by_replid2_after_promotion() {
     let (master, first, second) = (Process::vedette(&[]), Process::vedette(&[]), Process::vedette(&[]));
     fill(&master);
     follow(&first, &master);
@@ -119,7 +119,7 @@ fn after_a_promotion_the_others_go_on_by_the_second_history() {
 }
 
 #[test]
-fn wait_tells_how_many_have_it_and_no_more() {
+fn wait_reports_exact_replica_count() {
     let (master, mut replica) = (Process::vedette(&[]), Process::vedette(&[]));
     follow(&replica, &master);
     let mut wire = master.connect();
@@ -169,7 +169,7 @@ fn a_transaction_of_many_megabytes_arrives_whole() {
 }
 
 #[test]
-fn a_stream_that_nobody_follows_is_given_up_after_its_time() {
+fn unused_backlog_is_freed_after_ttl() {
     let (master, mut replica) = (Process::vedette(&["--repl-backlog-ttl", "1"]), Process::vedette(&[]));
     fill(&master);
     follow(&replica, &master);

@@ -115,7 +115,7 @@ fn sorted(reply: Reply) -> Reply {
 }
 
 #[test]
-fn it_answers_as_stock_redis_does() {
+fn acl_replies_match_redis() {
     let (ours, theirs) = (Process::vedette(&[]), Process::redis(&[]));
     let (mut our_wire, mut their_wire) = (ours.connect(), theirs.connect());
     for line in SAME {
@@ -154,7 +154,7 @@ fn it_answers_as_stock_redis_does() {
 }
 
 #[test]
-fn refusals_are_logged_and_users_leave_with_their_connections() {
+fn denials_are_logged_and_deleted_users_disconnected() {
     let server = Process::vedette(&[]);
     let mut admin = server.connect();
     admin.line("ACL SETUSER app on >s3cret ~app:* &app +@all -@admin");
@@ -193,7 +193,7 @@ fn refusals_are_logged_and_users_leave_with_their_connections() {
 }
 
 #[test]
-fn users_live_in_a_file_that_is_taken_whole_or_not_at_all() {
+fn acl_file_is_loaded_atomically() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("users.acl");
     std::fs::write(&path, "user default on nopass ~* &* +@all\nuser ann on >first ~* &* +@all\n").unwrap();
@@ -222,7 +222,7 @@ fn users_live_in_a_file_that_is_taken_whole_or_not_at_all() {
 }
 
 #[test]
-fn the_sentinel_port_knows_users_too_and_a_changed_file_counts_while_it_runs() {
+fn sentinel_port_supports_acl_users_and_reload() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("users.acl");
     let admin = "user admin on >admin-pass ~* &* +@all\n";

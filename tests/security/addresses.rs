@@ -8,7 +8,7 @@ use std::net::UdpSocket;
 use std::time::Duration;
 
 #[test]
-fn what_is_announced_behind_nat_is_dialled_where_the_map_says() {
+fn announced_address_is_dialled_through_nat_map() {
     let dir = tempfile::tempdir().unwrap();
     let master = Process::redis(&[]);
     let (host, port) = ("10.99.99.1", "7001");
@@ -47,7 +47,7 @@ fn what_is_announced_behind_nat_is_dialled_where_the_map_says() {
 }
 
 #[test]
-fn a_resolver_that_never_answers_delays_nobody_else() {
+fn hung_resolver_does_not_delay_other_groups() {
     let dir = tempfile::tempdir().unwrap();
     // Questions are taken and never answered. Port 53 needs root, as the mount does; tests/run says so.
     let mute =

@@ -6,14 +6,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use vedette::resp::Reply;
 
-pub struct One {
+pub struct TestSentinel {
     pub process: Process,
     pub port: u16,
     pub home: PathBuf,
 }
 
 /// Starts sentinel `id` of a fleet on these ports; `text` is extra configuration.
-pub fn sentinel(dir: &Path, id: usize, ports: &[u16], text: &str) -> One {
+pub fn sentinel(dir: &Path, id: usize, ports: &[u16], text: &str) -> TestSentinel {
     let (program, args) = (vedette(), Vec::new());
     sentinel_by(dir, id, ports, text, program, args)
 }
@@ -26,7 +26,7 @@ pub fn sentinel_by(
     text: &str,
     program: PathBuf,
     args: Vec<String>,
-) -> One {
+) -> TestSentinel {
     let name = format!("sentinel-{id}");
     let (home, port) = (dir.join(&name), ports[id - 1]);
     let peers: String = ports
@@ -41,10 +41,10 @@ pub fn sentinel_by(
     let args = args.into_iter().chain(own).collect();
     let mut process = Process::new(name.clone(), port, program, args, dir.join(format!("{name}.log")));
     process.start();
-    One { process, port, home }
+    TestSentinel { process, port, home }
 }
 
-impl One {
+impl TestSentinel {
     /// `None` while it does not answer.
     pub fn ask(&self, words: &[&str]) -> Option<Reply> {
         Wire::try_connect(self.port)?.try_ask(words)

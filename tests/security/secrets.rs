@@ -1,6 +1,6 @@
 //! Password rotation at runtime, and checks that passwords do not leak.
 
-use super::one::{One, sentinel};
+use super::one::{TestSentinel, sentinel};
 use super::tls_server::hangup;
 use crate::processes::fleet::free_ports;
 use crate::support::{Process, Wire, eventually, eventually_telling};
@@ -22,17 +22,17 @@ fn group(master: &Process, more: &str) -> String {
     )
 }
 
-fn is_well(one: &One) -> bool {
+fn is_healthy(one: &TestSentinel) -> bool {
     let status = one.status();
     status.contains("\"situation\":\"no-replicas\"") || status.contains("\"situation\":\"ok\"")
 }
 
 /// Whether any file below holds this text.
-fn holds(dir: &Path, text: &str) -> bool {
+fn dir_contains(dir: &Path, text: &str) -> bool {
     fs::read_dir(dir).unwrap().flatten().any(|entry| {
         let path = entry.path();
         if path.is_dir() {
-            return holds(&path, text);
+            return dir_contains(&path, text);
         }
         fs::read(&path).unwrap_or_default().windows(text.len()).any(|window| window == text.as_bytes())
     })
@@ -46,32 +46,32 @@ fn a_password_set_at_run_time_reaches_every_sentinel_and_no_disk() {
     fs::write(&secret, "a cluster secret that is long enough\n").unwrap();
     let text = format!("cluster-secret-file: {}\n{}", secret.display(), group(&master, ""));
     let ports = free_ports(3);
-    let mut fleet: Vec<One> = (1..=3).map(|id| sentinel(dir.path(), id, &ports, &text)).collect();
+    let mut fleet: Vec<TestSentinel> = (1..=3).map(|id| sentinel(dir.path(), id, &ports, &text)).collect();
     for one in &fleet {
         one.await_status("master-refuses-us");
     }
-    let set = |one: &One| one.ask(&["SENTINEL", "SET", "m", "auth-pass", PASSWORD]);
+    let set = |one: &TestSentinel| one.ask(&["SENTINEL", "SET", "m", "auth-pass", PASSWORD]);
     eventually("it is agreed on", || set(&fleet[1]) == Some(Reply::Simple("OK".into())));
     // Automation sends the same command to every sentinel.
     eventually("and again, harmlessly", || set(&fleet[2]) == Some(Reply::Simple("OK".into())));
     for one in &fleet {
-        eventually("every sentinel logs in", || is_well(one));
+        eventually("every sentinel logs in", || is_healthy(one));
         assert!(!one.status().contains(PASSWORD));
     }
     fleet[0].await_log("auth-pass ******");
     // A sentinel that starts anew knows it from the log.
     fleet[0].process.kill();
     fleet[0].process.start();
-    eventually("after a restart too", || is_well(&fleet[0]));
+    eventually("after a restart too", || is_healthy(&fleet[0]));
     for one in &fleet {
         let log = one.process.log();
         assert!(!log.contains(PASSWORD), "{log}");
-        assert!(!holds(&one.home, PASSWORD), "{}", one.home.display());
+        assert!(!dir_contains(&one.home, PASSWORD), "{}", one.home.display());
     }
 }
 
 #[test]
-fn without_a_cluster_secret_a_password_is_not_taken_and_a_changed_file_is() {
+fn without_cluster_secret_password_is_set_only_by_file() {
     let dir = tempfile::tempdir().unwrap();
     let master = stock(PASSWORD);
     let file = dir.path().join("m.pass");
@@ -84,7 +84,7 @@ fn without_a_cluster_secret_a_password_is_not_taken_and_a_changed_file_is() {
     assert!(refusal.contains("cluster-secret-file") && !refusal.contains(PASSWORD), "{refusal}");
 
     fs::write(&file, format!("{PASSWORD}\n")).unwrap();
-    eventually("the file is read again by itself", || is_well(&one));
+    eventually("the file is read again by itself", || is_healthy(&one));
     // The server's password changes under connections that are up, then they break.
     let mut admin = Wire::connect(master.port);
     admin.ask(&["AUTH", PASSWORD]);
@@ -94,7 +94,7 @@ fn without_a_cluster_secret_a_password_is_not_taken_and_a_changed_file_is() {
     fs::write(&file, "").unwrap();
     one.await_log("is empty; write the secret into it; keeping the previous secrets");
     fs::write(&file, format!("{SECOND}\n")).unwrap();
-    eventually("and again", || is_well(&one));
+    eventually("and again", || is_healthy(&one));
     let log = one.process.log();
     assert!(!log.contains(PASSWORD) && !log.contains(SECOND), "{log}");
     assert!(!log.contains("+try-failover"), "{log}");
@@ -108,7 +108,7 @@ fn a_cluster_secret_that_is_refused_changes_nothing() {
     let master = stock(PASSWORD);
     let secret = |id: usize| dir.path().join(format!("cluster-{id}.secret"));
     let ports = free_ports(3);
-    let fleet: Vec<One> = (1..=3)
+    let fleet: Vec<TestSentinel> = (1..=3)
         .map(|id| {
             fs::write(secret(id), "a cluster secret that is long enough\n").unwrap();
             let text = format!("cluster-secret-file: {}\n{}", secret(id).display(), group(&master, ""));
@@ -120,7 +120,7 @@ fn a_cluster_secret_that_is_refused_changes_nothing() {
     eventually("the password is agreed on", || {
         one.ask(&["SENTINEL", "SET", "m", "auth-pass", PASSWORD]) == Some(Reply::Simple("OK".into()))
     });
-    eventually("it logs in", || is_well(one));
+    eventually("it logs in", || is_healthy(one));
 
     fs::write(secret(1), "too short\n").unwrap();
     hangup(&one.process);
@@ -132,11 +132,11 @@ fn a_cluster_secret_that_is_refused_changes_nothing() {
     admin.ask(&["CLIENT", "KILL", "TYPE", "normal"]);
     one.await_status("master-refuses-us");
     admin.ask(&["CONFIG", "SET", "requirepass", PASSWORD]);
-    eventually_telling("it logs in again", || one.process.log(), || is_well(one));
+    eventually_telling("it logs in again", || one.process.log(), || is_healthy(one));
 }
 
 #[test]
-fn who_does_not_log_in_is_sent_away() {
+fn unauthenticated_client_is_disconnected() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("pass");
     fs::write(&file, PASSWORD).unwrap();

@@ -40,8 +40,8 @@ fn passwords_in_files_are_renewed_without_a_restart() {
         &["--masterauth-file", &pass_text, "--replicaof", "127.0.0.1", &port_text],
     );
     let in_sync = || redis_cli(replica_port, &[], &["INFO", "replication"]).contains("master_link_status:up");
-    let told = || format!("{}\n{}", master.log(), replica.log());
-    eventually(&format!("the replica logs in\n{}", told()), in_sync);
+    let logs = || format!("{}\n{}", master.log(), replica.log());
+    eventually(&format!("the replica logs in\n{}", logs()), in_sync);
     assert!(redis_cli(master_port, &[], &["GET", "k"]).contains("NOAUTH"));
 
     // An invalid file is reported and changes nothing.
@@ -63,7 +63,7 @@ fn passwords_in_files_are_renewed_without_a_restart() {
     login(master_port, "second", &["CLIENT", "KILL", "TYPE", "replica"]);
     eventually("the replica is back", in_sync);
     eventually("and has the key", || redis_cli(replica_port, &[], &["GET", "k"]) == "v");
-    assert!(!told().contains("second") && !told().contains("first\n"), "no password in a log: {}", told());
+    assert!(!logs().contains("second") && !logs().contains("first\n"), "no password in a log: {}", logs());
 }
 
 #[test]

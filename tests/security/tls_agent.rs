@@ -74,11 +74,11 @@ fn the_canary_of_a_live_drill_writes_by_tls() {
         output.status.code() != Some(2)
     });
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    let told = format!("{text}\n{}\n{}", String::from_utf8_lossy(&output.stderr), fleet.logs());
+    let report = format!("{text}\n{}\n{}", String::from_utf8_lossy(&output.stderr), fleet.logs());
     // An overloaded machine may roll the switchover back, which does not affect the canary's connections.
-    assert!(matches!(output.status.code(), Some(0 | 1)), "{told}");
+    assert!(matches!(output.status.code(), Some(0 | 1)), "{report}");
     let cards: serde_json::Value = serde_json::from_str(&text).expect("it prints JSON");
     let card = cards.as_array().and_then(|cards| cards.first()).unwrap_or(&cards);
-    assert!(card["writes"]["promised"].as_u64().is_some_and(|count| count > 0), "{told}");
+    assert!(card["writes"]["promised"].as_u64().is_some_and(|count| count > 0), "{report}");
     assert!(redis_cli(fleet.sentinels[0].port, &fleet.flags, &["PING"]) == "PONG");
 }

@@ -3,7 +3,7 @@
 
 use super::certificates::{Authority, Pair};
 use super::redis_cli;
-use super::tls_peers::{cut_off_in_plain_text, let_in_by_tls};
+use super::tls_peers::{assert_plaintext_peer_rejected, assert_tls_peer_accepted};
 use super::tls_server::server;
 use crate::processes::fleet::{GROUP, Process, free_ports, vedette};
 use crate::support::{eventually, eventually_telling};
@@ -105,7 +105,7 @@ impl TlsFleet {
 }
 
 #[test]
-fn stock_redis_by_tls_fails_over_and_no_word_is_in_plain_text() {
+fn stock_redis_fails_over_with_tls_only() {
     let dir = tempfile::tempdir().unwrap();
     let ca = Authority::new(dir.path(), "ours");
     let mut fleet = start(dir.path(), &ca, "redis-server");
@@ -134,8 +134,8 @@ fn stock_redis_by_tls_fails_over_and_no_word_is_in_plain_text() {
     assert!(code == Some(1), "plain text is not answered: {said}");
     let peer = ca.issue("peer");
     for sentinel in &fleet.sentinels {
-        let_in_by_tls(sentinel.port, &ca, &peer);
-        cut_off_in_plain_text(sentinel.port);
+        assert_tls_peer_accepted(sentinel.port, &ca, &peer);
+        assert_plaintext_peer_rejected(sentinel.port);
     }
 
     let (old, new) = (fleet.data[0].port, fleet.data[1].port);

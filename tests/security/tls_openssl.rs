@@ -119,7 +119,7 @@ async fn a_common_name_counts_only_where_it_is_configured_and_the_ca_is_always_v
     assert_eq!(files.acceptor("v1", "ca.key", &TlsRules::default()).err(), Some(TlsContextError::Mismatch));
 }
 
-fn vedette_says(words: &[&str]) -> String {
+fn vedette_output(words: &[&str]) -> String {
     let output = Command::new(vedette()).args(words).output().unwrap();
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
@@ -132,7 +132,7 @@ fn start_sentinel(dir: &Path, file: &str, port: u16, flags: &[&str]) -> Process 
 }
 
 #[test]
-fn a_sentinel_conf_works_unchanged_and_a_yaml_file_is_told_the_cause() {
+fn sentinel_conf_works_unchanged_and_yaml_error_names_cause() {
     let files = Files::new();
     files.issue("v1", "ca", 30, None);
     files.issue("named", "ca", 30, Some(ALT_NAME));
@@ -175,7 +175,7 @@ fn a_sentinel_conf_works_unchanged_and_a_yaml_file_is_told_the_cause() {
     );
     assert!(sentinel.log().contains("tls-verify-name is optional"), "{}", sentinel.log());
     let address = format!("127.0.0.1:{}", sentinel.port);
-    let status = |more: &[&str]| vedette_says(&[&["status", "-s", &address], &flags[..], more].concat());
+    let status = |more: &[&str]| vedette_output(&[&["status", "-s", &address], &flags[..], more].concat());
     assert!(status(&[]).contains("has no subjectAltName"));
     assert!(status(&["--tls-verify-name", "optional"]).contains(GROUP));
     assert!(status(&["--sni", "Generic-cert"]).contains(GROUP));
@@ -188,7 +188,7 @@ fn a_sentinel_conf_works_unchanged_and_a_yaml_file_is_told_the_cause() {
     );
     let file = files.path("sentinel.yaml");
     fs::write(&file, yaml).unwrap();
-    let checked = vedette_says(&["check", &file]);
+    let checked = vedette_output(&["check", &file]);
     assert!(checked.contains("\"Generic-cert\"") && checked.contains("openssl x509"), "{checked}");
     let strict = start_sentinel(dir, &file, ports[4], &[]);
     eventually_telling(

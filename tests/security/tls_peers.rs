@@ -12,7 +12,7 @@ use vedette::net::peer_link::{HandshakeError, PeerIdentity, PeerTransport, Secre
 use vedette::net::tls::{ClientPems, Connector};
 
 /// Connects as a sentinel without a fleet, which any sentinel accepts.
-fn come(port: u16, tls: Option<Connector>) -> Result<(), HandshakeError> {
+fn connect_as_peer(port: u16, tls: Option<Connector>) -> Result<(), HandshakeError> {
     let way = PeerTransport { tls: tls.map(Arc::new), ..PeerTransport::plain() };
     let identity = PeerIdentity {
         cluster: String::new(),
@@ -28,7 +28,7 @@ fn come(port: u16, tls: Option<Connector>) -> Result<(), HandshakeError> {
 }
 
 /// A peer with this certificate is let in at this port.
-pub fn let_in_by_tls(port: u16, ca: &Authority, own: &Pair) {
+pub fn assert_tls_peer_accepted(port: u16, ca: &Authority, own: &Pair) {
     let read = |path| fs::read(path).unwrap();
     let pems = ClientPems {
         ca: read(&ca.ca),
@@ -36,12 +36,14 @@ pub fn let_in_by_tls(port: u16, ca: &Authority, own: &Pair) {
         rules: Default::default(),
     };
     // A busy sentinel may take longer than a peer waits.
-    eventually("a peer is let in by TLS", || come(port, Some(Connector::new(&pems, None).unwrap())).is_ok());
+    eventually("a peer is let in by TLS", || {
+        connect_as_peer(port, Some(Connector::new(&pems, None).unwrap())).is_ok()
+    });
 }
 
 /// Asserts that the same peer is disconnected without TLS.
-pub fn cut_off_in_plain_text(port: u16) {
-    eventually("a peer in plain text is cut off", || match come(port, None) {
+pub fn assert_plaintext_peer_rejected(port: u16) {
+    eventually("a peer in plain text is cut off", || match connect_as_peer(port, None) {
         Ok(()) => panic!("port {port} lets a peer in that comes in plain text"),
         Err(HandshakeError::Io(_)) => true,
         Err(HandshakeError::Timeout) => false,
@@ -63,7 +65,7 @@ fn a_port_in_plain_text_is_for_clients_only() {
     );
     let one = sentinel(dir.path(), 1, &ports[..1], &text);
     eventually("clients are answered", || one.ask(&["PING"]).is_some_and(|reply| reply.error().is_none()));
-    let_in_by_tls(ports[1], &ca, &ca.issue("peer"));
-    cut_off_in_plain_text(one.port);
+    assert_tls_peer_accepted(ports[1], &ca, &ca.issue("peer"));
+    assert_plaintext_peer_rejected(one.port);
     one.await_log("it connected in plain text and this sentinel requires TLS");
 }

@@ -41,7 +41,7 @@ pub fn hangup(process: &Process) {
 }
 
 #[test]
-fn redis_cli_speaks_tls_with_it_and_nobody_else_gets_in() {
+fn only_trusted_tls_clients_connect() {
     let dir = tempfile::tempdir().unwrap();
     let ours = Authority::new(dir.path(), "ours");
     let theirs = Authority::new(dir.path(), "theirs");
@@ -74,7 +74,7 @@ fn redis_cli_speaks_tls_with_it_and_nobody_else_gets_in() {
 }
 
 #[test]
-fn a_renewed_certificate_counts_at_once_and_a_bad_one_never() {
+fn renewed_certificate_applies_and_invalid_one_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let ca = Authority::new(dir.path(), "ours");
     let expired = ca.issue_for("server", &["127.0.0.1"], 2002);
@@ -100,7 +100,7 @@ fn a_renewed_certificate_counts_at_once_and_a_bad_one_never() {
 }
 
 #[test]
-fn stock_redis_follows_it_by_tls_and_it_follows_stock_redis() {
+fn tls_replication_with_redis_works_both_ways() {
     let dir = tempfile::tempdir().unwrap();
     let ca = Authority::new(dir.path(), "ours");
     let own: Vec<Pair> = (0..4).map(|index| ca.issue(&format!("server-{index}"))).collect();

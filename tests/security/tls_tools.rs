@@ -22,7 +22,7 @@ fn started(program: &str, dir: &Path, name: &str, ca: &Authority, more: &[&str])
 }
 
 #[test]
-fn a_lock_is_held_over_tls_and_not_with_strangers() {
+fn lock_uses_tls_and_rejects_untrusted_servers() {
     let dir = tempfile::tempdir().unwrap();
     let ours = Authority::new(dir.path(), "ours");
     let theirs = Authority::new(dir.path(), "theirs");
@@ -60,7 +60,7 @@ fn a_lock_is_held_over_tls_and_not_with_strangers() {
 }
 
 #[test]
-fn migrate_goes_by_tls_where_redis_would() {
+fn migrate_uses_tls_as_redis_does() {
     let dir = tempfile::tempdir().unwrap();
     let ca = Authority::new(dir.path(), "ours");
     let flags = ca.cli(Some(&ca.issue("client")));

@@ -17,7 +17,7 @@ fn answers(world: &mut World) -> Vec<String> {
 
 /// Startup scripts send commands right after PONG, which can be 500 ms before a leader is elected.
 #[test]
-fn what_is_asked_before_anybody_leads_waits_for_a_leader() {
+fn command_waits_for_first_leader() {
     for sentinels in [1, 3, 5] {
         let mut world = World::new(sentinels, 1, true, "safe", 1, 0);
         assert_eq!(world.leader(), 0);
@@ -33,7 +33,7 @@ fn what_is_asked_before_anybody_leads_waits_for_a_leader() {
 }
 
 #[test]
-fn nobody_waits_long_for_a_majority_that_is_gone_nor_do_many() {
+fn waiting_commands_are_limited_in_time_and_number() {
     let mut world = World::new(3, 1, true, "safe", 1, 0);
     world.run(3000);
     let lonely = *world.sentinels.keys().next().unwrap();
@@ -57,7 +57,7 @@ fn nobody_waits_long_for_a_majority_that_is_gone_nor_do_many() {
 
 /// Regression: an unparsable address in the log crashed every sentinel at every start.
 #[test]
-fn what_could_not_be_read_from_the_log_is_refused_and_the_fleet_goes_on() {
+fn undecodable_command_is_refused_before_logging() {
     let mut world = World::new(1, 1, true, "safe", 1, 0);
     world.run(3000);
     answers(&mut world);

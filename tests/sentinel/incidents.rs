@@ -15,11 +15,11 @@ impl World {
         assert_eq!(restored.incidents, first.incidents, "a snapshot keeps them");
         let mut records: Vec<_> = first.incidents.iter().collect();
         records.reverse();
-        records.into_iter().flat_map(|incident| told(incident)).collect()
+        records.into_iter().flat_map(|incident| format_incident(incident)).collect()
     }
 }
 
-fn told(incident: &Incident) -> Vec<String> {
+fn format_incident(incident: &Incident) -> Vec<String> {
     let port = |address: &vedette::model::Address| address.port.to_string();
     let successor = incident.successor.as_ref().map_or("nobody".to_owned(), port);
     let mut lines = vec![format!(

@@ -145,7 +145,7 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
             }
         }
         ["ail", port, illness] => {
-            world.nodes.get_mut(&address(port)).unwrap().illness = server_faults::Illness::named(illness);
+            world.nodes.get_mut(&address(port)).unwrap().illness = server_faults::ServerFault::named(illness);
         }
         ["config", port, count, lag] => {
             let node = world.nodes.get_mut(&address(port)).unwrap();
@@ -239,7 +239,7 @@ fn play(script: &str) -> String {
 }
 
 #[test]
-fn stories_end_as_they_are_told() {
+fn stories_match_golden_output() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts/sentinel");
     let mut paths: Vec<_> = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
     // `VEDETTE_STORY=held` plays only the stories with that in their name.
@@ -262,7 +262,7 @@ fn stories_end_as_they_are_told() {
 
 /// Regression: it kept publishing the old master with a high epoch, and Redis Sentinels followed it.
 #[test]
-fn a_sentinel_out_of_touch_is_silent_on_the_hello_channel() {
+fn sentinel_without_quorum_contact_publishes_no_hello() {
     let mut world = World::new(3, 2, true, "safe", 1, 0);
     world.run(3000);
     assert_eq!(world.hellos.len(), 3, "in touch they all speak");
@@ -279,7 +279,7 @@ fn a_sentinel_out_of_touch_is_silent_on_the_hello_channel() {
 /// Regression: a new leader waited only for its own configured lease, although its predecessor had granted a
 /// longer one.
 #[test]
-fn a_new_leader_waits_for_the_leases_of_the_one_before_however_long_its_own_are() {
+fn new_leader_waits_for_predecessors_longer_leases() {
     let mut world = World::new(3, 2, true, "safe", 1, 0);
     world.set_lease(6000);
     world.restart_fleet(&[1, 2, 3]);
@@ -308,7 +308,7 @@ fn a_new_leader_waits_for_the_leases_of_the_one_before_however_long_its_own_are(
 /// A newer leader could write entries that crash the older sentinel. If the older one is down, a leader is
 /// still elected.
 #[test]
-fn while_one_is_of_an_older_version_it_leads() {
+fn older_version_is_preferred_as_leader() {
     let mut world = World::new(3, 2, true, "safe", 1, 0);
     world.run(3000);
     let old = (1..=3).find(|id| *id != world.leader()).unwrap();
@@ -324,7 +324,7 @@ fn while_one_is_of_an_older_version_it_leads() {
 /// Our epochs must exceed those that an earlier fleet left on a server. Exceeding an epoch near the maximum
 /// would leave none for any group.
 #[test]
-fn an_epoch_that_no_fleet_can_have_reached_is_not_passed() {
+fn implausibly_high_epoch_is_ignored() {
     let epochs = |world: &World| -> Vec<u64> {
         let status = |sentinel: &Sentinel| sentinel.status(Now::at_millis(0));
         world.sentinels.values().map(|sentinel| status(sentinel).groups[0].epoch).collect()

@@ -1,7 +1,7 @@
 //! A mock data server with roles, replication IDs, offsets and epochs. Replication is one copy per step,
 //! because only the sentinel is under test.
 
-use super::server_faults::Illness;
+use super::server_faults::ServerFault;
 use vedette::model::Address;
 use vedette::model::info::InfoWriter;
 use vedette::resp::Reply;
@@ -53,7 +53,7 @@ pub struct Node {
     pub diverged: Option<String>,
     /// Writes block until this time, as do PUBLISH and the commands queued behind it.
     pub writes_wait_until: u64,
-    pub illness: Illness,
+    pub illness: ServerFault,
     pub min_replicas: (String, String),
     /// Lists its replicas but has not counted them since their sync. Redis counts every 100 ms.
     pub slow_to_count: bool,
@@ -104,7 +104,7 @@ impl Node {
             draining: false,
             diverged: None,
             writes_wait_until: 0,
-            illness: Illness::None,
+            illness: ServerFault::None,
             min_replicas: ("0".into(), "10".into()),
             slow_to_count: false,
             renamed: Vec::new(),
@@ -378,7 +378,7 @@ impl Node {
             .field("redis_version", "7.0.15")
             .field("aof_enabled", u8::from(self.append_only))
             .field("run_id", format!("{:040x}", self.life * 100_000 + u64::from(self.address.port)));
-        info.field("loading", u8::from(self.illness == Illness::Loading));
+        info.field("loading", u8::from(self.illness == ServerFault::Loading));
         info.section("Replication").field("role", if self.master { "master" } else { "slave" });
         if let Some(master) = &self.follows {
             info.field("master_host", &master.host).field("master_port", master.port);

@@ -1,7 +1,7 @@
 //! States in which a running data server replies with errors. The error texts are those of Redis.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Illness {
+pub enum ServerFault {
     None,
     /// It reads its data set from disk.
     Loading,
@@ -17,43 +17,43 @@ pub enum Illness {
     Syncing,
 }
 
-impl Illness {
+impl ServerFault {
     pub fn named(name: &str) -> Self {
         match name {
-            "none" => Illness::None,
-            "loading" => Illness::Loading,
-            "busy" => Illness::Busy,
-            "busy-writing" => Illness::BusyWriting,
-            "misconf" => Illness::CannotPersist,
-            "no-descriptors" => Illness::NoDescriptors,
-            "syncing" => Illness::Syncing,
+            "none" => ServerFault::None,
+            "loading" => ServerFault::Loading,
+            "busy" => ServerFault::Busy,
+            "busy-writing" => ServerFault::BusyWriting,
+            "misconf" => ServerFault::CannotPersist,
+            "no-descriptors" => ServerFault::NoDescriptors,
+            "syncing" => ServerFault::Syncing,
             other => panic!("unknown illness {other}"),
         }
     }
 
     pub fn takes_writes(self) -> bool {
-        matches!(self, Illness::None | Illness::NoDescriptors)
+        matches!(self, ServerFault::None | ServerFault::NoDescriptors)
     }
 
     /// Whether the fault blocks the server, including replication.
     pub fn blocks(self) -> bool {
-        matches!(self, Illness::Loading | Illness::Busy | Illness::BusyWriting)
+        matches!(self, ServerFault::Loading | ServerFault::Busy | ServerFault::BusyWriting)
     }
 
     /// The error that this command gets, if it gets one.
     pub fn refusal(self, command: &str) -> Option<&'static str> {
         match self {
-            Illness::None | Illness::NoDescriptors | Illness::Syncing => None,
-            Illness::Loading => (command != "INFO").then_some("LOADING Redis is loading the dataset in memory"),
-            Illness::Busy if command == "SCRIPT" => None,
-            Illness::BusyWriting if command == "SCRIPT" => Some(
+            ServerFault::None | ServerFault::NoDescriptors | ServerFault::Syncing => None,
+            ServerFault::Loading => (command != "INFO").then_some("LOADING Redis is loading the dataset in memory"),
+            ServerFault::Busy if command == "SCRIPT" => None,
+            ServerFault::BusyWriting if command == "SCRIPT" => Some(
                 "UNKILLABLE Sorry the script already executed write commands against the dataset. You can either \
                  wait the script termination or kill the server in a hard way using the SHUTDOWN NOSAVE command.",
             ),
-            Illness::Busy | Illness::BusyWriting => Some(
+            ServerFault::Busy | ServerFault::BusyWriting => Some(
                 "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.",
             ),
-            Illness::CannotPersist => (command == "PING").then_some(
+            ServerFault::CannotPersist => (command == "PING").then_some(
                 "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk.",
             ),
         }

@@ -3,7 +3,7 @@
 use super::world::World;
 
 /// Events about sentinels since the last call.
-fn told(world: &mut World) -> Vec<String> {
+fn sentinel_events(world: &mut World) -> Vec<String> {
     let lines = std::mem::take(&mut world.transcript);
     lines.into_iter().filter(|line| line.contains("sdown sentinel")).collect()
 }
@@ -17,12 +17,12 @@ fn line(sign: &str, id: u64, group: &str, master: u16) -> String {
 fn one_that_nobody_hears_is_told_once_for_every_group_and_so_is_its_return() {
     let mut world = World::new(3, 1, true, "safe", 2, 0);
     world.run(3000);
-    assert!(told(&mut world).is_empty());
+    assert!(sentinel_events(&mut world).is_empty());
     let lost = world.leader();
     world.isolate(lost);
     world.run(6000);
     for sign in ["+", "-"] {
-        let said = told(&mut world);
+        let said = sentinel_events(&mut world);
         assert_eq!(said.len(), 2, "{said:?}");
         assert_eq!(said[0], line(sign, lost, "m", 6379));
         assert!(said[1].starts_with(&(line(sign, lost, "m2", 7379) + " same_as=")), "{said:?}");
@@ -34,7 +34,7 @@ fn one_that_nobody_hears_is_told_once_for_every_group_and_so_is_its_return() {
         world.reunite();
         world.run(2000);
     }
-    assert!(told(&mut world).is_empty());
+    assert!(sentinel_events(&mut world).is_empty());
 }
 
 /// Followers exchange no messages, and a new process has received none. Neither means that a peer is down.
@@ -44,18 +44,18 @@ fn a_fleet_that_restarts_tells_nothing_false() {
     world.run(3000);
     world.restart_fleet(&[1, 2]);
     world.run(5000);
-    assert!(told(&mut world).is_empty(), "the third may still be starting");
+    assert!(sentinel_events(&mut world).is_empty(), "the third may still be starting");
     world.start_sentinel(3);
     world.run(3000);
-    assert!(told(&mut world).is_empty());
+    assert!(sentinel_events(&mut world).is_empty());
 
     world.restart_fleet(&[1, 2]);
     world.run(15_000);
-    assert_eq!(told(&mut world), [line("+", 3, "m", 6379)]);
+    assert_eq!(sentinel_events(&mut world), [line("+", 3, "m", 6379)]);
     world.restart_fleet(&[1, 2]);
     world.run(15_000);
-    assert!(told(&mut world).is_empty(), "it is known, and nobody heard it since");
+    assert!(sentinel_events(&mut world).is_empty(), "it is known, and nobody heard it since");
     world.restart_fleet(&[1, 2, 3]);
     world.run(3000);
-    assert_eq!(told(&mut world), [line("-", 3, "m", 6379)]);
+    assert_eq!(sentinel_events(&mut world), [line("-", 3, "m", 6379)]);
 }

@@ -4,7 +4,7 @@
 mod recovery;
 
 use super::node::Node;
-use super::server_faults::Illness;
+use super::server_faults::ServerFault;
 use std::collections::{BTreeMap, BTreeSet};
 use vedette::config::sentinel::{SentinelConfig, parse};
 use vedette::consensus::{Persist, Stored};
@@ -280,7 +280,7 @@ impl World {
                 let master = before.get(&master);
                 // The connection stays open but carries no data.
                 let blocked = master.is_some_and(|master| master.illness.blocks());
-                if !blocked && node.illness != Illness::Syncing {
+                if !blocked && node.illness != ServerFault::Syncing {
                     node.stream(self.now, master);
                 }
             }
@@ -314,8 +314,8 @@ impl World {
                 if server.paused {
                     return self.push(20, to, Message::Request { node, life, request, words });
                 }
-                if server.illness == Illness::Busy && words[0] == "SCRIPT" {
-                    server.illness = Illness::None;
+                if server.illness == ServerFault::Busy && words[0] == "SCRIPT" {
+                    server.illness = ServerFault::None;
                 }
                 let reply = match server.illness.refusal(&words[0]) {
                     Some(refusal) => Reply::Error(refusal.to_owned()),
@@ -367,7 +367,7 @@ impl World {
                         || words.starts_with(&["CLIENT".into(), "LIST".into()])
                         || words.starts_with(&["CONFIG".into(), "GET".into()]);
                     if !routine {
-                        self.tell(format!("  {} <- {}", instance.port, words.join(" ")));
+                        self.record(format!("  {} <- {}", instance.port, words.join(" ")));
                     }
                     if let Some(&life) = self.links.get(&(id, instance.clone())) {
                         self.push(1, id, Message::Request { node: instance, life, request, words });
@@ -387,14 +387,14 @@ impl World {
                             EventKind::SwitchMaster => format!(" ({} ms)", self.now - self.step_began),
                             _ => String::new(),
                         };
-                        self.tell(format!("{} {}{details}{when}", event.kind.name(), event.payload));
+                        self.record(format!("{} {}{details}{when}", event.kind.name(), event.payload));
                     }
                 }
                 Action::Respond { bytes, .. } => {
-                    self.tell(format!("  answer {}", String::from_utf8_lossy(&bytes).trim_end()));
+                    self.record(format!("  answer {}", String::from_utf8_lossy(&bytes).trim_end()));
                 }
                 Action::Exit { status, why } => {
-                    self.tell(format!("  s{id} ends with {status}: {why}"));
+                    self.record(format!("  s{id} ends with {status}: {why}"));
                     self.sentinels.remove(&id);
                     return;
                 }
@@ -413,13 +413,13 @@ impl World {
 
     fn ask_hook(&mut self, id: u64, group: String, epoch: u64, body: &[u8]) {
         let body: serde_json::Value = serde_json::from_slice(body).unwrap();
-        self.tell(format!("  hook? {} of {} at {}", body["cause"], body["group"], body["epoch"]));
+        self.record(format!("  hook? {} of {} at {}", body["cause"], body["group"], body["epoch"]));
         if let Some((delay, verdict)) = self.hook.clone() {
             self.push(delay, id, Message::Input(Input::HookAnswered { group, epoch, verdict }));
         }
     }
 
-    fn tell(&mut self, line: String) {
+    fn record(&mut self, line: String) {
         if self.transcript.last() != Some(&line) {
             self.transcript.push(line);
         }
@@ -428,7 +428,7 @@ impl World {
     fn dial(&mut self, id: u64, instance: Address) {
         let node = &self.nodes[&instance];
         let unseen = self.blind.contains(&(id, instance.clone()));
-        let (delay, input) = if node.hidden || unseen || node.illness == Illness::NoDescriptors {
+        let (delay, input) = if node.hidden || unseen || node.illness == ServerFault::NoDescriptors {
             (200, Input::LinkDown { instance, why: LinkError::Timeout })
         } else if !node.alive {
             (1, Input::LinkDown { instance, why: LinkError::Refused })

@@ -17,7 +17,7 @@ fn fields(server: &Process) -> BTreeSet<String> {
 }
 
 /// Redis fields that do not apply here, with reasons.
-const NOT_TOLD: &[(&str, &str)] = &[
+const OMITTED_FIELDS: &[(&str, &str)] = &[
     ("client_recent_max_input_buffer", "buffers are not sampled"),
     ("client_recent_max_output_buffer", "buffers are not sampled"),
     ("io_threaded_reads_processed", "system calls are not counted"),
@@ -27,9 +27,9 @@ const NOT_TOLD: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn info_tells_what_redis_tells() {
+fn info_fields_match_redis() {
     let [ours, theirs] = both();
-    let reasons: BTreeSet<&str> = NOT_TOLD.iter().map(|(name, _)| *name).collect();
+    let reasons: BTreeSet<&str> = OMITTED_FIELDS.iter().map(|(name, _)| *name).collect();
     let (own, other) = (fields(&ours), fields(&theirs));
     let lacking: Vec<&String> =
         other.difference(&own).filter(|name| !reasons.contains(name.as_str())).collect();
@@ -82,7 +82,7 @@ fn every_directive_of_redis_is_known_by_name() {
 }
 
 #[test]
-fn a_mistake_in_a_limit_of_buffers_is_told_as_redis_tells_it() {
+fn buffer_limit_errors_match_redis() {
     let [mut own, mut other] = both().map(|server| (server.connect(), server));
     for limit in ["x", "nobody 1 1 1", "normal 1x 0 0", "replica 1mb 2x 0", "pubsub 1 1 1s"] {
         let words = ["CONFIG", "SET", "client-output-buffer-limit", limit];
@@ -114,7 +114,7 @@ fn help_is_the_same_where_the_subcommands_are() {
 }
 
 #[test]
-fn every_command_of_redis_is_there_and_refuses_words_as_redis_does() {
+fn all_redis_commands_exist_and_reject_bad_args_alike() {
     let [ours, theirs] = both();
     let names = |server: &Process| -> BTreeSet<String> {
         let reply = server.connect().line("COMMAND LIST");
@@ -149,7 +149,7 @@ fn every_command_of_redis_is_there_and_refuses_words_as_redis_does() {
 }
 
 #[test]
-fn a_replica_that_may_serve_nothing_stale_refuses_what_redis_refuses() {
+fn stale_replica_refusals_match_redis() {
     let stale = ["--replica-serve-stale-data", "no"];
     let (ours, theirs) = (Process::vedette(&stale), Process::redis(&stale));
     let (mut own, mut other) = (ours.connect(), theirs.connect());
@@ -180,7 +180,7 @@ fn a_replica_that_may_serve_nothing_stale_refuses_what_redis_refuses() {
 }
 
 #[test]
-fn debug_answers_what_tests_of_clients_ask() {
+fn debug_supports_client_test_suites() {
     let [ours, theirs] = both();
     let said = |server: &Process| {
         let mut wire = server.connect();

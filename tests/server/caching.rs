@@ -18,7 +18,7 @@ fn keys(push: &Reply) -> Vec<String> {
 }
 
 #[test]
-fn who_cached_a_key_is_told_once_that_it_changed() {
+fn tracking_client_gets_one_invalidation() {
     let server = Process::vedette(&[]);
     let (mut cache, mut writer) = (server.connect(), server.connect());
     cache.line("HELLO 3");
@@ -57,7 +57,7 @@ fn the_table_of_cached_keys_is_bounded() {
 }
 
 #[test]
-fn old_clients_have_another_connection_told() {
+fn resp2_invalidations_are_redirected() {
     let server = Process::vedette(&[]);
     let (mut listener, mut cache, mut writer) = (server.connect(), server.connect(), server.connect());
     let Reply::Integer(id) = listener.line("CLIENT ID") else { panic!("an id") };
@@ -90,7 +90,7 @@ fn shards_have_channels_of_their_own() {
 }
 
 #[test]
-fn a_monitor_names_scripts_and_tells_the_time_to_the_microsecond() {
+fn monitor_shows_scripts_and_microsecond_times() {
     for server in [Process::vedette(&[]), Process::redis(&[])] {
         let (mut monitor, mut client) = (server.connect(), server.connect());
         assert!(monitor.line("MONITOR").is_ok());
@@ -133,7 +133,7 @@ fn a_monitor_sees_commands_and_no_passwords() {
 }
 
 #[test]
-fn what_was_slow_is_remembered() {
+fn slow_operations_are_recorded() {
     let server = Process::vedette(&["--enable-debug-command", "local"]);
     let mut wire = server.connect();
     // Nothing else takes so long, on a busy machine either.

@@ -41,7 +41,7 @@ fn numbers_beyond_the_last_are_refused_as_redis_refuses_them() {
 }
 
 #[test]
-fn what_is_in_the_last_one_is_there_after_a_restart_and_a_server_with_fewer_says_what_it_lacks() {
+fn last_database_persists_and_server_with_fewer_reports_it() {
     for log in ["no", "yes"] {
         let mut server = Process::vedette(&[MANY, &["--appendonly", log]].concat());
         let mut wire = server.connect();
@@ -63,19 +63,19 @@ fn what_is_in_the_last_one_is_there_after_a_restart_and_a_server_with_fewer_says
 }
 
 #[test]
-fn a_replica_with_fewer_says_what_it_lacks_and_changes_no_other_database() {
+fn replica_with_fewer_databases_reports_it_and_changes_no_other() {
     let (master, replica) = (Process::vedette(MANY), Process::vedette(&["--logfile", "server.log"]));
     let log = || std::fs::read_to_string(replica.path("server.log")).unwrap_or_default();
-    let told = |text: &str| eventually_telling(text, log, || log().contains(text));
+    let await_log = |text: &str| eventually_telling(text, log, || log().contains(text));
     let (mut near, mut far) = (master.connect(), master.connect());
     assert!(far.line("SELECT 20").is_ok() && far.line("SET key 1").is_ok());
     assert!(replica.connect().line(&format!("REPLICAOF 127.0.0.1 {}", master.port)).is_ok());
-    told("no database 20 here, only 0 to 15; give this server `databases 21`");
+    await_log("no database 20 here, only 0 to 15; give this server `databases 21`");
     // With that database empty the snapshot loads; the stream then selects it.
     assert!(near.line("FLUSHALL").is_ok());
     eventually_telling("the link comes up", log, || follows(&replica));
     assert!(far.line("SELECT 30").is_ok() && far.line("SET key 1").is_ok());
-    told("the master has more databases than this server: there is no database 30");
+    await_log("the master has more databases than this server: there is no database 30");
     assert_eq!(replica.connect().line("DBSIZE"), Reply::Integer(0));
     let larger = Process::vedette(MANY);
     follow(&larger, &master);

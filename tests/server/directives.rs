@@ -30,7 +30,7 @@ fn every_directive_is_taken_back_or_refused_as_by_redis() {
 }
 
 #[test]
-fn what_cannot_be_is_refused_with_the_reason() {
+fn unsupported_values_are_rejected_with_reason() {
     let server = Process::vedette(&[]);
     let mut wire = server.connect();
     for (name, text, why) in [
@@ -177,7 +177,7 @@ fn keepalive_timer(end: &str) -> (u32, u64) {
 }
 
 #[test]
-fn silent_clients_are_asked_as_often_as_it_was_said_last() {
+fn tcp_keepalive_follows_latest_setting() {
     let server = Process::vedette(&[]);
     let mut first = server.connect();
     // The retransmission timer runs until the last reply is acknowledged, so send nothing meanwhile.
@@ -194,7 +194,7 @@ fn silent_clients_are_asked_as_often_as_it_was_said_last() {
 }
 
 #[test]
-fn what_a_request_may_hold_changes_for_those_who_are_connected() {
+fn request_limits_apply_to_existing_connections() {
     let server = Process::vedette(&[]);
     let mut wire = server.connect();
     let (whole, long) = ("x".repeat(1 << 20), "x".repeat((1 << 20) + 1));
@@ -212,7 +212,7 @@ fn what_a_request_may_hold_changes_for_those_who_are_connected() {
 }
 
 #[test]
-fn the_kernel_is_told_how_gladly_it_may_end_the_process() {
+fn oom_score_adj_is_applied() {
     let server = Process::vedette(&[]);
     let mut wire = server.connect();
     let score = || {
@@ -230,7 +230,7 @@ fn the_kernel_is_told_how_gladly_it_may_end_the_process() {
 }
 
 #[test]
-fn a_signal_means_what_was_said_of_it() {
+fn signal_handling_follows_config() {
     let mut server = Process::vedette(&[]);
     let mut wire = server.connect();
     assert!(wire.line("SET a 1").is_ok());
@@ -248,7 +248,7 @@ fn a_signal_means_what_was_said_of_it() {
 }
 
 #[test]
-fn new_users_begin_with_the_channels_that_were_said() {
+fn new_users_get_default_channels() {
     let (ours, theirs) = (Process::vedette(&[]), Process::redis(&[]));
     let (mut own, mut other) = (ours.connect(), theirs.connect());
     for line in [
@@ -267,7 +267,7 @@ fn new_users_begin_with_the_channels_that_were_said() {
 }
 
 #[test]
-fn a_replica_goes_out_from_where_it_was_told_and_says_whether_it_is_announced() {
+fn replica_uses_configured_source_address_and_announcement() {
     let master = Process::vedette(&[]);
     let of = format!("127.0.0.1 {}", master.port);
     let replica = Process::vedette(&["--replicaof", &of, "--bind-source-addr", "127.0.0.3"]);

@@ -3,7 +3,7 @@
 use crate::support::Process;
 
 #[test]
-fn what_was_flushed_does_not_come_back_after_a_crash() {
+fn flushed_keys_stay_deleted_after_crash() {
     for start in [Process::vedette as fn(&[&str]) -> Process, Process::redis] {
         let mut server = start(&["--save", "3600 1"]);
         let mut wire = server.connect();

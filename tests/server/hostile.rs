@@ -62,7 +62,7 @@ fn requests_arrive_in_any_pieces() {
 }
 
 #[test]
-fn strangers_may_do_little_before_auth() {
+fn unauthenticated_clients_are_restricted() {
     let server = Process::vedette(&["--requirepass", "secret"]);
     let mut wire = server.connect();
     assert_eq!(wire.line("GET a").error(), Some("NOAUTH Authentication required."));
@@ -83,7 +83,7 @@ fn strangers_may_do_little_before_auth() {
 }
 
 #[test]
-fn a_stranger_who_says_nothing_is_closed_after_the_deadline() {
+fn idle_unauthenticated_client_is_closed_after_deadline() {
     let server = Process::vedette(&["--requirepass", "secret"]);
     let start = std::time::Instant::now();
     let mut wire = server.connect();
@@ -93,7 +93,7 @@ fn a_stranger_who_says_nothing_is_closed_after_the_deadline() {
 
 /// An unauthenticated client that never reads gets only a small output buffer and is disconnected.
 #[test]
-fn replies_that_a_stranger_does_not_take_are_not_collected() {
+fn unauthenticated_output_buffer_is_bounded() {
     let server = Process::vedette(&["--requirepass", "secret"]);
     let mut member = server.connect();
     assert!(member.line("AUTH secret").is_ok());
@@ -114,7 +114,7 @@ fn replies_that_a_stranger_does_not_take_are_not_collected() {
 }
 
 #[test]
-fn more_clients_than_allowed_are_told_so() {
+fn clients_over_maxclients_get_an_error() {
     let server = Process::vedette(&["--maxclients", "2"]);
     // The startup probe's connection may still count briefly.
     let admitted = || {

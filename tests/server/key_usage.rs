@@ -39,7 +39,7 @@ fn uses(wire: &mut Wire, known: &str, requests: &[&str], key: &str) -> i64 {
 
 /// A request must count once, even if it looks its key up twice or copies it.
 #[test]
-fn a_request_is_as_much_of_a_use_as_in_redis() {
+fn access_counts_match_redis() {
     let servers = [Process::vedette(&COUNTING), Process::redis(&COUNTING)];
     let mut wires = servers.each_ref().map(Process::connect);
     for (request, keys) in [
@@ -65,7 +65,7 @@ fn a_request_is_as_much_of_a_use_as_in_redis() {
 
 /// A reset counter would make a hot key one of the first to be evicted.
 #[test]
-fn a_favourite_stays_one_under_another_name_and_in_another_database() {
+fn access_count_survives_rename_and_move() {
     let servers = [Process::vedette(&COUNTING), Process::redis(&COUNTING)];
     let mut wires = servers.each_ref().map(Process::connect);
     for (moves, key) in [

@@ -65,7 +65,7 @@ fn a_request_larger_than_the_query_buffer_costs_its_connection() {
 }
 
 #[test]
-fn a_listener_over_the_soft_limit_is_closed_when_its_time_is_over_and_a_reader_is_not() {
+fn soft_limit_closes_stalled_subscriber_but_not_reader() {
     let server = Process::vedette(&["--client-output-buffer-limit", "pubsub 0 1mb 1"]);
     let mut lazy = named(&server, "lazy");
     let mut reader = named(&server, "reader");

@@ -53,7 +53,7 @@ fn is_loading(wire: &mut Wire, line: &str) {
 }
 
 #[test]
-fn while_the_data_set_is_read_clients_are_told_so() {
+fn clients_get_loading_error_during_load() {
     let source = Process::vedette(&[]);
     let mut wire = source.connect();
     wire.line("SET a 1");
@@ -92,7 +92,7 @@ fn while_the_data_set_is_read_clients_are_told_so() {
 }
 
 #[test]
-fn sigterm_ends_it_while_it_loads_and_writes_nothing() {
+fn sigterm_during_load_exits_without_writing() {
     let dir = tempfile::tempdir().unwrap();
     pipe(dir.path());
     let (mut server, port) = start(dir.path(), &["--save", "1", "1"]);
@@ -106,7 +106,7 @@ fn sigterm_ends_it_while_it_loads_and_writes_nothing() {
 }
 
 #[test]
-fn a_damaged_data_file_ends_it_with_a_reason() {
+fn corrupt_data_file_exits_with_reason() {
     let dir = tempfile::tempdir().unwrap();
     pipe(dir.path());
     let (mut server, _) = start(dir.path(), &[]);

@@ -4,10 +4,10 @@ use crate::support::{Process, Wire, eventually};
 use vedette::resp::Reply;
 
 fn field(wire: &mut Wire, section: &str, name: &str) -> u64 {
-    told(&wire.line(&format!("INFO {section}")), name)
+    info_number(&wire.line(&format!("INFO {section}")), name)
 }
 
-fn told(info: &Reply, name: &str) -> u64 {
+fn info_number(info: &Reply, name: &str) -> u64 {
     let text = info.as_str().unwrap_or_default();
     let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
     line.and_then(|value| value.trim().parse().ok()).unwrap_or_else(|| panic!("{name} in {text}"))
@@ -43,7 +43,7 @@ fn evictions_keep_used_memory_at_maxmemory_and_reach_the_replica() {
     }
     // What waits for a replica that reads slowly does not count.
     let info = wire.line("INFO memory");
-    let used = told(&info, "used_memory") - told(&info, "mem_not_counted_for_evict");
+    let used = info_number(&info, "used_memory") - info_number(&info, "mem_not_counted_for_evict");
     assert!(used < max + (1 << 20), "{used} of {max}");
     // Background ticks evict the remaining excess.
     let mut size = 0;
@@ -64,7 +64,7 @@ fn evictions_keep_used_memory_at_maxmemory_and_reach_the_replica() {
 /// Buffers for replicas, snapshots and script effects must not count as data, or a full cache would evict
 /// most of its keys.
 #[test]
-fn what_is_on_its_way_to_replicas_and_files_costs_no_key() {
+fn replication_and_persistence_buffers_cause_no_eviction() {
     const KEYS: u32 = 60_000;
     let master = Process::vedette(&["--maxmemory-policy", "allkeys-lru"]);
     let (mut wire, mut writer) = (master.connect(), master.connect());
@@ -126,7 +126,7 @@ fn without_eviction_commands_that_need_memory_are_refused_inside_multi_too() {
 }
 
 #[test]
-fn only_keys_with_a_time_go_by_a_volatile_policy_the_nearest_end_first() {
+fn volatile_policy_evicts_only_keys_with_ttl_soonest_first() {
     let server = Process::vedette(&["--maxmemory-policy", "volatile-ttl"]);
     let mut wire = server.connect();
     let value = "v".repeat(1000);
@@ -148,7 +148,7 @@ fn only_keys_with_a_time_go_by_a_volatile_policy_the_nearest_end_first() {
 }
 
 /// Reads a few keys often and others once while writing new ones. Returns how many hot keys survive.
-fn kept_favourites(start: fn(&[&str]) -> Process, policy: &str) -> usize {
+fn surviving_hot_keys(start: fn(&[&str]) -> Process, policy: &str) -> usize {
     let server = start(&["--maxmemory-policy", policy]);
     let mut wire = server.connect();
     let value = "v".repeat(200);
@@ -169,15 +169,16 @@ fn kept_favourites(start: fn(&[&str]) -> Process, policy: &str) -> usize {
 }
 
 #[test]
-fn favourites_are_kept_as_well_as_by_redis() {
+fn hot_keys_survive_as_well_as_in_redis() {
     // Use LFU, because the 1-second LRU clock cannot distinguish the keys on either server.
     let policy = "allkeys-lfu";
-    let (ours, theirs) = (kept_favourites(Process::vedette, policy), kept_favourites(Process::redis, policy));
+    let (ours, theirs) =
+        (surviving_hot_keys(Process::vedette, policy), surviving_hot_keys(Process::redis, policy));
     assert!(ours >= 180 && ours + 15 >= theirs, "{ours} of 200, Redis {theirs}");
 }
 
 #[test]
-fn idle_times_and_frequencies_are_told_by_the_policy_in_force() {
+fn idletime_and_freq_follow_eviction_policy() {
     let server = Process::vedette(&[]);
     let mut wire = server.connect();
     // A second may begin between the two.
@@ -206,7 +207,7 @@ fn idle_times_and_frequencies_are_told_by_the_policy_in_force() {
 /// Without access statistics, a cache would evict hot keys as readily as cold ones after a restart or
 /// failover.
 #[test]
-fn what_is_known_of_uses_outlives_a_restart_and_goes_to_replicas() {
+fn access_stats_survive_restart_and_replicate() {
     let mut server = Process::vedette(&["--maxmemory-policy", "allkeys-lfu"]);
     let mut wire = server.connect();
     assert!(wire.line("MSET often 1 rare 1").is_ok());
@@ -249,7 +250,7 @@ fn a_client_that_does_not_touch_leaves_no_trace() {
 }
 
 #[test]
-fn heavy_values_are_freed_out_of_the_way_and_the_memory_comes_back() {
+fn large_values_are_freed_in_background() {
     let server = Process::vedette(&[]);
     let mut wire = server.connect();
     let before = field(&mut wire, "memory", "used_memory");
@@ -409,7 +410,7 @@ fn encodings_change_at_the_limits_that_are_set_as_in_redis() {
 }
 
 #[test]
-fn what_a_flushed_data_set_took_goes_back_to_the_machine() {
+fn flushed_memory_is_returned_to_os() {
     let server = Process::vedette(&[]);
     let mut wire = server.connect();
     let resident = |wire: &mut Wire| field(wire, "memory", "used_memory_rss");
@@ -432,7 +433,7 @@ fn what_a_flushed_data_set_took_goes_back_to_the_machine() {
 
 /// Otherwise a later request would pay the latency of releasing the memory.
 #[test]
-fn what_was_freed_in_passing_goes_back_to_the_machine_without_a_request() {
+fn freed_memory_is_returned_to_os_while_idle() {
     let server = Process::vedette(&[]);
     let mut wire = server.connect();
     let path = format!("/proc/{}/status", field(&mut wire, "server", "process_id"));
@@ -451,7 +452,7 @@ fn what_was_freed_in_passing_goes_back_to_the_machine_without_a_request() {
 
 /// Counting several in-flight copies of the value would evict the whole data set.
 #[test]
-fn a_large_value_on_its_way_takes_the_room_that_it_needs() {
+fn large_value_evicts_only_the_space_it_needs() {
     const VALUE_BYTES: usize = 40 << 20;
     let server = Process::vedette(&["--maxmemory-policy", "allkeys-lru"]);
     let (mut wire, mut slow) = (server.connect(), server.connect());

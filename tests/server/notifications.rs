@@ -207,7 +207,7 @@ RPUSH a 1
 FLUSHALL
 ";
 
-fn told(wire: &mut Wire, mark: &str) -> Vec<String> {
+fn read_notifications(wire: &mut Wire, mark: &str) -> Vec<String> {
     let mut all = Vec::new();
     loop {
         let message = wire.next().expect("a message");
@@ -221,7 +221,7 @@ fn told(wire: &mut Wire, mark: &str) -> Vec<String> {
 }
 
 #[test]
-fn every_command_tells_what_redis_tells() {
+fn notifications_match_redis() {
     let (ours, theirs) = (Process::vedette(&[]), Process::redis(&["--enable-debug-command", "local"]));
     let mut sides = [&ours, &theirs].map(|server| {
         let (mut speaker, mut listener) = (server.connect(), server.connect());
@@ -245,7 +245,7 @@ fn every_command_tells_what_redis_tells() {
                     Vec::new()
                 } else {
                     speaker.line(&format!("PUBLISH mark {mark}"));
-                    told(listener, &mark)
+                    read_notifications(listener, &mark)
                 };
                 (reply, words)
             })
@@ -262,7 +262,7 @@ fn every_command_tells_what_redis_tells() {
 
 /// Reads of existing and missing keys, and writes that read. XREAD is excluded because Redis looks its key up
 /// twice.
-const LOOKS: &str = "
+const LOOKUPS: &str = "
 GET s
 GET missing
 SET s 1
@@ -314,7 +314,7 @@ XGROUP CREATE x g 0";
     for wire in &mut wires {
         data.lines().for_each(|line| assert!(wire.line(line).error().is_none(), "{line}"));
     }
-    for line in LOOKS.lines().filter(|line| !line.is_empty()) {
+    for line in LOOKUPS.lines().filter(|line| !line.is_empty()) {
         let [ours, theirs] = &mut wires;
         assert_eq!(count(ours, line), count(theirs, line), "{line}");
     }

@@ -308,7 +308,7 @@ fn with_snapshot(mut server: Process, snapshot: &[u8]) -> Process {
 }
 
 #[test]
-fn what_older_servers_wrote_is_read_as_redis_reads_it() {
+fn old_rdb_versions_load_as_in_redis() {
     for (name, snapshot, keys) in [
         ("2.4", from_two_four(), 12),
         ("2.6", from_two_six(), 7),

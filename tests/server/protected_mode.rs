@@ -23,7 +23,7 @@ kill -TERM $server; wait $server
 cat "$dir/log"
 "#;
 
-fn heard(stranger: &str, directives: &[&str]) -> String {
+fn run_clients(stranger: &str, directives: &[&str]) -> String {
     let may = Command::new("unshare").args(["--map-root-user", "--net", "ip", "link"]).output();
     assert!(
         may.is_ok_and(|output| output.status.success()),
@@ -49,22 +49,22 @@ fn section<'a>(text: &'a str, who: &str) -> &'a str {
 }
 
 #[test]
-fn without_a_password_a_stranger_is_refused_and_the_log_says_how_to_change_that() {
-    let text = heard("", &[]);
+fn remote_client_is_rejected_without_password_and_log_explains() {
+    let text = run_clients("", &[]);
     assert!(section(&text, "local: ").starts_with("+PONG"), "{text}");
     assert!(section(&text, "stranger: ").starts_with("-DENIED"), "{text}");
     assert!(text.contains("refused 10.1.2.3") && text.contains("requirepass"), "{text}");
 }
 
 #[test]
-fn a_stranger_is_served_with_a_password_or_when_protected_mode_is_off() {
-    let text = heard("PING\\r\\nQUIT\\r\\n", &["--protected-mode", "no"]);
+fn remote_client_is_served_with_password_or_protected_mode_off() {
+    let text = run_clients("PING\\r\\nQUIT\\r\\n", &["--protected-mode", "no"]);
     assert!(section(&text, "stranger: ").starts_with("+PONG"), "{text}");
     // As for REPLICAOF, the ACL alone decides who may send orders.
-    let text = heard("VEDETTE FENCE g 1\\r\\nQUIT\\r\\n", &["--protected-mode", "no"]);
+    let text = run_clients("VEDETTE FENCE g 1\\r\\nQUIT\\r\\n", &["--protected-mode", "no"]);
     assert!(section(&text, "stranger: ").starts_with("*7"), "{text}");
     let auth = "PING\\r\\nAUTH secret\\r\\nPING\\r\\nQUIT\\r\\n";
-    let text = heard(auth, &["--requirepass", "secret"]);
+    let text = run_clients(auth, &["--requirepass", "secret"]);
     let said = section(&text, "stranger: ");
     assert!(said.starts_with("-NOAUTH") && said.contains("+OK\r\n+PONG"), "{text}");
 }

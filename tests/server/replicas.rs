@@ -4,7 +4,7 @@ use crate::replication::{follow, offset};
 use crate::security::flat;
 use crate::support::{Process, eventually};
 
-const STORY: &[&str] =
+const COMMANDS: &[&str] =
     &["SET a 1", "SELECT 3", "SET b 2", "MULTI", "INCR b", "LPUSH c d", "EXEC", "PUBLISH news x", "SET a 3"];
 
 fn info(server: &Process, section: &str) -> String {
@@ -37,7 +37,7 @@ fn commands_of_a_master_are_counted_as_redis_counts_them() {
         assert!(replica.connect().line("CONFIG RESETSTAT").is_ok());
     }
     let mut wire = master.connect();
-    for line in STORY {
+    for line in COMMANDS {
         assert_eq!(wire.line(line).error(), None, "{line}");
     }
     eventually("both have it", || [&ours, &theirs].iter().all(|replica| offset(replica) == offset(&master)));
@@ -46,7 +46,7 @@ fn commands_of_a_master_are_counted_as_redis_counts_them() {
     assert!(counts.contains(&"set:calls=3".to_owned()), "{counts:?}");
     let text = info(&ours, "stats");
     let total = text.lines().find_map(|line| line.strip_prefix("total_commands_processed:"));
-    assert!(total.is_some_and(|total| total.parse::<usize>().unwrap() >= STORY.len()), "{text}");
+    assert!(total.is_some_and(|total| total.parse::<usize>().unwrap() >= COMMANDS.len()), "{text}");
     let slow = flat(&ours.connect().line("SLOWLOG GET -1"));
     assert!(slow.contains("LPUSH") && slow.contains(&master.address()), "{slow}");
     let histogram = ours.connect().line("LATENCY HISTOGRAM lpush");

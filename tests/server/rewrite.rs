@@ -65,7 +65,7 @@ const ASKED: [&str; 12] = [
 ];
 
 #[test]
-fn what_is_written_is_read_back_by_both() {
+fn rewritten_config_is_read_by_both_servers() {
     let dir = tempfile::tempdir().unwrap();
     for (writer, reader) in [("vedette", "redis-server"), ("redis-server", "vedette")] {
         let file = dir.path().join(format!("{writer}.conf"));
@@ -112,7 +112,7 @@ fn what_is_written_is_read_back_by_both() {
 }
 
 #[test]
-fn a_password_that_stands_elsewhere_is_not_written() {
+fn password_stored_elsewhere_is_not_written() {
     let dir = tempfile::tempdir().unwrap();
     let (file, secret) = (dir.path().join("server.conf"), dir.path().join("secret"));
     fs::write(&secret, "canary-81\n").unwrap();
@@ -132,7 +132,7 @@ fn a_password_that_stands_elsewhere_is_not_written() {
 }
 
 #[test]
-fn it_fails_where_redis_fails_and_says_what_to_do() {
+fn rewrite_fails_as_in_redis_and_suggests_fix() {
     let (ours, theirs) = (crate::support::Process::vedette(&[]), crate::support::Process::redis(&[]));
     for line in ["CONFIG REWRITE", "CONFIG REWRITE now"] {
         assert_eq!(ours.connect().line(line), theirs.connect().line(line));

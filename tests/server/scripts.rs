@@ -45,7 +45,7 @@ fn scripts_answer_as_those_of_redis() {
 
 /// As of Redis 7.2; 7.0 refuses them.
 #[test]
-fn what_blocks_waits_for_nothing_in_a_script() {
+fn blocking_commands_do_not_block_in_scripts() {
     let server = Process::vedette(&[]);
     let mut wire = server.connect();
     let mut call = |words: &str| wire.ask(&["EVAL", &format!("return redis.call({words})"), "0"]);
@@ -68,7 +68,7 @@ const WRITES: &[&str] = &[
 ];
 
 #[test]
-fn what_scripts_did_reaches_a_stock_replica_and_the_log() {
+fn script_effects_reach_stock_replica_and_aof() {
     let mut master = Process::vedette(&["--appendonly", "yes"]);
     let port = master.port.to_string();
     let replica = Process::redis(&["--replicaof", &format!("127.0.0.1 {port}")]);
@@ -156,7 +156,7 @@ fn a_log_without_what_a_script_kept_from_it_is_read() {
 }
 
 #[test]
-fn a_long_script_lets_others_know_and_can_be_ended() {
+fn long_script_reports_busy_and_can_be_killed() {
     let server = Process::vedette(&["--busy-reply-threshold", "50"]);
     let (mut caller, mut other) = (server.connect(), server.connect());
     let busy = |reply: &Reply| reply.error().is_some_and(|text| text.starts_with("BUSY"));
@@ -200,7 +200,7 @@ fn a_long_script_lets_others_know_and_can_be_ended() {
 
 /// Endlessly concatenating chunks must not make the server unresponsive.
 #[test]
-fn a_text_that_is_loaded_in_pieces_without_end_can_be_ended() {
+fn endless_chunked_load_can_be_killed() {
     let server = Process::vedette(&["--busy-reply-threshold", "50"]);
     let (mut caller, mut other) = (server.connect(), server.connect());
     caller.send(&["EVAL", "return load(function() return ' ' end)", "0"]);
@@ -212,7 +212,7 @@ fn a_text_that_is_loaded_in_pieces_without_end_can_be_ended() {
 
 /// Such a pattern crashes redis-server 7.0.
 #[test]
-fn a_pattern_of_very_many_repetitions_is_refused_and_a_plain_text_is_none() {
+fn pattern_with_too_many_repetitions_is_rejected_unless_plain() {
     let server = Process::vedette(&[]);
     let mut wire = server.connect();
     for (call, with) in [("find", ""), ("match", ""), ("gmatch", ""), ("gsub", ", ''")] {

@@ -16,7 +16,7 @@ fn alike(wires: &mut [Wire; 2], lines: &[&str]) {
 }
 
 #[test]
-fn sort_reads_other_keys_for_those_who_may_read_all() {
+fn sort_reads_other_keys_only_with_full_read_access() {
     let servers = both(&[]);
     let mut wires = servers.each_ref().map(Process::connect);
     alike(&mut wires, &["RPUSH mylist 2 1", "MSET v1 b v2 a"]);
@@ -34,7 +34,7 @@ fn sort_reads_other_keys_for_those_who_may_read_all() {
 }
 
 #[test]
-fn a_client_without_replies_still_hears_that_it_listens() {
+fn client_with_replies_off_gets_subscribe_confirmation() {
     for server in both(&[]) {
         let mut wire = server.connect();
         wire.send(&["CLIENT", "REPLY", "OFF"]);
@@ -47,7 +47,7 @@ fn a_client_without_replies_still_hears_that_it_listens() {
 }
 
 #[test]
-fn who_watches_is_not_idle() {
+fn monitor_client_is_not_idle() {
     let server = Process::vedette(&["--timeout", "1"]);
     let mut monitor = server.connect();
     assert!(monitor.line("MONITOR").is_ok());
@@ -85,7 +85,7 @@ fn a_pause_of_writes_lets_scripts_run_that_promise_to_write_nothing() {
 }
 
 #[test]
-fn nothing_expires_during_a_pause_but_nobody_reads_it() {
+fn pause_hides_expired_keys_without_deleting_them() {
     for server in both(&[]) {
         let mut wire = server.connect();
         assert!(wire.line("SET k v PX 50").is_ok());
@@ -99,7 +99,7 @@ fn nothing_expires_during_a_pause_but_nobody_reads_it() {
 }
 
 #[test]
-fn who_publishes_to_itself_hears_the_message_first() {
+fn self_publish_delivers_message_before_reply() {
     let servers = both(&[]);
     let said = servers.each_ref().map(|server| {
         let mut wire = server.connect();

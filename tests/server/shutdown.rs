@@ -18,7 +18,7 @@ fn follow(replica: &Process, master: &Process) {
 
 /// A panic in any thread ends the process, because a half-working server would look alive to sentinels.
 #[test]
-fn a_panic_ends_the_process_and_stands_in_the_log() {
+fn panic_is_logged_and_ends_process() {
     let mut server = Process::vedette(&["--logfile", "server.log", "--enable-debug-command", "local"]);
     assert!(server.connect().try_ask(&["DEBUG", "PANIC"]).is_none());
     assert_ne!(server.wait(), Some(0));
@@ -27,7 +27,7 @@ fn a_panic_ends_the_process_and_stands_in_the_log() {
 }
 
 #[test]
-fn its_words_are_those_of_redis() {
+fn shutdown_options_match_redis() {
     let (ours, theirs) = (Process::vedette(&[]), Process::redis(&[]));
     for line in [
         "SHUTDOWN ABORT",
@@ -53,7 +53,7 @@ fn its_words_are_those_of_redis() {
 
 /// On both servers, a frozen replica delays shutdown, writes wait, ABORT cancels, and NOW does not wait.
 #[test]
-fn a_master_waits_for_its_replicas_and_the_end_can_be_taken_back() {
+fn shutdown_waits_for_replicas_and_can_be_aborted() {
     for start in [Process::vedette as fn(&[&str]) -> Process, Process::redis] {
         let (master, replica) = (start(&["--shutdown-timeout", "120"]), Process::vedette(&[]));
         follow(&replica, &master);
@@ -111,7 +111,7 @@ fn now_does_not_wait_and_force_ends_without_a_snapshot() {
 
 /// Debian's init script repeats SIGTERM every second, which must not interrupt the final snapshot.
 #[test]
-fn a_repeated_sigterm_leaves_the_last_snapshot_its_time() {
+fn repeated_sigterm_does_not_interrupt_final_snapshot() {
     let mut server = Process::vedette(&["--save", "3600 1", "--enable-debug-command", "yes"]);
     let mut wire = server.connect();
     assert!(wire.line("DEBUG POPULATE 200000 key 100").is_ok());
@@ -128,7 +128,7 @@ fn a_repeated_sigterm_leaves_the_last_snapshot_its_time() {
 
 /// After a failed shutdown, the next signal starts a new attempt.
 #[test]
-fn after_a_refused_end_the_next_signal_is_a_new_wish() {
+fn signal_after_failed_shutdown_retries() {
     let mut server = Process::vedette(&["--save", "3600 1", "--logfile", "log"]);
     let mut wire = server.connect();
     assert!(wire.line("SET a 1").is_ok());

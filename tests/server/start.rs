@@ -95,7 +95,7 @@ fn two_servers_share_a_directory_but_no_file_in_it() {
 }
 
 #[test]
-fn what_was_saved_is_there_after_a_restart() {
+fn saved_data_survives_restart() {
     let mut server = Process::vedette(&[]);
     let mut wire = server.connect();
     for number in 0..2000 {
@@ -113,7 +113,7 @@ fn what_was_saved_is_there_after_a_restart() {
 }
 
 #[test]
-fn bgsave_tells_when_it_is_done_and_redis_loads_the_file() {
+fn bgsave_reports_completion_and_redis_loads_file() {
     let server = Process::vedette(&[]);
     let mut wire = server.connect();
     wire.line("SET a 1");
@@ -179,7 +179,7 @@ fn standard_input_is_read_in_place_of_a_file() {
 }
 
 #[test]
-fn a_file_that_wants_a_daemon_starts_in_the_foreground_and_says_so() {
+fn daemonize_is_ignored_with_a_message() {
     let mut server = Process::vedette(&["--daemonize", "yes", "--logfile", "server.log"]);
     let log = || std::fs::read_to_string(server.path("server.log")).unwrap_or_default();
     eventually("it says who puts it into the background", || log().contains("a service manager"));
@@ -195,7 +195,7 @@ fn a_log_that_cannot_be_opened_ends_the_start() {
 }
 
 #[test]
-fn the_log_is_where_the_file_says_at_the_level_that_was_said_last() {
+fn log_uses_configured_file_and_latest_level() {
     let server = Process::vedette(&["--logfile", "server.log", "--enable-debug-command", "yes"]);
     let (path, moved) = (server.path("server.log"), server.path("server.log.1"));
     let log = || std::fs::read_to_string(&path).unwrap_or_default();
@@ -218,7 +218,7 @@ fn the_log_is_where_the_file_says_at_the_level_that_was_said_last() {
 
 /// If clients took the last descriptor, snapshots would fail and writes would be refused.
 #[test]
-fn where_descriptors_are_few_clients_leave_some_for_files() {
+fn descriptors_are_reserved_for_files() {
     let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
     let mut child = Command::new("bash")
         .args([

@@ -133,7 +133,7 @@ fn keys_of_scripts_are_tracked_as_in_redis() {
 }
 
 #[test]
-fn what_the_disk_and_the_cycles_cost_is_among_the_events() {
+fn latency_events_cover_disk_and_background_cycles() {
     let server = Process::vedette(&["--appendonly", "yes", "--appendfsync", "always"]);
     let mut wire = server.connect();
     assert!(wire.line("CONFIG SET latency-monitor-threshold 1").is_ok());
@@ -186,7 +186,7 @@ fn shape(docs: &Reply) -> Vec<String> {
 }
 
 #[test]
-fn what_is_told_of_commands_is_what_redis_tells() {
+fn command_docs_match_redis() {
     let (ours, theirs) = (Process::vedette(&[]), Process::redis(&[]));
     for name in [
         "set",
@@ -217,7 +217,7 @@ fn what_is_told_of_commands_is_what_redis_tells() {
 }
 
 #[test]
-fn bytes_of_replication_are_told_on_both_sides() {
+fn replication_bytes_are_reported_on_both_sides() {
     const BYTES: u64 = 100_000;
     let master = Process::vedette(&[]);
     let replica = Process::vedette(&["--replicaof", &format!("127.0.0.1 {}", master.port)]);

@@ -78,7 +78,7 @@ fn every_directive_of_redis_is_known_and_its_default_taken() {
 }
 
 #[test]
-fn what_is_not_done_here_is_refused_with_the_place_and_the_reason() {
+fn unsupported_directive_is_rejected_with_location_and_reason() {
     let home = tempfile::tempdir().unwrap();
     let conf = home.path().join("redis.conf");
     let path = conf.display().to_string();
@@ -101,7 +101,7 @@ fn what_is_not_done_here_is_refused_with_the_place_and_the_reason() {
 }
 
 #[test]
-fn commands_are_called_as_the_file_says() {
+fn rename_command_is_applied() {
     let names = ["--rename-command", "FLUSHALL", "", "--rename-command", "CONFIG", "b840fc02"];
     let both = [Process::vedette(&names), Process::redis(&names)];
     let replica = Process::vedette(&["--replicaof", &format!("127.0.0.1 {}", both[0].port)]);
@@ -152,7 +152,7 @@ fn huge_pages_are_given_up_unless_they_are_wanted() {
 
 /// As in Redis, a server without write access to /run still starts.
 #[test]
-fn a_pid_file_that_cannot_be_written_keeps_nobody_from_starting() {
+fn unwritable_pid_file_does_not_prevent_start() {
     let server = Process::vedette(&["--pidfile", "/proc/none/redis.pid"]);
     assert_eq!(server.connect().line("PING").as_str(), Some("PONG"));
 }

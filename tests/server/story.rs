@@ -14,7 +14,7 @@ fn words(reply: &Reply) -> Vec<String> {
 }
 
 #[test]
-fn a_transaction_is_whole_or_nothing() {
+fn transaction_is_atomic() {
     let server = Process::vedette(&[]);
     let (mut a, mut b) = (server.connect(), server.connect());
     a.line("MULTI");
@@ -104,7 +104,7 @@ fn messages_reach_channels_and_patterns_in_both_protocols() {
 }
 
 #[test]
-fn those_who_wait_for_a_list_are_served_in_order() {
+fn blocked_list_clients_are_served_in_order() {
     let server = Process::vedette(&[]);
     let (mut first, mut second, mut pusher) = (server.connect(), server.connect(), server.connect());
     let waiting = |pusher: &mut crate::support::Wire, count: usize| {
@@ -162,7 +162,7 @@ fn those_who_wait_for_a_list_are_served_in_order() {
 }
 
 #[test]
-fn unknown_words_are_refused_and_never_cost_the_connection() {
+fn unknown_commands_are_rejected_without_disconnect() {
     let server = Process::vedette(&[]);
     let mut wire = server.connect();
     for (line, said) in [
@@ -242,7 +242,7 @@ fn clients_see_name_pause_and_kill_each_other() {
 
 /// The socket stays open briefly after QUIT, but the client must not count as a receiver.
 #[test]
-fn who_says_quit_hears_no_more() {
+fn client_receives_no_messages_after_quit() {
     let server = Process::vedette(&[]);
     let (mut listener, mut speaker) = (server.connect(), server.connect());
     listener.line("SUBSCRIBE news");

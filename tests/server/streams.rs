@@ -52,7 +52,7 @@ fn readers_of_a_stream_are_served_when_something_comes() {
 }
 
 #[test]
-fn consumers_wait_in_turn_and_hear_when_their_group_goes() {
+fn blocked_consumers_are_served_in_order_and_notified_of_group_removal() {
     let server = Process::vedette(&[]);
     let (mut first, mut second, mut writer) = (server.connect(), server.connect(), server.connect());
     writer.line("XGROUP CREATE s g $ MKSTREAM");

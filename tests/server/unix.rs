@@ -25,14 +25,14 @@ fn start(kind: fn(&[&str]) -> Process, dir: &Path, more: &[&str]) -> (Process, P
 }
 
 /// The CLIENT fields that both servers report.
-fn who(line: &str, socket: &Path) -> String {
+fn client_fields(line: &str, socket: &Path) -> String {
     let line = line.replace(&*socket.to_string_lossy(), "SOCKET");
     let kept = |word: &&str| ["addr=", "laddr=", "flags=", "user="].iter().any(|name| word.starts_with(name));
     line.split(' ').filter(kept).collect::<Vec<_>>().join(" ")
 }
 
 #[test]
-fn whoever_comes_over_the_socket_is_shown_as_redis_shows_him() {
+fn unix_socket_clients_are_listed_as_in_redis() {
     let (here, there) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let ours = start(Process::vedette, here.path(), &[]);
     let theirs = start(Process::redis, there.path(), &[]);
@@ -40,8 +40,8 @@ fn whoever_comes_over_the_socket_is_shown_as_redis_shows_him() {
         let file = std::fs::symlink_metadata(socket).unwrap();
         let mut said =
             vec![format!("{} {:o}", file.file_type().is_socket(), file.permissions().mode() & 0o777)];
-        said.push(who(&cli(socket, &["CLIENT", "INFO"]), socket));
-        said.push(who(&cli(socket, &["CLIENT", "LIST"]), socket));
+        said.push(client_fields(&cli(socket, &["CLIENT", "INFO"]), socket));
+        said.push(client_fields(&cli(socket, &["CLIENT", "LIST"]), socket));
         let path = format!("{}:0", socket.display());
         said.push(cli(socket, &["CLIENT", "KILL", "ADDR", &path]));
         said.push(cli(socket, &["CLIENT", "KILL", "ADDR", &path, "SKIPME", "no"]));
@@ -71,7 +71,7 @@ fn whoever_comes_over_the_socket_is_shown_as_redis_shows_him() {
 }
 
 #[test]
-fn the_file_goes_with_the_server_and_what_a_killed_one_left_is_replaced() {
+fn socket_file_is_removed_on_exit_and_stale_one_replaced() {
     let dir = tempfile::tempdir().unwrap();
     let (mut server, socket) = start(Process::vedette, dir.path(), &["--requirepass", "secret"]);
     assert!(cli(&socket, &["PING"]).starts_with("NOAUTH"), "a password counts here too");

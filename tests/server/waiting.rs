@@ -14,7 +14,7 @@ fn flat(reply: &Reply) -> String {
 
 const SCRIPT: &str = "for _, key in ipairs({'c', 'b', 'a'}) do redis.call('RPUSH', key, key) end";
 
-const STORIES: &[(&str, &[&str], &str)] = &[
+const CASES: &[(&str, &[&str], &str)] = &[
     ("BLPOP a b 0", &["SET a x", "RPUSH b 1"], "b 1"),
     ("BRPOP a b 0", &["SADD a x", "RPUSH b 1"], "b 1"),
     ("BLMPOP 0 2 a b LEFT COUNT 2", &["SET a x", "RPUSH b 1 2 3"], "b 1 2"),
@@ -31,7 +31,7 @@ const STORIES: &[(&str, &[&str], &str)] = &[
 fn the_key_that_was_written_first_serves() {
     for server in [Process::vedette(&[]), Process::redis(&[])] {
         let (mut waiting, mut writer) = (server.connect(), server.connect());
-        for (command, others, want) in STORIES {
+        for (command, others, want) in CASES {
             waiting.send(&command.split(' ').collect::<Vec<_>>());
             eventually("it waits", || {
                 let clients = writer.line("INFO clients");
@@ -54,7 +54,7 @@ fn the_key_that_was_written_first_serves() {
 /// A client blocked on a list is queued ahead of a consumer of the stream at the same key, and consumes
 /// nothing.
 #[test]
-fn a_consumer_hears_that_its_stream_is_gone_whoever_waits_before_it() {
+fn consumer_is_notified_of_deleted_stream_behind_other_waiters() {
     for server in [Process::vedette(&[]), Process::redis(&[])] {
         let (mut first, mut second, mut writer) = (server.connect(), server.connect(), server.connect());
         let blocked = |writer: &mut crate::support::Wire, count: usize| {
@@ -74,7 +74,7 @@ fn a_consumer_hears_that_its_stream_is_gone_whoever_waits_before_it() {
 
 /// Disconnecting makes the clients look up the new master.
 #[test]
-fn who_waits_at_a_master_that_is_demoted_is_told_and_sent_away() {
+fn demotion_errors_and_disconnects_blocked_clients() {
     for server in [Process::vedette(&[]), Process::redis(&[])] {
         let (mut popping, mut waiting, mut other) = (server.connect(), server.connect(), server.connect());
         popping.send(&["BLPOP", "k", "0"]);
@@ -108,7 +108,7 @@ fn an_unblocked_wait_is_an_error_when_that_was_asked_for() {
 
 /// As in Redis 7.2; earlier versions checked permissions only when the client blocked.
 #[test]
-fn who_may_not_take_a_key_any_more_waits_for_it_no_longer() {
+fn blocked_client_is_released_when_key_access_is_revoked() {
     let server = Process::vedette(&[]);
     let (mut waiting, mut other, mut writer) = (server.connect(), server.connect(), server.connect());
     for rules in ["ann on nopass ~list:* ~other:* +blpop", "ben on nopass ~list:* +blpop"] {

@@ -366,7 +366,7 @@ impl Checkers {
     }
 
     /// I12: one leader per term.
-    pub fn stands(&mut self, sentinel: usize, role: Role, term: u64) {
+    pub fn role_changed(&mut self, sentinel: usize, role: Role, term: u64) {
         if role == Role::Leader {
             let known = *self.leaders.entry(term).or_insert(sentinel);
             if known != sentinel {

@@ -34,7 +34,7 @@ impl Clock {
 }
 
 #[test]
-fn a_clock_finds_the_moment_at_which_it_shows_something() {
+fn when_is_inverse_of_read() {
     let mut clock = Clock::new(77);
     for (now, ppm) in [(0, 0), (1_000_000, 4_000), (9_000_001, -4_000)] {
         clock.drift(now, ppm);

@@ -546,7 +546,7 @@ impl DataNode {
                 self.call_for_lease(now_us, out);
             }
         }
-        self.part(|_, replica| now_us >= replica.heard_us + REPL_TIMEOUT_US);
+        self.detach_replicas(|_, replica| now_us >= replica.heard_us + REPL_TIMEOUT_US);
         let Role::Replica { master } = self.role.clone() else { return };
         let silence_max_us = self.stream_silence_max_us();
         let Some(following) = &mut self.following else { return };

@@ -128,7 +128,7 @@ impl World {
     /// Whether the last failover is complete: the leader is idle, the master has a lease and reaches a
     /// majority, and enough replicas (or all) follow it.
     fn is_whole(&self, all: bool) -> bool {
-        let Some(leader) = self.whom(Who::Leader) else { return false };
+        let Some(leader) = self.resolve_target(Who::Leader) else { return false };
         let group = self.sentinels[leader].core.as_ref().and_then(|core| core.ledger().group(GROUP));
         let Some(group) = group.filter(|group| group.failover.is_none() && !group.confirm) else {
             return false;

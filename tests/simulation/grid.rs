@@ -48,12 +48,12 @@ impl Moments {
 }
 
 impl World {
-    pub(super) fn moment_comes(&mut self) {
+    pub(super) fn trigger_fault(&mut self) {
         let Some((_, role, fault)) = self.moments.awaited.take() else { return };
         let Some(who) = self.player(role) else { return };
         self.moments.came = true;
         self.note(format!("--- now: {fault} to {who} ---"));
-        self.afflict(&Fault { who, ..fault });
+        self.inject_fault(&Fault { who, ..fault });
     }
 
     /// The first node was master when the failover began.
@@ -72,7 +72,7 @@ impl World {
         };
         // Before a successor is chosen, predict it: both replicas are up to date.
         let successor = named().unwrap_or(1);
-        let leader = self.whom(Who::Leader);
+        let leader = self.resolve_target(Who::Leader);
         match role {
             Role::OldMaster => Some(Who::Node(0)),
             Role::Successor => Some(Who::Node(successor)),
@@ -183,11 +183,11 @@ fn points() -> Vec<Point> {
 }
 
 /// Returns the outcome and whether the step was reached.
-fn stand(point: &Point) -> (Outcome, bool) {
+fn run_point(point: &Point) -> (Outcome, bool) {
     let mut world = World::new(point.plan.clone(), Vec::new());
     world.run_until(4_000_000);
     world.moments.awaited = Some((point.step, point.role, point.fault.clone()));
-    world.afflict(&point.trigger);
+    world.inject_fault(&point.trigger);
     world.run_until(14_000_000);
     heal(&mut world);
     converge(&mut world);
@@ -210,7 +210,7 @@ fn every_step_with_every_fault_for_every_role() {
             let (chosen, failures, unmet) = (&chosen, &failures, &unmet);
             scope.spawn(move || {
                 for point in chosen.iter().skip(worker).step_by(workers) {
-                    let (outcome, came) = stand(point);
+                    let (outcome, came) = run_point(point);
                     let name =
                         format!("{} / {:?} / {:?} / {}", point.trigger, point.step, point.role, point.fault);
                     if !came {

@@ -61,7 +61,7 @@ fn slow_down(world: &mut World, sentinels: impl Iterator<Item = usize>, sync_ms:
 
 fn strike(world: &mut World, kind: Kind, who: Who) {
     let fault = Fault { when: When::At, at_ms: 0, for_ms: 1_000_000, kind, who, with: Who::Nobody, size: 0 };
-    world.afflict(&fault);
+    world.inject_fault(&fault);
 }
 
 fn step(world: &mut World) {
@@ -180,13 +180,13 @@ fn a_leader_whose_disk_turns_slow_or_hangs_is_replaced() {
     for (sync_ms, others_ms) in [(1000, 0), (500_000, 0), (500_000, 400)] {
         let mut world = World::new(with_defaults(1, true), Vec::new());
         wait_for(&mut world, "the group is whole", 10, is_whole);
-        let leader = world.whom(Who::Leader).unwrap();
+        let leader = world.resolve_target(Who::Leader).unwrap();
         slow_down(&mut world, 0..3, others_ms);
         slow_down(&mut world, std::iter::once(leader), sync_ms);
         let old = world.newest_master();
         strike(&mut world, Kind::Kill, Who::Master);
         wait_for(&mut world, "another leader replaces the master", 20, |world| {
-            world.newest_master() != old && world.whom(Who::Leader).is_some_and(|now| now != leader)
+            world.newest_master() != old && world.resolve_target(Who::Leader).is_some_and(|now| now != leader)
         });
         finish(world, &format!("the leader's disk at {sync_ms} ms, the others' at {others_ms} ms"));
     }

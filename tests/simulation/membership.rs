@@ -1,7 +1,7 @@
 //! Sentinels as pods: they lose their directories, are scaled up and move, while the usual faults go on.
 
 use super::schedule::{Fault, Kind, Plan, When, Who, draw_timed, write};
-use super::sweep::run_to_its_end;
+use super::sweep::run_catching_panics;
 use super::world::{Event, MS, World};
 use super::{QUIET_US, SECOND, report};
 use vedette::stdx::Rng;
@@ -33,7 +33,7 @@ fn draw(plan: &Plan) -> Vec<Fault> {
 
 /// More seeds: `VEDETTE_MEMBERSHIP_SEEDS=<count>`.
 #[test]
-fn promises_hold_while_sentinels_lose_directories_join_and_move() {
+fn guarantees_hold_while_sentinels_lose_directories_join_and_move() {
     let seeds = std::env::var("VEDETTE_MEMBERSHIP_SEEDS").map_or(12, |count| count.parse().unwrap());
     // In this seed a non-voter loses its directory and moves while an operator gives it a vote.
     let known_hard = [28];
@@ -41,7 +41,7 @@ fn promises_hold_while_sentinels_lose_directories_join_and_move() {
     for seed in (1..=seeds).chain(known_hard) {
         let plan = Plan { spares: 2, core: false, chaos_ms: 15_000, ..Plan::from_seed(seed) };
         let faults = draw(&plan);
-        let outcome = run_to_its_end(&plan, faults.clone());
+        let outcome = run_catching_panics(&plan, faults.clone());
         let count = |text: &str| outcome.trace.iter().filter(|(_, line)| line.contains(text)).count() as u64;
         rejoined += count("+sentinel-voter");
         if outcome.failure.is_some() || count("another fleet") > 0 {
@@ -68,13 +68,13 @@ fn run_on(world: &mut World, seconds: u64) {
 }
 
 fn members(world: &World) -> Vec<(u64, bool)> {
-    let leader = world.whom(Who::Leader).expect("a leader");
+    let leader = world.resolve_target(Who::Leader).expect("a leader");
     let members = &world.sentinels[leader].core.as_ref().unwrap().ledger().membership.members;
     members.iter().map(|(id, member)| (*id, member.learner)).collect()
 }
 
 #[test]
-fn two_emptied_sentinels_found_no_fleet_even_after_the_survivor_stops() {
+fn two_wiped_sentinels_never_bootstrap_a_new_fleet() {
     let faults = vec![
         fault(0, 10, Kind::Wipe, Who::Sentinel(1), 2),
         fault(0, 10, Kind::Wipe, Who::Sentinel(2), 2),

@@ -96,7 +96,7 @@ fn heal(world: &mut World) {
     world.heal_network();
     for host in (0..world.client_host()).filter(|host| !world.abandoned.contains(host)).collect::<Vec<_>>() {
         match host.checked_sub(world.sentinels.len()) {
-            None => world.mend_disk(host),
+            None => world.repair_disk(host),
             Some(node) => {
                 world.nodes[node].node.disk_full = false;
                 world.nodes[node].node.apply_fault = None;
@@ -190,7 +190,7 @@ fn converge(world: &mut World) {
 /// The reason the world has not converged, if any.
 fn unsettled(world: &World) -> Option<String> {
     let mut named = None;
-    if world.is_beyond_help() {
+    if world.has_lost_majority() {
         return None;
     }
     let voters = match world.voters() {
@@ -266,7 +266,7 @@ fn replay() {
         let text = std::fs::read_to_string(&file).unwrap_or_else(|why| panic!("{file}: {why}"));
         schedule::read(&text).unwrap_or_else(|why| panic!("{file}: {why}"))
     } else if let Some(seed) = std::env::var("VEDETTE_SEED").ok().and_then(|text| text.parse().ok()) {
-        (sweep::shape_asked(Plan::mixed)(seed), Vec::new())
+        (sweep::shape_from_env(Plan::mixed)(seed), Vec::new())
     } else {
         return;
     };

@@ -18,7 +18,7 @@ const GIVEN_UP_US: u64 = 2_000_000;
 
 /// A network fault. The same value is used to end it.
 #[derive(Clone, Debug)]
-pub enum Trouble {
+pub enum NetworkFault {
     Blocks { pairs: Vec<(Host, Host)>, lose: bool },
     Slow { pairs: Vec<(Host, Host)>, most_us: u64 },
     Delay { most_us: u64 },
@@ -43,7 +43,7 @@ pub struct Network {
     last: BTreeMap<(u64, Host, Host), u64>,
 }
 
-pub enum Fate {
+pub enum Delivery {
     /// Arrives at this time.
     At(u64),
     Twice(u64, u64),
@@ -103,18 +103,18 @@ impl Network {
             && self.loss + self.duplicate + self.reorder == 0
     }
 
-    pub fn begin(&mut self, trouble: &Trouble) {
+    pub fn begin(&mut self, trouble: &NetworkFault) {
         self.change(trouble, true);
     }
 
-    pub fn end(&mut self, trouble: &Trouble) {
+    pub fn end(&mut self, trouble: &NetworkFault) {
         self.change(trouble, false);
     }
 
-    fn change(&mut self, trouble: &Trouble, begins: bool) {
+    fn change(&mut self, trouble: &NetworkFault, begins: bool) {
         let step = |value: &mut u32, by: u32| *value = if begins { *value + by } else { *value - by };
         match trouble {
-            Trouble::Blocks { pairs, lose } => {
+            NetworkFault::Blocks { pairs, lose } => {
                 let table = if *lose { &mut self.loses } else { &mut self.holds };
                 for &(from, to) in pairs {
                     let count = &mut table[place(from, to)];
@@ -122,15 +122,15 @@ impl Network {
                 }
             }
             // If two overlap on one link, ending the later one ends both.
-            Trouble::Slow { pairs, most_us } => {
+            NetworkFault::Slow { pairs, most_us } => {
                 for &(from, to) in pairs {
                     self.slow_us[place(from, to)] = if begins { *most_us } else { 0 };
                 }
             }
-            Trouble::Delay { most_us } => self.extra_us = if begins { *most_us } else { 0 },
-            Trouble::Loss { percent } => step(&mut self.loss, *percent),
-            Trouble::Duplicate { percent } => step(&mut self.duplicate, *percent),
-            Trouble::Reorder { percent } => step(&mut self.reorder, *percent),
+            NetworkFault::Delay { most_us } => self.extra_us = if begins { *most_us } else { 0 },
+            NetworkFault::Loss { percent } => step(&mut self.loss, *percent),
+            NetworkFault::Duplicate { percent } => step(&mut self.duplicate, *percent),
+            NetworkFault::Reorder { percent } => step(&mut self.reorder, *percent),
         }
     }
 
@@ -146,32 +146,32 @@ impl Network {
 
     /// Decides the delivery of a message. Streams stay ordered, so a lost segment delays all later ones. Peer
     /// frames may also be lost, duplicated or reordered.
-    pub fn send(&mut self, now_us: u64, channel: u64, from: Host, to: Host, stream: bool) -> Fate {
+    pub fn send(&mut self, now_us: u64, channel: u64, from: Host, to: Host, stream: bool) -> Delivery {
         if self.loses[place(from, to)] > 0 {
-            return Fate::Lost;
+            return Delivery::Lost;
         }
         if self.holds[place(from, to)] > 0 {
-            return Fate::Held;
+            return Delivery::Held;
         }
         let mut at = now_us + self.delay(from, to);
         if self.loss > 0 {
             let (mut again_us, latest) = (RETRANSMIT_US, at + GIVEN_UP_US);
             while at < latest && self.rng.u32(0..100) < self.loss {
                 if !stream {
-                    return Fate::Lost;
+                    return Delivery::Lost;
                 }
                 at += again_us;
                 again_us = (again_us * 2).min(RETRANSMIT_US * 8);
             }
         }
         if !stream && self.reorder > 0 && self.rng.u32(0..100) < self.reorder {
-            return Fate::At(at + self.rng.u64(0..60_000));
+            return Delivery::At(at + self.rng.u64(0..60_000));
         }
         let last = self.last.entry((channel, from, to)).or_insert(0);
         *last = at.max(*last + 1);
         if !stream && self.duplicate > 0 && self.rng.u32(0..100) < self.duplicate {
-            return Fate::Twice(*last, *last + self.rng.u64(0..400_000));
+            return Delivery::Twice(*last, *last + self.rng.u64(0..400_000));
         }
-        Fate::At(*last)
+        Delivery::At(*last)
     }
 }

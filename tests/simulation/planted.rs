@@ -2,7 +2,7 @@
 //! which it must be caught.
 
 use super::schedule::{Plan, draw, read};
-use super::sweep::{number, shape_asked, sweep};
+use super::sweep::{number, shape_from_env, sweep};
 use super::{report, run};
 use std::path::Path;
 
@@ -88,7 +88,7 @@ const SOUGHT: &[Planted] = planted![
 
 /// A plan that can expose the bug: bundled servers in safe mode, where the guarantees apply.
 fn shape(seed: u64, bug: &Planted) -> Plan {
-    let drawn = shape_asked(bug.shape)(seed);
+    let drawn = shape_from_env(bug.shape)(seed);
     let mut plan = Plan { bundled: true, safe: true, spares: 0, core: false, ..drawn };
     (bug.plant)(&mut plan);
     plan
@@ -141,7 +141,7 @@ fn named(name: &str) -> &'static Planted {
 /// Each schedule in `planted` triggers a rare bug, and must fail with the bug and pass without it. The timing
 /// depends on the current timers, so a few seeds are tried.
 #[test]
-fn bugs_that_need_a_coincidence_are_caught_in_one() {
+fn rare_bugs_are_caught_by_their_schedules() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/simulation/planted");
     let files = std::fs::read_dir(&folder).expect("tests/simulation/planted is there");
     let mut paths: Vec<_> = files.map(|entry| entry.expect("it can be read").path()).collect();

@@ -9,7 +9,7 @@ fn folder() -> PathBuf {
 }
 
 #[test]
-fn what_failed_once_is_mended_for_ever() {
+fn regression_schedules_pass() {
     let mut files: Vec<PathBuf> = std::fs::read_dir(folder())
         .expect("tests/simulation/regressions is there")
         .map(|entry| entry.expect("it can be read").path())

@@ -455,7 +455,7 @@ pub fn read(text: &str) -> Result<(Plan, Vec<Fault>), String> {
 }
 
 #[test]
-fn a_schedule_is_read_as_it_was_written() {
+fn schedule_round_trips() {
     for plan in (1..200).flat_map(|seed| [Plan::mixed(seed), Plan::operations(seed)]) {
         let (seed, faults) = (plan.seed, draw(&plan));
         assert_eq!(read(&write(&plan, &faults)), Ok((plan, faults)), "seed {seed}");

@@ -2,7 +2,7 @@
 //! same reason.
 
 use super::schedule::{Fault, Plan, When};
-use super::{Outcome, sweep::run_to_its_end};
+use super::{Outcome, sweep::run_catching_panics};
 
 /// Maximum runs per minimization.
 const RUNS_MAX: usize = 300;
@@ -22,7 +22,7 @@ fn reason(outcome: &Outcome) -> Option<String> {
 
 /// The smallest failing schedule found, or `None` if the input passes.
 pub fn shrink(plan: &Plan, faults: &[Fault]) -> Option<(Plan, Vec<Fault>)> {
-    let reason = reason(&run_to_its_end(plan, faults.to_vec()))?;
+    let reason = reason(&run_catching_panics(plan, faults.to_vec()))?;
     let mut this = Shrink { plan: plan.clone(), faults: faults.to_vec(), reason, runs: 0 };
     this.end_sooner();
     this.drop_faults();
@@ -36,7 +36,8 @@ pub fn shrink(plan: &Plan, faults: &[Fault]) -> Option<(Plan, Vec<Fault>)> {
 impl Shrink {
     fn fails(&mut self, plan: &Plan, faults: &[Fault]) -> bool {
         self.runs += 1;
-        self.runs <= RUNS_MAX && reason(&run_to_its_end(plan, faults.to_vec())) == Some(self.reason.clone())
+        self.runs <= RUNS_MAX
+            && reason(&run_catching_panics(plan, faults.to_vec())) == Some(self.reason.clone())
     }
 
     /// Drops the part of the run after the failure.
@@ -119,17 +120,17 @@ impl Shrink {
 
 /// With a planted bug a schedule of many faults comes down to a few that still show it.
 #[test]
-fn a_failing_schedule_is_cut_down() {
+fn failing_schedule_is_minimized() {
     let bugs = vedette::sentinel::InjectedBugs { restarted_master_kept: true, ..Default::default() };
     let failing = (1..200).find_map(|seed| {
         let plan = Plan { bugs, ..Plan::from_seed(seed) };
         let faults = super::schedule::draw(&plan);
-        (faults.len() > 4 && run_to_its_end(&plan, faults.clone()).failure.is_some())
+        (faults.len() > 4 && run_catching_panics(&plan, faults.clone()).failure.is_some())
             .then_some((plan, faults))
     });
     let (plan, faults) =
         failing.expect("a restarted master that keeps its role whatever it has is noticed within 200 seeds");
     let (smaller_plan, smaller) = shrink(&plan, &faults).expect("it fails");
     assert!(smaller.len() < faults.len() && smaller.len() <= 4, "{} of {}", smaller.len(), faults.len());
-    assert!(run_to_its_end(&smaller_plan, smaller).failure.is_some(), "what is left still fails");
+    assert!(run_catching_panics(&smaller_plan, smaller).failure.is_some(), "what is left still fails");
 }

@@ -20,7 +20,7 @@ pub struct Totals {
 }
 
 /// A panic is a failure like any other.
-pub fn run_to_its_end(plan: &Plan, faults: Vec<Fault>) -> Outcome {
+pub fn run_catching_panics(plan: &Plan, faults: Vec<Fault>) -> Outcome {
     let caught = std::panic::catch_unwind(|| run(plan.clone(), faults));
     caught.unwrap_or_else(|panic| Outcome {
         failure: Some(format!("panic: {}", message(&*panic))),
@@ -44,7 +44,7 @@ pub fn sweep(
                 while !stop.load(Ordering::Relaxed) {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
                     let plan = shape(seed);
-                    let outcome = run_to_its_end(&plan, draw(&plan));
+                    let outcome = run_catching_panics(&plan, draw(&plan));
                     let mut totals = totals.lock().unwrap();
                     totals.seeds += 1;
                     totals.failovers += outcome.failovers;
@@ -97,7 +97,7 @@ pub fn number(name: &str) -> Option<u64> {
 }
 
 /// `VEDETTE_SHAPE`: ordinary, dense, mixed or operations worlds.
-pub fn shape_asked(usual: fn(u64) -> Plan) -> fn(u64) -> Plan {
+pub fn shape_from_env(usual: fn(u64) -> Plan) -> fn(u64) -> Plan {
     match std::env::var("VEDETTE_SHAPE").as_deref() {
         Ok("dense") => Plan::dense,
         Ok("mixed") => Plan::mixed,
@@ -109,7 +109,7 @@ pub fn shape_asked(usual: fn(u64) -> Plan) -> fn(u64) -> Plan {
 
 /// `VEDETTE_SEEDS=<count>` or `VEDETTE_FAILOVERS=<count>` says how many; `VEDETTE_FIRST` where it begins.
 #[test]
-fn promises_hold_under_every_seed() {
+fn guarantees_hold_under_every_seed() {
     let (seeds, failovers) = (number("VEDETTE_SEEDS"), number("VEDETTE_FAILOVERS"));
     let usual = if cfg!(debug_assertions) { 40 } else { 250 };
     let seeds_max = seeds.unwrap_or(if failovers.is_some() { u64::MAX } else { usual });
@@ -134,7 +134,7 @@ fn promises_hold_under_every_seed() {
     // Write to stderr directly, because the test runner hides the output of passing tests.
     let tell = |totals: &Totals| drop(writeln!(std::io::stderr(), "simulator: {}", summary(totals)));
     let first = number("VEDETTE_FIRST").unwrap_or(1);
-    let (failure, totals) = sweep(first, shape_asked(Plan::mixed), |totals| {
+    let (failure, totals) = sweep(first, shape_from_env(Plan::mixed), |totals| {
         let mut told_at = told_at.lock().unwrap();
         if told_at.elapsed().as_secs() >= 60 {
             *told_at = Instant::now();

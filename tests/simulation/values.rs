@@ -59,7 +59,7 @@ impl FromIterator<u64> for Values {
 }
 
 #[test]
-fn a_set_of_values_is_a_set() {
+fn set_operations() {
     let promised: Values = [3, 64, 200].into_iter().collect();
     let (held, present): (Values, Values) = ([64, 200].into_iter().collect(), [200].into_iter().collect());
     assert_eq!(promised.first_lost(&held, &present), Some(64));

@@ -16,7 +16,7 @@ mod sentinels;
 use super::checkers::Checkers;
 use super::clock::Clock;
 use super::data_node::{DataNode, ReplMessage};
-use super::network::{Fate, Host, Network, Trouble};
+use super::network::{Delivery, Host, Network, NetworkFault};
 use super::newest_copy::NewestCopy;
 use super::schedule::Plan;
 use disk::Disk;
@@ -117,7 +117,7 @@ pub struct World {
     /// Hosts excluded from the final healing.
     pub abandoned: BTreeSet<Host>,
     pub relay: super::dense::Relay,
-    troubles: BTreeMap<u64, Trouble>,
+    troubles: BTreeMap<u64, NetworkFault>,
     queue: Queue,
     held: Vec<(Host, Host, u64, Event)>,
     sequence: u64,
@@ -285,14 +285,14 @@ impl World {
             }
         );
         match self.network.send(self.now_us, channel, from, to, stream) {
-            Fate::At(at) => self.schedule(at, event),
-            Fate::Twice(first, second) => {
+            Delivery::At(at) => self.schedule(at, event),
+            Delivery::Twice(first, second) => {
                 self.schedule(first, event.clone());
                 self.schedule(second, event);
             }
-            Fate::Held if self.held.len() < 20_000 => self.held.push((from, to, channel, event)),
-            Fate::Held => {}
-            Fate::Lost => self.lost(event),
+            Delivery::Held if self.held.len() < 20_000 => self.held.push((from, to, channel, event)),
+            Delivery::Held => {}
+            Delivery::Lost => self.lost(event),
         }
     }
 
@@ -312,7 +312,7 @@ impl World {
         self.schedule(self.now_us + 1000 * MS, down);
     }
 
-    pub(super) fn begin(&mut self, trouble: Trouble, for_us: u64) {
+    pub(super) fn begin(&mut self, trouble: NetworkFault, for_us: u64) {
         self.network.begin(&trouble);
         self.sequence += 1;
         let id = self.sequence;
@@ -320,7 +320,7 @@ impl World {
         self.schedule(self.now_us + for_us, Event::Mend { trouble: id });
     }
 
-    fn mend(&mut self, id: u64) {
+    fn end_network_fault(&mut self, id: u64) {
         if let Some(trouble) = self.troubles.remove(&id) {
             self.network.end(&trouble);
             self.note(format!("over: {}", self.describe(&trouble)));
@@ -348,7 +348,7 @@ impl World {
                 .flat_map(|a| hosts.clone().map(move |b| (a, b)))
                 .filter(|(a, b)| a != b && (self.abandoned.contains(a) || self.abandoned.contains(b)))
                 .collect();
-            self.network.begin(&Trouble::Blocks { pairs, lose: false });
+            self.network.begin(&NetworkFault::Blocks { pairs, lose: false });
         }
         self.deliver_held();
     }
@@ -374,7 +374,7 @@ impl World {
     }
 
     /// The host that must be running to handle this event, if any.
-    fn taker(&self, event: &Event) -> Option<Host> {
+    fn recipient(&self, event: &Event) -> Option<Host> {
         Some(match event {
             Event::Wake { sentinel, .. }
             | Event::Replied { sentinel, .. }
@@ -393,7 +393,7 @@ impl World {
         })
     }
 
-    fn stands_still(&self, host: Host) -> bool {
+    fn is_stalled(&self, host: Host) -> bool {
         match host.checked_sub(self.sentinels.len()) {
             None => self.sentinels[host].paused,
             Some(node) => self.nodes[node].paused,
@@ -409,15 +409,15 @@ impl World {
 
     /// Delivers deferred events in order while the process is running.
     fn catch_up(&mut self, host: Host) {
-        while !self.stands_still(host) {
+        while !self.is_stalled(host) {
             let Some(event) = self.deferred(host).pop_front() else { break };
             self.take(event);
         }
     }
 
     fn dispatch(&mut self, event: Event) {
-        match self.taker(&event) {
-            Some(host) if self.stands_still(host) => self.deferred(host).push_back(event),
+        match self.recipient(&event) {
+            Some(host) if self.is_stalled(host) => self.deferred(host).push_back(event),
             _ => self.take(event),
         }
     }
@@ -498,8 +498,8 @@ impl World {
             Event::Resume { host } => self.resume(host),
             Event::Restart { host, keep_data, keep_dir } => self.restart(host, keep_data, keep_dir),
             Event::Strike { index } => self.strike(index),
-            Event::Mend { trouble } => self.mend(trouble),
-            Event::DiskMend { host, generation } => self.disk_mended(host, generation),
+            Event::Mend { trouble } => self.end_network_fault(trouble),
+            Event::DiskMend { host, generation } => self.on_disk_repair(host, generation),
             Event::Synced { sentinel, life } => self.synced(sentinel, life),
             Event::Stutter { node, until_us } => self.stutter(node, until_us),
             Event::ApplyMend { node } => self.nodes[node].node.apply_fault = None,
@@ -531,7 +531,7 @@ impl World {
         }
         self.note(format!("resume {}", self.host_name(host)));
         self.catch_up(host);
-        if host < self.sentinels.len() && !self.stands_still(host) {
+        if host < self.sentinels.len() && !self.is_stalled(host) {
             self.input(host, Input::Tick);
         }
     }

@@ -62,8 +62,8 @@ fn units_run_a_fleet_and_replace_what_dies_or_hangs() {
         .args(["300", "bash", "-c", &script])
         .output()
         .expect("tests/systemd/sandbox runs");
-    let said = String::from_utf8_lossy(&output.stdout);
-    let trouble = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{}\n{said}\n{trouble}", output.status);
-    assert!(said.contains("ok: every unit stopped cleanly"), "{said}");
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{}\n{stdout}\n{stderr}", output.status);
+    assert!(stdout.contains("ok: every unit stopped cleanly"), "{stdout}");
 }

@@ -3,7 +3,7 @@
 //! Retries use exponential backoff with jitter. [`crate::alerts::retry`] classifies status codes.
 
 use super::webhook::{Flight, Webhook};
-use super::{Action, Answer, Remembered};
+use super::{Action, Answer, BufferedEvent};
 use crate::alerts::Vendor;
 use crate::alerts::retry::{RETRY_AFTER_MAX, Verdict, verdict};
 use crate::model::webhook::{Progress, shorten};
@@ -15,15 +15,15 @@ const LAST_RETRY: Duration = Duration::from_secs(300);
 const GIVE_UP_AFTER: Duration = Duration::from_secs(24 * 3600);
 /// Attempts for a message that the receiver rejects as invalid. Kept low so that later events are not
 /// blocked.
-pub(super) const UNFIT_TRIES: u32 = 5;
+pub(super) const REJECTED_ATTEMPTS_MAX: u32 = 5;
 
 impl Webhook {
     pub(super) fn answered(
         &mut self,
         now: Now,
-        ring: &BTreeMap<u64, Remembered>,
+        ring: &BTreeMap<u64, BufferedEvent>,
         answer: Answer,
-        chance: f64,
+        jitter: f64,
         actions: &mut Vec<Action>,
     ) {
         if self.renewal.in_flight {
@@ -40,11 +40,11 @@ impl Webhook {
         else {
             return;
         };
-        let (judged, why, retry_after) = self.judge(answer);
+        let (judged, why, retry_after) = self.classify_response(answer);
         match judged {
             Verdict::Taken => {
                 self.failures_in_a_row = 0;
-                self.unfit = 0;
+                self.rejections = 0;
                 // A receiver whose rate limit is used up asks for a pause.
                 self.retry_at = retry_after.map(|wait| now.mono + wait.min(RETRY_AFTER_MAX));
                 self.last_error = None;
@@ -56,26 +56,26 @@ impl Webhook {
                 return self.done(flight, None, actions);
             }
             Verdict::Gone => return self.disable(&why, actions),
-            Verdict::Unfit => self.unfit += 1,
+            Verdict::Unfit => self.rejections += 1,
             Verdict::Later => {}
         }
         self.failed(&why, actions);
-        let wait = self.backoff(chance).max(retry_after.unwrap_or_default().min(RETRY_AFTER_MAX));
+        let wait = self.backoff(jitter).max(retry_after.unwrap_or_default().min(RETRY_AFTER_MAX));
         self.retry_at = Some(now.mono + wait);
-        let given_up = if self.unfit >= UNFIT_TRIES {
-            Some(format!("{why}, {UNFIT_TRIES} times: the receiver rejects this message"))
+        let given_up = if self.rejections >= REJECTED_ATTEMPTS_MAX {
+            Some(format!("{why}, {REJECTED_ATTEMPTS_MAX} times: the receiver rejects this message"))
         } else if now.mono - since >= GIVE_UP_AFTER {
             Some(format!("24 hours without success; last: {why}"))
         } else {
             None
         };
         if let Some(why) = given_up {
-            self.bury(flight, event, &why, actions);
+            self.dead_letter(flight, event, &why, actions);
         }
     }
 
     /// The verdict, its description, and the wait that the receiver asked for.
-    pub(super) fn judge(&self, answer: Answer) -> (Verdict, String, Option<Duration>) {
+    pub(super) fn classify_response(&self, answer: Answer) -> (Verdict, String, Option<Duration>) {
         let (code, retry_after, reason) = match answer {
             Answer::Failed(why) => return (Verdict::Later, why, None),
             Answer::Status { code, retry_after } => (code, retry_after, String::new()),
@@ -116,9 +116,9 @@ impl Webhook {
 
     /// Exponential backoff from 1 s to 300 s. Half is random, so that senders do not all hit a recovering
     /// receiver at once.
-    fn backoff(&self, chance: f64) -> Duration {
+    fn backoff(&self, jitter: f64) -> Duration {
         let doublings = self.failures_in_a_row.clamp(1, 16);
         let most = FIRST_RETRY.saturating_mul(1 << doublings).min(LAST_RETRY);
-        most.mul_f64(0.5 + 0.5 * chance.clamp(0.0, 1.0))
+        most.mul_f64(0.5 + 0.5 * jitter.clamp(0.0, 1.0))
     }
 }

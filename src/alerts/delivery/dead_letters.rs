@@ -4,28 +4,28 @@
 //! fit, and a count of the rest.
 
 use super::webhook::{Flight, Webhook};
-use super::{Action, Remembered};
+use super::{Action, BufferedEvent};
 use crate::model::event::{Event, EventKind};
 use crate::model::webhook::{DEAD_LETTERS_MAX, DeadLetter, shorten};
 use std::collections::BTreeMap;
 
 /// A dropped drop notice is not reported, because that would loop forever.
-fn tell(kind: EventKind) -> bool {
+fn is_reported_when_dropped(kind: EventKind) -> bool {
     kind != EventKind::WebhookDropped
 }
 
 impl Webhook {
     /// Stops retrying and keeps the event as a dead letter for an operator.
-    pub(super) fn bury(&mut self, flight: Flight, event: Event, why: &str, actions: &mut Vec<Action>) {
+    pub(super) fn dead_letter(&mut self, flight: Flight, event: Event, why: &str, actions: &mut Vec<Action>) {
         let text = format!("gave up on event {}: {why}", event.id);
         actions.push(Action::Notice { webhook: self.target.name.clone(), text });
-        self.unfit = 0;
-        let letter = tell(event.kind).then(|| DeadLetter { event, why: shorten(why) });
+        self.rejections = 0;
+        let letter = is_reported_when_dropped(event.kind).then(|| DeadLetter { event, why: shorten(why) });
         self.done(flight, letter, actions);
     }
 
     /// Skips events that are older than the ring and can no longer be delivered.
-    pub(super) fn pass_lost(&mut self, ring: &BTreeMap<u64, Remembered>, actions: &mut Vec<Action>) {
+    pub(super) fn skip_lost(&mut self, ring: &BTreeMap<u64, BufferedEvent>, actions: &mut Vec<Action>) {
         let Some((&first, _)) = ring.first_key_value() else { return };
         if self.cursor + 1 >= first {
             return;
@@ -39,7 +39,7 @@ impl Webhook {
     }
 
     /// Handles undelivered events that were evicted from the ring.
-    pub(super) fn overflowed(&mut self, lost: &BTreeMap<u64, Remembered>, actions: &mut Vec<Action>) {
+    pub(super) fn overflowed(&mut self, lost: &BTreeMap<u64, BufferedEvent>, actions: &mut Vec<Action>) {
         let Some((&last, _)) = lost.last_key_value() else { return };
         if self.cursor >= last {
             return;
@@ -48,7 +48,7 @@ impl Webhook {
         let why = "the event buffer overflowed while the receiver accepted nothing";
         let mut dead: Vec<DeadLetter> = lost
             .range(from..)
-            .filter(|(_, held)| self.target.wants(&held.event) && tell(held.event.kind))
+            .filter(|(_, held)| self.target.wants(&held.event) && is_reported_when_dropped(held.event.kind))
             .map(|(_, held)| DeadLetter { event: held.event.clone(), why: why.to_owned() })
             .collect();
         // The newest are kept.
@@ -69,7 +69,7 @@ impl Webhook {
         let text = format!("events {from} to {up_to} are no longer held here: {count} were not delivered");
         actions.push(Action::Notice { webhook: self.target.name.clone(), text });
         self.cursor = up_to;
-        self.unfit = 0;
+        self.rejections = 0;
         self.report(dead, lost, Vec::new(), actions);
     }
 }

@@ -79,7 +79,7 @@ pub enum Action {
 pub struct Delivery {
     cluster: String,
     webhooks: Vec<Webhook>,
-    ring: BTreeMap<u64, Remembered>,
+    ring: BTreeMap<u64, BufferedEvent>,
     rng: Rng,
     /// Stays empty unless a receiver keeps alerts open.
     problems: Problems,
@@ -87,7 +87,7 @@ pub struct Delivery {
     majority_lost: Option<Instant>,
 }
 
-struct Remembered {
+struct BufferedEvent {
     event: Event,
     arrived: Instant,
     /// The problems that it ended without being their own end event.
@@ -136,7 +136,7 @@ impl Delivery {
         match input {
             Input::Tick => {}
             Input::Named { cluster } => self.cluster = cluster,
-            Input::Event(event) => self.remember(now, event, actions),
+            Input::Event(event) => self.buffer_event(now, event, actions),
             Input::Own { webhook, office } => {
                 if let Some(webhook) = self.find(&webhook) {
                     webhook.own(now, office);
@@ -163,7 +163,7 @@ impl Delivery {
             return;
         }
         for webhook in &mut self.webhooks {
-            webhook.go_on(now, &self.ring, &self.problems, &self.cluster, actions);
+            webhook.advance(now, &self.ring, &self.problems, &self.cluster, actions);
             webhook.renew_alerts(now, self.majority_lost, &self.problems, &self.cluster, actions);
         }
     }
@@ -186,13 +186,13 @@ impl Delivery {
         self.webhooks.iter_mut().find(|webhook| webhook.target.name == name)
     }
 
-    fn remember(&mut self, now: Now, event: Event, actions: &mut Vec<Action>) {
+    fn buffer_event(&mut self, now: Now, event: Event, actions: &mut Vec<Action>) {
         // The set of webhooks is fixed by the configuration file, so no event will be needed later.
         if self.webhooks.is_empty() {
             return;
         }
         let ended = if self.tracks_problems() { self.problems.apply(&event, now.wall) } else { Vec::new() };
-        self.ring.entry(event.id).or_insert(Remembered { event, arrived: now.mono, ended });
+        self.ring.entry(event.id).or_insert(BufferedEvent { event, arrived: now.mono, ended });
         if self.ring.len() <= RING {
             return;
         }

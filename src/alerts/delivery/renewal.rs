@@ -82,7 +82,7 @@ impl Webhook {
     /// A failed renewal does not add to the back-off of events.
     pub(super) fn renewal_answered(&mut self, now: Now, answer: Answer, actions: &mut Vec<Action>) {
         self.renewal.in_flight = false;
-        let (verdict, why, retry_after) = self.judge(answer);
+        let (verdict, why, retry_after) = self.classify_response(answer);
         match verdict {
             Verdict::Taken => self.renewal_succeeded(),
             Verdict::Gone if self.owned_since.is_some() => self.disable(&why, actions),

@@ -1,12 +1,12 @@
 //! Webhook delivery tests in virtual time.
 
-use super::answer::UNFIT_TRIES;
+use super::answer::REJECTED_ATTEMPTS_MAX;
 use super::*;
 use crate::alerts::Files;
 use crate::config::webhook::WebhookConfig;
 use crate::model::event::EventKind;
 
-struct Story {
+struct Harness {
     delivery: Delivery,
     now_ms: u64,
     actions: Vec<Action>,
@@ -25,14 +25,14 @@ fn event(id: u64, kind: EventKind) -> Event {
     }
 }
 
-impl Story {
-    fn with(webhooks: &[&str]) -> Story {
+impl Harness {
+    fn with(webhooks: &[&str]) -> Harness {
         let targets = webhooks.iter().map(|name| {
             let config = WebhookConfig::new(name, "https://user:hunter2@hook.example/secret-path?k=v");
             Target::new(&config, &Files::default()).unwrap()
         });
         let delivery = Delivery::new("c".into(), targets.collect(), Rng::with_seed(7));
-        Story { delivery, now_ms: 0, actions: Vec::new() }
+        Harness { delivery, now_ms: 0, actions: Vec::new() }
     }
 
     fn give(&mut self, input: Input) -> Vec<Action> {
@@ -113,7 +113,7 @@ fn to(webhook: &str, id: u64) -> Vec<(String, u64)> {
 
 #[test]
 fn events_go_out_one_at_a_time_and_in_order() {
-    let mut story = Story::with(&["ops"]);
+    let mut story = Harness::with(&["ops"]);
     assert!(story.event(1, EventKind::Monitor).is_empty(), "not ours: nothing happens");
     assert_eq!(sent(&story.own("ops", 1)), to("ops", 1));
     assert!(sent(&story.event(2, EventKind::ODown)).is_empty(), "one request in flight");
@@ -125,8 +125,8 @@ fn events_go_out_one_at_a_time_and_in_order() {
 }
 
 #[test]
-fn what_nobody_wants_is_passed_and_the_cursor_committed_a_little_later() {
-    let mut story = Story::with(&["ops"]);
+fn filtered_events_are_skipped_and_cursor_commit_is_deferred() {
+    let mut story = Harness::with(&["ops"]);
     story.own("ops", 1);
     for id in 1..=40 {
         assert!(story.event(id, EventKind::Replica).is_empty(), "a notice; the filter wants warnings");
@@ -138,8 +138,8 @@ fn what_nobody_wants_is_passed_and_the_cursor_committed_a_little_later() {
 }
 
 #[test]
-fn a_failing_receiver_is_tried_later_and_later_with_the_same_id() {
-    let mut story = Story::with(&["ops"]);
+fn retries_back_off_and_keep_the_id() {
+    let mut story = Harness::with(&["ops"]);
     story.own("ops", 1);
     assert_eq!(sent(&story.event(1, EventKind::SwitchMaster)), to("ops", 1));
     let mut waits = Vec::new();
@@ -159,8 +159,8 @@ fn a_failing_receiver_is_tried_later_and_later_with_the_same_id() {
 }
 
 #[test]
-fn a_receiver_may_ask_for_patience_but_not_for_more_than_an_hour() {
-    let mut story = Story::with(&["ops"]);
+fn retry_after_is_capped_at_one_hour() {
+    let mut story = Harness::with(&["ops"]);
     story.own("ops", 1);
     story.event(1, EventKind::SwitchMaster);
     let patience = |s| Answer::Status { code: 429, retry_after: Some(Duration::from_secs(s)) };
@@ -172,7 +172,7 @@ fn a_receiver_may_ask_for_patience_but_not_for_more_than_an_hour() {
 
 #[test]
 fn after_a_day_an_event_is_given_up_and_the_next_gets_its_try() {
-    let mut story = Story::with(&["ops"]);
+    let mut story = Harness::with(&["ops"]);
     story.own("ops", 1);
     story.event(1, EventKind::SwitchMaster);
     let mut tries = 0;
@@ -196,8 +196,8 @@ fn after_a_day_an_event_is_given_up_and_the_next_gets_its_try() {
 }
 
 #[test]
-fn giving_up_on_the_notice_of_a_drop_is_not_told_again() {
-    let mut story = Story::with(&["ops"]);
+fn dropped_drop_notice_is_not_reported() {
+    let mut story = Harness::with(&["ops"]);
     story.own("ops", 1);
     story.event(1, EventKind::WebhookDropped);
     story.now_ms += 25 * 3_600_000;
@@ -205,19 +205,19 @@ fn giving_up_on_the_notice_of_a_drop_is_not_told_again() {
 }
 
 #[test]
-fn gone_means_gone_until_an_operator_says_otherwise() {
-    let mut story = Story::with(&["ops"]);
+fn status_410_disables_webhook_until_enabled() {
+    let mut story = Harness::with(&["ops"]);
     story.own("ops", 1);
     story.event(1, EventKind::SwitchMaster);
-    let told = reports(&story.answer("ops", 410));
-    assert_eq!((told.len(), told[0].up_to), (1, 0), "the event itself still waits");
-    assert!(told[0].disabled.as_deref().unwrap().contains("410 (Gone)"));
+    let reported = reports(&story.answer("ops", 410));
+    assert_eq!((reported.len(), reported[0].up_to), (1, 0), "the event itself still waits");
+    assert!(reported[0].disabled.as_deref().unwrap().contains("410 (Gone)"));
     assert!(sent(&story.event(2, EventKind::SwitchMaster)).is_empty());
     assert_eq!(story.delivery.next_wakeup(), None);
     let disabled =
-        WebhookAssignment { from: 1, disabled: told[0].disabled.clone(), ..WebhookAssignment::default() };
+        WebhookAssignment { from: 1, disabled: reported[0].disabled.clone(), ..WebhookAssignment::default() };
     assert!(story.give(Input::Own { webhook: "ops".into(), office: disabled.clone() }).is_empty());
-    let mut next = Story::with(&["ops"]);
+    let mut next = Harness::with(&["ops"]);
     next.event(1, EventKind::SwitchMaster);
     assert!(
         next.give(Input::Own { webhook: "ops".into(), office: disabled }).is_empty(),
@@ -229,8 +229,8 @@ fn gone_means_gone_until_an_operator_says_otherwise() {
 
 /// An operator's request must not wait up to 5 minutes for the backoff to end.
 #[test]
-fn whoever_asks_for_a_delivery_need_not_wait_for_the_next_try() {
-    let mut story = Story::with(&["ops"]);
+fn operator_request_skips_backoff() {
+    let mut story = Harness::with(&["ops"]);
     story.own("ops", 1);
     story.event(1, EventKind::SwitchMaster);
     for _ in 0..12 {
@@ -246,27 +246,27 @@ fn whoever_asks_for_a_delivery_need_not_wait_for_the_next_try() {
 }
 
 #[test]
-fn a_message_that_is_not_wanted_is_put_aside_and_the_next_goes_on() {
-    let mut story = Story::with(&["ops"]);
+fn rejected_message_becomes_dead_letter() {
+    let mut story = Harness::with(&["ops"]);
     story.own("ops", 1);
     story.event(1, EventKind::ODown);
     story.event(2, EventKind::ODownEnd);
     let mut actions = story.answer("ops", 400);
-    for _ in 1..UNFIT_TRIES {
+    for _ in 1..REJECTED_ATTEMPTS_MAX {
         assert!(reports(&actions).is_empty());
         assert_eq!(sent(&story.sleep().1), to("ops", 1));
         actions = story.answer("ops", 400);
     }
-    let told = reports(&actions);
-    assert_eq!((told[0].up_to, told[0].dead[0].event.id), (1, 1));
-    assert!(told[0].dead[0].why.contains("400"), "{:?}", told[0].dead);
+    let reported = reports(&actions);
+    assert_eq!((reported[0].up_to, reported[0].dead[0].event.id), (1, 1));
+    assert!(reported[0].dead[0].why.contains("400"), "{:?}", reported[0].dead);
     assert!(story.now_ms < 60_000, "not for a day");
     assert_eq!(sent(&story.sleep().1), to("ops", 2));
 }
 
 #[test]
-fn a_replay_comes_after_what_is_new_under_the_old_id_and_is_told_once() {
-    let mut story = Story::with(&["ops"]);
+fn replay_follows_new_events_and_is_reported_once() {
+    let mut story = Harness::with(&["ops"]);
     story.own("ops", 1);
     let old = Event {
         id: 1,
@@ -296,7 +296,7 @@ fn a_replay_comes_after_what_is_new_under_the_old_id_and_is_told_once() {
 /// The pending count excludes filtered events.
 #[test]
 fn a_replay_counts_what_the_filter_lets_through() {
-    let mut story = Story::with(&["ops"]);
+    let mut story = Harness::with(&["ops"]);
     story.own("ops", 3);
     story.event(3, EventKind::ODown);
     let replay = vec![event(1, EventKind::RoleChange), event(2, EventKind::ODown)];
@@ -309,7 +309,7 @@ fn a_replay_counts_what_the_filter_lets_through() {
 
 #[test]
 fn a_dead_receiver_delays_nobody_else() {
-    let mut story = Story::with(&["dead", "alive"]);
+    let mut story = Harness::with(&["dead", "alive"]);
     story.own("dead", 1);
     story.own("alive", 1);
     let first = story.event(1, EventKind::ODown);
@@ -325,8 +325,8 @@ fn a_dead_receiver_delays_nobody_else() {
 
 #[test]
 fn a_new_owner_goes_on_at_the_committed_cursor() {
-    let mut old = Story::with(&["ops"]);
-    let mut new = Story::with(&["ops"]);
+    let mut old = Harness::with(&["ops"]);
+    let mut new = Harness::with(&["ops"]);
     old.own("ops", 1);
     for id in 1..=3 {
         old.event(id, EventKind::ODown);
@@ -344,8 +344,8 @@ fn a_new_owner_goes_on_at_the_committed_cursor() {
 }
 
 #[test]
-fn an_answer_that_comes_after_a_change_of_office_frees_the_line() {
-    let mut story = Story::with(&["ops"]);
+fn late_response_after_owner_change_unblocks_delivery() {
+    let mut story = Harness::with(&["ops"]);
     story.own("ops", 1);
     story.event(1, EventKind::ODown);
     story.event(2, EventKind::ODown);
@@ -358,28 +358,28 @@ fn an_answer_that_comes_after_a_change_of_office_frees_the_line() {
 
 #[test]
 fn overflow_is_one_notice_and_memory_stays_bounded() {
-    let mut story = Story::with(&["dead"]);
+    let mut story = Harness::with(&["dead"]);
     story.own("dead", 1);
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     for id in 1..=3 * RING as u64 {
-        told.extend(progress(&story.event(id, EventKind::ODown)));
+        reported.extend(progress(&story.event(id, EventKind::ODown)));
     }
     assert!(story.delivery.ring.len() <= RING);
-    assert!((1..=6).contains(&told.len()), "{told:?}");
-    let dropped: u64 = told.iter().map(|(_, dropped)| *dropped).sum();
-    assert_eq!(dropped, told.last().unwrap().0, "every event given up is counted, once");
+    assert!((1..=6).contains(&reported.len()), "{reported:?}");
+    let dropped: u64 = reported.iter().map(|(_, dropped)| *dropped).sum();
+    assert_eq!(dropped, reported.last().unwrap().0, "every event given up is counted, once");
     // The request in flight was about an event long gone; its answer moves nothing back.
-    let last = told.last().unwrap().0;
+    let last = reported.last().unwrap().0;
     assert_eq!(sent(&story.answer("dead", 200)), to("dead", last + 1));
 }
 
 #[test]
-fn a_new_webhook_starts_with_what_is_there_and_an_old_one_misses_what_is_not() {
-    let mut new = Story::with(&["new"]);
+fn only_existing_webhooks_count_missing_events_as_lost() {
+    let mut new = Harness::with(&["new"]);
     new.event(900, EventKind::ODown);
     assert_eq!(sent(&new.own("new", 1)), to("new", 900));
     assert!(new.notices().is_empty(), "nothing was promised to it");
-    let mut old = Story::with(&["old"]);
+    let mut old = Harness::with(&["old"]);
     old.event(900, EventKind::ODown);
     let actions = old.own("old", 880);
     assert_eq!(progress(&actions), [(899, 20)]);
@@ -388,7 +388,7 @@ fn a_new_webhook_starts_with_what_is_there_and_an_old_one_misses_what_is_not() {
 
 #[test]
 fn nothing_private_is_in_any_notice_or_status() {
-    let mut story = Story::with(&["ops"]);
+    let mut story = Harness::with(&["ops"]);
     story.own("ops", 1);
     story.event(1, EventKind::ODown);
     story.answer("ops", 302);
@@ -405,7 +405,7 @@ fn nothing_private_is_in_any_notice_or_status() {
 
 #[test]
 fn nothing_is_sent_before_the_fleet_has_its_name_and_the_name_is_part_of_the_id() {
-    let mut story = Story::with(&["ops"]);
+    let mut story = Harness::with(&["ops"]);
     story.delivery.cluster.clear();
     story.own("ops", 1);
     assert!(sent(&story.event(1, EventKind::SwitchMaster)).is_empty());

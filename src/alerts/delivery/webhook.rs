@@ -3,10 +3,10 @@
 //! At most one request is in flight, and the cursor never moves back while this node owns the webhook.
 
 use super::renewal::{FIRST_AFTER, Renewal};
-use super::{Action, Remembered};
+use super::{Action, BufferedEvent};
 use crate::alerts::problems::Problems;
 use crate::alerts::{
-    HttpRequest, Letter, Target, Vendor, alertmanager, pagerduty, request, unsigned_request,
+    AlertContext, HttpRequest, Target, Vendor, alertmanager, pagerduty, request, unsigned_request,
 };
 use crate::model::problem_id::ProblemId;
 use crate::model::status::WebhookStatus;
@@ -45,14 +45,14 @@ pub(super) struct Webhook {
     pub(super) retry_at: Option<Instant>,
     pub(super) failures_in_a_row: u32,
     /// How often the receiver has rejected the current message as invalid.
-    pub(super) unfit: u32,
+    pub(super) rejections: u32,
     pub(super) failures: u64,
     pub(super) delivered: u64,
     pub(super) last_error: Option<String>,
     /// Set after status 410. Delivery stops until an operator enables the webhook.
     pub(super) disabled: Option<String>,
     /// Events that an operator wants sent again, when nothing new waits.
-    pub(super) replay: VecDeque<Remembered>,
+    pub(super) replay: VecDeque<BufferedEvent>,
     /// Finished replays that are not yet committed.
     replayed: BTreeSet<u64>,
     pub(super) resolves: Resolves,
@@ -70,7 +70,7 @@ impl Webhook {
             in_flight: None,
             retry_at: None,
             failures_in_a_row: 0,
-            unfit: 0,
+            rejections: 0,
             failures: 0,
             delivered: 0,
             last_error: None,
@@ -91,7 +91,7 @@ impl Webhook {
         self.replay = again
             .map(|event| {
                 let arrived = known.iter().find(|held| held.event.id == event.id).map(|held| held.arrived);
-                Remembered { event, arrived: arrived.unwrap_or(now.mono), ended: Vec::new() }
+                BufferedEvent { event, arrived: arrived.unwrap_or(now.mono), ended: Vec::new() }
             })
             .collect();
         if self.disabled.is_some() && office.disabled.is_none() {
@@ -115,14 +115,14 @@ impl Webhook {
         self.report_at = None;
         self.retry_at = None;
         self.failures_in_a_row = 0;
-        self.unfit = 0;
+        self.rejections = 0;
     }
 
     /// Skips filtered events, sends the next request and reports progress when due.
-    pub(super) fn go_on(
+    pub(super) fn advance(
         &mut self,
         now: Now,
-        ring: &BTreeMap<u64, Remembered>,
+        ring: &BTreeMap<u64, BufferedEvent>,
         problems: &Problems,
         cluster: &str,
         actions: &mut Vec<Action>,
@@ -130,7 +130,7 @@ impl Webhook {
         if self.owned_since.is_none() {
             return;
         }
-        self.pass_lost(ring, actions);
+        self.skip_lost(ring, actions);
         self.retry_at = self.retry_at.filter(|&at| at > now.mono);
         while !self.is_busy() && self.disabled.is_none() {
             let next = ring.range(self.cursor + 1..).find(|(id, held)| {
@@ -151,7 +151,7 @@ impl Webhook {
                 continue;
             }
             let ended = ring.get(&event.id).map_or(&[][..], |held| held.ended.as_slice());
-            let letter = Letter { event: &event, cluster, target: &self.target };
+            let letter = AlertContext { event: &event, cluster, target: &self.target };
             match next_request(&letter, ended, problems, &mut self.resolves, now.wall) {
                 Ok(request) => {
                     self.in_flight = Some(flight);
@@ -160,7 +160,7 @@ impl Webhook {
                 // Rendering is deterministic, so a retry cannot succeed.
                 Err(why) => {
                     self.failures += 1;
-                    self.bury(flight, event, &why, actions);
+                    self.dead_letter(flight, event, &why, actions);
                 }
             }
         }
@@ -211,7 +211,7 @@ impl Webhook {
         [self.report_at, self.retry_at.filter(|_| idle)].into_iter().flatten().min()
     }
 
-    pub(super) fn status(&self, ring: &BTreeMap<u64, Remembered>) -> WebhookStatus {
+    pub(super) fn status(&self, ring: &BTreeMap<u64, BufferedEvent>) -> WebhookStatus {
         let waiting = ring.range(self.cursor + 1..).filter(|(_, held)| self.target.wants(&held.event));
         let again = self.replay.iter().filter(|held| self.target.wants(&held.event));
         WebhookStatus {
@@ -231,13 +231,13 @@ impl Webhook {
 
 /// The next request for an event. `ended` are the problems that it ended without being their own end event.
 fn next_request(
-    letter: &Letter<'_>,
+    letter: &AlertContext<'_>,
     ended: &[ProblemId],
     problems: &Problems,
     resolves: &mut Resolves,
     at: Wall,
 ) -> Result<HttpRequest, String> {
-    let Letter { event, cluster, target } = *letter;
+    let AlertContext { event, cluster, target } = *letter;
     let further_ends = || problems.further_ends(event, ended, &target.filter);
     let body = match target.vendor() {
         Vendor::Alertmanager => alertmanager::body_at(letter, &further_ends(), at),

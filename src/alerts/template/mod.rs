@@ -5,7 +5,7 @@
 mod budget;
 mod instrument;
 
-use super::Letter;
+use super::AlertContext;
 use super::render;
 use crate::config::webhook::TEMPLATE_BYTES_MAX;
 use minijinja::{Environment, ErrorKind, UndefinedBehavior, Value};
@@ -43,7 +43,7 @@ impl Template {
         Ok(Template { environment })
     }
 
-    pub(super) fn render(&self, letter: &Letter<'_>) -> Result<String, String> {
+    pub(super) fn render(&self, letter: &AlertContext<'_>) -> Result<String, String> {
         let mut facts = render::object(letter.event, letter.cluster);
         facts["at_ms"] = letter.event.at_ms.into();
         facts["headline"] = render::headline(letter.event).into();
@@ -90,7 +90,7 @@ fn explain(error: &minijinja::Error) -> String {
     }
 }
 
-pub(super) fn body(letter: &Letter<'_>) -> Result<Vec<u8>, String> {
+pub(super) fn body(letter: &AlertContext<'_>) -> Result<Vec<u8>, String> {
     let template = letter.target.template.as_ref().ok_or("it has no template")?;
     template.render(letter).map(String::into_bytes)
 }

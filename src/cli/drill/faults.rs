@@ -13,22 +13,22 @@ use std::time::Duration;
 /// Length of each pause of a flapping master, as a fraction of down-after. `FLAPS` is the number of pauses.
 const FLAP_SHARE: f64 = 0.4;
 const FLAPS: usize = 4;
-const STANDS_WITHIN: Duration = Duration::from_secs(10);
-const ENDS_WITHIN: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) struct LocalHand {
+pub(super) struct LocalFaultInjector {
     pub(super) scenario: Scenario,
     pub(super) processes: Processes,
     pub(super) down_after: Duration,
     /// For each server: announced port, real port and proxy.
-    pub(super) wires: Vec<(u16, u16, Proxy)>,
+    pub(super) proxies: Vec<(u16, u16, Proxy)>,
     pub(super) sentinels: Vec<Address>,
     /// Stopped, and still to be resumed.
     stopped: Option<Pid>,
     group: String,
 }
 
-impl LocalHand {
+impl LocalFaultInjector {
     pub(super) fn new(
         scenario: Scenario,
         processes: Processes,
@@ -38,7 +38,15 @@ impl LocalHand {
         group: &str,
     ) -> Self {
         let group = group.to_owned();
-        LocalHand { scenario, processes, down_after, wires, sentinels, stopped: None, group }
+        LocalFaultInjector {
+            scenario,
+            processes,
+            down_after,
+            proxies: wires,
+            sentinels,
+            stopped: None,
+            group,
+        }
     }
 
     /// Name and pid of the process that listens on or announces this port.
@@ -56,7 +64,7 @@ impl LocalHand {
     async fn stop(&mut self, pid: Pid) -> Result<(), String> {
         self.stopped = Some(pid);
         Self::signal(pid, Signal::STOP)?;
-        let deadline = tokio::time::Instant::now() + STANDS_WITHIN;
+        let deadline = tokio::time::Instant::now() + STOP_TIMEOUT;
         while !all_threads_stopped(pid) {
             if tokio::time::Instant::now() > deadline {
                 return Err("the master did not stop after SIGSTOP".to_owned());
@@ -83,9 +91,9 @@ impl LocalHand {
     /// Kills the server, empties its directory and restarts it immediately.
     async fn restart_empty(&mut self, port: u16) -> Result<String, String> {
         let (name, pid) = self.pid(port)?;
-        let home = self.processes.home(&name);
+        let home = self.processes.dir_of(&name);
         Self::signal(pid, Signal::KILL)?;
-        let deadline = tokio::time::Instant::now() + ENDS_WITHIN;
+        let deadline = tokio::time::Instant::now() + EXIT_TIMEOUT;
         while self.processes.running(port).is_some_and(|(_, now)| Pid::from_raw(now as i32) == Some(pid)) {
             if tokio::time::Instant::now() > deadline {
                 return Err(format!("{name} did not exit"));
@@ -93,7 +101,7 @@ impl LocalHand {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         empty(home).await.map_err(|error| format!("cannot empty the directory of {name}: {error}"))?;
-        self.processes.hurry(&name);
+        self.processes.restart_now(&name);
         Ok(format!("{name} was killed and restarted immediately with an empty directory"))
     }
 
@@ -110,7 +118,7 @@ impl LocalHand {
     }
 }
 
-impl FaultInjector for LocalHand {
+impl FaultInjector for LocalFaultInjector {
     async fn fault(&mut self, master: &Address) -> Result<String, String> {
         let port = master.port;
         match self.scenario {
@@ -133,7 +141,7 @@ impl FaultInjector for LocalHand {
                 Ok(format!("{name} (pid {}) is paused", pid.as_raw_nonzero()))
             }
             Scenario::Isolate => {
-                let wire = self.wires.iter().find(|(outside, ..)| *outside == port);
+                let wire = self.proxies.iter().find(|(outside, ..)| *outside == port);
                 let (.., proxy) = wire.ok_or("the master has no proxy to block")?;
                 proxy.cut(true);
                 Ok(format!("{master} is cut off"))
@@ -148,13 +156,13 @@ impl FaultInjector for LocalHand {
     }
 
     async fn heal(&mut self) -> Result<(), String> {
-        self.wires.iter().for_each(|(.., proxy)| proxy.cut(false));
+        self.proxies.iter().for_each(|(.., proxy)| proxy.cut(false));
         self.resume()
     }
 
     /// Returns the server's real address, bypassing the proxy.
     fn beside(&self, master: &Address) -> Address {
-        let wire = self.wires.iter().find(|(outside, ..)| *outside == master.port);
+        let wire = self.proxies.iter().find(|(outside, ..)| *outside == master.port);
         wire.map_or_else(|| master.clone(), |(_, inside, _)| Address::new(master.host.clone(), *inside))
     }
 }

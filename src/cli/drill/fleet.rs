@@ -1,12 +1,12 @@
 //! The temporary fleet for drills: the same processes as `vedette up`, in their own directory. Each scenario
 //! gets a new fleet, which is removed after scoring.
 
-use super::faults::LocalHand;
+use super::faults::LocalFaultInjector;
 use super::proxy::Proxy;
 use super::{FleetOptions, show};
 use crate::cli::Failure;
-use crate::cli::up::child::{Keeper, News, NewsKind};
-use crate::cli::up::plan::{self, GROUP, Node, Plan, Wish};
+use crate::cli::up::child::{ProcessEvent, ProcessEventKind, Supervisor};
+use crate::cli::up::plan::{self, FleetSpec, GROUP, Node, Plan};
 use crate::daemon::drill::{DrillPlan, DrillTarget, health_problems, run_drill};
 use crate::daemon::process::shutdown::Shutdown;
 use crate::model::Address;
@@ -30,7 +30,7 @@ pub(super) async fn drill(
     scenarios: &[Scenario],
 ) -> Result<Vec<Scorecard>, Failure> {
     let mut shutdown = Shutdown::on_signals_and_hangup()?;
-    let (abort, wish) = watch::channel(None);
+    let (abort, abort_reason) = watch::channel(None);
     tokio::spawn(async move {
         let name = shutdown.requested().await;
         abort.send_replace(Some(format!("interrupted by {name}")));
@@ -46,8 +46,8 @@ pub(super) async fn drill(
             pace: PACE,
             go_back: false,
         };
-        let card = one(options, &order, &wish).await;
-        let interrupted = wish.borrow().is_some();
+        let card = run_with_retries(options, &order, &abort_reason).await;
+        let interrupted = abort_reason.borrow().is_some();
         cards.push(card);
         if interrupted {
             break;
@@ -56,14 +56,18 @@ pub(super) async fn drill(
     Ok(cards)
 }
 
-async fn one(options: &FleetOptions, order: &DrillPlan, wish: &watch::Receiver<Option<String>>) -> Scorecard {
+async fn run_with_retries(
+    options: &FleetOptions,
+    order: &DrillPlan,
+    abort_reason: &watch::Receiver<Option<String>>,
+) -> Scorecard {
     let mut why = String::new();
     for _ in 0..TRIES {
-        match try_one(options, order, wish).await {
+        match run_once(options, order, abort_reason).await {
             Ok(card) => return card,
             Err(failure) => why = failure.message,
         }
-        if wish.borrow().is_some() {
+        if abort_reason.borrow().is_some() {
             break;
         }
         show::note(&format!("{}: {why}", order.scenario.name()));
@@ -71,14 +75,14 @@ async fn one(options: &FleetOptions, order: &DrillPlan, wish: &watch::Receiver<O
     Scorecard::aborted(GROUP, order.scenario, order.id, &why)
 }
 
-async fn try_one(
+async fn run_once(
     options: &FleetOptions,
     order: &DrillPlan,
-    wish: &watch::Receiver<Option<String>>,
+    abort_reason: &watch::Receiver<Option<String>>,
 ) -> Result<Scorecard, Failure> {
-    let home = Home::make(options, order.scenario)?;
+    let home = FleetDir::make(options, order.scenario)?;
     let base = options.port_base.unwrap_or_else(|| fastrand::u16(10_000..30_000));
-    let wanted = Wish {
+    let wanted = FleetSpec {
         port_base: base,
         replicas: options.replicas.into(),
         sentinels: options.sentinels.into(),
@@ -88,7 +92,7 @@ async fn try_one(
     plan.lay_out(&home.dir)?;
     let mut nodes = plan.nodes(&home.dir, false);
     let wires = match order.scenario {
-        Scenario::Isolate => wire(&mut nodes, &plan).await?,
+        Scenario::Isolate => add_proxies(&mut nodes, &plan).await?,
         _ => Vec::new(),
     };
     let fleet = Fleet::start(nodes, &home.dir)?;
@@ -96,10 +100,10 @@ async fn try_one(
         plan.sentinels.iter().map(|ports| Address::new("127.0.0.1", ports.port)).collect();
     let servers: Vec<Address> = plan.data.iter().map(|port| Address::new("127.0.0.1", *port)).collect();
     let field = DrillTarget::open(GROUP, &sentinels);
-    let result = match ready(&field, &servers, &fleet.processes, wish).await {
+    let result = match ready(&field, &servers, &fleet.processes, abort_reason).await {
         Err(failure) => Err(failure),
         Ok(()) => {
-            let mut hand = LocalHand::new(
+            let mut hand = LocalFaultInjector::new(
                 order.scenario,
                 fleet.processes.clone(),
                 Duration::from_millis(options.down_after),
@@ -108,22 +112,23 @@ async fn try_one(
                 GROUP,
             );
             let (progress, lines) = mpsc::unbounded_channel();
-            let telling = tokio::spawn(show::tell(order.scenario.name().to_owned(), lines));
-            let card = run_drill(&field, order, &mut hand, &progress, wish.clone()).await;
+            let printer = tokio::spawn(show::print_progress(order.scenario.name().to_owned(), lines));
+            let card = run_drill(&field, order, &mut hand, &progress, abort_reason.clone()).await;
             drop(progress);
             // The task ends when its sender is dropped.
-            let _ = telling.await;
+            let _ = printer.await;
             Ok(card)
         }
     };
     fleet.end().await;
-    let well = result.as_ref().is_ok_and(|card| !matches!(card.verdict, Verdict::Failed | Verdict::Aborted));
-    home.leave(well);
+    let succeeded =
+        result.as_ref().is_ok_and(|card| !matches!(card.verdict, Verdict::Failed | Verdict::Aborted));
+    home.clean_up(succeeded);
     result
 }
 
 /// Puts each server behind a proxy that can block traffic. The server announces the proxy's port.
-async fn wire(nodes: &mut [Node], plan: &Plan) -> Result<Vec<(u16, u16, Proxy)>, Failure> {
+async fn add_proxies(nodes: &mut [Node], plan: &Plan) -> Result<Vec<(u16, u16, Proxy)>, Failure> {
     let mut wires = Vec::new();
     for (node, outside) in nodes.iter_mut().zip(plan.data.iter().copied()) {
         let taken: Vec<u16> = plan.ports().chain(wires.iter().map(|(_, inside, _)| *inside)).collect();
@@ -150,25 +155,25 @@ async fn ready(
     field: &DrillTarget,
     servers: &[Address],
     processes: &Processes,
-    wish: &watch::Receiver<Option<String>>,
+    abort_reason: &watch::Receiver<Option<String>>,
 ) -> Result<(), Failure> {
     let deadline = tokio::time::Instant::now() + READY_WITHIN;
     loop {
-        let doubts = match processes.ended() {
+        let problems = match processes.ended() {
             Some(text) => return Err(Failure::new(format!("the fleet failed to start: {text}"))),
             None => health_problems(field, servers).await,
         };
-        if doubts.is_empty() {
+        if problems.is_empty() {
             return Ok(());
         }
-        if wish.borrow().is_some() {
+        if abort_reason.borrow().is_some() {
             return Err(Failure::new("interrupted while the fleet was starting"));
         }
         if tokio::time::Instant::now() > deadline {
             return Err(Failure::new(format!(
                 "the fleet was not ready within {} s: {}",
                 READY_WITHIN.as_secs(),
-                doubts.join("; ")
+                problems.join("; ")
             )));
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -176,12 +181,12 @@ async fn ready(
 }
 
 /// The fleet's directory. It is removed at the end unless the user chose it with `--dir`.
-struct Home {
+struct FleetDir {
     dir: PathBuf,
-    ours: bool,
+    is_temporary: bool,
 }
 
-impl Home {
+impl FleetDir {
     fn make(options: &FleetOptions, scenario: Scenario) -> Result<Self, Failure> {
         let dir = match &options.dir {
             Some(dir) => dir.join(scenario.name()),
@@ -199,14 +204,14 @@ impl Home {
         }
         std::fs::create_dir_all(&dir).map_err(cannot)?;
         let dir = dir.canonicalize().map_err(cannot)?;
-        Ok(Home { dir, ours: options.dir.is_none() })
+        Ok(FleetDir { dir, is_temporary: options.dir.is_none() })
     }
 
-    fn leave(&self, well: bool) {
-        if !self.ours {
+    fn clean_up(&self, succeeded: bool) {
+        if !self.is_temporary {
             return;
         }
-        if !well {
+        if !succeeded {
             show::note("pass --dir DIR to keep the logs of a drill");
         }
         if let Err(error) = std::fs::remove_dir_all(&self.dir) {
@@ -220,7 +225,7 @@ impl Home {
 pub(super) struct Processes {
     known: Arc<Mutex<BTreeMap<u16, Process>>>,
     dir: PathBuf,
-    hurry: BTreeMap<String, Arc<Notify>>,
+    restart_now: BTreeMap<String, Arc<Notify>>,
 }
 
 struct Process {
@@ -240,13 +245,13 @@ impl Processes {
         self.with(|known| known.get(&port).and_then(|process| Some((process.name.clone(), process.pid?))))
     }
 
-    pub(super) fn home(&self, name: &str) -> PathBuf {
+    pub(super) fn dir_of(&self, name: &str) -> PathBuf {
         self.dir.join(name)
     }
 
     /// Restarts the process now, skipping the restart delay.
-    pub(super) fn hurry(&self, name: &str) {
-        if let Some(hurry) = self.hurry.get(name) {
+    pub(super) fn restart_now(&self, name: &str) {
+        if let Some(hurry) = self.restart_now.get(name) {
             hurry.notify_one();
         }
     }
@@ -266,40 +271,40 @@ struct Fleet {
 impl Fleet {
     fn start(nodes: Vec<Node>, dir: &Path) -> Result<Self, Failure> {
         let program = std::env::current_exe()?;
-        let (news, mut heard) = mpsc::unbounded_channel::<News>();
+        let (news, mut receiver) = mpsc::unbounded_channel::<ProcessEvent>();
         let (stop, asked) = watch::channel(false);
         let mut keepers = JoinSet::new();
         let mut processes = Processes { dir: dir.to_owned(), ..Processes::default() };
         let ports: Vec<u16> = nodes.iter().map(|node| node.port).collect();
         for (index, node) in nodes.into_iter().enumerate() {
             let hurry = Arc::new(Notify::new());
-            processes.hurry.insert(node.name.clone(), hurry.clone());
+            processes.restart_now.insert(node.name.clone(), hurry.clone());
             let process = Process { name: node.name.clone(), pid: None, ended: None };
             processes.with(|known| known.insert(node.port, process));
             let log = dir.join("log").join(format!("{}.log", node.name));
-            let keeper = Keeper {
+            let keeper = Supervisor {
                 index,
                 node,
                 program: program.clone(),
                 log,
-                news: news.clone(),
+                events: news.clone(),
                 stop: asked.clone(),
-                hurry,
+                restart_now: hurry,
             };
-            keepers.spawn(keeper.keep());
+            keepers.spawn(keeper.run());
         }
-        let told = processes.clone();
+        let shared = processes.clone();
         let listener = tokio::spawn(async move {
-            while let Some(News { index, kind }) = heard.recv().await {
-                told.with(|known| {
+            while let Some(ProcessEvent { index, kind }) = receiver.recv().await {
+                shared.with(|known| {
                     let Some(process) = ports.get(index).and_then(|port| known.get_mut(port)) else { return };
                     match kind {
-                        NewsKind::Started { pid } => process.pid = Some(pid),
-                        NewsKind::Ended { how, .. } => {
+                        ProcessEventKind::Started { pid } => process.pid = Some(pid),
+                        ProcessEventKind::Ended { how, .. } => {
                             process.pid = None;
                             process.ended = Some(format!("{} {how}", process.name));
                         }
-                        NewsKind::CannotStart { why, .. } => {
+                        ProcessEventKind::CannotStart { why, .. } => {
                             process.ended = Some(format!("{} cannot be started: {why}", process.name));
                         }
                     }

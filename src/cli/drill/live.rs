@@ -4,7 +4,7 @@
 use super::sentinels::Sentinels;
 use super::{DrillOptions, show};
 use crate::cli::client::Client;
-use crate::cli::events::{self, Teller};
+use crate::cli::events::{self, EventCursor};
 use crate::cli::{Failure, SentinelOptions, print, print_json};
 use crate::drill::figure;
 use crate::model::drill::{Scenario, Scorecard};
@@ -16,9 +16,9 @@ use std::time::{Duration, Instant};
 
 const POLL: Duration = Duration::from_millis(200);
 /// Longer than the fleet's own time limit for a drill.
-const PATIENCE: Duration = Duration::from_secs(16 * 60);
+const DRILL_TIMEOUT: Duration = Duration::from_secs(16 * 60);
 /// Give up when no sentinel has replied for this long.
-const SILENCE: Duration = Duration::from_secs(60);
+const NO_REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 const BEGINS_WITHIN: Duration = Duration::from_secs(10);
 
 pub(super) fn run(options: &DrillOptions, scenarios: &[Scenario]) -> Result<Vec<Scorecard>, Failure> {
@@ -61,22 +61,22 @@ fn start(
     scenario: Scenario,
     dry_run: bool,
 ) -> Result<(), Failure> {
-    let mut words: Vec<String> =
+    let mut args: Vec<String> =
         ["SENTINEL", "DRILL", "START", group, scenario.name()].map(str::to_owned).to_vec();
     if let Some(slo) = options.report.slo_gap_ms {
-        words.extend(["SLO-GAP-MS".to_owned(), slo.to_string()]);
+        args.extend(["SLO-GAP-MS".to_owned(), slo.to_string()]);
     }
     if let Some(seconds) = options.cool_down {
-        words.extend(["COOL-DOWN-SECONDS".to_owned(), seconds.to_string()]);
+        args.extend(["COOL-DOWN-SECONDS".to_owned(), seconds.to_string()]);
     }
     if options.stay {
-        words.push("STAY".to_owned());
+        args.push("STAY".to_owned());
     }
     if dry_run {
-        words.push("DRYRUN".to_owned());
+        args.push("DRYRUN".to_owned());
     }
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    sentinels.call(&words).map(drop).map_err(|failure| match failure.message.split_once("UNSAFE ") {
+    let args: Vec<&str> = args.iter().map(String::as_str).collect();
+    sentinels.call(&args).map(drop).map_err(|failure| match failure.message.split_once("UNSAFE ") {
         Some((_, reasons)) => {
             let lines: Vec<String> = reasons.split("; ").map(|reason| format!("\n  - {reason}")).collect();
             Failure::usage(format!(
@@ -124,24 +124,24 @@ fn follow(
     scenario: Scenario,
     before: &Status,
 ) -> Result<Scorecard, Failure> {
-    let mut teller = Teller::from_now(before);
+    let mut teller = EventCursor::from_now(before);
     let last = before.drills.results.last().map_or(0, |result| result.id);
     let began = Instant::now();
-    let mut heard = began;
+    let mut last_reply = began;
     let mut ours: Option<u64> = None;
-    while began.elapsed() < PATIENCE {
+    while began.elapsed() < DRILL_TIMEOUT {
         match sentinels.status() {
-            Err(failure) if heard.elapsed() > SILENCE => {
+            Err(failure) if last_reply.elapsed() > NO_REPLY_TIMEOUT => {
                 return Err(Failure::new(format!(
                     "no sentinel has answered for {} s ({}); for the drill's result, run: vedette drill --list",
-                    SILENCE.as_secs(),
+                    NO_REPLY_TIMEOUT.as_secs(),
                     failure.message
                 )));
             }
             Err(_) => {}
             Ok(status) => {
-                heard = Instant::now();
-                for event in teller.news(&status).into_iter().filter(|event| event.group == group) {
+                last_reply = Instant::now();
+                for event in teller.take_new(&status).into_iter().filter(|event| event.group == group) {
                     show::note(&events::line(event));
                 }
                 let drills = &status.drills;
@@ -161,7 +161,7 @@ fn follow(
                 }
             }
         }
-        if ours.is_none() && heard.duration_since(began) > BEGINS_WITHIN {
+        if ours.is_none() && last_reply.duration_since(began) > BEGINS_WITHIN {
             return Err(Failure::new("the drill was committed but did not start; see: vedette drill --list"));
         }
         std::thread::sleep(POLL);

@@ -126,7 +126,7 @@ pub(super) fn run(options: &DrillOptions) -> Result<(), Failure> {
     let cards = if options.live {
         live::run(options, &scenarios).map_err(could_not_run)?
     } else {
-        throw_away(&options.fleet, &options.report, &scenarios)?
+        run_on_temporary_fleet(&options.fleet, &options.report, &scenarios)?
     };
     conclude(&options.report, &cards)
 }
@@ -138,11 +138,11 @@ pub(super) fn on_fleet(
     scenario: Scenario,
 ) -> Result<(), Failure> {
     report.check()?;
-    let cards = throw_away(fleet, report, &[scenario])?;
+    let cards = run_on_temporary_fleet(fleet, report, &[scenario])?;
     conclude(report, &cards)
 }
 
-fn throw_away(
+fn run_on_temporary_fleet(
     options: &FleetOptions,
     report: &ReportOptions,
     scenarios: &[Scenario],
@@ -156,7 +156,7 @@ fn conclude(report: &ReportOptions, cards: &[Scorecard]) -> Result<(), Failure> 
     report.write(cards)?;
     match exit_status(cards) {
         0 => Ok(()),
-        status => Err(Failure::said(status)),
+        status => Err(Failure::silent(status)),
     }
 }
 

@@ -47,7 +47,7 @@ impl Proxy {
 }
 
 async fn pass(outside: TcpStream, inside: SocketAddr, mut cut: watch::Receiver<bool>) {
-    if mended(&mut cut).await.is_err() {
+    if wait_until_healed(&mut cut).await.is_err() {
         return;
     }
     // If the server is down, the client sees its connection close immediately.
@@ -71,17 +71,17 @@ async fn pump(
     loop {
         let Ok(count @ 1..) = from.read(&mut chunk).await else {
             // A partition delays EOF too.
-            let _ = mended(&mut cut).await;
+            let _ = wait_until_healed(&mut cut).await;
             return;
         };
-        if mended(&mut cut).await.is_err() || to.write_all(&chunk[..count]).await.is_err() {
+        if wait_until_healed(&mut cut).await.is_err() || to.write_all(&chunk[..count]).await.is_err() {
             return;
         }
     }
 }
 
 /// Waits until the proxy is not cut. Fails if the proxy was dropped.
-async fn mended(cut: &mut watch::Receiver<bool>) -> Result<(), watch::error::RecvError> {
+async fn wait_until_healed(cut: &mut watch::Receiver<bool>) -> Result<(), watch::error::RecvError> {
     cut.wait_for(|cut| !*cut).await.map(drop)
 }
 
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_cut_wire_passes_nothing_and_a_mended_one_everything() {
+    async fn cut_proxy_holds_data_until_healed() {
         let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let inside = server.local_addr().unwrap().port();
         let free = TcpListener::bind("127.0.0.1:0").await.unwrap();

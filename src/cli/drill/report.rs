@@ -25,17 +25,21 @@ impl ReportOptions {
     /// Checks that the report files are writable.
     pub(super) fn check(&self) -> Result<(), Failure> {
         for path in [&self.junit, &self.html].into_iter().flatten() {
-            std::fs::OpenOptions::new().create(true).append(true).open(path).map_err(|e| cannot(path, &e))?;
+            std::fs::OpenOptions::new()
+                .create(true)
+                .append(true)
+                .open(path)
+                .map_err(|e| write_failure(path, &e))?;
         }
         Ok(())
     }
 
     pub(super) fn write(&self, cards: &[Scorecard]) -> Result<(), Failure> {
         if let Some(path) = &self.junit {
-            std::fs::write(path, junit::document(cards)).map_err(|e| cannot(path, &e))?;
+            std::fs::write(path, junit::document(cards)).map_err(|e| write_failure(path, &e))?;
         }
         if let Some(path) = &self.html {
-            std::fs::write(path, html::document(cards)).map_err(|e| cannot(path, &e))?;
+            std::fs::write(path, html::document(cards)).map_err(|e| write_failure(path, &e))?;
         }
         if self.json {
             let text =
@@ -55,6 +59,6 @@ impl ReportOptions {
     }
 }
 
-fn cannot(path: &Path, error: &std::io::Error) -> Failure {
+fn write_failure(path: &Path, error: &std::io::Error) -> Failure {
     Failure::usage(format!("cannot write {}: {error}", path.display()))
 }

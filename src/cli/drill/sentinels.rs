@@ -22,8 +22,8 @@ impl Sentinels {
     }
 
     /// After a failure, the next call goes to the next sentinel.
-    pub(super) fn call(&mut self, words: &[&str]) -> Result<Reply, Failure> {
-        self.ask(|client| client.call(words))
+    pub(super) fn call(&mut self, args: &[&str]) -> Result<Reply, Failure> {
+        self.ask(|client| client.call(args))
     }
 
     pub(super) fn status(&mut self) -> Result<Status, Failure> {
@@ -35,7 +35,7 @@ impl Sentinels {
         }
         if !status.fresh {
             // A sentinel without quorum contact may never learn that the drill ended.
-            self.move_on();
+            self.switch_to_next();
         }
         Ok(status)
     }
@@ -52,13 +52,13 @@ impl Sentinels {
                 Ok(answer)
             }
             Err(failure) => {
-                self.move_on();
+                self.switch_to_next();
                 Err(failure)
             }
         }
     }
 
-    fn move_on(&mut self) {
+    fn switch_to_next(&mut self) {
         let at = self.known.iter().position(|known| *known == self.to.sentinel).unwrap_or(0);
         if let Some(next) = self.known.iter().cycle().nth(at + 1) {
             self.to.sentinel = next.clone();
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn when_one_is_gone_the_next_is_asked() {
+    fn fails_over_to_next_sentinel() {
         let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
         let at = listeners
             .each_ref()
@@ -106,8 +106,8 @@ mod tests {
         let [first, second] = listeners;
         sentinel(first, 1, Status { node: 1, ..status.clone() });
         sentinel(second, 1, Status { node: 2, ..status });
-        let words = ["vedette", "--sentinel", &at[0].to_string()];
-        let to = <Line as clap::Parser>::parse_from(words).to;
+        let args = ["vedette", "--sentinel", &at[0].to_string()];
+        let to = <Line as clap::Parser>::parse_from(args).to;
         let mut sentinels = Sentinels::open(&to).unwrap();
         assert_eq!(sentinels.status().unwrap().node, 1);
         assert!(sentinels.status().is_err(), "it is gone");

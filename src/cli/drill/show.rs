@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 const TICK: Duration = Duration::from_millis(100);
 
 /// Prints progress until the sender is dropped.
-pub(super) async fn tell(title: String, mut lines: mpsc::UnboundedReceiver<Progress>) {
+pub(super) async fn print_progress(title: String, mut lines: mpsc::UnboundedReceiver<Progress>) {
     let live = std::io::stderr().is_terminal();
     let began = Instant::now();
     let mut tick = tokio::time::interval(TICK);
@@ -16,15 +16,15 @@ pub(super) async fn tell(title: String, mut lines: mpsc::UnboundedReceiver<Progr
     loop {
         tokio::select! {
             line = lines.recv() => {
-                wipe(live);
+                clear_line(live);
                 let Some(Progress { at, text }) = line else { return };
-                say(&format!("{title}  {:>8.3} s  {text}\n", at.as_secs_f64()));
+                write_stderr(&format!("{title}  {:>8.3} s  {text}\n", at.as_secs_f64()));
                 doing = text;
             }
             _ = tick.tick(), if live => {
-                wipe(live);
+                clear_line(live);
                 let doing: String = doing.chars().take(48).collect();
-                say(&format!("{title}  {:>6.1} s  \u{2026} {doing}", began.elapsed().as_secs_f64()));
+                write_stderr(&format!("{title}  {:>6.1} s  \u{2026} {doing}", began.elapsed().as_secs_f64()));
             }
         }
     }
@@ -32,17 +32,17 @@ pub(super) async fn tell(title: String, mut lines: mpsc::UnboundedReceiver<Progr
 
 /// Prints a standalone line to stderr.
 pub(super) fn note(text: &str) {
-    say(&format!("{text}\n"));
+    write_stderr(&format!("{text}\n"));
 }
 
-fn wipe(live: bool) {
+fn clear_line(live: bool) {
     if live {
-        say("\r\x1b[K");
+        write_stderr("\r\x1b[K");
     }
 }
 
 /// Progress output is best effort, so write errors are ignored.
-fn say(text: &str) {
+fn write_stderr(text: &str) {
     let mut stderr = std::io::stderr().lock();
     let _ = stderr.write_all(text.as_bytes());
     let _ = stderr.flush();

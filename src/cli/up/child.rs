@@ -17,63 +17,63 @@ use tokio::time::Instant;
 const RESTART_MIN: Duration = Duration::from_secs(1);
 const RESTART_MAX: Duration = Duration::from_secs(30);
 /// A process that ran this long resets the backoff.
-const LIVED: Duration = Duration::from_secs(20);
+const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(20);
 /// Time between SIGTERM and SIGKILL.
 const STOP_GRACE: Duration = Duration::from_secs(5);
 
 /// A state change of a supervised process.
 #[derive(Debug)]
-pub(in crate::cli) struct News {
+pub(in crate::cli) struct ProcessEvent {
     /// Index in the list of nodes.
     pub(in crate::cli) index: usize,
-    pub(in crate::cli) kind: NewsKind,
+    pub(in crate::cli) kind: ProcessEventKind,
 }
 
 #[derive(Debug)]
-pub(in crate::cli) enum NewsKind {
+pub(in crate::cli) enum ProcessEventKind {
     Started { pid: u32 },
     CannotStart { why: String, again: Duration },
     Ended { how: String, again: Duration },
 }
 
-pub(in crate::cli) struct Keeper {
+pub(in crate::cli) struct Supervisor {
     pub(in crate::cli) index: usize,
     pub(in crate::cli) node: Node,
     pub(in crate::cli) program: PathBuf,
     pub(in crate::cli) log: PathBuf,
-    pub(in crate::cli) news: mpsc::UnboundedSender<News>,
+    pub(in crate::cli) events: mpsc::UnboundedSender<ProcessEvent>,
     pub(in crate::cli) stop: watch::Receiver<bool>,
     /// Ends the pause before a restart.
-    pub(in crate::cli) hurry: Arc<Notify>,
+    pub(in crate::cli) restart_now: Arc<Notify>,
 }
 
-impl Keeper {
+impl Supervisor {
     /// Returns only when asked to stop.
-    pub(in crate::cli) async fn keep(mut self) {
+    pub(in crate::cli) async fn run(mut self) {
         let mut pause = RESTART_MIN;
         loop {
             let started = Instant::now();
             let kind = match self.start() {
-                Err(error) => NewsKind::CannotStart { why: error.to_string(), again: pause },
+                Err(error) => ProcessEventKind::CannotStart { why: error.to_string(), again: pause },
                 Ok(mut child) => {
-                    self.tell(NewsKind::Started { pid: child.id().unwrap_or(0) });
+                    self.report(ProcessEventKind::Started { pid: child.id().unwrap_or(0) });
                     tokio::select! {
                         status = child.wait() => {
-                            if started.elapsed() >= LIVED {
+                            if started.elapsed() >= BACKOFF_RESET_AFTER {
                                 pause = RESTART_MIN;
                             }
                             let how = status.map_or_else(|error| error.to_string(), describe);
-                            NewsKind::Ended { how, again: pause }
+                            ProcessEventKind::Ended { how, again: pause }
                         }
-                        () = asked(&mut self.stop) => return end(&mut child).await,
+                        () = stop_requested(&mut self.stop) => return terminate(&mut child).await,
                     }
                 }
             };
-            self.tell(kind);
+            self.report(kind);
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
-                () = self.hurry.notified() => {}
-                () = asked(&mut self.stop) => return,
+                () = self.restart_now.notified() => {}
+                () = stop_requested(&mut self.stop) => return,
             }
             pause = (pause * 2).min(RESTART_MAX);
         }
@@ -89,19 +89,19 @@ impl Keeper {
         command.process_group(0).kill_on_drop(true).spawn()
     }
 
-    fn tell(&self, kind: NewsKind) {
+    fn report(&self, kind: ProcessEventKind) {
         // The receiver may be gone during shutdown.
-        let _ = self.news.send(News { index: self.index, kind });
+        let _ = self.events.send(ProcessEvent { index: self.index, kind });
     }
 }
 
 /// Waits for a stop request. A dropped sender counts as one.
-async fn asked(stop: &mut watch::Receiver<bool>) {
+async fn stop_requested(stop: &mut watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
 /// SIGTERM, then SIGKILL: a stopped (SIGSTOP) or stuck process ends too.
-async fn end(child: &mut Child) {
+async fn terminate(child: &mut Child) {
     let pid = child.id().and_then(|pid| i32::try_from(pid).ok()).and_then(rustix::process::Pid::from_raw);
     if let Some(pid) = pid {
         // The child is not reaped yet, so the pid is still its own.
@@ -132,41 +132,54 @@ mod tests {
     /// A supervisor for a shell script, which ignores the `--parent PID` arguments.
     fn keeper(
         script: &str,
-    ) -> (Keeper, mpsc::UnboundedReceiver<News>, watch::Sender<bool>, tempfile::TempDir) {
+    ) -> (Supervisor, mpsc::UnboundedReceiver<ProcessEvent>, watch::Sender<bool>, tempfile::TempDir) {
         use std::os::unix::fs::PermissionsExt;
         let dir = tempfile::tempdir().unwrap();
         let program = dir.path().join("program");
         std::fs::write(&program, format!("#!/bin/sh\n{script}\n")).unwrap();
         std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o700)).unwrap();
-        let (news, heard) = mpsc::unbounded_channel();
+        let (news, receiver) = mpsc::unbounded_channel();
         let (ask, stop) = watch::channel(false);
         let node = Node { name: "x".into(), port: 1, argv: Vec::new() };
         let log = dir.path().join("log");
-        (Keeper { index: 0, node, program, log, news, stop, hurry: Arc::default() }, heard, ask, dir)
+        (
+            Supervisor { index: 0, node, program, log, events: news, stop, restart_now: Arc::default() },
+            receiver,
+            ask,
+            dir,
+        )
     }
 
-    async fn hear(heard: &mut mpsc::UnboundedReceiver<News>) -> NewsKind {
-        tokio::time::timeout(Duration::from_secs(20), heard.recv()).await.expect("news in time").unwrap().kind
+    async fn next_event(receiver: &mut mpsc::UnboundedReceiver<ProcessEvent>) -> ProcessEventKind {
+        tokio::time::timeout(Duration::from_secs(20), receiver.recv())
+            .await
+            .expect("news in time")
+            .unwrap()
+            .kind
     }
 
     #[tokio::test]
-    async fn a_process_that_dies_is_started_again_and_its_end_is_named() {
-        let (keeper, mut heard, ask, _dir) = keeper("exit 3");
-        let kept = tokio::spawn(keeper.keep());
-        assert!(matches!(hear(&mut heard).await, NewsKind::Started { .. }));
-        assert!(matches!(hear(&mut heard).await, NewsKind::Ended { how, again }
+    async fn exited_process_is_reported_and_restarted() {
+        let (keeper, mut receiver, ask, _dir) = keeper("exit 3");
+        let kept = tokio::spawn(keeper.run());
+        assert!(matches!(next_event(&mut receiver).await, ProcessEventKind::Started { .. }));
+        assert!(matches!(next_event(&mut receiver).await, ProcessEventKind::Ended { how, again }
             if how == "ended with status 3" && again == RESTART_MIN));
-        assert!(matches!(hear(&mut heard).await, NewsKind::Started { .. }));
-        assert!(matches!(hear(&mut heard).await, NewsKind::Ended { again, .. } if again == RESTART_MIN * 2));
+        assert!(matches!(next_event(&mut receiver).await, ProcessEventKind::Started { .. }));
+        assert!(
+            matches!(next_event(&mut receiver).await, ProcessEventKind::Ended { again, .. } if again == RESTART_MIN * 2)
+        );
         ask.send(true).unwrap();
         kept.await.unwrap();
     }
 
     #[tokio::test]
-    async fn stopping_leaves_no_process_even_when_it_does_not_listen() {
-        let (keeper, mut heard, ask, _dir) = keeper("trap '' TERM; while :; do sleep 0.1; done");
-        let kept = tokio::spawn(keeper.keep());
-        let NewsKind::Started { pid } = hear(&mut heard).await else { panic!("not started") };
+    async fn stop_kills_process_that_ignores_sigterm() {
+        let (keeper, mut receiver, ask, _dir) = keeper("trap '' TERM; while :; do sleep 0.1; done");
+        let kept = tokio::spawn(keeper.run());
+        let ProcessEventKind::Started { pid } = next_event(&mut receiver).await else {
+            panic!("not started")
+        };
         ask.send(true).unwrap();
         kept.await.unwrap();
         let pid = rustix::process::Pid::from_raw(pid as i32).unwrap();

@@ -5,7 +5,7 @@ use crate::cli::Failure;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-pub(super) struct Home {
+pub(super) struct FleetDir {
     /// Absolute.
     pub(super) dir: PathBuf,
     is_temporary: bool,
@@ -13,7 +13,7 @@ pub(super) struct Home {
     _lock: File,
 }
 
-impl Home {
+impl FleetDir {
     pub(super) fn open(wanted: Option<&Path>) -> Result<Self, Failure> {
         let dir = wanted.map_or_else(
             || {
@@ -32,7 +32,7 @@ impl Home {
                 dir.display()
             ))
         })?;
-        Ok(Home { dir, is_temporary: wanted.is_none(), _lock: lock })
+        Ok(FleetDir { dir, is_temporary: wanted.is_none(), _lock: lock })
     }
 
     /// Keeps the directory, because an error message refers to its logs.
@@ -41,7 +41,7 @@ impl Home {
     }
 
     /// Removes a temporary directory. All processes must have exited.
-    pub(super) fn leave(self) -> Result<(), Failure> {
+    pub(super) fn clean_up(self) -> Result<(), Failure> {
         if !self.is_temporary {
             return Ok(());
         }
@@ -56,16 +56,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_that_nobody_named_goes_unless_its_logs_are_needed() {
-        let home = Home::open(None).unwrap();
+    fn temporary_directory_is_removed_unless_kept() {
+        let home = FleetDir::open(None).unwrap();
         let dir = home.dir.clone();
         assert!(dir.exists());
-        home.leave().unwrap();
+        home.clean_up().unwrap();
         assert!(!dir.exists());
-        let mut home = Home::open(None).unwrap();
+        let mut home = FleetDir::open(None).unwrap();
         let dir = home.dir.clone();
         home.keep();
-        home.leave().unwrap();
+        home.clean_up().unwrap();
         assert!(dir.exists());
         std::fs::remove_dir_all(dir).unwrap();
     }
@@ -73,11 +73,11 @@ mod tests {
     #[test]
     fn a_named_directory_stays_and_takes_one_fleet_at_a_time() {
         let named = tempfile::tempdir().unwrap();
-        let home = Home::open(Some(named.path())).unwrap();
-        let second = Home::open(Some(named.path())).err().unwrap();
+        let home = FleetDir::open(Some(named.path())).unwrap();
+        let second = FleetDir::open(Some(named.path())).err().unwrap();
         assert!(second.message.contains("another `vedette up`"), "{}", second.message);
-        home.leave().unwrap();
+        home.clean_up().unwrap();
         assert!(named.path().exists());
-        Home::open(Some(named.path())).unwrap();
+        FleetDir::open(Some(named.path())).unwrap();
     }
 }

@@ -16,9 +16,9 @@ use crate::daemon::process::shutdown::Shutdown;
 use crate::model::Address;
 use crate::model::drill::Scenario;
 use crate::model::status::Status;
-use child::{Keeper, News};
-use home::Home;
-use plan::{Node, Plan, Wish};
+use child::{ProcessEvent, Supervisor};
+use home::FleetDir;
+use plan::{FleetSpec, Node, Plan};
 use show::Show;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -63,7 +63,7 @@ pub(super) struct UpOptions {
 impl UpOptions {
     /// Whether an option differs from the existing fleet. Options at their default value are treated as not
     /// given.
-    fn asks_for_more_than(&self, plan: &Plan) -> bool {
+    fn conflicts_with(&self, plan: &Plan) -> bool {
         let differs = |asked: u64, usual: u64, made: u64| asked != usual && asked != made;
         differs(self.replicas.into(), 2, plan.data.len().saturating_sub(1) as u64)
             || differs(self.sentinels.into(), 3, plan.sentinels.len() as u64)
@@ -86,15 +86,15 @@ pub(super) fn run(options: &UpOptions) -> Result<(), Failure> {
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        let mut home = Home::open(options.dir.as_deref())?;
+        let mut home = FleetDir::open(options.dir.as_deref())?;
         let result = fleet(options, &mut home).await;
         // Clean up on failure too.
-        let left = home.leave();
+        let left = home.clean_up();
         result.and(left)
     })
 }
 
-async fn fleet(options: &UpOptions, home: &mut Home) -> Result<(), Failure> {
+async fn fleet(options: &UpOptions, home: &mut FleetDir) -> Result<(), Failure> {
     let shutdown = Shutdown::on_signals_and_hangup()?;
     let dir = &home.dir.clone();
     let (plan, moved) = plan(options, dir).await?;
@@ -112,18 +112,18 @@ async fn fleet(options: &UpOptions, home: &mut Home) -> Result<(), Failure> {
     let mut keepers = JoinSet::new();
     for (index, node) in nodes.iter().cloned().enumerate() {
         let log = log_path(dir, &node);
-        let keeper = Keeper {
+        let keeper = Supervisor {
             index,
             node,
             program: program.clone(),
             log,
-            news: news.clone(),
+            events: news.clone(),
             stop: stop.clone(),
-            hurry: Arc::default(),
+            restart_now: Arc::default(),
         };
-        keepers.spawn(keeper.keep());
+        keepers.spawn(keeper.run());
     }
-    let running = Running { plan: &plan, home, show: Show::new(&nodes), nodes, heard, shutdown };
+    let running = Running { plan: &plan, home, show: Show::new(&nodes), nodes, events: heard, shutdown };
     let result = running.run().await;
     // Sending fails only if every supervisor has already ended.
     let _ = ask_stop.send(true);
@@ -137,13 +137,13 @@ async fn fleet(options: &UpOptions, home: &mut Home) -> Result<(), Failure> {
 /// The plan of the directory's earlier fleet, or a new one.
 async fn plan(options: &UpOptions, dir: &Path) -> Result<(Plan, Vec<String>), Failure> {
     let Some(plan) = Plan::load(dir)? else {
-        let wish = Wish {
+        let spec = FleetSpec {
             port_base: options.port_base,
             replicas: options.replicas.into(),
             sentinels: options.sentinels.into(),
             down_after_ms: options.down_after,
         };
-        return Plan::choose(wish, plan::is_free);
+        return Plan::choose(spec, plan::is_free);
     };
     let deadline = Instant::now() + LEFTOVERS_END_WITHIN;
     let held = loop {
@@ -155,15 +155,15 @@ async fn plan(options: &UpOptions, dir: &Path) -> Result<(Plan, Vec<String>), Fa
     };
     match held {
         None => {
-            let mut said = vec![format!("starting the fleet of {} again", dir.display())];
-            if options.asks_for_more_than(&plan) {
-                said.push(
+            let mut notes = vec![format!("starting the fleet of {} again", dir.display())];
+            if options.conflicts_with(&plan) {
+                notes.push(
                     "the existing fleet keeps its settings: --replicas, --sentinels, --down-after and \
                      --port-base apply only to a new --dir"
                         .to_owned(),
                 );
             }
-            Ok((plan, said))
+            Ok((plan, notes))
         }
         Some(port) => Err(Failure::new(format!(
             "port {port} belongs to the fleet of {} but another process holds it; stop that process or give another --dir",
@@ -178,10 +178,10 @@ fn log_path(dir: &Path, node: &Node) -> PathBuf {
 
 struct Running<'a> {
     plan: &'a Plan,
-    home: &'a mut Home,
+    home: &'a mut FleetDir,
     nodes: Vec<Node>,
     show: Show,
-    heard: mpsc::UnboundedReceiver<News>,
+    events: mpsc::UnboundedReceiver<ProcessEvent>,
     shutdown: Shutdown,
 }
 
@@ -199,9 +199,9 @@ impl Running<'_> {
         loop {
             tokio::select! {
                 _ = self.shutdown.requested() => break,
-                Some(news) = self.heard.recv() => self.show.hear(news),
+                Some(news) = self.events.recv() => self.show.on_process_event(news),
                 _ = tick.tick() => {
-                    let status = self.ask().await;
+                    let status = self.fetch_status().await;
                     self.show.status(status);
                     if self.show.refresh()? {
                         break;
@@ -221,9 +221,9 @@ impl Running<'_> {
         loop {
             tokio::select! {
                 _ = self.shutdown.requested() => return Ok(false),
-                Some(news) = self.heard.recv() => self.show.hear(news),
+                Some(news) = self.events.recv() => self.show.on_process_event(news),
                 _ = tick.tick() => {
-                    let status = self.ask().await;
+                    let status = self.fetch_status().await;
                     let ready = status.as_ref().is_some_and(|status| self.is_ready(status));
                     self.show.status(status);
                     if ready {
@@ -248,13 +248,13 @@ impl Running<'_> {
                 && group.replicas.iter().all(|replica| replica.link_up == Some(true))
         });
         let all_peers = status.peers.iter().all(|peer| peer.connected || peer.id == status.node);
-        render::is_well(status) && all_data && all_peers && self.show.all_running()
+        render::is_healthy(status) && all_data && all_peers && self.show.all_running()
     }
 
     fn why_not_ready(&mut self) -> String {
         self.home.keep();
         let mut text = format!("the fleet was not ready within {} s; ", READY_WITHIN.as_secs());
-        text.push_str(&self.show.doubts());
+        text.push_str(&self.show.not_ready_reason());
         for node in &self.nodes {
             let log = std::fs::read_to_string(log_path(&self.home.dir, node)).unwrap_or_default();
             let lines: Vec<&str> = log.lines().collect();
@@ -267,7 +267,7 @@ impl Running<'_> {
     }
 
     /// Returns the status of the first sentinel that has quorum contact, or else of any sentinel.
-    async fn ask(&self) -> Option<Status> {
+    async fn fetch_status(&self) -> Option<Status> {
         let ports: Vec<u16> = self.plan.sentinels.iter().map(|ports| ports.port).collect();
         let asked = tokio::task::spawn_blocking(move || {
             let mut stale = None;

@@ -20,7 +20,7 @@ const FILE: &str = "fleet.json";
 const VERSION: u64 = 1;
 
 #[derive(Clone, Copy, Debug)]
-pub(in crate::cli) struct Wish {
+pub(in crate::cli) struct FleetSpec {
     pub(in crate::cli) port_base: u16,
     pub(in crate::cli) replicas: usize,
     pub(in crate::cli) sentinels: usize,
@@ -61,7 +61,7 @@ impl Plan {
     /// Assigns the requested ports, moving each one that is in use up to the next free port. Also returns a
     /// message for each moved port.
     pub(in crate::cli) fn choose(
-        wish: Wish,
+        spec: FleetSpec,
         is_free: impl Fn(u16) -> bool,
     ) -> Result<(Self, Vec<String>), Failure> {
         let mut taken = Vec::new();
@@ -81,19 +81,19 @@ impl Plan {
             }
             Ok(found)
         };
-        let base = u32::from(wish.port_base);
+        let base = u32::from(spec.port_base);
         let mut data = Vec::new();
-        for index in 0..=wish.replicas {
+        for index in 0..=spec.replicas {
             data.push(pick(format!("server {}", index + 1), base + index as u32)?);
         }
         let mut sentinels = Vec::new();
-        for index in 0..wish.sentinels {
+        for index in 0..spec.sentinels {
             let wanted = base + u32::from(SENTINEL_OFFSET) + index as u32 * u32::from(SENTINEL_STEP);
             let port = pick(format!("sentinel {}", index + 1), wanted)?;
             let http = pick(format!("the status page of sentinel {}", index + 1), u32::from(port) + 1)?;
             sentinels.push(SentinelPorts { port, http });
         }
-        Ok((Plan { data, sentinels, down_after_ms: wish.down_after_ms }, moved))
+        Ok((Plan { data, sentinels, down_after_ms: spec.down_after_ms }, moved))
     }
 
     /// The plan that an earlier run left in `dir`, if any.
@@ -122,10 +122,10 @@ impl Plan {
     pub(in crate::cli) fn lay_out(&self, dir: &Path) -> std::io::Result<()> {
         std::fs::create_dir_all(dir.join("log"))?;
         for index in 0..self.data.len() {
-            std::fs::create_dir_all(home(dir, "server", index))?;
+            std::fs::create_dir_all(node_dir(dir, "server", index))?;
         }
         for index in 0..self.sentinels.len() {
-            std::fs::create_dir_all(home(dir, "sentinel", index))?;
+            std::fs::create_dir_all(node_dir(dir, "sentinel", index))?;
             std::fs::write(self.config_path(dir, index), self.sentinel_yaml(dir, index))?;
         }
         let file = PlanFile { version: VERSION, plan: self };
@@ -137,22 +137,22 @@ impl Plan {
     pub(in crate::cli) fn nodes(&self, dir: &Path, keeps_data: bool) -> Vec<Node> {
         let log = if keeps_data { "yes" } else { "no" };
         let servers = self.data.iter().enumerate().map(|(index, &port)| {
-            let mut argv = words(&["server", "--bind", HOST, "--save", "", "--appendonly", log]);
-            argv.extend(words(&[
+            let mut argv = to_args(&["server", "--bind", HOST, "--save", "", "--appendonly", log]);
+            argv.extend(to_args(&[
                 "--port",
                 &port.to_string(),
                 "--dir",
-                &home(dir, "server", index).to_string_lossy(),
+                &node_dir(dir, "server", index).to_string_lossy(),
             ]));
             if index > 0 {
-                argv.extend(words(&["--replicaof", &format!("{HOST} {}", self.data[0])]));
+                argv.extend(to_args(&["--replicaof", &format!("{HOST} {}", self.data[0])]));
             }
             Node { name: format!("server-{}", index + 1), port, argv }
         });
         let sentinels = self.sentinels.iter().enumerate().map(|(index, ports)| Node {
             name: format!("sentinel-{}", index + 1),
             port: ports.port,
-            argv: words(&["sentinel", "--config", &self.config_path(dir, index).to_string_lossy()]),
+            argv: to_args(&["sentinel", "--config", &self.config_path(dir, index).to_string_lossy()]),
         });
         servers.chain(sentinels).collect()
     }
@@ -178,7 +178,7 @@ impl Plan {
             id = index + 1,
             port = own.port,
             http = own.http,
-            dir = quoted(&home(dir, "sentinel", index)),
+            dir = quoted(&node_dir(dir, "sentinel", index)),
         );
         for (other, ports) in self.sentinels.iter().enumerate() {
             yaml.push_str(&format!("  - {{ id: {}, address: \"{HOST}:{}\" }}\n", other + 1, ports.port));
@@ -200,11 +200,11 @@ pub(in crate::cli) fn is_free(port: u16) -> bool {
     TcpListener::bind((HOST, port)).is_ok()
 }
 
-fn home(dir: &Path, kind: &str, index: usize) -> PathBuf {
+fn node_dir(dir: &Path, kind: &str, index: usize) -> PathBuf {
     dir.join(format!("{kind}-{}", index + 1))
 }
 
-fn words(words: &[&str]) -> Vec<String> {
+fn to_args(words: &[&str]) -> Vec<String> {
     words.iter().map(|word| (*word).to_owned()).collect()
 }
 
@@ -218,7 +218,7 @@ mod tests {
     use super::*;
     use crate::config::sentinel;
 
-    const WISH: Wish = Wish { port_base: 6379, replicas: 2, sentinels: 3, down_after_ms: 1000 };
+    const SPEC: FleetSpec = FleetSpec { port_base: 6379, replicas: 2, sentinels: 3, down_after_ms: 1000 };
 
     #[test]
     fn the_file_of_commit_0395119_is_read_and_gains_only_a_version() {
@@ -235,7 +235,7 @@ mod tests {
 
     #[test]
     fn the_usual_ports_are_taken_when_they_are_free() {
-        let (plan, moved) = Plan::choose(WISH, |_| true).unwrap();
+        let (plan, moved) = Plan::choose(SPEC, |_| true).unwrap();
         assert_eq!(plan.data, [6379, 6380, 6381]);
         assert_eq!(plan.sentinels.iter().map(|ports| ports.port).collect::<Vec<_>>(), [26379, 26479, 26579]);
         assert_eq!(plan.sentinels[0].http, 26380);
@@ -243,8 +243,8 @@ mod tests {
     }
 
     #[test]
-    fn a_port_that_is_held_moves_and_is_named() {
-        let (plan, moved) = Plan::choose(WISH, |port| ![6379, 26380].contains(&port)).unwrap();
+    fn port_in_use_is_replaced_and_reported() {
+        let (plan, moved) = Plan::choose(SPEC, |port| ![6379, 26380].contains(&port)).unwrap();
         assert_eq!(plan.data, [6380, 6381, 6382]);
         assert_eq!(plan.sentinels[0].http, 26381);
         assert!(moved[0].contains("6379 is taken, so server 1 listens on 6380"), "{moved:?}");
@@ -252,13 +252,13 @@ mod tests {
 
     #[test]
     fn too_high_a_base_is_an_error_with_a_remedy() {
-        let wish = Wish { port_base: 60_000, ..WISH };
-        assert!(Plan::choose(wish, |_| true).unwrap_err().message.contains("--port-base"));
+        let spec = FleetSpec { port_base: 60_000, ..SPEC };
+        assert!(Plan::choose(spec, |_| true).unwrap_err().message.contains("--port-base"));
     }
 
     #[test]
-    fn data_is_kept_where_the_fleet_is() {
-        let (plan, _) = Plan::choose(WISH, |_| true).unwrap();
+    fn keeps_data_enables_aof() {
+        let (plan, _) = Plan::choose(SPEC, |_| true).unwrap();
         for (keeps_data, word) in [(true, "--appendonly yes"), (false, "--appendonly no")] {
             let nodes = plan.nodes(Path::new("/x"), keeps_data);
             assert!(nodes[..3].iter().all(|node| node.argv.join(" ").contains(word)), "{nodes:?}");
@@ -266,16 +266,16 @@ mod tests {
     }
 
     #[test]
-    fn what_it_writes_is_read_by_the_sentinel_and_by_the_next_run() {
+    fn written_files_are_readable_by_sentinel_and_next_run() {
         let dir = tempfile::tempdir().unwrap();
         let odd = dir.path().join("a \"quoted\" name");
-        let (plan, _) = Plan::choose(WISH, |_| true).unwrap();
+        let (plan, _) = Plan::choose(SPEC, |_| true).unwrap();
         plan.lay_out(&odd).unwrap();
         for index in 0..3 {
             let text = std::fs::read_to_string(plan.config_path(&odd, index)).unwrap();
             let config = sentinel::parse(&text).unwrap_or_else(|errors| panic!("{errors:?}\n{text}"));
             assert_eq!(config.id, index as u64 + 1);
-            assert_eq!(config.dir, home(&odd, "sentinel", index));
+            assert_eq!(config.dir, node_dir(&odd, "sentinel", index));
             assert_eq!(config.masters[0].quorum, 2);
         }
         assert_eq!(Plan::load(&odd).unwrap(), Some(plan));

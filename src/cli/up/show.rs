@@ -1,8 +1,8 @@
 //! Output of `vedette up`: a summary, then the live view, or plain lines if there is no terminal.
 
-use super::child::{News, NewsKind};
+use super::child::{ProcessEvent, ProcessEventKind};
 use super::plan::{GROUP, Node, Plan};
-use crate::cli::events::{self, Teller};
+use crate::cli::events::{self, EventCursor};
 use crate::cli::screen::{self, ProcessLine, Screen, View};
 use crate::cli::{print, render};
 use crate::model::status::Status;
@@ -16,11 +16,11 @@ pub(super) struct Show {
     view: View,
     screen: Option<Screen>,
     /// Created from the first status, to skip the events that a restarted fleet retains from earlier runs.
-    teller: Option<Teller>,
+    cursor: Option<EventCursor>,
     began_ms: u64,
     last_master: Option<String>,
     /// True once a write to stdout has failed.
-    is_unread: bool,
+    stdout_closed: bool,
 }
 
 /// Unix time in milliseconds.
@@ -36,14 +36,14 @@ impl Show {
             address: format!("127.0.0.1:{}", node.port),
             pid: None,
             restarts: 0,
-            doing: "starting".to_owned(),
+            state: "starting".to_owned(),
         });
         let view = View { processes: processes.collect(), ..View::default() };
-        Show { view, screen: None, teller: None, began_ms: now_ms(), last_master: None, is_unread: false }
+        Show { view, screen: None, cursor: None, began_ms: now_ms(), last_master: None, stdout_closed: false }
     }
 
-    fn say(&mut self, line: &str) {
-        self.is_unread |= print(format!("{line}\n")).is_err();
+    fn print_line(&mut self, line: &str) {
+        self.stdout_closed |= print(format!("{line}\n")).is_err();
     }
 
     /// Switches to the live view if stdin and stdout are terminals.
@@ -58,32 +58,32 @@ impl Show {
         self.screen = None;
     }
 
-    pub(super) fn hear(&mut self, news: News) {
-        let Some(process) = self.view.processes.get_mut(news.index) else { return };
+    pub(super) fn on_process_event(&mut self, events: ProcessEvent) {
+        let Some(process) = self.view.processes.get_mut(events.index) else { return };
         let again = |pause: Duration| format!("starts again in {} s", pause.as_secs());
-        let note = match news.kind {
-            NewsKind::Started { pid } => {
-                let first = process.doing == "starting";
+        let note = match events.kind {
+            ProcessEventKind::Started { pid } => {
+                let first = process.state == "starting";
                 process.pid = Some(pid);
-                process.doing = "running".to_owned();
+                process.state = "running".to_owned();
                 if first {
                     return;
                 }
                 process.restarts += 1;
                 format!("{} runs again, pid {pid}", process.name)
             }
-            NewsKind::Ended { how, again: pause } => {
+            ProcessEventKind::Ended { how, again: pause } => {
                 process.pid = None;
-                process.doing = again(pause);
-                format!("{} {how}; {}", process.name, process.doing)
+                process.state = again(pause);
+                format!("{} {how}; {}", process.name, process.state)
             }
-            NewsKind::CannotStart { why, again: pause } => {
-                process.doing = again(pause);
-                format!("{} cannot be started: {why}; {}", process.name, process.doing)
+            ProcessEventKind::CannotStart { why, again: pause } => {
+                process.state = again(pause);
+                format!("{} cannot be started: {why}; {}", process.name, process.state)
             }
         };
         if self.screen.is_none() {
-            self.is_unread |= print(format!("{note}\n")).is_err();
+            self.stdout_closed |= print(format!("{note}\n")).is_err();
         }
         self.view.notes.push((now_ms(), note));
         if self.view.notes.len() > NOTES_KEPT {
@@ -93,21 +93,21 @@ impl Show {
 
     pub(super) fn status(&mut self, status: Option<Status>) {
         let Some(status) = status else {
-            self.view.trouble = Some("no sentinel answers".to_owned());
+            self.view.error = Some("no sentinel answers".to_owned());
             return;
         };
-        self.view.trouble = None;
+        self.view.error = None;
         let master = status.groups.iter().find(|group| group.name == GROUP);
         let master = master.map(|group| group.master.address.to_string());
         if self.screen.is_none() {
-            let teller = self.teller.get_or_insert_with(|| Teller::since(&status, self.began_ms));
-            let news: Vec<String> = teller.news(&status).into_iter().map(events::line).collect();
-            news.iter().for_each(|line| self.say(line));
+            let teller = self.cursor.get_or_insert_with(|| EventCursor::since(&status, self.began_ms));
+            let events: Vec<String> = teller.take_new(&status).into_iter().map(events::line).collect();
+            events.iter().for_each(|line| self.print_line(line));
             if let (Some(before), Some(now)) = (&self.last_master, &master)
                 && before != now
             {
                 let line = format!("the master is now {now} (was {before})");
-                self.say(&line);
+                self.print_line(&line);
             }
         }
         self.last_master = master.or(self.last_master.take());
@@ -117,7 +117,7 @@ impl Show {
     /// Redraws. Returns true if the user wants to stop.
     pub(super) fn refresh(&mut self) -> io::Result<bool> {
         match &mut self.screen {
-            None => Ok(self.is_unread),
+            None => Ok(self.stdout_closed),
             Some(open) => {
                 self.view.hint = hint(&self.view, self.last_master.as_deref());
                 open.draw(&self.view)?;
@@ -131,7 +131,7 @@ impl Show {
     }
 
     /// Describes why the fleet is not ready.
-    pub(super) fn doubts(&self) -> String {
+    pub(super) fn not_ready_reason(&self) -> String {
         let down: Vec<&str> =
             self.view.processes.iter().filter(|p| p.pid.is_none()).map(|p| p.name.as_str()).collect();
         match (&self.view.status, down.as_slice()) {
@@ -162,7 +162,7 @@ impl Show {
             text.push_str(&format!("  {role:<9} {:<18} pid {pid:<8} {}\n", process.address, process.name));
         }
         let sentinel = plan.sentinels.first().map_or(0, |ports| ports.port);
-        let (program, to) = (program(), to_sentinel(sentinel));
+        let (program, to) = (program(), sentinel_flag(sentinel));
         text.push_str(&format!(
             "\n  status page  {page}\n  directory    {}\n\nTry this in another terminal:\n\n\
              \x20 redis-cli -p {} set greeting hello\n\
@@ -189,7 +189,7 @@ fn hint(view: &View, master: Option<&str>) -> String {
     let sentinel = view.processes.iter().find(|process| process.name == "sentinel-1");
     let to = sentinel
         .and_then(|process| port_of(&process.address).parse().ok())
-        .map_or(String::new(), to_sentinel);
+        .map_or(String::new(), sentinel_flag);
     format!("{try_first}     {} failover {GROUP}{to}   q or Ctrl-C stops all", program())
 }
 
@@ -198,7 +198,7 @@ fn port_of(address: &str) -> &str {
 }
 
 /// The `-s` flag for example commands. Empty for the default port.
-fn to_sentinel(port: u16) -> String {
+fn sentinel_flag(port: u16) -> String {
     if port == 26379 { String::new() } else { format!(" -s 127.0.0.1:{port}") }
 }
 

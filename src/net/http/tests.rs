@@ -8,14 +8,14 @@ use crate::observe::sample;
 async fn serve_the_sample() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     println!("http://{}/", listener.local_addr().unwrap());
-    let (sender, status) = watch::channel(Arc::new(sample::well()));
+    let (sender, status) = watch::channel(Arc::new(sample::healthy()));
     tokio::spawn(async move {
         let mut round = 0_u64;
         loop {
             tokio::time::sleep(Duration::from_millis(250)).await;
             round += 1;
             let mut status =
-                if (round / 40).is_multiple_of(2) { sample::well() } else { sample::failing_over() };
+                if (round / 40).is_multiple_of(2) { sample::healthy() } else { sample::failing_over() };
             status.groups[0].master.offset = Some(48_213_377 + round * 1031);
             sender.send_replace(Arc::new(status));
         }
@@ -55,7 +55,7 @@ async fn served() -> Served {
 }
 
 fn served_with(listener: TcpListener, address: SocketAddr, door: HttpAuth) -> Served {
-    let (status, receiver) = watch::channel(Arc::new(sample::well()));
+    let (status, receiver) = watch::channel(Arc::new(sample::healthy()));
     let stop = CancellationToken::new();
     let door = Arc::new(door);
     let (sender, asks) = mpsc::channel(ACTION_REQUESTS_MAX);
@@ -173,7 +173,7 @@ async fn blocked_sentinel_fails_master_checks() {
     };
     tokio::time::timeout(Duration::from_secs(10), silent).await.expect("the check starts to fail");
     assert_eq!(served.ask("GET /healthz").await.0, 200);
-    served.status.send_replace(Arc::new(sample::well()));
+    served.status.send_replace(Arc::new(sample::healthy()));
     let back = async {
         while served.ask("GET /master/mymaster").await.0 != 200 {
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -10,7 +10,7 @@ use crate::observe::view::{Element, el};
 use crate::stdx::calendar;
 use crate::stdx::time::Wall;
 
-pub(super) fn is_well(group: &GroupStatus) -> bool {
+pub(super) fn is_healthy(group: &GroupStatus) -> bool {
     group.situation == "ok" && group.failover.is_none()
 }
 
@@ -21,7 +21,7 @@ pub(super) fn lacks_a_replica(group: &GroupStatus) -> bool {
 
 pub(super) fn tone(group: &GroupStatus) -> &'static str {
     match group {
-        _ if is_well(group) => "ok",
+        _ if is_healthy(group) => "ok",
         _ if group.failover.is_some() => "busy",
         _ if group.why_not_served().is_some() || group.master.sdown => "bad",
         _ => "warn",

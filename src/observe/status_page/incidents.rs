@@ -10,7 +10,7 @@ use crate::stdx::time::Wall;
 const SHOWN: usize = 6;
 const BAR: u64 = 1000;
 /// Minimum width, so that a zero-length phase stays visible.
-const SLIVER: u64 = 8;
+const PHASE_WIDTH_MIN: u64 = 8;
 
 pub(super) fn card(status: &Status) -> Option<Element> {
     if status.incidents.is_empty() {
@@ -117,8 +117,8 @@ fn bar(incident: &Incident, phases: &[Phase]) -> Element {
         .attr("aria-hidden", "true");
     for phase in phases {
         let (start, end) = (x(phase.from_ms), x(phase.to_ms));
-        let width = (end - start).max(SLIVER);
-        let start = start.min(BAR - SLIVER);
+        let width = (end - start).max(PHASE_WIDTH_MIN);
+        let start = start.min(BAR - PHASE_WIDTH_MIN);
         picture = picture.child(
             el("rect", phase.class)
                 .attr("x", start.to_string())

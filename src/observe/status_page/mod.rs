@@ -26,7 +26,7 @@ const DIALOG: &str = include_str!("dialog.html");
 /// In a fleet with more groups than this, each healthy group is shown as one line.
 const DRAWN_MAX: usize = 8;
 /// Groups that need attention are drawn up to this many.
-const ILL_MAX: usize = 24;
+const UNHEALTHY_DRAWN_MAX: usize = 24;
 const ICON: &str = "data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 32 32'%3E%3Crect width='32' height='32' rx='8' fill='%234f46e5'/%3E%3Cpath d='M8 10l8 13 8-13' fill='none' stroke='white' stroke-width='3.4' stroke-linecap='round' stroke-linejoin='round'/%3E%3Ccircle cx='16' cy='9.5' r='2.6' fill='white'/%3E%3C/svg%3E";
 
 /// The `Content-Security-Policy` value. It allows only this document's own style and script, and connections
@@ -70,9 +70,9 @@ fn meta(name: &str, content: &str) -> String {
 pub fn tree(status: &Status) -> Element {
     // Unhealthy groups come first. The sort is stable so that cards do not jump.
     let mut groups: Vec<_> = status.groups.iter().enumerate().collect();
-    groups.sort_by_key(|(_, group)| group::is_well(group));
+    groups.sort_by_key(|(_, group)| group::is_healthy(group));
     let (drawn, lines): (Vec<_>, Vec<_>) = groups.into_iter().enumerate().partition(|(at, (_, group))| {
-        !group::is_well(group) && *at < ILL_MAX || status.groups.len() <= DRAWN_MAX
+        !group::is_healthy(group) && *at < UNHEALTHY_DRAWN_MAX || status.groups.len() <= DRAWN_MAX
     });
     let drawn = drawn.into_iter().map(|(_, (key, group))| group::card(group, status, key));
     let mut page = el("div", "page").attr("id", "page").child(header(status)).child(verdict(status));
@@ -120,8 +120,9 @@ fn header(status: &Status) -> Element {
 
 /// The headline that summarizes the state of the fleet.
 fn verdict(status: &Status) -> Element {
-    let ill = status.groups.iter().filter(|group| !group::is_well(group) && !group::lacks_a_replica(group));
-    let ill: Vec<&str> = ill.map(|group| group.name.as_str()).collect();
+    let unhealthy =
+        status.groups.iter().filter(|group| !group::is_healthy(group) && !group::lacks_a_replica(group));
+    let unhealthy: Vec<&str> = unhealthy.map(|group| group.name.as_str()).collect();
     let total = status.groups.len();
     let (class, title, text) = if status.removed {
         let text = "This page shows the last state it received. Stop it and use another sentinel.".to_owned();
@@ -139,7 +140,7 @@ fn verdict(status: &Status) -> Element {
             "Nothing to watch".to_owned(),
             "The sentinels have a quorum; no group is configured.".to_owned(),
         )
-    } else if ill.is_empty() {
+    } else if unhealthy.is_empty() {
         let replicas: usize = status.groups.iter().map(|group| group.replicas.len()).sum();
         let watched = || {
             let all = status.groups.iter().flat_map(|group| &group.replicas);
@@ -164,8 +165,12 @@ fn verdict(status: &Status) -> Element {
     } else {
         let worst =
             if status.groups.iter().any(|group| group::tone(group) == "bad") { "bad" } else { "warn" };
-        let verb = if ill.len() == 1 { "needs" } else { "need" };
-        (worst, format!("{} of {total} group{} {verb} attention", ill.len(), plural(total)), ill.join(", "))
+        let verb = if unhealthy.len() == 1 { "needs" } else { "need" };
+        (
+            worst,
+            format!("{} of {total} group{} {verb} attention", unhealthy.len(), plural(total)),
+            unhealthy.join(", "),
+        )
     };
     let down = status.peers.iter().filter(|peer| peer.down).count();
     let (class, title) = match (class, down) {

@@ -38,11 +38,11 @@ fn names_from_outside_never_become_markup() {
     assert!(page.matches("&lt;script&gt;alert(&#39;x&#39;)&lt;/script&gt;&quot;&amp;\u{fffd}").count() > 20);
     // The tree that scripts read holds them as plain text, and only as text or class-less values.
     let tree = serde_json::to_value(tree(&status)).unwrap();
-    attributes_are_tame(&tree);
+    assert_attributes_are_safe(&tree);
 }
 
 /// No attribute carries a name from outside, an address to load or a handler.
-fn attributes_are_tame(node: &serde_json::Value) {
+fn assert_attributes_are_safe(node: &serde_json::Value) {
     let Some(parts) = node.as_array() else { return };
     for (name, value) in parts[1].as_object().unwrap() {
         let value = value.as_str().unwrap();
@@ -50,12 +50,12 @@ fn attributes_are_tame(node: &serde_json::Value) {
         assert!(!value.contains("alert"), "{name}={value}");
         assert!(name != "href" || ["/status.json", "/metrics", "/api/incidents"].contains(&value), "{value}");
     }
-    parts[2..].iter().for_each(attributes_are_tame);
+    parts[2..].iter().for_each(assert_attributes_are_safe);
 }
 
 #[test]
-fn the_page_needs_nothing_from_elsewhere_and_its_policy_allows_nothing_else() {
-    let page = html(&sample::well(), &Viewer::default());
+fn page_is_self_contained_with_strict_csp() {
+    let page = html(&sample::healthy(), &Viewer::default());
     for outside in ["http://", "https://", "//cdn", " src=", "@import", "url(", " style=", "javascript:"] {
         let found = page.replace("http://www.w3.org/2000/svg", "");
         assert!(!found.contains(outside), "{outside}");
@@ -79,7 +79,7 @@ fn the_first_sentence_says_what_matters_most() {
         let page = html(status, &Viewer::default());
         assert!(page.contains(text), "missing: {text}");
     };
-    let mut status = sample::well();
+    let mut status = sample::healthy();
     says(&status, "<h1>All is well</h1><p>2 groups, 4 replicas. 3 sentinels connected.</p>");
     status.peers[0].connected = false;
     says(&status, "Only 2 of 3 sentinels connected.");
@@ -109,8 +109,8 @@ fn the_first_sentence_says_what_matters_most() {
 
 /// A master that refuses every write must be shown as failed.
 #[test]
-fn a_master_without_its_role_looks_as_bad_as_it_is() {
-    let mut status = sample::well();
+fn master_with_replica_role_is_shown_as_failed() {
+    let mut status = sample::healthy();
     status.groups[0].situation = "held".into();
     status.groups[0].master.role = "slave".into();
     let page = html(&status, &Viewer::default());
@@ -121,8 +121,8 @@ fn a_master_without_its_role_looks_as_bad_as_it_is() {
 
 /// A follower knows neither lease state nor webhook errors, so it must not display them.
 #[test]
-fn a_follower_leaves_to_the_leader_what_only_the_leader_knows() {
-    let mut status = sample::well();
+fn follower_omits_leader_only_state() {
+    let mut status = sample::healthy();
     status.raft_leader = Some(status.node);
     status.webhooks[0].pending = 4;
     let page = html(&status, &Viewer::default());
@@ -149,7 +149,7 @@ fn figures_are_readable() {
 
 #[test]
 fn a_big_fleet_and_a_long_history_stay_a_bounded_page() {
-    let mut status = sample::well();
+    let mut status = sample::healthy();
     let event = status.events[0].clone();
     status.events = (1..=10_000).map(|id| crate::model::event::Event { id, ..event.clone() }).collect();
     assert_eq!(event.kind, EventKind::Monitor);

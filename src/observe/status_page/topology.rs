@@ -73,7 +73,7 @@ pub(super) fn drawing(group: &GroupStatus, status: &Status, key: usize) -> Eleme
         .attr("role", "img")
         .attr("aria-labelledby", format!("{title} {text}"))
         .child(el("title", "").attr("id", title).text(format!("Topology of {}", group.name)))
-        .child(el("desc", "").attr("id", text).text(in_words(group)))
+        .child(el("desc", "").attr("id", text).text(description(group)))
         .child(watchers(status, master_y));
     for (at, row) in rows.iter().enumerate() {
         let x = RIGHT + row.depth * INDENT;
@@ -246,7 +246,7 @@ fn short(address: &Address) -> String {
 }
 
 /// A text description of the drawing for screen readers.
-fn in_words(group: &GroupStatus) -> String {
+fn description(group: &GroupStatus) -> String {
     let mut text =
         format!("Master {}: {}.", group.master.address, instance::state(&group.master, "master").1);
     for row in rows(group).iter().take(ROWS_MAX) {

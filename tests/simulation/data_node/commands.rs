@@ -123,7 +123,7 @@ impl DataNode {
                 (self.told, self.told_anew) = ("master", true);
                 self.replace_peers(self.set.clone());
                 self.settle_writes(now_us, out);
-                Reply::Array(self.vouching_words(now_us).into())
+                Reply::Array(self.lease_reply_fields(now_us).into())
             }
             // Stale command: a role has since been assigned in the same epoch.
             "FENCE" if epoch == self.epoch && self.told_anew && self.told != "still" => {

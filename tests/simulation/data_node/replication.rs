@@ -20,7 +20,7 @@ impl DataNode {
                 self.settle_writes(now_us, out);
             }
             ReplMessage::Closed { link } => {
-                self.part(|known, _| known == link);
+                self.detach_replicas(|known, _| known == link);
                 if let Some(following) = &mut self.following
                     && following.link == link
                 {
@@ -51,7 +51,7 @@ impl DataNode {
             out.push(reply(ReplMessage::Refused { link }));
             return;
         }
-        self.part(|_, replica| replica.address == *from);
+        self.detach_replicas(|_, replica| replica.address == *from);
         if !self.bundled && !self.backlog {
             self.replid = self.fresh_replid();
             self.replid2 = None;

@@ -91,7 +91,7 @@ impl DataNode {
     }
 
     /// Removes matching links. Their acknowledgements stay valid.
-    pub(super) fn part(&mut self, which: impl Fn(u64, &Attached) -> bool) {
+    pub(super) fn detach_replicas(&mut self, which: impl Fn(u64, &Attached) -> bool) {
         let gone: Vec<_> = self.attached.extract_if(.., |link, replica| which(*link, replica)).collect();
         for (_, replica) in gone.into_iter().filter(|(_, replica)| !replica.stock) {
             let at = self.produced_at(replica.acked);
@@ -106,13 +106,13 @@ impl DataNode {
         let lasts_us = self.vouched_until().saturating_sub(now_us);
         if self.on_call && u128::from(lasts_us) < notice.as_micros() {
             let mut message = vec![Reply::Bulk("vedette-lease-wanted".into())];
-            message.extend(self.vouching_words(now_us));
+            message.extend(self.lease_reply_fields(now_us));
             out.push(Output::Called { message });
         }
     }
 
     /// The fields of the LEASE reply.
-    pub(super) fn vouching_words(&self, now_us: u64) -> [Reply; 4] {
+    pub(super) fn lease_reply_fields(&self, now_us: u64) -> [Reply; 4] {
         let vouched =
             i64::from(now_us < self.vouched_until()) + i64::from(now_us < self.replicas_vouch_until());
         [(now_us / 1000) as i64, self.epoch as i64, vouched, self.set_version as i64].map(Reply::Integer)

@@ -8,7 +8,7 @@ use vedette::model::event::{Event, EventKind};
 impl World {
     pub(super) fn note_readable(&mut self) {
         // A change of leader takes longer than one probe, so it interrupts every server's readable time.
-        let leader = self.whom(Who::Leader).filter(|at| self.answer(*at).is_some());
+        let leader = self.resolve_target(Who::Leader).filter(|at| self.answer(*at).is_some());
         for node in 0..self.plan.nodes {
             let readable = leader.is_some_and(|leader| {
                 let host = &self.nodes[node];

@@ -108,12 +108,12 @@ impl World {
 
     pub(super) fn slow_disk(&mut self, index: usize, most_us: u64, for_us: u64) {
         self.sentinels[index].disk.slow_us = most_us;
-        self.mend_disk_later(index, for_us);
+        self.schedule_disk_repair(index, for_us);
     }
 
     pub(super) fn fill_disk(&mut self, index: usize, for_us: u64) {
         self.sentinels[index].disk.full = true;
-        self.mend_disk_later(index, for_us);
+        self.schedule_disk_repair(index, for_us);
     }
 
     pub(super) fn tear_disk(&mut self, index: usize, kept: bool, for_us: u64) {
@@ -126,29 +126,29 @@ impl World {
         if disk.synced.is_none() {
             disk.synced = Some(Box::new(disk.stored.clone()));
         }
-        self.mend_disk_later(index, for_us);
+        self.schedule_disk_repair(index, for_us);
     }
 
-    fn mend_disk_later(&mut self, index: usize, for_us: u64) {
+    fn schedule_disk_repair(&mut self, index: usize, for_us: u64) {
         let disk = &mut self.sentinels[index].disk;
         disk.generation += 1;
         let generation = disk.generation;
         self.schedule(self.now_us + for_us, Event::DiskMend { host: index, generation });
     }
 
-    pub(super) fn disk_mended(&mut self, index: Host, generation: u64) {
+    pub(super) fn on_disk_repair(&mut self, index: Host, generation: u64) {
         if index >= self.sentinels.len() {
             let node = index - self.sentinels.len();
             self.nodes[node].node.disk_full = false;
             return;
         }
         if self.sentinels[index].disk.generation == generation {
-            self.mend_disk(index);
+            self.repair_disk(index);
         }
     }
 
     /// Ends the disk fault. A disk that faked syncs loses its unsynced writes.
-    pub fn mend_disk(&mut self, index: usize) {
+    pub fn repair_disk(&mut self, index: usize) {
         let disk = &mut self.sentinels[index].disk;
         (disk.slow_us, disk.full, disk.torn) = (0, false, None);
         if let Some(synced) = disk.synced.take() {

@@ -3,12 +3,12 @@
 
 use super::{Event, MS, World};
 use crate::simulation::data_node::ApplyFault;
-use crate::simulation::network::{Host, Trouble};
+use crate::simulation::network::{Host, NetworkFault};
 use crate::simulation::schedule::{Fault, Kind, Who};
 
 impl World {
     /// Resolves a fault target to a host, if one matches now.
-    pub fn whom(&self, who: Who) -> Option<Host> {
+    pub fn resolve_target(&self, who: Who) -> Option<Host> {
         match who {
             Who::Nobody => None,
             Who::Node(index) => (index < self.plan.nodes).then(|| self.node_host(index)),
@@ -31,12 +31,12 @@ impl World {
             return;
         }
         let fault = self.faults[index].clone();
-        self.afflict(&fault);
+        self.inject_fault(&fault);
     }
 
-    pub fn afflict(&mut self, fault: &Fault) {
+    pub fn inject_fault(&mut self, fault: &Fault) {
         let for_us = fault.for_ms * MS;
-        let (who, with) = (self.whom(fault.who), self.whom(fault.with));
+        let (who, with) = (self.resolve_target(fault.who), self.resolve_target(fault.with));
         let lose = fault.size & 1 == 1;
         let node = who.and_then(|host| host.checked_sub(self.sentinels.len()));
         if fault.kind != Kind::Reuse {
@@ -52,7 +52,7 @@ impl World {
             (Kind::Isolate, Some(host)) => {
                 let others = (0..=self.client_host()).filter(|other| *other != host);
                 let pairs = others.flat_map(|other| [(host, other), (other, host)]).collect();
-                self.cut(Trouble::Blocks { pairs, lose }, for_us);
+                self.cut(NetworkFault::Blocks { pairs, lose }, for_us);
             }
             (Kind::Split, _) => {
                 let far = |host: &Host| fault.size >> (host + 1) & 1 == 1;
@@ -62,23 +62,23 @@ impl World {
                     .flat_map(|a| hosts.clone().map(move |b| (a, b)))
                     .filter(|(a, b)| far(a) != far(b))
                     .collect();
-                self.cut(Trouble::Blocks { pairs, lose }, for_us);
+                self.cut(NetworkFault::Blocks { pairs, lose }, for_us);
             }
             (Kind::OneWay | Kind::Cut | Kind::Slow, Some(a)) => {
                 let Some(b) = with.filter(|b| *b != a) else { return };
                 let both = if fault.kind == Kind::OneWay { vec![(a, b)] } else { vec![(a, b), (b, a)] };
                 self.cut(
                     match fault.kind {
-                        Kind::Slow => Trouble::Slow { pairs: both, most_us: fault.size as u64 * MS },
-                        _ => Trouble::Blocks { pairs: both, lose },
+                        Kind::Slow => NetworkFault::Slow { pairs: both, most_us: fault.size as u64 * MS },
+                        _ => NetworkFault::Blocks { pairs: both, lose },
                     },
                     for_us,
                 );
             }
-            (Kind::Delay, _) => self.cut(Trouble::Delay { most_us: fault.size as u64 * MS }, for_us),
-            (Kind::Loss, _) => self.cut(Trouble::Loss { percent: fault.size as u32 }, for_us),
-            (Kind::Duplicate, _) => self.cut(Trouble::Duplicate { percent: fault.size as u32 }, for_us),
-            (Kind::Reorder, _) => self.cut(Trouble::Reorder { percent: fault.size as u32 }, for_us),
+            (Kind::Delay, _) => self.cut(NetworkFault::Delay { most_us: fault.size as u64 * MS }, for_us),
+            (Kind::Loss, _) => self.cut(NetworkFault::Loss { percent: fault.size as u32 }, for_us),
+            (Kind::Duplicate, _) => self.cut(NetworkFault::Duplicate { percent: fault.size as u32 }, for_us),
+            (Kind::Reorder, _) => self.cut(NetworkFault::Reorder { percent: fault.size as u32 }, for_us),
             (Kind::WallJump, Some(host)) if host < self.sentinels.len() => {
                 self.note(format!("s{}: the wall clock jumps by {} ms", host + 1, fault.size));
                 self.sentinels[host].wall_skew_ms += fault.size;
@@ -167,25 +167,27 @@ impl World {
         self.schedule(self.now_us + for_us, Event::ApplyMend { node });
     }
 
-    fn cut(&mut self, trouble: Trouble, for_us: u64) {
+    fn cut(&mut self, trouble: NetworkFault, for_us: u64) {
         self.note(self.describe(&trouble));
         self.begin(trouble, for_us);
     }
 
-    pub(super) fn describe(&self, trouble: &Trouble) -> String {
+    pub(super) fn describe(&self, trouble: &NetworkFault) -> String {
         let names = |pairs: &[(Host, Host)]| {
             let pair = |(a, b): &(Host, Host)| format!("{}>{}", self.host_name(*a), self.host_name(*b));
             pairs.iter().map(pair).collect::<Vec<_>>().join(" ")
         };
         match trouble {
-            Trouble::Blocks { pairs, lose } => {
+            NetworkFault::Blocks { pairs, lose } => {
                 format!("{} {}", if *lose { "losing" } else { "blocked" }, names(pairs))
             }
-            Trouble::Slow { pairs, most_us } => format!("slow up to {} ms: {}", most_us / MS, names(pairs)),
-            Trouble::Delay { most_us } => format!("all is late by up to {} ms", most_us / MS),
-            Trouble::Loss { percent } => format!("{percent} % are lost"),
-            Trouble::Duplicate { percent } => format!("{percent} % come twice"),
-            Trouble::Reorder { percent } => format!("{percent} % come out of order"),
+            NetworkFault::Slow { pairs, most_us } => {
+                format!("slow up to {} ms: {}", most_us / MS, names(pairs))
+            }
+            NetworkFault::Delay { most_us } => format!("all is late by up to {} ms", most_us / MS),
+            NetworkFault::Loss { percent } => format!("{percent} % are lost"),
+            NetworkFault::Duplicate { percent } => format!("{percent} % come twice"),
+            NetworkFault::Reorder { percent } => format!("{percent} % come out of order"),
         }
     }
 

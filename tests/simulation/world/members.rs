@@ -87,7 +87,7 @@ impl World {
 
     pub(super) fn operator(&mut self, via: usize, command: &Command) {
         let now = self.sentinel_now(via);
-        let still = self.stands_still(via);
+        let still = self.is_stalled(via);
         let Some(core) = self.sentinels[via].core.as_mut().filter(|core| !still && !core.is_joining()) else {
             return;
         };
@@ -98,7 +98,7 @@ impl World {
     }
 
     /// Both sides must accept a peer link. A removed member is notified of its removal.
-    pub(super) fn lets_in(&mut self, at: usize, peer: usize) -> bool {
+    pub(super) fn accepts_peer(&mut self, at: usize, peer: usize) -> bool {
         if self.joining.enabled && !self.can_link(at, peer) {
             return false;
         }
@@ -115,7 +115,7 @@ impl World {
     }
 
     /// Closes links to removed members.
-    pub(super) fn drop_strangers(&mut self, at: usize) {
+    pub(super) fn close_links_to_non_members(&mut self, at: usize) {
         let host = &self.sentinels[at];
         let Some(core) = &host.core else { return };
         let gone: Vec<usize> = host
@@ -145,7 +145,7 @@ impl World {
 
     /// Whether too many IDs are lost for a majority, because the fleet shrank before a disk lost synced data.
     /// Only an operator can recover from this.
-    pub fn is_beyond_help(&self) -> bool {
+    pub fn has_lost_majority(&self) -> bool {
         let cores = self.sentinels.iter().filter_map(|host| host.core.as_ref());
         let Some(newest) = cores.max_by_key(|core| core.ledger().applied) else { return true };
         let voters: Vec<usize> = newest.ledger().membership.voters().map(|id| id as usize - 1).collect();

@@ -14,7 +14,7 @@ impl World {
     /// What `SENTINEL get-master-addr-by-name` would answer at this sentinel right now.
     pub fn answer(&self, index: usize) -> Option<(Address, u64)> {
         let host = &self.sentinels[index];
-        if self.stands_still(index) {
+        if self.is_stalled(index) {
             return None;
         }
         crate::simulation::adapter::answer(host.core.as_ref()?, self.sentinel_now(index), GROUP)
@@ -34,10 +34,10 @@ impl World {
                 self.checkers.answered(self.now_us, index, &address, epoch);
             }
             if let Some(core) = &self.sentinels[index].core {
-                self.checkers.stands(index, core.role(), core.term());
+                self.checkers.role_changed(index, core.role(), core.term());
             }
         }
-        self.note_wellness();
+        self.record_health();
         self.note_readable();
         self.check_ledgers_for_foreign_servers();
         let every_us = if self.plan.dense { COMPARE_DENSE_US } else { COMPARE_US };
@@ -66,8 +66,8 @@ impl World {
     }
 
     /// Records since when each server has been fault-free and reachable by a majority.
-    fn note_wellness(&mut self) {
-        let able = |at: usize| self.sentinels[at].core.is_some() && !self.stands_still(at);
+    fn record_health(&mut self) {
+        let able = |at: usize| self.sentinels[at].core.is_some() && !self.is_stalled(at);
         let well: Vec<(bool, bool)> = (0..self.plan.nodes)
             .map(|node| {
                 let host = &self.nodes[node];
@@ -92,7 +92,7 @@ impl World {
     }
 
     /// Checks that a starting failover has a real cause. Applies only to fleets with fixed membership.
-    pub(super) fn judge_cause(&mut self, cause: &str, master: &Address) {
+    pub(super) fn check_cause(&mut self, cause: &str, master: &Address) {
         let Some(node) = self.node_at(master).filter(|_| self.plan.spares == 0) else { return };
         let long_us = (self.plan.down_after_ms + 3_000) * MS;
         let well_for = |node: usize| self.nodes[node].well_since.map_or(0, |since| self.now_us - since);

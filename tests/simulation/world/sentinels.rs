@@ -74,7 +74,7 @@ impl World {
                 self.rearm(index);
                 self.reconnect_peers();
             }
-            Err(text) => self.gives_up(index, &text),
+            Err(text) => self.on_id_lost(index, &text),
         }
     }
 
@@ -118,7 +118,7 @@ impl World {
             if self.sentinels[peer].core.is_none() || !self.network.reachable(at, peer) {
                 return;
             }
-            if !self.lets_in(at, peer) {
+            if !self.accepts_peer(at, peer) {
                 return;
             }
             if self.sentinels[at].connected_peers.insert(peer) {
@@ -142,7 +142,7 @@ impl World {
         self.carry_out(index, actions);
         self.rearm(index);
         if changed {
-            self.drop_strangers(index);
+            self.close_links_to_non_members(index);
         }
         if self.joining.enabled {
             self.send_join_requests(index);
@@ -206,7 +206,7 @@ impl World {
                         let reason = event.details.iter().find(|(key, _)| key == "reason");
                         let reason = reason.map(|(_, why)| format!(" ({why})")).unwrap_or_default();
                         self.note(format!("s{} #{id} {name} {}{reason}", index + 1, event.payload));
-                        self.on_news(index, &event);
+                        self.on_new_event(index, &event);
                     } else if !replayed {
                         // I8 has already checked that the other sentinels emit the same event.
                         self.mix(event.id << 8 | index as u64);
@@ -220,7 +220,7 @@ impl World {
                 | Action::Errands { .. }
                 | Action::AskHook { .. } => {}
                 Action::Fatal { message, .. } => {
-                    self.gives_up(index, &message);
+                    self.on_id_lost(index, &message);
                     return;
                 }
             }
@@ -310,7 +310,7 @@ impl World {
         }
         self.obey(node, out);
         if self.moments.on_order(argv) {
-            self.moment_comes();
+            self.trigger_fault();
         }
         let instance = self.nodes[node].node.address.clone();
         if argv.get(1).is_some_and(|word| word == b"FENCE") {
@@ -346,7 +346,7 @@ impl World {
     }
 
     /// Handles a sentinel reporting a lost ID, which is valid only if its disk lost synced data.
-    fn gives_up(&mut self, index: usize, why: &str) {
+    fn on_id_lost(&mut self, index: usize, why: &str) {
         self.note(format!("s{} gives up: {why}", index + 1));
         if !self.checkers.may_give_up() {
             self.checkers.fail(format!("s{} cannot go on: {why}", index + 1));
@@ -357,17 +357,17 @@ impl World {
     }
 
     /// Called when any sentinel first emits this event.
-    fn on_news(&mut self, teller: usize, event: &ModelEvent) {
+    fn on_new_event(&mut self, teller: usize, event: &ModelEvent) {
         let detail =
             |name: &str| event.details.iter().find(|(key, _)| key == name).map(|(_, value)| value.clone());
         if event.kind == EventKind::TryFailover
             && let (Some(cause), Some((master, _))) = (detail("cause"), self.agreed(teller))
         {
-            self.judge_cause(&cause, &master);
+            self.check_cause(&cause, &master);
         }
         self.check_decision(event);
         if self.moments.on_event(event.kind) {
-            self.moment_comes();
+            self.trigger_fault();
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Real sentinels with mock receivers: secrets that change, a proxy, error responses, missing CA certificates.
 
-use super::receiver::{Got, Receiver};
+use super::receiver::{ReceivedRequest, Receiver};
 use super::tools::{eventually, run, start, succeeded};
 use crate::processes::fleet::{Fleet, GROUP, PATIENCE, Plan, Process, free_ports, vedette};
 use crate::processes::wire::Wire;
@@ -52,7 +52,7 @@ impl Sentinel {
         text.unwrap()
     }
 
-    fn await_request(&self, receiver: &Receiver) -> Got {
+    fn await_request(&self, receiver: &Receiver) -> ReceivedRequest {
         self.wait("a request arrives", || !receiver.got().is_empty());
         receiver.got().remove(0)
     }
@@ -87,13 +87,13 @@ fn url_key_and_header_files_are_read_again() {
     };
     let files = write_files(&old, "oldvalue");
     let sentinel = Sentinel::start(dir.path(), &format!("  - {{ name: pd, format: pagerduty, {files} }}\n"));
-    old.say(503);
+    old.set_status(503);
     sentinel.test("pd");
     assert!(sentinel.await_request(&old).head.contains("Bearer oldvalue"));
     sentinel.status_text("pd", "last_error");
 
     write_files(&new, "newvalue");
-    let is_new = |got: &Got| {
+    let is_new = |got: &ReceivedRequest| {
         got.head.starts_with("POST /newvalue ")
             && got.head.contains("Bearer newvalue")
             && got.event["routing_key"] == "newvalue".repeat(4)

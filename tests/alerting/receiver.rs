@@ -10,7 +10,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 #[derive(Clone)]
-pub(super) struct Got {
+pub(super) struct ReceivedRequest {
     /// `webhook-id`.
     pub id: String,
     /// The request line and the headers.
@@ -20,7 +20,7 @@ pub(super) struct Got {
 
 pub(super) struct Receiver {
     pub port: u16,
-    got: Arc<Mutex<Vec<Got>>>,
+    got: Arc<Mutex<Vec<ReceivedRequest>>>,
     response: Arc<Mutex<String>>,
     open: Option<(Arc<AtomicBool>, JoinHandle<()>)>,
 }
@@ -32,7 +32,7 @@ impl Receiver {
         let listener = (0..10).find_map(|_| bind()).expect("a port of its own");
         let port = listener.local_addr().unwrap().port();
         let mut receiver = Receiver { port, got: Arc::default(), response: Arc::default(), open: None };
-        receiver.say(200);
+        receiver.set_status(200);
         receiver.serve(listener);
         receiver
     }
@@ -53,7 +53,7 @@ impl Receiver {
     }
 
     /// Responds to every later request with this status. A 503 asks for a retry after 1 hour.
-    pub(super) fn say(&self, code: u16) {
+    pub(super) fn set_status(&self, code: u16) {
         self.answer_with(code, if code == 503 { "retry-after: 3600\r\n" } else { "" }, "");
     }
 
@@ -66,14 +66,14 @@ impl Receiver {
     }
 
     /// Closes the listener, so connections are refused.
-    pub(super) fn go_away(&mut self) {
+    pub(super) fn stop_listening(&mut self) {
         if let Some((stop, thread)) = self.open.take() {
             stop.store(true, Ordering::SeqCst);
             thread.join().unwrap();
         }
     }
 
-    pub(super) fn come_back(&mut self) {
+    pub(super) fn resume_listening(&mut self) {
         let listener = (0..200).find_map(|_| {
             let bound = TcpListener::bind(("127.0.0.1", self.port)).ok();
             if bound.is_none() {
@@ -84,18 +84,22 @@ impl Receiver {
         self.serve(listener.expect("its own port is free again"));
     }
 
-    pub(super) fn got(&self) -> Vec<Got> {
+    pub(super) fn got(&self) -> Vec<ReceivedRequest> {
         self.got.lock().unwrap().clone()
     }
 }
 
 impl Drop for Receiver {
     fn drop(&mut self) {
-        self.go_away();
+        self.stop_listening();
     }
 }
 
-fn answer(mut stream: TcpStream, got: &Mutex<Vec<Got>>, response: &Mutex<String>) -> std::io::Result<()> {
+fn answer(
+    mut stream: TcpStream,
+    got: &Mutex<Vec<ReceivedRequest>>,
+    response: &Mutex<String>,
+) -> std::io::Result<()> {
     stream.set_nonblocking(false)?;
     stream.set_read_timeout(Some(Duration::from_secs(5)))?;
     let mut bytes = Vec::new();
@@ -115,7 +119,11 @@ fn answer(mut stream: TcpStream, got: &Mutex<Vec<Got>>, response: &Mutex<String>
     };
     let id = header(&head, "webhook-id").unwrap_or_default();
     let answer = response.lock().unwrap().clone();
-    got.lock().unwrap().push(Got { id, head, event: serde_json::from_str(&body).unwrap_or(Value::Null) });
+    got.lock().unwrap().push(ReceivedRequest {
+        id,
+        head,
+        event: serde_json::from_str(&body).unwrap_or(Value::Null),
+    });
     stream.write_all(answer.as_bytes())
 }
 

@@ -44,7 +44,7 @@ fn event(id: u64, kind: EventKind, payload: &str, details: &[(&str, &str)]) -> E
     }
 }
 
-fn stories() -> Vec<Event> {
+fn sample_events() -> Vec<Event> {
     let mut switch = event(
         104,
         EventKind::SwitchMaster,
@@ -70,19 +70,19 @@ fn stories() -> Vec<Event> {
     ]
 }
 
-fn dressed(format: &str, event: &Event) -> Vec<u8> {
+fn render_body(format: &str, event: &Event) -> Vec<u8> {
     request(event, &target(format), "c.1", Wall(event.at_ms)).unwrap().body
 }
 
 #[test]
-fn every_format_says_what_its_golden_file_says() {
+fn every_format_matches_its_golden_file() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts/alerts");
     let bless = std::env::var_os("VEDETTE_BLESS").is_some();
     let mut wrong = Vec::new();
     for format in FORMATS {
         let mut said = String::new();
-        for event in stories() {
-            let body: Value = serde_json::from_slice(&dressed(format.name, &event)).unwrap();
+        for event in sample_events() {
+            let body: Value = serde_json::from_slice(&render_body(format.name, &event)).unwrap();
             said.push_str(&format!(
                 "== {}\n{}\n",
                 event.kind.name(),
@@ -114,12 +114,12 @@ fn texts<'a>(value: &'a Value, out: &mut Vec<&'a str>) {
 
 /// Very long events with unusual characters stay within every vendor's limits.
 #[test]
-fn a_monster_of_an_event_stays_within_every_limit() {
+fn oversized_event_stays_within_every_limit() {
     let long = |c: &str, n: usize| c.repeat(n);
     let mut monster = event(9_000_000_000_000, EventKind::ODown, &long("&<`*𝄞\n\u{202e}", 4000), &[]);
     monster.group = long("g", 128);
     monster.details = (0..40).map(|i| (format!("{i}{}", long("k", 300)), long("<&*\"\\", 2000))).collect();
-    let body = |format: &str| -> Value { serde_json::from_slice(&dressed(format, &monster)).unwrap() };
+    let body = |format: &str| -> Value { serde_json::from_slice(&render_body(format, &monster)).unwrap() };
     let within = |value: &Value, most: usize| {
         let text = value.as_str().unwrap();
         assert!(units(text) <= most, "{} > {most}", units(text));
@@ -132,7 +132,7 @@ fn a_monster_of_an_event_stays_within_every_limit() {
     slack["blocks"][1]["fields"].as_array().unwrap().iter().for_each(|field| within(&field["text"], 2000));
     within(&slack["blocks"][2]["text"]["text"], 3000);
 
-    assert!(dressed("teams", &monster).len() <= 28 * 1024, "{}", dressed("teams", &monster).len());
+    assert!(render_body("teams", &monster).len() <= 28 * 1024, "{}", render_body("teams", &monster).len());
 
     let discord = body("discord");
     let embed = &discord["embeds"][0];
@@ -152,20 +152,22 @@ fn a_monster_of_an_event_stays_within_every_limit() {
     let pagerduty = body("pagerduty");
     within(&pagerduty["dedup_key"], 255);
     within(&pagerduty["payload"]["summary"], 1024);
-    assert!(dressed("pagerduty", &monster).len() <= 512 * 1024);
+    assert!(render_body("pagerduty", &monster).len() <= 512 * 1024);
 
     within(&body("telegram")["text"], 4096);
 }
 
 #[test]
-fn both_ends_of_a_problem_carry_one_key_and_a_switch_ends_what_the_dead_master_had_open() {
+fn trigger_and_resolve_share_key_and_failover_resolves_master_alerts() {
     let pagerduty = |kind| -> (String, String) {
-        let body: Value = serde_json::from_slice(&dressed("pagerduty", &event(7, kind, "", &[]))).unwrap();
+        let body: Value =
+            serde_json::from_slice(&render_body("pagerduty", &event(7, kind, "", &[]))).unwrap();
         let field = |name: &str| body[name].as_str().unwrap().to_owned();
         (field("event_action"), field("dedup_key"))
     };
     let labels = |kind| -> Vec<(Value, bool)> {
-        let body: Value = serde_json::from_slice(&dressed("alertmanager", &event(7, kind, "", &[]))).unwrap();
+        let body: Value =
+            serde_json::from_slice(&render_body("alertmanager", &event(7, kind, "", &[]))).unwrap();
         let at = rfc3339_of(7);
         let ended = |alert: &Value| alert["endsAt"].as_str().unwrap() < at.as_str();
         body.as_array().unwrap().iter().map(|alert| (alert["labels"].clone(), ended(alert))).collect()
@@ -192,11 +194,11 @@ fn both_ends_of_a_problem_carry_one_key_and_a_switch_ends_what_the_dead_master_h
 }
 
 #[test]
-fn a_url_in_an_event_stands_in_code_quotes_in_chats_that_link_bare_urls() {
+fn urls_are_code_quoted_in_chats_that_autolink() {
     let reason = [("reason", "see `http://e.example/x\n</code> http://e.example/y")];
     let event = event(7, EventKind::AbortVetoed, "master orders 10.0.0.1 6379 #http://e.example/z", &reason);
     for (format, open, close) in [("discord", "`", "`"), ("telegram", "<code>", "</code>")] {
-        let body: Value = serde_json::from_slice(&dressed(format, &event)).unwrap();
+        let body: Value = serde_json::from_slice(&render_body(format, &event)).unwrap();
         let mut all = Vec::new();
         texts(&body, &mut all);
         assert!(all.iter().any(|text| text.contains("e.example")));
@@ -210,7 +212,7 @@ fn a_url_in_an_event_stands_in_code_quotes_in_chats_that_link_bare_urls() {
 /// A dead sentinel is reported in every group but is one alert. A receiver of all groups gets it once, and it
 /// resolves even if the sentinel returns at another address.
 #[test]
-fn a_silent_sentinel_is_one_problem_for_all_groups() {
+fn down_sentinel_is_one_alert_for_all_groups() {
     let told = |kind, group: &str, port, same: bool| {
         let mut event = event(7, kind, "", &[("sentinel", "3")]);
         (event.group, event.instance) = (group.into(), Some(Address::new("10.0.0.3", port)));
@@ -219,8 +221,9 @@ fn a_silent_sentinel_is_one_problem_for_all_groups() {
     };
     let opened = told(EventKind::SDown, "orders", 26379, false);
     let closed = told(EventKind::SDownEnd, "cart", 26380, false);
-    let body =
-        |format: &str, event: &Event| -> Value { serde_json::from_slice(&dressed(format, event)).unwrap() };
+    let body = |format: &str, event: &Event| -> Value {
+        serde_json::from_slice(&render_body(format, event)).unwrap()
+    };
     let key = |event: &Event| body("pagerduty", event)["dedup_key"].clone();
     assert_eq!(key(&opened), key(&closed));
     assert_ne!(key(&opened), key(&event(7, EventKind::SDown, "", &[])));
@@ -241,7 +244,7 @@ fn rfc3339_of(id: u64) -> String {
 }
 
 #[test]
-fn filters_choose_by_name_severity_and_group_and_an_end_follows_its_beginning() {
+fn filters_match_name_severity_and_group_and_pass_resolves() {
     let wants = |change: &dyn Fn(&mut WebhookConfig), kind: EventKind, group: &str| {
         let mut config = WebhookConfig::new("ops", "https://hook.example/");
         change(&mut config);
@@ -276,7 +279,7 @@ fn filters_choose_by_name_severity_and_group_and_an_end_follows_its_beginning() 
 /// Uses the recorded events of a master crash. A chat gets only the important ones, unless its filter selects
 /// all.
 #[test]
-fn a_chat_is_told_of_a_failover_in_a_few_messages() {
+fn chat_gets_few_messages_per_failover() {
     let story = include_str!("../scripts/sentinel/crash_stock.txt");
     let (_, failover) = story.split_once("> kill 6379").unwrap();
     let told = |format: &str, severity: Option<Severity>| -> Vec<&str> {
@@ -299,7 +302,7 @@ fn a_chat_is_told_of_a_failover_in_a_few_messages() {
 }
 
 #[test]
-fn a_template_is_read_and_tried_at_start_and_its_mistake_has_a_line() {
+fn template_is_validated_at_start_with_line_numbers() {
     let made = |text: &str| {
         let mut config = WebhookConfig::new("ops", "https://hook.example/");
         (config.format, config.template) = ("template".into(), Some(text.into()));
@@ -326,7 +329,7 @@ fn further_headers_are_sent_and_only_standard_formats_are_signed() {
     for format in ["generic", "cloudevents", "slack"] {
         config.format = format.into();
         let target = Target::new(&config, &files).unwrap();
-        let request = request(&stories()[0], &target, "c", Wall(0)).unwrap();
+        let request = request(&sample_events()[0], &target, "c", Wall(0)).unwrap();
         let header = |name: &str| {
             let found: Vec<&str> =
                 request.headers.iter().filter(|(n, _)| n == name).map(|(_, v)| v.as_str()).collect();

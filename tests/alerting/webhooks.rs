@@ -19,7 +19,7 @@ fn status(fleet: &Fleet) -> Option<Value> {
 }
 
 /// IDs of the recent committed events that the webhook should receive.
-fn agreed(fleet: &Fleet) -> BTreeSet<u64> {
+fn committed_event_ids(fleet: &Fleet) -> BTreeSet<u64> {
     let status = status(fleet).unwrap_or_default();
     // The catalogue defines which kinds are delivered. Unknown kinds cannot be in the log.
     let told = |event: &&Value| {
@@ -68,12 +68,12 @@ fn no_event_is_lost_when_the_receiver_is_away_and_the_leader_dies() {
     let extra = format!("webhooks:\n{}{}{PATIENT_RAFT}", webhook("ops", &receiver), webhook("gone", &gone));
     let mut fleet = Fleet::start(&Plan { nodes: 2, extra, ..Plan::default() });
     fleet.wait("what happened so far is told", PATIENCE, || {
-        let agreed = agreed(&fleet);
+        let agreed = committed_event_ids(&fleet);
         !agreed.is_empty() && agreed.is_subset(&received(&receiver))
     });
 
-    receiver.go_away();
-    gone.say(410);
+    receiver.stop_listening();
+    gone.set_status(410);
     let change = |fleet: &Fleet, value: usize| {
         let value = value.to_string();
         let port = fleet.sentinels[fleet.leader()].port;
@@ -93,12 +93,14 @@ fn no_event_is_lost_when_the_receiver_is_away_and_the_leader_dies() {
         fleet.wait("a setting is changed under another leader", PATIENCE, || change(&fleet, value));
     }
     let tried = gone.got().len();
-    receiver.come_back();
-    fleet.wait("every agreed event is told", PATIENCE, || agreed(&fleet).is_subset(&received(&receiver)));
+    receiver.resume_listening();
+    fleet.wait("every agreed event is told", PATIENCE, || {
+        committed_event_ids(&fleet).is_subset(&received(&receiver))
+    });
 
     let got = receiver.got();
     let told = received(&receiver);
-    let last = *agreed(&fleet).last().unwrap();
+    let last = *committed_event_ids(&fleet).last().unwrap();
     assert!(told.iter().all(|id| *id <= last), "nothing that was not agreed");
     for got in &got {
         assert!(
@@ -122,9 +124,9 @@ fn no_event_is_lost_when_the_receiver_is_away_and_the_leader_dies() {
     assert_eq!(gone.got().len(), tried, "nothing more is sent to it");
     let any = fleet.sentinels[(fleet.leader() + 1) % 3].port;
     eventually("any sentinel says so", &report, || command(any, &["list"]).1.contains("disabled"));
-    gone.say(200);
+    gone.set_status(200);
     eventually("it is enabled again", &report, || command(any, &["enable", "gone"]).0);
-    eventually("it gets what it missed", &report, || agreed(&fleet).is_subset(&received(&gone)));
+    eventually("it gets what it missed", &report, || committed_event_ids(&fleet).is_subset(&received(&gone)));
     let leading = fleet.sentinels[fleet.leader()].port;
     let (well, text) = command(leading, &["test", "gone"]);
     assert!(well && text.contains("delivered"), "{text}");
@@ -133,14 +135,14 @@ fn no_event_is_lost_when_the_receiver_is_away_and_the_leader_dies() {
     assert!(command(leading, &["test", "nobody"]).1.contains("no webhook 'nobody'"));
 
     // A rejected message is set aside with its reason and can be resent on request.
-    gone.say(400);
+    gone.set_status(400);
     let (well, text) = command(leading, &["test", "gone", "--timeout", "60"]);
     assert!(!well && text.contains("failed permanently") && text.contains("400"), "{text}");
     eventually("it is put aside", &report, || {
         let (_, text) = command(any, &["dead", "gone"]);
         text.contains("+webhook-test") && text.contains("400")
     });
-    gone.say(200);
+    gone.set_status(200);
     let mut dead = None;
     eventually("the leader says which", &report, || {
         dead = webhook_of(&fleet, "gone")["dead"][0]["id"].as_u64();
@@ -156,10 +158,10 @@ fn no_event_is_lost_when_the_receiver_is_away_and_the_leader_dies() {
     eventually("nothing is left", &report, || command(any, &["dead"]).1.contains("no failed deliveries"));
 
     // After a 1 hour `Retry-After`, an operator can trigger delivery of the pending events early.
-    gone.say(503);
+    gone.set_status(503);
     let (well, text) = command(any, &["test", "gone", "--timeout", "1"]);
     assert!(!well && text.contains("not delivered"), "{text}");
     eventually("it is left alone", &report, || webhook_of(&fleet, "gone")["last_error"].is_string());
-    gone.say(200);
+    gone.set_status(200);
     eventually("it is tried at once", &report, || command(any, &["test", "gone"]).0);
 }
