@@ -24,6 +24,23 @@ fn my_id(port: u16) -> Option<String> {
 }
 
 #[test]
+fn scripts_do_not_inherit_the_allocator_options_of_the_sentinel() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = dir.path().join("environment");
+    let script = program(dir.path(), "notify", &format!("{{ env; echo END; }} >> '{}'", log.display()));
+    let extra = format!("    notification-script: {}\n", script.display());
+    let mut fleet = Fleet::start(&Plan { extra, ..Plan::default() });
+    let own = std::fs::read(format!("/proc/{}/environ", fleet.sentinels[0].pid().as_raw_nonzero())).unwrap();
+    assert!(String::from_utf8_lossy(&own).contains("MIMALLOC_"));
+    let master = fleet.index_of(fleet.master().unwrap());
+    fleet.data[master].kill();
+    fleet.wait("the script has run", PATIENCE, || lines(&log).iter().any(|line| line == "END"));
+    let is_inherited = |name| lines(&log).iter().any(|line| line.starts_with(name));
+    assert!(is_inherited("PATH="));
+    assert!(!is_inherited("MIMALLOC_PURGE_DELAY=") && !is_inherited("MIMALLOC_ALLOW_THP="));
+}
+
+#[test]
 fn scripts_and_hooks_run_once_for_the_fleet_and_survive_its_leader() {
     let dir = tempfile::tempdir().unwrap();
     let at = |name: &str| dir.path().join(name);

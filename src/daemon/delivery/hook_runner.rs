@@ -7,6 +7,7 @@
 use super::guarded_http::{self, GuardedClient};
 use crate::alerts::target::Endpoint;
 use crate::config::hooks::HookConfig;
+use crate::daemon::process::memory_meter::SMALL_HEAP_ENV;
 use crate::model::Epoch;
 use crate::model::event::{Event, EventKind};
 use crate::sentinel::Verdict;
@@ -211,7 +212,12 @@ async fn run_program(
     started: impl FnOnce(u32),
 ) -> Result<Run, String> {
     let failed = |error: std::io::Error| format!("cannot run {}: {error}", path.display());
-    let mut child = Command::new(path)
+    let mut command = Command::new(path);
+    // These options are meant for the sentinel, and would slow down a hook that also uses mimalloc.
+    for (name, _) in SMALL_HEAP_ENV {
+        command.env_remove(name);
+    }
+    let mut child = command
         .args(args)
         .stdin(if input.is_empty() { Stdio::null() } else { Stdio::piped() })
         .stdout(Stdio::piped())

@@ -75,6 +75,11 @@ pub fn take_peak_bytes() -> u64 {
     u64::try_from(PEAK.swap(ALLOCATED.load(Relaxed), Relaxed)).unwrap_or(0)
 }
 
+/// The allocator options that a sentinel starts with: purge freed pages immediately, and disable huge pages,
+/// which would inflate a heap of a few MB several times over.
+pub(crate) const SMALL_HEAP_ENV: [(&str, &str); 2] =
+    [("MIMALLOC_PURGE_DELAY", "0"), ("MIMALLOC_ALLOW_THP", "0")];
+
 // Referencing the crate links its symbols into users of this library.
 use mimalloc as _;
 

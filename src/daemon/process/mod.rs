@@ -9,6 +9,5 @@ pub(crate) mod panics;
 pub(crate) mod pid_file;
 pub mod reload;
 pub mod shutdown;
-pub(crate) mod small_text;
 pub mod systemd;
 pub(crate) mod timer;

@@ -2,18 +2,12 @@
 //! metrics and the systemd status line when they are due.
 
 use super::{Fatal, Shell, bootstrap};
-use crate::daemon::process::small_text;
 use crate::model::status::Status;
 use crate::stdx::time::{Duration, Now};
 use slog::{info, warn};
 
 /// Maximum age of the status page and metrics when nothing changes.
 const STATUS_EVERY: Duration = Duration::from_secs(1);
-/// Delay before code pages touched during start-up are first released.
-pub(super) const START: Duration = Duration::from_secs(5);
-/// Maximum interval between releases of code pages. Faulting the needed pages back in costs a few hundred
-/// page faults, under 1 ms.
-const CODE_RELEASE_INTERVAL_MAX: Duration = Duration::from_secs(20);
 
 impl Shell {
     /// Handles core state changes that produce no action: the cluster name, membership, log lines and the
@@ -83,11 +77,6 @@ impl Shell {
         }
         let no_majority = !self.core.is_fresh(now.mono) && !self.core.is_removed() && !self.core.is_joining();
         self.majority_warning.check(now.mono, no_majority, &self.logger);
-        if self.code_release_due <= now.mono {
-            self.code_release_due = now.mono + self.code_release_interval;
-            self.code_release_interval = (self.code_release_interval * 2).min(CODE_RELEASE_INTERVAL_MAX);
-            small_text::release_code_pages();
-        }
         let status_due = self.status_due <= now.mono;
         if status_due {
             self.status_due = now.mono + STATUS_EVERY;

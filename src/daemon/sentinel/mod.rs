@@ -151,10 +151,6 @@ struct Shell {
     batch: batch::Batch,
     started: Instant,
     status_due: Instant,
-    code_release_due: Instant,
-    /// Grows after each release, because the duration of start-up depends on the machine and the number of
-    /// groups.
-    code_release_interval: Duration,
     logged_role: Option<(Role, u64, Option<NodeId>)>,
     members_version: u64,
     logged_removed: bool,

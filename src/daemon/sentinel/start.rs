@@ -5,7 +5,6 @@ use super::capacity::{Descriptors, LimitWarnings};
 use super::clients::Clients;
 use super::connection::NewClient;
 use super::drills::DrillRunner;
-use super::housekeeping::START;
 use super::http_requests::HttpCommands;
 use super::identity::my_id;
 use super::publisher::Publisher;
@@ -191,8 +190,6 @@ pub(super) async fn start(
         batch: Default::default(),
         started: now.mono,
         status_due: Instant::ZERO,
-        code_release_due: now.mono + START,
-        code_release_interval: START,
         logged_role: None,
         members_version: 0,
         logged_removed: false,
