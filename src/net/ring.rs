@@ -4,6 +4,8 @@
 //! kernel keeps no buffer or socket, and sends nothing later. Operations that are not attempted are left to
 //! plain system calls, which handle everything if the host forbids io_uring.
 
+#![allow(unsafe_code, reason = "io_uring passes raw buffers to the kernel")]
+
 use super::service::TOGETHER_MAX;
 use io_uring::{IoUring, opcode, squeue, types::Fd};
 use rustix::io::Errno;

@@ -1,6 +1,8 @@
 //! CPU prefetch hints. Unlike a load, a prefetch does not stall later instructions, so many cache lines can
 //! be fetched in parallel. It has no observable effect.
 
+#![allow(unsafe_code, reason = "prefetch instructions have no safe API")]
+
 const LINE_BYTES: usize = 64;
 
 /// Prefetches the first and last cache line of `what`, which covers values of up to 64 bytes.

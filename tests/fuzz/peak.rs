@@ -1,6 +1,8 @@
 //! Measures peak memory by wrapping the daemon's allocator. Counts are per thread, so parallel tests do not
 //! interfere.
 
+#![allow(unsafe_code, reason = "implements GlobalAlloc")]
+
 use mimalloc::MiMalloc;
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;

@@ -3,6 +3,8 @@
 //! serde_yaml first loads the whole document, which takes quadratic time for nested brackets, and then copies the
 //! target of every alias. This pass reads the same parser's events one at a time and stops at the first limit.
 
+#![allow(unsafe_code, reason = "libyaml's event parser has only an unsafe API")]
+
 use crate::config::{ConfigError, limits};
 use libyaml_rs as yaml;
 use std::collections::BTreeMap;

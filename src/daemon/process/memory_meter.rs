@@ -2,6 +2,8 @@
 //! classes. Each thread counts locally and flushes to the global total occasionally, which keeps counting
 //! cheap and avoids cache line contention. The total is off by less than [`FLUSH_BYTES`] per thread.
 
+#![allow(unsafe_code, reason = "implements GlobalAlloc and calls mimalloc")]
+
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};

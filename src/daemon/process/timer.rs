@@ -2,6 +2,8 @@
 //! deadline (at each timer wheel slot boundary, and when the timer is set), which would dominate the CPU use
 //! of an idle sentinel.
 
+#![allow(unsafe_code, reason = "registering a descriptor with tokio is unsafe")]
+
 use super::clock;
 use crate::stdx::time::{Duration, Instant};
 use rustix::time::{

@@ -2,6 +2,8 @@
 //! response. It is the only access that Lua, its native functions and the instruction hook have to the
 //! server.
 
+#![allow(unsafe_code, reason = "holds a raw pointer to the yielder of the running coroutine")]
+
 use super::exchange::Exchange;
 use corosensei::Yielder;
 use std::cell::{Cell, UnsafeCell};

@@ -4,6 +4,8 @@
 //! reply may have millions. As in `native`, a function that can raise a Lua error must own nothing that needs
 //! dropping.
 
+#![allow(unsafe_code, reason = "calls Lua's C API")]
+
 use super::lua::libraries::native::text_at;
 use super::lua::text_of;
 use crate::resp::{Protocol, Writer};

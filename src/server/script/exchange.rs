@@ -4,6 +4,8 @@
 //! As in `native`, a function that can raise a Lua error must own nothing that needs dropping. The arguments
 //! and the reply therefore stay in the [`Link`] while Lua may run out of memory.
 
+#![allow(unsafe_code, reason = "calls Lua's C API")]
+
 use super::args::PackedArgs;
 use super::channel::{Link, ScriptRequest, ScriptResponse};
 use super::lua::closure;

@@ -4,6 +4,11 @@
 //!
 //! This module does not depend on keys, sessions or clocks.
 
+#![allow(
+    unsafe_code,
+    reason = "the Lua state and its coroutine need guarantees that the compiler cannot check"
+)]
+
 use super::channel::{ScriptRequest, ScriptResponse};
 use super::sandbox::Sandbox;
 use corosensei::stack::DefaultStack;

@@ -5,6 +5,8 @@
 //! One rule applies here and in the submodules: a Lua error skips frames with `longjmp`, so a function that
 //! can raise one must hold no value that needs dropping.
 
+#![allow(unsafe_code, reason = "calls Lua's C API")]
+
 mod entry;
 mod interrupt;
 pub mod libraries;
