@@ -82,8 +82,7 @@ fn messages_of_commit_0395119_are_encoded_again_to_the_same_bytes() {
     let lines = include_str!("../../tests/released/0395119/raft-messages.txt").lines();
     assert_eq!(lines.clone().count(), 10);
     for (hex, meaning) in lines.map(|line| line.split_once(' ').unwrap()) {
-        let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
-        let bytes: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect();
+        let bytes = hex::decode(hex).unwrap();
         assert_eq!(encode_message(&decode_message(&bytes, 2, 1).unwrap()), Some(bytes), "{meaning}");
     }
 }

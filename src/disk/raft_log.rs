@@ -232,7 +232,7 @@ fn create_database(path: &Path, id: NodeId) -> Result<(), Detail> {
     let database = database(options.open(path)?)?;
     let mut uuid = [0u8; 16];
     getrandom::fill(&mut uuid).map_err(|error| error.to_string())?;
-    let uuid: String = uuid.iter().map(|byte| format!("{byte:02x}")).collect();
+    let uuid = hex::encode(uuid);
     let mut write = database.begin_write()?;
     write.set_two_phase_commit(true);
     {

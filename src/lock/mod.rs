@@ -37,7 +37,6 @@ use crate::net::dial::Dialer;
 use crate::net::link::Route;
 use crate::redlock::wire::Keys;
 use crate::redlock::{Action, BadPlan, Grant, Input, Lock, Loss, Plan, Refusal};
-use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -231,12 +230,7 @@ impl Keeper {
 fn random_token_and_seed() -> Result<(String, u64), getrandom::Error> {
     let mut bytes = [0_u8; 20];
     getrandom::fill(&mut bytes)?;
-    let mut secret = String::with_capacity(40);
-    for byte in bytes {
-        // Writing to a String does not fail.
-        let _ = write!(secret, "{byte:02x}");
-    }
-    Ok((secret, getrandom::u64()?))
+    Ok((hex::encode(bytes), getrandom::u64()?))
 }
 
 struct Driver {

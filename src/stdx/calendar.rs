@@ -1,45 +1,33 @@
 //! Formats wall clock times, including as RFC 3339. UTC only.
 
 use crate::stdx::time::Wall;
+use chrono::{DateTime, Datelike, Utc};
 
-const DAY_MS: u64 = 86_400_000;
+/// The Gregorian calendar repeats every 400 years, which are 146,097 days.
+const CYCLE_YEARS: u64 = 400;
+const CYCLE_MS: u64 = 146_097 * 86_400_000;
 
 /// `2026-11-21T23:05:09.123Z`.
 pub fn rfc3339(wall: Wall) -> String {
-    let (year, month, day) = civil(wall.0 / DAY_MS);
-    let (hour, minute, second, ms) = clock(wall.0 % DAY_MS);
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
+    format!("{}T{}Z", date(wall), time_of_day(wall))
 }
 
 /// `23:05:09.123`, for lists that show the date separately.
 pub fn time_of_day(wall: Wall) -> String {
-    let (hour, minute, second, ms) = clock(wall.0 % DAY_MS);
-    format!("{hour:02}:{minute:02}:{second:02}.{ms:03}")
+    within_first_cycle(wall).format("%H:%M:%S%.3f").to_string()
 }
 
 /// `2026-11-21`.
 pub fn date(wall: Wall) -> String {
-    let (year, month, day) = civil(wall.0 / DAY_MS);
-    format!("{year:04}-{month:02}-{day:02}")
+    let time = within_first_cycle(wall);
+    let year = u64::from(time.year_ce().1) + wall.0 / CYCLE_MS * CYCLE_YEARS;
+    format!("{year:04}-{:02}-{:02}", time.month(), time.day())
 }
 
-fn clock(ms: u64) -> (u64, u64, u64, u64) {
-    (ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60, ms % 1000)
-}
-
-/// Days since 1970-01-01 to year, month, day. Counted in years that begin on 1 March, so that the
-/// leap day is the last of its year.
-fn civil(days: u64) -> (u64, u64, u64) {
-    let since_march_0000 = days + 719_468;
-    let era = since_march_0000 / 146_097;
-    let day_of_era = since_march_0000 % 146_097;
-    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let march_month = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * march_month + 2) / 5 + 1;
-    let month = if march_month < 10 { march_month + 3 } else { march_month - 9 };
-    let year = era * 400 + year_of_era + u64::from(month <= 2);
-    (year, month, day)
+/// chrono ends at the year 262142, but event texts are replicated state and must stay the same for every
+/// `Wall` that a client can schedule. So whole cycles are removed here, and `date` adds them back.
+fn within_first_cycle(wall: Wall) -> DateTime<Utc> {
+    DateTime::from_timestamp_millis((wall.0 % CYCLE_MS) as i64).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -63,7 +51,8 @@ mod tests {
     }
 
     #[test]
-    fn maximum_time_does_not_panic() {
-        assert!(rfc3339(Wall(u64::MAX)).ends_with('Z'));
+    fn years_beyond_9999_have_more_digits_and_no_sign() {
+        assert_eq!(rfc3339(Wall(253_402_300_800_000)), "10000-01-01T00:00:00.000Z");
+        assert_eq!(rfc3339(Wall(u64::MAX)), "584556019-04-03T14:25:51.615Z");
     }
 }

@@ -8,7 +8,7 @@ use vedette::sentinel::fleet::peer::codec as peer_codec;
 use vedette::sentinel::fleet::peer::{PeerMessage, View};
 
 fn unhex(text: &str) -> Vec<u8> {
-    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).unwrap()).collect()
+    hex::decode(text).unwrap()
 }
 
 /// The messages in `peer-messages.hex`, in order.

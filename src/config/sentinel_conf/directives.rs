@@ -203,9 +203,7 @@ fn address(host: &str, port: &str) -> Option<Address> {
 /// password.
 fn hash_passwords(args: &[String]) -> String {
     use sha2::{Digest, Sha256};
-    let hash = |password: &str| -> String {
-        Sha256::digest(password.as_bytes()).iter().map(|byte| format!("{byte:02x}")).collect()
-    };
+    let hash = |password: &str| hex::encode(Sha256::digest(password.as_bytes()));
     let rules = args.iter().enumerate().map(|(at, word)| match word.as_bytes().first() {
         // The first argument is the user name.
         Some(b'>') if at > 0 => format!("#{}", hash(&word[1..])),

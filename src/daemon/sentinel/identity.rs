@@ -2,19 +2,12 @@
 //! restarts. Peers also use a separate number for each run of the process.
 
 use sha2::{Digest, Sha256};
-use std::fmt::Write;
 
 const DIGITS: usize = 40;
 
 pub(super) fn my_id(uuid: &str) -> String {
     let digest = Sha256::new().chain_update(b"vedette sentinel ").chain_update(uuid.as_bytes()).finalize();
-    let mut text = String::with_capacity(2 * digest.len());
-    for byte in digest {
-        // Writing to a string cannot fail.
-        let _ = write!(text, "{byte:02x}");
-    }
-    text.truncate(DIGITS);
-    text
+    hex::encode(&digest[..DIGITS / 2])
 }
 
 #[cfg(test)]

@@ -161,7 +161,7 @@ async fn allowed() -> Response {
 fn token() -> Arc<str> {
     let mut bytes = [0_u8; 24];
     match getrandom::fill(&mut bytes) {
-        Ok(()) => bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>().into(),
+        Ok(()) => hex::encode(bytes).into(),
         Err(_) => "".into(),
     }
 }

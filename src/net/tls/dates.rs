@@ -2,6 +2,9 @@
 
 use super::context::certificates;
 use super::x509::Certificate;
+use chrono::{Months, NaiveDate, NaiveTime};
+use x509_cert::der::asn1::AnyRef;
+use x509_cert::der::{Tag, Tagged};
 
 /// The earliest expiry among the certificates in `pem`, in milliseconds since the Unix epoch. `None` if none
 /// can be parsed.
@@ -9,34 +12,29 @@ pub fn first_end_ms(pem: &[u8]) -> Option<u64> {
     certificates(pem)?.iter().filter_map(|certificate| not_after_ms(certificate)).min()
 }
 
-const UTC_TIME: u8 = 0x17;
-const GENERALIZED_TIME: u8 = 0x18;
-
 fn not_after_ms(der: &[u8]) -> Option<u64> {
-    let [_, (tag, text)] = Certificate::parse(der)?.validity;
-    parse_time_ms(tag, text)
+    let [_, not_after] = Certificate::parse(der)?.validity;
+    parse_time_ms(not_after)
 }
 
-/// `YYMMDDHHMMSSZ` or `YYYYMMDDHHMMSSZ`.
-pub(super) fn parse_time_ms(tag: u8, text: &[u8]) -> Option<u64> {
-    let text = std::str::from_utf8(text).ok()?.strip_suffix('Z')?;
-    let (year, rest) = match tag {
-        UTC_TIME => {
-            let year: i64 = text.get(..2)?.parse().ok()?;
+/// Parses `YYMMDDHHMMSSZ` or `YYYYMMDDHHMMSSZ`. Unlike `x509_cert::time::Time`, it tolerates fractions of a
+/// second and carries a field that is too large, such as a leap second, into the next one.
+pub(super) fn parse_time_ms(time: AnyRef<'_>) -> Option<u64> {
+    let text = std::str::from_utf8(time.value()).ok()?.strip_suffix('Z')?;
+    let (year, rest) = match time.tag() {
+        Tag::UtcTime => {
+            let year: i32 = text.get(..2)?.parse().ok()?;
             (if year < 50 { 2000 + year } else { 1900 + year }, text.get(2..)?)
         }
-        GENERALIZED_TIME => (text.get(..4)?.parse().ok()?, text.get(4..)?),
+        Tag::GeneralizedTime => (text.get(..4)?.parse().ok()?, text.get(4..)?),
         _ => return None,
     };
     let part = |at: usize| rest.get(at..at + 2)?.parse::<i64>().ok();
     let (month, day, hour, minute, second) = (part(0)?, part(2)?, part(4)?, part(6)?, part(8)?);
-    // Days from civil, with March as the first month so that the leap day is the last.
-    let (y, m) = if month <= 2 { (year - 1, month + 9) } else { (year, month - 3) };
-    let era = y.div_euclid(400);
-    let of_era = y.rem_euclid(400);
-    let days =
-        era * 146_097 + of_era * 365 + of_era / 4 - of_era / 100 + (153 * m + 2) / 5 + day - 1 - 719_468;
-    let seconds = ((days * 24 + hour) * 60 + minute) * 60 + second;
+    let months = Months::new(month.try_into().ok()?);
+    let first_of_month = NaiveDate::from_ymd_opt(year - 1, 12, 1)?.checked_add_months(months)?;
+    let seconds_into_month = (((day - 1) * 24 + hour) * 60 + minute) * 60 + second;
+    let seconds = first_of_month.and_time(NaiveTime::MIN).and_utc().timestamp() + seconds_into_month;
     u64::try_from(seconds * 1000).ok()
 }
 
@@ -46,10 +44,12 @@ mod tests {
 
     #[test]
     fn times_are_milliseconds_since_1970() {
-        assert_eq!(parse_time_ms(UTC_TIME, b"700101000000Z"), Some(0));
-        assert_eq!(parse_time_ms(UTC_TIME, b"240229120000Z"), Some(1_709_208_000_000));
-        assert_eq!(parse_time_ms(GENERALIZED_TIME, b"20500101000000Z"), Some(2_524_608_000_000));
-        assert_eq!(parse_time_ms(UTC_TIME, b"soon"), None);
+        let parse = |tag, text: &str| parse_time_ms(AnyRef::new(tag, text.as_bytes()).unwrap());
+        assert_eq!(parse(Tag::GeneralizedTime, "20491231235960.5Z"), Some(2_524_608_000_000));
+        assert_eq!(parse(Tag::UtcTime, "700101000000Z"), Some(0));
+        assert_eq!(parse(Tag::UtcTime, "240229120000Z"), Some(1_709_208_000_000));
+        assert_eq!(parse(Tag::GeneralizedTime, "20500101000000Z"), Some(2_524_608_000_000));
+        assert_eq!(parse(Tag::UtcTime, "soon"), None);
     }
 
     #[test]

@@ -44,7 +44,7 @@ impl<'a> Version1<'a> {
             None if !has_intermediates => return Err(CertificateError::UnknownIssuer.into()),
             _ => return Err(super::fault::as_error(TlsFault::Version1)),
         }
-        let [Some(start_ms), Some(end_ms)] = validity.map(|(tag, text)| parse_time_ms(tag, text)) else {
+        let [Some(start_ms), Some(end_ms)] = validity.map(parse_time_ms) else {
             return Err(CertificateError::BadEncoding.into());
         };
         match now.as_secs().saturating_mul(1000) {

@@ -1,63 +1,65 @@
-//! Reads the fields of an X.509 certificate that rustls does not expose, and version 1 certificates, which it refuses.
+//! Reads the fields of an X.509 certificate that rustls does not expose, and version 1 certificates, which it
+//! refuses.
+//!
+//! Fields are borrowed from the input, so signatures are checked over the original bytes. The typed
+//! `x509_cert::Certificate` is not used: it copies the fields, and it refuses certificates that OpenSSL, and
+//! therefore Redis, accepts, such as those with a long serial number or a UniversalString in a name.
 
-const INTEGER: u8 = 0x02;
-const BIT_STRING: u8 = 0x03;
-const OID: u8 = 0x06;
-const SEQUENCE: u8 = 0x30;
-const SET: u8 = 0x31;
-const VERSION: u8 = 0xa0;
-const EXTENSIONS: u8 = 0xa3;
-/// UTF8String, PrintableString, TeletexString and IA5String: ASCII is the same bytes in each.
-const STRINGS: [u8; 4] = [0x0c, 0x13, 0x14, 0x16];
+use x509_cert::der::asn1::{AnyRef, BitStringRef};
+use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
+use x509_cert::der::oid::db::rfc5280::{ID_CE_NAME_CONSTRAINTS, ID_CE_SUBJECT_ALT_NAME};
+use x509_cert::der::{Decode, Length, Reader, SliceReader, Tag, TagNumber, Tagged};
 
-const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
-const SUBJECT_ALT_NAME: &[u8] = &[0x55, 0x1d, 0x11];
-const NAME_CONSTRAINTS: &[u8] = &[0x55, 0x1d, 0x1e];
+const VERSION: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(0) };
+const EXTENSIONS: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(3) };
+/// The string types in which ASCII text has the same bytes.
+const STRINGS: [Tag; 4] = [Tag::Utf8String, Tag::PrintableString, Tag::TeletexString, Tag::Ia5String];
 
-/// DER elements that follow each other.
-struct Der<'a>(&'a [u8]);
+/// The unread elements of a SEQUENCE or SET.
+#[derive(Clone, Copy)]
+struct Elements<'a>(&'a [u8]);
 
-impl<'a> Der<'a> {
-    /// The tag and the content of the next element.
-    fn any(&mut self) -> Option<(u8, &'a [u8])> {
-        let (&tag, rest) = self.0.split_first()?;
-        let (&first, rest) = rest.split_first()?;
-        let (length, rest) = match first {
-            0..=0x7f => (usize::from(first), rest),
-            0x81..=0x83 => {
-                let (bytes, rest) = rest.split_at_checked(usize::from(first & 0x7f))?;
-                (bytes.iter().fold(0, |length, byte| length << 8 | usize::from(*byte)), rest)
-            }
-            _ => return None,
-        };
-        let (content, after) = rest.split_at_checked(length)?;
-        self.0 = after;
-        Some((tag, content))
+impl<'a> Elements<'a> {
+    fn any(&mut self) -> Option<AnyRef<'a>> {
+        let mut reader = SliceReader::new(self.0).ok()?;
+        let tag = Tag::decode(&mut reader).ok()?;
+        let length = read_length(&mut reader)?;
+        let content = reader.read_slice(length).ok()?;
+        self.0 = reader.read_slice(reader.remaining_len()).ok()?;
+        AnyRef::new(tag, content).ok()
     }
 
-    fn take(&mut self, tag: u8) -> Option<&'a [u8]> {
-        self.any().and_then(|(found, content)| (found == tag).then_some(content))
+    /// The content of the next element, which must have this tag.
+    fn take(&mut self, tag: Tag) -> Option<&'a [u8]> {
+        self.any().filter(|element| element.tag() == tag).map(AnyRef::value)
     }
 
-    /// The next element with its header, and its content.
-    fn take_whole(&mut self, tag: u8) -> Option<(&'a [u8], &'a [u8])> {
+    /// The next SEQUENCE with its header, and its content.
+    fn sequence_with_header(&mut self) -> Option<(&'a [u8], &'a [u8])> {
         let before = self.0;
-        let content = self.take(tag)?;
+        let content = self.take(Tag::Sequence)?;
         Some((before.get(..before.len() - self.0.len())?, content))
     }
 
     /// A bit string of whole bytes.
     fn bits(&mut self) -> Option<&'a [u8]> {
-        self.take(BIT_STRING)?.strip_prefix(&[0])
+        self.any()?.decode_as::<BitStringRef<'a>>().ok()?.as_bytes()
     }
 
-    fn next_is(&self, tag: u8) -> bool {
-        self.0.first() == Some(&tag)
+    fn next_is(mut self, tag: Tag) -> bool {
+        self.take(tag).is_some()
     }
 
-    fn end(&self) -> Option<()> {
+    fn end(self) -> Option<()> {
         self.0.is_empty().then_some(())
     }
+}
+
+/// Unlike `Length::decode`, accepts a length that is not in its shortest form, as OpenSSL does.
+fn read_length(reader: &mut SliceReader<'_>) -> Option<Length> {
+    let Some(first @ 0x81..=0x83) = reader.peek_byte() else { return Length::decode(reader).ok() };
+    let (_, digits) = reader.read_slice(Length::from(1 + (first & 0x7f))).ok()?.split_first()?;
+    Some(Length::from(digits.iter().fold(0_u32, |length, byte| length << 8 | u32::from(*byte))))
 }
 
 pub(super) struct PublicKey<'a> {
@@ -69,8 +71,8 @@ pub(super) struct PublicKey<'a> {
 impl<'a> PublicKey<'a> {
     /// From the content of a SubjectPublicKeyInfo.
     pub(super) fn parse(content: &'a [u8]) -> Option<Self> {
-        let mut der = Der(content);
-        let key = PublicKey { algorithm: der.take(SEQUENCE)?, key: der.bits()? };
+        let mut der = Elements(content);
+        let key = PublicKey { algorithm: der.take(Tag::Sequence)?, key: der.bits()? };
         der.end().map(|()| key)
     }
 }
@@ -83,8 +85,8 @@ pub(super) struct Certificate<'a> {
     pub signature_algorithm: &'a [u8],
     pub signature: &'a [u8],
     pub issuer: &'a [u8],
-    /// Tag and text of notBefore and notAfter.
-    pub validity: [(u8, &'a [u8]); 2],
+    /// notBefore and notAfter.
+    pub validity: [AnyRef<'a>; 2],
     subject: &'a [u8],
     /// The whole SubjectPublicKeyInfo.
     pub key_info: &'a [u8],
@@ -95,27 +97,27 @@ pub(super) struct Certificate<'a> {
 
 impl<'a> Certificate<'a> {
     pub(super) fn parse(bytes: &'a [u8]) -> Option<Self> {
-        let mut outer = Der(bytes);
-        let mut parts = Der(outer.take(SEQUENCE)?);
+        let mut outer = Elements(bytes);
+        let mut parts = Elements(outer.take(Tag::Sequence)?);
         outer.end()?;
-        let (signed, fields) = parts.take_whole(SEQUENCE)?;
-        let (signature_algorithm, signature) = (parts.take(SEQUENCE)?, parts.bits()?);
+        let (signed, fields) = parts.sequence_with_header()?;
+        let (signature_algorithm, signature) = (parts.take(Tag::Sequence)?, parts.bits()?);
         parts.end()?;
 
-        let mut fields = Der(fields);
+        let mut fields = Elements(fields);
         let is_version_1 = !fields.next_is(VERSION);
         if !is_version_1 {
             fields.take(VERSION)?;
         }
-        fields.take(INTEGER)?;
-        if fields.take(SEQUENCE)? != signature_algorithm {
+        fields.take(Tag::Integer)?;
+        if fields.take(Tag::Sequence)? != signature_algorithm {
             return None;
         }
-        let issuer = fields.take(SEQUENCE)?;
-        let mut dates = Der(fields.take(SEQUENCE)?);
+        let issuer = fields.take(Tag::Sequence)?;
+        let mut dates = Elements(fields.take(Tag::Sequence)?);
         let validity = [dates.any()?, dates.any()?];
-        let subject = fields.take(SEQUENCE)?;
-        let (key_info, key) = fields.take_whole(SEQUENCE)?;
+        let subject = fields.take(Tag::Sequence)?;
+        let (key_info, key) = fields.sequence_with_header()?;
         let extensions =
             if is_version_1 { fields.end().map(|()| Vec::new())? } else { extension_ids(fields)? };
         Some(Certificate {
@@ -128,40 +130,77 @@ impl<'a> Certificate<'a> {
             subject,
             key_info,
             public_key: PublicKey::parse(key)?,
-            has_alt_name: extensions.contains(&SUBJECT_ALT_NAME),
-            has_name_constraints: extensions.contains(&NAME_CONSTRAINTS),
+            has_alt_name: extensions.contains(&ID_CE_SUBJECT_ALT_NAME.as_bytes()),
+            has_name_constraints: extensions.contains(&ID_CE_NAME_CONSTRAINTS.as_bytes()),
         })
     }
 
     /// The subject's common name, if it has exactly one.
     pub(super) fn common_name(&self) -> Option<&'a str> {
         let mut found = Vec::new();
-        let mut sets = Der(self.subject);
+        let mut sets = Elements(self.subject);
         while sets.end().is_none() {
-            let mut attributes = Der(sets.take(SET)?);
+            let mut attributes = Elements(sets.take(Tag::Set)?);
             while attributes.end().is_none() {
-                let mut attribute = Der(attributes.take(SEQUENCE)?);
-                if attribute.take(OID)? == COMMON_NAME {
+                let mut attribute = Elements(attributes.take(Tag::Sequence)?);
+                if attribute.take(Tag::ObjectIdentifier)? == COMMON_NAME.as_bytes() {
                     found.push(attribute.any()?);
                 }
             }
         }
         match found[..] {
-            [(tag, text)] if STRINGS.contains(&tag) => std::str::from_utf8(text).ok(),
+            [name] if STRINGS.contains(&name.tag()) => std::str::from_utf8(name.value()).ok(),
             _ => None,
         }
     }
 }
 
 /// Extension OIDs, read from the fields after the public key.
-fn extension_ids(mut fields: Der<'_>) -> Option<Vec<&[u8]>> {
+fn extension_ids(mut fields: Elements<'_>) -> Option<Vec<&[u8]>> {
     let mut ids = Vec::new();
     while fields.end().is_none() {
-        let (EXTENSIONS, content) = fields.any()? else { continue };
-        let mut list = Der(Der(content).take(SEQUENCE)?);
+        let field = fields.any()?;
+        if field.tag() != EXTENSIONS {
+            continue;
+        }
+        let mut list = Elements(Elements(field.value()).take(Tag::Sequence)?);
         while list.end().is_none() {
-            ids.push(Der(list.take(SEQUENCE)?).take(OID)?);
+            ids.push(Elements(list.take(Tag::Sequence)?).take(Tag::ObjectIdentifier)?);
         }
     }
     Some(ids)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Encodes an element with a two-byte length, which is longer than DER allows for short content.
+    fn element(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
+        let content = parts.concat();
+        [&[tag, 0x82][..], &(content.len() as u16).to_be_bytes(), &content].concat()
+    }
+
+    #[test]
+    fn version_1_certificate_that_is_not_strict_der_keeps_its_signed_bytes() {
+        let attribute = |id: &[u8], tag, text: &[u8]| {
+            element(0x31, &[&element(0x30, &[&element(0x06, &[id]), &element(tag, &[text])])])
+        };
+        let universal_string = attribute(&[0x55, 0x04, 0x0a], 0x1c, b"\0\0\0o");
+        let name = element(0x30, &[&universal_string, &attribute(COMMON_NAME.as_bytes(), 0x0c, b"redis")]);
+        let long_serial = element(0x02, &[&[1; 32]]);
+        let algorithm = element(0x30, &[&element(0x06, &[&[0x2b, 0x65, 0x70]])]);
+        let validity =
+            element(0x30, &[&element(0x17, &[b"691231000000Z"]), &element(0x17, &[b"300101000000Z"])]);
+        let key = element(0x30, &[&algorithm, &element(0x03, &[b"\0key"])]);
+        let signed = element(0x30, &[&long_serial, &algorithm, &name, &validity, &name, &key]);
+        let bytes = element(0x30, &[&signed, &algorithm, &element(0x03, &[b"\0signature"])]);
+
+        let certificate = Certificate::parse(&bytes).unwrap();
+        assert!(certificate.is_version_1);
+        assert_eq!((certificate.signed, certificate.key_info), (&signed[..], &key[..]));
+        assert_eq!((certificate.signature, certificate.public_key.key), (&b"signature"[..], &b"key"[..]));
+        assert_eq!(certificate.common_name(), Some("redis"));
+        assert!((0..bytes.len()).all(|length| Certificate::parse(&bytes[..length]).is_none()));
+    }
 }

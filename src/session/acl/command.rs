@@ -172,7 +172,7 @@ fn genpass(hub: &Hub, bits: Option<&[u8]>, out: &mut Writer<'_>) -> Done {
     if !fill(&mut bytes) {
         return Err("ERR cannot read random bytes from the system to generate a password".into());
     }
-    let mut hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    let mut hex = hex::encode(bytes);
     hex.truncate(digits);
     out.bulk(hex.as_bytes());
     Ok(())

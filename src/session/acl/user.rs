@@ -165,7 +165,7 @@ impl User {
 
     /// SHA-256 in hex.
     pub fn hashes(&self) -> impl Iterator<Item = String> {
-        self.passwords.iter().map(|hash| hash.iter().map(|byte| format!("{byte:02x}")).collect())
+        self.passwords.iter().map(hex::encode)
     }
 
     /// The user in the format of ACL LIST and ACL files.
@@ -187,18 +187,12 @@ fn hash(password: &[u8]) -> [u8; 32] {
 }
 
 fn read_hash(hex: &[u8]) -> Result<[u8; 32], RuleError> {
-    let digit = |byte: u8| match byte {
-        b'0'..=b'9' => Ok(byte - b'0'),
-        b'a'..=b'f' => Ok(byte - b'a' + 10),
-        _ => Err(RuleError::BadHash),
-    };
-    if hex.len() != 64 {
+    // Redis accepts only lower-case digits.
+    if hex.iter().any(u8::is_ascii_uppercase) {
         return Err(RuleError::BadHash);
     }
     let mut hash = [0; 32];
-    for (byte, pair) in hash.iter_mut().zip(hex.chunks_exact(2)) {
-        *byte = digit(pair[0])? << 4 | digit(pair[1])?;
-    }
+    hex::decode_to_slice(hex, &mut hash).map_err(|_| RuleError::BadHash)?;
     Ok(hash)
 }
 
