@@ -3,6 +3,7 @@
 
 use super::{assert_same_bytes, fixture, fixture_text};
 use vedette::sentinel::ledger::Ledger;
+use vedette::sentinel::ledger::decision::Decision;
 use vedette::sentinel::ledger::decision::Entry;
 
 fn entries() -> Vec<Vec<u8>> {
@@ -46,4 +47,26 @@ fn replaying_the_log_gives_the_same_ledger_after_every_entry() {
     for (index, (digest, released)) in (1..).zip(digests.iter().zip(released.lines())) {
         assert_eq!(digest, released, "the ledger differs after line {index} of entries.bin");
     }
+}
+
+/// Commit 0395119 skips such a password as invalid, and all sentinels must reach the same state.
+#[test]
+fn a_password_sealed_in_version_2_is_applied_only_from_feature_level_6() {
+    let mut ledger = Ledger::decode(&fixture("ledger-full.bin")).unwrap();
+    let group = ledger.groups.keys().next().unwrap().clone();
+    let node = *ledger.voters.keys().next().unwrap();
+    let sealed = format!("sealed-v2:{}", "ab".repeat(20));
+    let options = |name: &str| vec![(name.to_owned(), sealed.clone())];
+    let mut decisions = vec![
+        Decision::Set { group: group.clone(), options: options("auth-pass") },
+        Decision::Own { node, options: options("sentinel-pass"), address: None },
+    ];
+    let mut stored_after = |decisions: &[Decision]| {
+        ledger.apply(ledger.applied + 1, &Entry { at_ms: 1, by: node, decisions: decisions.to_vec() });
+        [&ledger.groups[&group].settings.sealed_pass, &ledger.own[&node].sealed_pass]
+            .map(|stored| stored.as_ref() == Some(&sealed))
+    };
+    assert_eq!(stored_after(&decisions), [false, false]);
+    decisions.insert(0, Decision::FeatureLevel { level: 6 });
+    assert_eq!(stored_after(&decisions), [true, true]);
 }

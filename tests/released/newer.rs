@@ -209,9 +209,9 @@ fn sealed_passwords() {
     let master = Process::vedette(&[]);
     let monitor =
         fixture_text("entries.bin").lines().find(|line| line.contains("cache.example")).unwrap().to_owned();
-    let monitor = monitor.replace("cache.example:6379", &master.address()).replace("sealed:", "sealed-v2:");
+    let monitor = monitor.replace("cache.example:6379", &master.address()).replace("sealed:", "sealed-v3:");
     let monitor = monitor.replace("\"/opt/notify\"", "null").replace("\"/opt/reconfig\"", "null");
-    let own = format!(r#""own":{{"{NODE}":{{"sealed_pass":"sealed-v3:00"}}}}"#);
+    let own = format!(r#""own":{{"{NODE}":{{"sealed_pass":"sealed-v4:00"}}}}"#);
     let dir =
         log_with(fixture_text("ledger-empty.bin").replace(r#""own":{}"#, &own).into(), &[monitor.as_bytes()]);
     let secret = dir.path().join("cluster.secret");
@@ -220,8 +220,8 @@ fn sealed_passwords() {
     let run =
         Run::sentinel(dir.path(), &format!("{}\ncluster-secret-file: {}", as_member(), secret.display()));
     eventually_telling("it starts", || run.log(), || run.log().contains("sentinel starts"));
-    assert_asks_for_upgrade(&run.log(), "'cache' is sealed in version 2");
-    assert_asks_for_upgrade(&run.log(), "sentinel-pass is sealed in version 3");
+    assert_asks_for_upgrade(&run.log(), "'cache' is sealed in version 3");
+    assert_asks_for_upgrade(&run.log(), "sentinel-pass is sealed in version 4");
     assert!(!run.log().contains("set it again"), "{}", run.log());
 }
 

@@ -59,6 +59,7 @@ fn a_password_set_at_run_time_reaches_every_sentinel_and_no_disk() {
         assert!(!one.status().contains(PASSWORD));
     }
     fleet[0].await_log("auth-pass ******");
+    assert!(dir_contains(&fleet[0].home, "sealed-v2:"), "a fleet at feature level 6 seals with AES-SIV");
     // A sentinel that starts anew knows it from the log.
     fleet[0].process.kill();
     fleet[0].process.start();

@@ -8,7 +8,8 @@ use super::Ledger;
 
 /// The level of a ledger that never committed one: the log version of the first release.
 pub const BASE_LEVEL: u16 = 5;
-/// Adds group ids, server records, a sync quorum of live replicas, and failovers that do not count towards the limit.
+/// Adds group ids, server records, a sync quorum of live replicas, failovers that do not count towards the limit, and
+/// passwords sealed with AES-SIV.
 pub const IDENTITY_LEVEL: u16 = 6;
 
 impl Ledger {

@@ -9,6 +9,7 @@ use super::settings::group::Settings;
 use super::{Group, Ledger};
 use crate::model::event::{EventKind, Subject};
 use crate::model::{Address, NodeId};
+use crate::sentinel::monitor::seal::required_level;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -213,7 +214,9 @@ impl Ledger {
         let found_at = self.membership.address(node).or(voter.address.as_ref()).cloned();
         let own = self.own.entry(node).or_default();
         let announced = own.announces();
-        for (name, value) in options {
+        for (name, value) in
+            options.iter().filter(|(name, value)| required_level(name, value) <= writer.level)
+        {
             // The leader rejects invalid values, so a failure is a setting of another version. Skip it.
             let _ = own.set(name, value);
         }

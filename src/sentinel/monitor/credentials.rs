@@ -71,7 +71,7 @@ impl Sentinel {
     }
 
     pub(crate) fn seal(&self, name: &str, text: &str) -> Option<String> {
-        Some(self.credentials.vault.as_ref()?.seal(name, text))
+        Some(self.credentials.vault.as_ref()?.seal(self.ledger.feature_level(), name, text))
     }
 
     pub(crate) fn open(&self, group: &str, sealed: &str) -> Option<String> {
@@ -124,7 +124,7 @@ impl Sentinel {
                 return Err(TOO_LONG);
             }
             let key = self.credentials.vault.as_ref().ok_or(NO_KEY)?;
-            *value = key.seal(name, value);
+            *value = key.seal(self.ledger.feature_level(), name, value);
         }
         Ok(Command::Set { name: name.clone(), options })
     }

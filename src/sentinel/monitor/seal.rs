@@ -1,51 +1,92 @@
 //! Encrypts (seals) passwords that operators set at run time, before they are committed.
 //!
 //! Committed state is stored in every log and snapshot, so passwords are encrypted with keys derived from the
-//! cluster secret, which every sentinel has and no log contains. Encryption is deterministic: the tag is
-//! derived from the password and the group, so setting the same password again gives the same ciphertext and
-//! changes nothing. The tag also authenticates the ciphertext, so modified input fails to decrypt.
+//! cluster secret, which every sentinel has and no log contains. Encryption is deterministic, so setting the
+//! same password again gives the same value and changes nothing. It is also authenticated, so a modified value
+//! fails to decrypt.
+//!
+//! | Version | Prefix | Cipher | Written |
+//! |---|---|---|---|
+//! | 1 | `sealed:` | SIV construction from HMAC-SHA256 | below feature level 6, for sentinels of release 0395119 |
+//! | 2 | `sealed-v2:` | AES-256-SIV (RFC 5297) | from feature level 6 |
 
 use crate::config::Secret;
+use aes_siv::siv::Aes256Siv;
 use hmac::{Hmac, KeyInit, Mac};
-use sha2::Sha256;
+use sha2::{Sha256, Sha512};
 use subtle::ConstantTimeEq;
 
-/// Prefix of version 1. Later versions use `sealed-v<N>:`.
-pub const MARK: &str = "sealed:";
-const VERSION: u64 = 1;
+const V1_PREFIX: &str = "sealed:";
+const V2_PREFIX: &str = "sealed-v2:";
+/// The first feature level at which every sentinel can open version 2.
+const V2_LEVEL: u16 = 6;
+/// The newest version that this build opens.
+const VERSION: u64 = 2;
+/// In both versions the ciphertext follows a tag of this length.
 const TAG: usize = 16;
 /// The longest password.
 pub const BYTES_MAX: usize = 512;
 
+/// The keys derived from the cluster secret.
 pub struct Vault {
-    mac_key: [u8; 32],
-    cipher_key: [u8; 32],
+    v1: V1Cipher,
+    v2_key: [u8; 64],
 }
 
 impl Vault {
     pub fn new(cluster_secret: &Secret) -> Self {
         let secret = cluster_secret.expose().trim().as_bytes();
-        Vault {
+        let v2_key = keyed::<Hmac<Sha512>>(secret).chain_update(b"vedette seal v2: aes-256-siv").finalize();
+        Vault { v1: V1Cipher::new(secret), v2_key: v2_key.into_bytes().into() }
+    }
+
+    /// Seals in the newest version that every sentinel can open at `feature_level`. The tag covers `group`, so
+    /// a value copied to another group fails to decrypt.
+    pub fn seal(&self, feature_level: u16, group: &str, text: &str) -> String {
+        if feature_level < V2_LEVEL {
+            return format!("{V1_PREFIX}{}", hex::encode(self.v1.encrypt(group, text.as_bytes())));
+        }
+        #[expect(clippy::expect_used, reason = "AES-SIV fails only with more than 126 headers")]
+        let bytes = self.v2().encrypt([group], text.as_bytes()).expect("there is one header");
+        format!("{V2_PREFIX}{}", hex::encode(bytes))
+    }
+
+    /// Returns `None` if the value is damaged, or was sealed under another secret or for another group.
+    pub fn open(&self, group: &str, sealed: &str) -> Option<String> {
+        let text = match decode_v2(sealed) {
+            Some(bytes) => self.v2().decrypt([group], &bytes).ok()?,
+            None => self.v1.decrypt(group, &decode_v1(sealed)?)?,
+        };
+        String::from_utf8(text).ok()
+    }
+
+    fn v2(&self) -> Aes256Siv {
+        Aes256Siv::new(&self.v2_key.into())
+    }
+}
+
+struct V1Cipher {
+    mac_key: [u8; 32],
+    cipher_key: [u8; 32],
+}
+
+impl V1Cipher {
+    fn new(secret: &[u8]) -> Self {
+        V1Cipher {
             mac_key: prf(secret, &[b"vedette vault: tag"]),
             cipher_key: prf(secret, &[b"vedette vault: hide"]),
         }
     }
 
-    /// The tag covers `group`, so a ciphertext copied to another group fails to decrypt.
-    pub fn seal(&self, group: &str, text: &str) -> String {
-        let tag = self.tag(group, text.as_bytes());
-        let mut bytes = tag.to_vec();
-        bytes.extend(self.apply_keystream(&tag, text.as_bytes()));
-        let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-        format!("{MARK}{hex}")
+    fn encrypt(&self, group: &str, text: &[u8]) -> Vec<u8> {
+        let tag = self.tag(group, text);
+        [tag.to_vec(), self.apply_keystream(&tag, text)].concat()
     }
 
-    /// `None`: sealed under another secret or for another group, or damaged.
-    pub fn open(&self, group: &str, sealed: &str) -> Option<String> {
-        let bytes = unhex(sealed.strip_prefix(MARK)?)?;
-        let (tag, hidden) = bytes.split_at_checked(TAG)?;
-        let text = self.apply_keystream(tag, hidden);
-        bool::from(self.tag(group, &text).ct_eq(tag)).then(|| String::from_utf8(text).ok())?
+    fn decrypt(&self, group: &str, bytes: &[u8]) -> Option<Vec<u8>> {
+        let (tag, ciphertext) = bytes.split_at_checked(TAG)?;
+        let text = self.apply_keystream(tag, ciphertext);
+        bool::from(self.tag(group, &text).ct_eq(tag)).then_some(text)
     }
 
     fn tag(&self, group: &str, text: &[u8]) -> [u8; TAG] {
@@ -69,8 +110,18 @@ impl Vault {
 
 /// Whether a string has the format of a sealed password. Its validity cannot be checked without the key.
 pub fn is_sealed(text: &str) -> bool {
-    let bytes = text.strip_prefix(MARK).and_then(unhex);
-    bytes.is_some_and(|bytes| (TAG..=TAG + BYTES_MAX).contains(&bytes.len()))
+    is_sealed_v1(text) || decode_v2(text).is_some()
+}
+
+pub(crate) fn is_sealed_v1(text: &str) -> bool {
+    decode_v1(text).is_some()
+}
+
+/// The feature level from which the option `name` may be set to `value`; 0 for any level. Release 0395119
+/// skips a version 2 password when it applies an entry, so all sentinels must skip it below this level.
+pub(crate) fn required_level(name: &str, value: &str) -> u16 {
+    let is_password = ["auth-pass", "sentinel-pass"].iter().any(|option| option.eq_ignore_ascii_case(name));
+    if is_password && decode_v2(value).is_some() { V2_LEVEL } else { 0 }
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -83,21 +134,34 @@ pub(crate) fn newer_version(sealed: &str) -> Option<NewerVersion> {
     version.parse().ok().filter(|version| *version > VERSION).map(NewerVersion)
 }
 
+#[expect(clippy::expect_used, reason = "HMAC accepts keys of any length")]
+fn keyed<M: KeyInit>(key: &[u8]) -> M {
+    M::new_from_slice(key).expect("any key length is valid")
+}
+
 fn prf(key: &[u8], parts: &[&[u8]]) -> [u8; 32] {
-    // HMAC accepts keys of any length, so this never fails.
-    let Ok(mut mac) = Hmac::<Sha256>::new_from_slice(key) else { return [0; 32] };
+    let mut mac = keyed::<Hmac<Sha256>>(key);
     for part in parts {
         mac.update(part);
     }
     mac.finalize().into_bytes().into()
 }
 
-fn unhex(text: &str) -> Option<Vec<u8>> {
-    let bytes = text.as_bytes();
-    if !bytes.len().is_multiple_of(2) || bytes.len() > 2 * (TAG + BYTES_MAX) || !text.is_ascii() {
-        return None;
-    }
-    (0..bytes.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).ok()).collect()
+/// Release 0395119 reads `+f` as the byte `0f`. The format check decides how a log entry is applied, so it
+/// must accept the same values.
+fn decode_v1(sealed: &str) -> Option<Vec<u8>> {
+    let digits = sealed.strip_prefix(V1_PREFIX)?.bytes().enumerate();
+    let digits: Vec<u8> =
+        digits.map(|(at, digit)| if digit == b'+' && at % 2 == 0 { b'0' } else { digit }).collect();
+    decode(&digits)
+}
+
+fn decode_v2(sealed: &str) -> Option<Vec<u8>> {
+    decode(sealed.strip_prefix(V2_PREFIX)?.as_bytes())
+}
+
+fn decode(digits: &[u8]) -> Option<Vec<u8>> {
+    hex::decode(digits).ok().filter(|bytes| (TAG..=TAG + BYTES_MAX).contains(&bytes.len()))
 }
 
 // Redacted because the struct holds keys.
@@ -115,13 +179,40 @@ mod tests {
     fn a_password_is_sealed_to_the_same_text_as_by_commit_0395119() {
         let vault = Vault::new(&Secret::new("fixture-cluster-secret".to_owned()));
         let released = include_str!("../../../tests/released/0395119/password.sealed");
-        assert_eq!(vault.seal("mymaster", "fixture-password"), released);
+        assert_eq!(vault.seal(5, "mymaster", "fixture-password"), released);
+        assert_eq!(vault.open("mymaster", released).as_deref(), Some("fixture-password"));
+    }
+
+    #[test]
+    fn version_2_has_the_exact_bytes_of_aes_siv() {
+        // Computed independently, with `hmac` and `cryptography`'s `AESSIV` in Python.
+        let expected = "sealed-v2:60326a14f87c0df3513c3c425011d598bfd76298c4c9d863ee3aa91a50e1a9dd";
+        let vault = Vault::new(&Secret::new("fixture-cluster-secret".to_owned()));
+        assert_eq!(vault.seal(6, "mymaster", "fixture-password"), expected);
+        assert_eq!(vault.open("mymaster", expected).as_deref(), Some("fixture-password"));
+    }
+
+    #[test]
+    fn only_version_2_passwords_need_feature_level_6() {
+        let [v1, v2] = [V1_PREFIX, V2_PREFIX].map(|prefix| format!("{prefix}{}", "00".repeat(TAG)));
+        assert_eq!([required_level("AUTH-PASS", &v2), required_level("sentinel-pass", &v2)], [6, 6]);
+        assert_eq!([required_level("auth-pass", &v1), required_level("auth-user", &v2)], [0, 0]);
+    }
+
+    #[test]
+    fn version_1_format_check_accepts_the_same_digits_as_commit_0395119() {
+        for pair in ["0f", "0F", "+f", "f+", "++", "-0", " f", "é"] {
+            let sealed = format!("{V1_PREFIX}{}", pair.repeat(TAG));
+            assert_eq!(is_sealed(&sealed), u8::from_str_radix(pair, 16).is_ok(), "{pair}");
+        }
     }
 
     #[test]
     fn only_a_prefix_with_a_higher_version_is_newer() {
-        assert_eq!(newer_version("sealed-v2:any text"), Some(NewerVersion(2)));
-        for text in ["sealed:00", "sealed-v1:00", "sealed-v:00", "sealed-v2", "sealed-vx:", ""] {
+        assert_eq!(newer_version("sealed-v3:any text"), Some(NewerVersion(3)));
+        for text in
+            ["sealed:00", "sealed-v1:00", "sealed-v2:00", "sealed-v:00", "sealed-v3", "sealed-vx:", ""]
+        {
             assert_eq!(newer_version(text), None, "{text}");
         }
     }
@@ -131,12 +222,13 @@ mod tests {
         let vault = |secret: &str| Vault::new(&Secret::new(secret.to_owned()));
         let ours = vault("0123456789abcdef0123");
         let long = "x".repeat(BYTES_MAX);
-        for password in ["", "s3cret", "schlüssel mit ümlaut", &long] {
-            let sealed = ours.seal("mymaster", password);
+        let passwords = ["", "s3cret", "schlüssel mit ümlaut", &long];
+        for (level, password) in passwords.into_iter().flat_map(|password| [(5, password), (6, password)]) {
+            let sealed = ours.seal(level, "mymaster", password);
             assert!(is_sealed(&sealed));
             assert!(password.is_empty() || !sealed.contains(password));
             assert_eq!(ours.open("mymaster", &sealed).as_deref(), Some(password));
-            assert_eq!(sealed, ours.seal("mymaster", password), "encryption is deterministic");
+            assert_eq!(sealed, ours.seal(level, "mymaster", password), "encryption is deterministic");
             assert_eq!(ours.open("other", &sealed), None);
             assert_eq!(vault("another secret of ours").open("mymaster", &sealed), None);
             let mut damaged = sealed.clone().into_bytes();
@@ -144,7 +236,7 @@ mod tests {
             damaged[last] = if damaged[last] == b'0' { b'1' } else { b'0' };
             assert_eq!(ours.open("mymaster", &String::from_utf8(damaged).unwrap()), None);
         }
-        for not in ["s3cret", "sealed:", "sealed:zz", "sealed:00"] {
+        for not in ["s3cret", "sealed:", "sealed:zz", "sealed:00", "sealed-v2:", "sealed-v2:00"] {
             assert!(!is_sealed(not) && ours.open("m", not).is_none(), "{not}");
         }
         assert!(!format!("{ours:?}").contains("012345"));

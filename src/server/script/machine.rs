@@ -4,10 +4,7 @@
 //!
 //! This module does not depend on keys, sessions or clocks.
 
-#![allow(
-    unsafe_code,
-    reason = "the Lua state and its coroutine need guarantees that the compiler cannot check"
-)]
+#![allow(unsafe_code, reason = "implements Send for the Lua state")]
 
 use super::channel::{ScriptRequest, ScriptResponse};
 use super::sandbox::Sandbox;

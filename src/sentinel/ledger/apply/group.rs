@@ -6,6 +6,7 @@ use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::events::{EventWriter, detail};
 use crate::sentinel::ledger::group::ANCESTORS_MAX;
 use crate::sentinel::ledger::{Ancestor, Failover, Group, IDENTITY_LEVEL, Phase, StandBy, SyncSet};
+use crate::sentinel::monitor::seal::required_level;
 use std::collections::BTreeMap;
 
 impl Group {
@@ -290,7 +291,7 @@ impl Group {
 
     fn set(&mut self, options: &[(String, String)], writer: &mut EventWriter<'_>) {
         for (name, value) in options {
-            if self.settings.set(name, value).is_ok() {
+            if required_level(name, value) <= writer.level && self.settings.set(name, value).is_ok() {
                 if name.eq_ignore_ascii_case("quorum") {
                     self.keep_quorum();
                 }

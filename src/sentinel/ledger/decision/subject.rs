@@ -2,6 +2,7 @@
 
 use super::Decision;
 use crate::sentinel::ledger::{BASE_LEVEL, IDENTITY_LEVEL, MemberDecision};
+use crate::sentinel::monitor::seal::required_level;
 
 impl Decision {
     /// The minimum feature level at which this decision may be proposed.
@@ -12,6 +13,9 @@ impl Decision {
             | Decision::Branch { .. }
             | Decision::Uncounted { .. } => IDENTITY_LEVEL,
             Decision::Member(MemberDecision::Admit { .. } | MemberDecision::Expire { .. }) => IDENTITY_LEVEL,
+            Decision::Set { options, .. } | Decision::Own { options, .. } => {
+                options.iter().map(|(name, value)| required_level(name, value)).fold(BASE_LEVEL, u16::max)
+            }
             // `FeatureLevel` itself is proposed only when every sentinel can read it.
             _ => BASE_LEVEL,
         }

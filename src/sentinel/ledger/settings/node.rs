@@ -121,7 +121,7 @@ impl Sentinel {
         let mut options = options.to_vec();
         let mut trial = self.own().cloned().unwrap_or_default();
         for (name, value) in &mut options {
-            if name == "sentinel-pass" && !value.is_empty() && !seal::is_sealed(value) {
+            if name == "sentinel-pass" && !value.is_empty() && !seal::is_sealed_v1(value) {
                 *value = self.seal(SEALED_FOR, value).ok_or(NO_KEY)?;
             }
             trial.set(name, value).ok_or("ERR Invalid value to SENTINEL CONFIG SET")?;
