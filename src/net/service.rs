@@ -71,7 +71,7 @@ pub trait Service: Send + Sync + 'static {
         GateDecision::Open
     }
 
-    /// Writes the AOF data that [`Passage::Unwritten`] waits for, as far as currently possible.
+    /// Writes the AOF data that [`GateDecision::Unwritten`] waits for, as far as currently possible.
     fn write_log(&self) {}
 
     /// Registers a waker for when the result of [`Service::passage`] may have changed.

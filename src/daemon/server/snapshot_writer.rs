@@ -5,24 +5,10 @@ use crate::disk::snapshot::SnapshotFile;
 use crate::net::cooperative_yield::{Yielder, lower_priority};
 use crate::rdb::{Part, PartEncoder};
 use crate::server::Input;
+use crate::server::persistence::pacer::Pacer;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Sender, channel};
-use std::time::{Duration, Instant};
-
-/// Upper limit of a throttling pause. Unless the snapshot is urgent, the thread sleeps as long as it worked:
-/// under a CPU quota, one more busy thread gets the whole process throttled for tens of milliseconds.
-const PAUSE_MAX: Duration = Duration::from_millis(20);
-
-/// Write rate limit, close to that of a forked Redis child. A VM host charges disk I/O to the same quota, and
-/// AOF fsyncs need the same disk.
-const BYTES_PER_SECOND_MAX: u64 = 125_000_000;
-
-/// The pause after writing a part. Parts grow when client writes outpace the snapshot; the pause is capped so
-/// that it does not grow with them.
-fn throttle_pause(worked: Duration, bytes: usize) -> Duration {
-    let paced = Duration::from_micros(bytes as u64 * 1_000_000 / BYTES_PER_SECOND_MAX);
-    paced.saturating_sub(worked).max(worked).min(PAUSE_MAX)
-}
+use std::time::Instant;
 
 pub enum SnapshotJob {
     Begin,
@@ -30,6 +16,7 @@ pub enum SnapshotJob {
     BeginBase,
     Part {
         part: Part,
+        /// A client, a replica or a shutdown waits for the file, so it is written without pauses.
         in_haste: bool,
     },
     End,
@@ -74,7 +61,7 @@ pub fn start(
                     let result = file.as_mut().map_or(Ok(()), |file| file.append(&bytes));
                     notify(Input::SnapshotPartWritten);
                     if !in_haste {
-                        std::thread::sleep(throttle_pause(began.elapsed(), bytes.len()));
+                        std::thread::sleep(Pacer::write_pause(began.elapsed(), bytes.len()));
                     }
                     result
                 }
@@ -103,17 +90,4 @@ fn create_base(path: &Path) -> std::io::Result<SnapshotFile> {
 
 fn write_error(path: &Path, error: &std::io::Error) -> String {
     format!("{} cannot be written ({error}); free space or give this user access", path.display())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn pause_limits_cpu_and_disk_use_and_is_capped() {
-        let ms = Duration::from_millis;
-        assert_eq!(throttle_pause(ms(3), 1000), ms(3));
-        assert_eq!(throttle_pause(ms(1), 1_000_000), ms(7));
-        assert_eq!(throttle_pause(ms(1), 1 << 30), PAUSE_MAX);
-    }
 }

@@ -1,8 +1,7 @@
 //! The pool of I/O threads that serve clients. Connections are assigned round-robin. `thread` is the event
-//! loop, `handle` sends messages to a thread, and `idle` schedules background work.
+//! loop, and `handle` sends messages to a thread.
 
 mod handle;
-mod idle;
 mod thread;
 
 use super::ring::Ring;

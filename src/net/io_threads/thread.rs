@@ -4,13 +4,14 @@
 //! sockets are polled before each step.
 
 use super::handle::{Accepted, Alarm, ThreadHandle, ThreadMessage};
-use super::idle::{self, IdleState};
 use crate::net::connection::{Connection, ThreadBuffers, batch_io};
 use crate::net::ready::Ready;
 use crate::net::ring::Ring;
 use crate::net::service::{Service, TOGETHER_MAX};
 use crate::net::socket::{INTEREST, Socket};
+use crate::server::persistence::pacer::IdleDetector;
 use crate::session::Outbox;
+use crate::stdx::time;
 use parking_lot::Mutex;
 use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, Event, EventData, EventFlags};
@@ -52,7 +53,9 @@ pub(super) struct Thread<S> {
     /// Connections that are not served before the given time, whatever their events. Earliest first.
     delayed: VecDeque<(Instant, usize)>,
     buffers: ThreadBuffers,
-    idle: IdleState,
+    idle: IdleDetector,
+    /// The origin of the times that are reported to `idle`.
+    started: Instant,
     /// The earliest authentication or close deadline of any connection.
     deadline: Option<Instant>,
 }
@@ -76,7 +79,8 @@ impl<S: Service> Thread<S> {
             turn: Vec::new(),
             delayed: VecDeque::new(),
             buffers: ThreadBuffers::default(),
-            idle: IdleState::Unwanted,
+            idle: IdleDetector::default(),
+            started: Instant::now(),
             deadline: None,
         })
     }
@@ -140,9 +144,10 @@ impl<S: Service> Thread<S> {
         let mut woken = Vec::new();
         let was_woken = self.ready.poll(&mut Context::from_waker(&self.waker), &mut woken).is_ready();
         let is_idle = !was_woken && self.turn.is_empty();
-        let wants_idle = self.idle != IdleState::Unwanted;
-        let idle_begins =
-            is_idle && wants_idle && self.idle.begins(Instant::now(), || stays_silent(&self.poll));
+        let wants_idle = self.idle.is_active();
+        let idle_begins = is_idle
+            && wants_idle
+            && self.idle.begins(time_since(self.started), |silence| stays_silent(&self.poll, silence));
         let timeout = if !is_idle || wants_idle {
             Some(Duration::ZERO)
         } else {
@@ -207,7 +212,7 @@ impl<S: Service> Thread<S> {
         if std::mem::take(&mut self.buffers.had_requests)
             && (self.service.wants_lull() || !self.delayed.is_empty())
         {
-            self.idle.want(Instant::now());
+            self.idle.want(time_since(self.started));
         }
     }
 
@@ -254,9 +259,13 @@ impl<S: Service> Thread<S> {
     }
 }
 
-/// Whether no event arrives for a short time. Uses `poll`, because epoll rounds its timeout up to 1 ms.
-fn stays_silent(poll: &OwnedFd) -> bool {
-    let silence = Timespec::try_from(idle::SILENCE).unwrap_or_default();
+fn time_since(origin: Instant) -> time::Instant {
+    time::Instant::ZERO + origin.elapsed()
+}
+
+/// Whether no event arrives within `silence`. Uses `poll`, because epoll rounds its timeout up to 1 ms.
+fn stays_silent(poll: &OwnedFd, silence: Duration) -> bool {
+    let silence = Timespec::try_from(silence).unwrap_or_default();
     rustix::event::poll(&mut [PollFd::new(poll, PollFlags::IN)], Some(&silence)) == Ok(0)
 }
 

@@ -93,6 +93,6 @@ fn idle_period_starts_after_output_is_sent_and_ends_without_wakeups() {
     service.outboxes.lock()[1].push("stream".into(), 100);
     stage.turn();
     assert_eq!((arrived(&clients[1]), service.lull_steps.load(Ordering::Relaxed)), ("stream".into(), 0));
-    stage.run_without_wakeups_until(|thread| thread.idle == IdleState::Unwanted);
-    assert_eq!(service.lull_steps.load(Ordering::Relaxed), idle::STEPS);
+    stage.run_without_wakeups_until(|thread| !thread.idle.is_active());
+    assert_eq!(service.lull_steps.load(Ordering::Relaxed), 2, "the steps of one idle period");
 }

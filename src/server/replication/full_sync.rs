@@ -1,13 +1,13 @@
 //! Full syncs. One snapshot serves all replicas that asked before it started, and is produced in slices
 //! between commands.
 //!
-//! Ticks produce slices in bursts, unless idle periods are doing the work and defer the ticks.
+//! The [`Pacer`] decides when each slice is due.
 
 use super::rdb_transfer::{MARK_BYTES, SyncSnapshot};
 use super::replica::{Phase, Replica, WithoutKeys};
-use super::{FULL_SYNC_PERIOD, Role, Settings};
+use super::{Role, Settings};
 use crate::rdb::{RdbWriteOptions, RdbWriter};
-use crate::server::persistence::pacer;
+use crate::server::persistence::pacer::{Pacer, SyncProgress};
 use crate::server::{Level, Server};
 use crate::session::SessionId;
 use crate::stdx::time::Now;
@@ -15,40 +15,29 @@ use crate::store::{SliceSize, SnapshotSink};
 use bytes::Bytes;
 use std::any::Any;
 
-/// One slice holds the engine for tens of microseconds.
-const TICK_SLICE: SliceSize = SliceSize::of_entries(512);
-/// Slices per burst. Waiting clients run between slices, and a pause follows each burst.
-const SLICES: usize = 8;
-/// The stream is buffered until the snapshot is sent. Ticks are deferred only if the snapshot grows at least
-/// this many times as fast as that buffer.
-const SNAPSHOT_PER_STREAM_MIN: u64 = 10;
-/// Ticks are also not deferred if the projected buffer exceeds the replica output limit divided by this,
-/// because a disconnected replica restarts its sync.
-const LIMIT_PER_STREAM_MIN: u64 = 2;
-/// This many buffered bytes are too few to estimate the growth rate.
-const STREAM_BYTES_IGNORED: u64 = 256 * 1024;
-
 impl Server {
     /// Produces a slice during an idle period and returns whether it did. Ticks are also deferred while
     /// replicas lag behind, since ticks would be no faster.
     pub(crate) fn advance_full_sync_when_idle(&mut self, now: Now) -> bool {
         let Some(mut image) = self.replication.image.take() else { return false };
-        let is_due = !self.is_urgent(&image)
-            && self.replication.full_sync_pace.take_idle_slice(now.mono)
-            && self.needs_more_data(&image);
-        if is_due {
-            self.produce_snapshot_slice(&mut image, pacer::SLICE);
+        let slice =
+            if self.is_urgent(&image) { None } else { self.replication.pacer.take_idle_slice(now.mono) };
+        let slice = slice.filter(|_| self.needs_more_data(&image));
+        if let Some(slice) = slice {
+            self.produce_snapshot_slice(&mut image, slice);
         }
         self.send_snapshot_chunks(image);
-        is_due
+        slice.is_some()
     }
 
     fn is_urgent(&self, image: &SyncSnapshot) -> bool {
-        let held_bytes = self.replication.stream.offset().saturating_sub(image.offset + STREAM_BYTES_IGNORED);
-        let written = self.keyspace.snapshot_written().max(1) as u64;
-        let final_bytes = held_bytes.saturating_mul(written.max(self.keyspace.total_len() as u64)) / written;
-        held_bytes > image.produced_bytes() / SNAPSHOT_PER_STREAM_MIN
-            || final_bytes > self.replication.settings.limit.bytes_max() as u64 / LIMIT_PER_STREAM_MIN
+        Pacer::is_sync_urgent(&SyncProgress {
+            snapshot_bytes: image.produced_bytes(),
+            keys_written: self.keyspace.snapshot_written() as u64,
+            keys_total: self.keyspace.total_len() as u64,
+            buffered_bytes: self.replication.stream.offset().saturating_sub(image.offset),
+            buffer_limit: self.replication.settings.limit.bytes_max() as u64,
+        })
     }
 
     fn needs_more_data(&self, image: &SyncSnapshot) -> bool {
@@ -60,10 +49,9 @@ impl Server {
         if self.replication.image.is_none() && !self.replication.replicas.is_any_waiting() {
             return;
         }
-        if now.mono < self.replication.full_sync_pace.next_tick {
+        if !self.replication.pacer.take_sync_tick(now.mono) {
             return;
         }
-        self.replication.full_sync_pace.next_tick = now.mono + FULL_SYNC_PERIOD;
         if self.admin.snapshot.is_ending() {
             // The server is shutting down and could not finish the sync.
             return;
@@ -71,11 +59,8 @@ impl Server {
         self.start_full_sync_if_due(now);
         let Some(mut image) = self.replication.image.take() else { return };
         if self.needs_more_data(&image) {
-            self.produce_snapshot_slice(&mut image, TICK_SLICE);
-            self.replication.full_sync_slices += 1;
-            if !self.replication.full_sync_slices.is_multiple_of(SLICES) {
-                self.replication.full_sync_pace.next_tick = now.mono;
-            }
+            let slice = self.replication.pacer.take_sync_slice(now.mono);
+            self.produce_snapshot_slice(&mut image, slice);
         }
         self.send_snapshot_chunks(image);
     }
@@ -131,8 +116,7 @@ impl Server {
                 }
                 let announce = format!("+FULLRESYNC {} {}\r\n", stream.replid(), stream.offset());
                 self.replication.image = Some(SyncSnapshot::new(stream.offset(), mark, transit));
-                // Pause after the first slice, so that idle periods can take over.
-                self.replication.full_sync_slices = SLICES - 1;
+                self.replication.pacer.sync_started();
                 self.replication.replicas.join_image(&Bytes::from(announce), &limit);
                 self.log(
                     Level::Info,

@@ -31,7 +31,7 @@ pub mod upstream;
 pub mod waits;
 
 use super::memory::in_flight::Transit;
-use super::persistence::pacer::Pace;
+use super::persistence::pacer::Pacer;
 use super::pipeline::write_hold::WriteHold;
 use super::supervised::{self, AssignedRole, Supervision};
 use super::{Gate, Server, ServerCommand};
@@ -48,8 +48,6 @@ use std::sync::Arc;
 use stream::Stream;
 pub use upstream::Upstream;
 
-/// Tick interval during a full sync.
-const FULL_SYNC_PERIOD: Duration = Duration::from_millis(1);
 /// Interval at which a supervised master requests acknowledgements, which renew its write lease.
 const GETACK_PERIOD: Duration = Duration::from_millis(100);
 /// Limits and timeouts are checked this often.
@@ -146,9 +144,7 @@ pub struct Replication {
     next_ping: Instant,
     next_getack: Instant,
     next_check: Instant,
-    full_sync_pace: Pace,
-    /// Slices produced by ticks, which gives the position within a burst.
-    full_sync_slices: usize,
+    pacer: Pacer,
     /// Send GETACK at the end of this batch, for example after WAIT.
     getack_wanted: bool,
 }
@@ -186,8 +182,7 @@ impl Replication {
             next_ping: Instant::ZERO,
             next_getack: Instant::ZERO,
             next_check: Instant::ZERO,
-            full_sync_pace: Pace::default(),
-            full_sync_slices: 0,
+            pacer: Pacer::default(),
             getack_wanted: false,
         }
     }
@@ -317,7 +312,7 @@ impl Replication {
 
     pub fn next_wakeup(&self) -> Option<Instant> {
         if self.image.is_some() || self.replicas.is_any_waiting() {
-            return Some(self.next_check.min(self.full_sync_pace.next_tick).min(self.next_getack_due()));
+            return Some(self.next_check.min(self.pacer.next_tick()).min(self.next_getack_due()));
         }
         let busy = self.stream.is_active() || self.supervision.is_supervised();
         let mut wakeup = busy.then_some(self.next_check.min(self.next_getack_due()));

@@ -9,7 +9,7 @@ mod flushed;
 
 use super::super::{Action, Level, Server};
 use super::aof::base::FileWriter;
-use super::pacer::{self, Pace};
+use super::pacer::Pacer;
 use crate::commands::CommandError;
 use crate::rdb::{PART_BYTES, RdbWriteOptions, RdbWriter};
 use crate::resp::Writer;
@@ -21,8 +21,6 @@ use std::any::Any;
 
 type Done = Result<(), CommandError>;
 
-/// Work per tick: a few tens of microseconds.
-const TICK_SLICE: SliceSize = SliceSize::of_entries(500);
 /// Length of the write pause before exit, long enough for any final snapshot.
 const SHUTDOWN_PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Delay before an automatic retry after a failed snapshot.
@@ -60,7 +58,7 @@ struct Running {
     flushers: Vec<SessionId>,
     /// Size of the part being written; 0 if there is none.
     ahead_bytes: usize,
-    pace: Pace,
+    pacer: Pacer,
     walked: bool,
     /// The final snapshot before exit. Writes were paused when it began, so it contains every acknowledged
     /// write.
@@ -115,7 +113,13 @@ impl Snapshot {
     /// When the next slice is due.
     pub fn next_wakeup(&self, now: Instant) -> Option<Instant> {
         let running = self.running.as_ref()?;
-        (!running.walked && running.ahead_bytes == 0).then_some(running.pace.next_tick.max(now))
+        running.is_ready_for_slice().then_some(running.pacer.next_tick().max(now))
+    }
+}
+
+impl Running {
+    fn is_ready_for_slice(&self) -> bool {
+        !self.walked && self.ahead_bytes == 0
     }
 }
 
@@ -146,7 +150,7 @@ impl Server {
             waiting: waiting.into_iter().collect(),
             flushers: std::mem::take(&mut self.admin.snapshot.flushed.waiting),
             ahead_bytes: 0,
-            pace: Pace::default(),
+            pacer: Pacer::default(),
             walked: false,
             is_last: self.admin.snapshot.then_exit,
         });
@@ -169,7 +173,7 @@ impl Server {
             waiting: Vec::new(),
             flushers: Vec::new(),
             ahead_bytes: 0,
-            pace: Pace::default(),
+            pacer: Pacer::default(),
             walked: false,
             is_last: false,
         });
@@ -181,22 +185,33 @@ impl Server {
 
     /// Serializes one slice of the running snapshot, unless idle periods are already driving it.
     pub(crate) fn tick_snapshot(&mut self, now: Now) {
-        if self.admin.snapshot.next_wakeup(now.mono) == Some(now.mono) {
-            self.save_slice(TICK_SLICE, PART_BYTES);
+        let running = self.admin.snapshot.running.as_ref().filter(|running| running.is_ready_for_slice());
+        if let Some(slice) = running.and_then(|running| running.pacer.file_tick_slice(now.mono)) {
+            self.save_slice(slice, PART_BYTES);
         }
+    }
+
+    /// Serializes a slice of the running snapshot or full sync if one is due, and returns whether it did. Call
+    /// it in an idle period, after replying to all pending requests, while [`Server::is_walking`].
+    pub fn walk_in_lull(&mut self, now: Now) -> bool {
+        let may_walk = self.is_walking() && !self.loading && !self.admin.snapshot.is_ending();
+        may_walk && (self.save_when_idle(now) || self.advance_full_sync_when_idle(now))
     }
 
     /// Serializes a slice during an idle period and returns whether it did. Ticks are postponed even while
     /// the disk is behind, because they would be no faster.
-    pub(crate) fn save_when_idle(&mut self, now: Now) -> bool {
-        let is_due = !self.is_save_awaited()
-            && self.admin.snapshot.running.as_mut().is_some_and(|running| {
-                !running.walked && running.pace.take_idle_slice(now.mono) && running.ahead_bytes == 0
-            });
-        if is_due {
-            self.save_slice(pacer::SLICE, pacer::SLICE.bytes);
+    fn save_when_idle(&mut self, now: Now) -> bool {
+        if self.is_save_awaited() {
+            return false;
         }
-        is_due
+        let running = self.admin.snapshot.running.as_mut().filter(|running| !running.walked);
+        let slice = running.and_then(|running| {
+            running.pacer.take_idle_slice(now.mono).filter(|_| running.is_ready_for_slice())
+        });
+        if let Some(slice) = slice {
+            self.save_slice(slice, slice.bytes);
+        }
+        slice.is_some()
     }
 
     fn is_save_awaited(&self) -> bool {
