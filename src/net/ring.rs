@@ -105,13 +105,18 @@ mod tests {
     use std::os::fd::AsFd;
     use std::os::unix::net::UnixStream;
 
-    fn ring() -> Option<Ring> {
-        Ring::open().inspect_err(|error| eprintln!("skipped: this host has no io_uring ({error})")).ok()
+    /// Reports a skip if the host has no io_uring. Writes to stderr directly, because the test harness hides
+    /// the output of `eprintln!` for a test that passes.
+    fn ring_or_skip(test: &str) -> Option<Ring> {
+        let report = |error: &io::Error| {
+            writeln!(io::stderr(), "SKIPPED net::ring ({test}): this host has no io_uring: {error}").unwrap();
+        };
+        Ring::open().inspect_err(report).ok()
     }
 
     #[test]
     fn each_socket_has_its_own_outcome_and_none_is_waited_for() {
-        let Some(mut ring) = ring() else { return };
+        let Some(mut ring) = ring_or_skip("batched reads and writes") else { return };
         let [(talker, mut peer), (silent, _peer), (left, gone)] =
             [(); 3].map(|()| UnixStream::pair().unwrap());
         gone.shutdown(std::net::Shutdown::Both).unwrap();
@@ -131,7 +136,9 @@ mod tests {
     #[test]
     fn rejected_ring_closes_without_attempting_io() {
         // The kernel rejects a ring that another thread created.
-        let Some(mut ring) = std::thread::spawn(ring).join().unwrap() else { return };
+        let Some(mut ring) = std::thread::spawn(|| ring_or_skip("rejected ring")).join().unwrap() else {
+            return;
+        };
         let (socket, _peer) = UnixStream::pair().unwrap();
         assert_eq!(ring.send(&[(socket.as_fd(), b"x")])[0], None);
         assert!(!ring.is_open());

@@ -2,8 +2,8 @@
 //! injects faults while checking safety, heals at least a majority, and then requires convergence.
 //!
 //! A failure prints the seed and a minimized schedule, which can be saved in `regressions`. `VEDETTE_SEED=<n>
-//! cargo test --release simulation::replay -- --nocapture` replays a seed with its trace, and
-//! `VEDETTE_SCHEDULE=<file>` replays a saved schedule. See docs/simulation.md for run sizes.
+//! cargo test --release simulation::replay -- --ignored --nocapture` replays a seed with its trace, and
+//! `VEDETTE_SCHEDULE=<file>` replays a saved schedule. See docs/testing.md for run sizes.
 
 mod adapter;
 mod checkers;
@@ -258,9 +258,9 @@ fn report(plan: &Plan, outcome: &Outcome) -> String {
     text
 }
 
-/// Replays one seed, or one kept schedule, with its story; does nothing without `VEDETTE_SEED` or
-/// `VEDETTE_SCHEDULE`.
+/// Replays one seed or one saved schedule, and prints its trace.
 #[test]
+#[ignore = "debugging tool: set VEDETTE_SEED or VEDETTE_SCHEDULE and pass --ignored"]
 fn replay() {
     let (mut plan, mut faults) = if let Ok(file) = std::env::var("VEDETTE_SCHEDULE") {
         let text = std::fs::read_to_string(&file).unwrap_or_else(|why| panic!("{file}: {why}"));
@@ -268,7 +268,7 @@ fn replay() {
     } else if let Some(seed) = std::env::var("VEDETTE_SEED").ok().and_then(|text| text.parse().ok()) {
         (sweep::shape_from_env(Plan::mixed)(seed), Vec::new())
     } else {
-        return;
+        panic!("set VEDETTE_SEED to a number, or VEDETTE_SCHEDULE to a file");
     };
     let scheduled = std::env::var_os("VEDETTE_SCHEDULE").is_some();
     planted::from_environment(&mut plan, scheduled);

@@ -80,7 +80,7 @@ pub fn fail_with_schedule(plan: &Plan, outcome: &Outcome) -> ! {
     let shape = if plan.deployment.is_some() { "VEDETTE_SHAPE=operations " } else { "" };
     panic!(
         "{}\ncut down, for a file in tests/simulation/regressions:\n{}\nreplay: {shape}VEDETTE_SEED={} \
-         cargo test --release simulation::replay -- --nocapture",
+         cargo test --release simulation::replay -- --ignored --nocapture",
         report(plan, outcome),
         write(&smaller, &fewer),
         plan.seed
