@@ -5,7 +5,6 @@ pub mod agent;
 mod compat;
 pub mod delivery;
 pub mod drill;
-pub(crate) mod master_of;
 pub mod process;
 pub mod secrets;
 pub mod sentinel;

@@ -15,6 +15,7 @@ mod rdb_pipe;
 pub(crate) mod ready;
 pub mod replica_link;
 mod ring;
+pub(crate) mod sentinel_query;
 pub mod served;
 pub mod service;
 mod socket;

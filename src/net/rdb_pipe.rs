@@ -22,14 +22,14 @@ pub(super) struct RdbPipe {
 }
 
 impl RdbPipe {
-    pub(super) fn start(ground: LoadOptions) -> std::io::Result<RdbPipe> {
+    pub(super) fn start(options: LoadOptions) -> std::io::Result<RdbPipe> {
         let (pieces, inbox) = mpsc::channel(PIECES_MAX);
         let (result_sender, outcome) = oneshot::channel();
         std::thread::Builder::new().name("load-image".into()).spawn(move || {
             lower_priority();
             let pieces = ChunkReader { inbox, piece: Vec::new(), used: 0, yielder: Yielder::begin() };
             // The send fails only if the link is gone, and then the result is not needed.
-            let _ = result_sender.send(rdb::load(pieces, ground, None));
+            let _ = result_sender.send(rdb::load(pieces, options, None));
         })?;
         Ok(RdbPipe { pieces: Some(pieces), outcome })
     }

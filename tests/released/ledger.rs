@@ -3,8 +3,7 @@
 
 use super::{assert_same_bytes, fixture, fixture_text};
 use vedette::sentinel::ledger::Ledger;
-use vedette::sentinel::ledger::decision::Decision;
-use vedette::sentinel::ledger::decision::Entry;
+use vedette::sentinel::ledger::decision::{Decision, Entry};
 
 fn entries() -> Vec<Vec<u8>> {
     let entries: Vec<Vec<u8>> = fixture_text("entries.bin").lines().map(Vec::from).collect();

@@ -1,9 +1,9 @@
 //! Discovers the master as a client does: by querying the sentinels and subscribing to +switch-master.
 
 use super::{CALL_DEADLINE, CONNECT_DEADLINE, DrillTarget};
-use crate::daemon::master_of::master_of;
 use crate::daemon::process::clock;
 use crate::model::Address;
+use crate::net::sentinel_query::master_of;
 use crate::resp::Reply;
 use crate::stdx::time::Instant;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! The check before a drill starts: returns the group's status, or the reason why the drill cannot start.
 
-use super::conduct::DrillPlan;
+use super::runner::DrillPlan;
 use super::{DrillTarget, POLL, observer};
 use crate::daemon::process::clock;
 use crate::model::drill::Scorecard;

@@ -2,7 +2,7 @@
 //! `VEDETTE DRILL`, which it accepts only from its sentinels and only if `enable-drill-command` allows it. A
 //! switchover is requested from the sentinels.
 
-use super::conduct::{DrillPlan, FaultInjector, Progress, run_drill};
+use super::runner::{DrillPlan, FaultInjector, Progress, run_drill};
 use super::{CALL_DEADLINE, CONNECT_DEADLINE, DrillTarget, observer};
 use crate::model::Address;
 use crate::model::drill::{Scenario, Scorecard};

@@ -5,16 +5,16 @@
 //! of steps, and fault injection for live deployments.
 
 mod canary;
-mod conduct;
 mod discovery;
 mod initial_state;
 mod live;
 mod observer;
 mod preflight;
+mod runner;
 
-pub use conduct::{DrillPlan, FaultInjector, Progress, run_drill};
 pub use live::run as run_live;
 pub use preflight::preflight_check;
+pub use runner::{DrillPlan, FaultInjector, Progress, run_drill};
 
 #[doc(hidden)]
 pub use crate::daemon::compat::in_drill::*;

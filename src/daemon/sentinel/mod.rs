@@ -1,38 +1,17 @@
 //! The sentinel process: connects the sentinel core to sockets, the Raft log and the clock. Contains no
 //! election or failover logic.
 //!
-//! Everything except HTTP and Raft log writes (`log_writer`) runs in one loop on one thread. Each input
+//! Everything except HTTP and Raft log writes (`event_loop::log_writer`) runs in one loop on one thread. Each input
 //! produces actions, which are executed strictly in order. The loop blocks on a file only when a reply
 //! depends on it: ACL LOAD, ACL SAVE and the member list.
 
-mod actions;
-mod announce;
-mod batch;
 mod bootstrap;
-mod capacity;
 mod clients;
-mod connection;
-mod drills;
-mod hooks;
-mod housekeeping;
-mod http_requests;
-mod identity;
-mod links;
-mod log_writer;
-mod majority_warning;
-mod process;
-mod publisher;
+mod event_loop;
+mod lifecycle;
 pub(crate) mod recover;
-mod rejoin;
-mod requests;
-mod secrets;
-mod sources;
-mod start;
-mod stopping;
-mod transport;
-mod users;
-mod view;
-mod voters;
+mod security;
+mod status;
 
 use super::delivery::alert_sender::AlertSender;
 use super::delivery::hook_runner::{HookEvent, HookRunner, Report};
@@ -53,20 +32,20 @@ use crate::net::stream::Stream;
 use crate::sentinel::{Action, Input, LinkError, Sentinel};
 use crate::stdx::time::{Duration, Instant, Now};
 use clients::Clients;
-use connection::NewClient;
-use http_requests::HttpCommands;
-use log_writer::LogWriter;
-use secrets::Secrets;
+use clients::accept::NewClient;
+use clients::http_commands::HttpCommands;
+use clients::reply_cache::Cache;
+use event_loop::log_writer::LogWriter;
+use event_loop::sources::{LoopInput, Sources};
+use security::secrets::Secrets;
+use security::transport::TlsContext;
+pub use security::transport::check_tls_and_cluster_secret;
+pub use security::users::check_users;
+use security::voters::Voters;
 use slog::Logger;
-use sources::{LoopInput, Sources};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
-use transport::TlsContext;
-pub use transport::check_tls_and_cluster_secret;
-pub use users::check_users;
-use view::Cache;
-use voters::Voters;
 
 /// An error that ends the process. The message includes the remedy.
 #[derive(Debug, thiserror::Error)]
@@ -100,7 +79,7 @@ pub fn run(config: SentinelConfig, logger: Logger) -> Result<(), Fatal> {
         .map_err(|error| Fatal::Failed(format!("cannot start: {error}")))?;
     let ended = runtime.block_on(async {
         let shutdown = Shutdown::on_signals().map_err(Fatal::from_error)?;
-        let Some((shell, first)) = start::start(config, logger.clone(), shutdown).await? else {
+        let Some((shell, first)) = lifecycle::start::start(config, logger.clone(), shutdown).await? else {
             return Ok(());
         };
         // Installed after start-up, where a database panic caused by a corrupt log is converted to an error.
@@ -143,25 +122,25 @@ struct Shell {
     hooks: HookRunner,
     hook_events: mpsc::UnboundedReceiver<HookEvent>,
     hook_reports: Vec<Report>,
-    publisher: publisher::Publisher,
+    publisher: status::publisher::Publisher,
     cache: Cache,
-    drills: drills::DrillRunner,
+    drills: event_loop::drills::DrillRunner,
     notifier: Notifier,
     sources: Sources,
-    batch: batch::Batch,
+    batch: event_loop::batch::Batch,
     started: Instant,
     status_due: Instant,
     logged_role: Option<(Role, u64, Option<NodeId>)>,
     members_version: u64,
     logged_removed: bool,
     logged_snapshot_too_large: bool,
-    majority_warning: majority_warning::MajorityWarning,
-    limit_warnings: capacity::LimitWarnings,
+    majority_warning: status::majority_warning::MajorityWarning,
+    limit_warnings: status::capacity::LimitWarnings,
     logged_unreadable: Option<String>,
     logged_config_differences: bool,
     stopping: Option<String>,
     /// Set while a leader that is stopping waits for its successor.
-    transfer: Option<stopping::Transfer>,
+    transfer: Option<lifecycle::stopping::Transfer>,
     /// A Raft log write failed and the peers were notified. No further action is allowed.
     disk_failure_announced: bool,
 }
@@ -180,10 +159,10 @@ impl Shell {
         }
         match ended {
             Err(Fatal::Forgotten(why)) => {
-                let (config, way) = (self.core.config().clone(), self.tls.peer_way());
-                let secret = start::cluster_secret(&self.secrets)?;
+                let (config, transport) = (self.core.config().clone(), self.tls.peer_way());
+                let secret = lifecycle::start::cluster_secret(&self.secrets)?;
                 let next = self.core.ledger().membership.next_id();
-                Err(rejoin::advise(&why, &config, &way, &secret, next).await)
+                Err(lifecycle::rejoin::advise(&why, &config, &transport, &secret, next).await)
             }
             ended => ended,
         }
@@ -217,12 +196,12 @@ impl Shell {
             LoopInput::PeerConnection(stream) => self.peers.accept(stream),
             LoopInput::Link(event) => self.batch.links.push_back(event),
             LoopInput::Client(arrived) => self.client(arrived)?,
-            LoopInput::NewClient(newcomer) => self.accept(newcomer),
+            LoopInput::NewClient(client) => self.accept(client),
             LoopInput::Secrets(secrets) => self.apply_secrets(*secrets)?,
             LoopInput::Webhook(progress) => self.input(clock::now(), Input::Webhook(progress))?,
-            LoopInput::HttpCommand(ask) => self.handle_http_command(ask)?,
-            LoopInput::Drill(news) => self.input(clock::now(), *news)?,
-            LoopInput::Hook(news) => self.handle_hook_event(news)?,
+            LoopInput::HttpCommand(request) => self.handle_http_command(request)?,
+            LoopInput::Drill(event) => self.input(clock::now(), *event)?,
+            LoopInput::Hook(event) => self.handle_hook_event(event)?,
             LoopInput::Stop(name) => self.stopping = Some(name.to_owned()),
             LoopInput::Log(progress) => self.log_progress(progress)?,
             LoopInput::Timer => {}

@@ -1,10 +1,11 @@
 //! The I/O of `vedette recover`: opens the survivor's log, checks that the old fleet is really gone, and stores the
 //! result. Also the check by which a sentinel learns at its start that its fleet was recovered without it.
 
-use super::identity::my_id;
-use super::secrets::Secrets;
-use super::transport::TlsContext;
-use super::{Fatal, bootstrap, start};
+use super::lifecycle::identity::my_id;
+use super::lifecycle::start;
+use super::security::secrets::Secrets;
+use super::security::transport::TlsContext;
+use super::{Fatal, bootstrap};
 use crate::config::sentinel::SentinelConfig;
 use crate::daemon::process::clock;
 use crate::daemon::secrets::secret_file;

@@ -111,10 +111,10 @@ pub(super) fn execute(engine: &Arc<Engine>, workers: &Workers, actions: Vec<Acti
 }
 
 /// Runs MIGRATE on its own thread, so that the loop does not block on the network.
-fn migrate(engine: &Arc<Engine>, carrier: MigrateTransport, session: SessionId, errand: MigrateRequest) {
+fn migrate(engine: &Arc<Engine>, carrier: MigrateTransport, session: SessionId, request: MigrateRequest) {
     let thread_engine = engine.clone();
     let carry = move || {
-        let outcome = carrier(&errand);
+        let outcome = carrier(&request);
         thread_engine.send_input(Input::Migrated { session, outcome });
     };
     if let Err(error) = std::thread::Builder::new().name("migrate".into()).spawn(carry) {

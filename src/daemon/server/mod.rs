@@ -236,8 +236,8 @@ async fn run_loop(
             tokio::time::sleep(EXIT_FLUSH_TIME).await;
             return if code == 0 { Ok(()) } else { Err(ServerError(format!("exited with code {code}"))) };
         }
-        if let Some(courtesy) = &mut walk {
-            courtesy.step_aside();
+        if let Some(yielder) = &mut walk {
+            yielder.step_aside();
         }
         let wakeup = wakeup.map_or(memory_at, |wakeup| wakeup.min(memory_at));
         let delay = wakeup.since(clock::mono());

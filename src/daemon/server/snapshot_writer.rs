@@ -29,19 +29,19 @@ pub fn start(
     base: PathBuf,
     notify: impl Fn(Input) + Send + 'static,
 ) -> std::io::Result<Sender<SnapshotJob>> {
-    let (orders, inbox) = channel();
+    let (jobs, inbox) = channel();
     std::thread::Builder::new().name("snapshot".into()).spawn(move || {
         lower_priority();
         let mut file: Option<SnapshotFile> = None;
         let mut current = &path;
-        let mut packing = PartEncoder::default();
+        let mut encoder = PartEncoder::default();
         let mut yielder = Yielder::begin();
-        for order in inbox {
-            if matches!(order, SnapshotJob::Begin | SnapshotJob::BeginBase) {
-                packing = PartEncoder::default();
+        for job in inbox {
+            if matches!(job, SnapshotJob::Begin | SnapshotJob::BeginBase) {
+                encoder = PartEncoder::default();
                 yielder = Yielder::begin();
             }
-            let result = match order {
+            let result = match job {
                 SnapshotJob::Begin => {
                     current = &path;
                     SnapshotFile::create(current).map(|new| file = Some(new))
@@ -57,7 +57,7 @@ pub fn start(
                             yielder.step_aside()
                         }
                     };
-                    let bytes = packing.pack(part, &mut between);
+                    let bytes = encoder.pack(part, &mut between);
                     let result = file.as_mut().map_or(Ok(()), |file| file.append(&bytes));
                     notify(Input::SnapshotPartWritten);
                     if !in_haste {
@@ -79,7 +79,7 @@ pub fn start(
             }
         }
     })?;
-    Ok(orders)
+    Ok(jobs)
 }
 
 /// The directory may not exist yet if the AOF was enabled at run time.

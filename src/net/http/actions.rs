@@ -151,8 +151,8 @@ fn command_args(
 
 async fn submit(shared: &Shared, who: String, args: Vec<String>) -> Response {
     let (sender, receiver) = oneshot::channel();
-    let ask = ActionRequest { who, words: args, answer: sender };
-    if shared.action_requests.try_send(ask).is_err() {
+    let request = ActionRequest { who, words: args, answer: sender };
+    if shared.action_requests.try_send(request).is_err() {
         return answer(Answer::new(503, "This sentinel is busy with other requests; try again."));
     }
     match tokio::time::timeout(ANSWER_LIMIT, receiver).await {

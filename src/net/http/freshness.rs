@@ -17,8 +17,8 @@ pub(crate) struct Freshness {
 
 impl Freshness {
     /// Starts as just expired, so that checks wait for the first contact with the majority.
-    pub(crate) fn new(patience: Duration) -> Self {
-        Freshness { origin: Instant::now(), until_us: AtomicU64::new(0), renewal_wait: patience }
+    pub(crate) fn new(renewal_wait: Duration) -> Self {
+        Freshness { origin: Instant::now(), until_us: AtomicU64::new(0), renewal_wait }
     }
 
     pub(crate) fn renew(&self, valid_for: Duration) {

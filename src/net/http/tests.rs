@@ -32,8 +32,8 @@ async fn serve_the_sample() {
             let _ = ask.answer.send(Ok("OK".into()));
         }
     });
-    let door = Arc::new(HttpAuth::new(vec![user], Default::default()));
-    serve(listener, status, door, asks, None, std::future::pending()).await;
+    let auth = Arc::new(HttpAuth::new(vec![user], Default::default()));
+    serve(listener, status, auth, asks, None, std::future::pending()).await;
 }
 
 use crate::model::status::Status;
@@ -54,12 +54,12 @@ async fn served() -> Served {
     served_with(listener, address, HttpAuth::new(Vec::new(), Default::default()))
 }
 
-fn served_with(listener: TcpListener, address: SocketAddr, door: HttpAuth) -> Served {
+fn served_with(listener: TcpListener, address: SocketAddr, auth: HttpAuth) -> Served {
     let (status, receiver) = watch::channel(Arc::new(sample::healthy()));
     let stop = CancellationToken::new();
-    let door = Arc::new(door);
+    let auth = Arc::new(auth);
     let (sender, asks) = mpsc::channel(ACTION_REQUESTS_MAX);
-    let ended = tokio::spawn(serve(listener, receiver, door, sender, None, stop.clone().cancelled_owned()));
+    let ended = tokio::spawn(serve(listener, receiver, auth, sender, None, stop.clone().cancelled_owned()));
     Served { address, status, stop, ended, asks }
 }
 

@@ -1,7 +1,7 @@
 //! Steps one I/O thread manually, with an echo service.
 
-#[path = "together_tests.rs"]
-mod crowds;
+#[path = "batch_tests.rs"]
+mod batches;
 
 use super::*;
 use crate::resp::{Batch, Protocol, Writer};
@@ -30,7 +30,7 @@ struct EchoService {
     passages_after_log: Mutex<BTreeMap<SessionId, GateDecision>>,
     /// The size of each batched read.
     looked_ahead: Mutex<Vec<usize>>,
-    lull_steps: AtomicUsize,
+    idle_steps: AtomicUsize,
 }
 
 impl Service for EchoService {
@@ -83,7 +83,7 @@ impl Service for EchoService {
     }
 
     fn use_lull(&self) -> bool {
-        self.lull_steps.fetch_add(1, Ordering::Relaxed);
+        self.idle_steps.fetch_add(1, Ordering::Relaxed);
         true
     }
 

@@ -8,9 +8,9 @@
 //! closes the link. No reply to an earlier request arrives after `Down`. An idle link holds no buffer. Does
 //! not depend on masters, failovers or schedules.
 
+mod connection;
+mod credential_check;
 mod login;
-mod task;
-mod trial;
 
 use super::dial::Dialer;
 use super::ready::Ready;
@@ -19,6 +19,8 @@ use crate::model::Address;
 use crate::resp::{Reply, encode};
 use crate::sentinel::monitor::request::RequestId;
 use crate::sentinel::{Auth, LinkError};
+use connection::{Carrier, Incoming};
+use credential_check::CredentialCheck;
 use login::{Wire, open};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
@@ -26,11 +28,9 @@ use std::io;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
-use task::{Carrier, Incoming};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
-use trial::CredentialCheck;
 
 /// No reply from a healthy server to our requests is larger.
 pub const REPLY_BYTES_MAX: usize = 1 << 20;

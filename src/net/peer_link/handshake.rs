@@ -70,7 +70,7 @@ impl PeerTransport {
 /// Connects to `address` and authenticates node `expected`, or any node for [`ANYONE`].
 pub async fn connect(
     address: &Address,
-    way: &PeerTransport,
+    transport: &PeerTransport,
     identity: &PeerIdentity,
     secret: &Secret,
     expected: NodeId,
@@ -79,7 +79,7 @@ pub async fn connect(
     with_handshake_timeout(async {
         // Without a secret, only loopback addresses may be dialled.
         let allow = |ip: std::net::IpAddr| secret.is_set() || ip.to_canonical().is_loopback();
-        let dialled = way.ways.dial_if(address, way.tls.as_deref(), allow).await;
+        let dialled = transport.ways.dial_if(address, transport.tls.as_deref(), allow).await;
         let mut stream = dialled.map_err(|error| match error {
             DialError::Io(error) => HandshakeError::Io(error),
             DialError::Name { .. } => HandshakeError::Io(std::io::Error::other(error.to_string())),

@@ -45,23 +45,23 @@ impl From<std::io::Error> for QuestionError {
 /// Sends `ours` to the sentinel at `address` and returns its reply.
 pub async fn ask(
     address: &Address,
-    way: &PeerTransport,
+    transport: &PeerTransport,
     identity: &PeerIdentity,
     secret: &Secret,
     ours: &[u8],
 ) -> Result<Vec<u8>, QuestionError> {
-    exchange(connect(address, way, identity, secret).await?, ours).await
+    exchange(connect(address, transport, identity, secret).await?, ours).await
 }
 
 /// Sends a join request. `None`: no sentinel that knows the cluster secret answers at `address`.
 pub(crate) async fn request_join(
     address: &Address,
-    way: &PeerTransport,
+    transport: &PeerTransport,
     identity: &PeerIdentity,
     secret: &Secret,
     request: &JoinRequest,
 ) -> Option<JoinReply> {
-    let connection = connect(address, way, identity, secret).await.ok()?;
+    let connection = connect(address, transport, identity, secret).await.ok()?;
     let (from, has_fleet) = (connection.peer.id, !connection.peer.cluster.is_empty());
     let reply = match exchange(connection, &request.encode()).await {
         Ok(bytes) => JoinReply::decode(&bytes),
@@ -76,12 +76,12 @@ pub(crate) async fn request_join(
 
 async fn connect(
     address: &Address,
-    way: &PeerTransport,
+    transport: &PeerTransport,
     identity: &PeerIdentity,
     secret: &Secret,
 ) -> Result<PeerConnection, HandshakeError> {
     let anyone: &Check<'_> = &|_| Ok(());
-    handshake::connect(address, way, identity, secret, handshake::ANYONE, anyone).await
+    handshake::connect(address, transport, identity, secret, handshake::ANYONE, anyone).await
 }
 
 async fn exchange(connection: PeerConnection, ours: &[u8]) -> Result<Vec<u8>, QuestionError> {

@@ -6,9 +6,9 @@
 //! It makes no role decisions: before each attempt and for each chunk, it asks its [`Follower`] whether the
 //! order is still current.
 
+mod awaiting;
 mod full_sync;
 mod handshake;
-mod presence;
 mod replication_stream;
 mod wire;
 

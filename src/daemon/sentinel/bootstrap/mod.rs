@@ -7,16 +7,17 @@
 
 mod file;
 mod hello;
-mod late;
+mod late_join;
 mod listener;
 mod search;
 
 pub(super) use search::PeerSearch;
 
-use super::connection::NewClient;
-use super::secrets::Secrets;
-use super::transport::TlsContext;
-use super::{Fatal, start};
+use super::Fatal;
+use super::clients::accept::NewClient;
+use super::lifecycle::start;
+use super::security::secrets::Secrets;
+use super::security::transport::TlsContext;
 use crate::config::sentinel::{PeerConfig, SentinelConfig};
 use crate::daemon::process::clock;
 use crate::daemon::process::shutdown::Shutdown;
@@ -56,15 +57,15 @@ pub(super) struct BootstrapIo<'a> {
 /// first.
 pub(super) async fn bootstrap(
     config: &mut SentinelConfig,
-    material: &TlsContext,
+    tls: &TlsContext,
     secrets: &Secrets,
     io: BootstrapIo<'_>,
     logger: &Logger,
 ) -> Result<bool, Fatal> {
     let Some(expect) = config.bootstrap_expect.filter(|_| config.founds()) else { return Ok(true) };
-    if let Some(id) = late::stored_id(&config.dir)? {
+    if let Some(id) = late_join::stored_id(&config.dir)? {
         let host = search::current_host(config, None).await;
-        late::configure(config, id, host);
+        late_join::configure(config, id, host);
         return Ok(true);
     }
     let directory = Directory::open(&config.dir).map_err(Fatal::Failed)?;
@@ -87,12 +88,12 @@ pub(super) async fn bootstrap(
     let kept = if kept.founded {
         kept
     } else {
-        let phase = BootstrapPhase::start(config, expect, material, secrets, kept, directory, logger)?;
+        let phase = BootstrapPhase::start(config, expect, tls, secrets, kept, directory, logger)?;
         match phase.run(io).await? {
             Outcome::Founded(kept) => kept,
             Outcome::Joins { id, member, own } => {
                 info!(logger, "found an existing fleet; joining it"; "id" => id, "member" => %member);
-                late::configure(config, id, Some(own.host));
+                late_join::configure(config, id, Some(own.host));
                 config.join = vec![member];
                 return Ok(true);
             }
@@ -115,8 +116,8 @@ pub(super) fn load_stored_membership(config: &mut SentinelConfig) -> Result<(), 
     if !config.founds() {
         return Ok(());
     }
-    if let Some(id) = late::stored_id(&config.dir)? {
-        late::configure(config, id, None);
+    if let Some(id) = late_join::stored_id(&config.dir)? {
+        late_join::configure(config, id, None);
     } else if let Some(kept) = file::read(&config.dir)?.filter(|kept| kept.founded) {
         take_voters(config, &kept)?;
     }
@@ -204,7 +205,7 @@ struct BootstrapPhase {
     kept: BootstrapState,
     directory: Directory,
     logger: Logger,
-    way: PeerTransport,
+    transport: PeerTransport,
     secret: peer_link::Secret,
     identity: PeerIdentity,
     core: Option<Bootstrap>,
@@ -222,22 +223,22 @@ impl BootstrapPhase {
     fn start(
         config: &SentinelConfig,
         expect: usize,
-        material: &TlsContext,
+        tls: &TlsContext,
         secrets: &Secrets,
         kept: BootstrapState,
         directory: Directory,
         logger: &Logger,
     ) -> Result<Self, Fatal> {
         let (own, _) = watch::channel(None);
-        let (hello_sender, heard) = mpsc::channel(QUEUE);
-        let (to_news, news) = mpsc::channel(QUEUE);
+        let (hello_sender, received) = mpsc::channel(QUEUE);
+        let (query_sender, queries) = mpsc::channel(QUEUE);
         let mut tasks = JoinSet::new();
         for master in &config.masters {
             let group = master.name.clone();
             let master = Master {
                 address: master.address.clone(),
                 auth: secrets.masters.get(&group).cloned(),
-                route: material.route(&group),
+                route: tls.route(&group),
                 group,
             };
             tasks.spawn(hello::run_hello_channel(master, own.subscribe(), hello_sender.clone()));
@@ -258,15 +259,15 @@ impl BootstrapPhase {
             kept,
             directory,
             logger: logger.clone(),
-            way: material.peer_way(),
+            transport: tls.peer_way(),
             secret: start::cluster_secret(secrets)?,
             identity,
             core: None,
             statement: watch::channel(Vec::new()).0,
             own,
-            hello_events: heard,
-            query_events: news,
-            query_sender: to_news,
+            hello_events: received,
+            query_events: queries,
+            query_sender,
             query_permits: Arc::new(Semaphore::new(INCOMING_QUERIES_MAX)),
             tasks,
         })
@@ -288,10 +289,10 @@ impl BootstrapPhase {
                     info!(self.logger, "stopping"; "reason" => name);
                     return Ok(Outcome::Stopped);
                 }
-                Some(newcomer) = clients.recv() => listener.accept(newcomer.stream),
+                Some(client) = clients.recv() => listener.accept(client.stream),
                 Some(stream) = peers.recv() => self.answer_query(stream),
-                Some(heard) = self.hello_events.recv() => self.handle_hello_event(heard)?,
-                Some(news) = self.query_events.recv() => match news {
+                Some(received) = self.hello_events.recv() => self.handle_hello_event(received)?,
+                Some(event) = self.query_events.recv() => match event {
                     QueryEvent::Answered { address, answer } => self.input(Input::Answered { address, answer })?,
                     QueryEvent::IdAssigned { id, member } => {
                         // A sentinel that has made a bootstrap promise gets its ID from that bootstrap.
@@ -316,8 +317,8 @@ impl BootstrapPhase {
         self.core = Some(core);
     }
 
-    fn handle_hello_event(&mut self, heard: HelloEvent) -> Result<(), Fatal> {
-        match heard {
+    fn handle_hello_event(&mut self, received: HelloEvent) -> Result<(), Fatal> {
+        match received {
             HelloEvent::LocalAddress(ip) if self.core.is_none() => {
                 self.begin(Address::new(self.config.bind.reached_by(ip), port(&self.config)));
                 Ok(())
@@ -328,8 +329,8 @@ impl BootstrapPhase {
                 info!(self.logger, "looking for other sentinels at the master of {}", group);
                 Ok(())
             }
-            HelloEvent::State { error: Some(trouble), .. } => {
-                warn!(self.logger, "cannot look for other sentinels at {}", trouble);
+            HelloEvent::State { error: Some(error), .. } => {
+                warn!(self.logger, "cannot look for other sentinels at {}", error);
                 Ok(())
             }
         }
@@ -357,12 +358,13 @@ impl BootstrapPhase {
     }
 
     fn ask(&mut self, address: Address) {
-        let (way, identity, secret) = (self.way.clone(), self.identity.clone(), self.secret.clone());
-        let (statement, news) = (self.statement.subscribe(), self.query_sender.clone());
+        let (transport, identity, secret) =
+            (self.transport.clone(), self.identity.clone(), self.secret.clone());
+        let (statement, queries) = (self.statement.subscribe(), self.query_sender.clone());
         let (may_join, announced) = (self.kept.promised.is_empty(), self.config.announce_ip.is_some());
         self.tasks.spawn(async move {
             let ours = statement.borrow().clone();
-            let answer = match peer_link::ask(&address, &way, &identity, &secret, &ours).await {
+            let answer = match peer_link::ask(&address, &transport, &identity, &secret, &ours).await {
                 Ok(bytes) => Statement::decode(&bytes),
                 Err(error) => Err(error.to_string()),
             };
@@ -370,12 +372,12 @@ impl BootstrapPhase {
             if may_join
                 && answer.as_ref().is_ok_and(has_fleet)
                 && let Some((id, member)) =
-                    late::request_id(&address, &way, &identity, &secret, announced).await
+                    late_join::request_id(&address, &transport, &identity, &secret, announced).await
             {
-                let _ = news.send(QueryEvent::IdAssigned { id, member }).await;
+                let _ = queries.send(QueryEvent::IdAssigned { id, member }).await;
                 return;
             }
-            let _ = news.send(QueryEvent::Answered { address, answer }).await;
+            let _ = queries.send(QueryEvent::Answered { address, answer }).await;
         });
     }
 
@@ -383,11 +385,11 @@ impl BootstrapPhase {
     /// completes.
     fn answer_query(&mut self, stream: Stream) {
         let Ok(permit) = Arc::clone(&self.query_permits).try_acquire_owned() else { return };
-        if self.core.is_none() || (self.way.tls.is_some() && !stream.is_tls()) {
+        if self.core.is_none() || (self.transport.tls.is_some() && !stream.is_tls()) {
             return;
         }
         let (identity, secret) = (self.identity.clone(), self.secret.clone());
-        let (statement, news) = (self.statement.subscribe(), self.query_sender.clone());
+        let (statement, queries) = (self.statement.subscribe(), self.query_sender.clone());
         self.tasks.spawn(async move {
             let check = |peer: &peer_link::Hello| match peer_link::asks(peer) {
                 true => Ok(()),
@@ -400,7 +402,7 @@ impl BootstrapPhase {
             if let Some(address) =
                 asked.ok().and_then(|bytes| Some(Statement::decode(&bytes).ok()?.who.address))
             {
-                let _ = news.send(QueryEvent::Asked { address }).await;
+                let _ = queries.send(QueryEvent::Asked { address }).await;
             }
         });
     }

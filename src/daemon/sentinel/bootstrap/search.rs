@@ -4,8 +4,8 @@
 use super::configured_host;
 use super::hello::{self, HelloEvent, Master};
 use crate::config::sentinel::SentinelConfig;
-use crate::daemon::sentinel::secrets::Secrets;
-use crate::daemon::sentinel::transport::TlsContext;
+use crate::daemon::sentinel::security::secrets::Secrets;
+use crate::daemon::sentinel::security::transport::TlsContext;
 use crate::model::Address;
 use crate::sentinel::Sentinel;
 use crate::sentinel::fleet::bootstrap::BootstrapPeer;
@@ -34,7 +34,7 @@ pub(in super::super) struct PeerSearch {
 impl PeerSearch {
     pub(in super::super) fn start_if_moved(
         core: &Sentinel,
-        material: &TlsContext,
+        tls: &TlsContext,
         secrets: &Secrets,
     ) -> Option<Self> {
         let (config, ledger) = (core.config(), core.ledger());
@@ -50,10 +50,10 @@ impl PeerSearch {
             run_id: core.identity().run_id.clone(),
             address: own.clone(),
         }));
-        let (sender, heard) = mpsc::channel(QUEUE);
+        let (sender, received) = mpsc::channel(QUEUE);
         let mut tasks = JoinSet::new();
         for (group, address) in servers.into_iter().take(SERVERS_MAX) {
-            let (auth, route) = (secrets.masters.get(group).cloned(), material.route(group));
+            let (auth, route) = (secrets.masters.get(group).cloned(), tls.route(group));
             let master = Master { group: group.clone(), address: address.clone(), auth, route };
             let (founder, sender) = (founder.clone(), sender.clone());
             tasks.spawn(async move {
@@ -61,14 +61,14 @@ impl PeerSearch {
                 hello::run_hello_channel(master, founder, sender).await;
             });
         }
-        Some(PeerSearch { own, hello_events: heard, _tasks: tasks })
+        Some(PeerSearch { own, hello_events: received, _tasks: tasks })
     }
 
     /// Addresses of other sentinels that were published since the last call.
     pub(in super::super) fn hints(&mut self) -> impl Iterator<Item = Address> {
         let mut hints = BTreeSet::new();
-        while let Ok(heard) = self.hello_events.try_recv() {
-            if let HelloEvent::PeerAddress(address) = heard {
+        while let Ok(received) = self.hello_events.try_recv() {
+            if let HelloEvent::PeerAddress(address) = received {
                 hints.insert(address);
             }
         }

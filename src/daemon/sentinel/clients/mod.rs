@@ -1,7 +1,14 @@
 //! Client connections on the sentinel port. Parses requests and answers them in order, through the session
 //! layer or `sentinel::api`. A request that waits for the leader blocks only the later requests of the same
-//! client. `request` handles a single request.
+//! client. `accept` takes new connections, `dispatch` connects them to the loop, and `request` handles a
+//! single request.
 
+pub(super) mod accept;
+mod dispatch;
+pub(super) mod hostnames;
+pub(super) mod http_commands;
+pub(super) mod process_stats;
+pub(super) mod reply_cache;
 mod request;
 
 use crate::config::Secret;

@@ -8,8 +8,8 @@
 
 pub mod base;
 mod checkpoint;
+mod disk_monitor;
 pub mod feed;
-mod pace;
 pub mod queue;
 pub mod replay;
 pub mod report;
@@ -24,7 +24,7 @@ use crate::server::pipeline::gate::Durability;
 use crate::server::{Level, Server, ServerCommand};
 use crate::session::outbox::Hold;
 use crate::stdx::time::{Duration, Instant, Now};
-use pace::{DiskMonitor, DiskTransition, Positions};
+use disk_monitor::{DiskMonitor, DiskTransition, Positions};
 use queue::{Policy, Queue};
 use std::collections::VecDeque;
 use std::sync::Arc;

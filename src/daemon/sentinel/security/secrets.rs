@@ -1,7 +1,6 @@
 //! Reads the secret files named in the configuration, at start-up and whenever they change. A file that other
 //! users can read is accepted with a warning.
 
-use super::{Fatal, Shell, start};
 use crate::config::Secret;
 use crate::config::http_users::HttpUser;
 use crate::config::sentinel::SentinelConfig;
@@ -9,12 +8,14 @@ use crate::daemon::delivery::alert_sender::WebhookSecrets;
 use crate::daemon::process::clock;
 use crate::daemon::secrets::acl_file;
 use crate::daemon::secrets::secret_file::read;
+use crate::daemon::sentinel::lifecycle::start;
+use crate::daemon::sentinel::{Fatal, Shell};
 use crate::sentinel::{Auth, Input};
 use slog::{Logger, error, info, warn};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Secrets {
+pub(crate) struct Secrets {
     pub cluster: Option<Secret>,
     pub requirepass: Option<Secret>,
     /// The password that this sentinel uses as a client of other sentinels.
@@ -30,7 +31,7 @@ pub(super) struct Secrets {
 }
 
 impl Secrets {
-    pub(super) fn read(config: &SentinelConfig, logger: &Logger) -> Result<Self, String> {
+    pub(crate) fn read(config: &SentinelConfig, logger: &Logger) -> Result<Self, String> {
         let optional = |key: &str, path: &Option<std::path::PathBuf>| {
             path.as_deref().map(|path| read(key, path, logger)).transpose()
         };
@@ -79,7 +80,7 @@ impl Secrets {
 
 impl Secrets {
     /// The files that `read` reads.
-    pub(super) fn paths(config: &SentinelConfig) -> Vec<std::path::PathBuf> {
+    pub(crate) fn paths(config: &SentinelConfig) -> Vec<std::path::PathBuf> {
         let masters = config.masters.iter().filter_map(|master| master.auth_pass_file.clone());
         let users = config.http_users.iter().map(|user| user.secret_file.clone());
         let webhooks = config.webhooks.iter().flat_map(WebhookSecrets::paths);
@@ -92,7 +93,7 @@ impl Secrets {
         own.into_iter().flatten().cloned().chain(masters).chain(users).chain(webhooks).collect()
     }
 
-    pub(super) fn http_users(&self) -> Vec<crate::net::http::access::User> {
+    pub(crate) fn http_users(&self) -> Vec<crate::net::http::access::User> {
         let user = |(user, secret): &(HttpUser, Secret)| crate::net::http::access::User {
             name: user.name.clone(),
             secret: secret.clone(),
@@ -104,7 +105,7 @@ impl Secrets {
 
 impl Shell {
     /// Applies reloaded secrets to every component that uses them.
-    pub(super) fn apply_secrets(&mut self, mut fresh: Secrets) -> Result<(), Fatal> {
+    pub(crate) fn apply_secrets(&mut self, mut fresh: Secrets) -> Result<(), Fatal> {
         let mut changed_keys = Vec::new();
         if fresh.cluster != self.secrets.cluster {
             match start::cluster_secret(&fresh) {

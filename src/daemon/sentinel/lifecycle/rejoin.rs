@@ -3,8 +3,8 @@
 //!
 //! The local log cannot tell which IDs are in use, so the other members are queried without a node ID.
 
-use super::Fatal;
 use crate::config::sentinel::SentinelConfig;
+use crate::daemon::sentinel::Fatal;
 use crate::disk::raft_log::{self, OpenError};
 use crate::model::{Address, NodeId};
 use crate::net::peer_link::{self, PeerIdentity, PeerTransport, Secret};
@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 
 /// `--join` sets the log of another node id aside. That must not happen to a log with newer content,
 /// which the storage layer cannot recognize: the snapshot and the entries are opaque to it.
-pub(super) fn refuse_newer_log(config: &SentinelConfig) -> Result<(), Fatal> {
+pub(crate) fn refuse_newer_log(config: &SentinelConfig) -> Result<(), Fatal> {
     // Opening would create a missing log, and the real open would then not find it fresh.
     if !raft_log::exists(&config.dir) {
         return Ok(());
@@ -34,20 +34,24 @@ pub(super) fn refuse_newer_log(config: &SentinelConfig) -> Result<(), Fatal> {
 }
 
 /// Appends the remedy to the error `why`. `next` is the next unused ID as far as this node knows.
-pub(super) async fn advise(
+pub(crate) async fn advise(
     why: &str,
     config: &SentinelConfig,
-    way: &PeerTransport,
+    transport: &PeerTransport,
     secret: &Secret,
     next: NodeId,
 ) -> Fatal {
-    let answers = ask_all(config, way, secret).await;
+    let answers = ask_all(config, transport, secret).await;
     let next = answers.iter().map(|(_, next)| *next).max().unwrap_or(0).max(next);
     Fatal::Unfit(format!("{why}. {}", remedy(config, next, answers.first().map(|(member, _)| member))))
 }
 
 /// The members that answer, fastest first, each with the next unused ID that it knows.
-async fn ask_all(config: &SentinelConfig, way: &PeerTransport, secret: &Secret) -> Vec<(Address, NodeId)> {
+async fn ask_all(
+    config: &SentinelConfig,
+    transport: &PeerTransport,
+    secret: &Secret,
+) -> Vec<(Address, NodeId)> {
     let Ok(random) = getrandom::u64() else { return Vec::new() };
     let identity = PeerIdentity {
         cluster: String::new(),
@@ -60,9 +64,9 @@ async fn ask_all(config: &SentinelConfig, way: &PeerTransport, secret: &Secret) 
     let others = config.peers.iter().filter(|peer| peer.id != config.id).map(|peer| &peer.address);
     let mut asked = JoinSet::new();
     for address in others.chain(&config.join).cloned() {
-        let (way, identity, secret) = (way.clone(), identity.clone(), secret.clone());
+        let (transport, identity, secret) = (transport.clone(), identity.clone(), secret.clone());
         asked.spawn(async move {
-            let answer = peer_link::ask(&address, &way, &identity, &secret, &[]).await.ok()?;
+            let answer = peer_link::ask(&address, &transport, &identity, &secret, &[]).await.ok()?;
             Some((address, Statement::decode(&answer).ok()?.next_id?))
         });
     }

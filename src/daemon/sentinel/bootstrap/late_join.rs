@@ -30,7 +30,7 @@ pub(super) fn configure(config: &mut SentinelConfig, id: NodeId, host: Option<St
 /// The assigned id, and the address of the leader that assigned it.
 pub(super) async fn request_id(
     member: &Address,
-    way: &PeerTransport,
+    transport: &PeerTransport,
     identity: &PeerIdentity,
     secret: &Secret,
     announced: bool,
@@ -46,7 +46,7 @@ pub(super) async fn request_id(
     let mut member = member.clone();
     // One redirect is enough, because the caller asks again.
     for _ in 0..2 {
-        match peer_link::request_join(&member, way, identity, secret, &request).await?.verdict {
+        match peer_link::request_join(&member, transport, identity, secret, &request).await?.verdict {
             JoinVerdict::UseId(id) => return Some((id, member)),
             JoinVerdict::AskLeader(leader) => member = leader,
             _ => break,

@@ -1,9 +1,9 @@
 //! Connects the core to the script and hook runner. The runner's reports reach the core in the next loop
 //! iteration, never while actions are being executed.
 
-use super::{Fatal, Shell};
 use crate::daemon::delivery::hook_runner::{HookEvent, Report};
 use crate::daemon::process::clock;
+use crate::daemon::sentinel::{Fatal, Shell};
 use crate::model::event::Event;
 use crate::sentinel::Input;
 use crate::sentinel::hooks::queue::{Done, Input as Errand, ScriptTimers};
@@ -24,16 +24,16 @@ impl Shell {
         self.hook_reports.extend(reports);
     }
 
-    pub(super) fn queue_hooks(&mut self, event: &Event) {
+    pub(crate) fn queue_hooks(&mut self, event: &Event) {
         let errands = self.core.errands(event);
         self.hook_input(clock::now(), Errand::Event { event: event.clone(), errands });
     }
 
-    pub(super) fn set_hook_ownership(&mut self, now: Now, done: Option<Done>) {
+    pub(crate) fn set_hook_ownership(&mut self, now: Now, done: Option<Done>) {
         self.hook_input(now, done.map_or(Errand::Disown, |done| Errand::Own { done }));
     }
 
-    pub(super) fn handle_hook_event(&mut self, event: HookEvent) -> Result<(), Fatal> {
+    pub(crate) fn handle_hook_event(&mut self, event: HookEvent) -> Result<(), Fatal> {
         let now = clock::now();
         self.cache.invalidate();
         match event {
@@ -47,7 +47,7 @@ impl Shell {
     }
 
     /// Runs due retries and passes pending reports to the core.
-    pub(super) fn poll_hooks(&mut self, now: Now) -> Result<(), Fatal> {
+    pub(crate) fn poll_hooks(&mut self, now: Now) -> Result<(), Fatal> {
         if self.hooks.next_wakeup().is_some_and(|at| at <= now.mono) {
             self.hook_input(now, Errand::Tick);
         }

@@ -1,8 +1,8 @@
 //! Executes the actions of the sentinel core.
 
 use super::log_writer::Progress;
-use super::{Fatal, Shell};
 use crate::daemon::process::clock;
+use crate::daemon::sentinel::{Fatal, Shell};
 use crate::disk::raft_log::AppendError;
 use crate::model::event::{Event, Severity};
 use crate::sentinel::{Action, Input};
@@ -11,7 +11,7 @@ use slog::{debug, info, warn};
 
 impl Shell {
     /// Executes the actions in order. Raft log writes are only queued here.
-    pub(super) fn execute(&mut self, now: Now, actions: Vec<Action>) -> Result<(), Fatal> {
+    pub(crate) fn execute(&mut self, now: Now, actions: Vec<Action>) -> Result<(), Fatal> {
         let mut requests = Vec::new();
         for action in actions {
             match action {
@@ -76,9 +76,10 @@ impl Shell {
             }
             match self.cache.names_to_resolve(&self.core) {
                 None => self.clients.publish(event.kind, &event.payload),
-                Some(names) => {
-                    self.clients.publish(event.kind, &super::announce::payload(&event.payload, names))
-                }
+                Some(names) => self.clients.publish(
+                    event.kind,
+                    &crate::daemon::sentinel::clients::hostnames::payload(&event.payload, names),
+                ),
             }
             self.status_due = Instant::ZERO;
         }
@@ -86,7 +87,7 @@ impl Shell {
         self.alerts.event(event);
     }
 
-    pub(super) fn log_progress(&mut self, progress: Progress) -> Result<(), Fatal> {
+    pub(crate) fn log_progress(&mut self, progress: Progress) -> Result<(), Fatal> {
         match progress {
             Ok(count) => self.input(clock::now(), Input::Persisted { count }),
             Err(error) => Err(self.announce_disk_failure(&error)),

@@ -1,8 +1,8 @@
 //! Commands submitted over HTTP. They run like client commands, under session IDs that no connection uses,
 //! and get the same reply from the leader.
 
-use super::{Fatal, Shell};
 use crate::daemon::process::clock;
+use crate::daemon::sentinel::{Fatal, Shell};
 use crate::net::http::ActionRequest;
 use crate::resp::{Protocol, Writer};
 use crate::sentinel::api::{self, Outcome};
@@ -19,24 +19,24 @@ const OPEN_MAX: usize = 256;
 
 type Answer = oneshot::Sender<Result<String, String>>;
 
-pub(super) struct HttpCommands {
+pub(crate) struct HttpCommands {
     inbox: mpsc::Receiver<ActionRequest>,
     open: BTreeMap<SessionId, Answer>,
     next: SessionId,
 }
 
 impl HttpCommands {
-    pub(super) fn new(inbox: mpsc::Receiver<ActionRequest>) -> Self {
+    pub(crate) fn new(inbox: mpsc::Receiver<ActionRequest>) -> Self {
         HttpCommands { inbox, open: BTreeMap::new(), next: FIRST_SESSION_ID }
     }
 
     /// The next command; `None` once the HTTP server has stopped.
-    pub(super) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<ActionRequest>> {
+    pub(crate) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<ActionRequest>> {
         self.inbox.poll_recv(context)
     }
 
     /// Delivers a reply. Returns false if the session belongs to a normal connection.
-    pub(super) fn answer(&mut self, session: SessionId, bytes: &[u8]) -> bool {
+    pub(crate) fn answer(&mut self, session: SessionId, bytes: &[u8]) -> bool {
         if session < FIRST_SESSION_ID {
             return false;
         }
@@ -70,29 +70,29 @@ fn reply_to_result(bytes: &[u8]) -> Result<String, String> {
 }
 
 impl Shell {
-    pub(super) fn handle_http_command(&mut self, ask: ActionRequest) -> Result<(), Fatal> {
+    pub(crate) fn handle_http_command(&mut self, request: ActionRequest) -> Result<(), Fatal> {
         let now = clock::now();
-        let argv: Vec<&[u8]> = ask.words.iter().map(|word| word.as_bytes()).collect();
+        let argv: Vec<&[u8]> = request.words.iter().map(|word| word.as_bytes()).collect();
         let mut out = Vec::new();
         // Every action names one group or `*`. Facts about all groups would cost too much per request.
-        let group = ask.words.get(2).and_then(|name| self.core.ledger().group(name));
+        let group = request.words.get(2).and_then(|name| self.core.ledger().group(name));
         let facts = self.core.facts_about(now.mono, api::ProcessFacts::default(), group);
         let outcome = api::execute(&facts, &argv, &mut Writer::new(&mut out, Protocol::Resp2));
-        let command = ask.words.join(" ");
+        let command = request.words.join(" ");
         match outcome {
             Outcome::Submit { command: wanted, .. } => {
-                info!(self.logger, "command received over http: {command}"; "user" => &ask.who);
-                let session = self.http_commands.register(ask.answer);
+                info!(self.logger, "command received over http: {command}"; "user" => &request.who);
+                let session = self.http_commands.register(request.answer);
                 let mut actions = Vec::new();
                 self.core.propose_command(now, session, &wanted, &mut actions);
                 return self.execute(now, actions);
             }
             Outcome::Replied => {
-                warn!(self.logger, "refused over http: {command}"; "user" => &ask.who);
-                let _ = ask.answer.send(reply_to_result(&out));
+                warn!(self.logger, "refused over http: {command}"; "user" => &request.who);
+                let _ = request.answer.send(reply_to_result(&out));
             }
             _ => {
-                let _ = ask.answer.send(Err("this command is not available over HTTP".to_owned()));
+                let _ = request.answer.send(Err("this command is not available over HTTP".to_owned()));
             }
         }
         Ok(())

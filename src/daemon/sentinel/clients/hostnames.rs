@@ -5,13 +5,13 @@ use crate::net::names::Names;
 use crate::sentinel::api::Facts;
 
 /// The last resolved address of a host name, or the name itself if there is none.
-pub(super) fn address(named: &Address, names: &Names) -> Address {
+pub(crate) fn address(named: &Address, names: &Names) -> Address {
     let known = if named.is_ip() { None } else { names.known(&named.host) };
     known.map_or_else(|| named.clone(), |ip| Address::new(ip.to_string(), named.port))
 }
 
 /// Replaces every host name with its last resolved address.
-pub(super) fn replace_hostnames(facts: &mut Facts, names: &Names) {
+pub(crate) fn replace_hostnames(facts: &mut Facts, names: &Names) {
     let resolve = |named: &mut Address| *named = address(named, names);
     for group in &mut facts.groups {
         resolve(&mut group.master.address);
@@ -26,7 +26,7 @@ pub(super) fn replace_hostnames(facts: &mut Facts, names: &Names) {
 
 /// Replaces the host names in an event payload with addresses. A host is recognised as `host port` or
 /// `host:port`.
-pub(super) fn payload(text: &str, names: &Names) -> String {
+pub(crate) fn payload(text: &str, names: &Names) -> String {
     let tokens: Vec<&str> = text.split(' ').collect();
     let is_port = |token: Option<&&str>| token.is_some_and(|token| token.parse::<u16>().is_ok());
     let resolved = tokens.iter().enumerate().map(|(at, token)| {

@@ -1,7 +1,7 @@
 //! Per-iteration housekeeping: reacts to changes in the core's state, and refreshes the status page, the
 //! metrics and the systemd status line when they are due.
 
-use super::{Fatal, Shell, bootstrap};
+use crate::daemon::sentinel::{Fatal, Shell, bootstrap};
 use crate::model::status::Status;
 use crate::stdx::time::{Duration, Now};
 use slog::{info, warn};
@@ -12,7 +12,7 @@ const STATUS_EVERY: Duration = Duration::from_secs(1);
 impl Shell {
     /// Handles core state changes that produce no action: the cluster name, membership, log lines and the
     /// status.
-    pub(super) fn housekeeping(&mut self, now: Now) -> Result<(), Fatal> {
+    pub(crate) fn housekeeping(&mut self, now: Now) -> Result<(), Fatal> {
         let cluster = &self.core.ledger().cluster_id;
         if *cluster != self.cluster {
             let name = self.core.ledger().cluster_name();

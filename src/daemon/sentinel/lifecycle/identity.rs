@@ -5,7 +5,7 @@ use sha2::{Digest, Sha256};
 
 const DIGITS: usize = 40;
 
-pub(super) fn my_id(uuid: &str) -> String {
+pub(crate) fn my_id(uuid: &str) -> String {
     let digest = Sha256::new().chain_update(b"vedette sentinel ").chain_update(uuid.as_bytes()).finalize();
     hex::encode(&digest[..DIGITS / 2])
 }

@@ -3,13 +3,13 @@
 //!
 //! No source is starved by a busy one, and the futures are cancel safe. Does not interpret the inputs.
 
-use super::Shell;
-use super::connection::NewClient;
-use super::secrets::Secrets;
-use super::view::QUORUM_WAIT_MAX;
 use crate::daemon::delivery::hook_runner::HookEvent;
 use crate::daemon::process::shutdown::Shutdown;
 use crate::daemon::process::timer::Alarm;
+use crate::daemon::sentinel::Shell;
+use crate::daemon::sentinel::clients::accept::NewClient;
+use crate::daemon::sentinel::clients::reply_cache::QUORUM_WAIT_MAX;
+use crate::daemon::sentinel::security::secrets::Secrets;
 use crate::model::Address;
 use crate::model::webhook::Progress;
 use crate::net::http::ActionRequest;
@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 /// An input that starts a loop iteration.
-pub(super) enum LoopInput {
+pub(crate) enum LoopInput {
     Peer(peer_link::LinkEvent),
     PeerConnection(Stream),
     Link(LinkEvent<Address>),
@@ -73,7 +73,7 @@ const SOURCES: [Source; 11] = [
     Source::Log,
 ];
 
-pub(super) struct Sources {
+pub(crate) struct Sources {
     ready: Arc<Ready<Source>>,
     wakers: Vec<Waker>,
     woken: Vec<Source>,
@@ -85,7 +85,7 @@ pub(super) struct Sources {
 
 impl Sources {
     /// Must be called inside the runtime that runs the loop.
-    pub(super) fn new(mut shutdown: Shutdown) -> std::io::Result<Self> {
+    pub(crate) fn new(mut shutdown: Shutdown) -> std::io::Result<Self> {
         let ready = Arc::<Ready<Source>>::default();
         Ok(Sources {
             wakers: SOURCES.iter().map(|source| ready.waker_for(*source)).collect(),
@@ -100,14 +100,14 @@ impl Sources {
 
 impl Shell {
     /// Waits for the next input or timer.
-    pub(super) async fn next_input(&mut self, now: Now) -> LoopInput {
+    pub(crate) async fn next_input(&mut self, now: Now) -> LoopInput {
         let due = self.next_deadline(now.mono);
         self.sources.alarm.set(due);
         poll_fn(|context| self.poll_turn(context)).await
     }
 
     /// Returns an input that is already available, without waiting.
-    pub(super) async fn try_next_input(&mut self) -> Option<LoopInput> {
+    pub(crate) async fn try_next_input(&mut self) -> Option<LoopInput> {
         match poll_fn(|context| Poll::Ready(self.poll_turn(context))).await {
             Poll::Ready(input) => Some(input),
             Poll::Pending => None,
@@ -119,7 +119,8 @@ impl Shell {
     fn next_deadline(&self, now: Instant) -> Instant {
         let beat = self.notifier.beat_every().map(|every: Duration| now + every);
         let held = self.clients.holds_any().then(|| self.cache.last_quorum_contact + QUORUM_WAIT_MAX);
-        let transfer = self.transfer.as_ref().map(super::stopping::Transfer::next_wakeup);
+        let transfer =
+            self.transfer.as_ref().map(crate::daemon::sentinel::lifecycle::stopping::Transfer::next_wakeup);
         [
             self.core.next_wakeup(),
             self.hooks.next_wakeup(),
@@ -183,7 +184,9 @@ impl Shell {
             }
             Source::Webhooks => some(self.alert_progress.poll_recv(context), LoopInput::Webhook),
             Source::HttpCommands => some(self.http_commands.poll_next(context), LoopInput::HttpCommand),
-            Source::Drills => some(self.drills.poll_result(context), |news| LoopInput::Drill(Box::new(news))),
+            Source::Drills => {
+                some(self.drills.poll_result(context), |input| LoopInput::Drill(Box::new(input)))
+            }
             Source::Hooks => some(self.hook_events.poll_recv(context), LoopInput::Hook),
             Source::Log => some(self.log.poll_progress(context), LoopInput::Log),
             Source::Stop => {

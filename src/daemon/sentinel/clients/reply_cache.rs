@@ -3,9 +3,9 @@
 //! The cache is invalidated by every committed event and role change, so a client that has seen
 //! +switch-master gets the new master. Ages in the snapshot may be slightly stale.
 
-use super::announce;
-use super::clients::{Clients, Source};
-use super::process::Process;
+use super::hostnames;
+use super::process_stats::Process;
+use super::{Clients, Source};
 use crate::daemon::delivery::alert_sender::merge_status;
 use crate::daemon::delivery::hook_runner::HookRunner;
 use crate::daemon::process::clock;
@@ -28,12 +28,12 @@ const KEEP_MAX: Duration = Duration::from_secs(1);
 const KEEP_PER_COST: u32 = 50;
 /// How long a master query waits for quorum contact: long enough for an election, and below the timeout of 2
 /// s or more that client libraries use.
-pub(super) const QUORUM_WAIT_MAX: Duration = Duration::from_secs(1);
+pub(crate) const QUORUM_WAIT_MAX: Duration = Duration::from_secs(1);
 
-pub(super) struct Cache {
+pub(crate) struct Cache {
     snapshot: Option<CachedSnapshot>,
     /// Time of the last quorum contact, or of start-up.
-    pub(super) last_quorum_contact: Instant,
+    pub(crate) last_quorum_contact: Instant,
     /// Resolved host names, for `announce-hostnames: no`.
     names: Option<Arc<Names>>,
 }
@@ -46,23 +46,23 @@ struct CachedSnapshot {
 }
 
 impl Cache {
-    pub(super) fn new(names: Arc<Names>, now: Instant) -> Self {
+    pub(crate) fn new(names: Arc<Names>, now: Instant) -> Self {
         Cache { snapshot: None, last_quorum_contact: now, names: Some(names) }
     }
 
     /// The resolved host names, if clients must get addresses instead of names.
-    pub(super) fn names_to_resolve(&self, core: &Sentinel) -> Option<&Names> {
+    pub(crate) fn names_to_resolve(&self, core: &Sentinel) -> Option<&Names> {
         self.names.as_deref().filter(|_| core.hides_hostnames())
     }
 
     /// Discards the cached snapshot.
-    pub(super) fn invalidate(&mut self) {
+    pub(crate) fn invalidate(&mut self) {
         self.snapshot = None;
     }
 }
 
 /// A [`Source`] for the state of the process at one instant.
-pub(super) struct ReplySource<'a> {
+pub(crate) struct ReplySource<'a> {
     core: &'a Sentinel,
     cache: &'a mut Cache,
     now: Now,
@@ -71,7 +71,7 @@ pub(super) struct ReplySource<'a> {
     webhooks: &'a watch::Receiver<Vec<WebhookStatus>>,
 }
 
-pub(super) fn answers<'a>(
+pub(crate) fn answers<'a>(
     core: &'a Sentinel,
     cache: &'a mut Cache,
     now: Now,
@@ -106,7 +106,7 @@ impl Source for ReplySource<'_> {
         let master = self.core.master_for_clients(self.now.mono, std::str::from_utf8(group).ok()?)?;
         Some(match self.cache.names_to_resolve(self.core) {
             None => Cow::Borrowed(master),
-            Some(names) => Cow::Owned(announce::address(master, names)),
+            Some(names) => Cow::Owned(hostnames::address(master, names)),
         })
     }
 
@@ -166,7 +166,7 @@ impl ReplySource<'_> {
             let process = self.process.collect(now, self.core.config());
             let mut facts = self.core.facts(now.mono, process);
             if let Some(names) = self.cache.names_to_resolve(self.core) {
-                announce::replace_hostnames(&mut facts, names);
+                hostnames::replace_hostnames(&mut facts, names);
             }
             facts.scripts = self.hooks.facts(now.mono, &self.core.ledger().errands_done());
             let cost = clock::now().mono.since(now.mono);

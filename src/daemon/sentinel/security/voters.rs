@@ -10,20 +10,20 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 
 #[derive(Clone, Default)]
-pub(super) struct Voters {
+pub(crate) struct Voters {
     bindings: Arc<Mutex<Bindings>>,
 }
 
 impl Voters {
     /// Whether anything changed.
-    pub(super) fn update(&self, core: &Sentinel) -> bool {
+    pub(crate) fn update(&self, core: &Sentinel) -> bool {
         let (new, mut known) = (core.bindings(), self.bindings.lock());
         let changed = *known != new;
         *known = new;
         changed
     }
 
-    pub(super) fn check(&self) -> Arc<Check<'static>> {
+    pub(crate) fn check(&self) -> Arc<Check<'static>> {
         let bindings = self.bindings.clone();
         Arc::new(move |peer: &Hello| {
             let checked =

@@ -2,8 +2,8 @@
 //!
 //! The loop keeps running meanwhile: the successor may need log entries from this sentinel, and its vote.
 
-use super::{Fatal, Shell};
 use crate::consensus::Role;
+use crate::daemon::sentinel::{Fatal, Shell};
 use crate::stdx::time::{Duration, Instant, Now};
 use slog::{info, warn};
 
@@ -13,20 +13,20 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// The longest wait for a successor, in election timeouts: one for each of two attempts.
 const ELECTION_TIMEOUTS_MAX: u32 = 2;
 
-pub(super) struct Transfer {
+pub(crate) struct Transfer {
     next_attempt: Instant,
     deadline: Instant,
 }
 
 impl Transfer {
-    pub(super) fn next_wakeup(&self) -> Instant {
+    pub(crate) fn next_wakeup(&self) -> Instant {
         self.next_attempt.min(self.deadline)
     }
 }
 
 impl Shell {
     /// Advances a stop that was asked for. Returns whether the process may exit now.
-    pub(super) fn advance_stop(&mut self, now: Now) -> Result<bool, Fatal> {
+    pub(crate) fn advance_stop(&mut self, now: Now) -> Result<bool, Fatal> {
         let leads = self.core.role() == Role::Leader;
         if let Some(reason) = self.stopping.take().filter(|_| self.transfer.is_none()) {
             info!(self.logger, "stopping"; "reason" => reason);

@@ -1,10 +1,10 @@
 //! The drills that this sentinel runs. Each gets a preflight check before it is proposed and starts once it
 //! is committed. The result is reported to the core.
 
-use super::secrets::Secrets;
-use super::transport::TlsContext;
 use crate::config::Secret;
 use crate::daemon::drill::{self, DrillPlan, DrillTarget};
+use crate::daemon::sentinel::security::secrets::Secrets;
+use crate::daemon::sentinel::security::transport::TlsContext;
 use crate::model::Address;
 use crate::sentinel::drill::Drill;
 use crate::sentinel::{Input, Sentinel};
@@ -13,7 +13,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
-pub(super) struct DrillRunner {
+pub(crate) struct DrillRunner {
     sentinel_pass: Option<Secret>,
     tls: TlsContext,
     logger: Logger,
@@ -23,21 +23,21 @@ pub(super) struct DrillRunner {
 }
 
 impl DrillRunner {
-    pub(super) fn new(secrets: &Secrets, material: TlsContext, logger: Logger) -> Self {
-        let (sender, news) = mpsc::unbounded_channel();
+    pub(crate) fn new(secrets: &Secrets, tls: TlsContext, logger: Logger) -> Self {
+        let (sender, receiver) = mpsc::unbounded_channel();
         let mut runner =
-            DrillRunner { sentinel_pass: None, tls: material, logger, abort: None, results: news, sender };
+            DrillRunner { sentinel_pass: None, tls, logger, abort: None, results: receiver, sender };
         runner.renew(secrets);
         runner
     }
 
     /// Applies reloaded secrets.
-    pub(super) fn renew(&mut self, secrets: &Secrets) {
+    pub(crate) fn renew(&mut self, secrets: &Secrets) {
         self.sentinel_pass = secrets.sentinel_pass.clone().or_else(|| secrets.requirepass.clone());
     }
 
     /// Checks that the sentinels accept the canary's commands.
-    pub(super) fn preflight_check(&self, group: String, core: &Sentinel) {
+    pub(crate) fn preflight_check(&self, group: String, core: &Sentinel) {
         let (field, sender) = (self.target(&group, core), self.sender.clone());
         tokio::spawn(async move {
             let trouble = drill::preflight_check(field).await;
@@ -61,7 +61,7 @@ impl DrillRunner {
         }
     }
 
-    pub(super) fn start(&mut self, drill: &Drill, core: &Sentinel) {
+    pub(crate) fn start(&mut self, drill: &Drill, core: &Sentinel) {
         let field = self.target(&drill.plan.group, core);
         let order = DrillPlan {
             id: drill.id,
@@ -89,7 +89,7 @@ impl DrillRunner {
         });
     }
 
-    pub(super) fn abort(&mut self, id: u64, reason: String) {
+    pub(crate) fn abort(&mut self, id: u64, reason: String) {
         if let Some((running, abort)) = &self.abort
             && *running == id
         {
@@ -98,7 +98,7 @@ impl DrillRunner {
     }
 
     /// Polls for the next preflight or drill result for the core.
-    pub(super) fn poll_result(&mut self, context: &mut Context<'_>) -> Poll<Option<Input>> {
+    pub(crate) fn poll_result(&mut self, context: &mut Context<'_>) -> Poll<Option<Input>> {
         self.results.poll_recv(context)
     }
 }

@@ -5,14 +5,14 @@ use crate::daemon::process::{logging, machine};
 use crate::sentinel::api::ProcessFacts;
 use crate::stdx::time::{Instant, Now};
 
-pub(super) struct Process {
+pub(crate) struct Process {
     pub started: Instant,
     /// Client statistics.
     pub facts: ProcessFacts,
 }
 
 impl Process {
-    pub(super) fn collect(&self, now: Now, config: &SentinelConfig) -> ProcessFacts {
+    pub(crate) fn collect(&self, now: Now, config: &SentinelConfig) -> ProcessFacts {
         let [user, system, children_user, children_system] = machine::cpu_ms("/proc/self/stat");
         let name = rustix::system::uname();
         let os_parts = [name.sysname(), name.release(), name.machine()].map(|word| word.to_string_lossy());

@@ -21,7 +21,7 @@ pub(crate) async fn master_of(
     deadline: Duration,
 ) -> Result<Address, String> {
     let reply = client.call(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", group], deadline).await;
-    let reply = reply.map_err(|trouble| trouble.to_string())?;
+    let reply = reply.map_err(|error| error.to_string())?;
     if let Some(error) = reply.error() {
         return Err(error.to_owned());
     }

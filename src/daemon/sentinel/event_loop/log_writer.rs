@@ -1,5 +1,5 @@
 //! Writes the Raft log on a thread of its own, so that a slow disk delays neither heartbeats, leases, probes nor clients.
-//! The core holds back whatever depends on a write until it is told that the write is durable.
+//! The core delays every action that depends on a write until the write is reported as durable.
 
 use crate::consensus::Persist;
 use crate::disk::raft_log::{AppendError, RaftLog};
@@ -9,7 +9,7 @@ use std::thread::JoinHandle;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 /// How many writes are durable since the start. Nothing follows an error.
-pub(super) type Progress = Result<u64, AppendError>;
+pub(crate) type Progress = Result<u64, AppendError>;
 
 enum Job {
     Append(Persist),
@@ -17,14 +17,14 @@ enum Job {
 }
 
 /// Raft's flow control bounds the queue. Dropping the writer waits for it to drain.
-pub(super) struct LogWriter {
+pub(crate) struct LogWriter {
     jobs: Option<Sender<Job>>,
     progress: UnboundedReceiver<Progress>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl LogWriter {
-    pub(super) fn start(log: RaftLog) -> std::io::Result<Self> {
+    pub(crate) fn start(log: RaftLog) -> std::io::Result<Self> {
         let (jobs, queue) = channel();
         let (report, progress) = unbounded_channel();
         let thread = std::thread::Builder::new().name("raft-log".into()).spawn(move || {
@@ -36,15 +36,15 @@ impl LogWriter {
         Ok(LogWriter { jobs: Some(jobs), progress, thread: Some(thread) })
     }
 
-    pub(super) fn append(&self, persist: Persist) {
+    pub(crate) fn append(&self, persist: Persist) {
         self.submit(Job::Append(persist));
     }
 
-    pub(super) fn bind_cluster(&self, cluster: &str) {
+    pub(crate) fn bind_cluster(&self, cluster: &str) {
         self.submit(Job::BindCluster(cluster.to_owned()));
     }
 
-    pub(super) fn poll_progress(&mut self, context: &mut Context<'_>) -> Poll<Option<Progress>> {
+    pub(crate) fn poll_progress(&mut self, context: &mut Context<'_>) -> Poll<Option<Progress>> {
         self.progress.poll_recv(context)
     }
 

@@ -1,21 +1,21 @@
 //! Client handling in the sentinel loop: accepts clients, answers requests, and executes the actions that
 //! requests need from the core or the process.
 
-use super::clients::{ClientRequest, Clients};
-use super::connection::{self, NewClient};
-use super::view::{self, QUORUM_WAIT_MAX, ReplySource};
-use super::{Fatal, Shell};
+use super::accept::{self, NewClient};
+use super::reply_cache::{self, QUORUM_WAIT_MAX, ReplySource};
+use super::{ClientRequest, Clients};
 use crate::config::Secret;
 use crate::daemon::process::clock;
 use crate::daemon::process::logging;
 use crate::daemon::secrets::acl_file;
+use crate::daemon::sentinel::{Fatal, Shell};
 use crate::net::served::Arrived;
 use crate::session::{Outbox, acl};
 use crate::stdx::time::Now;
 use std::sync::Arc;
 
 impl Shell {
-    pub(super) fn client(&mut self, arrived: Arrived) -> Result<(), Fatal> {
+    pub(crate) fn client(&mut self, arrived: Arrived) -> Result<(), Fatal> {
         let (id, count) = match arrived {
             Arrived::Bytes { id, count } => (id, count),
             Arrived::End { id } => {
@@ -25,23 +25,23 @@ impl Shell {
         };
         let now = clock::now();
         let mut requests = Vec::new();
-        let Shell { core, cache, clients, hooks: errands, alert_status, served, .. } = self;
-        let mut source = view::answers(core, cache, now, self.started, clients, errands, alert_status);
+        let Shell { core, cache, clients, hooks, alert_status, served, .. } = self;
+        let mut source = reply_cache::answers(core, cache, now, self.started, clients, hooks, alert_status);
         clients.feed(now, id, served.bytes(count), &mut source, &mut requests);
         served.answer(id);
         self.execute_client_requests(now, requests)
     }
 
     /// Borrows the reply source and the clients at the same time.
-    pub(super) fn answers(&mut self, now: Now) -> (ReplySource<'_>, &mut Clients) {
-        let Shell { core, cache, clients, hooks: errands, alert_status, .. } = self;
-        let answers = view::answers(core, cache, now, self.started, clients, errands, alert_status);
+    pub(crate) fn answers(&mut self, now: Now) -> (ReplySource<'_>, &mut Clients) {
+        let Shell { core, cache, clients, hooks, alert_status, .. } = self;
+        let answers = reply_cache::answers(core, cache, now, self.started, clients, hooks, alert_status);
         (answers, &mut self.clients)
     }
 
     /// Answers master queries that were held during an election. They wait because some clients treat "no
     /// master" as final.
-    pub(super) fn release_held_clients(&mut self, now: Now) -> Result<(), Fatal> {
+    pub(crate) fn release_held_clients(&mut self, now: Now) -> Result<(), Fatal> {
         let has_quorum = self.core.is_fresh(now.mono);
         if has_quorum {
             self.cache.last_quorum_contact = now.mono;
@@ -57,17 +57,17 @@ impl Shell {
         Ok(())
     }
 
-    pub(super) fn accept(&mut self, NewClient { stream, from }: NewClient) {
+    pub(crate) fn accept(&mut self, NewClient { stream, from }: NewClient) {
         let local = stream.local_addr().unwrap_or(from);
         let outbox = Arc::new(Outbox::default());
         match self.clients.open(clock::now(), from, local, outbox.clone()) {
             Ok(id) => self.served.add(id, stream, outbox),
-            Err(refusal) => connection::refuse(stream, refusal),
+            Err(refusal) => accept::refuse(stream, refusal),
         }
     }
 
     /// Executes the actions that client requests need.
-    pub(super) fn execute_client_requests(
+    pub(crate) fn execute_client_requests(
         &mut self,
         now: Now,
         requests: Vec<ClientRequest>,

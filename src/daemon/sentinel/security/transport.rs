@@ -1,12 +1,12 @@
 //! The TLS certificates, routes and name resolution for a sentinel's connections. Certificates and secrets
 //! are reloaded when their files change.
 
-use super::Fatal;
 use super::secrets::Secrets;
 use crate::config::sentinel::SentinelConfig;
 use crate::config::tls::ClientFiles;
 use crate::daemon::process::reload::{self, ReloadReason};
 use crate::daemon::secrets::tls_files::{self, TlsClientFiles, TlsServerFiles};
+use crate::daemon::sentinel::Fatal;
 use crate::net::dial::{Dialer, NatMap};
 use crate::net::link::Route;
 use crate::net::names::Names;
@@ -43,7 +43,7 @@ pub fn check_tls_and_cluster_secret(config: &SentinelConfig) -> Option<String> {
 
 /// Cheap to clone. All clones share the most recently loaded certificates.
 #[derive(Clone)]
-pub(super) struct TlsContext {
+pub(crate) struct TlsContext {
     files: Arc<Mutex<Files>>,
     config: Arc<SentinelConfig>,
     pub ways: Dialer,
@@ -58,7 +58,7 @@ struct Files {
 }
 
 impl TlsContext {
-    pub(super) fn read(config: &SentinelConfig, logger: &Logger) -> Result<Self, Fatal> {
+    pub(crate) fn read(config: &SentinelConfig, logger: &Logger) -> Result<Self, Fatal> {
         let clients = config.tls_auth_clients;
         let serve = |wanted: bool, alpn| match config.tls_server().filter(|_| wanted) {
             None => Ok(None),
@@ -107,19 +107,19 @@ impl TlsContext {
         })
     }
 
-    pub(super) fn peer_way(&self) -> PeerTransport {
+    pub(crate) fn peer_way(&self) -> PeerTransport {
         let tls = self.files.lock().peers.as_ref().map(|dialling| dialling.connector.clone());
         PeerTransport { ways: self.ways.clone(), tls }
     }
 
     /// The route for client connections to other sentinels.
-    pub(super) fn route_to_peers(&self) -> Route {
+    pub(crate) fn route_to_peers(&self) -> Route {
         let PeerTransport { ways, tls } = self.peer_way();
         Route { ways, tls }
     }
 
     /// The route to the servers of this group.
-    pub(super) fn route(&self, group: &str) -> Route {
+    pub(crate) fn route(&self, group: &str) -> Route {
         let files = self.config.tls_to_group(group);
         let known = self.files.lock();
         // Every TLS setup that the configuration can select was loaded at start-up.
@@ -150,7 +150,7 @@ impl TlsContext {
 
     /// Reloads certificates and secrets on SIGHUP or when a file changes. The receiver gets the reloaded
     /// secrets.
-    pub(super) fn watch(&self, logger: Logger) -> Result<mpsc::Receiver<Secrets>, Fatal> {
+    pub(crate) fn watch(&self, logger: Logger) -> Result<mpsc::Receiver<Secrets>, Fatal> {
         let mut paths = self.paths();
         paths.extend(Secrets::paths(&self.config));
         let mut due = reload::watch(move || paths.clone()).map_err(Fatal::from_error)?;

@@ -1,19 +1,8 @@
 //! Sentinel start-up: builds a running `Shell` from the configuration. Every start-up error includes its
 //! remedy.
 
-use super::capacity::{Descriptors, LimitWarnings};
-use super::clients::Clients;
-use super::connection::NewClient;
-use super::drills::DrillRunner;
-use super::http_requests::HttpCommands;
 use super::identity::my_id;
-use super::publisher::Publisher;
-use super::secrets::Secrets;
-use super::sources::Sources;
-use super::transport::TlsContext;
-use super::view::{Cache, QUORUM_WAIT_MAX};
-use super::voters::Voters;
-use super::{Fatal, Shell, bootstrap, connection, rejoin};
+use super::rejoin;
 use crate::config::sentinel::SentinelConfig;
 use crate::consensus::Stored;
 use crate::daemon::delivery::alert_sender::AlertSender;
@@ -21,6 +10,19 @@ use crate::daemon::delivery::hook_runner::HookRunner;
 use crate::daemon::process::clock;
 use crate::daemon::process::shutdown::Shutdown;
 use crate::daemon::process::systemd::Notifier;
+use crate::daemon::sentinel::clients::Clients;
+use crate::daemon::sentinel::clients::accept;
+use crate::daemon::sentinel::clients::accept::NewClient;
+use crate::daemon::sentinel::clients::http_commands::HttpCommands;
+use crate::daemon::sentinel::clients::reply_cache::{Cache, QUORUM_WAIT_MAX};
+use crate::daemon::sentinel::event_loop::drills::DrillRunner;
+use crate::daemon::sentinel::event_loop::sources::Sources;
+use crate::daemon::sentinel::security::secrets::Secrets;
+use crate::daemon::sentinel::security::transport::TlsContext;
+use crate::daemon::sentinel::security::voters::Voters;
+use crate::daemon::sentinel::status::capacity::{Descriptors, LimitWarnings};
+use crate::daemon::sentinel::status::publisher::Publisher;
+use crate::daemon::sentinel::{Fatal, Shell, bootstrap};
 use crate::disk::raft_log::{self, NodeIdentity, OpenError, RaftLog};
 use crate::model::RunId;
 use crate::model::status::Status;
@@ -47,7 +49,7 @@ const CLIENT_QUEUE: usize = 256;
 const PEER_QUEUE: usize = 1024;
 const BACKLOG: u32 = 1024;
 
-pub(super) async fn start(
+pub(crate) async fn start(
     mut config: SentinelConfig,
     logger: Logger,
     mut shutdown: Shutdown,
@@ -129,7 +131,7 @@ pub(super) async fn start(
         statement: bootstrap::statement(&core),
         check: voters.check(),
     };
-    super::recover::ask_if_superseded(&links, &peer_sender);
+    crate::daemon::sentinel::recover::ask_if_superseded(&links, &peer_sender);
     let peers = PeerLinks::start(links, peer_sender);
     let (ask_sender, asks) = mpsc::channel(http::ACTION_REQUESTS_MAX);
     let (status, status_reader) = watch::channel(Arc::new(Status::default()));
@@ -161,7 +163,7 @@ pub(super) async fn start(
         drills: DrillRunner::new(&secrets, tls_context.clone(), logger.clone()),
         logger,
         core,
-        log: super::LogWriter::start(log).map_err(Fatal::from_error)?,
+        log: crate::daemon::sentinel::LogWriter::start(log).map_err(Fatal::from_error)?,
         cluster,
         links: Links::new(&run_id[..8]),
         tls: tls_context,
@@ -229,7 +231,7 @@ fn open_ports(
         info!(logger, "sentinel listens"; "address" => address, "tls" => tls.is_some(),
             "dir" => %config.dir.display());
         let (clients, peers) = (newcomer_sender.clone(), to_peers_sender.clone());
-        tokio::spawn(connection::accept(listener, tls, Arc::clone(&silent), clients, peers, logger.clone()));
+        tokio::spawn(accept::accept(listener, tls, Arc::clone(&silent), clients, peers, logger.clone()));
     }
     Ok((new_clients, to_peers))
 }
@@ -260,7 +262,7 @@ async fn open_log(
     }
 }
 
-pub(super) fn cluster_secret(secrets: &Secrets) -> Result<peer_link::Secret, Fatal> {
+pub(crate) fn cluster_secret(secrets: &Secrets) -> Result<peer_link::Secret, Fatal> {
     match &secrets.cluster {
         None => Ok(peer_link::Secret::none()),
         Some(secret) => peer_link::Secret::new(secret.expose().as_bytes())

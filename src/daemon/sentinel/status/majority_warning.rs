@@ -7,13 +7,13 @@ use slog::{Logger, warn};
 const WARN_AFTER: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
-pub(super) struct MajorityWarning {
+pub(crate) struct MajorityWarning {
     lost_since: Option<Instant>,
     logged: bool,
 }
 
 impl MajorityWarning {
-    pub(super) fn check(&mut self, now: Instant, lost: bool, logger: &Logger) {
+    pub(crate) fn check(&mut self, now: Instant, lost: bool, logger: &Logger) {
         if !lost {
             *self = MajorityWarning::default();
             return;

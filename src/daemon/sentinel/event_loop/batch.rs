@@ -5,8 +5,8 @@
 //! therefore collected first and handed over with one reading.
 
 use super::sources::LoopInput;
-use super::{Fatal, Shell};
 use crate::daemon::process::clock;
+use crate::daemon::sentinel::{Fatal, Shell};
 use crate::model::Address;
 use crate::net::link::LinkEvent;
 use crate::net::peer_link;
@@ -25,14 +25,14 @@ const TIME_MAX: Duration = Duration::from_millis(100);
 
 /// Events that arrived before the next clock reading.
 #[derive(Default)]
-pub(super) struct Batch {
-    pub(super) peers: Vec<peer_link::LinkEvent>,
-    pub(super) links: VecDeque<LinkEvent<Address>>,
+pub(crate) struct Batch {
+    pub(crate) peers: Vec<peer_link::LinkEvent>,
+    pub(crate) links: VecDeque<LinkEvent<Address>>,
 }
 
 impl Shell {
     /// Hands the batch to the core and runs its timers.
-    pub(super) fn run_batch(&mut self, now: Now) -> Result<(), Fatal> {
+    pub(crate) fn run_batch(&mut self, now: Now) -> Result<(), Fatal> {
         // Peers first, so that a heartbeat that has arrived counts before the election timer does.
         for event in std::mem::take(&mut self.batch.peers) {
             self.peer(now, event)?;
@@ -46,7 +46,7 @@ impl Shell {
     }
 
     /// Also drops the link's collected events, which a new link to the same address must not receive.
-    pub(super) fn unwatch(&mut self, instance: &Address) {
+    pub(crate) fn unwatch(&mut self, instance: &Address) {
         self.links.remove(instance);
         self.batch.links.retain(|event| event.whom() != instance);
     }
@@ -59,7 +59,7 @@ impl Shell {
     }
 
     /// Waits for an input, then takes what else has arrived. `now` is the start of the turn that ends here.
-    pub(super) async fn collect_batch(&mut self, now: Now) -> Result<(), Fatal> {
+    pub(crate) async fn collect_batch(&mut self, now: Now) -> Result<(), Fatal> {
         let busy = clock::mono().since(now.mono);
         let mut next = Some(self.next_input(now).await);
         let deadline = clock::mono() + busy.clamp(TIME_MIN, TIME_MAX);

@@ -21,7 +21,7 @@ const TURN_FRACTION: u32 = 4;
 const PAUSE_PER_COST: u32 = 4;
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
-pub(super) struct Publisher {
+pub(crate) struct Publisher {
     sender: watch::Sender<Arc<Status>>,
     freshness: Arc<Freshness>,
     requested: bool,
@@ -42,7 +42,7 @@ struct Draft {
 }
 
 impl Publisher {
-    pub(super) fn new(sender: watch::Sender<Arc<Status>>, freshness: Arc<Freshness>) -> Self {
+    pub(crate) fn new(sender: watch::Sender<Arc<Status>>, freshness: Arc<Freshness>) -> Self {
         Publisher {
             sender,
             freshness,
@@ -55,16 +55,16 @@ impl Publisher {
     }
 
     /// Asks for a snapshot that is begun after this call.
-    pub(super) fn request(&mut self) {
+    pub(crate) fn request(&mut self) {
         self.requested = true;
     }
 
-    pub(super) fn next_wakeup(&self) -> Option<Instant> {
+    pub(crate) fn next_wakeup(&self) -> Option<Instant> {
         (self.draft.is_some() || self.requested).then_some(self.paused_until)
     }
 
     /// Does one turn's work. Returns the snapshot if one was completed and published.
-    pub(super) fn advance(
+    pub(crate) fn advance(
         &mut self,
         turn_began: Instant,
         core: &Sentinel,

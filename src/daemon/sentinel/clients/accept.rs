@@ -1,7 +1,7 @@
 //! Accepts connections and tells clients from peers by the first byte. The loop reads all further client
 //! input (`net::served`).
 
-use super::clients::CLIENTS_MAX;
+use super::CLIENTS_MAX;
 use crate::net::listener::{handshakes_max, keep_alive};
 use crate::net::stream::Stream;
 use crate::net::tls::{Acceptor, TlsError};
@@ -25,13 +25,13 @@ const ACCEPT_ERROR_LOG_INTERVAL: Duration = Duration::from_secs(5);
 const PEER_BYTE: u8 = 0;
 
 /// A client connection that has sent its first byte.
-pub(super) struct NewClient {
-    pub(super) stream: Stream,
-    pub(super) from: SocketAddr,
+pub(crate) struct NewClient {
+    pub(crate) stream: Stream,
+    pub(crate) from: SocketAddr,
 }
 
 /// Accepts connections until the process exits. Each holds a `silent` permit until it sends its first byte.
-pub(super) async fn accept(
+pub(crate) async fn accept(
     listener: TcpListener,
     tls: Option<Arc<Acceptor>>,
     silent: Arc<Semaphore>,
@@ -100,7 +100,7 @@ async fn handshake(
 }
 
 /// Sends the refusal to a client and closes the connection.
-pub(super) fn refuse(mut stream: Stream, refusal: String) {
+pub(crate) fn refuse(mut stream: Stream, refusal: String) {
     tokio::spawn(async move {
         let say = async {
             stream.write_all(refusal.as_bytes()).await?;

@@ -1,7 +1,8 @@
 //! Converts events on the links to peers and instances into core inputs and log lines. Does not interpret the
 //! requests that the links carry.
 
-use super::{Fatal, Shell, identity};
+use crate::daemon::sentinel::lifecycle::identity;
+use crate::daemon::sentinel::{Fatal, Shell};
 use crate::model::Address;
 use crate::net::link::LinkEvent;
 use crate::net::peer_link::{self, Refusal};
@@ -10,7 +11,7 @@ use crate::stdx::time::Now;
 use slog::{debug, error, info, warn};
 
 impl Shell {
-    pub(super) fn peer(&mut self, now: Now, event: peer_link::LinkEvent) -> Result<(), Fatal> {
+    pub(crate) fn peer(&mut self, now: Now, event: peer_link::LinkEvent) -> Result<(), Fatal> {
         use peer_link::LinkEvent;
         match event {
             LinkEvent::Up { peer } => {
@@ -51,7 +52,8 @@ impl Shell {
                 self.input(now, Input::Removed)
             }
             LinkEvent::Failed { whom, fatal: Some(refusal @ Refusal::Superseded), .. } => {
-                let (dir, remedy) = (self.core.config().dir.display(), super::recover::SUPERSEDED_REMEDY);
+                let (dir, remedy) =
+                    (self.core.config().dir.display(), crate::daemon::sentinel::recover::SUPERSEDED_REMEDY);
                 Err(Fatal::Unfit(format!("{dir}: {whom} refuses this sentinel: {refusal}. {remedy}")))
             }
             LinkEvent::Failed { whom, fatal: Some(refusal), .. } => {
@@ -62,7 +64,7 @@ impl Shell {
     }
 
     /// Sends the join requests that are due, and logs once why they are not granted.
-    pub(super) fn poll_join(&mut self, now: Now) {
+    pub(crate) fn poll_join(&mut self, now: Now) {
         for (address, request) in self.core.join_requests(now.mono) {
             self.peers.request_join(address, request);
         }
@@ -85,7 +87,7 @@ impl Shell {
         }
     }
 
-    pub(super) fn link(&mut self, now: Now, event: LinkEvent<Address>) -> Result<(), Fatal> {
+    pub(crate) fn link(&mut self, now: Now, event: LinkEvent<Address>) -> Result<(), Fatal> {
         let input = match event {
             LinkEvent::Up { whom: instance } => {
                 debug!(self.logger, "link up"; "instance" => %instance);
@@ -132,7 +134,7 @@ impl Shell {
         }
     }
 
-    pub(super) fn watch(&mut self, instance: Address, auth: Option<Auth>) {
+    pub(crate) fn watch(&mut self, instance: Address, auth: Option<Auth>) {
         if self.links.has(&instance) {
             // An established connection is already authenticated and is kept.
             return self.links.log_in_with(&instance, auth);

@@ -1,9 +1,9 @@
 //! How a sentinel divides its file descriptors, and the warnings it logs when it reaches a limit while running.
 
-use super::clients::CLIENTS_MAX;
 use crate::config::limits::GROUPS_MAX;
 use crate::config::sentinel::SentinelConfig;
 use crate::daemon::process::machine;
+use crate::daemon::sentinel::clients::CLIENTS_MAX;
 use crate::sentinel::ledger::Ledger;
 use crate::stdx::time::{Duration, Instant};
 use slog::{Logger, warn};
@@ -20,9 +20,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The process's file descriptors by use.
 #[derive(Clone, Copy)]
-pub(super) struct Descriptors {
-    pub(super) clients: usize,
-    pub(super) silent: usize,
+pub(crate) struct Descriptors {
+    pub(crate) clients: usize,
+    pub(crate) silent: usize,
     /// One for each monitored server; the Raft log, peers and webhooks share them.
     links: usize,
 }
@@ -30,7 +30,7 @@ pub(super) struct Descriptors {
 impl Descriptors {
     /// Raises the soft limit. Fails if the configured servers cannot all be connected to, because a server that
     /// cannot be dialled would be reported as down.
-    pub(super) fn reserve(config: &SentinelConfig) -> Result<Self, String> {
+    pub(crate) fn reserve(config: &SentinelConfig) -> Result<Self, String> {
         let servers: usize = config.masters.iter().map(|master| 1 + master.replicas.len()).sum();
         let wanted = CLIENTS_MAX + SILENT_MAX + servers + GROUPS_MAX * SERVERS_PER_GROUP;
         let total = usize::try_from(machine::raise_descriptors(wanted as u64)).unwrap_or(usize::MAX);
@@ -47,7 +47,7 @@ impl Descriptors {
 }
 
 /// Logs each warning about a limit once, and again if it returns after having cleared.
-pub(super) struct LimitWarnings {
+pub(crate) struct LimitWarnings {
     links: usize,
     logged: BTreeSet<String>,
     checked_index: u64,
@@ -55,7 +55,7 @@ pub(super) struct LimitWarnings {
 }
 
 impl LimitWarnings {
-    pub(super) fn new(descriptors: Descriptors) -> Self {
+    pub(crate) fn new(descriptors: Descriptors) -> Self {
         LimitWarnings {
             links: descriptors.links,
             logged: BTreeSet::new(),
@@ -64,7 +64,7 @@ impl LimitWarnings {
         }
     }
 
-    pub(super) fn check(&mut self, now: Instant, ledger: &Ledger, config: &SentinelConfig, logger: &Logger) {
+    pub(crate) fn check(&mut self, now: Instant, ledger: &Ledger, config: &SentinelConfig, logger: &Logger) {
         if now < self.next_check || ledger.applied == self.checked_index {
             return;
         }

@@ -1,0 +1,6 @@
+//! Start-up, planned stop, and the advice for a sentinel that must rejoin.
+
+pub(super) mod identity;
+pub(super) mod rejoin;
+pub(super) mod start;
+pub(super) mod stopping;
