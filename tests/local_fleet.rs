@@ -21,8 +21,13 @@ struct Up {
 
 impl Up {
     fn start(dir: &Path, port_base: u16) -> Self {
+        Self::start_with(dir, port_base, &[])
+    }
+
+    fn start_with(dir: &Path, port_base: u16, flags: &[&str]) -> Self {
         let mut command = Command::new(env!("CARGO_BIN_EXE_vedette"));
         command.args(["up", "--down-after", "3000", "--port-base", &port_base.to_string(), "--dir"]).arg(dir);
+        command.args(flags);
         Self::run(command)
     }
 
@@ -122,9 +127,14 @@ fn a_killed_master_is_replaced_and_ctrl_c_leaves_nothing() {
     )
     .unwrap();
     up.wait_for("was killed (SIGKILL)");
+    let outcome = up.wait_for("took over");
     let line = up.wait_for("the master is now");
     let new_port: u16 = line.split([':', ' ']).filter_map(|word| word.parse().ok()).next().unwrap();
     assert_ne!(new_port, old_port);
+    assert!(outcome.starts_with(&format!("{old_port} ")), "{outcome}");
+    assert!(outcome.contains(&format!("; {new_port} took over after ")), "{outcome}");
+    assert!(outcome.contains("; no confirmed write lost"), "{outcome}");
+    assert!(!up.heard.iter().any(|line| line.contains("+switch-master")), "{:?}", up.heard);
     // A write with a fresh lease, and what was written before.
     wait_until("the new master takes writes", || ask(new_port, &["SET", "again", "1"]).is_ok());
     let sentinel = fleet.values().find(|node| node.0 == "sentinel").unwrap().1;
@@ -143,6 +153,54 @@ fn a_killed_master_is_replaced_and_ctrl_c_leaves_nothing() {
         assert!(!is_running(*pid), "{name} (pid {pid}) is still running");
     }
     assert_eq!(leftovers(dir.path()), Vec::<i32>::new());
+}
+
+#[test]
+fn commands_summarize_and_print_raw_events_only_with_verbose() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut up = Up::start_with(dir.path(), fleet_port_base(), &["--verbose"]);
+    let fleet = up.summary();
+    let sentinel = format!("127.0.0.1:{}", fleet["sentinel-1"].1);
+    let run = |args: &[&str]| {
+        let output =
+            Command::new(env!("CARGO_BIN_EXE_vedette")).args(args).args(["-s", &sentinel]).output().unwrap();
+        (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+    };
+    let switch_over = |flags: &[&str]| {
+        wait_until("the fleet is healthy", || run(&["status"]).0 == Some(0));
+        let (code, text) = run(&[&["failover", "mymaster", "--timeout", "60000"], flags].concat());
+        assert_eq!(code, Some(0), "{text}");
+        text
+    };
+
+    let text = switch_over(&[]);
+    assert_eq!(text.lines().count(), 1, "{text}");
+    assert!(
+        text.starts_with("mymaster: switched over from ") && text.contains("no acknowledged write lost"),
+        "{text}"
+    );
+    up.wait_for("+switch-master");
+    up.wait_for("switched over from ");
+    let text = switch_over(&["--verbose"]);
+    assert!(
+        text.contains("+switch-master") && text.lines().last().unwrap().contains("switched over"),
+        "{text}"
+    );
+
+    wait_until("the summary says healthy", || {
+        run(&["status"]).1.starts_with("Healthy: mymaster has master ")
+    });
+    let (brief, verbose) = (run(&["status"]).1, run(&["status", "--verbose"]).1);
+    let has_events = |text: &str| text.contains("Z  +");
+    assert!(brief.contains("Last failover") && !has_events(&brief), "{brief}");
+    assert!(has_events(&verbose), "{verbose}");
+
+    // A killed sentinel would be restarted before it counts as down, so this one is paused instead.
+    let pid = rustix::process::Pid::from_raw(fleet["sentinel-3"].2).unwrap();
+    rustix::process::kill_process(pid, rustix::process::Signal::STOP).unwrap();
+    up.wait_for("sentinel 3 is down; 2 of 3 sentinels reachable");
+    rustix::process::kill_process(pid, rustix::process::Signal::CONT).unwrap();
+    up.wait_for("sentinel 3 is back");
 }
 
 /// Must also stop when its output is a pipe.

@@ -5,33 +5,16 @@
 //! or configuration, including an unknown group, server, sentinel or webhook). `vedette lock` exits with the
 //! status of its command.
 
-mod check;
-mod check_certificates;
-mod check_files;
-mod client;
+mod admin;
+mod config;
+mod connection;
 mod daemons;
 mod drill;
-mod events;
-mod explain;
-mod failover;
-mod import;
-mod incidents;
+mod inspect;
 mod lock;
-mod lock_child;
-mod peer;
-mod policy;
-mod recover;
-mod render;
-mod screen;
-mod server_secrets;
+mod output;
 mod small_heap;
-mod start_check;
-mod status;
-mod transport;
 mod up;
-mod watch;
-mod webhooks;
-mod width;
 
 use crate::daemon::process::logging::{LogFormat, LogLevel};
 use crate::model::Address;
@@ -41,7 +24,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 #[derive(Parser)]
-#[command(name = "vedette", version, propagate_version = true, about, max_term_width = 100)]
+#[command(name = "vedette", version, propagate_version = true, max_term_width = 100)]
+#[command(about = "High availability for Redis: Raft-based sentinels and a Redis-compatible data server")]
 #[command(after_help = "Try it: vedette up")]
 struct Cli {
     #[command(flatten)]
@@ -53,7 +37,7 @@ struct Cli {
 /// Options shared by all long-running commands.
 #[derive(clap::Args, Clone, Debug)]
 struct ProcessOptions {
-    /// error, warning, info, debug or trace [default: info]
+    /// Log level: error, warning, info, debug or trace [default: info]
     #[arg(long, global = true, display_order = 900, env = "VEDETTE_LOG_LEVEL", value_name = "LEVEL")]
     log_level: Option<LogLevel>,
     /// Format of the log lines on stderr
@@ -75,7 +59,7 @@ struct ProcessOptions {
 /// subcommand.
 #[derive(clap::Args, Clone, Debug)]
 struct SentinelOptions {
-    /// Any sentinel of the fleet
+    /// Address of any sentinel of the fleet
     #[arg(
         long,
         short,
@@ -92,20 +76,20 @@ struct SentinelOptions {
     #[arg(long, global = true, env = "VEDETTE_USER", value_name = "NAME")]
     user: Option<String>,
     #[command(flatten)]
-    tls: transport::TlsOptions,
+    tls: connection::transport::TlsOptions,
 }
 
 #[derive(Subcommand)]
 enum Command {
     /// Start a local fleet (a master, replicas and sentinels as real processes) and show it live
     Up(up::UpOptions),
-    /// Run a data server: `vedette server [redis.conf] [--DIRECTIVE VALUE ...]`; `-` reads the file from standard input
+    /// Run a data server, configured by a redis.conf or by directives on the command line
     ///
-    /// Directives are those of Redis: --port 6379 --bind 127.0.0.1 --dir DIR --save "" --replicaof "HOST PORT"
+    /// FILE is a redis.conf, or `-` for standard input. Directives are those of Redis: --port 6379 --bind 127.0.0.1 --dir DIR --save "" --replicaof "HOST PORT"
     #[command(override_usage = "vedette server [FILE | -] [--DIRECTIVE VALUE ...]")]
     Server {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true, hide = true)]
-        words: Vec<String>,
+        args: Vec<String>,
     },
     /// Run a sentinel: it monitors the groups and agrees with its peers on each group's master
     Sentinel {
@@ -115,28 +99,31 @@ enum Command {
     /// Show, add, replace and remove sentinels of a running fleet
     Peer {
         #[command(subcommand)]
-        action: peer::PeerAction,
+        action: admin::peer::PeerAction,
     },
     /// Rebuild the fleet from one stopped sentinel, after a majority of the sentinels is permanently lost
     ///
     /// Pass the same file and flags that this sentinel is started with. Groups, settings and incidents are
     /// kept.
-    Recover(recover::RecoverOptions),
-    /// Show every group, its master and replicas, and the sentinels; exit status 1 if any is unhealthy
+    Recover(daemons::recover::RecoverOptions),
+    /// Summarize the fleet, then list its groups, servers and sentinels; exit status 1 if any is unhealthy
     Status {
         #[command(flatten)]
         to: SentinelOptions,
         /// Print the full status as JSON
         #[arg(long)]
         json: bool,
+        /// Also print the most recent raw events
+        #[arg(long, short)]
+        verbose: bool,
     },
     /// Show the fleet live; without a terminal, one line per event
     Watch {
         #[command(flatten)]
         to: SentinelOptions,
     },
-    /// Promote a replica of a group without losing writes, and print the events until it is done
-    Failover(failover::FailoverOptions),
+    /// Promote a replica of a group without losing writes, and print the outcome
+    Failover(admin::failover::FailoverOptions),
     /// List recent failovers, newest first: time, old and new master, outage and data loss
     Incidents {
         /// List only the failovers of this group
@@ -168,17 +155,17 @@ enum Command {
         json: bool,
     },
     /// Start maintenance of a group or replica: no automatic failover and no reconfiguration
-    Pause(policy::PauseOptions),
+    Pause(admin::policy::PauseOptions),
     /// End maintenance
-    Resume(policy::ResumeOptions),
+    Resume(admin::policy::ResumeOptions),
     /// Acknowledge a flapping group's failovers, or release a fleet-wide failover hold
-    Acknowledge(policy::AcknowledgeOptions),
+    Acknowledge(admin::policy::AcknowledgeOptions),
     /// List, test and re-enable webhooks, and replay failed deliveries
     Webhooks {
         #[command(flatten)]
         to: SentinelOptions,
         #[command(subcommand)]
-        wish: webhooks::WebhookAction,
+        action: admin::webhooks::WebhookAction,
     },
     /// Run a failover drill on a temporary or live fleet and print a scorecard
     Drill(drill::DrillOptions),
@@ -188,28 +175,28 @@ enum Command {
     #[command(hide = true)]
     LockChild {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true, required = true)]
-        words: Vec<std::ffi::OsString>,
+        args: Vec<std::ffi::OsString>,
     },
     /// Run next to a stock Redis server and pause its writes while it is not confirmed as master
     Agent {
-        /// The agent.yaml
+        /// Path of the agent.yaml
         #[arg(long, short, value_name = "FILE")]
         config: PathBuf,
     },
     /// Convert a Redis sentinel.conf to a sentinel.yaml, and report what was left out
     Import {
-        /// The sentinel.conf; it is not modified
+        /// Path of the sentinel.conf; the file is not modified
         #[arg(value_name = "FILE")]
         file: PathBuf,
         #[command(flatten)]
-        fleet: daemons::FleetOptions,
+        fleet: config::fleet_options::FleetOptions,
         /// Write to this file instead of stdout, and write passwords to files next to it (mode 0600)
         #[arg(long, short, value_name = "FILE")]
         output: Option<PathBuf>,
     },
     /// Validate a sentinel.yaml (or a sentinel.conf) and report every error with its line
     Check {
-        /// The sentinel.yaml
+        /// Path of the file to validate
         #[arg(value_name = "FILE")]
         file: PathBuf,
     },
@@ -268,30 +255,30 @@ pub fn main() -> ExitCode {
 
 fn run(cli: Cli) -> Result<(), Failure> {
     if let Some(parent) = cli.process.parent {
-        die_with(parent)?;
+        exit_with_parent(parent)?;
     }
     match cli.command {
         Command::Up(options) => up::run(&options),
-        Command::Server { words } => daemons::server(&cli.process, &words),
+        Command::Server { args } => daemons::server(&cli.process, &args),
         Command::Sentinel { options } => daemons::sentinel(&cli.process, &options),
-        Command::Peer { action } => peer::run(&action),
-        Command::Recover(options) => recover::run(&options),
-        Command::Status { to, json } => status::run(&to, json),
-        Command::Watch { to } => watch::run(&to),
-        Command::Failover(options) => failover::run(&options),
-        Command::Incidents { name, to, json } => incidents::list(&to, name.as_deref(), json),
-        Command::Incident { id, to, json } => incidents::show(&to, &id, json),
-        Command::Explain { name, to, json } => explain::run(&to, &name, json),
-        Command::Pause(options) => policy::pause(&options),
-        Command::Resume(options) => policy::resume(&options),
-        Command::Acknowledge(options) => policy::acknowledge(&options),
-        Command::Webhooks { to, wish } => webhooks::run(&to, &wish),
+        Command::Peer { action } => admin::peer::run(&action),
+        Command::Recover(options) => daemons::recover::run(&options),
+        Command::Status { to, json, verbose } => inspect::status::run(&to, json, verbose),
+        Command::Watch { to } => inspect::watch::run(&to),
+        Command::Failover(options) => admin::failover::run(&options),
+        Command::Incidents { name, to, json } => inspect::incidents::list(&to, name.as_deref(), json),
+        Command::Incident { id, to, json } => inspect::incidents::show(&to, &id, json),
+        Command::Explain { name, to, json } => inspect::explain::run(&to, &name, json),
+        Command::Pause(options) => admin::policy::pause(&options),
+        Command::Resume(options) => admin::policy::resume(&options),
+        Command::Acknowledge(options) => admin::policy::acknowledge(&options),
+        Command::Webhooks { to, action } => admin::webhooks::run(&to, &action),
         Command::Drill(options) => drill::run(&options),
         Command::Lock(options) => lock::run(&options),
-        Command::LockChild { words } => Err(lock_child::exec_command(&words)),
+        Command::LockChild { args } => Err(lock::child::exec_command(&args)),
         Command::Agent { config } => daemons::agent(&cli.process, &config),
-        Command::Import { file, fleet, output } => import::run(&file, &fleet, output.as_ref()),
-        Command::Check { file } => check::run(&file),
+        Command::Import { file, fleet, output } => config::import::run(&file, &fleet, output.as_ref()),
+        Command::Check { file } => config::check::run(&file),
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "vedette", &mut script);
@@ -307,7 +294,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
 
 /// Asks the kernel to kill this process when its parent exits, even by SIGKILL. A parent that has already
 /// exited is detected by the changed parent pid.
-fn die_with(parent: i32) -> Result<(), Failure> {
+fn exit_with_parent(parent: i32) -> Result<(), Failure> {
     rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))
         .map_err(|error| Failure::new(format!("cannot set the parent-death signal: {error}")))?;
     let now = rustix::process::getppid().map_or(0, |pid| pid.as_raw_nonzero().get());
@@ -345,10 +332,10 @@ mod tests {
 
     #[test]
     fn sentinel_flag_works_before_and_after_subcommand() {
-        for words in ["webhooks list -s 10.0.0.1:1 --tls", "webhooks -s 10.0.0.1:1 --tls list"] {
-            let cli = Cli::try_parse_from(["vedette"].into_iter().chain(words.split(' '))).unwrap();
-            let Command::Webhooks { to, .. } = cli.command else { panic!("{words}") };
-            assert_eq!(to.sentinel.to_string(), "10.0.0.1:1", "{words}");
+        for args in ["webhooks list -s 10.0.0.1:1 --tls", "webhooks -s 10.0.0.1:1 --tls list"] {
+            let cli = Cli::try_parse_from(["vedette"].into_iter().chain(args.split(' '))).unwrap();
+            let Command::Webhooks { to, .. } = cli.command else { panic!("{args}") };
+            assert_eq!(to.sentinel.to_string(), "10.0.0.1:1", "{args}");
         }
     }
 }

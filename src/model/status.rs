@@ -92,7 +92,7 @@ impl Status {
         let (all, left) =
             (voters().count() + own, voters().filter(|peer| !self.is_missing(peer)).count() + own);
         let needed = tally::majority(all);
-        let (state, left_are) = if self.fresh { ("down", "left") } else { ("out of reach", "in touch") };
+        let (state, left_are) = if self.fresh { ("down", "left") } else { ("unreachable", "reachable") };
         let strictest =
             self.groups.iter().filter(|group| group.quorum > needed).max_by_key(|group| group.quorum);
         let of_group = strictest

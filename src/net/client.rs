@@ -18,6 +18,14 @@ use tokio::time::timeout;
 /// Enough for a set of 1 million numbers.
 const REPLY_BYTES_MAX: usize = 64 << 20;
 
+/// Removes the first reply from `input`, or returns `None` if that reply is incomplete. The blocking client of
+/// the command line uses this too.
+pub(crate) fn take_reply(input: &mut Vec<u8>) -> Result<Option<Reply>, reply::BadReply> {
+    let Some((reply, length)) = reply::parse(input, REPLY_BYTES_MAX)? else { return Ok(None) };
+    input.drain(..length);
+    Ok(Some(reply))
+}
+
 pub struct Client {
     stream: Stream,
     waiting: Vec<u8>,
@@ -105,13 +113,10 @@ impl Client {
 
     async fn next(&mut self) -> Result<Reply, ClientError> {
         loop {
-            match reply::parse(&self.waiting, REPLY_BYTES_MAX) {
-                Err(bad) => return Err(ClientError::Broken(bad.to_string())),
-                Ok(Some((reply, taken))) => {
-                    self.waiting.drain(..taken);
-                    return Ok(reply);
-                }
-                Ok(None) => {}
+            if let Some(reply) =
+                take_reply(&mut self.waiting).map_err(|bad| ClientError::Broken(bad.to_string()))?
+            {
+                return Ok(reply);
             }
             if self.stream.read_buf(&mut self.waiting).await? == 0 {
                 return Err(ClientError::Closed);

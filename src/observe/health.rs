@@ -22,7 +22,7 @@ use crate::model::status::{GroupStatus, InstanceStatus, Status};
 use serde_json::{Value, json};
 use std::net::IpAddr;
 
-const RECOVER: &str = "If that majority is lost for good, use `vedette recover`.";
+const RECOVER: &str = "If that majority is permanently lost, use `vedette recover`.";
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Answer {
@@ -46,7 +46,7 @@ impl Answer {
 pub struct Question<'a> {
     pub group: &'a str,
     pub address: Option<&'a str>,
-    /// The most bytes that a replica may be behind: `1048576`, `512k`, `1mb`.
+    /// The largest acceptable lag in bytes: `1048576`, `512k`, `1mb`.
     pub lag: Option<&'a str>,
 }
 
@@ -69,32 +69,32 @@ pub fn ready(status: &Status) -> Answer {
 }
 
 pub fn master(status: &Status, question: &Question<'_>) -> Answer {
-    let (group, asked) = match read(status, question) {
-        Ok(read) => read,
+    let (group, requested) = match group_and_address(status, question) {
+        Ok(found) => found,
         Err(answer) => return answer,
     };
     let name = &group.name;
     let master = &group.master.address;
-    let is_master = asked.as_ref() == Some(master);
-    let answer = match (asked, group.why_not_served()) {
+    let is_master = requested.as_ref() == Some(master);
+    let answer = match (requested, group.why_not_served()) {
         (None, _) => Answer::new(200, format!("The master of '{name}' is {master}.")),
-        (Some(asked), _) if asked != *master => {
-            Answer::new(503, format!("{asked} is not the master of '{name}'; the master is {master}."))
+        (Some(requested), _) if requested != *master => {
+            Answer::new(503, format!("{requested} is not the master of '{name}'; the master is {master}."))
         }
         (Some(_), Some(why)) => {
             Answer::new(503, format!("{master} is the designated master of '{name}', but {why}."))
         }
         (Some(_), None) => Answer::new(200, format!("{master} is the master of '{name}'.")),
     };
-    let answer = stamp(answer.with("address", master.to_string()), status, group);
+    let answer = with_group_fields(answer.with("address", master.to_string()), status, group);
     // A sentinel that cannot reach the master may still remember its role from before the promotion.
     let role_is_old = group.master.role == "slave" && !group.master.reachable && !group.master.odown;
     if role_is_old && is_master && answer.code == 503 { answer.with("certain", false) } else { answer }
 }
 
 pub fn replica(status: &Status, question: &Question<'_>) -> Answer {
-    let (group, asked) = match read(status, question) {
-        Ok(read) => read,
+    let (group, requested) = match group_and_address(status, question) {
+        Ok(found) => found,
         Err(answer) => return answer,
     };
     let lag_max = match question.lag.map(parse_bytes) {
@@ -105,41 +105,46 @@ pub fn replica(status: &Status, question: &Question<'_>) -> Answer {
         None => None,
     };
     let name = &group.name;
-    let answer = match asked {
-        Some(asked) => match group.replicas.iter().find(|replica| replica.address == asked) {
-            None if asked == group.master.address => {
-                Answer::new(503, format!("{asked} is the master of '{name}', not a replica."))
+    let answer = match requested {
+        Some(requested) => match group.replicas.iter().find(|replica| replica.address == requested) {
+            None if requested == group.master.address => {
+                Answer::new(503, format!("{requested} is the master of '{name}', not a replica."))
             }
-            None => Answer::new(503, format!("{asked} is not a replica of '{name}'.")),
+            None => Answer::new(503, format!("{requested} is not a replica of '{name}'.")),
             Some(replica) => match replica_problem(replica, lag_max) {
-                None => Answer::new(200, format!("{asked} is a healthy replica of '{name}'.")),
-                Some(why) => Answer::new(503, format!("{asked} is a replica of '{name}', but {why}.")),
+                None => Answer::new(200, format!("{requested} is a healthy replica of '{name}'.")),
+                Some(why) => Answer::new(503, format!("{requested} is a replica of '{name}', but {why}.")),
             }
             .with("lag_bytes", replica.lag_bytes),
         },
         None => {
-            let fit = group.replicas.iter().filter(|replica| replica_problem(replica, lag_max).is_none());
-            let fit: Vec<String> = fit.map(|replica| replica.address.to_string()).collect();
-            let text = format!("{} of {} replicas of '{name}' are healthy.", fit.len(), group.replicas.len());
-            Answer::new(if fit.is_empty() { 503 } else { 200 }, text).with("addresses", fit)
+            let healthy = group.replicas.iter().filter(|replica| replica_problem(replica, lag_max).is_none());
+            let healthy: Vec<String> = healthy.map(|replica| replica.address.to_string()).collect();
+            let text =
+                format!("{} of {} replicas of '{name}' are healthy.", healthy.len(), group.replicas.len());
+            Answer::new(if healthy.is_empty() { 503 } else { 200 }, text).with("addresses", healthy)
         }
     };
-    stamp(answer, status, group)
+    with_group_fields(answer, status, group)
 }
 
-/// Answers with `judge`, after replacing an IP address in the question by the host name under which the
+/// Calls `handler` after replacing an IP address in the request with the host name under which the
 /// group knows that server. Load balancers ask by IP address. `resolved` gives the known addresses of a name.
 pub(crate) fn with_host_names(
     status: &Status,
     question: &Question<'_>,
     resolved: &impl Fn(&str) -> Vec<IpAddr>,
-    judge: fn(&Status, &Question<'_>) -> Answer,
+    handler: fn(&Status, &Question<'_>) -> Answer,
 ) -> Answer {
-    let Ok((group, Some(asked))) = read(status, question) else { return judge(status, question) };
+    let Ok((group, Some(requested))) = group_and_address(status, question) else {
+        return handler(status, question);
+    };
     let members = || std::iter::once(&group.master).chain(&group.replicas);
-    let ip = asked.host.parse::<IpAddr>().ok().filter(|_| members().all(|member| member.address != asked));
-    let Some(ip) = ip else { return judge(status, question) };
-    let named = || members().filter(|member| member.address.port == asked.port && !member.address.is_ip());
+    let ip =
+        requested.host.parse::<IpAddr>().ok().filter(|_| members().all(|member| member.address != requested));
+    let Some(ip) = ip else { return handler(status, question) };
+    let named =
+        || members().filter(|member| member.address.port == requested.port && !member.address.is_ip());
     let mut matching: Vec<_> =
         named().filter(|member| resolved(&member.address.host).contains(&ip)).collect();
     if matching.len() > 1 {
@@ -148,9 +153,9 @@ pub(crate) fn with_host_names(
     }
     if let [member] = matching[..] {
         let address = member.address.to_string();
-        return judge(status, &Question { address: Some(&address), ..*question });
+        return handler(status, &Question { address: Some(&address), ..*question });
     }
-    let answer = judge(status, question);
+    let answer = handler(status, question);
     // Just after a start, the name of a healthy master may not have been looked up yet.
     let may_be_master = group.why_not_served().is_none()
         && named().any(|member| {
@@ -161,39 +166,40 @@ pub(crate) fn with_host_names(
             "The IP address of the master {} is not known; ask another sentinel.",
             group.master.address
         );
-        return stamp(Answer::new(503, text), status, group).with("certain", false);
+        return with_group_fields(Answer::new(503, text), status, group).with("certain", false);
     }
     answer
 }
 
 /// Returns the group and the address, or an error response.
-fn read<'a>(
+fn group_and_address<'a>(
     status: &'a Status,
     question: &Question<'_>,
 ) -> Result<(&'a GroupStatus, Option<Address>), Answer> {
-    let asked = match question.address.map(str::parse::<Address>) {
+    let requested = match question.address.map(str::parse::<Address>) {
         Some(Err(error)) => return Err(Answer::new(400, format!("'address': {error}."))),
         Some(Ok(address)) => Some(address),
         None => None,
     };
     let Some(group) = status.groups.iter().find(|group| group.name == question.group) else {
         let text = if status.fresh {
-            "No group of this name is monitored.".to_owned()
+            "No group with this name is monitored.".to_owned()
         } else {
             format!(
-                "No group of this name is known, and this sentinel has no contact with the majority. {RECOVER}"
+                "No group with this name is known, and this sentinel has no contact with the majority. {RECOVER}"
             )
         };
         return Err(Answer::new(if status.fresh { 404 } else { 503 }, text).with("certain", status.fresh));
     };
     if !status.fresh && group.mode != "available" {
         let text = format!("No contact with a majority of the sentinels; use another sentinel. {RECOVER}");
-        return Err(stamp(Answer::new(503, text), status, group));
+        return Err(with_group_fields(Answer::new(503, text), status, group));
     }
-    Ok((group, asked))
+    Ok((group, requested))
 }
 
-fn stamp(answer: Answer, status: &Status, group: &GroupStatus) -> Answer {
+/// Adds the fields that every response about a group has.
+fn with_group_fields(answer: Answer, status: &Status, group: &GroupStatus) -> Answer {
     let answer = answer.with("group", group.name.as_str()).with("epoch", group.epoch);
     answer.with("fresh", status.fresh).with("certain", status.fresh)
 }
@@ -212,7 +218,7 @@ fn replica_problem(replica: &InstanceStatus, lag_max: Option<u64>) -> Option<&'s
     match (lag_max, replica.lag_bytes) {
         (None, _) => None,
         (Some(_), None) => Some("its lag is unknown"),
-        (Some(most), Some(lag)) if lag > most => Some("its lag exceeds the limit"),
+        (Some(limit), Some(lag)) if lag > limit => Some("its lag exceeds the limit"),
         _ => None,
     }
 }

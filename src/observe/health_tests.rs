@@ -22,14 +22,14 @@ fn ask(status: &Status, path: &str) -> u16 {
 /// and both replica links broken.
 #[test]
 fn status_codes_by_fleet_state() {
-    let well = sample::healthy();
+    let healthy = sample::healthy();
     let mut lost = sample::healthy();
     lost.fresh = false;
     let mut dead = sample::failing_over();
     dead.groups.swap(0, 1);
     dead.groups[0].name = "mymaster".into();
-    dead.groups[0].master.address = well.groups[0].master.address.clone();
-    dead.groups[0].replicas[0].address = well.groups[0].replicas[0].address.clone();
+    dead.groups[0].master.address = healthy.groups[0].master.address.clone();
+    dead.groups[0].replicas[0].address = healthy.groups[0].replicas[0].address.clone();
     let table = [
         ("/master/mymaster", 200, 503, 200),
         ("/master/mymaster?address=10.0.0.1:6379", 200, 503, 503),
@@ -44,9 +44,9 @@ fn status_codes_by_fleet_state() {
         ("/master/unknown", 404, 503, 404),
         ("/replica/unknown", 404, 503, 404),
     ];
-    for (path, when_well, when_lost, when_dead) in table {
-        let codes = (ask(&well, path), ask(&lost, path), ask(&dead, path));
-        assert_eq!(codes, (when_well, when_lost, when_dead), "{path}");
+    for (path, when_healthy, when_lost, when_dead) in table {
+        let codes = (ask(&healthy, path), ask(&lost, path), ask(&dead, path));
+        assert_eq!(codes, (when_healthy, when_lost, when_dead), "{path}");
     }
 }
 
@@ -72,12 +72,12 @@ fn a_master_that_refuses_writes_gets_no_clients() {
         let mut status = sample::healthy();
         broken(&mut status.groups[0]);
         assert_eq!(at_master(&status), code, "{:?}", status.groups[0].why_not_served());
-        assert_eq!(ask(&status, "/master/mymaster"), 200, "who it is to be is known all the same");
+        assert_eq!(ask(&status, "/master/mymaster"), 200, "the designated master is still known");
     }
 }
 
 #[test]
-fn available_mode_answers_from_the_last_agreement_and_says_so() {
+fn available_mode_answers_from_committed_state_and_marks_it_stale() {
     let mut status = sample::healthy();
     status.fresh = false;
     status.groups[0].mode = "available".into();
@@ -97,8 +97,8 @@ fn a_replica_is_offered_only_within_the_lag_asked_for() {
     assert_eq!(at(&status, "1025"), 200);
     assert_eq!(at(&status, "1MB"), 200);
     status.groups[0].replicas[0].lag_bytes = None;
-    assert_eq!(at(&status, "1gb"), 503, "what is not known is not within");
-    assert_eq!(ask(&status, "/replica/mymaster?address=10.0.0.2:6379"), 200, "nothing was asked");
+    assert_eq!(at(&status, "1gb"), 503, "an unknown lag is not within the limit");
+    assert_eq!(ask(&status, "/replica/mymaster?address=10.0.0.2:6379"), 200, "no limit was given");
     for broken in [
         |replica: &mut InstanceStatus| replica.sdown = true,
         |replica: &mut InstanceStatus| replica.reachable = false,
@@ -161,7 +161,7 @@ fn a_server_with_a_host_name_is_found_by_its_ip_address() {
 }
 
 #[test]
-fn ready_means_fresh_and_led() {
+fn ready_needs_quorum_contact_and_a_leader() {
     let mut status = sample::healthy();
     assert_eq!(code(&ready(&status)), 200);
     status.raft_leader = None;

@@ -1,8 +1,8 @@
-//! The snapshot as JSON: one line, the names of `model::status`.
+//! Serializes the snapshot as one line of JSON, with the field names of `model::status`.
 
 use crate::model::status::Status;
 
-/// Fails only on data that JSON cannot hold, of which a snapshot has none.
+/// Fails only on data that JSON cannot represent, and a snapshot contains none.
 pub fn text(status: &Status) -> Result<String, serde_json::Error> {
     serde_json::to_string(status)
 }

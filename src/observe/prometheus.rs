@@ -1,6 +1,6 @@
 //! The snapshot as Prometheus text. Labels are groups, addresses of instances, peers, webhooks and kinds of
-//! events: all bounded by the configuration, none by traffic. Every sentinel shows what it sees;
-//! sums over sentinels mean nothing, take the maximum.
+//! events, so their number depends on the configuration and not on traffic. Every sentinel reports its own
+//! view of the same fleet: aggregate across sentinels with the maximum, not the sum.
 
 use crate::model::event::{CATALOGUE, EventKind};
 use crate::model::status::{GroupStatus, InstanceStatus, Status, Vouched};
@@ -19,7 +19,7 @@ pub struct EventCounts {
 }
 
 impl EventCounts {
-    /// Counts what is new. Snapshots may be missed as long as none of their events left the list.
+    /// Counts the new events. A skipped snapshot loses nothing while its events are still in the list.
     pub fn observe(&mut self, status: &Status) {
         for event in &status.events {
             if event.id > self.newest {
@@ -200,7 +200,12 @@ fn groups(m: &Metrics, status: &Status) -> Result<(), prometheus::Error> {
         status.groups.iter().map(|group| ([group.name.clone()], value(group))).collect::<Vec<_>>()
     };
     let label = ["group"];
-    m.gauge("vedette_group_ok", "1 while nothing is wrong.", label, each(&|g| flag(g.situation == "ok")))?;
+    m.gauge(
+        "vedette_group_ok",
+        "1 while the group's situation is ok.",
+        label,
+        each(&|g| flag(g.situation == "ok")),
+    )?;
     m.gauge(
         "vedette_group_situation",
         "1 for the situation that the group is in, 0 for every other one.",

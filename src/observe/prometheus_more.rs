@@ -129,7 +129,7 @@ pub(super) fn webhooks(m: &Metrics, status: &Status) -> Result<(), prometheus::E
     )?;
     m.counter(
         "vedette_webhook_failures_total",
-        "Deliveries that failed; most are tried again.",
+        "Failed delivery attempts; most are retried.",
         label,
         hooks(&|w| w.failures as f64),
     )?;
@@ -141,7 +141,7 @@ pub(super) fn webhooks(m: &Metrics, status: &Status) -> Result<(), prometheus::E
     )?;
     m.gauge(
         "vedette_webhook_dead",
-        "Events that were given up and can be replayed.",
+        "Events whose delivery failed permanently and that can be replayed.",
         label,
         hooks(&|w| w.dead.len() as f64),
     )?;

@@ -1,4 +1,4 @@
-//! Every line of the exposition is read back.
+//! Tests of the Prometheus output, which parse every line of it.
 
 use super::*;
 use crate::model::policy::PauseStatus;

@@ -132,7 +132,7 @@ fn no_event_is_lost_when_the_receiver_is_away_and_the_leader_dies() {
     assert!(well && text.contains("delivered"), "{text}");
     assert!(gone.got().iter().any(|got| got.event["type"] == "+webhook-test"));
     assert!(!receiver.got().iter().any(|got| got.event["type"] == "+webhook-test"), "only the one tested");
-    assert!(command(leading, &["test", "nobody"]).1.contains("no webhook 'nobody'"));
+    assert!(command(leading, &["test", "nobody"]).1.contains("no webhook is named 'nobody'"));
 
     // A rejected message is set aside with its reason and can be resent on request.
     gone.set_status(400);

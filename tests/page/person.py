@@ -149,7 +149,7 @@ with Browser() as browser:
     fail_if(browser.run(master_is(port)), "somebody without the secret moved the master")
     browser.run(log_in.format(USER, SECRET))
     browser.until("!document.getElementById('act').open")
-    browser.until("document.getElementById('said').textContent.endsWith('agreed.')")
+    browser.until("document.getElementById('said').textContent.endsWith('accepted.')")
     browser.until(master_is(port))
     browser.until("document.querySelectorAll('.story').length === 2")
     tell(f"moved to {port}")

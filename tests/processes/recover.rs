@@ -64,7 +64,7 @@ fn a_surviving_replica_is_promoted_by_the_printed_command(data: Data) {
     let force = format!("vedette failover {GROUP} --force");
     fleet.wait("status names the command", PATIENCE, || run(&["status", "-s", &address]).1.contains(&force));
     let printed = output.lines().find(|line| line.contains(&force)).unwrap();
-    expect(run(&printed.split_whitespace().skip(1).collect::<Vec<_>>()), 0, "+switch-master");
+    expect(run(&printed.split_whitespace().skip(1).collect::<Vec<_>>()), 0, "confirmed writes may be lost");
     await_writable(&fleet, fleet.data[1].port);
 }
 

@@ -33,20 +33,12 @@ impl LocalFaultInjector {
         scenario: Scenario,
         processes: Processes,
         down_after: Duration,
-        wires: Vec<(u16, u16, Proxy)>,
+        proxies: Vec<(u16, u16, Proxy)>,
         sentinels: Vec<Address>,
         group: &str,
     ) -> Self {
         let group = group.to_owned();
-        LocalFaultInjector {
-            scenario,
-            processes,
-            down_after,
-            proxies: wires,
-            sentinels,
-            stopped: None,
-            group,
-        }
+        LocalFaultInjector { scenario, processes, down_after, proxies, sentinels, stopped: None, group }
     }
 
     /// Name and pid of the process that listens on or announces this port.
@@ -80,8 +72,8 @@ impl LocalFaultInjector {
 
     async fn leader_port(&self) -> Result<u16, String> {
         for sentinel in &self.sentinels {
-            let asked = crate::daemon::drill::leader_of(sentinel, &self.sentinels).await;
-            if let Some(leader) = asked {
+            let leader = crate::daemon::drill::leader_of(sentinel, &self.sentinels).await;
+            if let Some(leader) = leader {
                 return Ok(leader.port);
             }
         }
@@ -91,7 +83,7 @@ impl LocalFaultInjector {
     /// Kills the server, empties its directory and restarts it immediately.
     async fn restart_empty(&mut self, port: u16) -> Result<String, String> {
         let (name, pid) = self.pid(port)?;
-        let home = self.processes.dir_of(&name);
+        let dir = self.processes.dir_of(&name);
         Self::signal(pid, Signal::KILL)?;
         let deadline = tokio::time::Instant::now() + EXIT_TIMEOUT;
         while self.processes.running(port).is_some_and(|(_, now)| Pid::from_raw(now as i32) == Some(pid)) {
@@ -100,7 +92,7 @@ impl LocalFaultInjector {
             }
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
-        empty(home).await.map_err(|error| format!("cannot empty the directory of {name}: {error}"))?;
+        empty(dir).await.map_err(|error| format!("cannot empty the directory of {name}: {error}"))?;
         self.processes.restart_now(&name);
         Ok(format!("{name} was killed and restarted immediately with an empty directory"))
     }
@@ -141,8 +133,8 @@ impl FaultInjector for LocalFaultInjector {
                 Ok(format!("{name} (pid {}) is paused", pid.as_raw_nonzero()))
             }
             Scenario::Isolate => {
-                let wire = self.proxies.iter().find(|(outside, ..)| *outside == port);
-                let (.., proxy) = wire.ok_or("the master has no proxy to block")?;
+                let entry = self.proxies.iter().find(|(announced, ..)| *announced == port);
+                let (.., proxy) = entry.ok_or("the master has no proxy to block")?;
                 proxy.cut(true);
                 Ok(format!("{master} is cut off"))
             }
@@ -162,8 +154,8 @@ impl FaultInjector for LocalFaultInjector {
 
     /// Returns the server's real address, bypassing the proxy.
     fn beside(&self, master: &Address) -> Address {
-        let wire = self.proxies.iter().find(|(outside, ..)| *outside == master.port);
-        wire.map_or_else(|| master.clone(), |(_, inside, _)| Address::new(master.host.clone(), *inside))
+        let entry = self.proxies.iter().find(|(announced, ..)| *announced == master.port);
+        entry.map_or_else(|| master.clone(), |(_, real, _)| Address::new(master.host.clone(), *real))
     }
 }
 

@@ -3,10 +3,10 @@
 
 use super::faults::LocalFaultInjector;
 use super::proxy::Proxy;
-use super::{FleetOptions, show};
+use super::{FleetOptions, progress};
 use crate::cli::Failure;
-use crate::cli::up::child::{ProcessEvent, ProcessEventKind, Supervisor};
 use crate::cli::up::plan::{self, FleetSpec, GROUP, Node, Plan};
+use crate::cli::up::supervisor::{ProcessEvent, ProcessEventKind, Supervisor};
 use crate::daemon::drill::{DrillPlan, DrillTarget, health_problems, run_drill};
 use crate::daemon::process::shutdown::Shutdown;
 use crate::model::Address;
@@ -37,7 +37,7 @@ pub(super) async fn drill(
     });
     let mut cards = Vec::new();
     for (index, scenario) in scenarios.iter().enumerate() {
-        let order = DrillPlan {
+        let drill = DrillPlan {
             id: index as u64 + 1,
             name: String::new(),
             scenario: *scenario,
@@ -46,7 +46,7 @@ pub(super) async fn drill(
             pace: PACE,
             go_back: false,
         };
-        let card = run_with_retries(options, &order, &abort_reason).await;
+        let card = run_with_retries(options, &drill, &abort_reason).await;
         let interrupted = abort_reason.borrow().is_some();
         cards.push(card);
         if interrupted {
@@ -58,29 +58,29 @@ pub(super) async fn drill(
 
 async fn run_with_retries(
     options: &FleetOptions,
-    order: &DrillPlan,
+    drill: &DrillPlan,
     abort_reason: &watch::Receiver<Option<String>>,
 ) -> Scorecard {
     let mut why = String::new();
     for _ in 0..TRIES {
-        match run_once(options, order, abort_reason).await {
+        match run_once(options, drill, abort_reason).await {
             Ok(card) => return card,
             Err(failure) => why = failure.message,
         }
         if abort_reason.borrow().is_some() {
             break;
         }
-        show::note(&format!("{}: {why}", order.scenario.name()));
+        progress::note(&format!("{}: {why}", drill.scenario.name()));
     }
-    Scorecard::aborted(GROUP, order.scenario, order.id, &why)
+    Scorecard::aborted(GROUP, drill.scenario, drill.id, &why)
 }
 
 async fn run_once(
     options: &FleetOptions,
-    order: &DrillPlan,
+    drill: &DrillPlan,
     abort_reason: &watch::Receiver<Option<String>>,
 ) -> Result<Scorecard, Failure> {
-    let home = FleetDir::make(options, order.scenario)?;
+    let fleet_dir = FleetDir::make(options, drill.scenario)?;
     let base = options.port_base.unwrap_or_else(|| fastrand::u16(10_000..30_000));
     let wanted = FleetSpec {
         port_base: base,
@@ -89,32 +89,32 @@ async fn run_once(
         down_after_ms: options.down_after,
     };
     let (plan, _) = Plan::choose(wanted, plan::is_free)?;
-    plan.lay_out(&home.dir)?;
-    let mut nodes = plan.nodes(&home.dir, false);
-    let wires = match order.scenario {
+    plan.lay_out(&fleet_dir.dir)?;
+    let mut nodes = plan.nodes(&fleet_dir.dir, false);
+    let proxies = match drill.scenario {
         Scenario::Isolate => add_proxies(&mut nodes, &plan).await?,
         _ => Vec::new(),
     };
-    let fleet = Fleet::start(nodes, &home.dir)?;
+    let fleet = Fleet::start(nodes, &fleet_dir.dir)?;
     let sentinels: Vec<Address> =
         plan.sentinels.iter().map(|ports| Address::new("127.0.0.1", ports.port)).collect();
     let servers: Vec<Address> = plan.data.iter().map(|port| Address::new("127.0.0.1", *port)).collect();
-    let field = DrillTarget::open(GROUP, &sentinels);
-    let result = match ready(&field, &servers, &fleet.processes, abort_reason).await {
+    let target = DrillTarget::open(GROUP, &sentinels);
+    let result = match ready(&target, &servers, &fleet.processes, abort_reason).await {
         Err(failure) => Err(failure),
         Ok(()) => {
-            let mut hand = LocalFaultInjector::new(
-                order.scenario,
+            let mut injector = LocalFaultInjector::new(
+                drill.scenario,
                 fleet.processes.clone(),
                 Duration::from_millis(options.down_after),
-                wires,
-                field.sentinels.clone(),
+                proxies,
+                target.sentinels.clone(),
                 GROUP,
             );
-            let (progress, lines) = mpsc::unbounded_channel();
-            let printer = tokio::spawn(show::print_progress(order.scenario.name().to_owned(), lines));
-            let card = run_drill(&field, order, &mut hand, &progress, abort_reason.clone()).await;
-            drop(progress);
+            let (progress_sender, lines) = mpsc::unbounded_channel();
+            let printer = tokio::spawn(progress::print_progress(drill.scenario.name().to_owned(), lines));
+            let card = run_drill(&target, drill, &mut injector, &progress_sender, abort_reason.clone()).await;
+            drop(progress_sender);
             // The task ends when its sender is dropped.
             let _ = printer.await;
             Ok(card)
@@ -123,36 +123,36 @@ async fn run_once(
     fleet.end().await;
     let succeeded =
         result.as_ref().is_ok_and(|card| !matches!(card.verdict, Verdict::Failed | Verdict::Aborted));
-    home.clean_up(succeeded);
+    fleet_dir.clean_up(succeeded);
     result
 }
 
 /// Puts each server behind a proxy that can block traffic. The server announces the proxy's port.
 async fn add_proxies(nodes: &mut [Node], plan: &Plan) -> Result<Vec<(u16, u16, Proxy)>, Failure> {
-    let mut wires = Vec::new();
-    for (node, outside) in nodes.iter_mut().zip(plan.data.iter().copied()) {
-        let taken: Vec<u16> = plan.ports().chain(wires.iter().map(|(_, inside, _)| *inside)).collect();
-        let inside = (outside.saturating_add(1000)..u16::MAX)
+    let mut proxies = Vec::new();
+    for (node, announced) in nodes.iter_mut().zip(plan.data.iter().copied()) {
+        let taken: Vec<u16> = plan.ports().chain(proxies.iter().map(|(_, real, _)| *real)).collect();
+        let real = (announced.saturating_add(1000)..u16::MAX)
             .find(|port| !taken.contains(port) && plan::is_free(*port))
             .ok_or_else(|| {
                 Failure::usage("no free port for a server behind its proxy; use a lower --port-base")
             })?;
-        let at = node.argv.iter().position(|word| word == "--port").map(|at| at + 1);
-        if let Some(word) = at.and_then(|at| node.argv.get_mut(at)) {
-            *word = inside.to_string();
+        let at = node.argv.iter().position(|arg| arg == "--port").map(|at| at + 1);
+        if let Some(arg) = at.and_then(|at| node.argv.get_mut(at)) {
+            *arg = real.to_string();
         }
         let announce =
-            ["--replica-announce-ip", "127.0.0.1", "--replica-announce-port", &outside.to_string()]
+            ["--replica-announce-ip", "127.0.0.1", "--replica-announce-port", &announced.to_string()]
                 .map(str::to_owned);
         node.argv.extend(announce);
-        wires.push((outside, inside, Proxy::start(outside, inside).await?));
+        proxies.push((announced, real, Proxy::start(announced, real).await?));
     }
-    Ok(wires)
+    Ok(proxies)
 }
 
 /// Waits until every process runs and the sentinels report a healthy fleet.
 async fn ready(
-    field: &DrillTarget,
+    target: &DrillTarget,
     servers: &[Address],
     processes: &Processes,
     abort_reason: &watch::Receiver<Option<String>>,
@@ -161,7 +161,7 @@ async fn ready(
     loop {
         let problems = match processes.ended() {
             Some(text) => return Err(Failure::new(format!("the fleet failed to start: {text}"))),
-            None => health_problems(field, servers).await,
+            None => health_problems(target, servers).await,
         };
         if problems.is_empty() {
             return Ok(());
@@ -195,15 +195,16 @@ impl FleetDir {
                 std::env::temp_dir().join(name)
             }
         };
-        let cannot = |error: std::io::Error| Failure::usage(format!("cannot use {}: {error}", dir.display()));
+        let unusable =
+            |error: std::io::Error| Failure::usage(format!("unusable use {}: {error}", dir.display()));
         if dir.join("fleet.json").exists() {
             return Err(Failure::usage(format!(
                 "{} already contains a fleet; a drill needs its own directory",
                 dir.display()
             )));
         }
-        std::fs::create_dir_all(&dir).map_err(cannot)?;
-        let dir = dir.canonicalize().map_err(cannot)?;
+        std::fs::create_dir_all(&dir).map_err(unusable)?;
+        let dir = dir.canonicalize().map_err(unusable)?;
         Ok(FleetDir { dir, is_temporary: options.dir.is_none() })
     }
 
@@ -212,10 +213,10 @@ impl FleetDir {
             return;
         }
         if !succeeded {
-            show::note("pass --dir DIR to keep the logs of a drill");
+            progress::note("pass --dir DIR to keep the logs of a drill");
         }
         if let Err(error) = std::fs::remove_dir_all(&self.dir) {
-            show::note(&format!("cannot remove {}: {error}", self.dir.display()));
+            progress::note(&format!("unusable remove {}: {error}", self.dir.display()));
         }
     }
 }
@@ -251,8 +252,8 @@ impl Processes {
 
     /// Restarts the process now, skipping the restart delay.
     pub(super) fn restart_now(&self, name: &str) {
-        if let Some(hurry) = self.restart_now.get(name) {
-            hurry.notify_one();
+        if let Some(restart) = self.restart_now.get(name) {
+            restart.notify_one();
         }
     }
 
@@ -263,7 +264,7 @@ impl Processes {
 
 struct Fleet {
     processes: Processes,
-    keepers: JoinSet<()>,
+    supervisors: JoinSet<()>,
     stop: watch::Sender<bool>,
     listener: tokio::task::JoinHandle<()>,
 }
@@ -271,27 +272,27 @@ struct Fleet {
 impl Fleet {
     fn start(nodes: Vec<Node>, dir: &Path) -> Result<Self, Failure> {
         let program = std::env::current_exe()?;
-        let (news, mut receiver) = mpsc::unbounded_channel::<ProcessEvent>();
-        let (stop, asked) = watch::channel(false);
-        let mut keepers = JoinSet::new();
+        let (sender, mut receiver) = mpsc::unbounded_channel::<ProcessEvent>();
+        let (stop, stop_receiver) = watch::channel(false);
+        let mut supervisors = JoinSet::new();
         let mut processes = Processes { dir: dir.to_owned(), ..Processes::default() };
         let ports: Vec<u16> = nodes.iter().map(|node| node.port).collect();
         for (index, node) in nodes.into_iter().enumerate() {
-            let hurry = Arc::new(Notify::new());
-            processes.restart_now.insert(node.name.clone(), hurry.clone());
+            let restart = Arc::new(Notify::new());
+            processes.restart_now.insert(node.name.clone(), restart.clone());
             let process = Process { name: node.name.clone(), pid: None, ended: None };
             processes.with(|known| known.insert(node.port, process));
             let log = dir.join("log").join(format!("{}.log", node.name));
-            let keeper = Supervisor {
+            let supervisor = Supervisor {
                 index,
                 node,
                 program: program.clone(),
                 log,
-                events: news.clone(),
-                stop: asked.clone(),
-                restart_now: hurry,
+                events: sender.clone(),
+                stop: stop_receiver.clone(),
+                restart_now: restart,
             };
-            keepers.spawn(keeper.run());
+            supervisors.spawn(supervisor.run());
         }
         let shared = processes.clone();
         let listener = tokio::spawn(async move {
@@ -305,19 +306,19 @@ impl Fleet {
                             process.ended = Some(format!("{} {how}", process.name));
                         }
                         ProcessEventKind::CannotStart { why, .. } => {
-                            process.ended = Some(format!("{} cannot be started: {why}", process.name));
+                            process.ended = Some(format!("{} unusable be started: {why}", process.name));
                         }
                     }
                 });
             }
         });
-        Ok(Fleet { processes, keepers, stop, listener })
+        Ok(Fleet { processes, supervisors, stop, listener })
     }
 
     /// Stops all processes and waits for them to exit.
     async fn end(mut self) {
         self.stop.send_replace(true);
-        while self.keepers.join_next().await.is_some() {}
+        while self.supervisors.join_next().await.is_some() {}
         self.listener.abort();
     }
 }

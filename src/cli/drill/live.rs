@@ -2,9 +2,9 @@
 //! scorecard is ready.
 
 use super::sentinels::Sentinels;
-use super::{DrillOptions, show};
-use crate::cli::client::Client;
-use crate::cli::events::{self, EventCursor};
+use super::{DrillOptions, progress};
+use crate::cli::connection::client::Client;
+use crate::cli::output::events::{self, EventCursor};
 use crate::cli::{Failure, SentinelOptions, print, print_json};
 use crate::drill::figure;
 use crate::model::drill::{Scenario, Scorecard};
@@ -100,7 +100,7 @@ fn confirm(options: &DrillOptions, status: &Status, group: &str, scenario: Scena
             "no terminal to confirm the drill on; pass --yes to run it without confirmation",
         ));
     }
-    show::note(&format!(
+    progress::note(&format!(
         "This runs '{}' on a live fleet: {}.\nGroup {group}, master {}. All safety checks passed.\nClients \
          will briefly have no master. Type the group's name to begin:",
         scenario.name(),
@@ -124,11 +124,11 @@ fn follow(
     scenario: Scenario,
     before: &Status,
 ) -> Result<Scorecard, Failure> {
-    let mut teller = EventCursor::from_now(before);
+    let mut cursor = EventCursor::from_now(before);
     let last = before.drills.results.last().map_or(0, |result| result.id);
     let began = Instant::now();
     let mut last_reply = began;
-    let mut ours: Option<u64> = None;
+    let mut drill_id: Option<u64> = None;
     while began.elapsed() < DRILL_TIMEOUT {
         match sentinels.status() {
             Err(failure) if last_reply.elapsed() > NO_REPLY_TIMEOUT => {
@@ -141,27 +141,27 @@ fn follow(
             Err(_) => {}
             Ok(status) => {
                 last_reply = Instant::now();
-                for event in teller.take_new(&status).into_iter().filter(|event| event.group == group) {
-                    show::note(&events::line(event));
+                for event in cursor.take_new(&status).into_iter().filter(|event| event.group == group) {
+                    progress::note(&events::line(event));
                 }
                 let drills = &status.drills;
                 let running = drills.running.iter().map(|run| (run.id, &run.group, run.scenario, &run.name));
                 // A short drill may finish without ever being seen as running.
                 let ended = drills.results.iter().map(|end| (end.id, &end.group, end.scenario, &end.name));
                 let mut all = ended.chain(running);
-                ours = ours.or_else(|| {
+                drill_id = drill_id.or_else(|| {
                     let found = all.find(|(id, of, what, schedule)| {
                         *id > last && *of == group && *what == scenario && schedule.is_empty()
                     });
                     found.map(|(id, ..)| id)
                 });
-                let over = ours.filter(|id| drills.results.iter().any(|result| result.id == *id));
+                let over = drill_id.filter(|id| drills.results.iter().any(|result| result.id == *id));
                 if let Some(card) = over.and_then(|id| report(sentinels, id).transpose()) {
                     return card;
                 }
             }
         }
-        if ours.is_none() && last_reply.duration_since(began) > BEGINS_WITHIN {
+        if drill_id.is_none() && last_reply.duration_since(began) > BEGINS_WITHIN {
             return Err(Failure::new("the drill was committed but did not start; see: vedette drill --list"));
         }
         std::thread::sleep(POLL);
@@ -205,7 +205,7 @@ pub(super) fn list(to: &SentinelOptions, json: bool) -> Result<(), Failure> {
             format!("  (skipped: {})", schedule.skipped)
         };
         text.push_str(&format!(
-            "planned: {} {} on {}, next {next}{skipped}\n",
+            "scheduled: {} {} on {}, next {next}{skipped}\n",
             schedule.name,
             schedule.scenario.name(),
             schedule.group

@@ -7,10 +7,10 @@
 mod faults;
 mod fleet;
 mod live;
+mod progress;
 mod proxy;
 mod report;
 mod sentinels;
-mod show;
 
 use super::{Failure, SentinelOptions};
 use crate::drill::exit_status;
@@ -89,14 +89,14 @@ pub(super) fn sentinels(text: &str) -> Result<u8, String> {
     text.parse()
         .ok()
         .filter(|n| matches!(n, 1 | 3 | 5 | 7 | 9))
-        .ok_or_else(|| "one of: 1, 3, 5, 7, 9".to_owned())
+        .ok_or_else(|| "expected one of: 1, 3, 5, 7, 9".to_owned())
 }
 
 /// Validated here so that a typo lists the valid names.
 pub(super) fn scenario(text: &str) -> Result<Scenario, String> {
     Scenario::parse(text).ok_or_else(|| {
         let names: Vec<&str> = SCENARIOS.iter().map(|row| row.name).collect();
-        format!("one of: {}", names.join(", "))
+        format!("expected one of: {}", names.join(", "))
     })
 }
 
@@ -104,10 +104,10 @@ fn scenario_help() -> String {
     let mut text = String::from("Scenarios:\n");
     for row in SCENARIOS {
         let live = if row.live { " (also --live)" } else { "" };
-        text.push_str(&format!("  {:<16} {}{live}\n", row.name, row.summary));
+        text.push_str(&format!("  {:<18} {}{live}\n", row.name, row.summary));
     }
     text.push_str(
-        "\nExit status: 0 passed, 1 a guarantee was violated or the objective missed, 2 could not be run",
+        "\nExit status: 0 if all drills passed, 1 if a guarantee was violated or --slo-gap-ms was exceeded, 2 if a drill could not be run",
     );
     text
 }

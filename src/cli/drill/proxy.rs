@@ -11,7 +11,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-const DIAL_AGAIN: Duration = Duration::from_millis(20);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(20);
 
 pub(super) struct Proxy {
     cut: watch::Sender<bool>,
@@ -23,16 +23,16 @@ impl Proxy {
         let listener = TcpListener::bind(("127.0.0.1", outside)).await?;
         let (cut, _) = watch::channel(false);
         let mut tasks = JoinSet::new();
-        let wire = cut.clone();
+        let cut_sender = cut.clone();
         tasks.spawn(async move {
             let mut streams = JoinSet::new();
             loop {
                 tokio::select! {
                     accepted = listener.accept() => match accepted {
                         Ok((stream, _)) => {
-                            streams.spawn(pass(stream, ([127, 0, 0, 1], inside).into(), wire.subscribe()));
+                            streams.spawn(pass(stream, ([127, 0, 0, 1], inside).into(), cut_sender.subscribe()));
                         }
-                        Err(_) => tokio::time::sleep(DIAL_AGAIN).await,
+                        Err(_) => tokio::time::sleep(ACCEPT_RETRY_DELAY).await,
                     },
                     Some(_) = streams.join_next() => {}
                 }

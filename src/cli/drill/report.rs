@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 #[derive(clap::Args, Clone, Debug, Default)]
 pub(in crate::cli) struct ReportOptions {
-    /// Objective: the longest acceptable time without an acknowledged write
+    /// The longest acceptable time without an acknowledged write
     #[arg(long, value_name = "MILLISECONDS", value_parser = clap::value_parser!(u64).range(1..=600_000))]
     pub(in crate::cli) slo_gap_ms: Option<u64>,
     /// Print the scorecards as JSON; progress goes to stderr

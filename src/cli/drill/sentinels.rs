@@ -1,7 +1,7 @@
 //! A client that fails over between sentinels. It starts with the one given on the command line and moves to
 //! the next known peer after a failure. Its only state about the fleet is the list of addresses.
 
-use crate::cli::client::Client;
+use crate::cli::connection::client::Client;
 use crate::cli::{Failure, SentinelOptions};
 use crate::model::Address;
 use crate::model::status::Status;
@@ -23,11 +23,11 @@ impl Sentinels {
 
     /// After a failure, the next call goes to the next sentinel.
     pub(super) fn call(&mut self, args: &[&str]) -> Result<Reply, Failure> {
-        self.ask(|client| client.call(args))
+        self.with_client(|client| client.call(args))
     }
 
     pub(super) fn status(&mut self) -> Result<Status, Failure> {
-        let status = self.ask(Client::status)?;
+        let status = self.with_client(Client::status)?;
         for peer in &status.peers {
             if !self.known.contains(&peer.address) {
                 self.known.push(peer.address.clone());
@@ -40,13 +40,16 @@ impl Sentinels {
         Ok(status)
     }
 
-    fn ask<T>(&mut self, question: impl FnOnce(&mut Client) -> Result<T, Failure>) -> Result<T, Failure> {
-        let asked = match self.client.take() {
+    fn with_client<T>(
+        &mut self,
+        request: impl FnOnce(&mut Client) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let connection = match self.client.take() {
             Some(client) => Ok(client),
             None => Client::connect(&self.to),
         };
-        let answered = asked.and_then(|mut client| Ok((question(&mut client)?, client)));
-        match answered {
+        let result = connection.and_then(|mut client| Ok((request(&mut client)?, client)));
+        match result {
             Ok((answer, client)) => {
                 self.client = Some(client);
                 Ok(answer)

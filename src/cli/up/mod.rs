@@ -3,26 +3,26 @@
 //! No process outlives this one, and no file is written outside the directory. A process that dies is
 //! restarted, and a port in use is replaced by a free one. Both are reported.
 
-pub(super) mod child;
-mod home;
+mod display;
+mod fleet_dir;
 pub(super) mod plan;
-mod show;
+pub(super) mod supervisor;
 
-use super::client::Client;
+use super::connection::client::Client;
 use super::drill;
-use super::render;
+use super::output::{render, summary};
 use super::{Failure, print};
 use crate::daemon::process::shutdown::Shutdown;
 use crate::model::Address;
 use crate::model::drill::Scenario;
 use crate::model::status::Status;
-use child::{ProcessEvent, Supervisor};
-use home::FleetDir;
+use display::FleetDisplay;
+use fleet_dir::FleetDir;
 use plan::{FleetSpec, Node, Plan};
-use show::Show;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use supervisor::{ProcessEvent, Supervisor};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
@@ -31,7 +31,7 @@ const READY_WITHIN: Duration = Duration::from_secs(60);
 const REFRESH: Duration = Duration::from_millis(200);
 /// The processes of a killed `vedette up` take a moment to exit.
 const LEFTOVERS_END_WITHIN: Duration = Duration::from_secs(5);
-const ASK_DEADLINE: Duration = Duration::from_millis(300);
+const STATUS_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Options of `vedette up`.
 #[derive(clap::Args, Clone, Debug)]
@@ -58,13 +58,16 @@ pub(super) struct UpOptions {
     /// With --drill: the longest acceptable time without an acknowledged write
     #[arg(long, value_name = "MILLISECONDS", requires = "drill")]
     slo_gap_ms: Option<u64>,
+    /// Also show the raw events, such as +sdown and +switch-master
+    #[arg(long, short)]
+    verbose: bool,
 }
 
 impl UpOptions {
     /// Whether an option differs from the existing fleet. Options at their default value are treated as not
     /// given.
     fn conflicts_with(&self, plan: &Plan) -> bool {
-        let differs = |asked: u64, usual: u64, made: u64| asked != usual && asked != made;
+        let differs = |given: u64, default: u64, stored: u64| given != default && given != stored;
         differs(self.replicas.into(), 2, plan.data.len().saturating_sub(1) as u64)
             || differs(self.sentinels.into(), 3, plan.sentinels.len() as u64)
             || differs(self.down_after, 2000, plan.down_after_ms)
@@ -86,48 +89,55 @@ pub(super) fn run(options: &UpOptions) -> Result<(), Failure> {
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        let mut home = FleetDir::open(options.dir.as_deref())?;
-        let result = fleet(options, &mut home).await;
+        let mut fleet_dir = FleetDir::open(options.dir.as_deref())?;
+        let result = fleet(options, &mut fleet_dir).await;
         // Clean up on failure too.
-        let left = home.clean_up();
-        result.and(left)
+        let cleanup = fleet_dir.clean_up();
+        result.and(cleanup)
     })
 }
 
-async fn fleet(options: &UpOptions, home: &mut FleetDir) -> Result<(), Failure> {
+async fn fleet(options: &UpOptions, fleet_dir: &mut FleetDir) -> Result<(), Failure> {
     let shutdown = Shutdown::on_signals_and_hangup()?;
-    let dir = &home.dir.clone();
+    let dir = &fleet_dir.dir.clone();
     let (plan, moved) = plan(options, dir).await?;
     plan.lay_out(dir)
         .map_err(|error| Failure::usage(format!("cannot write into {}: {error}", dir.display())))?;
-    for sentence in moved {
-        print(sentence + "\n")?;
+    for notice in moved {
+        print(notice + "\n")?;
     }
 
     // A temporary directory needs no AOF.
     let nodes = plan.nodes(dir, options.dir.is_some());
-    let (news, heard) = mpsc::unbounded_channel();
-    let (ask_stop, stop) = watch::channel(false);
+    let (sender, events) = mpsc::unbounded_channel();
+    let (stop_sender, stop) = watch::channel(false);
     let program = std::env::current_exe()?;
-    let mut keepers = JoinSet::new();
+    let mut supervisors = JoinSet::new();
     for (index, node) in nodes.iter().cloned().enumerate() {
         let log = log_path(dir, &node);
-        let keeper = Supervisor {
+        let supervisor = Supervisor {
             index,
             node,
             program: program.clone(),
             log,
-            events: news.clone(),
+            events: sender.clone(),
             stop: stop.clone(),
             restart_now: Arc::default(),
         };
-        keepers.spawn(keeper.run());
+        supervisors.spawn(supervisor.run());
     }
-    let running = Running { plan: &plan, home, show: Show::new(&nodes), nodes, events: heard, shutdown };
+    let running = Running {
+        plan: &plan,
+        fleet_dir,
+        display: FleetDisplay::new(&nodes, options.verbose),
+        nodes,
+        events,
+        shutdown,
+    };
     let result = running.run().await;
     // Sending fails only if every supervisor has already ended.
-    let _ = ask_stop.send(true);
-    while keepers.join_next().await.is_some() {}
+    let _ = stop_sender.send(true);
+    while supervisors.join_next().await.is_some() {}
     if result.is_ok() {
         print("stopped; no process is left\n")?;
     }
@@ -146,16 +156,16 @@ async fn plan(options: &UpOptions, dir: &Path) -> Result<(Plan, Vec<String>), Fa
         return Plan::choose(spec, plan::is_free);
     };
     let deadline = Instant::now() + LEFTOVERS_END_WITHIN;
-    let held = loop {
-        let held = plan.ports().find(|port| !plan::is_free(*port));
-        if held.is_none() || Instant::now() >= deadline {
-            break held;
+    let busy_port = loop {
+        let busy_port = plan.ports().find(|port| !plan::is_free(*port));
+        if busy_port.is_none() || Instant::now() >= deadline {
+            break busy_port;
         }
         tokio::time::sleep(REFRESH).await;
     };
-    match held {
+    match busy_port {
         None => {
-            let mut notes = vec![format!("starting the fleet of {} again", dir.display())];
+            let mut notes = vec![format!("restarting the fleet in {}", dir.display())];
             if options.conflicts_with(&plan) {
                 notes.push(
                     "the existing fleet keeps its settings: --replicas, --sentinels, --down-after and \
@@ -178,9 +188,9 @@ fn log_path(dir: &Path, node: &Node) -> PathBuf {
 
 struct Running<'a> {
     plan: &'a Plan,
-    home: &'a mut FleetDir,
+    fleet_dir: &'a mut FleetDir,
     nodes: Vec<Node>,
-    show: Show,
+    display: FleetDisplay,
     events: mpsc::UnboundedReceiver<ProcessEvent>,
     shutdown: Shutdown,
 }
@@ -188,28 +198,29 @@ struct Running<'a> {
 impl Running<'_> {
     /// Runs until the user stops the fleet.
     async fn run(mut self) -> Result<(), Failure> {
-        print(format!("starting {} processes in {}\n", self.nodes.len(), self.home.dir.display()))?;
+        print(format!("starting {} processes in {}\n", self.nodes.len(), self.fleet_dir.dir.display()))?;
         if !self.wait_until_ready().await? {
             return Ok(());
         }
-        print(self.show.summary(self.plan, &self.home.dir))?;
-        self.show.open()?;
+        self.display.start_reporting();
+        print(self.display.overview(self.plan, &self.fleet_dir.dir))?;
+        self.display.open()?;
         let mut tick = tokio::time::interval(REFRESH);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 _ = self.shutdown.requested() => break,
-                Some(news) = self.events.recv() => self.show.on_process_event(news),
+                Some(event) = self.events.recv() => self.display.on_process_event(event),
                 _ = tick.tick() => {
                     let status = self.fetch_status().await;
-                    self.show.status(status);
-                    if self.show.refresh()? {
+                    self.display.on_status(status);
+                    if self.display.refresh()? {
                         break;
                     }
                 }
             }
         }
-        self.show.close();
+        self.display.close();
         Ok(())
     }
 
@@ -221,15 +232,15 @@ impl Running<'_> {
         loop {
             tokio::select! {
                 _ = self.shutdown.requested() => return Ok(false),
-                Some(news) = self.events.recv() => self.show.on_process_event(news),
+                Some(event) = self.events.recv() => self.display.on_process_event(event),
                 _ = tick.tick() => {
                     let status = self.fetch_status().await;
                     let ready = status.as_ref().is_some_and(|status| self.is_ready(status));
-                    self.show.status(status);
+                    self.display.on_status(status);
                     if ready {
                         return Ok(true);
                     }
-                    if self.show.refresh()? {
+                    if self.display.refresh()? {
                         return Ok(false);
                     }
                 }
@@ -248,32 +259,32 @@ impl Running<'_> {
                 && group.replicas.iter().all(|replica| replica.link_up == Some(true))
         });
         let all_peers = status.peers.iter().all(|peer| peer.connected || peer.id == status.node);
-        render::is_healthy(status) && all_data && all_peers && self.show.all_running()
+        summary::is_healthy(status) && all_data && all_peers && self.display.all_running()
     }
 
     fn why_not_ready(&mut self) -> String {
-        self.home.keep();
+        self.fleet_dir.keep();
         let mut text = format!("the fleet was not ready within {} s; ", READY_WITHIN.as_secs());
-        text.push_str(&self.show.not_ready_reason());
+        text.push_str(&self.display.not_ready_reason());
         for node in &self.nodes {
-            let log = std::fs::read_to_string(log_path(&self.home.dir, node)).unwrap_or_default();
+            let log = std::fs::read_to_string(log_path(&self.fleet_dir.dir, node)).unwrap_or_default();
             let lines: Vec<&str> = log.lines().collect();
             for line in &lines[lines.len().saturating_sub(2)..] {
                 text.push_str(&format!("\n  {}: {line}", node.name));
             }
         }
-        text.push_str(&format!("\nFull logs: {}", self.home.dir.join("log").display()));
+        text.push_str(&format!("\nFull logs: {}", self.fleet_dir.dir.join("log").display()));
         text
     }
 
     /// Returns the status of the first sentinel that has quorum contact, or else of any sentinel.
     async fn fetch_status(&self) -> Option<Status> {
         let ports: Vec<u16> = self.plan.sentinels.iter().map(|ports| ports.port).collect();
-        let asked = tokio::task::spawn_blocking(move || {
+        let task = tokio::task::spawn_blocking(move || {
             let mut stale = None;
             for port in ports {
                 let address = Address::new("127.0.0.1", port);
-                let status = Client::dial(&address, ASK_DEADLINE).and_then(|mut client| client.status());
+                let status = Client::dial(&address, STATUS_TIMEOUT).and_then(|mut client| client.status());
                 match status {
                     Ok(status) if status.fresh => return Some(status),
                     Ok(status) => stale = stale.or(Some(status)),
@@ -282,6 +293,6 @@ impl Running<'_> {
             }
             stale
         });
-        asked.await.ok().flatten()
+        task.await.ok().flatten()
     }
 }

@@ -19,7 +19,7 @@ pub(super) fn button(action: &'static str, label: &str) -> Element {
     el("button", "").attr("type", "button").attr("data-act", action).text(label)
 }
 
-/// What may be done with this group now.
+/// The buttons for the actions that apply to this group now.
 pub(super) fn bar(group: &GroupStatus) -> Option<Element> {
     let mut buttons = Vec::new();
     if !group.replicas.is_empty() && group.failover.is_none() {

@@ -30,10 +30,10 @@ fn day_and_time(ms: u64) -> String {
     calendar::rfc3339(Wall(ms)).replace('T', " ").chars().take(16).collect()
 }
 
-fn heading(what: &str, group: &str, tone: &str, word: &str) -> Element {
+fn heading(what: &str, group: &str, tone: &str, label: &str) -> Element {
     el("div", "line")
         .child(el("span", "").child(el("strong", "").text(what)).text(format!(" on {group}")))
-        .child(el("span", &format!("tag {tone}")).text(word))
+        .child(el("span", &format!("tag {tone}")).text(label))
 }
 
 fn running(run: &DrillRun) -> Element {
@@ -45,7 +45,7 @@ fn running(run: &DrillRun) -> Element {
 }
 
 fn result(card: &DrillResult) -> Element {
-    let (tone, word) = match card.verdict {
+    let (tone, label) = match card.verdict {
         Verdict::Passed => ("ok", "passed"),
         Verdict::SloMissed => ("warn", "too slow"),
         Verdict::Failed => ("bad", "failed"),
@@ -55,7 +55,7 @@ fn result(card: &DrillResult) -> Element {
         card.scenario.name(),
         &card.group,
         tone,
-        word,
+        label,
     ));
     if let Some(gap_us) = card.gap_us {
         item = item.child(gap(gap_us, card.slo_gap_ms));
@@ -63,9 +63,9 @@ fn result(card: &DrillResult) -> Element {
     let (passed, all) = (card.checks.iter().filter(|check| check.passed).count(), card.checks.len());
     let checks = if all == 0 { String::new() } else { format!("{passed} of {all} checks passed") };
     let lost = if card.writes.lost == 0 {
-        format!("{} promised writes, none lost", card.writes.promised)
+        format!("{} confirmed writes, none lost", card.writes.promised)
     } else {
-        format!("{} of {} promised writes lost", card.writes.lost, card.writes.promised)
+        format!("{} of {} confirmed writes lost", card.writes.lost, card.writes.promised)
     };
     item = item
         .child(el("div", "line dim").child(el("span", "").text(lost)).child(el("span", "").text(checks)))
@@ -110,8 +110,8 @@ fn gap(gap_us: u64, slo_ms: Option<u64>) -> Element {
 }
 
 fn planned(plan: &DrillSchedule) -> Element {
-    let next = plan.next_ms.map_or_else(|| "not planned".to_owned(), day_and_time);
-    let mut item = el("li", "dot").child(heading(plan.scenario.name(), &plan.group, "", "planned")).child(
+    let next = plan.next_ms.map_or_else(|| "not scheduled".to_owned(), day_and_time);
+    let mut item = el("li", "dot").child(heading(plan.scenario.name(), &plan.group, "", "scheduled")).child(
         el("div", "line dim")
             .child(el("span", "").text(format!("next {next}")))
             .child(el("span", "mono").text(plan.schedule.clone())),

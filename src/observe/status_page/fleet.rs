@@ -10,7 +10,7 @@ use crate::stdx::time::Wall;
 
 const EVENTS_SHOWN: usize = 24;
 /// Followers rarely message each other, so an idle link older than this is shown only as connected.
-const HEARD_SHOWN_MS: u64 = 3_000;
+const LAST_SEEN_SHOWN_MS: u64 = 3_000;
 
 pub(super) fn side(status: &Status) -> Element {
     let mut side = el("div", "side").child(sentinels(status));
@@ -20,17 +20,17 @@ pub(super) fn side(status: &Status) -> Element {
     if status.webhooks.is_empty() { side } else { side.child(webhooks(status)) }
 }
 
-/// How many sentinels are in touch with this one.
+/// Says how many sentinels are connected to this one.
 pub(super) fn sentence(status: &Status) -> String {
     if let Some(lost) = status.lost_sentinels() {
         return lost;
     }
     let others = || status.peers.iter().filter(|peer| peer.id != status.node);
-    let (all, touched) = (others().count() + 1, others().filter(|peer| peer.connected).count() + 1);
-    if all == touched {
+    let (all, connected) = (others().count() + 1, others().filter(|peer| peer.connected).count() + 1);
+    if all == connected {
         format!("{all} sentinel{} connected.", plural(all))
     } else {
-        format!("Only {touched} of {all} sentinels connected.")
+        format!("Only {connected} of {all} sentinels connected.")
     }
 }
 
@@ -42,8 +42,8 @@ fn sentinels(status: &Status) -> Element {
     let me = status.peers.iter().find(|peer| peer.id == status.node);
     let mut rows: Vec<(u64, Element)> = others.collect();
     let address = me.map_or("this sentinel".to_owned(), |peer| format!("{} (this one)", peer.address));
-    let touch = if status.fresh { ("ok", "has quorum") } else { ("bad", "no quorum") };
-    rows.push((status.node, row(status.node, &status.raft_role, address, touch.0, touch.1.to_owned())));
+    let quorum = if status.fresh { ("ok", "has quorum") } else { ("bad", "no quorum") };
+    rows.push((status.node, row(status.node, &status.raft_role, address, quorum.0, quorum.1.to_owned())));
     rows.sort_by_key(|(id, _)| *id);
     el("section", "card")
         .child(el("h3", "").text("Sentinels"))
@@ -51,12 +51,12 @@ fn sentinels(status: &Status) -> Element {
 }
 
 fn other(peer: &PeerStatus, role: &str) -> Element {
-    let heard = ago_or_none(peer.last_heard_ms);
+    let last_seen = ago_or_none(peer.last_heard_ms);
     let (tone, text) = match (peer.connected, peer.last_heard_ms) {
         _ if peer.down => ("bad", "down".to_owned()),
-        (true, Some(0..=HEARD_SHOWN_MS)) => ("ok", format!("last seen {heard} ago")),
+        (true, Some(0..=LAST_SEEN_SHOWN_MS)) => ("ok", format!("last seen {last_seen} ago")),
         (true, _) => ("ok", "connected".to_owned()),
-        (false, Some(_)) => ("bad", format!("silent for {heard}")),
+        (false, Some(_)) => ("bad", format!("no contact for {last_seen}")),
         (false, None) => ("bad", "never seen".to_owned()),
     };
     row(peer.id, role, peer.address.to_string(), tone, text)
@@ -87,20 +87,20 @@ fn webhook(hook: &WebhookStatus, deliverer: Option<NodeId>) -> Element {
         _ if hook.pending > 0 && deliverer.is_some() => "idle",
         _ => "ok",
     };
-    let (word, class) = match hook.pending {
+    let (label, class) = match hook.pending {
         _ if hook.disabled.is_some() => ("disabled".to_owned(), "tag bad"),
         0 => ("none pending".to_owned(), "tag"),
-        pending => (format!("{pending} waiting"), "tag warn"),
+        pending => (format!("{pending} pending"), "tag warn"),
     };
     let first =
-        el("div", "line").child(el("strong", "").text(&*hook.name)).child(el("span", class).text(word));
+        el("div", "line").child(el("strong", "").text(&*hook.name)).child(el("span", class).text(label));
     let failures = match (deliverer, hook.failures) {
         (Some(leader), _) => format!("sentinel {leader} delivers; see its page for details"),
         (None, 0) => String::new(),
         (None, failures) => format!("{failures} failures"),
     };
     let second = el("div", "line dim")
-        .child(el("span", "").text(format!("up to event {}", hook.delivered_up_to)))
+        .child(el("span", "").text(format!("delivered up to event {}", hook.delivered_up_to)))
         .child(el("span", "").text(failures));
     let place = [hook.format.as_str(), hook.endpoint.as_str()];
     let place: Vec<&str> = place.into_iter().filter(|part| !part.is_empty()).collect();
@@ -109,13 +109,14 @@ fn webhook(hook: &WebhookStatus, deliverer: Option<NodeId>) -> Element {
         item = item.child(el("div", "dim payload").text(place.join(" to ")));
     }
     if let Some(why) = &hook.disabled {
-        item = item.child(el("div", "error").text(format!("Nothing is sent: {why}")));
+        item = item.child(el("div", "error").text(format!("Disabled: {why}")));
     } else if let Some(error) = &hook.last_error {
         item = item.child(el("div", "error").text(&**error));
     }
     let kept = hook.dead.len();
     if kept > 0 {
-        let remedy = format!("{kept} given up; they can be replayed: vedette webhooks replay {}", hook.name);
+        let remedy =
+            format!("{kept} failed permanently; to resend them, run: vedette webhooks replay {}", hook.name);
         item = item.child(el("div", "error").text(remedy));
     }
     item
@@ -135,7 +136,7 @@ pub(super) fn events(status: &Status) -> Element {
     }
     let card = el("section", "card").child(el("h3", "").text("Events"));
     if list.is_empty() {
-        return card.child(el("p", "dim").text(format!("Nothing in {}.", ago(status.uptime_ms))));
+        return card.child(el("p", "dim").text(format!("No events in the last {}.", ago(status.uptime_ms))));
     }
     card.child(el("ol", "events").children(list))
 }

@@ -36,7 +36,7 @@ pub(super) fn card(group: &GroupStatus, status: &Status, key: usize) -> Element 
         .child(el("span", &format!("pill {tone}")).text(situation))
         .child(
             el("span", "epoch")
-                .attr("title", "counts failovers; only grows")
+                .attr("title", "increases with every failover")
                 .text(format!("epoch {}", group.epoch)),
         );
     let mut card = el("section", &format!("card group {tone}{}", if status.fresh { "" } else { " old" }))
@@ -58,7 +58,7 @@ fn servers(group: &GroupStatus, status: &Status, key: usize) -> Element {
     el("div", "servers").child(el("div", "picture").child(topology::drawing(group, status, key))).child(nodes)
 }
 
-/// A group in one line: a large fleet stays a page that can be read.
+/// A group in one line, which keeps the page of a large fleet readable.
 pub(super) fn line(group: &GroupStatus, key: usize) -> Element {
     let worst = group.replicas.iter().filter_map(|replica| replica.lag_bytes).max();
     let replicas = group.replicas.len();
@@ -69,7 +69,7 @@ pub(super) fn line(group: &GroupStatus, key: usize) -> Element {
         .child(el("span", "dim").text(format!("{replicas} replica{}", plural(replicas))))
         .child(
             el("span", "dim")
-                .text(worst.map_or("no lag known".to_owned(), |lag| format!("lag {}", bytes(lag)))),
+                .text(worst.map_or("lag unknown".to_owned(), |lag| format!("lag {}", bytes(lag)))),
         )
         .child(el("span", "epoch").text(format!("epoch {}", group.epoch)))
 }
@@ -79,11 +79,11 @@ fn facts(group: &GroupStatus) -> Element {
         el("div", "").child(el("dt", "").text(name)).child(el("dd", "").text(value))
     };
     let quorum = group.sync_quorum;
-    let promise = if quorum == 0 {
+    let wait_quorum = if quorum == 0 {
         "no replica, no guarantee".to_owned()
     } else {
         match group.sync_set.len() {
-            0 => format!("{quorum}, and none is in sync"),
+            0 => format!("{quorum}, but no replica is in sync"),
             members => format!("{quorum} of {members} in sync"),
         }
     };
@@ -93,18 +93,18 @@ fn facts(group: &GroupStatus) -> Element {
     };
     el("dl", "facts")
         .child(fact("Mode", group.mode.clone()))
-        .child(fact("WAIT quorum", promise))
+        .child(fact("WAIT quorum", wait_quorum))
         .child(fact("Down quorum", format!("{} sentinel{}", group.quorum, plural(group.quorum))))
         .child(fact("Down after", ago_or_none(Some(group.down_after_ms))))
         .child(fact("Failovers", group.failovers.to_string()))
-        .child(fact("Last switch", switched))
+        .child(fact("Last failover", switched))
 }
 
 /// Display names of the failover steps, with the Redis phases that each covers.
 const STEPS: &[(&str, &[&str])] = &[
-    ("Freeze and choose", &["none", "wait_start", "select_slave"]),
+    ("Freeze and select", &["none", "wait_start", "select_slave"]),
     ("Promote and confirm", &["send_slaveof_noone", "wait_promotion"]),
-    ("Re-point replicas", &["reconf_slaves", "update_config"]),
+    ("Reconfigure replicas", &["reconf_slaves", "update_config"]),
 ];
 
 fn progress(failover: &FailoverStatus) -> Element {
@@ -118,8 +118,8 @@ fn progress(failover: &FailoverStatus) -> Element {
         el("li", class).text(*name)
     });
     let successor = match &failover.successor {
-        Some(address) => format!("Successor: {address}."),
-        None => "The successor is not chosen yet.".to_owned(),
+        Some(address) => format!("New master: {address}."),
+        None => "No replica is selected yet.".to_owned(),
     };
     let began = calendar::time_of_day(Wall(failover.started_ms));
     let text = format!("{}. {successor} Epoch {}, since {began}.", trim(&failover.cause), failover.epoch);

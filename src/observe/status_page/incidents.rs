@@ -24,17 +24,17 @@ pub(super) fn card(status: &Status) -> Option<Element> {
         .child(el("ul", "stories").children(list));
     if total > SHOWN {
         let more = el("p", "dim more")
-            .text(format!("The newest {SHOWN} of {total}. All of them: "))
+            .text(format!("Showing the newest {SHOWN} of {total}. See all "))
             .child(el("a", "").attr("href", "/api/incidents").text("as JSON"))
-            .text(", or vedette incidents.");
+            .text(", or run: vedette incidents");
         card = card.child(more);
     }
     Some(card)
 }
 
 fn entry(incident: &Incident) -> Element {
-    let (tone, word) = match incident.outcome {
-        Outcome::Open => ("busy", "under way"),
+    let (tone, label) = match incident.outcome {
+        Outcome::Open => ("busy", "in progress"),
         Outcome::Published => ("busy", "reconfiguring replicas"),
         Outcome::Ended if incident.receipt.risk.is_some() => ("warn", "done, data at risk"),
         Outcome::Ended => ("ok", "done"),
@@ -50,17 +50,12 @@ fn entry(incident: &Incident) -> Element {
     }
     let head = el("div", "line")
         .child(el("strong", "").text(incident.id.clone()))
-        .child(el("span", &format!("pill {tone}")).text(word))
+        .child(el("span", &format!("pill {tone}")).text(label))
         .child(el("span", "dim").text(cause))
         .child(el("time", "id dim").attr("datetime", calendar::rfc3339(Wall(from))).text(when));
     let mut summary = incident.headline();
     if let Some(ms) = incident.outage_ms {
-        let of = match incident.outcome {
-            Outcome::Kept => "without a master",
-            _ if incident.was_lost() => "from the last answer to the new master",
-            _ => "without a master",
-        };
-        summary.push_str(&format!(", {} {of}", span(ms)));
+        summary.push_str(&format!(", outage {}", span(ms)));
     }
     let mut item = el("li", "story")
         .attr("data-key", incident.epoch.to_string())
@@ -70,8 +65,10 @@ fn entry(incident: &Incident) -> Element {
     if !phases.is_empty() {
         item = item.child(bar(incident, &phases)).child(legend(&phases));
     }
-    item.child(el("p", "lost").child(el("span", "dim").text("Lost: ")).text(incident.receipt.verdict.clone()))
-        .child(details(incident, from))
+    item.child(
+        el("p", "lost").child(el("span", "dim").text("Data loss: ")).text(incident.receipt.verdict.clone()),
+    )
+    .child(details(incident, from))
 }
 
 struct Phase {
@@ -91,18 +88,18 @@ fn phases(incident: &Incident) -> Vec<Phase> {
     let chosen = at(StepKind::Chosen);
     let published = at(StepKind::Published);
     let mut all = Vec::new();
-    let mut stretch = |name, class, from: Option<u64>, to: Option<u64>| {
+    let mut add_phase = |name, class, from: Option<u64>, to: Option<u64>| {
         if let (Some(from_ms), Some(to_ms)) = (from, to) {
             all.push(Phase { name, class, from_ms, to_ms: to_ms.max(from_ms) });
         }
     };
     if incident.was_lost() {
-        stretch("detect", "detect", first, began);
+        add_phase("detect", "detect", first, began);
     }
-    let choosing = if incident.planned { "hand over" } else { "freeze and choose" };
-    stretch(choosing, "choose", began, chosen.or(over));
-    stretch("promote", "promote", chosen, published.or(over));
-    stretch("re-point", "repoint", published, ended);
+    let choosing = if incident.planned { "catch up" } else { "freeze and select" };
+    add_phase(choosing, "choose", began, chosen.or(over));
+    add_phase("promote", "promote", chosen, published.or(over));
+    add_phase("reconfigure", "repoint", published, ended);
     all
 }
 
@@ -151,11 +148,11 @@ fn legend(phases: &[Phase]) -> Element {
 
 fn details(incident: &Incident, from: u64) -> Element {
     let steps = incident.steps.iter().map(|step| {
-        let place = step.instance.as_ref().map(ToString::to_string).unwrap_or_default();
+        let instance = step.instance.as_ref().map(ToString::to_string).unwrap_or_default();
         el("li", "")
             .child(el("span", "at mono").text(format!("+{} ms", step.at_ms.saturating_sub(from))))
             .child(el("strong", "").text(step.step.name().replace('-', " ")))
-            .child(el("span", "mono dim").text(place))
+            .child(el("span", "mono dim").text(instance))
             .child(el("span", "what").text(step.text.clone()))
     });
     let leaders: Vec<String> = incident.leaders.iter().map(|id| format!("sentinel {id}")).collect();
@@ -170,12 +167,12 @@ fn details(incident: &Incident, from: u64) -> Element {
             ));
         }
         facts.extend(evidence.complaint.iter().map(|complaint| ("Last reply", complaint.clone())));
-        facts.extend(evidence.witnesses.iter().take(8).map(|w| ("Witness", witness(w))));
+        facts.extend(evidence.witnesses.iter().take(8).map(|w| ("Replica", witness(w))));
     }
     facts.extend(incident.copies.iter().take(8).map(|copy| {
         let chosen = if incident.successor.as_ref() == Some(&copy.address) { ", chosen" } else { "" };
-        let counts = if copy.counts { "" } else { ", does not count" };
-        ("Copy", format!("{} at offset {}{counts}{chosen}", copy.address, copy.offset))
+        let counts = if copy.counts { "" } else { ", not a synced copy" };
+        ("Frozen", format!("{} at offset {}{counts}{chosen}", copy.address, copy.offset))
     }));
     if let Some(reason) = &incident.reason {
         facts.push(("Reason", reason.clone()));
@@ -184,7 +181,7 @@ fn details(incident: &Incident, from: u64) -> Element {
         .into_iter()
         .map(|(name, value)| el("div", "").child(el("dt", "").text(name)).child(el("dd", "").text(value)));
     el("details", "")
-        .child(el("summary", "").text("Step by step"))
+        .child(el("summary", "").text("Timeline"))
         .child(el("ol", "steplist").children(steps))
         .child(el("dl", "evidence").children(facts))
 }
@@ -193,7 +190,7 @@ fn witness(witness: &Witness) -> String {
     let link = match (witness.reachable, witness.link_up) {
         (false, _) => "was unreachable",
         (true, Some(true)) => "was still replicating from the master",
-        (true, Some(false)) => "had also lost the master",
+        (true, Some(false)) => "had lost its link to the master",
         (true, None) => "had not answered yet",
     };
     match witness.heard_ms_ago {

@@ -29,14 +29,14 @@ pub(super) fn card(instance: &InstanceStatus, role: &'static str, group: &GroupS
     value("offset", "", instance.offset.map_or("unknown".to_owned(), thousands));
     if role == "replica" {
         // The last report of an unreachable replica is stale.
-        let here = instance.reachable && !instance.sdown;
-        let (class, text) = match instance.lag_bytes.filter(|_| here) {
+        let is_up = instance.reachable && !instance.sdown;
+        let (class, text) = match instance.lag_bytes.filter(|_| is_up) {
             Some(0) => ("good", "none".to_owned()),
             Some(lag) => ("", bytes(lag)),
             None => ("", "unknown".to_owned()),
         };
         value("lag", class, text);
-        let (class, text) = match instance.link_up.filter(|_| here) {
+        let (class, text) = match instance.link_up.filter(|_| is_up) {
             Some(true) => ("good", "up"),
             Some(false) => ("poor", "down"),
             None => ("", "unknown"),
@@ -44,9 +44,9 @@ pub(super) fn card(instance: &InstanceStatus, role: &'static str, group: &GroupS
         value("link", class, text.to_owned());
     } else if instance.bundled {
         match instance.vouched() {
-            Vouched::ByReplicas => value("vouched by", "good", "replicas".to_owned()),
-            Vouched::ByLease { left_ms } => value("vouched by", "good", format!("lease, {left_ms} ms")),
-            Vouched::ByNobody => value("vouched by", "poor", "nobody".to_owned()),
+            Vouched::ByReplicas => value("lease from", "good", "replicas".to_owned()),
+            Vouched::ByLease { left_ms } => value("lease from", "good", format!("sentinels, {left_ms} ms")),
+            Vouched::ByNobody => value("lease from", "poor", "no lease".to_owned()),
             // Only the leader queries the lease, and "unknown" would look like a fault on a follower's page.
             Vouched::Unknown => {}
         }
@@ -63,11 +63,12 @@ pub(super) fn card(instance: &InstanceStatus, role: &'static str, group: &GroupS
         tag("tag", format!("zone {zone}"));
     }
     if chosen {
-        tag("tag busy", "chosen successor".to_owned());
+        tag("tag busy", "selected for promotion".to_owned());
     }
-    if let Some(whom) = instance.follows.as_ref().filter(|w| role == "replica" && **w != group.master.address)
+    if let Some(source) =
+        instance.follows.as_ref().filter(|w| role == "replica" && **w != group.master.address)
     {
-        tag("tag warn", format!("follows {whom}"));
+        tag("tag warn", format!("follows {source}"));
     }
     if role == "replica" {
         if instance.in_sync_set {
@@ -78,7 +79,7 @@ pub(super) fn card(instance: &InstanceStatus, role: &'static str, group: &GroupS
     }
     let expected = if role == "master" { "master" } else { "slave" };
     if instance.role != expected && instance.role != "unknown" {
-        tag("tag warn", format!("reports {}", instance.role));
+        tag("tag warn", format!("reports role {}", instance.role));
     }
     tag("tag", if instance.bundled { "bundled" } else { "stock" }.to_owned());
     if let Some(priority) = instance.priority.filter(|&priority| priority != 100) {

@@ -79,7 +79,7 @@ pub fn tree(status: &Status) -> Element {
     page = page.children(policy::fleet(status));
     if status.groups.is_empty() {
         let hint =
-            "No group is watched yet. Add one under masters: in sentinel.yaml, or send SENTINEL MONITOR.";
+            "No group is monitored yet. Add one under masters: in sentinel.yaml, or send SENTINEL MONITOR.";
         page = page.child(el("section", "card empty").text(hint));
     }
     let mut main = el("main", "groups").children(drawn);
@@ -102,19 +102,17 @@ fn header(status: &Status) -> Element {
         .child(el("rect", "").attr("width", "32").attr("height", "32").attr("rx", "8"))
         .child(el("path", "").attr("d", "M8 10l8 13 8-13"))
         .child(el("circle", "").attr("cx", "16").attr("cy", "9.5").attr("r", "2.6"));
-    let touch = if status.fresh {
-        el("span", "pill ok").attr("contact with a majority of the sentinels", "has quorum").text("in touch")
+    let quorum = if status.fresh {
+        el("span", "pill ok").attr("title", "in contact with a majority of the sentinels").text("has quorum")
     } else {
-        el("span", "pill bad")
-            .attr("contact with a majority of the sentinels", "no quorum")
-            .text("out of touch")
+        el("span", "pill bad").attr("title", "no contact with a majority of the sentinels").text("no quorum")
     };
     el("header", "top").child(el("div", "brand").child(logo).child(el("strong", "").text("Vedette"))).child(
         el("div", "whoami")
             .child(el("span", "").text(format!("sentinel {}", status.node)))
             .child(el("span", "dim").text(&*status.raft_role))
-            .child(touch)
-            .child(el("span", "live").attr("title", "updates as things happen").text("live")),
+            .child(quorum)
+            .child(el("span", "live").attr("title", "this page updates automatically").text("live")),
     )
 }
 
@@ -137,7 +135,7 @@ fn verdict(status: &Status) -> Element {
     } else if total == 0 {
         (
             "idle",
-            "Nothing to watch".to_owned(),
+            "No groups to monitor".to_owned(),
             "The sentinels have a quorum; no group is configured.".to_owned(),
         )
     } else if unhealthy.is_empty() {
@@ -156,11 +154,11 @@ fn verdict(status: &Status) -> Element {
             fleet::sentence(status)
         );
         match (down, behind) {
-            (0, 0) => ("ok", "All is well".to_owned(), text),
-            (0, 1) => ("warn", "Every master serves, a replica is not in sync".to_owned(), text),
-            (0, _) => ("warn", format!("Every master serves, {behind} replicas are not in sync"), text),
-            (1, _) => ("warn", "Every master serves, a replica is down".to_owned(), text),
-            _ => ("warn", format!("Every master serves, {down} replicas are down"), text),
+            (0, 0) => ("ok", "The fleet is healthy".to_owned(), text),
+            (0, 1) => ("warn", "All masters are up, but 1 replica is not in sync".to_owned(), text),
+            (0, _) => ("warn", format!("All masters are up, but {behind} replicas are not in sync"), text),
+            (1, _) => ("warn", "All masters are up, but 1 replica is down".to_owned(), text),
+            _ => ("warn", format!("All masters are up, but {down} replicas are down"), text),
         }
     } else {
         let worst =
@@ -174,8 +172,8 @@ fn verdict(status: &Status) -> Element {
     };
     let down = status.peers.iter().filter(|peer| peer.down).count();
     let (class, title) = match (class, down) {
-        ("ok", 1) => ("warn", "Every master serves, a sentinel is down".to_owned()),
-        ("ok", 2..) => ("warn", format!("Every master serves, {down} sentinels are down")),
+        ("ok", 1) => ("warn", "All masters are up, but 1 sentinel is down".to_owned()),
+        ("ok", 2..) => ("warn", format!("All masters are up, but {down} sentinels are down")),
         _ => (class, title),
     };
     el("section", &format!("verdict {class}"))
@@ -200,7 +198,7 @@ fn plural(count: usize) -> &'static str {
     if count == 1 { "" } else { "s" }
 }
 
-/// A length of time for a person: the two largest units that matter.
+/// Formats a duration with its two largest units.
 fn ago(ms: u64) -> String {
     let s = ms / 1000;
     match ms {
@@ -212,7 +210,7 @@ fn ago(ms: u64) -> String {
     }
 }
 
-/// A short length of time, in which tenths of a second matter.
+/// Formats a short duration, with tenths of a second.
 fn span(ms: u64) -> String {
     if (1_000..60_000).contains(&ms) { format!("{}.{} s", ms / 1000, ms / 100 % 10) } else { ago(ms) }
 }

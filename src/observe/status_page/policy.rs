@@ -6,12 +6,12 @@ use crate::observe::view::{Element, el};
 use crate::stdx::calendar;
 use crate::stdx::time::Wall;
 
-fn moment(ms: u64) -> String {
+fn date_time(ms: u64) -> String {
     calendar::rfc3339(Wall(ms)).replace('T', " ").chars().take(16).collect()
 }
 
 fn until(ms: Option<u64>) -> String {
-    ms.map_or("until it is resumed".to_owned(), |ms| format!("until {}", moment(ms)))
+    ms.map_or("until it is resumed".to_owned(), |ms| format!("until {}", date_time(ms)))
 }
 
 fn paused(what: &str, pause: &PauseStatus) -> Element {
@@ -26,15 +26,15 @@ fn paused(what: &str, pause: &PauseStatus) -> Element {
 }
 
 fn held(held: &HeldStatus) -> Element {
-    let end = held.until_ms.map_or(String::new(), |ms| format!(" It ends by itself at {}.", moment(ms)));
+    let end = held.until_ms.map_or(String::new(), |ms| format!(" The hold ends at {}.", date_time(ms)));
     el("p", "note warn").text(format!(
-        "Held back by the {} guard: {}.{end}",
+        "On hold because of the {} guard: {}.{end}",
         held.guard,
         held.reason.trim_end_matches('.')
     ))
 }
 
-/// Under a group's heading.
+/// The notes shown under a group's heading.
 pub(super) fn notes(group: &GroupStatus) -> Vec<Element> {
     let policy = &group.policy;
     let mut notes = Vec::new();
@@ -51,8 +51,7 @@ pub(super) fn notes(group: &GroupStatus) -> Vec<Element> {
     }
     if policy.flapping {
         notes.push(el("p", "note warn").text(format!(
-            "{} automatic failovers in {} min, {} are allowed: the next one waits for an operator's \
-             acknowledgement.",
+            "{} automatic failovers in {} min (limit: {}). The next one needs an operator's acknowledgement.",
             policy.failovers_counted,
             policy.failovers_window_ms / 60_000,
             policy.failovers_max
@@ -62,20 +61,20 @@ pub(super) fn notes(group: &GroupStatus) -> Vec<Element> {
         notes.push(el("p", "note").text(format!("The master role moves to {to} once it has caught up.")));
     }
     if let Some(at) = group.scheduled_ms {
-        notes.push(el("p", "note").text(format!("A switchover is scheduled for {} UTC.", moment(at))));
+        notes.push(el("p", "note").text(format!("A switchover is scheduled for {} UTC.", date_time(at))));
     }
     notes
 }
 
-/// Above all groups: the whole fleet is held.
+/// The card shown above all groups during a fleet-wide hold.
 pub(super) fn fleet(status: &Status) -> Option<Element> {
     let hold = status.held.as_ref()?;
     Some(
         el("section", "card group warn")
-            .child(el("h3", "").text("All automatic failovers are held"))
+            .child(el("h3", "").text("All automatic failovers are on hold"))
             .child(el("p", "").text(format!(
                 "Since {}: {}.",
-                moment(hold.since_ms),
+                date_time(hold.since_ms),
                 hold.reason.trim_end_matches('.')
             )))
             .child(

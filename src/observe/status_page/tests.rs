@@ -74,37 +74,37 @@ fn page_is_self_contained_with_strict_csp() {
 }
 
 #[test]
-fn the_first_sentence_says_what_matters_most() {
+fn headline_names_the_worst_problem() {
     let says = |status: &Status, text: &str| {
         let page = html(status, &Viewer::default());
         assert!(page.contains(text), "missing: {text}");
     };
     let mut status = sample::healthy();
-    says(&status, "<h1>All is well</h1><p>2 groups, 4 replicas. 3 sentinels connected.</p>");
+    says(&status, "<h1>The fleet is healthy</h1><p>2 groups, 4 replicas. 3 sentinels connected.</p>");
     status.peers[0].connected = false;
     says(&status, "Only 2 of 3 sentinels connected.");
     status.peers[0].down = true;
-    says(&status, "<h1>Every master serves, a sentinel is down</h1><p>2 groups, 4 replicas. Sentinel 2 (");
+    says(&status, "<h1>All masters are up, but 1 sentinel is down</h1><p>2 groups, 4 replicas. Sentinel 2 (");
     says(&status, ") is down: 2 of 3 are left, and a failover needs 2.</p>");
     status.peers[0].down = false;
     status.groups[0].replicas[0].sdown = true;
-    says(&status, "<h1>Every master serves, a replica is down</h1>");
+    says(&status, "<h1>All masters are up, but 1 replica is down</h1>");
     status.groups[0].situation = crate::model::status::REPLICA_AWAY.into();
-    says(&status, "<h1>Every master serves, a replica is down</h1>");
+    says(&status, "<h1>All masters are up, but 1 replica is down</h1>");
     status.groups[0].replicas[0].sdown = false;
     status.groups[0].replicas[0].link_up = Some(false);
-    says(&status, "<h1>Every master serves, a replica is not in sync</h1>");
+    says(&status, "<h1>All masters are up, but 1 replica is not in sync</h1>");
     status = sample::failing_over();
     says(&status, "<h1>1 of 2 groups needs attention</h1><p>sessions</p>");
     let page = html(&status, &Viewer::default());
-    assert!(page.find("<h2>sessions</h2>") < page.find("<h2>mymaster</h2>"), "trouble comes first");
+    assert!(page.find("<h2>sessions</h2>") < page.find("<h2>mymaster</h2>"), "unhealthy groups come first");
     says(&status, "<li class=\"now\">Promote and confirm</li>");
-    says(&status, "chosen successor");
+    says(&status, "selected for promotion");
     status.fresh = false;
     says(&status, "<h1>This sentinel has lost contact with the majority</h1>");
-    says(&status, "Sentinel 3 (10.0.9.1:26381) is out of reach: 2 of 3 are in touch");
-    says(&status, ", 1 away</text>");
-    says(&Status { fresh: true, ..Status::default() }, "Nothing to watch");
+    says(&status, "Sentinel 3 (10.0.9.1:26381) is unreachable: 2 of 3 are reachable");
+    says(&status, ", 1 disconnected</text>");
+    says(&Status { fresh: true, ..Status::default() }, "No groups to monitor");
 }
 
 /// A master that refuses every write must be shown as failed.
@@ -126,14 +126,14 @@ fn follower_omits_leader_only_state() {
     status.raft_leader = Some(status.node);
     status.webhooks[0].pending = 4;
     let page = html(&status, &Viewer::default());
-    assert!(page.contains("vouched by") && !page.contains("dot idle") && !page.contains("see its page"));
+    assert!(page.contains("lease from") && !page.contains("dot idle") && !page.contains("see its page"));
     status.raft_leader = Some(status.node + 1);
     status.groups.iter_mut().for_each(|group| group.master.lease_ms = None);
     let page = html(&status, &Viewer::default());
-    assert!(!page.contains("vouched by") && page.contains("dot idle"), "nothing is claimed");
+    assert!(!page.contains("lease from") && page.contains("dot idle"), "nothing is claimed");
     assert!(page.contains(&format!("sentinel {} delivers", status.node + 1)));
     status.webhooks[0].pending = 0;
-    assert!(!html(&status, &Viewer::default()).contains("dot idle"), "all was delivered: that is agreed");
+    assert!(!html(&status, &Viewer::default()).contains("dot idle"), "completed deliveries are committed");
 }
 
 #[test]

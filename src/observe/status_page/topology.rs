@@ -14,10 +14,10 @@ const ROW: usize = 74;
 const TOP: usize = 56;
 const LEFT: usize = 4;
 const RIGHT: usize = WIDTH - NODE_WIDTH - 4;
-/// How far a chained replica stands in from the one that it follows.
+/// Indent of a chained replica relative to the replica that it follows.
 const INDENT: usize = 18;
 const ADDRESS_CHARS: usize = 20;
-/// Rows drawn; what does not fit is counted, and listed beside the drawing.
+/// Further replicas are only counted here; the list beside the drawing has all of them.
 const ROWS_MAX: usize = 12;
 const SENTINELS_MAX: usize = 9;
 
@@ -28,9 +28,9 @@ struct Row<'a> {
     parent: Option<usize>,
 }
 
-/// Replicas of the master first to last, each with those that follow it right behind.
+/// Orders the replicas depth first, so that each chained replica comes right after its source.
 fn rows(group: &GroupStatus) -> Vec<Row<'_>> {
-    let follows = |replica: &InstanceStatus, whom: &Address| replica.follows.as_ref() == Some(whom);
+    let follows = |replica: &InstanceStatus, source: &Address| replica.follows.as_ref() == Some(source);
     let chained = |replica: &InstanceStatus| {
         group
             .replicas
@@ -100,18 +100,18 @@ pub(super) fn drawing(group: &GroupStatus, status: &Status, key: usize) -> Eleme
     }
     let successor = group.failover.as_ref().and_then(|failover| failover.successor.as_ref());
     let master_line = match group.master.vouched() {
-        Vouched::ByReplicas => "vouched by replicas".to_owned(),
+        Vouched::ByReplicas => "lease from replicas".to_owned(),
         Vouched::ByLease { left_ms } => format!("lease {left_ms} ms"),
-        Vouched::ByNobody => "vouched by nobody".to_owned(),
+        Vouched::ByNobody => "no lease".to_owned(),
         Vouched::Unknown => group
             .master
             .offset
-            .map_or_else(|| "offset unknown".to_owned(), |o| format!("at {}", thousands(o))),
+            .map_or_else(|| "offset unknown".to_owned(), |o| format!("offset {}", thousands(o))),
     };
     picture = picture.child(node(&group.master, "master", LEFT, master_y, NODE_WIDTH, &master_line));
     for (at, row) in rows.iter().enumerate() {
         let line = match () {
-            () if successor == Some(&row.replica.address) => "chosen successor",
+            () if successor == Some(&row.replica.address) => "selected for promotion",
             () if row.replica.in_sync_set => "in sync set",
             () => "not in sync set",
         };
@@ -123,7 +123,7 @@ pub(super) fn drawing(group: &GroupStatus, status: &Status, key: usize) -> Eleme
             el("text", "nobody")
                 .attr("x", (RIGHT + NODE_WIDTH / 2).to_string())
                 .attr("y", middle(TOP).to_string())
-                .text("no replica is known"),
+                .text("no known replica"),
         );
     }
     if hidden > 0 {
@@ -137,7 +137,7 @@ pub(super) fn drawing(group: &GroupStatus, status: &Status, key: usize) -> Eleme
     picture
 }
 
-/// The sentinels in a row above, a line down to the master that they watch.
+/// Draws the sentinels in a row, with a line down to the master.
 fn watchers(status: &Status, master_y: usize) -> Element {
     let mut all: Vec<(u64, bool)> =
         status.peers.iter().filter(|p| p.id != status.node).map(|p| (p.id, p.connected)).collect();
@@ -150,18 +150,18 @@ fn watchers(status: &Status, master_y: usize) -> Element {
     let mut group = el("g", "watchers").child(
         el("path", "watch").attr("d", format!("M{stem} 28 V{master_y} M{stem} 16 H{}", x(shown.max(1) - 1))),
     );
-    for (at, (id, touch)) in all.iter().take(shown).enumerate() {
+    for (at, (id, connected)) in all.iter().take(shown).enumerate() {
         let leads = status.raft_leader == Some(*id);
-        let class = match (touch, leads) {
+        let class = match (connected, leads) {
             (false, _) => "sentinel away",
             (true, true) => "sentinel leads",
             (true, false) => "sentinel",
         };
-        let what = match (touch, leads) {
+        let what = match (connected, leads) {
             (false, _) => "disconnected",
-            (true, true) => "leads",
-            (true, false) if status.raft_leader.is_none() => "knows no leader",
-            (true, false) => "follows",
+            (true, true) => "leader",
+            (true, false) if status.raft_leader.is_none() => "no leader known",
+            (true, false) => "follower",
         };
         let at = x(at).to_string();
         group = group.child(
@@ -171,12 +171,12 @@ fn watchers(status: &Status, master_y: usize) -> Element {
                 .child(el("text", "").attr("x", at).attr("y", "20.5").text(id.to_string())),
         );
     }
-    let away = all.iter().filter(|(_, touch)| !touch).count();
+    let away = all.iter().filter(|(_, connected)| !connected).count();
     let leader = match status.raft_leader {
-        Some(id) => format!("sentinel {id} leads"),
-        None => "no sentinel leads".to_owned(),
+        Some(id) => format!("leader: sentinel {id}"),
+        None => "no leader".to_owned(),
     };
-    let text = if away == 0 { leader } else { format!("{leader}, {away} away") };
+    let text = if away == 0 { leader } else { format!("{leader}, {away} disconnected") };
     group.child(
         el("text", "caption").attr("x", (x(shown.max(1) - 1) + 22).to_string()).attr("y", "20.5").text(text),
     )
@@ -227,14 +227,14 @@ fn glyph(tone: &str, x: usize, y: usize) -> Element {
 
 fn lag(replica: &InstanceStatus) -> String {
     match (instance::flow(replica), replica.lag_bytes) {
-        ("gone", _) => "gone".to_owned(),
-        ("broken", _) => "no link".to_owned(),
+        ("gone", _) => "down".to_owned(),
+        ("broken", _) => "link down".to_owned(),
         (_, Some(lag)) => bytes(lag),
         (_, None) => String::new(),
     }
 }
 
-/// The port is what tells two servers of one machine apart, so it always stays.
+/// Shortens the host but keeps the port, which distinguishes servers on one machine.
 fn short(address: &Address) -> String {
     let whole = address.to_string();
     if whole.chars().count() <= ADDRESS_CHARS {
@@ -251,12 +251,12 @@ fn description(group: &GroupStatus) -> String {
         format!("Master {}: {}.", group.master.address, instance::state(&group.master, "master").1);
     for row in rows(group).iter().take(ROWS_MAX) {
         let replica = row.replica;
-        let whom = match &replica.follows {
-            Some(whom) if *whom != group.master.address => format!(", follows {whom}"),
+        let source = match &replica.follows {
+            Some(source) if *source != group.master.address => format!(", follows {source}"),
             _ => String::new(),
         };
         let (_, state) = instance::state(replica, "replica");
-        text.push_str(&format!(" Replica {}{whom}: {state}, lag {}.", replica.address, lag(replica)));
+        text.push_str(&format!(" Replica {}{source}: {state}, lag {}.", replica.address, lag(replica)));
     }
     text
 }

@@ -1,0 +1,194 @@
+//! `vedette failover NAME`: requests a switchover, waits until it ends and prints the outcome in one line.
+
+use crate::cli::connection::client::Client;
+use crate::cli::output::events::{self, EventCursor};
+use crate::cli::output::summary::{self, Naming};
+use crate::cli::{Failure, SentinelOptions, print};
+use crate::model::Address;
+use crate::model::event::EventKind;
+use crate::model::status::FAILOVER_GIVEN_UP;
+use crate::model::status::{GroupStatus, Status};
+use crate::stdx::calendar::rfc3339;
+use crate::stdx::time::Wall;
+use std::time::{Duration, Instant};
+
+const POLL: Duration = Duration::from_millis(100);
+/// If the master is down, an attempt that was aborted in favour of a new one is followed by it within this
+/// time.
+const RETRY_GRACE: Duration = Duration::from_secs(2);
+/// With FORCE, an abort that was already in flight may be reported first, and reaching the servers takes
+/// time.
+const FORCE_GRACE: Duration = Duration::from_secs(5);
+
+#[derive(clap::Args, Clone, Debug)]
+pub(in crate::cli) struct FailoverOptions {
+    /// Group name, for example `mymaster`
+    name: String,
+    #[command(flatten)]
+    sentinel: SentinelOptions,
+    /// The replica to promote; by default the best one is chosen
+    #[arg(long = "to", value_name = "HOST:PORT")]
+    successor: Option<Address>,
+    /// Roll back if writes stay paused for this long; 10 to 60000 [default: 2000]
+    #[arg(long, value_name = "MILLISECONDS", value_parser = clap::value_parser!(u64).range(10..=60_000))]
+    timeout: Option<u64>,
+    /// Schedule the switchover for this time: Unix seconds, or for example 2026-11-22T03:00:00Z
+    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "force")]
+    at: Option<String>,
+    /// Cancel the scheduled switchover
+    #[arg(long, conflicts_with_all = ["at", "force", "successor", "timeout"])]
+    cancel: bool,
+    /// Show the scheduled switchover
+    #[arg(long, conflicts_with_all = ["at", "force", "successor", "timeout", "cancel"])]
+    scheduled: bool,
+    /// Fail over even if acknowledged writes may be lost
+    #[arg(long)]
+    force: bool,
+    /// Stop waiting after this long (the failover itself continues)
+    #[arg(long, default_value_t = 180, value_name = "SECONDS")]
+    follow: u64,
+    /// Also print the raw events while waiting
+    #[arg(long, short)]
+    verbose: bool,
+}
+
+pub(in crate::cli) fn run(options: &FailoverOptions) -> Result<(), Failure> {
+    let name = options.name.as_str();
+    let mut client = Client::connect(&options.sentinel)?;
+    let before = client.status()?;
+    let group = find(&before, name)?;
+    if options.scheduled {
+        return print(format!("{}\n", scheduled(group)));
+    }
+    if options.cancel {
+        client.call(&["SENTINEL", "FAILOVER", name, "CANCEL"])?;
+        return print(format!("{name}: cancelled {}\n", scheduled(group)));
+    }
+    let old_master = group.master.address.clone();
+    check_successor(options, group)?;
+    let mut cursor = EventCursor::from_now(&before);
+    let mut args = vec!["SENTINEL".to_owned(), "FAILOVER".to_owned(), name.to_owned()];
+    if let Some(successor) = &options.successor {
+        args.extend(["TO".to_owned(), successor.to_string()]);
+    }
+    if let Some(timeout) = options.timeout {
+        args.extend(["TIMEOUT".to_owned(), timeout.to_string()]);
+    }
+    if let Some(at) = &options.at {
+        args.extend(["AT".to_owned(), at.clone()]);
+    }
+    if options.force {
+        args.push("FORCE".to_owned());
+    }
+    let args: Vec<&str> = args.iter().map(String::as_str).collect();
+    // A switchover that started and was rolled back is reported below, with its reason.
+    if let Err(failure) = client.call_slow(&args)
+        && !failure.message.contains(FAILOVER_GIVEN_UP)
+    {
+        return Err(failure);
+    }
+    if options.at.is_some() {
+        return print(format!("{name}: scheduled; cancel it with: vedette failover {name} --cancel\n"));
+    }
+    let timeout = Duration::from_secs(options.follow);
+
+    let started = Instant::now();
+    let mut switched = false;
+    // When to report failure, and the reason. Cleared if another attempt starts first.
+    let mut aborted: Option<(Instant, String)> = None;
+    loop {
+        // Retry on errors: the failover is in the Raft log and does not depend on this sentinel.
+        if let Ok(status) = client.status() {
+            for event in cursor.take_new(&status).into_iter().filter(|event| event.group == name) {
+                if options.verbose {
+                    print(events::line(event) + "\n")?;
+                }
+                switched |= event.kind == EventKind::SwitchMaster;
+                if event.kind == EventKind::Reconfirmed {
+                    return print(outcome_line(&status, find(&status, name)?));
+                }
+                if event.kind == EventKind::TryFailover {
+                    aborted = None;
+                } else if event.kind.ends_attempt() {
+                    let reason = event.detail("reason").unwrap_or(event.kind.row().summary);
+                    let grace = match event.kind {
+                        _ if options.force => FORCE_GRACE,
+                        EventKind::AbortCaughtUp => RETRY_GRACE,
+                        _ => Duration::ZERO,
+                    };
+                    aborted = Some((Instant::now() + grace, reason.to_owned()));
+                }
+            }
+            if let Some((_, reason)) = aborted.as_ref().filter(|(at, _)| *at <= Instant::now()) {
+                return Err(Failure::new(format!(
+                    "the failover was aborted: {reason}; {old_master} is still the master"
+                )));
+            }
+            let group = find(&status, name)?;
+            // The status holds only the newest events, so a large group can displace `+switch-master`.
+            switched |= group.master.address != old_master;
+            if switched && group.failover.is_none() {
+                return print(outcome_line(&status, group));
+            }
+        } else if let Ok(again) = Client::connect(&options.sentinel) {
+            client = again;
+        }
+        if started.elapsed() > timeout {
+            return Err(Failure::new(format!(
+                "{name}: not finished after {} s; the failover continues, follow it with: vedette watch \
+                 --sentinel {}",
+                timeout.as_secs(),
+                options.sentinel.sentinel
+            )));
+        }
+        std::thread::sleep(POLL);
+    }
+}
+
+/// Falls back to naming the master if newer incidents have displaced this one from the status.
+fn outcome_line(status: &Status, group: &GroupStatus) -> String {
+    let incident = status
+        .incidents
+        .iter()
+        .find(|incident| incident.group == group.name && incident.epoch == group.epoch);
+    let outcome = incident.and_then(|incident| summary::outcome(incident, status, Naming::HostAndPort));
+    let outcome = outcome.unwrap_or_else(|| format!("{} is the master", group.master.address));
+    format!("{}: {outcome} (epoch {})\n", group.name, group.epoch)
+}
+
+/// Accepts the same time formats as the sentinels.
+fn parse_time(text: &str) -> Result<String, String> {
+    let is_seconds = text.parse::<f64>().is_ok() && text.bytes().all(|b| b.is_ascii_digit() || b == b'.');
+    if is_seconds || chrono::DateTime::parse_from_rfc3339(text).is_ok() {
+        return Ok(text.to_owned());
+    }
+    Err("expected Unix seconds, or a time with Z or an offset, for example 2026-11-22T03:00:00Z".to_owned())
+}
+
+fn check_successor(options: &FailoverOptions, group: &GroupStatus) -> Result<(), Failure> {
+    let (name, old_master) = (&group.name, &group.master.address);
+    let Some(wanted) = &options.successor else { return Ok(()) };
+    if wanted == old_master {
+        return Err(Failure::usage(format!("{old_master} is already the master of {name}")));
+    }
+    if group.replicas.iter().any(|replica| replica.address == *wanted) {
+        return Ok(());
+    }
+    let known: Vec<String> = group.replicas.iter().map(|replica| replica.address.to_string()).collect();
+    Err(Failure::usage(format!("{wanted} is not a replica of {name}; choose one of: {}", known.join(", "))))
+}
+
+fn scheduled(group: &GroupStatus) -> String {
+    match group.scheduled_ms {
+        Some(at_ms) => format!("a switchover at {}", rfc3339(Wall(at_ms))),
+        None => "no switchover is scheduled".to_owned(),
+    }
+}
+
+fn find<'a>(status: &'a Status, name: &str) -> Result<&'a GroupStatus, Failure> {
+    status.groups.iter().find(|group| group.name == name).ok_or_else(|| {
+        let known: Vec<&str> = status.groups.iter().map(|group| group.name.as_str()).collect();
+        let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+        Failure::usage(format!("no group is named '{name}' (monitored groups: {known})"))
+    })
+}

@@ -1,0 +1,230 @@
+//! `vedette peer`: lists and changes fleet membership. A change is requested once, then polled until it
+//! completes.
+
+use crate::cli::connection::client::Client;
+use crate::cli::{Failure, SentinelOptions, print, print_json};
+use crate::model::{Address, NodeId};
+use crate::resp::Reply;
+use clap::Subcommand;
+use std::time::{Duration, Instant};
+
+/// Delays the hint, because the new sentinel may be starting right now.
+const HINT_AFTER: Duration = Duration::from_secs(3);
+const POLL: Duration = Duration::from_millis(200);
+/// Longer than a leader election takes.
+const ELECTION_WAIT: Duration = Duration::from_secs(20);
+/// Delays the retry notice, because most elections finish sooner.
+const NOTICE_AFTER: Duration = Duration::from_secs(1);
+
+#[derive(Subcommand)]
+pub(in crate::cli) enum PeerAction {
+    /// Show the committed membership of the fleet
+    List {
+        #[command(flatten)]
+        to: SentinelOptions,
+        /// Print as JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// Promote a non-voter to voter, or add a new sentinel that is started with `--join`
+    Add {
+        /// ID of the new sentinel
+        id: NodeId,
+        /// Address of the new sentinel
+        #[arg(value_name = "HOST:PORT")]
+        address: Address,
+        #[command(flatten)]
+        options: ChangeOptions,
+    },
+    /// Remove a sentinel permanently
+    Remove {
+        /// ID of the sentinel to remove
+        id: NodeId,
+        #[command(flatten)]
+        options: ChangeOptions,
+    },
+    /// Replace a sentinel, which may be down, with a new one
+    Replace {
+        /// ID of the sentinel to remove
+        #[arg(value_name = "OLD-ID")]
+        old: NodeId,
+        /// ID of the new sentinel
+        #[arg(value_name = "NEW-ID")]
+        new: NodeId,
+        /// Address of the new sentinel
+        #[arg(value_name = "HOST:PORT")]
+        address: Address,
+        #[command(flatten)]
+        options: ChangeOptions,
+    },
+}
+
+#[derive(clap::Args)]
+pub(in crate::cli) struct ChangeOptions {
+    #[command(flatten)]
+    to: SentinelOptions,
+    /// Return as soon as the fleet has accepted the change
+    #[arg(long)]
+    no_wait: bool,
+    /// Stop waiting after this long (the change itself continues)
+    #[arg(long, default_value_t = 120, value_name = "SECONDS")]
+    timeout: u64,
+}
+
+/// One line of SENTINEL PEERS.
+#[derive(serde::Serialize)]
+struct Peer {
+    id: NodeId,
+    address: String,
+    state: String,
+    leader: bool,
+    connected: bool,
+    /// Newest log version that the peer can read, or 0 if unknown.
+    log_version: u16,
+}
+
+pub(in crate::cli) fn run(action: &PeerAction) -> Result<(), Failure> {
+    let (args, options, wanted): (Vec<String>, &ChangeOptions, Vec<(NodeId, bool)>) = match action {
+        PeerAction::List { to, json } => return list(to, *json),
+        PeerAction::Add { id, address, options } => {
+            (vec!["ADD".into(), id.to_string(), address.to_string()], options, vec![(*id, true)])
+        }
+        PeerAction::Remove { id, options } => {
+            (vec!["REMOVE".into(), id.to_string()], options, vec![(*id, false)])
+        }
+        PeerAction::Replace { old, new, address, options } => (
+            vec!["REPLACE".into(), old.to_string(), new.to_string(), address.to_string()],
+            options,
+            vec![(*old, false), (*new, true)],
+        ),
+    };
+    let mut client = Client::connect(&options.to)?;
+    let mut request = vec!["SENTINEL", "PEER"];
+    request.extend(args.iter().map(String::as_str));
+    request_change(&mut client, options, &request)?;
+    if options.no_wait {
+        return print("accepted; follow it with: vedette peer list\n");
+    }
+    follow(client, options, &wanted)
+}
+
+/// Sends the request and retries during a leader election, which is likely right after a sentinel died. The
+/// request is idempotent.
+fn request_change(client: &mut Client, options: &ChangeOptions, request: &[&str]) -> Result<(), Failure> {
+    let started = Instant::now();
+    let mut notified = false;
+    loop {
+        let failure = match client.call(request) {
+            Ok(_) => return Ok(()),
+            Err(failure) => failure,
+        };
+        let is_transient =
+            ["no sentinel leads", "leadership changed"].iter().any(|why| failure.message.contains(why));
+        if !is_transient || started.elapsed() > ELECTION_WAIT {
+            return Err(failure);
+        }
+        if started.elapsed() > NOTICE_AFTER && !std::mem::replace(&mut notified, true) {
+            let (why, left) = (&failure.message, (ELECTION_WAIT - started.elapsed()).as_secs());
+            eprintln!("{why}; retrying for {left} s, Ctrl-C cancels");
+        }
+        std::thread::sleep(POLL);
+        if let Ok(again) = Client::connect(&options.to) {
+            *client = again;
+        }
+    }
+}
+
+/// Polls until each added sentinel is a voter and each removed one is gone.
+fn follow(mut client: Client, options: &ChangeOptions, wanted: &[(NodeId, bool)]) -> Result<(), Failure> {
+    let started = Instant::now();
+    let mut shown = String::new();
+    let mut hinted = false;
+    loop {
+        // Reconnect on errors: the queried sentinel may fail briefly, or be the one that is removed.
+        if let Ok(peers) = peers(&mut client) {
+            let state = |id: NodeId| peers.iter().find(|peer| peer.id == id).map(|peer| peer.state.as_str());
+            let done = |(id, stays): &(NodeId, bool)| match stays {
+                true => state(*id) == Some("voter"),
+                false => state(*id).is_none(),
+            };
+            if wanted.iter().all(done) {
+                return print(table(&peers));
+            }
+            let describe =
+                |(id, _): &(NodeId, bool)| format!("{id}: {}", state(*id).unwrap_or("not a member"));
+            let line = wanted.iter().map(describe).collect::<Vec<_>>().join(", ");
+            if line != shown {
+                eprintln!("sentinel {line}");
+                shown = line;
+            }
+            let unconnected = |(id, stays): &(NodeId, bool)| {
+                peers.iter().find(|peer| *stays && peer.id == *id && !peer.connected && !peer.leader)
+            };
+            if let Some(peer) = wanted.iter().find_map(unconnected).filter(|_| started.elapsed() > HINT_AFTER)
+                && !hinted
+            {
+                hinted = true;
+                eprintln!(
+                    "sentinel {} is not connected yet: start it at {} with --join and the address of a sentinel of this fleet; \
+                     Ctrl-C ends only this command, and vedette peer remove {} undoes the addition",
+                    peer.id, peer.address, peer.id
+                );
+            }
+        } else if let Ok(again) = Client::connect(&options.to) {
+            client = again;
+        }
+        if started.elapsed() > Duration::from_secs(options.timeout) {
+            return Err(Failure::new(format!(
+                "not finished after {} s ({shown}); the change continues. Check that the new sentinel was \
+                 started with --join and that its address is correct. Undo an addition with: vedette peer \
+                 remove ID",
+                options.timeout
+            )));
+        }
+        std::thread::sleep(POLL);
+    }
+}
+
+fn list(to: &SentinelOptions, json: bool) -> Result<(), Failure> {
+    let peers = peers(&mut Client::connect(to)?)?;
+    if json { print_json(&peers) } else { print(table(&peers)) }
+}
+
+fn table(peers: &[Peer]) -> String {
+    let mut text = format!("{:<6} {:<24} {:<9} {}\n", "id", "address", "state", "link");
+    let newest = peers.iter().map(|peer| peer.log_version).max().unwrap_or(0);
+    for peer in peers {
+        let is_older = peer.connected && peer.log_version < newest;
+        let state = if peer.leader { "leader" } else { peer.state.as_str() };
+        let link = if peer.connected { "up" } else { "down" };
+        text.push_str(&format!(
+            "{:<6} {:<24} {state:<9} {link}{}\n",
+            peer.id,
+            peer.address,
+            if is_older { ", older version" } else { "" }
+        ));
+    }
+    text
+}
+
+fn peers(client: &mut Client) -> Result<Vec<Peer>, Failure> {
+    let reply = client.call(&["SENTINEL", "PEERS"])?;
+    let maps = reply.as_array().unwrap_or_default();
+    Ok(maps.iter().filter_map(peer).collect())
+}
+
+fn peer(map: &Reply) -> Option<Peer> {
+    let items = map.as_array()?;
+    let field = |name: &str| {
+        let at = items.iter().step_by(2).position(|key| key.as_str() == Some(name))?;
+        items.get(at * 2 + 1)?.as_str()
+    };
+    Some(Peer {
+        id: field("id")?.parse().ok()?,
+        address: field("address")?.to_owned(),
+        state: field("state")?.to_owned(),
+        leader: field("leader") == Some("yes"),
+        connected: field("connected") == Some("yes"),
+        log_version: field("log-version").and_then(|version| version.parse().ok()).unwrap_or(0),
+    })
+}

@@ -1,0 +1,220 @@
+//! `vedette webhooks`: shows delivery status, and tests, replays or re-enables webhooks.
+
+use crate::cli::connection::client::Client;
+use crate::cli::output::render;
+use crate::cli::{Failure, SentinelOptions, print, print_json};
+use crate::model::NodeId;
+use crate::model::event::EventKind;
+use crate::model::status::{Status, WebhookStatus};
+use crate::stdx::calendar::rfc3339;
+use crate::stdx::time::Wall;
+use std::time::{Duration, Instant};
+
+const POLL: Duration = Duration::from_millis(100);
+/// Delays the progress notice, because most deliveries finish sooner.
+const NOTICE_AFTER: Duration = Duration::from_secs(2);
+
+#[derive(clap::Subcommand, Clone, Debug)]
+pub(in crate::cli) enum WebhookAction {
+    /// List all webhooks with their state and their pending and failed deliveries
+    List {
+        /// Print as JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// Send a test event and wait until the receiver accepts it
+    Test {
+        /// Webhook name
+        name: String,
+        /// Stop waiting after this long
+        #[arg(long, default_value_t = 30, value_name = "SECONDS")]
+        timeout: u64,
+    },
+    /// List the events whose delivery failed permanently, with the reasons
+    Dead {
+        /// List only the events of this webhook
+        name: Option<String>,
+        /// Print the webhooks and their failed events as JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// Resend the events whose delivery failed permanently, with their original IDs
+    Replay {
+        /// Webhook name
+        name: String,
+        /// Resend all retained events from this ID on, including delivered ones
+        #[arg(long, value_name = "EVENT-ID")]
+        from: Option<u64>,
+    },
+    /// Re-enable a webhook whose receiver answered 410 Gone (Discord: 404)
+    Enable {
+        /// Webhook name
+        name: String,
+    },
+}
+
+pub(in crate::cli) fn run(options: &SentinelOptions, action: &WebhookAction) -> Result<(), Failure> {
+    let mut client = Client::connect(options)?;
+    match action {
+        WebhookAction::List { json: true } => print_json(&client.status()?.webhooks),
+        WebhookAction::List { json: false } => list(&client.status()?),
+        WebhookAction::Dead { name, json } => dead(&client.status()?, name.as_deref(), *json),
+        WebhookAction::Test { name, timeout } => test(&mut client, name, Duration::from_secs(*timeout)),
+        WebhookAction::Enable { name } => {
+            client.call(&["SENTINEL", "WEBHOOKS", "ENABLE", name])?;
+            print(format!("{name}: enabled; delivery resumes with the oldest pending event\n"))
+        }
+        WebhookAction::Replay { name, from } => {
+            let before = find(&client.status()?, name)?.pending;
+            let from = from.map(|id| id.to_string());
+            let mut args = vec!["SENTINEL", "WEBHOOKS", "REPLAY", name];
+            if let Some(id) = &from {
+                args.extend(["FROM", id]);
+            }
+            client.call(&args)?;
+            let after = find(&client.status()?, name)?.pending;
+            print(format!(
+                "{name}: {} events queued again, {after} pending in total\n",
+                after.saturating_sub(before)
+            ))
+        }
+    }
+}
+
+fn find<'a>(status: &'a Status, name: &str) -> Result<&'a WebhookStatus, Failure> {
+    status.webhooks.iter().find(|webhook| webhook.name == name).ok_or_else(|| {
+        let known: Vec<&str> = status.webhooks.iter().map(|webhook| webhook.name.as_str()).collect();
+        let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+        Failure::usage(format!(
+            "no webhook is named '{name}' (configured webhooks: {known}); a webhook added to sentinel.yaml \
+             takes effect after a restart of the sentinels"
+        ))
+    })
+}
+
+fn list(status: &Status) -> Result<(), Failure> {
+    if status.webhooks.is_empty() {
+        return print("no webhooks are configured; add them to sentinel.yaml\n");
+    }
+    let mut table = render::table(&["NAME", "FORMAT", "STATE", "PENDING", "FAILED", "LAST EVENT"]);
+    for webhook in &status.webhooks {
+        table.add_row([
+            webhook.name.clone(),
+            webhook.format.clone(),
+            state(status, webhook),
+            webhook.pending.to_string(),
+            webhook.dead.len().to_string(),
+            webhook.delivered_up_to.to_string(),
+        ]);
+    }
+    let mut text = table.to_string();
+    text.push('\n');
+    if let Some(leader) = deliverer(status) {
+        let at = status.peers.iter().find(|peer| peer.id == leader);
+        let at = at.map_or_else(|| "HOST:PORT".to_owned(), |peer| peer.address.to_string());
+        text.push_str(&format!(
+            "sentinel {leader} is the leader and delivers webhooks; to see its errors, run: vedette \
+             webhooks list --sentinel {at}\n"
+        ));
+    }
+    print(text)
+}
+
+/// The leader, which delivers webhooks, unless it is the queried sentinel.
+fn deliverer(status: &Status) -> Option<NodeId> {
+    status.raft_leader.filter(|leader| *leader != status.node)
+}
+
+fn state(status: &Status, webhook: &WebhookStatus) -> String {
+    match (&webhook.disabled, &webhook.last_error, deliverer(status)) {
+        (Some(why), _, _) => format!("disabled: {why}"),
+        (None, Some(error), _) => format!("failing: {error}"),
+        (None, None, Some(leader)) if webhook.pending > 0 => format!("ask sentinel {leader}"),
+        (None, None, _) => "ok".to_owned(),
+    }
+}
+
+fn dead(status: &Status, name: Option<&str>, json: bool) -> Result<(), Failure> {
+    if let Some(name) = name {
+        find(status, name)?;
+    }
+    let wanted = |webhook: &&WebhookStatus| name.is_none_or(|name| webhook.name == name);
+    if json {
+        return print_json(&status.webhooks.iter().filter(wanted).collect::<Vec<_>>());
+    }
+    let mut text = String::new();
+    for webhook in status.webhooks.iter().filter(wanted) {
+        for letter in &webhook.dead {
+            let at = rfc3339(Wall(letter.at_ms));
+            let (id, kind, group, why) = (letter.id, letter.kind.name(), &letter.group, &letter.why);
+            text.push_str(&format!("{} {id} {at} {kind} {group}: {why}\n", webhook.name));
+        }
+    }
+    print(if text.is_empty() { "no failed deliveries\n".to_owned() } else { text })
+}
+
+/// The test event takes the normal path, so it also exercises the Raft log, the delivering sentinel and
+/// ordering.
+fn test(client: &mut Client, name: &str, timeout: Duration) -> Result<(), Failure> {
+    let before = client.status()?;
+    find(&before, name)?;
+    let known = before.events.last().map_or(0, |event| event.id);
+    client.call(&["SENTINEL", "WEBHOOKS", "TEST", name])?;
+    let started = Instant::now();
+    let mut notified = false;
+    loop {
+        let status = client.status()?;
+        let webhook = find(&status, name)?;
+        if started.elapsed() > NOTICE_AFTER && !std::mem::replace(&mut notified, true) {
+            let (state, left) =
+                (state(&status, webhook), timeout.saturating_sub(started.elapsed()).as_secs());
+            eprintln!(
+                "{name}: not delivered yet ({state}); waiting {left} s more, Ctrl-C ends only this command"
+            );
+        }
+        let ours = |id: u64| id > known;
+        let tests = status
+            .events
+            .iter()
+            .filter(|event| event.kind == EventKind::WebhookTest && event.payload == name && ours(event.id));
+        if let Some(test) = tests.min_by_key(|event| event.id) {
+            if let Some(letter) = webhook.dead.iter().find(|letter| letter.id == test.id) {
+                return Err(Failure::new(format!(
+                    "{name}: delivery of the test event failed permanently: {}",
+                    letter.why
+                )));
+            }
+            if webhook.delivered_up_to >= test.id {
+                return print(format!("{name}: delivered (event {})\n", test.id));
+            }
+        }
+        if webhook.disabled.is_some() || started.elapsed() > timeout {
+            return Err(Failure::new(format!(
+                "{name}: not delivered after {} s ({}; {} pending); the event stays in the queue",
+                started.elapsed().as_secs(),
+                state(&status, webhook),
+                webhook.pending,
+            )));
+        }
+        std::thread::sleep(POLL);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn follower_defers_to_leader_for_pending_deliveries() {
+        let mut status = render::tests::healthy();
+        let mut webhook = WebhookStatus { name: "ops".into(), ..WebhookStatus::default() };
+        status.raft_leader = Some(status.node);
+        assert_eq!(state(&status, &webhook), "ok");
+        status.raft_leader = Some(status.node + 1);
+        assert_eq!(state(&status, &webhook), "ok", "nothing waits");
+        webhook.pending = 2;
+        assert_eq!(state(&status, &webhook), format!("ask sentinel {}", status.node + 1));
+        webhook.last_error = Some("the receiver answered 500".into());
+        assert!(state(&status, &webhook).starts_with("failing"));
+    }
+}

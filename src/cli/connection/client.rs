@@ -1,0 +1,210 @@
+//! A blocking connection to a sentinel, with a timeout on every call.
+//!
+//! Errors are written for users: they name the sentinel, the problem and a remedy. That needs the TLS and
+//! I/O errors that the async `net::client` reduces to short texts, so the two share only the reply framing.
+
+use super::transport::{TlsOptions, Transport};
+use crate::cli::{Failure, SentinelOptions};
+use crate::model::Address;
+use crate::model::status::Status;
+use crate::net::client::take_reply;
+use crate::resp::{Reply, encode};
+use std::io::{ErrorKind, Read as _, Write as _};
+use std::net::{TcpStream, ToSocketAddrs};
+use std::time::{Duration, Instant};
+
+const DEADLINE: Duration = Duration::from_secs(2);
+/// First byte of the alert that a TLS port sends to a plaintext client.
+const TLS_ALERT: u8 = 0x15;
+
+pub(in crate::cli) struct Client {
+    address: Address,
+    stream: Transport,
+    input: Vec<u8>,
+    /// True once a valid reply has arrived, which rules out a TLS mismatch.
+    has_replied: bool,
+}
+
+impl Client {
+    /// Connects, and authenticates when the options name a password file.
+    pub(in crate::cli) fn connect(options: &SentinelOptions) -> Result<Self, Failure> {
+        let mut client = Self::open(&options.sentinel, DEADLINE, Some(&options.tls))?;
+        if let Some(file) = &options.password_file {
+            let password = super::read_password(file)?;
+            match &options.user {
+                Some(user) => client.call(&["AUTH", user, &password])?,
+                None => client.call(&["AUTH", &password])?,
+            };
+        }
+        Ok(client)
+    }
+
+    pub(in crate::cli) fn dial(address: &Address, deadline: Duration) -> Result<Self, Failure> {
+        Self::open(address, deadline, None)
+    }
+
+    fn open(address: &Address, deadline: Duration, tls: Option<&TlsOptions>) -> Result<Self, Failure> {
+        let cannot_connect = |error: std::io::Error| {
+            Failure::new(format!(
+                "no sentinel answers at {address} ({error}); start it, or choose another with --sentinel HOST:PORT"
+            ))
+        };
+        let mut targets = (address.host.as_str(), address.port).to_socket_addrs().map_err(cannot_connect)?;
+        let target = targets.next().ok_or_else(|| cannot_connect(ErrorKind::NotFound.into()))?;
+        let stream = TcpStream::connect_timeout(&target, deadline).map_err(cannot_connect)?;
+        let configured = stream
+            .set_nodelay(true)
+            .and_then(|()| stream.set_read_timeout(Some(deadline)))
+            .and_then(|()| stream.set_write_timeout(Some(deadline)));
+        configured.map_err(cannot_connect)?;
+        let stream = match tls {
+            None => Transport::Plain(stream),
+            Some(tls) => tls.wrap(stream, address)?,
+        };
+        Ok(Client { address: address.clone(), stream, input: Vec::new(), has_replied: false })
+    }
+
+    /// Sends one command and waits for its reply; an error reply is a failure.
+    pub(in crate::cli) fn call(&mut self, args: &[&str]) -> Result<Reply, Failure> {
+        self.exchange(args, false)
+    }
+
+    /// Like `call`, for a command whose reply may take several seconds.
+    pub(in crate::cli) fn call_slow(&mut self, args: &[&str]) -> Result<Reply, Failure> {
+        self.exchange(args, true)
+    }
+
+    fn exchange(&mut self, args: &[&str], slow: bool) -> Result<Reply, Failure> {
+        let mut bytes = Vec::new();
+        encode::command(&mut bytes, args);
+        self.stream
+            .write_all(&bytes)
+            .and_then(|()| self.stream.flush())
+            .map_err(|error| self.io_failure(&error))?;
+        match self.read(slow)? {
+            Reply::Error(text) => Err(self.error_reply(&text, args)),
+            reply => Ok(reply),
+        }
+    }
+
+    fn read(&mut self, slow: bool) -> Result<Reply, Failure> {
+        let started = Instant::now();
+        loop {
+            if !self.has_replied && self.input.first() == Some(&TLS_ALERT) {
+                return Err(self.io_failure(&ErrorKind::UnexpectedEof.into()));
+            }
+            let reply = take_reply(&mut self.input)
+                .map_err(|bad| Failure::new(format!("{} does not speak RESP: {bad}", self.address)))?;
+            if let Some(reply) = reply {
+                self.has_replied = true;
+                return Ok(reply);
+            }
+            if started.elapsed() > DEADLINE * 5 {
+                return Err(self.io_failure(&ErrorKind::TimedOut.into()));
+            }
+            let mut chunk = [0; 16 * 1024];
+            match self.stream.read(&mut chunk) {
+                Ok(0) => return Err(self.io_failure(&ErrorKind::UnexpectedEof.into())),
+                Ok(count) => self.input.extend_from_slice(&chunk[..count]),
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) if slow && matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
+                }
+                Err(error) => return Err(self.io_failure(&error)),
+            }
+        }
+    }
+
+    /// The fleet as this sentinel sees it.
+    pub(in crate::cli) fn status(&mut self) -> Result<Status, Failure> {
+        let reply = self.call(&["SENTINEL", "STATUS"])?;
+        let bytes = reply.as_bytes().unwrap_or_default();
+        serde_json::from_slice(bytes).map_err(|error| {
+            Failure::new(format!(
+                "{} sent a status that this version cannot read ({error}); use the same vedette version as \
+                 that sentinel",
+                self.address
+            ))
+        })
+    }
+
+    fn io_failure(&self, error: &std::io::Error) -> Failure {
+        if let Some(fault) = crate::net::tls::fault_of(error) {
+            return super::transport::failure(&self.address, fault);
+        }
+        let was_closed = matches!(
+            error.kind(),
+            ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe
+        );
+        if was_closed && !self.has_replied && matches!(self.stream, Transport::Plain(_)) {
+            return Failure::new(format!(
+                "{} closed the connection without replying; if that is a TLS port, add --tls --cacert \
+                 FILE, otherwise try another sentinel with --sentinel HOST:PORT",
+                self.address
+            ));
+        }
+        let what = match error.kind() {
+            ErrorKind::WouldBlock | ErrorKind::TimedOut => "did not answer in time".to_owned(),
+            ErrorKind::UnexpectedEof => "closed the connection".to_owned(),
+            _ => format!("cannot be reached ({error})"),
+        };
+        Failure::new(format!(
+            "the sentinel at {} {what}; try another with --sentinel HOST:PORT",
+            self.address
+        ))
+    }
+
+    fn error_reply(&self, error: &str, args: &[&str]) -> Failure {
+        let remedy = match error.split(' ').next().unwrap_or("") {
+            "NOAUTH" => "; give its password with --password-file FILE",
+            "WRONGPASS" => "; the password in --password-file is wrong",
+            "ERR" if error.contains("unknown command") || error.contains("nknown sentinel subcommand") => {
+                "; is a Vedette sentinel listening there?"
+            }
+            _ => "",
+        };
+        if let Some(reason) = error.strip_prefix("ERR ").filter(|_| remedy.is_empty()) {
+            // The sentinel understood the command and refused it. Its reason is meant for the user.
+            let reason = reason.split("; SENTINEL ").next().unwrap_or(reason);
+            let remedy = match reason {
+                "No such master with that name" => "; vedette status lists the monitored groups",
+                "No such incident" => "; vedette incidents lists the recorded incidents",
+                _ => "",
+            };
+            let message = format!("the sentinel at {} refused: {reason}{remedy}", self.address);
+            return if is_usage_error(reason) { Failure::usage(message) } else { Failure::new(message) };
+        }
+        // Arguments may be secrets: only the command is named.
+        let command = args.first().unwrap_or(&"");
+        Failure::new(format!(
+            "the sentinel at {} refused the {command} command: {error}{remedy}",
+            self.address
+        ))
+    }
+}
+
+/// Whether the error names something unknown to the fleet, or a time in the past, so that a retry cannot
+/// succeed.
+fn is_usage_error(reason: &str) -> bool {
+    const STARTS: &[&str] = &["No such master", "No such incident", "No webhook ", "there is no sentinel "];
+    const PARTS: &[&str] = &[" is not a known replica of ", " is the master; pause ", " is over, it is "];
+    STARTS.iter().any(|start| reason.starts_with(start)) || PARTS.iter().any(|part| reason.contains(part))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_usage_error;
+
+    /// The inputs are error texts that sentinels send.
+    #[test]
+    fn usage_errors_differ_from_transient_errors() {
+        for reason in [
+            "there is no sentinel 9; the fleet is 1, 2, 3",
+            "10.0.0.9:1 is not a known replica of 'm'",
+            "10.0.0.1:1 is the master; pause the whole group, or move the master away first with SENTINEL FAILOVER m",
+            "2020-01-01T00:00:00.000Z is over, it is 2026-12-23T00:00:00.000Z; without AT the switchover begins at once",
+        ] {
+            assert!(is_usage_error(reason), "{reason}");
+        }
+        assert!(!is_usage_error("no sentinel leads: a majority of the fleet cannot be reached"));
+    }
+}

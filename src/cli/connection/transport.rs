@@ -1,0 +1,128 @@
+//! Transport for operator commands: plain TCP, or TLS with the same flags as redis-cli.
+
+use crate::cli::Failure;
+use crate::config::tls::VerifyName;
+use crate::config::tls_rules::TlsRules;
+use crate::daemon::secrets::tls_files;
+use crate::model::{Address, TlsFault};
+use crate::net::tls::{ClientPems, Connector, fault_of};
+use rustls::{ClientConnection, StreamOwned};
+use std::io::{ErrorKind, Read, Write};
+use std::net::TcpStream;
+use std::path::PathBuf;
+
+#[derive(clap::Args, Clone, Debug, Default)]
+pub(in crate::cli) struct TlsOptions {
+    /// Connect with TLS
+    #[arg(long, global = true, env = "VEDETTE_TLS", value_parser = clap::builder::FalseyValueParser::new())]
+    tls: bool,
+    /// CA certificate that signed the sentinel's certificate (PEM)
+    #[arg(long, global = true, env = "VEDETTE_CACERT", value_name = "FILE", requires = "tls")]
+    cacert: Option<PathBuf>,
+    /// Client certificate, if the sentinel requires one (PEM)
+    #[arg(long, global = true, env = "VEDETTE_CERT", value_name = "FILE", requires = "key")]
+    cert: Option<PathBuf>,
+    /// Private key for --cert (PEM)
+    #[arg(long, global = true, env = "VEDETTE_KEY", value_name = "FILE", requires = "cert")]
+    key: Option<PathBuf>,
+    /// Name to expect in the sentinel's certificate, instead of the host connected to
+    #[arg(long, global = true, value_name = "NAME", requires = "tls")]
+    sni: Option<String>,
+    /// Whether to verify the name in the sentinel's certificate: yes, optional (only if it has a
+    /// subjectAltName) or no [default: yes]
+    #[arg(long, global = true, env = "VEDETTE_TLS_VERIFY_NAME", value_name = "MODE", value_parser = VerifyName::parse)]
+    tls_verify_name: Option<VerifyName>,
+}
+
+pub(in crate::cli) enum Transport {
+    Plain(TcpStream),
+    Tls(Box<StreamOwned<ClientConnection, TcpStream>>),
+}
+
+impl TlsOptions {
+    /// Returns the TLS connector, or `None` without `--tls`.
+    pub(in crate::cli) fn connector(&self) -> Result<Option<Connector>, Failure> {
+        if self.tls { self.build_connector().map(Some) } else { Ok(None) }
+    }
+
+    fn build_connector(&self) -> Result<Connector, Failure> {
+        let Some(ca) = &self.cacert else {
+            return Err(Failure::usage(
+                "--tls needs --cacert FILE: the CA that signed the server's certificate",
+            ));
+        };
+        let read = |flag: &str, path: &PathBuf| tls_files::read(flag, path).map_err(Failure::usage);
+        let identity = match (&self.cert, &self.key) {
+            (Some(certificate), Some(key)) => Some((read("--cert", certificate)?, read("--key", key)?)),
+            _ => None,
+        };
+        let pems = ClientPems { ca: read("--cacert", ca)?, identity, rules: TlsRules::default() };
+        Connector::verifying(&pems, self.sni.clone(), self.tls_verify_name.unwrap_or_default())
+            .map_err(|error| Failure::usage(format!("TLS: {error}")))
+    }
+
+    /// Wraps the stream in TLS if `--tls` is set.
+    pub(in crate::cli) fn wrap(&self, stream: TcpStream, to: &Address) -> Result<Transport, Failure> {
+        if !self.tls {
+            return Ok(Transport::Plain(stream));
+        }
+        let connector = self.build_connector()?;
+        let made = connector.parts(&to.host);
+        let (config, name) = made.map_err(|error| Failure::usage(format!("TLS: {error}")))?;
+        let session =
+            ClientConnection::new(config, name).map_err(|error| Failure::new(format!("TLS: {error}")))?;
+        let mut session = StreamOwned::new(session, stream);
+        // Complete the handshake now, so that its failures are reported as TLS errors.
+        session.conn.complete_io(&mut session.sock).map_err(|error| match fault_of(&error) {
+            Some(fault) => failure(to, fault),
+            None if error.kind() == ErrorKind::UnexpectedEof => failure(to, TlsFault::Broken),
+            None if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => Failure::new(format!(
+                "no TLS session with the sentinel at {to}: it does not answer the handshake; if that is a \
+                 plaintext port, omit --tls"
+            )),
+            None => Failure::new(format!("no TLS session with the sentinel at {to}: {error}")),
+        })?;
+        Ok(Transport::Tls(Box::new(session)))
+    }
+}
+
+pub(in crate::cli) fn failure(to: &Address, fault: TlsFault) -> Failure {
+    let remedy = match fault {
+        TlsFault::UnknownCa => "its certificate is not signed by the CA of --cacert",
+        TlsFault::WrongName => {
+            "its certificate is for another name; specify that name with --sni NAME, or connect using it"
+        }
+        TlsFault::NoAltName => {
+            "its certificate has no subjectAltName; add --tls-verify-name optional to accept it by its CA as redis-cli does, or give its common name with --sni NAME"
+        }
+        TlsFault::WantsCertificate => "it requires a client certificate: pass --cert FILE and --key FILE",
+        TlsFault::OursRefused => "it does not accept the certificate of --cert",
+        other => other.sentence(),
+    };
+    Failure::new(format!("no TLS session with the sentinel at {to}: {remedy}"))
+}
+
+impl Read for Transport {
+    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
+        match self {
+            Transport::Plain(stream) => stream.read(buffer),
+            Transport::Tls(stream) => stream.read(buffer),
+        }
+    }
+}
+
+impl Write for Transport {
+    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
+        match self {
+            Transport::Plain(stream) => stream.write(bytes),
+            Transport::Tls(stream) => stream.write(bytes),
+        }
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        match self {
+            Transport::Plain(stream) => stream.flush(),
+            Transport::Tls(stream) => stream.flush(),
+        }
+    }
+}

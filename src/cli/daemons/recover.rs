@@ -1,0 +1,142 @@
+//! `vedette recover`: states what a recovery does and risks, asks for confirmation, and prints the next steps.
+
+use super::{SentinelStart, read_sentinel};
+use crate::cli::{Failure, print};
+use crate::config::sentinel::SentinelConfig;
+use crate::daemon::sentinel::Fatal;
+use crate::daemon::sentinel::recover::{GroupSummary, OtherVoter, Presence, Recovery};
+use crate::model::Address;
+use crate::stdx::calendar;
+use crate::stdx::time::Wall;
+use std::io::{BufRead, IsTerminal, Read};
+
+const GROUPS_SHOWN: usize = 10;
+const ANSWER_BYTES_MAX: u64 = 64;
+
+const RISK: &str = "\
+Risk:
+  - Decisions that the other sentinels made after this log ends are lost: settings, groups and
+    records of failovers. A failover that was missed is recognized from the data servers.
+  - If the other sentinels are only cut off and still run, two fleets will promote masters, and
+    acknowledged writes can be lost. Make sure that they are stopped.
+  - Writes that only lost data servers held are gone, including those confirmed by WAIT.
+";
+
+#[derive(clap::Args, Clone, Debug)]
+pub(in crate::cli) struct RecoverOptions {
+    #[command(flatten)]
+    survivor: SentinelStart,
+    /// Accept the risk without a confirmation prompt
+    #[arg(long, short)]
+    yes: bool,
+}
+
+pub(in crate::cli) fn run(options: &RecoverOptions) -> Result<(), Failure> {
+    let (config, _) = read_sentinel(&options.survivor)?;
+    let connect = connection_flags(&config);
+    let recovery = Recovery::prepare(config).map_err(failure)?;
+    let id = recovery.id();
+    if recovery.is_needless() {
+        return print(format!(
+            "Sentinel {id} is already the only voter of its fleet; nothing was changed. Start it.\n"
+        ));
+    }
+    let others = recovery.check_others().map_err(failure)?;
+    let groups = recovery.groups();
+    // A closed stdout must not end the command with status 0 before anything is done.
+    print(summary(&recovery, &others, &groups))
+        .map_err(|_| Failure::new("cannot print; nothing was changed"))?;
+    if !options.yes {
+        confirm()?;
+        // The others may have come back while the question was open.
+        recovery.check_others().map_err(failure)?;
+    }
+    let backup = recovery.store().map_err(failure)?;
+    print(format!(
+        "Recovered. The old log is kept as {}.\n\n{}",
+        backup.display(),
+        next_steps(&groups, &connect)
+    ))
+}
+
+fn failure(error: Fatal) -> Failure {
+    match error {
+        Fatal::Failed(message) => Failure::new(message),
+        error => Failure::usage(error.to_string()),
+    }
+}
+
+fn summary(recovery: &Recovery, others: &[OtherVoter], groups: &[GroupSummary]) -> String {
+    let mut text =
+        format!("This makes sentinel {} the only member of its fleet.\n\nDropped:\n", recovery.id());
+    for OtherVoter { id, address, presence } in others {
+        let found = match presence {
+            Presence::Silent => "does not answer",
+            Presence::Empty => "runs with an empty directory, and can rejoin",
+            Presence::OtherFleet => "runs in another fleet; stop it and empty its directory",
+            _ => "still runs; it will exit, and can rejoin with an empty directory",
+        };
+        text.push_str(&format!("  sentinel {id} at {address}: {found}\n"));
+    }
+    let last = recovery
+        .last_event_ms()
+        .map(|ms| format!(" (last event in this log: {})", calendar::rfc3339(Wall(ms))));
+    text.push_str(&format!(
+        "\nKept{}: all settings, {} incident(s), {} group(s)\n",
+        last.unwrap_or_default(),
+        recovery.incidents(),
+        groups.len()
+    ));
+    for GroupSummary { name, master, quorum } in groups.iter().take(GROUPS_SHOWN) {
+        let lowered = match quorum {
+            0 | 1 => String::new(),
+            _ => format!("; quorum 1 instead of {quorum} until enough sentinels vote again"),
+        };
+        text.push_str(&format!("  {name}: master {master}{lowered}\n"));
+    }
+    if groups.len() > GROUPS_SHOWN {
+        text.push_str(&format!("  and {} more\n", groups.len() - GROUPS_SHOWN));
+    }
+    format!("{text}\n{RISK}\n")
+}
+
+fn confirm() -> Result<(), Failure> {
+    let stdin = std::io::stdin();
+    if !stdin.is_terminal() {
+        return Err(Failure::usage(
+            "there is no terminal to ask for confirmation; add --yes to accept the risk. Nothing was changed",
+        ));
+    }
+    eprint!("Type yes to recover: ");
+    let mut answer = String::new();
+    stdin.lock().take(ANSWER_BYTES_MAX).read_line(&mut answer)?;
+    match answer.trim().eq_ignore_ascii_case("yes") {
+        true => Ok(()),
+        false => Err(Failure::new("not confirmed; nothing was changed")),
+    }
+}
+
+/// The flags that other commands need to reach this sentinel from its own machine.
+fn connection_flags(config: &SentinelConfig) -> String {
+    let host = config.bind.only().unwrap_or("127.0.0.1");
+    match config.port {
+        0 => format!("--sentinel {} --tls --cacert FILE", Address::new(host, config.tls_port)),
+        port => format!("--sentinel {}", Address::new(host, port)),
+    }
+}
+
+fn next_steps(groups: &[GroupSummary], connect: &str) -> String {
+    let group = match groups {
+        [only] => only.name.as_str(),
+        _ => "NAME",
+    };
+    format!(
+        "Next:\n  \
+         1. Start this sentinel with its unchanged configuration. It becomes the leader.\n  \
+         2. Check the groups:\n       vedette status {connect}\n     \
+         A group whose master is lost together with in-sync replicas waits for you to accept the loss:\n       \
+         vedette failover {group} --force {connect}\n  \
+         3. Start the replacements for the lost sentinels with their old configuration and\n     \
+         empty directories. They rejoin automatically.\n"
+    )
+}

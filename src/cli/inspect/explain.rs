@@ -1,0 +1,126 @@
+//! `vedette explain NAME`: what would happen if the master were lost now.
+
+use crate::cli::connection::client::Client;
+use crate::cli::output::{render, wrap};
+use crate::cli::{Failure, SentinelOptions, print, print_json};
+use crate::model::explain::{CandidateExplanation, Explanation};
+
+pub(in crate::cli) fn ask(client: &mut Client, name: &str) -> Result<Explanation, Failure> {
+    let reply = client.call(&["SENTINEL", "EXPLAIN", name])?;
+    serde_json::from_slice(reply.as_bytes().unwrap_or_default()).map_err(|error| {
+        Failure::new(format!(
+            "the sentinel sent an explanation that this version cannot read ({error}); use the same \
+             vedette version as that sentinel"
+        ))
+    })
+}
+
+pub(in crate::cli) fn run(options: &SentinelOptions, name: &str, json: bool) -> Result<(), Failure> {
+    let explanation = ask(&mut Client::connect(options)?, name)?;
+    if json {
+        return print_json(&explanation);
+    }
+    print(wrap::to_terminal(text(&explanation)))
+}
+
+fn text(explanation: &Explanation) -> String {
+    let mut text = format!(
+        "{}: master {}, situation {} (seen by sentinel {}, {})\n",
+        explanation.group, explanation.master, explanation.situation, explanation.node, explanation.view
+    );
+    let loss = match (explanation.loss_bytes, explanation.loss_seconds) {
+        (Some(0), _) => "none known".to_owned(),
+        (Some(bytes), Some(seconds)) => format!("about {bytes} bytes, {seconds:.1} s of writes"),
+        (Some(bytes), None) => format!("about {bytes} bytes"),
+        (None, _) => "unknown".to_owned(),
+    };
+    match &explanation.successor {
+        Some(successor) => {
+            text.push_str(&format!("If the master failed now, {successor} would be promoted.\n"));
+            text.push_str(&format!("  expected loss   {loss}\n"));
+            if let Some(ms) = explanation.estimated_ms {
+                text.push_str(&format!(
+                    "  estimated time  {ms} ms after a crash, {} ms if it stops responding\n",
+                    explanation.estimated_silent_ms.unwrap_or(ms)
+                ));
+            }
+            if let Some(preferred) = &explanation.handover_to {
+                text.push_str(&format!(
+                    "  afterwards      switchover to the preferred replica {preferred}\n"
+                ));
+            }
+        }
+        None => text.push_str("If the master failed now, no replica would be promoted.\n"),
+    }
+    for blocker in &explanation.blockers {
+        text.push_str(&format!("  blocked by      {}: {}\n", blocker.what, blocker.reason));
+    }
+    let mut table = render::table(&["", "replica", "offset", "behind", "priority", "zone", "why"]);
+    for candidate in &explanation.candidates {
+        table.add_row(row(candidate));
+    }
+    for line in table.lines() {
+        text.push_str(&format!(" {}\n", line.trim_end()));
+    }
+    text
+}
+
+fn row(candidate: &CandidateExplanation) -> [String; 7] {
+    let number =
+        |value: Option<u64>, unit: &str| value.map_or(String::new(), |value| format!("{value}{unit}"));
+    [
+        if candidate.chosen { "->" } else { "" }.to_owned(),
+        candidate.address.to_string(),
+        number(candidate.offset, ""),
+        number(candidate.behind_bytes, " B"),
+        candidate.priority.map_or(String::new(), |priority| priority.to_string()),
+        candidate.zone.clone().unwrap_or_default(),
+        candidate.reasons.join("; "),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::Address;
+    use crate::model::explain::Blocker;
+
+    #[test]
+    fn text_shows_successor_and_reasons() {
+        let candidate = |port: u16, chosen: bool, why: &str| CandidateExplanation {
+            address: Address::new("10.0.0.1", port),
+            chosen,
+            eligible: chosen,
+            offset: Some(90),
+            behind_bytes: Some(10),
+            priority: Some(100),
+            zone: None,
+            in_sync_set: true,
+            reasons: vec![why.to_owned()],
+        };
+        let explanation = Explanation {
+            group: "m".into(),
+            node: 2,
+            view: "a follower's own view".into(),
+            situation: "ok".into(),
+            successor: Some(Address::new("10.0.0.1", 2)),
+            loss_bytes: Some(10),
+            loss_seconds: Some(0.5),
+            estimated_ms: Some(600),
+            estimated_silent_ms: Some(5300),
+            candidates: vec![candidate(2, true, "the most data"), candidate(3, false, "priority 0")],
+            blockers: vec![Blocker { what: "pause".into(), reason: "in maintenance by ops".into() }],
+            ..Explanation::default()
+        };
+        let text = text(&explanation);
+        for part in [
+            "10.0.0.1:2 would be promoted",
+            "10 bytes, 0.5 s",
+            "priority 0",
+            "in maintenance by ops",
+            "600 ms",
+        ] {
+            assert!(text.contains(part), "{part}: {text}");
+        }
+    }
+}

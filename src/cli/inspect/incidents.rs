@@ -1,0 +1,181 @@
+//! `vedette incidents` and `vedette incident`: the fleet's failover records, as a list or as one timeline.
+//! Every sentinel returns the same records.
+
+use crate::cli::connection::client::Client;
+use crate::cli::output::render::{indent, table};
+use crate::cli::output::wrap;
+use crate::cli::{Failure, SentinelOptions, print, print_json};
+use crate::model::incident::{Incident, LossReport, Outcome, Step};
+use crate::stdx::calendar;
+use crate::stdx::time::Wall;
+
+pub(in crate::cli) fn list(options: &SentinelOptions, name: Option<&str>, json: bool) -> Result<(), Failure> {
+    let mut args = vec!["SENTINEL", "INCIDENTS"];
+    args.extend(name);
+    let incidents: Vec<Incident> = fetch(options, &args)?;
+    if json {
+        return print_json(&incidents);
+    }
+    if incidents.is_empty() {
+        return print("No failover has been recorded.\n");
+    }
+    let mut table = table(&["id", "when (UTC)", "cause", "master", "outcome", "outage", "data loss"]);
+    for incident in &incidents {
+        table.add_row([
+            incident.id.clone(),
+            when(incident.from_ms()),
+            cause(incident),
+            incident.headline(),
+            outcome(incident.outcome).to_owned(),
+            incident.outage_ms.map_or_else(|| "-".to_owned(), |ms| format!("{ms} ms")),
+            lost(&incident.receipt),
+        ]);
+    }
+    print(wrap::to_terminal(format!("{}For a timeline, run: vedette incident ID\n", indent(&table))))
+}
+
+pub(in crate::cli) fn show(options: &SentinelOptions, id: &str, json: bool) -> Result<(), Failure> {
+    let incident: Incident = fetch(options, &["SENTINEL", "INCIDENT", id])?;
+    if json { print_json(&incident) } else { print(wrap::to_terminal(timeline(&incident))) }
+}
+
+fn fetch<T: serde::de::DeserializeOwned>(options: &SentinelOptions, args: &[&str]) -> Result<T, Failure> {
+    let reply = Client::connect(options)?.call(args)?;
+    serde_json::from_slice(reply.as_bytes().unwrap_or_default()).map_err(|error| {
+        Failure::new(format!(
+            "{} sent a record that this version cannot read ({error}); use the same vedette version as \
+             that sentinel",
+            options.sentinel
+        ))
+    })
+}
+
+fn when(ms: u64) -> String {
+    calendar::rfc3339(Wall(ms)).replace('T', " ").chars().take(19).collect()
+}
+
+fn cause(incident: &Incident) -> String {
+    match incident.earlier_attempts {
+        0 => incident.cause.clone(),
+        earlier => format!("{} (attempt {})", incident.cause, u64::from(earlier) + 1),
+    }
+}
+
+fn outcome(outcome: Outcome) -> &'static str {
+    match outcome {
+        Outcome::Open => "in progress",
+        Outcome::Published => "clients notified, replicas pending",
+        Outcome::Ended => "done",
+        Outcome::EndedLate => "done, replicas missing",
+        Outcome::Aborted => "aborted",
+        Outcome::Kept => "master kept",
+    }
+}
+
+/// Summarizes the worst part of the verdict. The timeline shows all of it.
+fn lost(receipt: &LossReport) -> String {
+    if receipt.risk.is_some() {
+        return "acknowledged writes may be lost".to_owned();
+    }
+    let verdict = &receipt.verdict;
+    verdict.split([':', ';', ',']).next().unwrap_or(verdict).to_owned()
+}
+
+fn timeline(incident: &Incident) -> String {
+    let mut text = format!(
+        "{}  {}  {}\n  {}\n",
+        incident.id,
+        cause(incident),
+        outcome(incident.outcome),
+        incident.headline()
+    );
+    let from = incident.from_ms();
+    text.push_str(&format!("  {} UTC\n\n", calendar::rfc3339(Wall(from)).replace('T', " ").replace('Z', "")));
+    for step in &incident.steps {
+        text.push_str(&line(step, from));
+    }
+    if incident.steps_dropped > 0 {
+        text.push_str(&format!("  and {} more steps that were not recorded\n", incident.steps_dropped));
+    }
+    text.push('\n');
+    let mut fact = |name: &str, value: String| text.push_str(&format!("  {name:<12} {value}\n"));
+    if let Some(ms) = incident.outage_ms {
+        let of = if incident.was_lost() { "from the last valid reply" } else { "from the start" };
+        let until = if incident.outcome == Outcome::Kept {
+            "the master was confirmed"
+        } else {
+            "clients were notified"
+        };
+        fact("outage", format!("{ms} ms {of} until {until}"));
+    }
+    if let Some(ms) = incident.repair_ms {
+        fact("repair", format!("{ms} ms from the start until the last replica was reconfigured"));
+    }
+    fact("data loss", incident.receipt.verdict.clone());
+    if let Some(reason) = &incident.reason {
+        fact("reason", reason.clone());
+    }
+    let leaders: Vec<String> = incident.leaders.iter().map(|id| format!("sentinel {id}")).collect();
+    fact("decided by", leaders.join(", then "));
+    if let Some(evidence) = &incident.evidence {
+        let votes: Vec<String> = evidence.votes.iter().map(u64::to_string).collect();
+        if !votes.is_empty() {
+            fact("down votes", format!("sentinels {} ({} needed)", votes.join(", "), evidence.needed));
+        }
+        if let Some(complaint) = &evidence.complaint {
+            fact("last reply", complaint.clone());
+        }
+        for witness in &evidence.witnesses {
+            let link = match (witness.reachable, witness.link_up) {
+                (false, _) => "was unreachable".to_owned(),
+                (true, Some(true)) => "was still replicating from the master".to_owned(),
+                (true, Some(false)) => "had lost its link to the master".to_owned(),
+                (true, None) => "had not answered yet".to_owned(),
+            };
+            let last_contact =
+                witness.heard_ms_ago.map_or(String::new(), |ms| format!(", last contact {ms} ms earlier"));
+            fact("replica", format!("{} {link}{last_contact}", witness.address));
+        }
+    }
+    for copy in &incident.copies {
+        let chosen = if incident.successor.as_ref() == Some(&copy.address) { ", chosen" } else { "" };
+        let counts = if copy.counts { "" } else { ", not a synced copy" };
+        fact("frozen", format!("{} offset {}{counts}{chosen}", copy.address, copy.offset));
+    }
+    text
+}
+
+/// `  +1043 ms  quorum      127.0.0.1:6379  quorum 2/2`
+fn line(step: &Step, from: u64) -> String {
+    let instance = step.instance.as_ref().map(ToString::to_string).unwrap_or_default();
+    let line = format!(
+        "  {:>8} ms  {:<11} {:<21} {}",
+        format!("+{}", step.at_ms.saturating_sub(from)),
+        step.step.name(),
+        instance,
+        step.text
+    );
+    format!("{}\n", line.trim_end())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_risk_is_never_cut_off() {
+        let mut receipt =
+            LossReport { divergent_bytes: Some(0), waits_kept: Some(true), ..LossReport::default() };
+        receipt.settle();
+        assert_eq!(lost(&receipt), "none");
+        receipt.divergent_bytes = Some(140);
+        receipt.settle();
+        assert_eq!(lost(&receipt), "140 bytes of unpromised writes");
+        for bytes in [Some(0), Some(140), None] {
+            receipt.divergent_bytes = bytes;
+            receipt.risk = Some("only 1 was frozen".into());
+            receipt.settle();
+            assert_eq!(lost(&receipt), "acknowledged writes may be lost", "{}", receipt.verdict);
+        }
+    }
+}

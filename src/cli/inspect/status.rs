@@ -1,0 +1,15 @@
+//! `vedette status`: prints the fleet's status once, as text or JSON.
+
+use crate::cli::connection::client::Client;
+use crate::cli::output::{render, summary, wrap};
+use crate::cli::{Failure, SentinelOptions, print, print_json};
+
+pub(in crate::cli) fn run(options: &SentinelOptions, json: bool, verbose: bool) -> Result<(), Failure> {
+    let status = Client::connect(options)?.status()?;
+    if json {
+        print_json(&status)?;
+    } else {
+        print(wrap::to_terminal(render::status(&status, verbose)))?;
+    }
+    if summary::is_healthy(&status) { Ok(()) } else { Err(Failure::silent(1)) }
+}

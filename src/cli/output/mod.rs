@@ -1,0 +1,7 @@
+//! Text and terminal output that several commands share.
+
+pub(super) mod events;
+pub(super) mod render;
+pub(super) mod screen;
+pub(super) mod summary;
+pub(super) mod wrap;

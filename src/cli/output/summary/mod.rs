@@ -1,0 +1,95 @@
+//! One-line summaries for `vedette up`, `status` and `failover`.
+//!
+//! Every function is pure. It reads only status snapshots, so each figure and claim comes from a committed
+//! event or an incident record.
+
+mod changes;
+mod outcome;
+#[cfg(test)]
+mod tests;
+
+pub(in crate::cli) use changes::{changes, leadership_change};
+pub(in crate::cli) use outcome::{outcome, settled_at_ms};
+
+use crate::model::Address;
+use crate::model::status::{GroupStatus, Status};
+
+/// Keeps the summary of a large fleet on one line.
+const GROUPS_NAMED_MAX: usize = 3;
+
+/// How a summary names a server.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::cli) enum Naming {
+    HostAndPort,
+    /// For a fleet whose servers all run on one host.
+    Port,
+}
+
+impl Naming {
+    fn of(self, address: &Address) -> String {
+        match self {
+            Naming::HostAndPort => address.to_string(),
+            Naming::Port => address.port.to_string(),
+        }
+    }
+}
+
+/// True if this sentinel has quorum contact, no sentinel is down, and every group is `ok`.
+pub(in crate::cli) fn is_healthy(status: &Status) -> bool {
+    status.fresh && status.peers.iter().all(|peer| !peer.down) && status.groups.iter().all(is_ok)
+}
+
+fn is_ok(group: &GroupStatus) -> bool {
+    group.situation == "ok" && group.failover.is_none()
+}
+
+/// The first line of `vedette status`. It starts with `Healthy` exactly if [`is_healthy`] is true.
+pub(in crate::cli) fn fleet(status: &Status) -> String {
+    if status.removed {
+        return format!("Unknown: sentinel {} was removed from the fleet.", status.node);
+    }
+    if !status.fresh {
+        return format!("Unknown: sentinel {} has no contact with a majority of the sentinels.", status.node);
+    }
+    let verdict = if is_healthy(status) { "Healthy" } else { "Unhealthy" };
+    let held = if status.held.is_some() { "; all automatic failovers are on hold" } else { "" };
+    format!("{verdict}: {}; {}{held}.", groups(&status.groups), sentinels(status))
+}
+
+fn groups(groups: &[GroupStatus]) -> String {
+    let failing: Vec<&GroupStatus> = groups.iter().filter(|group| !is_ok(group)).collect();
+    match (groups, failing.len()) {
+        ([], _) => "no group is monitored".to_owned(),
+        ([only], 0) => format!(
+            "{} has master {} and {} of {} in sync",
+            only.name,
+            only.master.address,
+            only.replicas.iter().filter(|replica| replica.in_sync_set).count(),
+            counted(only.replicas.len(), "replica")
+        ),
+        ([only], _) => format!("{} needs attention ({})", only.name, only.situation),
+        (_, 0) => format!("all {} groups are ok", groups.len()),
+        (_, count) => {
+            let named = failing.iter().take(GROUPS_NAMED_MAX);
+            let mut named: Vec<String> =
+                named.map(|group| format!("{}: {}", group.name, group.situation)).collect();
+            if count > named.len() {
+                named.push(format!("and {} more", count - named.len()));
+            }
+            let verb = if count == 1 { "needs" } else { "need" };
+            format!("{count} of {} groups {verb} attention ({})", groups.len(), named.join(", "))
+        }
+    }
+}
+
+/// `2 of 3 sentinels reachable`. The sentinel that sent the status counts as reachable.
+fn sentinels(status: &Status) -> String {
+    let others = || status.peers.iter().filter(|peer| peer.id != status.node);
+    let reachable = others().filter(|peer| peer.connected && !peer.down).count() + 1;
+    format!("{reachable} of {} reachable", counted(others().count() + 1, "sentinel"))
+}
+
+/// `1 replica`, `2 replicas`.
+fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}

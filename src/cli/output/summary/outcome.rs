@@ -1,0 +1,115 @@
+//! Describes one failover or switchover in one line: its cause, result, duration and data loss.
+
+use super::Naming;
+use crate::model::event::EventKind;
+use crate::model::incident::{Incident, Outcome, StepKind, format_byte_count};
+use crate::model::status::Status;
+
+/// `6380 died; 6379 took over after 0.4 s; no confirmed write lost`. `None` while the outcome is open.
+pub(in crate::cli) fn outcome(incident: &Incident, status: &Status, naming: Naming) -> Option<String> {
+    let old = naming.of(&incident.old_master);
+    let took = |preposition: &str| {
+        incident.outage_ms.map_or(String::new(), |ms| format!(" {preposition} {}", duration(ms)))
+    };
+    Some(match incident.outcome {
+        Outcome::Open => return None,
+        Outcome::Aborted => {
+            let reason = incident.reason.as_deref().unwrap_or("no reason was recorded");
+            match master_failure(incident) {
+                Some(failure) => format!("{old} {failure}, but the failover was aborted: {reason}"),
+                None => format!("the switchover was aborted: {reason}; {old} is still the master"),
+            }
+        }
+        Outcome::Kept => {
+            let failure = master_failure(incident).map_or(String::new(), |failure| format!(" {failure} and"));
+            format!(
+                "{old}{failure} was confirmed as master{}; {}",
+                took("after"),
+                loss_if_kept(incident, status)
+            )
+        }
+        Outcome::Published | Outcome::Ended | Outcome::EndedLate => {
+            let new = naming.of(incident.successor.as_ref()?);
+            let result = match master_failure(incident) {
+                Some(failure) => format!("{old} {failure}; {new} took over{}", took("after")),
+                None => format!("switched over from {old} to {new}{}", took("in")),
+            };
+            let late = match incident.outcome {
+                Outcome::EndedLate => "; some replicas were not reconfigured in time",
+                _ => "",
+            };
+            format!("{result}; {}{late}", loss_if_promoted(incident, status))
+        }
+    })
+}
+
+/// The Unix time at which the new master was published, the old one was kept, or the attempt was aborted.
+pub(in crate::cli) fn settled_at_ms(incident: &Incident) -> Option<u64> {
+    let mut kinds = [StepKind::Published, StepKind::Kept, StepKind::Aborted].into_iter();
+    kinds.find_map(|kind| incident.step(kind)).map(|step| step.at_ms)
+}
+
+/// What happened to the old master. `None` if it was still serving when an operator asked for the change.
+fn master_failure(incident: &Incident) -> Option<&'static str> {
+    let evidence = incident.evidence.as_ref();
+    if !incident.was_lost() && !evidence.is_some_and(|evidence| evidence.was_lost) {
+        return None;
+    }
+    Some(match incident.cause.as_str() {
+        "crashed" => "died",
+        "silent" if evidence.is_some_and(|evidence| evidence.complaint.is_some()) => "replied with errors",
+        "silent" => "stopped responding",
+        "restarted" => "restarted",
+        "wrong-role" => "lost the master role",
+        _ => "was not serving",
+    })
+}
+
+/// A write is *confirmed* if `WAIT` counted at least the sync quorum, and *acknowledged* if the master
+/// replied to it.
+fn loss_if_promoted(incident: &Incident, status: &Status) -> String {
+    let loss = &incident.receipt;
+    if let Some(risk) = &loss.risk {
+        return format!("confirmed writes may be lost: {risk}");
+    }
+    let missing_bytes = loss.divergent_bytes.max(loss.bytes_at_least);
+    // A restarted master is stopped and read too, but its offset says nothing about what it lost.
+    if master_failure(incident).is_none() && loss.master_stopped && missing_bytes == Some(0) {
+        return "no acknowledged write lost".to_owned();
+    }
+    let is_safe = status.groups.iter().any(|group| group.name == incident.group && group.mode == "safe");
+    // Without frozen copies, the role was changed from outside and the promotion rule was not applied.
+    let rule_was_met = loss.waits_kept == Some(true) && !incident.copies.is_empty();
+    let claim = if is_safe && rule_was_met && incident.cause != "forced" {
+        "no confirmed write lost"
+    } else {
+        "no known loss of confirmed writes"
+    };
+    match missing_bytes {
+        Some(bytes @ 1..) => {
+            format!("{claim}, but at least {} did not reach the new master", format_byte_count(bytes))
+        }
+        _ => claim.to_owned(),
+    }
+}
+
+fn loss_if_kept(incident: &Incident, status: &Status) -> String {
+    // The record of a kept master has no risk field; only the event reports the risk.
+    let risk = status.events.iter().find(|event| {
+        event.kind == EventKind::DataLossRisk
+            && event.group == incident.group
+            && event.epoch == incident.epoch
+    });
+    match risk.and_then(|event| event.detail("reason")) {
+        Some(reason) => format!("confirmed writes may be lost: {reason}"),
+        None => {
+            let verdict = &incident.receipt.verdict;
+            format!("data loss: {}", verdict.split_once(':').map_or(verdict.as_str(), |(amount, _)| amount))
+        }
+    }
+}
+
+/// `58 ms`, `0.4 s`.
+fn duration(ms: u64) -> String {
+    if ms < 100 { format!("{ms} ms") } else { format!("{:.1} s", ms as f64 / 1000.0) }
+}
