@@ -72,6 +72,7 @@ pub mod ledger;
 pub mod monitor;
 mod node;
 pub mod replicas;
+mod rule;
 
 use crate::config::Secret;
 use crate::config::hooks::HookConfig;

@@ -6,7 +6,6 @@ use crate::consensus::Role;
 use crate::model::explain::{Blocker, CandidateExplanation, Explanation};
 use crate::model::recovery::REMEDY;
 use crate::model::{Address, NodeId, lease};
-use crate::sentinel::failover::limits::active_hold;
 use crate::sentinel::failover::loss::Loss;
 use crate::sentinel::failover::preview::{FailoverPreview, preview_failover};
 use crate::sentinel::failover::successor::{self, Choice};
@@ -16,6 +15,7 @@ use crate::sentinel::ledger::{Group, Rule};
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::node::Sentinel;
 use crate::sentinel::replicas::lease::{RENEWALS_PER_LEASE, with_margin};
+use crate::sentinel::rule::hold::active_hold;
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeSet;
 
@@ -28,7 +28,7 @@ impl Sentinel {
         let group = self.ledger.group(name)?;
         let own = self.groups.get(name)?;
         let mono = now.mono;
-        let prospect = preview_failover(group, &self.registry, &own.offset_history, mono);
+        let prospect = preview_failover(group, &self.registry, own.offset_history(), mono);
         let blockers = self.blockers(now, group, &prospect);
         let successor = match &prospect.choice {
             Choice::Promote(address, _) => Some(address.clone()),
@@ -51,7 +51,7 @@ impl Sentinel {
             fresh: self.is_fresh(mono),
             epoch: group.epoch,
             mode: mode_name(group.settings.mode).to_owned(),
-            situation: own.situation.name().to_owned(),
+            situation: own.situation().name().to_owned(),
             master: group.master.to_string(),
             candidates: self.candidates(group, &prospect, mono),
             estimated_ms: successor.as_ref().map(|_| crash),

@@ -19,8 +19,8 @@ use crate::sentinel::monitor::servers::naming;
 use crate::sentinel::monitor::situation::Situation;
 use crate::sentinel::monitor::{probe, sdown};
 use crate::sentinel::node::Sentinel;
-use crate::sentinel::replicas::reconcile;
 use crate::sentinel::replicas::refusals;
+use crate::sentinel::rule;
 use crate::stdx::time::{Duration, Instant, Now};
 use std::ops::Bound;
 
@@ -183,7 +183,7 @@ impl Sentinel {
     fn group_status(&self, group: &Group, now: Instant) -> GroupStatus {
         let set = group.sync_set();
         let own = self.groups.get(&group.name);
-        let situation = own.map(|own| own.situation.clone()).unwrap_or_default();
+        let situation = own.map(|own| own.situation().clone()).unwrap_or_default();
         let master = self.instance_status(group, &group.master, None, now);
         let master_offset = master.offset;
         GroupStatus {
@@ -256,8 +256,8 @@ impl Sentinel {
             priority: facts.map(|facts| facts.priority),
             lease_ms: own
                 .filter(|_| is_master && group.bundled && self.is_active_leader())
-                .map(|own| ms(own.lease.end.since(now))),
-            by_replicas: own.is_some_and(|own| is_master && own.lease.is_renewed_by_replicas(now)),
+                .map(|own| ms(own.lease().end().since(now))),
+            by_replicas: own.is_some_and(|own| is_master && own.lease().is_renewed_by_replicas(now)),
             paused: group.policy.instances.get(address).map(pause_status),
             zone: group.settings.policy.zone(address).map(str::to_owned),
             probe: instance.map(|i| ProbeStatus { linked: i.up(), ..i.probe }).unwrap_or_default(),
@@ -369,9 +369,9 @@ impl Sentinel {
             sync_quorum: set.quorum,
             lease_ms: own
                 .filter(|_| group.bundled && self.is_active_leader())
-                .map(|own| ms(own.lease.end.since(now))),
-            by_replicas: own.is_some_and(|own| own.lease.is_renewed_by_replicas(now)),
-            situation: own.map(|own| own.situation.name()).unwrap_or("unknown").to_owned(),
+                .map(|own| ms(own.lease().end().since(now))),
+            by_replicas: own.is_some_and(|own| own.lease().is_renewed_by_replicas(now)),
+            situation: own.map(|own| own.situation().name()).unwrap_or("unknown").to_owned(),
             failover_state: hidden.map(|failover| failover.phase_name().to_owned()),
             scheduled: group.scheduled.clone(),
             failover_forced: hidden.is_some_and(|failover| failover.cause.planned()),
@@ -435,7 +435,7 @@ fn timers(fleet: &FleetSettings, config: &SentinelConfig) -> Vec<(&'static str, 
         own("DEFAULT-FAILOVER-TIMEOUT"),
         ("TILT-TRIGGER", 0),
         ("TILT-PERIOD", 0),
-        ("SLAVE-RECONF-TIMEOUT", reconcile::REPEAT_AFTER.as_millis() as u64),
+        ("SLAVE-RECONF-TIMEOUT", rule::REPEAT_AFTER.as_millis() as u64),
         ("MIN-LINK-RECONNECT-PERIOD", probe::DIAL_PACE_MAX.as_millis() as u64),
         ("ELECTION-TIMEOUT", raft.election_milliseconds_max),
         own("SCRIPT-MAX-RUNTIME"),

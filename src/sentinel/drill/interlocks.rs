@@ -45,7 +45,7 @@ impl Sentinel {
         if !away.is_empty() {
             refuse(format!("sentinel {} is away, and a drill wants all of them", away.join(", ")));
         }
-        let situation = self.groups.get(request.group).map(|own| own.situation.clone()).unwrap_or_default();
+        let situation = self.groups.get(request.group).map(|own| own.situation().clone()).unwrap_or_default();
         if situation != Situation::Ok {
             refuse(format!("the group is not well: {}", situation.sentence()));
         }

@@ -6,97 +6,108 @@
 //! A bundled source stays fenced while it serves the sync. A frozen stock server cannot serve one, so it is a
 //! master for that time, with writes paused. Clients are never sent to it.
 
-use super::FailoverAttempt;
+use super::attempt::FailoverAttempt;
 use super::successor::{self, FrozenReplica};
 use crate::model::Address;
-use crate::sentinel::group::Work;
 use crate::sentinel::ledger::decision::{AbortKind, Decision};
 use crate::sentinel::ledger::{Ancestor, Failover, IDENTITY_LEVEL};
 use crate::sentinel::monitor::info::InstanceInfo;
-use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::request::Request;
+use crate::sentinel::rule::{Corrections, GroupView, Output};
 
 /// Renewed with every request to a stock source, so it ends by itself when its leader is gone.
 const SOURCE_PAUSE_MS: u64 = 2000;
 
-impl Work<'_> {
+impl FailoverAttempt {
     /// Returns true if the attempt continues, or was ended for a retry. False means that it must be refused.
-    pub(crate) fn fetch_tail(&mut self, failover: &Failover, attempt: &mut FailoverAttempt) -> bool {
-        let Some((source, target)) = successor::tail_transfer(self.group, &attempt.frozen, failover.wanted())
+    pub(super) fn catch_up_from_ineligible(
+        &mut self,
+        view: &GroupView,
+        out: &mut Output,
+        corrections: &mut Corrections,
+        failover: &Failover,
+    ) -> bool {
+        let Some((source, target)) = successor::tail_transfer(view.group, &self.frozen, failover.wanted())
         else {
             return false;
         };
-        let (Some(goal), Some(known)) = (attempt.frozen.get(&source), attempt.frozen.get(&target)) else {
+        let (Some(goal), Some(known)) = (self.frozen.get(&source), self.frozen.get(&target)) else {
             return false;
         };
-        let current = |address: &Address| self.registry.get(address).and_then(Instance::current);
+        let current = |address: &Address| view.info(address);
         let (from, to) = (current(&source), current(&target));
         // A full sync that is under way may take longer: a new attempt would start it from the beginning.
-        let syncing = from.is_some() && to.is_some_and(|facts| facts.syncing || facts.loading);
-        if !syncing && self.now.since(attempt.since) > self.group.settings.failover_timeout() {
+        let syncing = from.is_some() && to.is_some_and(|info| info.syncing || info.loading);
+        if !syncing && view.now.since(self.since) > view.group.settings.failover_timeout() {
             return false;
         }
         // A server that restarted is frozen again first.
-        let from = from.filter(|facts| facts.run_id.as_ref() == Some(&goal.run_id));
-        let to = to.filter(|facts| facts.run_id.as_ref() == Some(&known.run_id));
+        let from = from.filter(|info| info.run_id.as_ref() == Some(&goal.run_id));
+        let to = to.filter(|info| info.run_id.as_ref() == Some(&known.run_id));
         let (Some(from), Some(to)) = (from, to) else { return true };
-        let unknown = from.history.clone().filter(|history| from.is_master() && !self.group.has_had(history));
-        if let Some((history, up_to)) = unknown.zip(goal.holds(self.group))
-            && self.feature_level >= IDENTITY_LEVEL
+        let unknown = from.history.clone().filter(|history| from.is_master() && !view.group.has_had(history));
+        if let Some((history, up_to)) = unknown.zip(goal.holds(view.group))
+            && view.feature_level >= IDENTITY_LEVEL
         {
-            let (group, branch) = (self.group.name.clone(), Ancestor::new(history, up_to));
-            self.decisions.push(Decision::Branch { group, branch });
+            let (group, branch) = (view.group.name.clone(), Ancestor::new(history, up_to));
+            out.propose(Decision::Branch { group, branch });
             return true;
         }
-        if FrozenReplica::from_facts(to).and_then(|copy| copy.holds(self.group)) >= goal.holds(self.group) {
+        if FrozenReplica::from_facts(to).and_then(|copy| copy.holds(view.group)) >= goal.holds(view.group) {
             // An operator's request is not retried automatically while the master is still reachable.
-            let there = self.master().is_some_and(|master| master.current().is_some());
-            let next =
-                if failover.cause.planned() && there { "ask again" } else { "the failover begins anew" };
+            let master_answers = view.master().is_some_and(|master| master.current().is_some());
+            let next = if failover.cause.planned() && master_answers {
+                "ask again"
+            } else {
+                "the failover begins anew"
+            };
             let reason = format!("{target} has caught up with {source}; {next}");
-            if from.bundled.is_none() && from.is_master() && self.send_correction(&source, Request::Freeze) {
-                self.send(&source, Request::ResumeWrites);
+            if from.bundled.is_none()
+                && from.is_master()
+                && corrections.send(view, out, &source, Request::Freeze)
+            {
+                out.send(view, &source, Request::ResumeWrites);
             }
-            self.abort(failover, attempt, AbortKind::CaughtUp, reason);
+            self.abort(view, out, failover, AbortKind::CaughtUp, reason);
             return true;
         }
-        let Some(requests) = self.tail_requests(failover, &source, from, to) else { return false };
+        let Some(requests) = catch_up_requests(view, failover, &source, from, to) else { return false };
         for (address, requests) in [source, target].into_iter().zip(requests) {
-            if self.should_send(attempt, &address) {
-                for order in requests {
-                    self.send(&address, order);
+            if self.should_send(view, &address) {
+                for request in requests {
+                    out.send(view, &address, request);
                 }
-                self.ensure_info_requested(&address);
+                out.ensure_info_requested(view, &address);
             }
         }
         true
     }
+}
 
-    /// What to send to the source and to the replica that is behind. `None`: the source cannot serve this replica.
-    fn tail_requests(
-        &self,
-        failover: &Failover,
-        source: &Address,
-        from: &InstanceInfo,
-        to: &InstanceInfo,
-    ) -> Option<[Vec<Request>; 2]> {
-        let (group, epoch) = (self.group.name.clone(), self.acting_epoch(failover.epoch));
-        let pause = Request::PauseWrites { ms: SOURCE_PAUSE_MS };
-        let open = match &from.bundled {
-            Some(bundled) if bundled.can_supply => vec![Request::Supply { group: group.clone(), epoch }],
-            // An older version serves a partial sync to a bundled replica of its epoch, and nothing else.
-            Some(_) if to.bundled.is_some() => Vec::new(),
-            Some(_) => return None,
-            None if from.is_master() => vec![pause],
-            // A sync that is refused is not retried for a second, so the source goes first.
-            None => return Some([vec![pause, Request::ReplicaOfNoOne], Vec::new()]),
-        };
-        let (master, stock_master) = (source.clone(), from.bundled.is_none());
-        let follow = match to.bundled {
-            _ if to.follows(source) => Vec::new(),
-            Some(_) => vec![Request::Follow { group, epoch, master, stock_master, fork: None }],
-            None => vec![Request::ReplicaOf { master }],
-        };
-        Some([open, follow])
-    }
+/// What to send to the source and to the replica that is behind. `None`: the source cannot serve this replica.
+fn catch_up_requests(
+    view: &GroupView,
+    failover: &Failover,
+    source: &Address,
+    from: &InstanceInfo,
+    to: &InstanceInfo,
+) -> Option<[Vec<Request>; 2]> {
+    let (group, epoch) = (view.group.name.clone(), view.acting_epoch(failover.epoch));
+    let pause = Request::PauseWrites { ms: SOURCE_PAUSE_MS };
+    let open = match &from.bundled {
+        Some(bundled) if bundled.can_supply => vec![Request::Supply { group: group.clone(), epoch }],
+        // An older version serves a partial sync to a bundled replica of its epoch, and nothing else.
+        Some(_) if to.bundled.is_some() => Vec::new(),
+        Some(_) => return None,
+        None if from.is_master() => vec![pause],
+        // A sync that is refused is not retried for a second, so the source goes first.
+        None => return Some([vec![pause, Request::ReplicaOfNoOne], Vec::new()]),
+    };
+    let (master, stock_master) = (source.clone(), from.bundled.is_none());
+    let follow = match to.bundled {
+        _ if to.follows(source) => Vec::new(),
+        Some(_) => vec![Request::Follow { group, epoch, master, stock_master, fork: None }],
+        None => vec![Request::ReplicaOf { master }],
+    };
+    Some([open, follow])
 }

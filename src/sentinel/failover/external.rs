@@ -35,26 +35,26 @@ pub(crate) fn change(group: &Group, registry: &Registry) -> Option<Change> {
     let current = |address: &Address| registry.get(address).and_then(Instance::current);
     let old = current(&group.master).filter(|old| !group.bundled && old.run_id == group.run_id)?;
     let followed = old.master.as_ref()?;
-    let is_followed = |address: &Address, facts: &InstanceInfo| {
-        let same_stream = old.link_up && old.history == facts.history;
-        facts.is_master()
-            && !facts.loading
-            && facts.supervised().is_none()
+    let is_followed = |address: &Address, info: &InstanceInfo| {
+        let same_stream = old.link_up && old.history == info.history;
+        info.is_master()
+            && !info.loading
+            && info.supervised().is_none()
             && (address == followed || same_stream)
     };
     let mut replicas = group.replicas.iter().filter_map(|address| Some((address, current(address)?)));
-    let Some((address, facts)) = replicas.find(|(address, facts)| is_followed(address, facts)) else {
+    let Some((address, info)) = replicas.find(|(address, info)| is_followed(address, info)) else {
         let continued = old.link_up && old.history2.is_some() && old.history2 == group.history;
         return (continued && registry.get(followed).is_none()).then(|| Change::ToUnknown(followed.clone()));
     };
-    let run_id = facts.run_id.clone()?;
-    let fork = facts.history2.as_ref().and_then(|before| group.share(before, facts.offset2));
+    let run_id = info.run_id.clone()?;
+    let fork = info.history2.as_ref().and_then(|before| group.share(before, info.offset2));
     let was_in_sync = group.sets.iter().any(|set| set.members.get(address) == Some(&run_id));
     if fork.is_none() && !was_in_sync {
         return None;
     }
     let copies = || group.instances().filter_map(|at| Some((at, FrozenReplica::from_facts(current(at)?)?)));
-    let ahead = copies().filter(|(_, copy)| copy.history != facts.history).find_map(|(at, copy)| {
+    let ahead = copies().filter(|(_, copy)| copy.history != info.history).find_map(|(at, copy)| {
         let held = copy.holds(group)?;
         match fork {
             Some(fork) => (held > fork)
@@ -65,8 +65,8 @@ pub(crate) fn change(group: &Group, registry: &Registry) -> Option<Change> {
     Some(Change::Done(NewMaster {
         address: address.clone(),
         run_id,
-        history: facts.history.clone()?,
-        bundled: facts.bundled.is_some(),
+        history: info.history.clone()?,
+        bundled: info.bundled.is_some(),
         fork,
         offsets: copies().map(|(at, copy)| (at.clone(), copy.offset)).collect(),
         risk: ahead.map(|ahead| format!("somebody else made {address} master, and {ahead}")),

@@ -8,9 +8,7 @@
 //!
 //! `reconcile` repoints them once the master is back unchanged.
 
-use super::limits::Hold;
 use crate::model::Address;
-use crate::sentinel::group::Work;
 use crate::sentinel::ledger::policy::Guard;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
@@ -18,57 +16,79 @@ use crate::sentinel::monitor::odown::Verdict;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::servers::naming;
+use crate::sentinel::replicas::foreign_data::is_foreign_replica;
+use crate::sentinel::replicas::refusals::Refusals;
+use crate::sentinel::rule::hold::Hold;
+use crate::sentinel::rule::{Corrections, GroupView, Output};
+use std::collections::BTreeSet;
 
-impl Work<'_> {
-    pub(crate) fn freeze_replicas_while_limited(&mut self, verdict: Verdict) {
+#[derive(Debug, Default)]
+pub(crate) struct ReplicaFreezer {
+    /// Stock replicas that are frozen outside a failover because the failover limit is reached.
+    frozen: BTreeSet<Address>,
+}
+
+impl ReplicaFreezer {
+    pub(crate) fn tick(
+        &mut self,
+        view: &GroupView,
+        out: &mut Output,
+        corrections: &mut Corrections,
+        refusals: &Refusals,
+        verdict: Verdict,
+    ) {
         let lost = matches!(verdict, Verdict::Down { .. } | Verdict::Crashed { .. });
         let is_limit = |hold: &Hold| hold.guard == Guard::AntiFlap;
-        let limited = lost && !self.group.bundled && self.hold.as_ref().is_some_and(is_limit);
-        let paused = self.group.policy.pause.is_some();
+        let limited = lost && !view.group.bundled && out.hold().is_some_and(is_limit);
+        let paused = view.group.policy.pause.is_some();
         if !limited && !paused {
-            self.runtime.frozen_by_limit.clear();
+            self.frozen.clear();
             return;
         }
-        for address in self.group.replicas.clone() {
-            let heard = |replica: &&Instance| !sdown::suspect(replica, self.group, self.now);
-            let replica = self.registry.get(&address).filter(heard).and_then(Instance::current);
-            let Some(facts) = replica.filter(|facts| facts.bundled.is_none()) else { continue };
-            let is_frozen = facts.follows(&Request::frozen_master());
-            if paused || self.in_maintenance(&address) {
+        for address in &view.group.replicas {
+            let heard = |replica: &&Instance| !sdown::suspect(replica, view.group, view.now);
+            let replica = view.registry.get(address).filter(heard).and_then(Instance::current);
+            let Some(info) = replica.filter(|info| info.bundled.is_none()) else { continue };
+            let is_frozen = info.follows(&Request::frozen_master());
+            if paused || view.in_maintenance(address) {
                 // Undo the freeze, so that the operator finds the replica as configured.
-                if is_frozen && self.runtime.frozen_by_limit.contains(&address) {
-                    self.send_correction(&address, Request::ReplicaOf { master: self.group.master.clone() });
+                if is_frozen && self.frozen.contains(address) {
+                    corrections.send(
+                        view,
+                        out,
+                        address,
+                        Request::ReplicaOf { master: view.group.master.clone() },
+                    );
                 }
             } else if is_frozen {
-                self.runtime.frozen_by_limit.insert(address);
-            } else if self.may_freeze(&address, facts) {
-                self.send_correction(&address, Request::Freeze);
+                self.frozen.insert(address.clone());
+            } else if may_freeze(view, refusals, address, info) {
+                corrections.send(view, out, address, Request::Freeze);
             }
         }
     }
+}
 
-    /// A bundled master that lost its directory takes writes like a new server. While its failover is held back or
-    /// refused, clients that kept its address would write to it, and those writes would be discarded.
-    pub(crate) fn fence_emptied_master(&mut self) {
-        let master = self.master().and_then(Instance::current);
-        let unsupervised =
-            master.is_some_and(|facts| facts.bundled.is_some() && facts.supervised().is_none());
-        let waits = self.group.policy.held.is_some() || self.group.refused.is_some();
-        if unsupervised
-            && waits
-            && self.group.policy.pause.is_none()
-            && naming::is_emptied(self.group, self.registry)
-        {
-            // The lowest epoch: its replicas must go on refusing it as a master of an earlier one.
-            let fence = Request::Fence { group: self.group.name.clone(), epoch: 1 };
-            self.send_correction(&self.group.master, fence);
-        }
+/// A bundled master that lost its directory takes writes like a new server. While its failover is held back or
+/// refused, clients that kept its address would write to it, and those writes would be discarded.
+pub(crate) fn fence_emptied_master(view: &GroupView, out: &mut Output, corrections: &mut Corrections) {
+    let master = view.master_info();
+    let unsupervised = master.is_some_and(|info| info.bundled.is_some() && info.supervised().is_none());
+    let waits = view.group.policy.held.is_some() || view.group.refused.is_some();
+    if unsupervised
+        && waits
+        && view.group.policy.pause.is_none()
+        && naming::is_emptied(view.group, view.registry)
+    {
+        // The lowest epoch: its replicas must go on refusing it as a master of an earlier one.
+        let fence = Request::Fence { group: view.group.name.clone(), epoch: 1 };
+        corrections.send(view, out, &view.group.master, fence);
     }
+}
 
-    /// Excludes a replica that an operator pointed elsewhere, and one that refuses SLAVEOF, where retries
-    /// would only fill its log.
-    fn may_freeze(&self, address: &Address, facts: &InstanceInfo) -> bool {
-        let accepts_replicaof = self.runtime.refusals.replicaof_refusal(address).is_none();
-        accepts_replicaof && facts.follows(&self.group.master) && !self.is_foreign(address)
-    }
+/// Excludes a replica that an operator pointed elsewhere, and one that refuses SLAVEOF, where retries
+/// would only fill its log.
+fn may_freeze(view: &GroupView, refusals: &Refusals, address: &Address, info: &InstanceInfo) -> bool {
+    let accepts_replicaof = refusals.replicaof_refusal(address).is_none();
+    accepts_replicaof && info.follows(&view.group.master) && !is_foreign_replica(view, address)
 }

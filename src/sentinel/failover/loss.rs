@@ -4,6 +4,7 @@
 
 use crate::model::{Offset, ReplId};
 use crate::sentinel::ledger::Group;
+use crate::sentinel::rule::GroupView;
 use crate::stdx::time::{Duration, Instant};
 
 const SAMPLES_MAX: usize = 128;
@@ -30,7 +31,18 @@ pub(crate) struct Loss {
 }
 
 impl OffsetHistory {
-    pub fn note(&mut self, history: &ReplId, at: Instant, offset: Offset, wrote: Option<Offset>) {
+    /// Samples the master's offset, if it is master under the committed replication ID.
+    pub fn observe(&mut self, view: &GroupView) {
+        let Some(info) = view.master_info() else { return };
+        if let Some(history) = info.history.as_ref().filter(|h| view.group.history.as_ref() == Some(*h))
+            && info.is_master()
+        {
+            let wrote = info.bundled.as_ref().and_then(|bundled| bundled.wrote);
+            self.note(history, info.asked_at, info.offset, wrote);
+        }
+    }
+
+    fn note(&mut self, history: &ReplId, at: Instant, offset: Offset, wrote: Option<Offset>) {
         if self.history.as_ref() != Some(history) {
             *self =
                 OffsetHistory { history: Some(history.clone()), step: STEP_MIN, ..OffsetHistory::default() };
@@ -89,8 +101,7 @@ pub(crate) fn exceeded_limit(group: &Group, loss: Option<Loss>) -> Option<String
     }
     let Some(loss) = loss else {
         return Some(
-            "the loss cannot be estimated, for this leader never saw the master's offset, and max-loss is set"
-                .to_owned(),
+            "the loss cannot be estimated, for this leader never saw the master's offset, and max-loss is set".to_owned(),
         );
     };
     let about = if loss.at_least { "at least" } else { "about" };

@@ -3,10 +3,10 @@
 //! later derives the end from the wall clock.
 
 use crate::model::Address;
-use crate::sentinel::group::Work;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::policy::PolicyDecision;
 use crate::sentinel::ledger::{Group, Pause};
+use crate::sentinel::rule::{GroupView, Output};
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
@@ -34,26 +34,18 @@ impl MaintenanceDeadlines {
     fn next(&self) -> Option<Instant> {
         self.ends.values().map(|(_, end)| *end).min()
     }
-}
 
-impl Work<'_> {
-    pub(crate) fn end_maintenance(&mut self) {
-        let now = self.now;
-        let over = self.runtime.maintenance.ends.iter().filter(|(_, (_, end))| *end <= now);
+    pub(crate) fn tick(&self, view: &GroupView, out: &mut Output) {
+        let now = view.now;
+        let over = self.ends.iter().filter(|(_, (_, end))| *end <= now);
         let over: Vec<Option<Address>> = over.map(|(about, _)| about.clone()).collect();
         for instance in over {
-            let group = self.group.name.clone();
+            let group = view.group.name.clone();
             let resume = PolicyDecision::Resume { group, instance, expired: true };
-            self.decisions.push(Decision::Policy(resume));
+            out.propose(Decision::Policy(resume));
         }
-        if let Some(next) = self.runtime.maintenance.next().filter(|next| *next > now) {
-            self.next_check = self.next_check.min(next);
+        if let Some(next) = self.next().filter(|next| *next > now) {
+            out.check_again_at(next);
         }
-    }
-
-    /// Whether this instance is in maintenance. Its silence is then ignored and it is not promoted
-    /// automatically.
-    pub(crate) fn in_maintenance(&self, instance: &Address) -> bool {
-        self.group.policy.instances.contains_key(instance)
     }
 }

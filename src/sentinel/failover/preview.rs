@@ -37,11 +37,11 @@ pub(crate) fn preview_failover(
         let Some(replica) = registry.get(address).filter(|i| !sdown::down(i, group, now)) else {
             continue;
         };
-        let Some(facts) = replica.current() else { continue };
-        if let Some(run_id) = facts.run_id.clone() {
+        let Some(info) = replica.current() else { continue };
+        if let Some(run_id) = info.run_id.clone() {
             reachable.insert(address.clone(), run_id);
         }
-        if let Some(frozen) = FrozenReplica::from_facts(facts) {
+        if let Some(frozen) = FrozenReplica::from_facts(info) {
             candidates.insert(address.clone(), frozen);
         }
     }
@@ -55,8 +55,7 @@ pub(crate) fn preview_failover(
     };
     let (loss, too_much) = match &choice {
         Choice::Promote(address, offset) => {
-            let asked_at =
-                registry.get(address).and_then(|i| i.current()).map_or(now, |facts| facts.asked_at);
+            let asked_at = registry.get(address).and_then(|i| i.current()).map_or(now, |info| info.asked_at);
             let loss = offsets.loss(group, *offset, asked_at);
             (loss, loss::exceeded_limit(group, loss))
         }

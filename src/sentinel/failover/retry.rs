@@ -1,6 +1,6 @@
-//! Inputs of the last failover attempt that found no eligible replica. They fully determine the outcome, so
-//! there is no retry until one changes: it would only freeze the replicas again. The backoff between other
-//! failed attempts is handled elsewhere.
+//! When to try again after a failed attempt. Every failure is followed by an exponential backoff. After an attempt
+//! that found no eligible replica there is also no retry until one of its inputs changes: they fully determine
+//! the outcome, so a retry would only freeze the replicas again.
 
 use super::preview::FailoverPreview;
 use super::successor::FrozenReplica;
@@ -9,7 +9,68 @@ use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::decision::Cause;
 use crate::sentinel::ledger::settings::group::Settings;
 use crate::sentinel::monitor::instances::{Instance, Registry};
+use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
+
+const RETRY_MIN: Duration = Duration::from_secs(1);
+const RETRY_MAX: Duration = Duration::from_secs(10);
+
+#[derive(Debug)]
+pub(crate) struct RetryState {
+    retry_at: Instant,
+    attempts: u32,
+    last_inputs: Option<AttemptInputs>,
+    /// The last attempt found no eligible replica although all reachable servers answered.
+    no_eligible_replica: bool,
+}
+
+impl RetryState {
+    pub(crate) fn new(now: Instant) -> Self {
+        RetryState { retry_at: now, attempts: 0, last_inputs: None, no_eligible_replica: false }
+    }
+
+    /// Forgets earlier failures, because the master is healthy.
+    pub(super) fn reset(&mut self, now: Instant) {
+        self.attempts = 0;
+        self.last_inputs = None;
+        self.retry_at = now;
+    }
+
+    pub(super) fn is_backing_off(&self, now: Instant) -> bool {
+        now < self.retry_at
+    }
+
+    /// Whether the last attempt had these inputs and found no eligible replica.
+    pub(super) fn would_fail_again(&self, inputs: &AttemptInputs) -> bool {
+        self.no_eligible_replica && self.last_inputs.as_ref() == Some(inputs)
+    }
+
+    pub(super) fn note_attempt(&mut self, inputs: AttemptInputs) {
+        self.last_inputs = Some(inputs);
+        self.no_eligible_replica = false;
+    }
+
+    /// Records that the attempt found no eligible replica. That result counts only if all reachable servers answered.
+    pub(super) fn note_no_eligible_replica(
+        &mut self,
+        frozen: &BTreeMap<Address, FrozenReplica>,
+        master_answered: bool,
+    ) {
+        self.no_eligible_replica =
+            self.last_inputs.as_ref().is_some_and(|inputs| inputs.all_answered(frozen, master_answered));
+    }
+
+    /// Delays the next attempt with exponential backoff. An abort is proposed again at every check until it
+    /// commits, but counts as one failure.
+    pub(super) fn back_off(&mut self, now: Instant) {
+        if now < self.retry_at {
+            return;
+        }
+        let pause = RETRY_MIN * 2u32.saturating_pow(self.attempts.min(4));
+        self.attempts += 1;
+        self.retry_at = now + pause.min(RETRY_MAX);
+    }
+}
 
 /// The properties of a server that affect the selection.
 #[derive(Debug, PartialEq, Eq)]
@@ -38,7 +99,7 @@ impl From<&FrozenReplica> for CandidateState {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct AttemptInputs {
+pub(super) struct AttemptInputs {
     cause: Cause,
     settings: Settings,
     /// For each replica: whether it is in maintenance, and its state if reachable.
@@ -51,11 +112,7 @@ impl AttemptInputs {
     /// Whether every replica that was reachable at the start was frozen. One that was too slow may succeed
     /// next time with unchanged inputs. The same holds for a restarted master, whose reply the selection
     /// waits for.
-    pub(crate) fn all_answered(
-        &self,
-        frozen: &BTreeMap<Address, FrozenReplica>,
-        master_answered: bool,
-    ) -> bool {
+    fn all_answered(&self, frozen: &BTreeMap<Address, FrozenReplica>, master_answered: bool) -> bool {
         if self.cause == Cause::Restarted && self.master.is_some() && !master_answered {
             return false;
         }
@@ -64,15 +121,15 @@ impl AttemptInputs {
     }
 }
 
-pub(crate) fn inputs(
+pub(super) fn inputs(
     cause: Cause,
     group: &Group,
     registry: &Registry,
-    prospect: &FailoverPreview,
+    preview: &FailoverPreview,
 ) -> AttemptInputs {
     let shown = |address: &Address| {
-        let reachable = prospect.reachable.contains_key(address);
-        prospect.candidates.get(address).filter(|_| reachable).map(CandidateState::from)
+        let reachable = preview.reachable.contains_key(address);
+        preview.candidates.get(address).filter(|_| reachable).map(CandidateState::from)
     };
     let paused = |address: &Address| group.policy.instances.contains_key(address);
     let master = registry.get(&group.master).and_then(Instance::current);
@@ -87,7 +144,19 @@ pub(crate) fn inputs(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stdx::time::Instant;
+
+    /// When many masters fail at once, commits are slow. Repeated aborts must not inflate the backoff.
+    #[test]
+    fn repeated_abort_counts_as_one_failure() {
+        let at = Instant::from_millis;
+        let mut retry = RetryState::new(at(0));
+        for ms in [1000, 1020, 1040, 1500] {
+            retry.back_off(at(ms));
+        }
+        assert_eq!(retry.retry_at, at(2000));
+        retry.back_off(at(3000));
+        assert_eq!(retry.retry_at, at(5000), "the second attempt that fails is followed by a longer pause");
+    }
 
     /// On a slow disk all replicas can freeze too late. The attempt must then be retried.
     #[test]

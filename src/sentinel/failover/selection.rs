@@ -4,12 +4,13 @@
 //! Replicas that could still answer are awaited for a limited time. Invariant: no successor is chosen while
 //! the old master may still hold a write lease.
 
-use super::FailoverAttempt;
-use super::loss;
+use super::attempt::{Dependencies, FailoverAttempt};
+use super::limits::can_only_keep_master;
+use super::loss::{self, OffsetHistory};
 use super::successor::{self, Choice, FrozenReplica};
+use super::trigger::refusal_reason;
 use crate::model::incident::format_byte_count;
 use crate::model::{Address, Offset, RunId, lease};
-use crate::sentinel::group::Work;
 use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
 use crate::sentinel::ledger::{Failover, Rule};
 use crate::sentinel::monitor::info::InstanceInfo;
@@ -17,7 +18,9 @@ use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::servers::copies::{self, UnreadReplicas};
-use crate::sentinel::replicas::lease::with_margin;
+use crate::sentinel::replicas::foreign_data::is_foreign_replica;
+use crate::sentinel::replicas::lease::{LeaseTracker, with_margin};
+use crate::sentinel::rule::{GroupView, Output};
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
@@ -31,177 +34,182 @@ fn freeze_limit(attempt: &FailoverAttempt) -> Duration {
     attempt.timeout(FREEZE_LIMIT, 10)
 }
 
-impl Work<'_> {
-    pub(super) fn choose(&mut self, failover: &Failover, attempt: &mut FailoverAttempt) {
-        let holding: BTreeMap<Address, RunId> = attempt
+impl FailoverAttempt {
+    pub(super) fn choose(
+        &mut self,
+        view: &GroupView,
+        out: &mut Output,
+        deps: &mut Dependencies,
+        failover: &Failover,
+    ) {
+        let holding: BTreeMap<Address, RunId> = self
             .frozen
             .iter()
-            .filter(|(_, frozen)| frozen.holds(self.group).is_some())
+            .filter(|(_, frozen)| frozen.holds(view.group).is_some())
             .map(|(address, frozen)| (address.clone(), frozen.run_id.clone()))
             .collect();
-        let rule = if self.bugs.rule_ignored && !holding.is_empty() {
+        let rule = if view.bugs.rule_ignored && !holding.is_empty() {
             Rule::Met
-        } else if self.bugs.restarted_members_count {
+        } else if view.bugs.restarted_members_count {
             let named = |(a, run): (&Address, &RunId)| {
-                let known = self.group.sets.iter().find_map(|set| set.members.get(a));
+                let known = view.group.sets.iter().find_map(|set| set.members.get(a));
                 (a.clone(), known.unwrap_or(run).clone())
             };
-            self.group.promotion_rule(&holding.iter().map(named).collect())
+            view.group.promotion_rule(&holding.iter().map(named).collect())
         } else {
-            self.group.promotion_rule(&holding)
+            view.group.promotion_rule(&holding)
         };
-        if self.bugs.restarted_master_kept && self.reconfirm(failover, attempt) {
+        if view.bugs.restarted_master_kept && self.reconfirm(view, out, deps.offsets, failover) {
             return;
         }
-        if self.bugs.old_master_competes {
-            let best = attempt.frozen.values().map(|frozen| frozen.offset).max();
-            if attempt.stopped_master.as_ref().is_some_and(|master| Some(master.offset) >= best) {
-                return self.keep_master(failover, attempt, None);
+        if view.bugs.old_master_competes {
+            let best = self.frozen.values().map(|frozen| frozen.offset).max();
+            if self.stopped_master.as_ref().is_some_and(|master| Some(master.offset) >= best) {
+                return self.keep_master(view, out, deps.offsets, failover, None);
             }
         }
-        if failover.cause == Cause::Restarted && self.can_only_keep_master() {
-            return self.keep_master_or_abort(failover, attempt);
+        if failover.cause == Cause::Restarted && can_only_keep_master(view) {
+            return self.keep_master_or_abort(view, out, deps.offsets, failover);
         }
         // An operator may also accept the loss: a server with some data is better than none.
         let forced = failover.cause == Cause::Forced;
         let is_foreign = |master: &Instance| master.ownership.foreign().is_some();
-        let no_better_copy = match self.group.bundled {
-            true => forced || self.all_copies_read(failover, attempt),
+        let no_better_copy = match view.group.bundled {
+            true => forced || self.all_copies_read(view, failover),
             // Stock replicas without the group's history may have resynced from the server that took the master's address.
-            false => forced || (!self.group.settings.safe() && !self.master().is_some_and(is_foreign)),
+            false => forced || (!view.group.settings.safe() && !view.master().is_some_and(is_foreign)),
         };
-        let no_better_copy = no_better_copy
-            || (self.all_copies_read(failover, attempt) && self.only_replicas_have_keys(attempt));
+        let no_better_copy =
+            no_better_copy || (self.all_copies_read(view, failover) && self.only_replicas_have_keys(view));
         let last_resort = (no_better_copy && holding.is_empty())
             .then(|| {
-                let mut own = attempt.frozen.clone();
+                let mut own = self.frozen.clone();
                 let is_ours = |address: &Address| {
-                    !self.is_foreign(address) || (forced && self.may_be_last_copy(address))
+                    !is_foreign_replica(view, address) || (forced && may_be_last_copy(view, address))
                 };
-                own.retain(|address, copy| is_ours(address) && !self.took_foreign_data(copy));
-                successor::last_resort(self.group, &own)
+                own.retain(|address, copy| is_ours(address) && !took_foreign_data(view, copy));
+                successor::last_resort(view.group, &own)
             })
             .flatten();
-        let waited = self.now.since(attempt.since);
-        let (late_wait, freeze_limit) = (attempt.timeout(LATE_REPLICA_WAIT, 3), freeze_limit(attempt));
-        let replicas_pending = self.group.replicas.iter().any(|address| {
-            let reachable = self
+        let waited = view.now.since(self.since);
+        let (late_wait, freeze_limit) = (self.timeout(LATE_REPLICA_WAIT, 3), freeze_limit(self));
+        let replicas_pending = view.group.replicas.iter().any(|address| {
+            let reachable = view
                 .registry
                 .get(address)
-                .is_some_and(|i| i.may_answer() && !sdown::down(i, self.group, self.now));
-            reachable && !attempt.frozen.contains_key(address)
+                .is_some_and(|i| i.may_answer() && !sdown::down(i, view.group, view.now));
+            reachable && !self.frozen.contains_key(address)
         });
-        let take_risk = !self.group.settings.safe() || failover.cause == Cause::Forced;
+        let take_risk = !view.group.settings.safe() || failover.cause == Cause::Forced;
         let risk = match &rule {
             Rule::Met => {
-                let met_at = *attempt.rule_met_at.get_or_insert(self.now);
+                let met_at = *self.rule_met_at.get_or_insert(view.now);
                 // A restarted master may hold more than its replicas. WAIT never acknowledged that data, but
                 // it is still kept.
                 let restarted = failover.cause == Cause::Restarted;
-                let answers = self.master().and_then(Instance::current).is_some_and(|facts| !facts.loading);
-                let silent_master = restarted && answers && attempt.stopped_master.is_none();
-                if (replicas_pending || silent_master) && self.now.since(met_at) < late_wait {
+                let answers = view.master_info().is_some_and(|info| !info.loading);
+                let silent_master = restarted && answers && self.stopped_master.is_none();
+                if (replicas_pending || silent_master) && view.now.since(met_at) < late_wait {
                     return;
                 }
                 // The same applies to a master that was made a replica by mistake.
-                let ahead = self.master_may_stay(failover.cause) && self.master_is_newest(attempt);
-                if (restarted || ahead) && self.reconfirm(failover, attempt) {
+                let ahead = master_may_stay(view, failover.cause) && self.master_is_newest(view);
+                if (restarted || ahead) && self.reconfirm(view, out, deps.offsets, failover) {
                     return;
                 }
                 None
             }
             short => {
                 // The restarted master's data counts as much as the replicas' data.
-                let may_stay = self.master_may_stay(failover.cause);
-                let silent_master = may_stay && attempt.stopped_master.is_none();
+                let may_stay = master_may_stay(view, failover.cause);
+                let silent_master = may_stay && self.stopped_master.is_none();
                 let silent = silent_master || (may_stay && replicas_pending);
                 if silent && waited < late_wait {
                     return;
                 }
-                if may_stay && self.reconfirm(failover, attempt) {
+                if may_stay && self.reconfirm(view, out, deps.offsets, failover) {
                     return;
                 }
-                let take_risk = take_risk || self.all_copies_read(failover, attempt);
+                let take_risk = take_risk || self.all_copies_read(view, failover);
                 // If no promotion is possible anyway, a connected replica is awaited even after a long
                 // silence: it may be busy, or its reply may be queued behind many others here.
-                let may_come = replicas_pending || self.has_unfrozen_connected_replicas(attempt);
+                let may_come = replicas_pending || self.has_unfrozen_connected_replicas(view);
                 let wait_limit = if take_risk || !may_come { late_wait } else { freeze_limit };
                 if (replicas_pending || !take_risk) && waited < wait_limit {
                     return;
                 }
                 let forced = failover.cause == Cause::Forced && may_stay;
-                if forced && self.master_holds_most(attempt) {
+                if forced && self.master_holds_most(view) {
                     // The master holds at least as much as the replicas that answered, but one that just went
                     // silent may hold more.
-                    if waited < freeze_limit && !self.unread(attempt).awaited.is_empty() {
+                    if waited < freeze_limit && !self.unread_replicas(view).awaited.is_empty() {
                         return;
                     }
-                    return self.keep_master(failover, attempt, Some(short.explain()));
+                    return self.keep_master(view, out, deps.offsets, failover, Some(short.explain()));
                 }
                 if !take_risk || (holding.is_empty() && last_resort.is_none()) {
-                    let reason = self.refusal_reason(short, &attempt.frozen, failover.cause);
-                    self.runtime.no_eligible_replica = self.all_reachable_answered(attempt);
-                    return self.abort(failover, attempt, AbortKind::NoGoodReplica, reason);
+                    let reason = refusal_reason(view, deps.refusals, short, &self.frozen, failover.cause);
+                    deps.retry.note_no_eligible_replica(&self.frozen, self.stopped_master.is_some());
+                    return self.abort(view, out, failover, AbortKind::NoGoodReplica, reason);
                 }
                 Some(short.explain())
             }
         };
         let (address, offset) =
-            match successor::choose(self.group, &attempt.frozen, failover.wanted(), take_risk) {
+            match successor::choose(view.group, &self.frozen, failover.wanted(), take_risk) {
                 Choice::Promote(address, offset) => (address, offset),
                 Choice::Nobody(reason) => match last_resort {
                     Some(choice) => choice,
-                    None if self.fetch_tail(failover, attempt) => return,
+                    None if self.catch_up_from_ineligible(view, out, deps.corrections, failover) => return,
                     None => {
-                        self.runtime.no_eligible_replica = self.all_reachable_answered(attempt);
-                        return self.abort(failover, attempt, AbortKind::NoGoodReplica, reason);
+                        deps.retry.note_no_eligible_replica(&self.frozen, self.stopped_master.is_some());
+                        return self.abort(view, out, failover, AbortKind::NoGoodReplica, reason);
                     }
                 },
             };
-        let risk =
-            risk.or_else(|| successor::loss_to_ineligible_replica(self.group, &attempt.frozen, offset));
-        let least = attempt.frozen.iter().filter_map(|(a, f)| Some((f.holds(self.group)?, a.clone()))).min();
-        let (address, offset) = match least.filter(|_| self.bugs.least_is_chosen) {
+        let risk = risk.or_else(|| successor::loss_to_ineligible_replica(view.group, &self.frozen, offset));
+        let least = self.frozen.iter().filter_map(|(a, f)| Some((f.holds(view.group)?, a.clone()))).min();
+        let (address, offset) = match least.filter(|_| view.bugs.least_is_chosen) {
             Some((offset, address)) => (address, offset),
             None => (address, offset),
         };
-        let loss = self.runtime.offset_history.loss(self.group, offset, self.now);
+        let loss = deps.offsets.loss(view.group, offset, view.now);
         if failover.cause != Cause::Forced
-            && let Some(reason) = loss::exceeded_limit(self.group, loss)
+            && let Some(reason) = loss::exceeded_limit(view.group, loss)
         {
-            return self.abort(failover, attempt, AbortKind::NoGoodReplica, format!("{address}: {reason}"));
+            return self.abort(view, out, failover, AbortKind::NoGoodReplica, format!("{address}: {reason}"));
         }
-        if self.blocked_by_hook(failover, attempt, true) {
+        if self.blocked_by_hook(view, out, deps.offsets, failover, true) {
             return;
         }
-        let until = self.old_master_lease_end(attempt);
-        if until > self.now {
-            self.next_check = self.next_check.min(until);
+        let until = self.old_master_lease_end(view, deps.lease);
+        if until > view.now {
+            out.check_again_at(until);
             return;
         }
-        if self.bugs.told_before_agreed && self.should_send(attempt, &address) {
-            let (group, epoch) = (self.group.name.clone(), failover.epoch);
-            self.send(&address, Request::Promote { group, epoch });
+        if view.bugs.told_before_agreed && self.should_send(view, &address) {
+            let (group, epoch) = (view.group.name.clone(), failover.epoch);
+            out.send(view, &address, Request::Promote { group, epoch });
         }
-        let Some(chosen) = attempt.frozen.get(&address) else { return };
+        let Some(chosen) = self.frozen.get(&address) else { return };
         if failover.standby.as_ref().is_some_and(|standby| standby.run_id != chosen.run_id) {
             let reason = format!("{address} restarted before it was master");
-            return self.abort(failover, attempt, AbortKind::ReplicaTimeout, reason);
+            return self.abort(view, out, failover, AbortKind::ReplicaTimeout, reason);
         }
-        let risk = risk.or_else(|| self.newer_copy(failover, attempt, chosen));
-        let risk = risk.or_else(|| self.risk_of_stale_sync_set());
-        let holds = |frozen: &FrozenReplica| frozen.holds(self.group);
-        let equals = attempt
+        let risk = risk.or_else(|| self.newer_copy(view, failover, chosen));
+        let risk = risk.or_else(|| risk_of_stale_sync_set(view));
+        let holds = |frozen: &FrozenReplica| frozen.holds(view.group);
+        let equals = self
             .frozen
             .iter()
             .filter(|(a, frozen)| **a != address && holds(frozen) == Some(offset))
-            .filter(|(_, frozen)| frozen.beyond(self.group) >= chosen.beyond(self.group))
+            .filter(|(_, frozen)| frozen.beyond(view.group) >= chosen.beyond(view.group))
             .map(|(a, frozen)| (a.clone(), frozen.run_id.clone()))
             .collect();
         let offsets: Vec<(Address, Offset)> =
-            attempt.frozen.iter().map(|(a, frozen)| (a.clone(), frozen.offset)).collect();
-        self.decisions.push(Decision::Promote {
-            group: self.group.name.clone(),
+            self.frozen.iter().map(|(a, frozen)| (a.clone(), frozen.offset)).collect();
+        out.propose(Decision::Promote {
+            group: view.group.name.clone(),
             epoch: failover.epoch,
             successor: address.clone(),
             run_id: chosen.run_id.clone(),
@@ -212,158 +220,147 @@ impl Work<'_> {
             branch: chosen
                 .history
                 .clone()
-                .filter(|history| self.group.history.as_ref() != Some(history) && holds(chosen).is_some()),
+                .filter(|history| view.group.history.as_ref() != Some(history) && holds(chosen).is_some()),
             apart: holds(chosen).is_none(),
         });
-        self.remember_preferred(failover, attempt, &address, offset);
-    }
-
-    /// A stock replica resynced by itself from the server that took its master's address.
-    fn took_foreign_data(&self, copy: &FrozenReplica) -> bool {
-        let known = self.group.instances().filter_map(|address| self.registry.get(address));
-        let foreign = known.filter(|instance| instance.ownership.foreign().is_some());
-        foreign
-            .filter_map(|instance| instance.facts.as_ref()?.history.as_ref())
-            .any(|theirs| copy.history.iter().chain(&copy.history2).any(|own| own == theirs))
+        self.remember_preferred(view, out, failover, &address, offset);
     }
 
     /// A stock master came back empty, and its replicas have keys under a replication ID that was never committed: the
     /// master before it lived for only a moment.
-    fn only_replicas_have_keys(&self, attempt: &FailoverAttempt) -> bool {
-        let Some(master) = attempt.stopped_master.as_ref().filter(|_| !self.group.bundled) else {
+    fn only_replicas_have_keys(&self, view: &GroupView) -> bool {
+        let Some(master) = self.stopped_master.as_ref().filter(|_| !view.group.bundled) else {
             return false;
         };
         let has_keys = |(address, copy): (&Address, &FrozenReplica)| {
-            let is_ours = !self.is_foreign(address) && !self.took_foreign_data(copy);
+            let is_ours = !is_foreign_replica(view, address) && !took_foreign_data(view, copy);
             is_ours && copy.synced && copy.keys > 0 && copy.history != master.history
         };
-        master.keys == 0 && master.holds(self.group).is_none() && attempt.frozen.iter().any(has_keys)
+        master.keys == 0 && master.holds(view.group).is_none() && self.frozen.iter().any(has_keys)
     }
 
-    fn unread(&self, attempt: &FailoverAttempt) -> UnreadReplicas {
-        UnreadReplicas::of(self.group, attempt.stopped_master.as_ref(), &attempt.frozen)
+    fn unread_replicas(&self, view: &GroupView) -> UnreadReplicas {
+        UnreadReplicas::of(view.group, self.stopped_master.as_ref(), &self.frozen)
     }
 
     /// Whether the old master was read and holds more than every frozen replica.
-    fn master_is_newest(&self, attempt: &FailoverAttempt) -> bool {
-        let newest = attempt.frozen.values().filter_map(|frozen| frozen.recency(self.group)).max();
-        attempt.stopped_master.as_ref().is_some_and(|master| master.recency(self.group) > newest)
+    fn master_is_newest(&self, view: &GroupView) -> bool {
+        let newest = self.frozen.values().filter_map(|frozen| frozen.recency(view.group)).max();
+        self.stopped_master.as_ref().is_some_and(|master| master.recency(view.group) > newest)
     }
 
     /// Describes a copy that will be overwritten although it holds writes that the successor lacks.
-    fn newer_copy(
-        &self,
-        failover: &Failover,
-        attempt: &FailoverAttempt,
-        chosen: &FrozenReplica,
-    ) -> Option<String> {
-        let master = attempt.stopped_master.as_ref().filter(|_| self.master_may_stay(failover.cause));
-        let (had, has) = (master.and_then(|master| master.holds(self.group)), chosen.holds(self.group));
+    fn newer_copy(&self, view: &GroupView, failover: &Failover, chosen: &FrozenReplica) -> Option<String> {
+        let master = self.stopped_master.as_ref().filter(|_| master_may_stay(view, failover.cause));
+        let (had, has) = (master.and_then(|master| master.holds(view.group)), chosen.holds(view.group));
         if let Some((had, has)) = had.zip(has).filter(|(had, has)| had > has) {
-            return Some(format!("{} holds {} more", self.group.master, format_byte_count(had - has)));
+            return Some(format!("{} holds {} more", view.group.master, format_byte_count(had - has)));
         }
         // What clients wrote to a restarted master is reported as divergent writes when it is resynced.
-        let restarted = master.filter(|master| Some(&master.run_id) != self.group.run_id.as_ref());
-        let all = attempt.frozen.iter().chain(master.map(|master| (&self.group.master, master)));
+        let restarted = master.filter(|master| Some(&master.run_id) != view.group.run_id.as_ref());
+        let all = self.frozen.iter().chain(master.map(|master| (&view.group.master, master)));
         let others =
             all.filter(|(_, copy)| restarted.is_none_or(|restarted| restarted.history != copy.history));
-        successor::loss_on_other_branch(self.group, others, chosen)
+        successor::loss_on_other_branch(view.group, others, chosen)
     }
 
     /// Whether no frozen replica holds more than the restarted master.
-    fn master_holds_most(&self, attempt: &FailoverAttempt) -> bool {
-        let held = |frozen: &FrozenReplica| frozen.holds(self.group);
-        let most = attempt.frozen.values().filter_map(held).max();
-        attempt.stopped_master.as_ref().is_some_and(|master| held(master) >= most)
+    fn master_holds_most(&self, view: &GroupView) -> bool {
+        let held = |frozen: &FrozenReplica| frozen.holds(view.group);
+        let most = self.frozen.values().filter_map(held).max();
+        self.stopped_master.as_ref().is_some_and(|master| held(master) >= most)
     }
 
     /// Whether any connected replica has not yet confirmed its freeze.
-    fn has_unfrozen_connected_replicas(&self, attempt: &FailoverAttempt) -> bool {
-        let linked = |address: &Address| self.registry.get(address).is_some_and(Instance::may_answer);
-        self.group.replicas.iter().any(|address| linked(address) && !attempt.frozen.contains_key(address))
-    }
-
-    fn all_reachable_answered(&self, attempt: &FailoverAttempt) -> bool {
-        self.runtime
-            .last_attempt_inputs
-            .as_ref()
-            .is_some_and(|tried| tried.all_answered(&attempt.frozen, attempt.stopped_master.is_some()))
-    }
-
-    /// Whether the master's data counts in the selection: it is alive and lost only its role. A bundled
-    /// master with an unexpected role was reconfigured by another fleet, so it does not count.
-    pub(crate) fn master_may_stay(&self, cause: Cause) -> bool {
-        let other = |facts: &InstanceInfo| facts.run_id != self.group.run_id;
-        let forced = cause == Cause::Forced && self.master().and_then(Instance::current).is_some_and(other);
-        let restarted = cause == Cause::Restarted || forced;
-        !self.master_is_foreign() && (restarted || (cause == Cause::WrongRole && !self.group.bundled))
+    fn has_unfrozen_connected_replicas(&self, view: &GroupView) -> bool {
+        let linked = |address: &Address| view.registry.get(address).is_some_and(Instance::may_answer);
+        view.group.replicas.iter().any(|address| linked(address) && !self.frozen.contains_key(address))
     }
 
     /// When the old master's write lease has certainly expired, whether granted by a sentinel or renewed by
     /// acknowledgements of the now frozen replicas. A fenced master acknowledges nothing, so it needs no
     /// wait.
-    fn old_master_lease_end(&self, attempt: &FailoverAttempt) -> Instant {
-        if !self.group.bundled || attempt.stopped_master.is_some() || self.bugs.lease_not_awaited {
-            return self.now;
+    fn old_master_lease_end(&self, view: &GroupView, lease: &LeaseTracker) -> Instant {
+        if !view.group.bundled || self.stopped_master.is_some() || view.bugs.lease_not_awaited {
+            return view.now;
         }
-        let Some(authority) = self.authority else { return self.now };
-        let by_replicas = attempt.frozen.values().filter_map(|f| f.heard_at).max();
+        let Some(authority) = view.authority else { return view.now };
+        let by_replicas = self.frozen.values().filter_map(|f| f.heard_at).max();
         // In available mode a replica may have renewed the lease just before its own restart, which erased the time.
-        let restarted = attempt.frozen.values().map(|f| f.at).min().filter(|_| !self.group.settings.safe());
+        let restarted = self.frozen.values().map(|f| f.at).min().filter(|_| !view.group.settings.safe());
         let by_replicas = by_replicas.or(restarted);
         // The master uses the last lease length it received, possibly from another leader.
-        let granted = authority.lease + self.runtime.lease_extension.earlier_excess();
+        let granted = authority.lease + lease.earlier_excess();
         let lease_length =
-            if self.runtime.lease.has_acknowledged(&self.group.master) { granted } else { authority.longest };
-        let vouched = by_replicas.map(|at| at + with_margin(lease::ack_validity(lease_length)));
-        self.runtime.lease.end.max(vouched.unwrap_or(self.now))
+            if lease.has_acknowledged(&view.group.master) { granted } else { authority.longest };
+        let renewed_until = by_replicas.map(|at| at + with_margin(lease::ack_validity(lease_length)));
+        lease.end().max(renewed_until.unwrap_or(view.now))
     }
 
     /// Whether every server that may hold acknowledged writes, including the restarted master, was read after
     /// its restart or freeze. Data that none of them has is gone, so waiting is pointless: the best copy is
     /// taken and the risk is reported.
-    fn all_copies_read(&self, failover: &Failover, attempt: &FailoverAttempt) -> bool {
-        let in_place = self.master_may_stay(failover.cause) && attempt.stopped_master.is_some();
-        (in_place || copies::master_moved(self.group, &attempt.frozen))
-            && self.unread(attempt).awaited.is_empty()
+    fn all_copies_read(&self, view: &GroupView, failover: &Failover) -> bool {
+        let in_place = master_may_stay(view, failover.cause) && self.stopped_master.is_some();
+        (in_place || copies::master_moved(view.group, &self.frozen))
+            && self.unread_replicas(view).awaited.is_empty()
     }
 
     /// Keeps the restarted master in its role if it holds at least as much as every relevant replica. Returns
     /// whether it did.
-    fn reconfirm(&mut self, failover: &Failover, attempt: &FailoverAttempt) -> bool {
-        let Some(master) = &attempt.stopped_master else { return false };
+    fn reconfirm(
+        &self,
+        view: &GroupView,
+        out: &mut Output,
+        offsets: &OffsetHistory,
+        failover: &Failover,
+    ) -> bool {
+        let Some(master) = &self.stopped_master else { return false };
         // A master that was made a replica may be behind another replica of the same new master.
-        let behind = |replica: &FrozenReplica| replica.recency(self.group) > master.recency(self.group);
-        let overtaken = failover.cause == Cause::WrongRole && attempt.frozen.values().any(behind);
-        let stays = self.bugs.restarted_master_kept
+        let behind = |replica: &FrozenReplica| replica.recency(view.group) > master.recency(view.group);
+        let overtaken = failover.cause == Cause::WrongRole && self.frozen.values().any(behind);
+        let stays = view.bugs.restarted_master_kept
             || (!overtaken
-                && !self.only_replicas_have_keys(attempt)
-                && successor::may_stay(self.group, master, &attempt.frozen));
+                && !self.only_replicas_have_keys(view)
+                && successor::may_stay(view.group, master, &self.frozen));
         if stays {
             // Replicas that are out of reach may have more than the master's disk had.
-            let risk = self.unread(attempt).risk().or_else(|| self.newer_copy(failover, attempt, master));
-            self.keep_master(failover, attempt, risk);
+            let risk = self.unread_replicas(view).risk().or_else(|| self.newer_copy(view, failover, master));
+            self.keep_master(view, out, offsets, failover, risk);
         }
         stays
     }
 
     /// With the automatic failover limit reached, either the restarted master keeps its role or the attempt
     /// aborts.
-    fn keep_master_or_abort(&mut self, failover: &Failover, attempt: &FailoverAttempt) {
-        let all_in = attempt.stopped_master.is_some() && self.unread(attempt).awaited.is_empty();
-        if (!all_in && self.now.since(attempt.since) < freeze_limit(attempt))
-            || self.reconfirm(failover, attempt)
+    fn keep_master_or_abort(
+        &mut self,
+        view: &GroupView,
+        out: &mut Output,
+        offsets: &OffsetHistory,
+        failover: &Failover,
+    ) {
+        let all_in = self.stopped_master.is_some() && self.unread_replicas(view).awaited.is_empty();
+        if (!all_in && view.now.since(self.since) < freeze_limit(self))
+            || self.reconfirm(view, out, offsets, failover)
         {
             return;
         }
         let reason = "the restarted master has less than its replicas, and the limit of automatic failovers is reached";
-        self.abort(failover, attempt, AbortKind::NoGoodReplica, reason);
+        self.abort(view, out, failover, AbortKind::NoGoodReplica, reason);
     }
 
-    fn keep_master(&mut self, failover: &Failover, attempt: &FailoverAttempt, risk: Option<String>) {
-        let Some(master) = &attempt.stopped_master else { return };
-        let held = master.holds(self.group).or_else(|| (master.offset == 0).then_some(0));
-        let lost = held.and_then(|held| self.runtime.offset_history.writes_beyond(self.group, held));
+    fn keep_master(
+        &self,
+        view: &GroupView,
+        out: &mut Output,
+        offsets: &OffsetHistory,
+        failover: &Failover,
+        risk: Option<String>,
+    ) {
+        let Some(master) = &self.stopped_master else { return };
+        let held = master.holds(view.group).or_else(|| (master.offset == 0).then_some(0));
+        let lost = held.and_then(|held| offsets.writes_beyond(view.group, held));
         let risk = risk.or_else(|| {
             let bytes = format_byte_count(lost.filter(|bytes| *bytes > 0)?);
             Some(format!(
@@ -371,23 +368,57 @@ impl Work<'_> {
             ))
         });
         // The last acknowledged writes were in the memory of these replicas.
-        let members = &self.group.sync_set().members;
-        let lives = |(at, run): (&Address, &RunId)| attempt.frozen.get(at).is_some_and(|f| f.run_id == *run);
-        let anew = match members.is_empty() || members.iter().any(lives) {
+        let members = &view.group.sync_set().members;
+        let is_same_process =
+            |(at, run): (&Address, &RunId)| self.frozen.get(at).is_some_and(|f| f.run_id == *run);
+        let anew = match members.is_empty() || members.iter().any(is_same_process) {
             true => "",
             false => "; all of them restarted too, so writes that none had saved are gone",
         };
-        self.decisions.push(Decision::Reconfirm {
-            group: self.group.name.clone(),
+        out.propose(Decision::Reconfirm {
+            group: view.group.name.clone(),
             epoch: failover.epoch,
             run_id: master.run_id.clone(),
             reason: format!(
                 "restarted with offset {}; none of {} replicas has more{anew}",
                 master.offset,
-                attempt.frozen.len()
+                self.frozen.len()
             ),
             lost,
             risk,
         });
     }
+}
+
+/// A stock replica resynced by itself from the server that took its master's address.
+fn took_foreign_data(view: &GroupView, copy: &FrozenReplica) -> bool {
+    let known = view.group.instances().filter_map(|address| view.registry.get(address));
+    let foreign = known.filter(|instance| instance.ownership.foreign().is_some());
+    foreign
+        .filter_map(|instance| instance.facts.as_ref()?.history.as_ref())
+        .any(|theirs| copy.history.iter().chain(&copy.history2).any(|own| own == theirs))
+}
+
+/// Whether the master's data counts in the selection: it is alive and lost only its role. A bundled
+/// master with an unexpected role was reconfigured by another fleet, so it does not count.
+pub(super) fn master_may_stay(view: &GroupView, cause: Cause) -> bool {
+    let other = |info: &InstanceInfo| info.run_id != view.group.run_id;
+    let forced = cause == Cause::Forced && view.master_info().is_some_and(other);
+    let restarted = cause == Cause::Restarted || forced;
+    !view.master_is_foreign() && (restarted || (cause == Cause::WrongRole && !view.group.bundled))
+}
+
+/// The lost majority may have changed the sync set, so meeting the promotion rule proves nothing about WAIT.
+fn risk_of_stale_sync_set(view: &GroupView) -> Option<String> {
+    view.group
+        .has_recovered_sync_set()
+        .then(|| "the sync set is from before the recovery and may be out of date".to_owned())
+}
+
+/// A stock replica that restarted from an append-only file has no replication ID of the group, and a sentinel that
+/// restarted with it does not remember its keys. On the one surviving machine it is still the only copy, so a forced
+/// failover may promote it unless something ties it to another group.
+fn may_be_last_copy(view: &GroupView, address: &Address) -> bool {
+    view.group.has_recovered_sync_set()
+        && view.registry.get(address).is_some_and(|server| server.ownership.is_ours())
 }

@@ -155,7 +155,7 @@ impl Sentinel {
     fn assume_leadership(&mut self, now: Now, actions: &mut Vec<Action>) {
         for (name, runtime) in &mut self.groups {
             let open = self.ledger.group(name).and_then(|group| group.failover.as_ref());
-            runtime.inherited_failover = open.map(|failover| failover.epoch);
+            runtime.inherit_failover(open.map(|failover| failover.epoch));
         }
         let mut decisions = vec![Decision::Lead {
             node: self.config.id,

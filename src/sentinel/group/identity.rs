@@ -1,15 +1,16 @@
 //! Commits server identity to the log: the master's run id and replication ID, and epochs issued by an
 //! earlier or rival fleet.
 
-use super::Work;
+use super::adopt::awaits_first_replies;
 use crate::model::{Address, EPOCH_MAX, Epoch};
-use crate::sentinel::failover::limits::Hold;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::policy::Guard;
-use crate::sentinel::ledger::{Ancestor, IDENTITY_LEVEL, ServerRecord};
+use crate::sentinel::ledger::{Ancestor, IDENTITY_LEVEL};
 use crate::sentinel::monitor::info::BundledRole;
-use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::servers::{group_id, records};
+use crate::sentinel::replicas::discovery::{commit_records, undiscovered};
+use crate::sentinel::rule::hold::Hold;
+use crate::sentinel::rule::{GroupView, Output};
 use crate::stdx::time::{Duration, Instant};
 
 /// If the servers' epoch overtakes ours again within this time, another fleet is raising it.
@@ -19,130 +20,130 @@ const YIELD_TO_RIVAL_FOR: Duration = Duration::from_secs(60);
 
 /// The last time this leader raised its epoch above a server's.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct EpochRaise {
+struct EpochRaise {
     above: Epoch,
     at: Instant,
     /// Until when the group is left to a rival fleet.
     yield_until: Option<Instant>,
 }
 
-impl Work<'_> {
+/// Keeps the ledger's epoch ahead of the servers' epochs.
+#[derive(Debug, Default)]
+pub(crate) struct EpochRaiser {
+    last_raise: Option<EpochRaise>,
+}
+
+impl EpochRaiser {
     /// Raises the group's epoch above any that its servers report, such as those from an earlier fleet. An
     /// implausibly high epoch is ignored, because adopting it would leave no epochs for the other groups.
     ///
     /// If the group already has a committed master, a higher epoch comes either from decisions of this fleet
     /// that a restored disk has lost, or from a rival fleet. Two fleets would outbid each other forever, so a
     /// fleet that is overtaken again soon yields.
-    pub(crate) fn raise_epochs(&mut self) -> bool {
-        let shown = self.group.instances().filter_map(|a| self.registry.get(a)?.current()?.bundled.as_ref());
+    pub(crate) fn tick(&mut self, view: &GroupView, out: &mut Output) -> bool {
+        let shown = view.group.instances().filter_map(|a| view.registry.get(a)?.current()?.bundled.as_ref());
         let reachable = shown.map(|bundled| bundled.epoch).filter(|epoch| *epoch <= EPOCH_MAX / 2);
         let Some(above) = reachable.max() else { return false };
-        if above <= self.group.last_epoch || self.group.failover.is_some() {
+        if above <= view.group.last_epoch || view.group.failover.is_some() {
             return false;
         }
-        let known = self.group.run_id.is_some();
-        if known && self.yields_to_rival(above) {
+        let known = view.group.run_id.is_some();
+        if known && self.yields_to_rival(view, out, above) {
             return true;
         }
-        let displaced = known && !self.master_has_latest_epoch();
-        self.decisions.push(Decision::EpochFloor { group: self.group.name.clone(), above, displaced });
+        let displaced = known && !master_has_latest_epoch(view);
+        out.propose(Decision::EpochFloor { group: view.group.name.clone(), above, displaced });
         true
     }
 
-    fn yields_to_rival(&mut self, above: Epoch) -> bool {
-        let now = self.now;
+    fn yields_to_rival(&mut self, view: &GroupView, out: &mut Output, above: Epoch) -> bool {
+        let now = view.now;
         let fresh = EpochRaise { above, at: now, yield_until: None };
-        let passed = self.runtime.last_epoch_raise.get_or_insert(fresh);
-        if passed.yield_until.is_some_and(|until| now >= until) {
-            *passed = fresh;
+        let last_raise = self.last_raise.get_or_insert(fresh);
+        if last_raise.yield_until.is_some_and(|until| now >= until) {
+            *last_raise = fresh;
         }
-        if passed.yield_until.is_none() && above > passed.above {
-            if now.since(passed.at) < RIVAL_WITHIN {
-                passed.yield_until = Some(now + YIELD_TO_RIVAL_FOR);
+        if last_raise.yield_until.is_none() && above > last_raise.above {
+            if now.since(last_raise.at) < RIVAL_WITHIN {
+                last_raise.yield_until = Some(now + YIELD_TO_RIVAL_FOR);
             } else {
-                *passed = fresh;
+                *last_raise = fresh;
             }
         }
-        let aside = passed.yield_until.is_some();
-        if aside {
+        let yields = last_raise.yield_until.is_some();
+        if yields {
             let reason = format!(
                 "another fleet of sentinels supervises this group too and has raised its epoch above ours: the group is \
                  left to that fleet; SENTINEL REMOVE {} in one of the two",
-                self.group.name
+                view.group.name
             );
-            self.hold = Some(Hold { guard: Guard::RivalFleet, reason, until_ms: None });
+            out.set_hold(Hold { guard: Guard::RivalFleet, reason, until_ms: None });
         }
-        aside
+        yields
     }
+}
 
-    /// Whether the committed master reports the master role and no other server does so in a later epoch.
-    fn master_has_latest_epoch(&self) -> bool {
-        let reign = |address: &Address| {
-            let bundled = self.registry.get(address)?.current()?.bundled.as_ref()?;
-            (bundled.role == BundledRole::Master).then_some(bundled.epoch)
-        };
-        let own = reign(&self.group.master);
-        own.is_some() && self.group.replicas.iter().filter_map(reign).all(|other| Some(other) <= own)
+/// Whether the committed master reports the master role and no other server does so in a later epoch.
+fn master_has_latest_epoch(view: &GroupView) -> bool {
+    let epoch_as_master = |address: &Address| {
+        let bundled = view.registry.get(address)?.current()?.bundled.as_ref()?;
+        (bundled.role == BundledRole::Master).then_some(bundled.epoch)
+    };
+    let own = epoch_as_master(&view.group.master);
+    own.is_some() && view.group.replicas.iter().filter_map(epoch_as_master).all(|other| Some(other) <= own)
+}
+
+/// Commits the group's id, and what has changed about the server behind each address.
+pub(crate) fn update_server_records(view: &GroupView, out: &mut Output) {
+    if view.feature_level < IDENTITY_LEVEL {
+        return;
     }
+    let master = view.master_info().filter(|_| view.master_matches_ledger());
+    let changed = records::changed(view.group, view.registry, master, view.now);
+    let all_known = master.is_some_and(|master| {
+        master.bundled.is_some() || undiscovered(view, master.replicas.iter()).is_empty()
+    });
+    if view.group.id.is_none()
+        && all_known
+        && let Some(id) = group_id::choose(view.group, view.registry, view.now)
+    {
+        out.propose(Decision::GroupId { group: view.group.name.clone(), id });
+    }
+    commit_records(view, out, changed);
+}
 
-    /// Commits the group's id, and what has changed about the server behind each address.
-    pub(crate) fn update_server_records(&mut self) {
-        if self.feature_level < IDENTITY_LEVEL {
-            return;
-        }
-        let master = self.master().and_then(Instance::current).filter(|_| self.master_matches_ledger());
-        let changed = records::changed(self.group, self.registry, master, self.now);
-        let all_known = master.is_some_and(|master| {
-            master.bundled.is_some() || self.undiscovered(master.replicas.iter()).is_empty()
+/// Commits the master's run id and replication ID: initially, after it confirms a new epoch, and when its
+/// replication ID changes without a restart.
+pub(crate) fn record_master_identity(view: &GroupView, out: &mut Output) {
+    let Some(info) = view.master_info() else { return };
+    let (Some(run_id), Some(history)) = (&info.run_id, &info.history) else { return };
+    if !info.is_master() || info.awaiting() || info.loading {
+        return;
+    }
+    let bundled = info.bundled.is_some();
+    let epoch_shown = info.bundled.as_ref().is_none_or(|b| b.epoch == view.group.epoch);
+    let first = view.group.run_id.is_none();
+    let same_process = view.group.run_id.as_ref() == Some(run_id);
+    let changed = view.group.history.as_ref() != Some(history) || view.group.bundled != bundled;
+    let confirmed = view.group.confirm && epoch_shown && same_process;
+    if first && awaits_first_replies(view) {
+        return;
+    }
+    if first || confirmed || (same_process && changed && !view.group.confirm) {
+        // The previous replication ID identifies a returning master from before this fleet. After the
+        // first commit, the committed ID is recorded instead, because a server that still has it holds
+        // the writes acknowledged under it. This master was confirmed and may have started several IDs
+        // since, so no server had more under the committed one.
+        let committed = view.group.history.clone();
+        let before = info.history2.clone();
+        let before = before.map(|before| committed.filter(|_| !first).unwrap_or(before));
+        out.propose(Decision::Identity {
+            group: view.group.name.clone(),
+            epoch: view.group.epoch,
+            run_id: run_id.clone(),
+            history: history.clone(),
+            bundled,
+            before: before.map(|history| Ancestor::new(history, info.offset2)),
         });
-        if self.group.id.is_none()
-            && all_known
-            && let Some(id) = group_id::choose(self.group, self.registry, self.now)
-        {
-            self.decisions.push(Decision::GroupId { group: self.group.name.clone(), id });
-        }
-        self.commit_records(changed);
-    }
-
-    pub(crate) fn commit_records(&mut self, records: Vec<(Address, ServerRecord)>) {
-        let (group, epoch) = (&self.group.name, self.group.epoch);
-        let decision = |(address, record)| Decision::Server { group: group.clone(), epoch, address, record };
-        self.decisions.extend(records.into_iter().map(decision));
-    }
-
-    /// Commits the master's run id and replication ID: initially, after it confirms a new epoch, and when its
-    /// replication ID changes without a restart.
-    pub(crate) fn record_master_identity(&mut self) {
-        let Some(facts) = self.master().and_then(Instance::current) else { return };
-        let (Some(run_id), Some(history)) = (&facts.run_id, &facts.history) else { return };
-        if !facts.is_master() || facts.awaiting() || facts.loading {
-            return;
-        }
-        let bundled = facts.bundled.is_some();
-        let epoch_shown = facts.bundled.as_ref().is_none_or(|b| b.epoch == self.group.epoch);
-        let first = self.group.run_id.is_none();
-        let same_process = self.group.run_id.as_ref() == Some(run_id);
-        let changed = self.group.history.as_ref() != Some(history) || self.group.bundled != bundled;
-        let confirmed = self.group.confirm && epoch_shown && same_process;
-        if first && self.awaits_first_replies() {
-            return;
-        }
-        if first || confirmed || (same_process && changed && !self.group.confirm) {
-            // The previous replication ID identifies a returning master from before this fleet. After the
-            // first commit, the committed ID is recorded instead, because a server that still has it holds
-            // the writes acknowledged under it. This master was confirmed and may have started several IDs
-            // since, so no server had more under the committed one.
-            let committed = self.group.history.clone();
-            let before = facts.history2.clone();
-            let before = before.map(|before| committed.filter(|_| !first).unwrap_or(before));
-            self.decisions.push(Decision::Identity {
-                group: self.group.name.clone(),
-                epoch: self.group.epoch,
-                run_id: run_id.clone(),
-                history: history.clone(),
-                bundled,
-                before: before.map(|history| Ancestor::new(history, facts.offset2)),
-            });
-        }
     }
 }

@@ -5,7 +5,7 @@ use super::{Sentinel, Timer};
 use crate::consensus;
 use crate::model::Address;
 use crate::sentinel::fleet::proposals::OUTCOME_UNKNOWN;
-use crate::sentinel::group::runtime::Supervision;
+use crate::sentinel::group::GroupRuntime;
 use crate::sentinel::ledger::decision::{Decision, Entry};
 use crate::sentinel::ledger::{Ledger, MemberDecision};
 use crate::sentinel::monitor::instances::Instance;
@@ -106,7 +106,7 @@ impl Sentinel {
                 own.applied(index);
                 let switches = |d: &Decision| matches!(d, Decision::Switch { group: of, .. } if of == group);
                 if !replayed && entry.decisions.iter().any(switches) {
-                    own.recent_switch = Some((index, now.mono));
+                    own.note_switch(index, now.mono);
                 }
             }
         }
@@ -217,7 +217,7 @@ impl Sentinel {
             let in_file = self.config.masters.iter().filter(|master| master.name == name);
             let configured =
                 in_file.flat_map(|master| std::iter::once(&master.address).chain(&master.replicas));
-            Box::new(Supervision::new(now.mono, configured.cloned().collect()))
+            Box::new(GroupRuntime::new(now.mono, configured.cloned().collect()))
         });
         for address in group.instances() {
             if self.registry.get(address).is_none() {

@@ -3,6 +3,10 @@
 pub(crate) mod apply;
 pub(crate) mod faults;
 mod freshness;
+mod group_commands;
+mod group_inputs;
+mod groups;
+mod hook_progress;
 mod pause;
 mod peers;
 mod start;
@@ -12,7 +16,7 @@ use super::failover::limits::FleetGuard;
 use super::fleet::heartbeat::HeartbeatTracker;
 use super::fleet::membership::MembershipJobState;
 use super::fleet::proposals::forward::QueuedCommand;
-use super::group::runtime::Supervision;
+use super::group::GroupRuntime;
 use super::hooks::queue::Done;
 use super::injected_bugs::InjectedBugs;
 use super::monitor::credentials::Credentials;
@@ -79,7 +83,7 @@ pub struct Sentinel {
     pub(super) leadership_offered_at: Option<Instant>,
     pub(super) peers: BTreeMap<NodeId, Peer>,
     pub(super) registry: Registry,
-    pub(super) groups: BTreeMap<String, Box<Supervision>>,
+    pub(super) groups: BTreeMap<String, Box<GroupRuntime>>,
     /// Decisions from this turn's group checks, to be proposed as one batch.
     pub(super) proposal_batch: Vec<super::fleet::proposals::batch::Item>,
     pub(super) schedule: Schedule<Timer>,

@@ -113,7 +113,7 @@ impl Sentinel {
             PeerMessage::Relayed { group, instance, generation, stamp, vouched, version } => {
                 if let Some(own) = self.groups.get_mut(&group) {
                     let stamped = LeaseReply { stamp, vouched, renewed_by_replicas: false, version };
-                    own.lease.relayed(now.mono, &instance, from, generation, stamped);
+                    own.lease_mut().relayed(now.mono, &instance, from, generation, stamped);
                     self.schedule.sooner(&Timer::Group(group), now.mono);
                 }
             }

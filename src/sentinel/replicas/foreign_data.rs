@@ -14,10 +14,10 @@
 
 use crate::model::event::EventKind;
 use crate::model::{Address, ReplId, RunId};
-use crate::sentinel::group::Work;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::info::InstanceInfo;
-use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::monitor::instances::{Instance, Registry};
+use crate::sentinel::rule::{GroupView, Output};
 use crate::stdx::time::{Duration, Instant};
 
 /// The state of an address when it last held this group's data, or started empty.
@@ -42,14 +42,14 @@ const RECENT: Duration = Duration::from_secs(600);
 
 /// Whether the server holds keys with no evidence that they are the group's.
 pub(crate) fn holds_foreign_data(group: &Group, instance: &Instance) -> bool {
-    let Some(facts) = instance.current().filter(|facts| facts.bundled.is_none()) else { return false };
-    if facts.keys == 0 || facts.loading || group.history.is_none() || has_group_repl_id(group, facts) {
+    let Some(info) = instance.current().filter(|info| info.bundled.is_none()) else { return false };
+    if info.keys == 0 || info.loading || group.history.is_none() || has_group_repl_id(group, info) {
         return false;
     }
     let Some(own) = &instance.own else { return true };
-    let same_process = own.run_id.is_some() && own.run_id == facts.run_id;
-    let same_history = own.history.is_some() && [&facts.history, &facts.history2].contains(&&own.history);
-    !(same_process || same_history || (facts.forgets_history && similar_key_count(facts.keys, own.keys)))
+    let same_process = own.run_id.is_some() && own.run_id == info.run_id;
+    let same_history = own.history.is_some() && [&info.history, &info.history2].contains(&&own.history);
+    !(same_process || same_history || (info.forgets_history && similar_key_count(info.keys, own.keys)))
 }
 
 fn similar_key_count(keys: u64, before: u64) -> bool {
@@ -57,101 +57,98 @@ fn similar_key_count(keys: u64, before: u64) -> bool {
 }
 
 /// Whether the server just started empty. Writes since then were meant for its predecessor at the address.
-fn is_new(facts: &InstanceInfo) -> bool {
-    facts.began_empty.is_some_and(|age| age < NEW_FOR)
+fn is_new(info: &InstanceInfo) -> bool {
+    info.began_empty.is_some_and(|age| age < NEW_FOR)
 }
 
 /// Whether its current or previous replication ID is one that the group has or had.
-fn has_group_repl_id(group: &Group, facts: &InstanceInfo) -> bool {
-    [&facts.history, &facts.history2].into_iter().flatten().any(|id| group.has_had(id))
+fn has_group_repl_id(group: &Group, info: &InstanceInfo) -> bool {
+    [&info.history, &info.history2].into_iter().flatten().any(|id| group.has_had(id))
 }
 
-impl Work<'_> {
-    /// Records, at every check, the state of each address that holds the group's data. A new, empty process
-    /// at a replica's address is about to sync, so it counts as the group's.
-    pub(crate) fn record_known_data(&mut self) {
-        for address in self.group.instances() {
-            let Some(instance) = self.registry.get_mut(address) else { continue };
-            let Some(facts) = instance.current() else { continue };
-            let due = *address != self.group.master && is_new(facts);
-            if facts.bundled.is_some() || facts.loading || !(due || has_group_repl_id(self.group, facts)) {
-                continue;
-            }
-            let keys = facts.keys;
-            let (run_id, history) = (facts.run_id.clone(), facts.history.clone());
-            instance.own = Some(KnownData { run_id, history, keys, at: self.now });
+/// Records, at every check, the state of each address that holds the group's data. A new, empty process
+/// at a replica's address is about to sync, so it counts as the group's.
+pub(crate) fn record_known_data(group: &Group, registry: &mut Registry, now: Instant) {
+    for address in group.instances() {
+        let Some(instance) = registry.get_mut(address) else { continue };
+        let Some(info) = instance.current() else { continue };
+        let due = *address != group.master && is_new(info);
+        if info.bundled.is_some() || info.loading || !(due || has_group_repl_id(group, info)) {
+            continue;
         }
+        let keys = info.keys;
+        let (run_id, history) = (info.run_id.clone(), info.history.clone());
+        instance.own = Some(KnownData { run_id, history, keys, at: now });
     }
+}
 
-    pub(crate) fn is_foreign(&self, address: &Address) -> bool {
-        let is_replica = *address != self.group.master;
-        let foreign =
-            |i: &Instance| holds_foreign_data(self.group, i) && !self.matches_master_data(address, i);
-        is_replica && self.registry.get(address).is_some_and(foreign)
-    }
+pub(crate) fn is_foreign_replica(view: &GroupView, address: &Address) -> bool {
+    let is_replica = *address != view.group.master;
+    let foreign = |i: &Instance| holds_foreign_data(view.group, i) && !matches_master_data(view, address, i);
+    is_replica && view.registry.get(address).is_some_and(foreign)
+}
 
-    /// The INFO of the committed master, if that process still answers.
-    fn committed_master_info(&self) -> Option<&InstanceInfo> {
-        let facts = self.master().and_then(Instance::current);
-        facts.filter(|facts| facts.run_id.is_some() && facts.run_id == self.group.run_id && !facts.loading)
-    }
+/// The INFO of the committed master, if that process still answers.
+fn committed_master_info<'a>(view: &GroupView<'a>) -> Option<&'a InstanceInfo> {
+    let info = view.master_info();
+    info.filter(|info| info.run_id.is_some() && info.run_id == view.group.run_id && !info.loading)
+}
 
-    /// Whether the server's data matches the master's. After a power cut no sentinel remembers what an
-    /// address held, and an AOF stores no replication ID. A server matches if it shares a replication ID with
-    /// the committed master, or if it belonged to the group and its key count fits the master's current one.
-    fn matches_master_data(&self, address: &Address, instance: &Instance) -> bool {
-        let (Some(facts), Some(master)) = (instance.current(), self.committed_master_info()) else {
-            return false;
-        };
-        let theirs = [&master.history, &master.history2];
-        let shared = [&facts.history, &facts.history2].iter().any(|id| id.is_some() && theirs.contains(id));
-        // A server that this fleet never supervised is left to the operator. For the others, the last
-        // recorded key count may be long out of date.
-        let was_ours = match &instance.own {
-            Some(_) => true,
-            None => self.group.failovers > 0 && !self.group.foreign.contains(address),
-        };
-        // A fast-growing data set is larger now than at the restart, and was smaller at the last probe before
-        // it.
-        let grew = instance.own.as_ref().is_some_and(|own| {
-            self.now.since(own.at) < RECENT && own.keys <= facts.keys && facts.keys <= master.keys
-        });
-        shared || (was_ours && facts.forgets_history && (grew || similar_key_count(facts.keys, master.keys)))
-    }
+/// Whether the server's data matches the master's. After a power cut no sentinel remembers what an
+/// address held, and an AOF stores no replication ID. A server matches if it shares a replication ID with
+/// the committed master, or if it belonged to the group and its key count fits the master's current one.
+fn matches_master_data(view: &GroupView, address: &Address, instance: &Instance) -> bool {
+    let (Some(info), Some(master)) = (instance.current(), committed_master_info(view)) else {
+        return false;
+    };
+    let theirs = [&master.history, &master.history2];
+    let shared = [&info.history, &info.history2].iter().any(|id| id.is_some() && theirs.contains(id));
+    // A server that this fleet never supervised is left to the operator. For the others, the last
+    // recorded key count may be long out of date.
+    let was_ours = match &instance.own {
+        Some(_) => true,
+        None => view.group.failovers > 0 && !view.group.foreign.contains(address),
+    };
+    // A fast-growing data set is larger now than at the restart, and was smaller at the last probe before
+    // it.
+    let grew = instance.own.as_ref().is_some_and(|own| {
+        view.now.since(own.at) < RECENT && own.keys <= info.keys && info.keys <= master.keys
+    });
+    shared || (was_ours && info.forgets_history && (grew || similar_key_count(info.keys, master.keys)))
+}
 
-    /// Reports foreign data once, and again when it ends: the server follows the master, is empty, or was
-    /// replaced.
-    pub(crate) fn report_foreign_data(&mut self) {
-        for address in self.group.instances().cloned().collect::<Vec<_>>() {
-            let reported = self.group.foreign.contains(&address);
-            if let Some(reason) = self.registry.get(&address).and_then(|known| known.ownership.foreign()) {
-                if !reported {
-                    let text = format!("#not a server of {}, and left alone: {reason}", self.group.name);
-                    self.propose_event(&address, EventKind::ForeignData, text);
-                }
-                continue;
+/// Reports foreign data once, and again when it ends: the server follows the master, is empty, or was
+/// replaced.
+pub(crate) fn report_foreign_data(view: &GroupView, out: &mut Output) {
+    for address in view.group.instances() {
+        let reported = view.group.foreign.contains(address);
+        if let Some(reason) = view.registry.get(address).and_then(|known| known.ownership.foreign()) {
+            if !reported {
+                let text = format!("#not a server of {}, and left alone: {reason}", view.group.name);
+                out.propose_event(view, address, EventKind::ForeignData, text);
             }
-            let facts = self.registry.get(&address).and_then(Instance::current);
-            // It was made a replica externally, and shows its old data until it has synced.
-            let follows = facts.is_some_and(|facts| facts.follows(&self.group.master));
-            let foreign = self.is_foreign(&address) && !follows;
-            // Without the master, a server that was never seen before cannot be classified.
-            let judged = self.committed_master_info().is_some()
-                || self.registry.get(&address).is_some_and(|instance| instance.own.is_some());
-            if foreign && !reported && judged {
-                let keys = facts.map_or(0, |facts| facts.keys);
-                let (name, master) = (&self.group.name, &self.group.master);
-                let text = format!(
-                    "#keys {keys} not of {name}: left alone; if they are not wanted REPLICAOF {} {} there, else \
+            continue;
+        }
+        let info = view.info(address);
+        // It was made a replica externally, and shows its old data until it has synced.
+        let follows = info.is_some_and(|info| info.follows(&view.group.master));
+        let foreign = is_foreign_replica(view, address) && !follows;
+        // Without the master, a server that was never seen before cannot be classified.
+        let judged = committed_master_info(view).is_some()
+            || view.registry.get(address).is_some_and(|instance| instance.own.is_some());
+        if foreign && !reported && judged {
+            let keys = info.map_or(0, |info| info.keys);
+            let (name, master) = (&view.group.name, &view.group.master);
+            let text = format!(
+                "#keys {keys} not of {name}: left alone; if they are not wanted REPLICAOF {} {} there, else \
                      SENTINEL RESET {name}",
-                    master.host, master.port
-                );
-                self.propose_event(&address, EventKind::ForeignData, text);
-            }
-            let seen = self.registry.get(&address).is_some_and(|i| i.current().is_some_and(|f| !f.loading));
-            if reported && !foreign && seen {
-                self.propose_event(&address, EventKind::ForeignDataEnd, "");
-            }
+                master.host, master.port
+            );
+            out.propose_event(view, address, EventKind::ForeignData, text);
+        }
+        let seen = view.registry.get(address).is_some_and(|i| i.current().is_some_and(|f| !f.loading));
+        if reported && !foreign && seen {
+            out.propose_event(view, address, EventKind::ForeignDataEnd, "");
         }
     }
 }

@@ -8,15 +8,13 @@
 
 use crate::model::Address;
 use crate::resp::Reply;
-use crate::sentinel::Action;
-use crate::sentinel::group::Work;
-use crate::sentinel::ledger::Managed;
 use crate::sentinel::ledger::decision::Decision;
+use crate::sentinel::ledger::{Group, Managed};
 use crate::sentinel::monitor::info::Role;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::request::Request;
-use crate::sentinel::monitor::{probe, sdown};
-use crate::sentinel::node::Sentinel;
+use crate::sentinel::monitor::sdown;
+use crate::sentinel::rule::{GroupView, Output};
 use crate::stdx::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -38,7 +36,7 @@ pub struct MinReplicas {
 
 /// What this leader knows of the master's two settings.
 #[derive(Debug, Default)]
-pub(crate) struct MinReplicasState {
+pub(crate) struct MinReplicasManager {
     /// The server and connection generation that this state describes.
     connection: Option<(Address, u64)>,
     observed: Option<MinReplicas>,
@@ -54,7 +52,7 @@ pub(crate) struct MinReplicasState {
     restored_at: BTreeMap<Address, Instant>,
 }
 
-impl MinReplicasState {
+impl MinReplicasManager {
     /// Records the reply to CONFIG GET, or an error from CONFIG GET or CONFIG SET.
     pub fn answered(&mut self, now: Instant, from: &Address, generation: u64, reply: &Reply) {
         if self.connection.as_ref() != Some(&(from.clone(), generation)) {
@@ -89,26 +87,10 @@ fn combine(wanted: usize, lag_s: u64, own: MinReplicas) -> MinReplicas {
     MinReplicas { count: wanted, lag_s: if own.count > 0 { own.lag_s } else { lag_s } }
 }
 
-impl Sentinel {
-    /// Restores the operator's values before a group is removed, because no sentinel would lower them
-    /// afterwards. If the removal fails, management resumes.
-    pub(crate) fn restore_min_replicas_on_remove(
-        &mut self,
-        now: Instant,
-        decisions: &[Decision],
-        actions: &mut Vec<Action>,
-    ) {
-        for decision in decisions {
-            let Decision::Remove { group } = decision else { continue };
-            let Some(group) = self.ledger.groups.get(group) else { continue };
-            for (address, managed) in &group.managed {
-                let Some(instance) = self.registry.get_mut(address) else { continue };
-                for request in setting(managed.own) {
-                    probe::send(instance, address, now, request, group, &mut self.next_request, actions);
-                }
-            }
-        }
-    }
+/// The requests that restore the operator's values before a group is removed, because no sentinel would lower
+/// them afterwards. If the removal fails, management resumes.
+pub(crate) fn restore_requests(group: &Group) -> impl Iterator<Item = (&Address, Request)> {
+    group.managed.iter().flat_map(|(address, managed)| setting(managed.own).map(|request| (address, request)))
 }
 
 /// Sets the lag first, so that a new count never applies with the old lag.
@@ -116,52 +98,49 @@ fn setting(value: MinReplicas) -> [Request; 2] {
     [Request::SetMinReplicasLag { lag_s: value.lag_s }, Request::SetMinReplicas { count: value.count }]
 }
 
-impl Work<'_> {
-    pub(crate) fn manage_min_replicas(&mut self) {
-        self.restore_demoted_min_replicas();
-        if self.group.bundled || self.group.confirm || !self.master_matches_ledger() {
+impl MinReplicasManager {
+    pub(crate) fn tick(&mut self, view: &GroupView, out: &mut Output) {
+        self.restore_demoted(view, out);
+        if view.group.bundled || view.group.confirm || !view.master_matches_ledger() {
             return;
         }
-        let master = self.group.master.clone();
-        let Some(instance) = self.registry.get(&master) else { return };
-        let Some(run_id) = instance.current().and_then(|facts| facts.run_id.clone()) else { return };
-        let known = self.group.managed.get(&master).cloned();
-        if !self.group.settings.manage_min_replicas {
-            if known.is_some_and(|known| self.restore_min_replicas(&master, known.own)) {
-                self.unmanage(&master);
+        let master = view.group.master.clone();
+        let Some(instance) = view.registry.get(&master) else { return };
+        let Some(run_id) = instance.current().and_then(|info| info.run_id.clone()) else { return };
+        let known = view.group.managed.get(&master).cloned();
+        if !view.group.settings.manage_min_replicas {
+            if known.is_some_and(|known| self.restore(view, out, &master, known.own)) {
+                unmanage(view, out, &master);
             }
             return;
         }
         let of = Some((master.clone(), instance.generation));
-        let state = &mut self.runtime.min_replicas;
-        if state.connection != of {
-            let given_back = std::mem::take(&mut state.restored_at);
-            *state =
-                MinReplicasState { connection: of, restored_at: given_back, ..MinReplicasState::default() };
+        if self.connection != of {
+            let restored_at = std::mem::take(&mut self.restored_at);
+            *self = MinReplicasManager { connection: of, restored_at, ..MinReplicasManager::default() };
         }
-        if state.refused_at.is_some_and(|at| self.now.since(at) < READ_EVERY) {
+        if self.refused_at.is_some_and(|at| view.now.since(at) < READ_EVERY) {
             return;
         }
         // Without writes, only pings show a replica that its master is alive (guarantee P5: no failover of a
         // live master), and the default period of 10 s is longer than down-after.
-        if std::mem::take(&mut state.slow_ping_period) {
-            self.send(&master, Request::SetPingPeriod);
+        if std::mem::take(&mut self.slow_ping_period) {
+            out.send(view, &master, Request::SetPingPeriod);
         }
-        let state = &mut self.runtime.min_replicas;
-        let pace = if state.observed.is_some() { READ_EVERY } else { READ_AGAIN };
-        if state.read_at.is_none_or(|at| self.now.since(at) >= pace) {
-            state.read_at = Some(self.now);
-            self.send(&master, Request::ReadMinReplicas);
+        let pace = if self.observed.is_some() { READ_EVERY } else { READ_AGAIN };
+        if self.read_at.is_none_or(|at| view.now.since(at) >= pace) {
+            self.read_at = Some(view.now);
+            out.send(view, &master, Request::ReadMinReplicas);
         }
-        let Some(shown) = self.runtime.min_replicas.observed else { return };
+        let Some(shown) = self.observed else { return };
         // An external CONFIG REWRITE may have saved the managed value, which then survives a restart.
         let known = known.filter(|known| known.run_id == run_id || known.value == shown);
-        let (wanted, lag_s) = self.wanted_min_replicas();
+        let (wanted, lag_s) = wanted_min_replicas(view);
         let own = match &known {
             // Nothing to set or report yet.
             None if wanted == 0 => return,
             None => shown,
-            Some(known) if self.is_operator_value(shown, known) => shown,
+            Some(known) if self.is_operator_value(view, shown, known) => shown,
             Some(known) => known.own,
         };
         let value = combine(wanted, lag_s, own);
@@ -169,86 +148,91 @@ impl Work<'_> {
         let lent = lent.max(value.count);
         let new = |known: &Managed| known.own != own || known.value != value || known.run_id != run_id;
         if known.as_ref().is_none_or(new) {
-            self.decisions.push(Decision::Manage {
-                group: self.group.name.clone(),
+            out.propose(Decision::Manage {
+                group: view.group.name.clone(),
                 instance: master,
                 managed: Managed { run_id, own, value, lent },
-                full: value.count >= self.group.sync_set().quorum,
+                full: value.count >= view.group.sync_set().quorum,
             });
         } else if shown == value {
-            self.runtime.min_replicas.verified = Some(value);
-        } else if self.set_min_replicas(&master, value) {
+            self.verified = Some(value);
+        } else if set_min_replicas(view, out, &master, value) {
             // Read back at once: OK is trusted only when the server shows the value.
-            let state = &mut self.runtime.min_replicas;
-            state.observed = None;
-            state.read_at = Some(self.now);
-            self.send(&master, Request::ReadMinReplicas);
+            self.observed = None;
+            self.read_at = Some(view.now);
+            out.send(view, &master, Request::ReadMinReplicas);
         }
     }
 
     /// Whether the observed value is neither the committed one nor one that this fleet could have set
     /// earlier.
-    fn is_operator_value(&self, shown: MinReplicas, known: &Managed) -> bool {
+    fn is_operator_value(&self, view: &GroupView, shown: MinReplicas, known: &Managed) -> bool {
         if shown == known.value {
             return false;
         }
-        let verified = self.runtime.min_replicas.verified == Some(known.value);
-        let ours_at_most = self.group.sync_set().quorum.max(known.lent).max(known.own.count);
+        let verified = self.verified == Some(known.value);
+        let ours_at_most = view.group.sync_set().quorum.max(known.lent).max(known.own.count);
         verified || shown.count > ours_at_most
     }
 
-    /// The sync quorum, capped by the number of streaming members, and the maximum lag. Lowering it is safe:
-    /// the leader reaches the master and has quorum contact, so no other server can be promoted meanwhile.
-    fn wanted_min_replicas(&self) -> (usize, u64) {
-        let set = self.group.sync_set();
-        let streams = |address: &Address| {
-            let replica = self.registry.get(address).filter(|i| !sdown::suspect(i, self.group, self.now));
-            let facts = replica.and_then(Instance::current);
-            facts.is_some_and(|facts| facts.follows(&self.group.master) && facts.link_up)
-        };
-        let streaming = set.members.keys().filter(|address| streams(address)).count();
-        // A master counts a replica only once it is online and has acknowledged recently, and refuses writes while it
-        // counts too few. By number, since it may list the replica under another name.
-        let lag_s = self.group.settings.down_after_ms.div_ceil(1000) + LAG_SPARE_S;
-        let master = self.registry.get(&self.group.master).and_then(Instance::current);
-        let counted = master.map_or(0, |facts| facts.replicas_with_lag_up_to(lag_s - LAG_SPARE_S));
-        let streaming = streaming.min(counted);
-        (streaming.min(set.quorum), lag_s)
-    }
-
     /// Restores the operator's values on servers that are no longer master.
-    fn restore_demoted_min_replicas(&mut self) {
-        for (address, managed) in self.group.managed.clone() {
-            if address == self.group.master {
+    fn restore_demoted(&mut self, view: &GroupView, out: &mut Output) {
+        for (address, managed) in &view.group.managed {
+            if *address == view.group.master {
                 continue;
             }
-            let facts = self.registry.get(&address).and_then(Instance::current);
-            let forgotten = !self.group.knows(&address);
-            let demoted = facts.is_some_and(|facts| facts.role == Role::Replica);
-            if forgotten || (demoted && self.restore_min_replicas(&address, managed.own)) {
-                self.unmanage(&address);
+            let info = view.info(address);
+            let forgotten = !view.group.knows(address);
+            let demoted = info.is_some_and(|info| info.role == Role::Replica);
+            if forgotten || (demoted && self.restore(view, out, address, managed.own)) {
+                unmanage(view, out, address);
             }
         }
     }
 
-    fn restore_min_replicas(&mut self, address: &Address, own: MinReplicas) -> bool {
-        let last = self.runtime.min_replicas.restored_at.get(address);
-        if last.is_some_and(|at| self.now.since(*at) < RESTORE_RETRY) || !self.set_min_replicas(address, own)
+    fn restore(&mut self, view: &GroupView, out: &mut Output, address: &Address, own: MinReplicas) -> bool {
+        let last = self.restored_at.get(address);
+        if last.is_some_and(|at| view.now.since(*at) < RESTORE_RETRY)
+            || !set_min_replicas(view, out, address, own)
         {
             return false;
         }
-        self.runtime.min_replicas.restored_at.insert(address.clone(), self.now);
+        self.restored_at.insert(address.clone(), view.now);
         true
     }
+}
 
-    pub(crate) fn set_min_replicas(&mut self, address: &Address, value: MinReplicas) -> bool {
-        setting(value).into_iter().all(|request| self.send(address, request))
-    }
+/// The sync quorum, capped by the number of streaming members, and the maximum lag. Lowering it is safe:
+/// the leader reaches the master and has quorum contact, so no other server can be promoted meanwhile.
+fn wanted_min_replicas(view: &GroupView) -> (usize, u64) {
+    let set = view.group.sync_set();
+    let streams = |address: &Address| {
+        let replica = view.registry.get(address).filter(|i| !sdown::suspect(i, view.group, view.now));
+        let info = replica.and_then(Instance::current);
+        info.is_some_and(|info| info.follows(&view.group.master) && info.link_up)
+    };
+    let streaming = set.members.keys().filter(|address| streams(address)).count();
+    // A master counts a replica only once it is online and has acknowledged recently, and refuses writes while it
+    // counts too few. By number, since it may list the replica under another name.
+    let lag_s = view.group.settings.down_after_ms.div_ceil(1000) + LAG_SPARE_S;
+    let master = view.master_info();
+    let counted = master.map_or(0, |info| info.replicas_with_lag_up_to(lag_s - LAG_SPARE_S));
+    let streaming = streaming.min(counted);
+    (streaming.min(set.quorum), lag_s)
+}
 
-    fn unmanage(&mut self, address: &Address) {
-        let (group, instance) = (self.group.name.clone(), address.clone());
-        self.decisions.push(Decision::Unmanage { group, instance });
-    }
+pub(super) fn set_min_replicas(
+    view: &GroupView,
+    out: &mut Output,
+    address: &Address,
+    value: MinReplicas,
+) -> bool {
+    setting(value).into_iter().all(|request| out.send(view, address, request))
+}
+
+fn unmanage(view: &GroupView, out: &mut Output, address: &Address) {
+    let (group, instance) = (view.group.name.clone(), address.clone());
+    out.propose(Decision::Unmanage { group, instance });
 }
 
 /// Formats the value for event payloads.
@@ -289,7 +273,7 @@ mod tests {
             text("2"),
         ]);
         let mut state =
-            MinReplicasState { connection: Some((address.clone(), 3)), ..MinReplicasState::default() };
+            MinReplicasManager { connection: Some((address.clone(), 3)), ..MinReplicasManager::default() };
         state.answered(Instant::ZERO, &address, 2, &reply);
         assert_eq!(state.observed, None);
         state.answered(Instant::ZERO, &address, 3, &Reply::Array(vec![text("min-replicas-to-write")]));

@@ -1,10 +1,22 @@
-//! Upkeep of a group that has a working master: the write lease, the sync set, discovery and the roles of
-//! replicas.
+//! Upkeep of a group that has a working master. `group` decides the order in which these rules run.
+//!
+//! | file | job |
+//! |---|---|
+//! | `lease/` | grants the write lease of a bundled master |
+//! | `min_replicas` | manages `min-replicas-to-write` on a stock master |
+//! | `sync_set`, `master_sample` | which replicas count for WAIT and promotion; when one has caught up |
+//! | `reconcile`, `persist_role` | repoints replicas and demotes old masters; CONFIG REWRITE |
+//! | `discovery`, `expiry`, `reset` | adds replicas; removes them; protects them from SENTINEL RESET |
+//! | `foreign_data`, `rogue_master` | servers whose data must not be overwritten |
+//! | `refusals/` | commands that a server refuses |
+//! | `script_kill` | kills a script that blocks a server |
+//! | `release` | ends the supervision of a removed group's servers |
 
 pub(crate) mod discovery;
 pub(crate) mod expiry;
 pub(crate) mod foreign_data;
 pub(crate) mod lease;
+pub(crate) mod master_sample;
 pub mod min_replicas;
 pub(crate) mod persist_role;
 pub(crate) mod reconcile;

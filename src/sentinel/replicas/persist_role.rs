@@ -6,56 +6,40 @@
 //! failover's freeze address or the managed `min-replicas-to-write`. A refusal is not fatal, since a server
 //! without a file has nothing to persist.
 
+use super::min_replicas::set_min_replicas;
 use crate::model::Address;
 use crate::sentinel::failover::successor::FrozenReplica;
-use crate::sentinel::group::Work;
 use crate::sentinel::monitor::info::InstanceInfo;
-use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::request::Request;
+use crate::sentinel::rule::{GroupView, Output};
 
-impl Work<'_> {
-    /// Sends CONFIG REWRITE. Call it right after a role command on the same connection, or when the server
-    /// already shows its role.
-    pub(crate) fn persist_role(&mut self, address: &Address) -> bool {
-        let lent = self.group.managed.get(address).filter(|managed| managed.own != managed.value).cloned();
-        if let Some(managed) = &lent {
-            self.set_min_replicas(address, managed.own);
-        }
-        let sent = self.send(address, Request::RewriteConfig);
-        if let Some(managed) = lent.filter(|_| *address == self.group.master && !self.group.failing_over()) {
-            self.set_min_replicas(address, managed.value);
-        }
-        sent
+/// Sends CONFIG REWRITE. Call it right after a role command on the same connection, or when the server
+/// already shows its role.
+pub(crate) fn persist_role(view: &GroupView, out: &mut Output, address: &Address) -> bool {
+    let overridden = view.group.managed.get(address).filter(|managed| managed.own != managed.value).cloned();
+    if let Some(managed) = &overridden {
+        set_min_replicas(view, out, address, managed.own);
     }
+    let sent = out.send(view, address, Request::RewriteConfig);
+    if let Some(managed) = overridden.filter(|_| *address == view.group.master && !view.group.failing_over())
+    {
+        set_min_replicas(view, out, address, managed.value);
+    }
+    sent
+}
 
-    /// Disconnects the clients of a demoted master, which would otherwise keep getting READONLY. Waits until
-    /// the server reports the replica role, so that it has answered the clients blocked by the pause. The
-    /// file rewrite can wait too, because a server that restarts as an unelected master is demoted again.
-    pub(crate) fn finish_demotion(&mut self, address: &Address) {
-        let Some(demoted_at) = self.runtime.demoted.get(address).copied() else { return };
-        let shown =
-            self.registry.get(address).and_then(|i| i.since(demoted_at)).is_some_and(|f| !f.is_master());
-        let kinds = [false, true].map(|subscribers| Request::Disconnect { subscribers });
-        if shown && kinds.into_iter().all(|kind| self.send(address, kind)) && self.persist_role(address) {
-            self.runtime.demoted.remove(address);
-        }
+/// Whether the committed master, a stock server that reports the replica role, holds all acknowledged
+/// writes. That is so if the sync set is empty (its confirmation found no server with more), or if it
+/// still has the committed replication ID and no reachable replica is ahead of it.
+pub(super) fn may_be_master_again(view: &GroupView, info: &InstanceInfo) -> bool {
+    if info.syncing || info.loading {
+        return false;
     }
-
-    /// Whether the committed master, a stock server that reports the replica role, holds all acknowledged
-    /// writes. That is so if the sync set is empty (its confirmation found no server with more), or if it
-    /// still has the committed replication ID and no reachable replica is ahead of it.
-    pub(crate) fn may_be_master_again(&self, facts: &InstanceInfo) -> bool {
-        if facts.syncing || facts.loading {
-            return false;
-        }
-        if self.group.sync_set().members.is_empty() {
-            return true;
-        }
-        let holds = |facts: &InstanceInfo| {
-            FrozenReplica::from_facts(facts).and_then(|frozen| frozen.holds(self.group))
-        };
-        let replicas =
-            self.group.replicas.iter().filter_map(|a| self.registry.get(a).and_then(Instance::current));
-        holds(facts).is_some() && replicas.map(holds).max().flatten() <= holds(facts)
+    if view.group.sync_set().members.is_empty() {
+        return true;
     }
+    let holds =
+        |info: &InstanceInfo| FrozenReplica::from_facts(info).and_then(|frozen| frozen.holds(view.group));
+    let replicas = view.group.replicas.iter().filter_map(|a| view.info(a));
+    holds(info).is_some() && replicas.map(holds).max().flatten() <= holds(info)
 }

@@ -4,275 +4,274 @@
 //! Invariant: no replica is pointed at a master whose state differs from the ledger, because that could wipe
 //! its data.
 
+use super::foreign_data::is_foreign_replica;
+use super::persist_role::{may_be_master_again, persist_role};
+use super::rogue_master::protect_rogue_masters;
 use crate::model::Address;
 use crate::model::event::EventKind;
-use crate::sentinel::failover::switchover::PROPAGATION_POLL;
-use crate::sentinel::group::Work;
 use crate::sentinel::ledger::decision::{Decision, Stage};
 use crate::sentinel::ledger::{Failover, Phase};
 use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
-use crate::stdx::time::Duration;
-
-pub(crate) const REPEAT_AFTER: Duration = Duration::from_millis(300);
+use crate::sentinel::rule::{Corrections, GroupView, Output, PROPAGATION_POLL};
+use crate::stdx::time::{Duration, Instant};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The stages that a replica has reached since the committed one. Each produces an event.
-fn new_stages(committed: Option<Stage>, placed: bool, done: bool) -> impl Iterator<Item = Stage> {
-    let reached = [true, placed, done];
+fn new_stages(committed: Option<Stage>, follows_master: bool, done: bool) -> impl Iterator<Item = Stage> {
+    let reached = [true, follows_master, done];
     let all = [Stage::Sent, Stage::InProgress, Stage::Done].into_iter().zip(reached);
-    all.filter(move |(stage, reached)| placed && *reached && Some(*stage) > committed).map(|(stage, _)| stage)
+    all.filter(move |(stage, reached)| follows_master && *reached && Some(*stage) > committed)
+        .map(|(stage, _)| stage)
 }
 
-impl Work<'_> {
-    /// Whether the master is responsive and has the committed run id, replication ID and epoch.
-    pub(crate) fn master_matches_ledger(&self) -> bool {
-        let Some(master) = self.registry.get(&self.group.master) else { return false };
-        let Some(facts) = master.current() else { return false };
-        let epoch = facts
-            .bundled
-            .as_ref()
-            .is_none_or(|b| b.role == BundledRole::Master && b.epoch == self.group.epoch);
-        facts.is_master()
-            && epoch
-            && !facts.loading
-            && self.group.run_id.is_some()
-            && facts.run_id == self.group.run_id
-            && facts.history == self.group.history
-            && !sdown::suspect(master, self.group, self.now)
+/// Makes every other server of the group a replica of the committed master.
+#[derive(Debug, Default)]
+pub(crate) struct Reconciler {
+    /// Demoted stock masters whose clients are still connected, with the time of demotion.
+    demoted: BTreeMap<Address, Instant>,
+    /// Instances that were repointed at the master but do not follow it yet.
+    corrected: BTreeSet<Address>,
+}
+
+impl Reconciler {
+    /// Records that a switchover demoted this stock master, so that its clients are disconnected.
+    pub(crate) fn note_demoted(&mut self, address: &Address, now: Instant) {
+        self.demoted.insert(address.clone(), now);
     }
 
-    /// Sends a reconfirmed master its new epoch until INFO shows it.
-    pub(crate) fn confirm_master(&mut self) {
-        if !self.group.confirm {
+    /// `phase_since`: when this leader began the current phase of the open failover, if there is one.
+    pub(crate) fn tick(
+        &mut self,
+        view: &GroupView,
+        out: &mut Output,
+        corrections: &mut Corrections,
+        phase_since: Option<Instant>,
+    ) {
+        if view.group.confirm || !view.master_matches_ledger() {
             return;
         }
-        let Some(facts) = self.registry.get(&self.group.master).and_then(Instance::current) else { return };
-        if facts.run_id != self.group.run_id {
-            return;
-        }
-        let master = self.group.master.clone();
-        match &facts.bundled {
-            Some(b) if b.role == BundledRole::Master && b.epoch == self.group.epoch => {}
-            Some(_) => {
-                let request = Request::Promote { group: self.group.name.clone(), epoch: self.group.epoch };
-                self.send_correction(&master, request);
-            }
-            // A configuration file from before the last failover made it a replica of the previous master.
-            None if !facts.is_master() && self.may_be_master_again(facts) => self.promote_stock(&master),
-            None => {}
-        }
-    }
-
-    fn promote_stock(&mut self, master: &Address) {
-        if self.group.policy.pause.is_none() && self.send_correction(master, Request::ReplicaOfNoOne) {
-            self.persist_role(master);
-        }
-    }
-
-    /// Restores a stock master that was frozen after its promotion, which can happen when an abandoned
-    /// connection still delivers its buffered commands. Only a fleet uses the freeze address, so undoing it
-    /// is safe.
-    pub(crate) fn unfreeze_master(&mut self) {
-        let Some(facts) = self.registry.get(&self.group.master).and_then(Instance::current) else { return };
-        let is_frozen = facts.bundled.is_none() && facts.follows(&Request::frozen_master());
-        if is_frozen && facts.run_id == self.group.run_id {
-            // Also in maintenance: a switchover that was undone there must not leave the group without a master.
-            let master = self.group.master.clone();
-            if self.send_correction(&master, Request::ReplicaOfNoOne) {
-                self.persist_role(&master);
-            }
-        }
-    }
-
-    pub(crate) fn reconcile(&mut self) {
-        if self.group.confirm || !self.master_matches_ledger() {
-            return;
-        }
-        let switched = self.group.failover.as_ref().filter(|f| f.phase == Phase::Switched);
+        let switched = view.group.failover.as_ref().filter(|f| f.phase == Phase::Switched);
         let mut stages = Vec::new();
-        let mut syncing = switched.map_or(0, |_| self.syncing_count());
+        let mut syncing = switched.map_or(0, |_| syncing_count(view, corrections, phase_since));
         let mut all_done = true;
-        let paused = switched.is_none() && self.group.policy.pause.is_some();
+        let paused = switched.is_none() && view.group.policy.pause.is_some();
         let mut would = Vec::new();
-        let spared = self.protect_rogue_masters();
-        for address in self.group.replicas.clone() {
-            let Some(replica) = self.registry.get(&address) else { continue };
-            let reachable = replica.ownership.is_ours() && !sdown::suspect(replica, self.group, self.now);
-            let Some(facts) = replica.current() else {
+        let spared = protect_rogue_masters(view, out);
+        for address in &view.group.replicas {
+            let Some(replica) = view.registry.get(address) else { continue };
+            let reachable = replica.ownership.is_ours() && !sdown::suspect(replica, view.group, view.now);
+            let Some(info) = replica.current() else {
                 all_done &= !reachable;
                 continue;
             };
             // This is the master itself under another configured name. It cannot follow itself.
-            if facts.run_id == self.group.run_id {
+            if info.run_id == view.group.run_id {
                 continue;
             }
-            let stage = switched.and_then(|f| f.stages.get(&address)).copied();
-            let placed = facts.follows(&self.group.master)
-                && facts
+            let stage = switched.and_then(|f| f.stages.get(address)).copied();
+            let follows_master = info.follows(&view.group.master)
+                && info
                     .bundled
                     .as_ref()
-                    .is_none_or(|b| b.role == BundledRole::Replica && b.epoch == self.group.epoch);
-            let done = placed && facts.link_up && !facts.syncing;
-            let stuck = placed && facts.apply_error().is_some();
-            let foreign = self.is_foreign(&address);
+                    .is_none_or(|b| b.role == BundledRole::Replica && b.epoch == view.group.epoch);
+            let done = follows_master && info.link_up && !info.syncing;
+            let stuck = follows_master && info.apply_error().is_some();
+            let foreign = is_foreign_replica(view, address);
             if switched.is_some() {
-                stages.extend(new_stages(stage, placed, done).map(|stage| (address.clone(), stage)));
+                stages.extend(new_stages(stage, follows_master, done).map(|stage| (address.clone(), stage)));
                 all_done &= done || stuck || !reachable || foreign;
             }
-            if placed {
+            if follows_master {
                 // Repeating the command gives the replica the group id and the current down-after.
                 let lacks_id =
-                    facts.bundled.as_ref().is_some_and(|b| b.takes_group_id && b.group_id.is_none());
-                let down_after_ms = facts.bundled.as_ref().and_then(|b| b.down_after_ms);
-                let outdated = down_after_ms.is_some_and(|ms| ms != self.group.settings.down_after_ms);
-                if outdated || (lacks_id && self.group.id.is_some()) {
-                    self.send_correction(&address, self.follow_request(facts));
+                    info.bundled.as_ref().is_some_and(|b| b.takes_group_id && b.group_id.is_none());
+                let down_after_ms = info.bundled.as_ref().and_then(|b| b.down_after_ms);
+                let outdated = down_after_ms.is_some_and(|ms| ms != view.group.settings.down_after_ms);
+                if outdated || (lacks_id && view.group.id.is_some()) {
+                    corrections.send(view, out, address, follow_request(view, info));
                 }
-                self.runtime.corrected.remove(&address);
-                self.finish_demotion(&address);
+                self.corrected.remove(address);
+                self.finish_demotion(view, out, address);
                 continue;
             }
-            if self.bugs.strays_left_alone && (facts.is_master() || facts.awaiting()) {
+            if view.bugs.strays_left_alone && (info.is_master() || info.awaiting()) {
                 continue;
             }
             // A server in maintenance is left to the operator, unless it has no role.
-            let repaired = switched.is_none() && self.in_maintenance(&address) && !facts.awaiting();
+            let in_maintenance = switched.is_none() && view.in_maintenance(address) && !info.awaiting();
             // Its data is unknown until it has loaded, and a stock server would be wiped.
-            let unread = facts.loading && facts.bundled.is_none();
-            if repaired || unread || foreign || spared.contains(&address) {
+            let unread = info.loading && info.bundled.is_none();
+            if in_maintenance || unread || foreign || spared.contains(address) {
                 continue;
             }
             if paused {
-                would.push(format!("{address} would be made to follow {}", self.group.master));
+                would.push(format!("{address} would be made to follow {}", view.group.master));
                 continue;
             }
             // Clients are waiting on the old master. Demote it only once every sentinel can give them the new
             // address.
-            let hands_over = switched.is_some_and(|f| f.cause.planned() && f.old_master == address);
-            if hands_over && facts.bundled.is_some() && self.runtime.is_switch_propagating() {
-                self.next_check = self.next_check.min(self.now + PROPAGATION_POLL);
+            let hands_over = switched.is_some_and(|f| f.cause.planned() && f.old_master == *address);
+            if hands_over && info.bundled.is_some() && view.switch_propagating {
+                out.check_again_at(view.now + PROPAGATION_POLL);
                 continue;
             }
             // A server that acts as master is demoted at once, regardless of `parallel-syncs`.
-            let rogue = facts.is_master() && !facts.awaiting();
+            let rogue = info.is_master() && !info.awaiting();
             let limited = switched.is_some() && stage.is_none() && !rogue;
-            if limited && syncing >= self.group.settings.parallel_syncs {
+            if limited && syncing >= view.group.settings.parallel_syncs {
                 continue;
             }
-            let was_wrong = facts.master.clone();
-            let bundled = facts.bundled.is_some();
-            let request = self.follow_request(facts);
-            if !self.send_correction(&address, request) {
+            let previous_master = info.master.clone();
+            let bundled = info.bundled.is_some();
+            let request = follow_request(view, info);
+            if !corrections.send(view, out, address, request) {
                 continue;
             }
             if !bundled && rogue {
-                self.runtime.demoted.insert(address.clone(), self.now);
+                self.demoted.insert(address.clone(), view.now);
             } else if !bundled {
-                self.persist_role(&address);
+                persist_role(view, out, address);
             }
             if switched.is_some() && stage.is_none() {
                 stages.push((address.clone(), Stage::Sent));
                 syncing += 1;
             }
-            let wrong = was_wrong.is_some_and(|master| master != self.group.master && master.port != 1);
-            let handed_over = switched.is_some_and(|f| f.cause.planned() && f.old_master == address);
+            let wrong = previous_master.is_some_and(|master| master != view.group.master && master.port != 1);
+            let handed_over = switched.is_some_and(|f| f.cause.planned() && f.old_master == *address);
             // The command is repeated until the server follows, but the event is emitted once.
-            if !self.runtime.corrected.insert(address.clone()) {
+            if !self.corrected.insert(address.clone()) {
                 continue;
             }
             if rogue && !handed_over {
-                self.propose_event(&address, EventKind::ConvertToReplica, "");
+                out.propose_event(view, address, EventKind::ConvertToReplica, "");
             } else if switched.is_none() && wrong && !rogue {
-                self.propose_event(&address, EventKind::FixReplicaConfig, "");
+                out.propose_event(view, address, EventKind::FixReplicaConfig, "");
             }
         }
         if !would.is_empty() {
-            self.held_back(&would.join(", "));
+            out.held_back(view, &would.join(", "));
         }
         if let Some(failover) = switched {
-            self.end_repointing(failover, stages, all_done);
+            end_repointing(view, out, phase_since, failover, stages, all_done);
         }
     }
 
-    /// The command that makes this server a replica of the committed master.
-    fn follow_request(&self, facts: &InstanceInfo) -> Request {
-        let master = self.group.master.clone();
-        if facts.bundled.is_none() {
-            return Request::ReplicaOf { master };
-        }
-        let shown = self.master().and_then(Instance::current);
-        Request::Follow {
-            group: self.group.name.clone(),
-            epoch: self.group.epoch,
-            master,
-            stock_master: !self.group.bundled,
-            fork: shown.and_then(|shown| facts.fork(self.group, shown)),
-        }
-    }
-
-    fn end_repointing(&mut self, failover: &Failover, stages: Vec<(Address, Stage)>, all_done: bool) {
-        let (group, epoch) = (self.group.name.clone(), failover.epoch);
-        if !stages.is_empty() {
-            self.decisions.push(Decision::Repoint { group: group.clone(), epoch, stages });
-        }
-        let timeout = self.runtime.phase_age(self.now) > self.group.settings.failover_timeout();
-        // After the failover ends, nothing would unpause the old master's clients.
-        if all_done && self.runtime.is_switch_propagating() {
-            self.next_check = self.next_check.min(self.now + PROPAGATION_POLL);
-        } else if all_done || timeout {
-            self.decisions.push(Decision::End { group, epoch, timeout: !all_done });
-        }
-    }
-
-    /// Sends INFO unless one is outstanding.
-    pub(crate) fn ensure_info_requested(&mut self, address: &Address) {
-        let awaits = self.registry.get(address).is_some_and(|i| i.awaits(|r| *r == Request::Info));
-        if !awaits {
-            self.request_info(address);
-        }
-    }
-
-    /// Counts replicas that were repointed in this failover, committed or not, and have not finished syncing.
-    fn syncing_count(&self) -> usize {
-        let began = self.runtime.attempt.as_ref().map(|attempt| attempt.since);
-        let was_sent = |address: &Address| {
-            self.runtime.corrections_sent_at.get(address).copied() >= began && began.is_some()
-        };
-        let done = |instance: &Instance| {
-            let facts = instance.current();
-            facts.is_some_and(|f| f.follows(&self.group.master) && f.link_up && !f.syncing)
-        };
-        let committed = |address: &Address| {
-            self.group
-                .failover
-                .as_ref()
-                .and_then(|f| f.stages.get(address))
-                .is_some_and(|s| *s != Stage::Done)
-        };
-        let open = |address: &&Address| {
-            let live = self.registry.get(address).filter(|i| !sdown::suspect(i, self.group, self.now));
-            (was_sent(address) || committed(address)) && live.is_some_and(|i| !done(i))
-        };
-        self.group.replicas.iter().filter(open).count()
-    }
-
-    /// Sends a rate-limited corrective command followed by INFO. Returns whether it was sent.
-    pub(crate) fn send_correction(&mut self, address: &Address, request: Request) -> bool {
-        let interval = REPEAT_AFTER.max(self.round_trip(address) * 2);
-        if let Some(at) =
-            self.runtime.corrections_sent_at.get(address).map(|at| *at + interval).filter(|at| *at > self.now)
+    /// Disconnects the clients of a demoted master, which would otherwise keep getting READONLY. Waits until
+    /// the server reports the replica role, so that it has answered the clients blocked by the pause. The
+    /// file rewrite can wait too, because a server that restarts as an unelected master is demoted again.
+    fn finish_demotion(&mut self, view: &GroupView, out: &mut Output, address: &Address) {
+        let Some(demoted_at) = self.demoted.get(address).copied() else { return };
+        let shown =
+            view.registry.get(address).and_then(|i| i.since(demoted_at)).is_some_and(|f| !f.is_master());
+        let kinds = [false, true].map(|subscribers| Request::Disconnect { subscribers });
+        if shown
+            && kinds.into_iter().all(|kind| out.send(view, address, kind))
+            && persist_role(view, out, address)
         {
-            self.next_check = self.next_check.min(at);
-            return false;
+            self.demoted.remove(address);
         }
-        if !self.send(address, request) {
-            return false;
-        }
-        self.runtime.corrections_sent_at.insert(address.clone(), self.now);
-        self.request_info(address);
-        self.next_check = self.next_check.min(self.now + interval);
-        true
     }
+}
+
+/// Sends a reconfirmed master its new epoch until INFO shows it.
+pub(crate) fn confirm_master(view: &GroupView, out: &mut Output, corrections: &mut Corrections) {
+    if !view.group.confirm {
+        return;
+    }
+    let Some(info) = view.master_info() else { return };
+    if info.run_id != view.group.run_id {
+        return;
+    }
+    let master = &view.group.master;
+    match &info.bundled {
+        Some(b) if b.role == BundledRole::Master && b.epoch == view.group.epoch => {}
+        Some(_) => {
+            let request = Request::Promote { group: view.group.name.clone(), epoch: view.group.epoch };
+            corrections.send(view, out, master, request);
+        }
+        // A configuration file from before the last failover made it a replica of the previous master.
+        None if !info.is_master() && may_be_master_again(view, info) => {
+            promote_stock(view, out, corrections, master)
+        }
+        None => {}
+    }
+}
+
+fn promote_stock(view: &GroupView, out: &mut Output, corrections: &mut Corrections, master: &Address) {
+    if view.group.policy.pause.is_none() && corrections.send(view, out, master, Request::ReplicaOfNoOne) {
+        persist_role(view, out, master);
+    }
+}
+
+/// Restores a stock master that was frozen after its promotion, which can happen when an abandoned
+/// connection still delivers its buffered commands. Only a fleet uses the freeze address, so undoing it
+/// is safe.
+pub(crate) fn unfreeze_master(view: &GroupView, out: &mut Output, corrections: &mut Corrections) {
+    let Some(info) = view.master_info() else { return };
+    let is_frozen = info.bundled.is_none() && info.follows(&Request::frozen_master());
+    if is_frozen && info.run_id == view.group.run_id {
+        // Also in maintenance: a switchover that was undone there must not leave the group without a master.
+        let master = &view.group.master;
+        if corrections.send(view, out, master, Request::ReplicaOfNoOne) {
+            persist_role(view, out, master);
+        }
+    }
+}
+
+/// The command that makes this server a replica of the committed master.
+fn follow_request(view: &GroupView, info: &InstanceInfo) -> Request {
+    let master = view.group.master.clone();
+    if info.bundled.is_none() {
+        return Request::ReplicaOf { master };
+    }
+    let shown = view.master_info();
+    Request::Follow {
+        group: view.group.name.clone(),
+        epoch: view.group.epoch,
+        master,
+        stock_master: !view.group.bundled,
+        fork: shown.and_then(|shown| info.fork(view.group, shown)),
+    }
+}
+
+fn end_repointing(
+    view: &GroupView,
+    out: &mut Output,
+    phase_since: Option<Instant>,
+    failover: &Failover,
+    stages: Vec<(Address, Stage)>,
+    all_done: bool,
+) {
+    let (group, epoch) = (view.group.name.clone(), failover.epoch);
+    if !stages.is_empty() {
+        out.propose(Decision::Repoint { group: group.clone(), epoch, stages });
+    }
+    let timeout = phase_since.map_or(Duration::ZERO, |since| view.now.since(since))
+        > view.group.settings.failover_timeout();
+    // After the failover ends, nothing would unpause the old master's clients.
+    if all_done && view.switch_propagating {
+        out.check_again_at(view.now + PROPAGATION_POLL);
+    } else if all_done || timeout {
+        out.propose(Decision::End { group, epoch, timeout: !all_done });
+    }
+}
+
+/// Counts replicas that were repointed in this failover, committed or not, and have not finished syncing.
+fn syncing_count(view: &GroupView, corrections: &Corrections, phase_since: Option<Instant>) -> usize {
+    let was_sent = |address: &Address| corrections.sent_at(address) >= phase_since && phase_since.is_some();
+    let done = |instance: &Instance| {
+        let info = instance.current();
+        info.is_some_and(|f| f.follows(&view.group.master) && f.link_up && !f.syncing)
+    };
+    let committed = |address: &Address| {
+        view.group.failover.as_ref().and_then(|f| f.stages.get(address)).is_some_and(|s| *s != Stage::Done)
+    };
+    let open = |address: &&Address| {
+        let live = view.registry.get(address).filter(|i| !sdown::suspect(i, view.group, view.now));
+        (was_sent(address) || committed(address)) && live.is_some_and(|i| !done(i))
+    };
+    view.group.replicas.iter().filter(open).count()
 }

@@ -5,10 +5,10 @@
 
 use crate::model::Address;
 use crate::sentinel::Action;
-use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::monitor::probe;
+use crate::sentinel::ledger::Group;
+use crate::sentinel::monitor::instances::Registry;
 use crate::sentinel::monitor::request::{Request, RequestId};
-use crate::sentinel::node::{ReplyTo, Sentinel};
+use crate::sentinel::node::ReplyTo;
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
@@ -40,6 +40,33 @@ impl Releases {
         self.sent.values().map(|sent| sent.deadline).min()
     }
 
+    /// Records that a RELEASE was sent for the removal at this log index.
+    pub(crate) fn note_sent(&mut self, now: Instant, address: Address, request: RequestId, index: u64) {
+        self.sent.insert(address, Sent { request, index, deadline: now + ANSWER_LIMIT });
+    }
+
+    /// Whether `request` is the RELEASE that was sent to this server.
+    pub(crate) fn is_release(&self, address: &Address, request: RequestId) -> bool {
+        self.sent.get(address).is_some_and(|sent| sent.request == request)
+    }
+
+    /// The servers that have not answered in time.
+    pub(crate) fn overdue(&self, now: Instant) -> Vec<Address> {
+        let late = self.sent.iter().filter(|(_, sent)| sent.deadline <= now);
+        late.map(|(address, _)| address.clone()).collect()
+    }
+
+    /// Closes the link that was kept for a release, if there is one. Returns the client to answer if this was
+    /// the last server of its removal.
+    pub(crate) fn end(&mut self, address: &Address, actions: &mut Vec<Action>) -> Option<ReplyTo> {
+        let Sent { index, .. } = self.sent.remove(address)?;
+        actions.push(Action::Unwatch { instance: address.clone() });
+        if self.sent.values().any(|sent| sent.index == index) {
+            return None;
+        }
+        self.waiting_clients.remove(&index)
+    }
+
     /// Takes over the answer to the command at `index` if that command released servers.
     pub(crate) fn defer_answer(&mut self, index: u64, reply_to: ReplyTo) -> bool {
         let defers = self.sent.values().any(|sent| sent.index == index);
@@ -50,73 +77,23 @@ impl Releases {
     }
 }
 
-impl Sentinel {
-    /// Called before the entry is applied, while the ledger still has the group.
-    pub(crate) fn release_servers(
-        &mut self,
-        now: Instant,
-        index: u64,
-        decisions: &[Decision],
-        actions: &mut Vec<Action>,
-    ) {
-        for decision in decisions {
-            let Decision::Remove { group } = decision else { continue };
-            // The ledger ignores a removal during a failover.
-            let Some(group) = self.ledger.groups.get(group).filter(|group| !group.failing_over()) else {
-                continue;
-            };
-            // Only their supervision keeps replicas from copying an emptied or foreign master (guarantee P4).
-            let master = self.registry.get(&group.master).and_then(|master| master.latest_info());
-            if master.is_some_and(|facts| facts.run_id != group.run_id && !facts.awaiting()) {
-                continue;
-            }
-            for address in group.instances() {
-                let Some(instance) = self.registry.get_mut(address) else { continue };
-                // A replaced master that was not demoted yet would take writes again (P3).
-                if *address != group.master && instance.current().is_some_and(|facts| facts.is_master()) {
-                    continue;
-                }
-                if !instance.current().and_then(|facts| facts.bundled.as_ref()).is_some_and(|b| b.can_release)
-                {
-                    continue;
-                }
-                let release = Request::Release { group: group.name.clone(), epoch: group.last_epoch };
-                let request = self.next_request;
-                if probe::send(instance, address, now, release, group, &mut self.next_request, actions) {
-                    self.releases
-                        .sent
-                        .insert(address.clone(), Sent { request, index, deadline: now + ANSWER_LIMIT });
-                }
-            }
-        }
+/// The RELEASE for each server of a group whose removal is about to be applied.
+pub(crate) fn release_requests<'a>(group: &'a Group, registry: &Registry) -> Vec<(&'a Address, Request)> {
+    // The ledger ignores a removal during a failover.
+    if group.failing_over() {
+        return Vec::new();
     }
-
-    pub(crate) fn release_answered(
-        &mut self,
-        address: &Address,
-        request: RequestId,
-        actions: &mut Vec<Action>,
-    ) {
-        if self.releases.sent.get(address).is_some_and(|sent| sent.request == request) {
-            self.end_release(address, actions);
-        }
+    // Only their supervision keeps replicas from copying an emptied or foreign master (guarantee P4).
+    let master = registry.get(&group.master).and_then(|master| master.latest_info());
+    if master.is_some_and(|info| info.run_id != group.run_id && !info.awaiting()) {
+        return Vec::new();
     }
-
-    pub(crate) fn expire_releases(&mut self, now: Instant, actions: &mut Vec<Action>) {
-        let late = self.releases.sent.iter().filter(|(_, sent)| sent.deadline <= now);
-        for address in late.map(|(address, _)| address.clone()).collect::<Vec<_>>() {
-            self.end_release(&address, actions);
-        }
-    }
-
-    /// Closes the link that was kept for a release, if there is one.
-    pub(crate) fn end_release(&mut self, address: &Address, actions: &mut Vec<Action>) {
-        let Some(Sent { index, .. }) = self.releases.sent.remove(address) else { return };
-        actions.push(Action::Unwatch { instance: address.clone() });
-        if self.releases.sent.values().all(|sent| sent.index != index)
-            && let Some(reply_to) = self.releases.waiting_clients.remove(&index)
-        {
-            self.answer(reply_to, None, actions);
-        }
-    }
+    let may_release = |address: &&Address| {
+        let Some(info) = registry.get(address).and_then(|instance| instance.current()) else { return false };
+        // A replaced master that was not demoted yet would take writes again (P3).
+        let is_old_master = **address != group.master && info.is_master();
+        !is_old_master && info.bundled.as_ref().is_some_and(|bundled| bundled.can_release)
+    };
+    let release = || Request::Release { group: group.name.clone(), epoch: group.last_epoch };
+    group.instances().filter(may_release).map(|address| (address, release())).collect()
 }

@@ -5,12 +5,11 @@
 //! elected master, until it is seen to be empty or no longer master.
 
 use crate::model::{Address, ReplId};
-use crate::sentinel::failover::limits::Hold;
-use crate::sentinel::group::Work;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::policy::{Guard, PolicyDecision};
 use crate::sentinel::monitor::info::InstanceInfo;
-use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::rule::hold::Hold;
+use crate::sentinel::rule::{GroupView, Output};
 use crate::stdx::time::Duration;
 use std::collections::BTreeSet;
 
@@ -25,85 +24,95 @@ enum Ahead {
     Unknown,
 }
 
-impl Work<'_> {
-    /// Returns the servers that must not be reconfigured now. Commits changes to the protected set, and sets
-    /// a hold that tells the operator what to do.
-    pub(crate) fn protect_rogue_masters(&mut self) -> BTreeSet<Address> {
-        let mut untouched = BTreeSet::new();
-        let mut to_report = None;
-        for address in self.group.replicas.clone() {
-            let known = self.group.policy.spared.contains(&address);
-            let spared = match self.registry.get(&address).and_then(Instance::current) {
-                None => known,
-                Some(facts) if facts.loading => known,
-                Some(facts) if !facts.is_master() || facts.awaiting() => false,
-                Some(facts) if known => facts.keys > 0,
-                Some(facts) => match self.is_ahead_of_master(&address, facts) {
-                    Ahead::Yes => true,
-                    Ahead::No => false,
-                    Ahead::Unknown => {
-                        let master = self.group.master.clone();
-                        self.ensure_info_requested(&master);
-                        self.next_check = self.next_check.min(self.now + ANSWER_EXPECTED);
-                        untouched.insert(address);
-                        continue;
-                    }
-                },
-            };
-            if spared != known {
-                let (group, instance) = (self.group.name.clone(), address.clone());
-                self.decisions.push(Decision::Policy(PolicyDecision::Spare { group, instance, spared }));
-            }
-            if spared {
-                let repaired = self.in_maintenance(&address);
-                to_report = to_report.or_else(|| (!repaired).then(|| address.clone()));
-                untouched.insert(address);
-            }
+/// Returns the servers that must not be reconfigured now. Commits changes to the protected set, and sets
+/// a hold that tells the operator what to do.
+pub(super) fn protect_rogue_masters(view: &GroupView, out: &mut Output) -> BTreeSet<Address> {
+    let mut untouched = BTreeSet::new();
+    let mut to_report = None;
+    for address in &view.group.replicas {
+        let known = view.group.policy.spared.contains(address);
+        let spared = match view.info(address) {
+            None => known,
+            Some(info) if info.loading => known,
+            Some(info) if !info.is_master() || info.awaiting() => false,
+            Some(info) if known => info.keys > 0,
+            Some(info) => match is_ahead_of_master(view, address, info) {
+                Ahead::Yes => true,
+                Ahead::No => false,
+                Ahead::Unknown => {
+                    let master = &view.group.master;
+                    out.ensure_info_requested(view, master);
+                    out.check_again_at(view.now + ANSWER_EXPECTED);
+                    untouched.insert(address.clone());
+                    continue;
+                }
+            },
+        };
+        if spared != known {
+            let (group, instance) = (view.group.name.clone(), address.clone());
+            out.propose(Decision::Policy(PolicyDecision::Spare { group, instance, spared }));
         }
-        if let Some(address) = to_report {
-            self.hold_for_rogue_master(&address);
-        }
-        untouched
-    }
-
-    /// Checks a stock server that was promoted externally after it followed the committed master. A returning
-    /// old master does not qualify: its epoch is over and its replication ID is known. Neither does a replica
-    /// restarted from its snapshot: its replication ID is new but has no writes.
-    fn is_ahead_of_master(&self, address: &Address, rogue: &InstanceInfo) -> Ahead {
-        let Some(master) = self.master().and_then(Instance::current) else { return Ahead::No };
-        // The master may have handed its role over with FAILOVER since it was last asked.
-        let promoted_at = self.registry.get(address).map(|instance| instance.role_since);
-        if !self.group.bundled && promoted_at.is_some_and(|at| master.asked_at < at) {
-            return Ahead::Unknown;
-        }
-        if self.holds_missed_writes(rogue) {
-            return Ahead::Yes;
-        }
-        // If two servers continued the same replication ID before this fleet existed, either may be the older
-        // one.
-        let before = |id: &ReplId| self.group.ancestors.iter().any(|ancestor| ancestor.history == *id);
-        let before_us = self.group.failovers == 0 && rogue.history2.as_ref().is_some_and(before);
-        let made_by_hand = rogue.bundled.is_none()
-            && self.group.history.is_some()
-            && (rogue.history2 == self.group.history || before_us)
-            && rogue.offset > rogue.offset2
-            && !rogue.untouched;
-        match made_by_hand && rogue.offset > master.offset {
-            false => Ahead::No,
-            // The master's INFO is older, so it may have caught up since.
-            true if master.asked_at < rogue.asked_at => Ahead::Unknown,
-            true => Ahead::Yes,
+        if spared {
+            let in_maintenance = view.in_maintenance(address);
+            to_report = to_report.or((!in_maintenance).then_some(address));
+            untouched.insert(address.clone());
         }
     }
+    if let Some(rogue) = to_report {
+        hold_for_rogue_master(view, out, rogue);
+    }
+    untouched
+}
 
-    fn hold_for_rogue_master(&mut self, address: &Address) {
-        let (group, master) = (&self.group.name, &self.group.master);
-        let reason = format!(
-            "{address} was made master by somebody and has more than {master}, the elected one: demoting it would \
+/// Checks a stock server that was promoted externally after it followed the committed master. A returning
+/// old master does not qualify: its epoch is over and its replication ID is known. Neither does a replica
+/// restarted from its snapshot: its replication ID is new but has no writes.
+fn is_ahead_of_master(view: &GroupView, address: &Address, rogue: &InstanceInfo) -> Ahead {
+    let Some(master) = view.master_info() else { return Ahead::No };
+    // The master may have handed its role over with FAILOVER since it was last asked.
+    let promoted_at = view.registry.get(address).map(|instance| instance.role_since);
+    if !view.group.bundled && promoted_at.is_some_and(|at| master.asked_at < at) {
+        return Ahead::Unknown;
+    }
+    if holds_missed_writes(view, rogue) {
+        return Ahead::Yes;
+    }
+    // If two servers continued the same replication ID before this fleet existed, either may be the older
+    // one.
+    let before = |id: &ReplId| view.group.ancestors.iter().any(|ancestor| ancestor.history == *id);
+    let before_us = view.group.failovers == 0 && rogue.history2.as_ref().is_some_and(before);
+    let promoted_externally = rogue.bundled.is_none()
+        && view.group.history.is_some()
+        && (rogue.history2 == view.group.history || before_us)
+        && rogue.offset > rogue.offset2
+        && !rogue.untouched;
+    match promoted_externally && rogue.offset > master.offset {
+        false => Ahead::No,
+        // The master's INFO is older, so it may have caught up since.
+        true if master.asked_at < rogue.asked_at => Ahead::Unknown,
+        true => Ahead::Yes,
+    }
+}
+
+fn hold_for_rogue_master(view: &GroupView, out: &mut Output, address: &Address) {
+    let (group, master) = (&view.group.name, &view.group.master);
+    let reason = format!(
+        "{address} was made master by somebody and has more than {master}, the elected one: demoting it would \
              wipe what only it has; save that and make it a replica (REPLICAOF {} {}), or remove {group}, make its other \
              servers replicas of {address}, and monitor it there",
-            master.host, master.port
-        );
-        self.hold = Some(Hold { guard: Guard::RogueMaster, reason, until_ms: None });
-    }
+        master.host, master.port
+    );
+    out.set_hold(Hold { guard: Guard::RogueMaster, reason, until_ms: None });
+}
+
+/// A stock master that the lost majority may have promoted, and that has taken writes. It is left alone,
+/// also when it only answers again after another master was chosen.
+fn holds_missed_writes(view: &GroupView, info: &InstanceInfo) -> bool {
+    let known = view.group.recovered.as_ref().and_then(|recovered| recovered.history.as_ref());
+    known.is_some()
+        && info.bundled.is_none()
+        && info.history2.as_ref() == known
+        && info.history.as_ref().is_some_and(|history| !view.group.has_had(history))
+        && info.offset > info.offset2
+        && !info.untouched
 }

@@ -1,36 +1,43 @@
 //! Kills long-running scripts, which block their server. SCRIPT KILL is sent once, after half of down-after.
 //! Replicas are included, because a blocked replica can be neither promoted nor repointed. A script that has
 //! written cannot be killed, so after down-after the master counts as failed
-//! (`subjective::is_refusing_service`).
+//! (`sdown::is_refusing_service`).
 
+use crate::model::Address;
 use crate::model::event::EventKind;
-use crate::sentinel::group::Work;
 use crate::sentinel::monitor::instances::PingError;
 use crate::sentinel::monitor::request::Request;
+use crate::sentinel::rule::{GroupView, Output};
+use crate::stdx::time::Instant;
+use std::collections::BTreeMap;
 
-impl Work<'_> {
-    pub(crate) fn kill_long_scripts(&mut self) {
-        let limit = self.group.settings.down_after() / 2;
-        let group = self.group;
+#[derive(Debug, Default)]
+pub(crate) struct ScriptKiller {
+    /// When each server was last sent SCRIPT KILL.
+    killed_at: BTreeMap<Address, Instant>,
+}
+
+impl ScriptKiller {
+    pub(crate) fn tick(&mut self, view: &GroupView, out: &mut Output) {
+        let limit = view.group.settings.down_after() / 2;
+        let group = view.group;
         for address in group.instances() {
-            let Some(instance) = self.registry.get(address) else { continue };
+            let Some(instance) = view.registry.get(address) else { continue };
             let busy = instance.complaint == Some(PingError::Busy) && instance.up();
             let valid_at = instance.valid_at;
-            if !busy || self.now.since(valid_at) < limit {
+            if !busy || view.now.since(valid_at) < limit {
                 continue;
             }
             // Only once per busy period.
-            if self.runtime.scripts_killed_at.get(address).is_some_and(|at| *at >= valid_at) {
+            if self.killed_at.get(address).is_some_and(|at| *at >= valid_at) {
                 continue;
             }
-            if self.send(address, Request::KillScript) {
-                self.runtime.scripts_killed_at.retain(|of, _| group.knows(of));
-                self.runtime.scripts_killed_at.insert(address.clone(), self.now);
-                self.propose_event(address, EventKind::ScriptKill, "");
-                if let Some(instance) = self.registry.get_mut(address) {
-                    // Check the result without waiting for the next probe.
-                    instance.next_ping = self.now;
-                }
+            if out.send(view, address, Request::KillScript) {
+                self.killed_at.retain(|of, _| group.knows(of));
+                self.killed_at.insert(address.clone(), view.now);
+                out.propose_event(view, address, EventKind::ScriptKill, "");
+                // Check the result without waiting for the next probe.
+                out.ping_now(address);
             }
         }
     }

@@ -6,12 +6,16 @@
 //! The sync quorum follows the number of live replicas, because a stale address would otherwise make `WAIT 1`
 //! meaningless.
 
+use super::expiry::has_moved;
+use super::foreign_data::is_foreign_replica;
+use super::lease::LeaseTracker;
+use super::master_sample::MasterSample;
 use crate::model::{Address, Offset, RunId};
-use crate::sentinel::group::Work;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::quorum_for;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::sdown;
+use crate::sentinel::rule::{GroupView, Output};
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
@@ -24,7 +28,7 @@ const CONFIRM_FOR: Duration = Duration::from_secs(1);
 
 /// This leader's progress in settling the newest sync set version.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Settling {
+struct Settling {
     version: u64,
     since: Option<Instant>,
     /// When the master adopted it.
@@ -33,25 +37,39 @@ pub(crate) struct Settling {
     offset: Option<Offset>,
 }
 
-impl Work<'_> {
-    pub(crate) fn update_sync_set(&mut self) {
-        if self.group.confirm || !self.master_matches_ledger() {
+/// Proposes new versions of the sync set and settles them.
+#[derive(Debug, Default)]
+pub(crate) struct SyncSetTracker {
+    settling: Settling,
+    /// When each unhealthy member became unhealthy.
+    unhealthy_since: BTreeMap<Address, Instant>,
+}
+
+impl SyncSetTracker {
+    pub(crate) fn tick(
+        &mut self,
+        view: &GroupView,
+        out: &mut Output,
+        lease: &LeaseTracker,
+        master_sample: &MasterSample,
+    ) {
+        if view.group.confirm || !view.master_matches_ledger() {
             return;
         }
-        if self.group.sets.len() > 1 {
-            self.settle_sync_set();
+        if view.group.sets.len() > 1 {
+            self.settle(view, out, lease);
         }
-        if self.group.sets.len() >= OPEN_MAX && !self.is_stuck() {
+        if view.group.sets.len() >= OPEN_MAX && !self.is_stuck(view, out) {
             return;
         }
-        let mut members = self.wanted_members();
-        self.drop_absent_members(&mut members);
-        let set = self.group.sync_set();
-        let quorum = self.wanted_quorum(members.len());
+        let mut members = self.wanted_members(view, out, master_sample);
+        drop_absent_members(view, out, &mut members);
+        let set = view.group.sync_set();
+        let quorum = wanted_quorum(view, members.len());
         if members != set.members || quorum != set.quorum {
-            self.decisions.push(Decision::SyncSet {
-                group: self.group.name.clone(),
-                epoch: self.group.epoch,
+            out.propose(Decision::SyncSet {
+                group: view.group.name.clone(),
+                epoch: view.group.epoch,
                 version: set.version + 1,
                 quorum,
                 members,
@@ -59,91 +77,46 @@ impl Work<'_> {
         }
     }
 
-    /// Only members raise it. A live replica that is catching up keeps it from falling, so that it does not fall and rise
-    /// again with every failover.
-    fn wanted_quorum(&self, members: usize) -> usize {
-        let alive = |replica: &&Address| {
-            let answers = |i: &Instance| i.current().is_some() && !sdown::suspect(i, self.group, self.now);
-            self.registry.get(replica).is_some_and(answers) && !self.is_foreign(replica)
-        };
-        let kept =
-            quorum_for(self.group.replicas.iter().filter(alive).count()).min(self.group.sync_set().quorum);
-        self.group.settings.policy.sync_quorum.unwrap_or(quorum_for(members).max(kept))
-    }
-
-    /// Removes unresponsive members early, since every promotion would have to wait for them. A member leaves
-    /// before down-after if its process has ended, if another replica is admitted, or if it keeps the quorum
-    /// high. The last members stay, because an empty set allows no promotion either.
-    fn drop_absent_members(&mut self, members: &mut BTreeMap<Address, RunId>) {
-        let suspect =
-            |at: &&Address| self.registry.get(at).is_some_and(|i| sdown::suspect(i, self.group, self.now));
-        let absent: Vec<Address> = members.keys().filter(suspect).cloned().collect();
-        let present = members.len() - absent.len();
-        if absent.is_empty() || present == 0 {
-            return;
-        }
-        let admits = members.keys().any(|address| !self.group.sync_set().members.contains_key(address));
-        let by_default = self.group.settings.policy.sync_quorum.is_none();
-        let holds_quorum_up = by_default && quorum_for(present) < quorum_for(members.len());
-        for address in absent {
-            if admits || holds_quorum_up || self.has_ended(&address, &members[&address]) {
-                members.remove(&address);
-            }
-        }
-    }
-
-    /// Its port refuses connections, and the master has lost it since.
-    fn has_ended(&mut self, address: &Address, run_id: &RunId) -> bool {
-        let Some(refused_at) = self.registry.get(address).and_then(|i| i.refused_since) else { return false };
-        let Some(master) = self.master().and_then(Instance::current) else { return false };
-        if master.asked_at >= refused_at && !master.lists(self.group.listed_address(address, run_id)) {
-            return true;
-        }
-        if self.now.since(refused_at) < CONFIRM_FOR {
-            let due = master.asked_at + CONFIRM_PACE;
-            if due <= self.now {
-                self.ensure_info_requested(&self.group.master);
-            }
-            self.next_check = self.next_check.min(self.now + CONFIRM_PACE);
-        }
-        false
-    }
-
     /// Whether the newest version has been unsettled for down-after. Its members then left before it could
     /// settle, so a new version with the current replicas is needed.
-    fn is_stuck(&mut self) -> bool {
-        let Some(since) = self.runtime.settling.since else { return false };
-        let until = since + self.group.settings.down_after();
-        self.next_check = self.next_check.min(until.max(self.now + Duration::from_millis(100)));
-        self.now >= until
+    fn is_stuck(&self, view: &GroupView, out: &mut Output) -> bool {
+        let Some(since) = self.settling.since else { return false };
+        let until = since + view.group.settings.down_after();
+        out.check_again_at(until.max(view.now + Duration::from_millis(100)));
+        view.now >= until
     }
 
-    fn wanted_members(&mut self) -> BTreeMap<Address, RunId> {
-        let current = &self.group.sync_set().members;
-        let down_after = self.group.settings.down_after();
-        let fails = |replica: &Instance| replica.current().is_some_and(|facts| facts.apply_error().is_some());
+    fn wanted_members(
+        &mut self,
+        view: &GroupView,
+        out: &mut Output,
+        master_sample: &MasterSample,
+    ) -> BTreeMap<Address, RunId> {
+        let current = &view.group.sync_set().members;
+        let down_after = view.group.settings.down_after();
+        let fails = |replica: &Instance| replica.current().is_some_and(|info| info.apply_error().is_some());
         // When every member fails at the same command, they stay for down-after. They acknowledge nothing meanwhile, and
         // an empty set would refuse a failover right after their full sync.
-        let all_fail = current.keys().all(|member| self.registry.get(member).is_some_and(fails));
+        let all_fail = current.keys().all(|member| view.registry.get(member).is_some_and(fails));
         let mut wanted = BTreeMap::new();
-        for address in &self.group.replicas {
-            let Some(replica) = self.registry.get(address) else { continue };
+        for address in &view.group.replicas {
+            let Some(replica) = view.registry.get(address) else { continue };
             let cannot_apply = fails(replica);
             let leaves = cannot_apply && !(all_fail && current.contains_key(address));
             if replica.ownership.is_alias() || replica.ownership.foreign().is_some() || leaves {
                 continue;
             }
             let member = current.get(address);
-            let facts = replica.current();
-            let run_id = facts.and_then(|facts| facts.run_id.clone());
-            let following = facts.is_some_and(|facts| {
-                facts.link_up
+            let info = replica.current();
+            let run_id = info.and_then(|info| info.run_id.clone());
+            let following = info.is_some_and(|info| {
+                info.link_up
                     && !cannot_apply
-                    && !facts.syncing
-                    && !facts.loading
-                    && facts.follows(&self.group.master)
-                    && facts.history == self.group.history
-                    && facts.bundled.as_ref().is_none_or(|b| b.synced && b.epoch >= self.group.epoch)
+                    && !info.syncing
+                    && !info.loading
+                    && info.follows(&view.group.master)
+                    && info.history == view.group.history
+                    && info.bundled.as_ref().is_none_or(|b| b.synced && b.epoch >= view.group.epoch)
             });
             match member {
                 Some(member) => {
@@ -151,26 +124,26 @@ impl Work<'_> {
                         // Another process: it may have forgotten what it acknowledged.
                         continue;
                     }
-                    if self.has_moved(address) {
+                    if has_moved(view, address) {
                         continue;
                     }
-                    let bad_since = &mut self.runtime.unhealthy_since;
-                    if following && !sdown::suspect(replica, self.group, self.now) {
-                        bad_since.remove(address);
+                    let unhealthy_since = &mut self.unhealthy_since;
+                    if following && !sdown::suspect(replica, view.group, view.now) {
+                        unhealthy_since.remove(address);
                     } else {
-                        let since = *bad_since.entry(address.clone()).or_insert(self.now);
-                        if self.now.since(since) > down_after {
+                        let since = *unhealthy_since.entry(address.clone()).or_insert(view.now);
+                        if view.now.since(since) > down_after {
                             continue;
                         }
-                        self.next_check = self.next_check.min(since + down_after + Duration::from_millis(1));
+                        out.check_again_at(since + down_after + Duration::from_millis(1));
                     }
                     wanted.insert(address.clone(), member.clone());
                 }
                 None => {
-                    self.runtime.unhealthy_since.remove(address);
-                    let (Some(facts), Some(run_id)) = (facts, run_id) else { continue };
-                    let well = following && !sdown::suspect(replica, self.group, self.now);
-                    if well && self.caught_up(facts.asked_at, facts.offset) {
+                    self.unhealthy_since.remove(address);
+                    let (Some(info), Some(run_id)) = (info, run_id) else { continue };
+                    let well = following && !sdown::suspect(replica, view.group, view.now);
+                    if well && master_sample.is_caught_up(view, info.asked_at, info.offset) {
                         wanted.insert(address.clone(), run_id);
                     }
                 }
@@ -179,58 +152,91 @@ impl Work<'_> {
         wanted
     }
 
-    /// Whether a replica at `offset`, read at `asked_at`, has reached a recent earlier sample of the master's
-    /// offset.
-    pub(crate) fn caught_up(&self, asked_at: Instant, offset: Offset) -> bool {
-        let master = self.registry.get(&self.group.master).and_then(|master| master.current());
-        // A sample of the previous master does not apply.
-        let sample =
-            self.runtime.master_sample.as_ref().filter(|s| Some(&s.history) == self.group.history.as_ref());
-        let earlier = [
-            master.map(|facts| (facts.asked_at, facts.offset)),
-            sample.map(|sample| (sample.at, sample.offset)),
-        ];
-        let recent = |at: Instant| at <= asked_at && asked_at.since(at) < Duration::from_secs(3);
-        earlier.into_iter().flatten().any(|(at, had)| recent(at) && offset >= had)
-    }
-
-    fn settle_sync_set(&mut self) {
-        let set = self.group.sync_set();
-        if self.bugs.sets_settle_at_once {
-            let (group, version) = (self.group.name.clone(), set.version);
-            return self.decisions.push(Decision::SyncSetSettled { group, version });
+    fn settle(&mut self, view: &GroupView, out: &mut Output, lease: &LeaseTracker) {
+        let set = view.group.sync_set();
+        if view.bugs.sets_settle_at_once {
+            let (group, version) = (view.group.name.clone(), set.version);
+            return out.propose(Decision::SyncSetSettled { group, version });
         }
-        if self.runtime.settling.version != set.version {
-            let since = Some(self.now);
-            self.runtime.settling = Settling { version: set.version, since, ..Settling::default() };
+        if self.settling.version != set.version {
+            let since = Some(view.now);
+            self.settling = Settling { version: set.version, since, ..Settling::default() };
         }
-        let adopted_at = if self.group.bundled {
-            self.runtime.lease.adopted_set.filter(|(version, _)| *version >= set.version).map(|(_, at)| at)
+        let adopted_at = if view.group.bundled {
+            lease.adopted_at(set.version)
         } else {
             // A stock master counts every connected replica, so the new set applies at once.
-            Some(self.runtime.settling.adopted_at.unwrap_or(self.now))
+            Some(self.settling.adopted_at.unwrap_or(view.now))
         };
-        let settling = &mut self.runtime.settling;
+        let settling = &mut self.settling;
         settling.adopted_at = settling.adopted_at.or(adopted_at);
         let Some(adopted_at) = settling.adopted_at else { return };
         let sample = |address: &Address| {
-            self.registry
+            view.registry
                 .get(address)
                 .and_then(|i| i.since(adopted_at))
-                .map(|facts| (facts.offset, facts.history.clone()))
+                .map(|info| (info.offset, info.history.clone()))
         };
         if settling.offset.is_none() {
-            settling.offset = sample(&self.group.master).map(|(offset, _)| offset);
+            settling.offset = sample(&view.group.master).map(|(offset, _)| offset);
         }
         let Some(needed_offset) = settling.offset else { return };
         let holding = set
             .members
             .keys()
-            .filter(|a| sample(a).is_some_and(|(o, h)| o >= needed_offset && h == self.group.history))
+            .filter(|a| sample(a).is_some_and(|(o, h)| o >= needed_offset && h == view.group.history))
             .count();
         if holding >= set.quorum.min(set.members.len()) {
-            self.decisions
-                .push(Decision::SyncSetSettled { group: self.group.name.clone(), version: set.version });
+            out.propose(Decision::SyncSetSettled { group: view.group.name.clone(), version: set.version });
         }
     }
+}
+
+/// Only members raise it. A live replica that is catching up keeps it from falling, so that it does not fall and rise
+/// again with every failover.
+fn wanted_quorum(view: &GroupView, members: usize) -> usize {
+    let alive = |replica: &&Address| {
+        let answers = |i: &Instance| i.current().is_some() && !sdown::suspect(i, view.group, view.now);
+        view.registry.get(replica).is_some_and(answers) && !is_foreign_replica(view, replica)
+    };
+    let kept = quorum_for(view.group.replicas.iter().filter(alive).count()).min(view.group.sync_set().quorum);
+    view.group.settings.policy.sync_quorum.unwrap_or(quorum_for(members).max(kept))
+}
+
+/// Removes unresponsive members early, since every promotion would have to wait for them. A member leaves
+/// before down-after if its process has ended, if another replica is admitted, or if it keeps the quorum
+/// high. The last members stay, because an empty set allows no promotion either.
+fn drop_absent_members(view: &GroupView, out: &mut Output, members: &mut BTreeMap<Address, RunId>) {
+    let suspect =
+        |at: &&Address| view.registry.get(at).is_some_and(|i| sdown::suspect(i, view.group, view.now));
+    let absent: Vec<Address> = members.keys().filter(suspect).cloned().collect();
+    let present = members.len() - absent.len();
+    if absent.is_empty() || present == 0 {
+        return;
+    }
+    let admits = members.keys().any(|address| !view.group.sync_set().members.contains_key(address));
+    let by_default = view.group.settings.policy.sync_quorum.is_none();
+    let holds_quorum_up = by_default && quorum_for(present) < quorum_for(members.len());
+    for address in absent {
+        if admits || holds_quorum_up || has_ended(view, out, &address, &members[&address]) {
+            members.remove(&address);
+        }
+    }
+}
+
+/// Its port refuses connections, and the master has lost it since.
+fn has_ended(view: &GroupView, out: &mut Output, address: &Address, run_id: &RunId) -> bool {
+    let Some(refused_at) = view.registry.get(address).and_then(|i| i.refused_since) else { return false };
+    let Some(master) = view.master_info() else { return false };
+    if master.asked_at >= refused_at && !master.lists(view.group.listed_address(address, run_id)) {
+        return true;
+    }
+    if view.now.since(refused_at) < CONFIRM_FOR {
+        let due = master.asked_at + CONFIRM_PACE;
+        if due <= view.now {
+            out.ensure_info_requested(view, &view.group.master);
+        }
+        out.check_again_at(view.now + CONFIRM_PACE);
+    }
+    false
 }

@@ -1,16 +1,17 @@
 //! The steps of a switchover: pause writes, wait for the standby to catch up, promote it, and commit the
 //! switch together with the replicas that are equally up to date. The caller enforces the timeouts.
 
+use super::paused_master::unblock_master_link;
 use super::promotion_limit;
 use crate::model::{Address, Offset, ReplId, RunId};
-use crate::sentinel::failover::FailoverAttempt;
+use crate::sentinel::failover::attempt::FailoverAttempt;
 use crate::sentinel::failover::successor::FrozenReplica;
-use crate::sentinel::group::Work;
 use crate::sentinel::ledger::decision::{AbortKind, Decision};
 use crate::sentinel::ledger::{Failover, StandBy};
 use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
-use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::request::Request;
+use crate::sentinel::replicas::lease::LeaseTracker;
+use crate::sentinel::rule::{GroupView, Output};
 use crate::stdx::time::Duration;
 use std::collections::BTreeMap;
 
@@ -29,66 +30,59 @@ pub(super) struct PromotedStandby {
 }
 
 /// A stock master that could not be paused is frozen instead.
-fn is_master_or_frozen(facts: &InstanceInfo) -> bool {
-    facts.is_master() || facts.follows(&Request::frozen_master())
+fn is_master_or_frozen(info: &InstanceInfo) -> bool {
+    info.is_master() || info.follows(&Request::frozen_master())
 }
 
-impl Work<'_> {
+impl FailoverAttempt {
     /// Pauses writes on the master, then reads its final offset.
-    pub(super) fn stop_writes(&mut self, failover: &Failover, attempt: &mut FailoverAttempt) {
-        let address = self.group.master.clone();
-        let length = failover.pause_limit(attempt) + promotion_limit(attempt) + PAUSE_SPARE;
-        let switchover = &mut attempt.switchover;
-        let Some(master) = self.registry.get(&address) else { return };
+    pub(super) fn stop_writes(&mut self, view: &GroupView, out: &mut Output, failover: &Failover) {
+        let address = &view.group.master;
+        let length = failover.pause_limit(self) + promotion_limit(self) + PAUSE_SPARE;
+        let switchover = &mut self.switchover;
+        let Some(master) = view.registry.get(address) else { return };
         // A pause blocks PUBLISH like a write, and every command behind it on that connection.
         let hello = master.awaits(|request| matches!(request, Request::Hello { .. }));
-        let due = switchover.pause_sent_at.is_none_or(|at| self.now.since(at) >= PAUSE_AGAIN);
+        let due = switchover.pause_sent_at.is_none_or(|at| view.now.since(at) >= PAUSE_AGAIN);
         if hello {
-            self.unblock_master_link();
+            unblock_master_link(view, out);
         } else if due
             && !switchover.fenced
             && switchover.refusal.is_none()
-            && self.send(&address, Request::PauseWrites { ms: length.as_millis() as u64 })
+            && out.send(view, address, Request::PauseWrites { ms: length.as_millis() as u64 })
         {
-            switchover.pause_sent_at = Some(self.now);
+            switchover.pause_sent_at = Some(view.now);
         }
         let Some(paused_at) = switchover.paused_at else { return };
         if switchover.goal.is_some() {
             return;
         }
-        let facts = self.registry.get(&address).and_then(|master| master.since(paused_at));
+        let info = view.registry.get(address).and_then(|master| master.since(paused_at));
         // A master that restarted meanwhile is no longer paused.
-        match facts.filter(|facts| facts.run_id == self.group.run_id && is_master_or_frozen(facts)) {
-            Some(facts) => switchover.goal = Some((facts.offset, self.now)),
-            None => {
-                let asked = |master: &Instance| {
-                    master.asked.iter().any(|asked| asked.request == Request::Info && asked.at >= paused_at)
-                };
-                if !self.registry.get(&address).is_some_and(asked) {
-                    self.request_info(&address);
-                }
-            }
+        match info.filter(|info| info.run_id == view.group.run_id && is_master_or_frozen(info)) {
+            Some(info) => switchover.goal = Some((info.offset, view.now)),
+            None => out.ensure_info_requested_since(view, address, paused_at),
         }
     }
 
     /// Whether the standby has reached the stopped master's offset.
-    pub(super) fn standby_caught_up(&mut self, standby: &StandBy, attempt: &FailoverAttempt) -> bool {
-        let Some((goal, since)) = attempt.switchover.goal else { return false };
-        if self.bugs.handover_not_awaited {
+    pub(super) fn standby_caught_up(&self, view: &GroupView, out: &mut Output, standby: &StandBy) -> bool {
+        let Some((goal, since)) = self.switchover.goal else { return false };
+        if view.bugs.handover_not_awaited {
             return true;
         }
-        let goal = attempt.stopped_master.as_ref().map_or(goal, |handed| handed.offset.max(goal));
-        let holds = self.registry.get(&standby.address).and_then(Instance::current).is_some_and(|facts| {
-            facts.offset >= goal
-                && facts.history == self.group.history
-                && facts.run_id.as_ref() == Some(&standby.run_id)
+        let goal = self.stopped_master.as_ref().map_or(goal, |old_master| old_master.offset.max(goal));
+        let holds = view.info(&standby.address).is_some_and(|info| {
+            info.offset >= goal
+                && info.history == view.group.history
+                && info.run_id.as_ref() == Some(&standby.run_id)
         });
         // Read the other replicas too: those that are equally up to date count for WAIT immediately.
-        for address in self.group.replicas.clone() {
-            let Some(replica) = self.registry.get(&address) else { continue };
-            let wanted = replica.since(since).is_none() || (address == standby.address && !holds);
-            if wanted && !replica.awaits(|request| *request == Request::Info) {
-                self.request_info(&address);
+        for address in &view.group.replicas {
+            let Some(replica) = view.registry.get(address) else { continue };
+            let wanted = replica.since(since).is_none() || (*address == standby.address && !holds);
+            if wanted {
+                out.ensure_info_requested(view, address);
             }
         }
         holds
@@ -96,141 +90,147 @@ impl Work<'_> {
 
     /// Fences a paused bundled master, so that it can acknowledge nothing more in its old epoch. Returns true
     /// once the master is stopped.
-    pub(super) fn fence_old_master(&mut self, failover: &Failover, attempt: &mut FailoverAttempt) -> bool {
-        if !self.group.bundled {
-            return attempt.switchover.refusal.is_none() || self.freeze_master(attempt);
+    pub(super) fn fence_old_master(
+        &mut self,
+        view: &GroupView,
+        out: &mut Output,
+        failover: &Failover,
+    ) -> bool {
+        if !view.group.bundled {
+            return self.switchover.refusal.is_none() || self.freeze_master(view, out);
         }
-        if self.bugs.handover_not_fenced {
+        if view.bugs.handover_not_fenced {
             return true;
         }
-        let Some(handed) = &attempt.stopped_master else {
-            let master = self.group.master.clone();
-            if self.should_send(attempt, &master) {
-                attempt.switchover.fenced = true;
-                let epoch = self.acting_epoch(failover.epoch);
-                self.send(&master, Request::Fence { group: self.group.name.clone(), epoch });
+        let Some(old_master) = &self.stopped_master else {
+            let master = &view.group.master;
+            if self.should_send(view, master) {
+                self.switchover.fenced = true;
+                let epoch = view.acting_epoch(failover.epoch);
+                out.send(view, master, Request::Fence { group: view.group.name.clone(), epoch });
             }
             return false;
         };
         // A reply from a restarted process does not complete the handover.
-        Some(&handed.run_id) == self.group.run_id.as_ref()
+        Some(&old_master.run_id) == view.group.run_id.as_ref()
     }
 
     /// Stops a stock master that cannot be paused by freezing it. From Redis 7 on it still sends its replicas
     /// what it has. If the switchover is rolled back, `unfreeze_master` restores its role. Returns true once
     /// its final offset is the goal.
-    fn freeze_master(&mut self, attempt: &mut FailoverAttempt) -> bool {
-        if attempt.stopped_master.is_some() {
+    fn freeze_master(&mut self, view: &GroupView, out: &mut Output) -> bool {
+        if self.stopped_master.is_some() {
             return true;
         }
-        let master = self.group.master.clone();
-        let facts = self.registry.get(&master).and_then(Instance::current);
-        let is_frozen = |facts: &&InstanceInfo| {
-            facts.run_id == self.group.run_id && facts.follows(&Request::frozen_master())
+        let master = &view.group.master;
+        let info = view.info(master);
+        let is_frozen = |info: &&InstanceInfo| {
+            info.run_id == view.group.run_id && info.follows(&Request::frozen_master())
         };
-        if let Some(facts) = facts.filter(is_frozen) {
-            attempt.switchover.fenced = true;
-            attempt.switchover.goal = Some((facts.offset, self.now));
-            attempt.stopped_master = FrozenReplica::from_facts(facts);
-            self.next_check = self.now;
-        } else if self.should_send(attempt, &master) {
-            attempt.switchover.fenced |= self.send(&master, Request::Freeze);
-            self.request_info(&master);
+        if let Some(info) = info.filter(is_frozen) {
+            self.switchover.fenced = true;
+            self.switchover.goal = Some((info.offset, view.now));
+            self.stopped_master = FrozenReplica::from_facts(info);
+            out.check_again_at(view.now);
+        } else if self.should_send(view, master) {
+            self.switchover.fenced |= out.send(view, master, Request::Freeze);
+            out.request_info(view, master);
         }
         false
     }
 
     pub(super) fn promote_standby(
         &mut self,
+        view: &GroupView,
+        out: &mut Output,
+        lease: &mut LeaseTracker,
         failover: &Failover,
         standby: &StandBy,
-        attempt: &mut FailoverAttempt,
     ) {
         let address = &standby.address;
-        let Some(facts) = self.registry.get(address).and_then(Instance::current) else { return };
-        if facts.run_id.as_ref() != Some(&standby.run_id) {
+        let Some(info) = view.info(address) else { return };
+        if info.run_id.as_ref() != Some(&standby.run_id) {
             let reason = format!("{address} restarted before it was master");
-            return self.abort(failover, attempt, AbortKind::ReplicaTimeout, reason);
+            return self.abort(view, out, failover, AbortKind::ReplicaTimeout, reason);
         }
-        let bundled = facts.bundled.is_some();
-        if !self.should_send(attempt, address) {
+        let bundled = info.bundled.is_some();
+        if !self.should_send(view, address) {
             return;
         }
-        let epoch = self.acting_epoch(failover.epoch);
+        let epoch = view.acting_epoch(failover.epoch);
         let request = if bundled {
-            Request::Promote { group: self.group.name.clone(), epoch }
+            Request::Promote { group: view.group.name.clone(), epoch }
         } else {
             Request::ReplicaOfNoOne
         };
-        if self.send(address, request) {
-            attempt.switchover.promote_sent_at.get_or_insert(self.now);
+        if out.send(view, address, request) {
+            self.switchover.promote_sent_at.get_or_insert(view.now);
             if bundled {
-                self.request_lease_timestamp(address, epoch);
+                lease.request_timestamp(view, out, address, epoch);
             }
-            self.request_info(address);
+            out.request_info(view, address);
         }
     }
 
     /// The standby's identity if it has become master, promoted by this leader or the previous one.
     pub(super) fn promoted_standby(
         &self,
+        view: &GroupView,
         failover: &Failover,
         standby: &StandBy,
-        attempt: &FailoverAttempt,
     ) -> Option<PromotedStandby> {
-        let facts = self.registry.get(&standby.address)?.current()?;
-        let run_id = facts.run_id.clone().filter(|run_id| *run_id == standby.run_id)?;
-        let history = facts.history.clone()?;
-        let branched = facts.history2 == self.group.history;
-        let from = if branched { facts.offset2 } else { facts.offset };
-        let done = match &facts.bundled {
-            Some(b) => b.role == BundledRole::Master && b.epoch == self.acting_epoch(failover.epoch),
+        let info = view.registry.get(&standby.address)?.current()?;
+        let run_id = info.run_id.clone().filter(|run_id| *run_id == standby.run_id)?;
+        let history = info.history.clone()?;
+        let branched = info.history2 == view.group.history;
+        let from = if branched { info.offset2 } else { info.offset };
+        let done = match &info.bundled {
+            Some(b) => b.role == BundledRole::Master && b.epoch == view.acting_epoch(failover.epoch),
             // A stock server does not show who promoted it, so it must hold everything that the old master
             // had.
             None => {
-                let stopped = attempt.switchover.refusal.is_none() || attempt.stopped_master.is_some();
-                let goal =
-                    attempt.switchover.goal.is_some_and(|(goal, _)| stopped && branched && from >= goal);
-                let old = self.registry.get(&self.group.master).and_then(Instance::current);
+                let stopped = self.switchover.refusal.is_none() || self.stopped_master.is_some();
+                let goal = self.switchover.goal.is_some_and(|(goal, _)| stopped && branched && from >= goal);
+                let old = view.master_info();
                 let yielded = old.is_some_and(|old: &InstanceInfo| old.follows(&standby.address));
-                facts.is_master() && (goal || yielded)
+                info.is_master() && (goal || yielded)
             }
         };
-        let from = attempt
+        let from = self
             .stopped_master
             .as_ref()
-            .map_or(from, |handed| if branched { from } else { handed.offset });
-        done.then_some(PromotedStandby { run_id, history, from, bundled: facts.bundled.is_some() })
+            .map_or(from, |old_master| if branched { from } else { old_master.offset });
+        done.then_some(PromotedStandby { run_id, history, from, bundled: info.bundled.is_some() })
     }
 
     pub(super) fn commit_switch(
         &mut self,
+        view: &GroupView,
+        out: &mut Output,
         failover: &Failover,
         standby: &StandBy,
-        attempt: &mut FailoverAttempt,
         promoted: PromotedStandby,
     ) {
-        let old = self.group.master.clone();
-        let still_master =
-            self.registry.get(&old).and_then(Instance::current).is_some_and(is_master_or_frozen);
+        let old = &view.group.master;
+        let still_master = view.info(old).is_some_and(is_master_or_frozen);
         // A stock master is only paused, so it must follow the new master before the pause ends.
-        if !self.group.bundled && still_master && self.should_send(attempt, &old) {
-            self.send(&old, Request::ReplicaOf { master: standby.address.clone() });
-            self.request_info(&old);
+        if !view.group.bundled && still_master && self.should_send(view, old) {
+            out.send(view, old, Request::ReplicaOf { master: standby.address.clone() });
+            out.request_info(view, old);
         }
-        let since = attempt.switchover.goal.map(|(_, at)| at);
+        let since = self.switchover.goal.map(|(_, at)| at);
         let equal = |address: &Address| {
-            let facts = self.registry.get(address)?.since(since?)?;
-            let same = facts.offset == promoted.from && facts.history == self.group.history;
-            facts.run_id.clone().filter(|_| same && facts.follows(&old))
+            let info = view.registry.get(address)?.since(since?)?;
+            let same = info.offset == promoted.from && info.history == view.group.history;
+            info.run_id.clone().filter(|_| same && info.follows(old))
         };
-        let others = self.group.replicas.iter().filter(|address| **address != standby.address);
+        let others = view.group.replicas.iter().filter(|address| **address != standby.address);
         let equals: BTreeMap<Address, RunId> =
             others.filter_map(|address| Some((address.clone(), equal(address)?))).collect();
         let mut offsets = vec![(standby.address.clone(), promoted.from)];
         offsets.extend(equals.keys().map(|address| (address.clone(), promoted.from)));
-        let (group, epoch) = (self.group.name.clone(), failover.epoch);
-        self.decisions.push(Decision::Promote {
+        let (group, epoch) = (view.group.name.clone(), failover.epoch);
+        out.propose(Decision::Promote {
             group: group.clone(),
             epoch,
             successor: standby.address.clone(),
@@ -242,7 +242,7 @@ impl Work<'_> {
             branch: None,
             apart: false,
         });
-        self.decisions.push(Decision::Switch {
+        out.propose(Decision::Switch {
             group,
             epoch,
             run_id: promoted.run_id,

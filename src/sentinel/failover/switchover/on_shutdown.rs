@@ -2,11 +2,13 @@
 //!
 //! The master repeats its request until it exits, so nothing about it is in the ledger. One attempt is made.
 
+use super::scheduled::switchover_obstacle;
 use crate::model::{Epoch, RunId};
-use crate::sentinel::group::Work;
 use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::monitor::odown::Verdict;
 use crate::sentinel::monitor::request::Request;
+use crate::sentinel::monitor::situation::Situation;
+use crate::sentinel::rule::{Corrections, GroupView, Output};
 use crate::stdx::time::{Duration, Instant};
 
 /// The master repeats the request every 100 ms. Without it, the shutdown was aborted or is over.
@@ -15,7 +17,7 @@ const REQUEST_VALID_FOR: Duration = Duration::from_secs(1);
 const SUCCESSOR_WAIT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
-pub(crate) struct SwitchoverRequest {
+struct SwitchoverRequest {
     run_id: RunId,
     first_at: Instant,
     last_at: Instant,
@@ -24,7 +26,7 @@ pub(crate) struct SwitchoverRequest {
 }
 
 impl SwitchoverRequest {
-    pub(crate) fn note(known: Option<Self>, now: Instant, run_id: RunId) -> Self {
+    fn note(known: Option<Self>, now: Instant, run_id: RunId) -> Self {
         match known.filter(|known| known.run_id == run_id && known.is_valid(now)) {
             Some(known) => SwitchoverRequest { last_at: now, ..known },
             None => SwitchoverRequest { run_id, first_at: now, last_at: now, proposed_after: None },
@@ -36,30 +38,50 @@ impl SwitchoverRequest {
     }
 }
 
-impl Work<'_> {
-    pub(crate) fn switch_over_for_shutdown(&mut self, verdict: Verdict) {
-        let (now, group) = (self.now, self.group);
-        self.runtime
-            .switchover_request
-            .take_if(|r| !r.is_valid(now) || group.run_id.as_ref() != Some(&r.run_id));
-        let Some(request) = &self.runtime.switchover_request else { return };
+#[derive(Debug, Default)]
+pub(crate) struct ShutdownSwitchover {
+    request: Option<SwitchoverRequest>,
+}
+
+impl ShutdownSwitchover {
+    /// Records that the master process with this run id asked for a switchover.
+    pub(crate) fn note_request(&mut self, now: Instant, run_id: RunId) {
+        self.request = Some(SwitchoverRequest::note(self.request.take(), now, run_id));
+    }
+
+    /// Whether the master is shutting down and waits for a switchover.
+    pub(crate) fn is_requested(&self) -> bool {
+        self.request.is_some()
+    }
+
+    pub(crate) fn tick(
+        &mut self,
+        view: &GroupView,
+        out: &mut Output,
+        corrections: &mut Corrections,
+        situation: &Situation,
+        verdict: Verdict,
+    ) {
+        let (now, group) = (view.now, view.group);
+        self.request.take_if(|r| !r.is_valid(now) || group.run_id.as_ref() != Some(&r.run_id));
+        let Some(request) = &self.request else { return };
         if group.failover.is_some() || group.confirm {
             return;
         }
         let was_rolled_back = request.proposed_after.is_some_and(|after| after != group.last_epoch);
         if was_rolled_back || group.policy.pause.is_some() {
-            return self.decline_switchover();
+            return decline_switchover(view, out, corrections);
         }
-        if self.switchover_obstacle(verdict, None).is_some() {
+        if switchover_obstacle(view, situation, verdict, None).is_some() {
             if now.since(request.first_at) >= SUCCESSOR_WAIT {
-                return self.decline_switchover();
+                return decline_switchover(view, out, corrections);
             }
-            return group.instances().for_each(|address| self.ensure_info_requested(address));
+            return group.instances().for_each(|address| out.ensure_info_requested(view, address));
         }
-        if let Some(request) = &mut self.runtime.switchover_request {
+        if let Some(request) = &mut self.request {
             request.proposed_after = Some(group.last_epoch);
         }
-        self.decisions.push(Decision::Begin {
+        out.propose(Decision::Begin {
             group: group.name.clone(),
             after: group.last_epoch,
             cause: Cause::Manual,
@@ -67,12 +89,14 @@ impl Work<'_> {
             timeout_ms: 0,
         });
     }
+}
 
-    fn decline_switchover(&mut self) {
-        let group = self.group;
-        self.send_correction(
-            &group.master,
-            Request::NoSwitchover { group: group.name.clone(), epoch: group.epoch },
-        );
-    }
+fn decline_switchover(view: &GroupView, out: &mut Output, corrections: &mut Corrections) {
+    let group = view.group;
+    corrections.send(
+        view,
+        out,
+        &group.master,
+        Request::NoSwitchover { group: group.name.clone(), epoch: group.epoch },
+    );
 }

@@ -5,10 +5,9 @@
 //! ALL` blocks every command, so a stock master cannot take part at all.
 
 use crate::model::Offset;
-use crate::sentinel::Action;
-use crate::sentinel::failover::FailoverAttempt;
-use crate::sentinel::group::Work;
+use crate::sentinel::failover::attempt::FailoverAttempt;
 use crate::sentinel::monitor::request::Request;
+use crate::sentinel::rule::{GroupView, Output};
 use crate::stdx::time::{Duration, Instant};
 
 /// A PUBLISH that is unanswered for this long, beyond two round trips, is taken to be held by a pause.
@@ -42,48 +41,38 @@ impl StreamWatch {
     }
 }
 
-impl Work<'_> {
-    /// No PUBLISH is sent during a failover, so a new connection is not held.
-    pub(super) fn unblock_master_link(&mut self) {
-        let Some(master) = self.master() else { return };
-        let limit = PUBLISH_LIMIT + Duration::from_micros(master.probe.round_trip_us.unwrap_or(0)) * 2;
-        let limit = limit.min(PUBLISH_LIMIT_MAX);
-        let is_held = master
-            .asked
-            .iter()
-            .any(|asked| matches!(asked.request, Request::Hello { .. }) && self.now.since(asked.at) > limit);
-        if is_held {
-            self.hang_up_master();
-        }
-    }
-
-    pub(super) fn hang_up_master(&mut self) {
-        let address = &self.group.master;
-        if let Some(master) =
-            self.registry.get_mut(address).filter(|master| master.up() && !master.hanging_up)
-        {
-            master.hanging_up = true;
-            self.actions.push(Action::Hangup { instance: address.clone() });
-        }
-    }
-
+impl FailoverAttempt {
     /// The master runs, answers nothing and takes no writes. Its replicas then have all that it has, and it can be
     /// replaced like a failed master.
-    pub(super) fn is_paused_entirely(&self, attempt: &mut FailoverAttempt) -> bool {
-        let answered = self.master().and_then(|master| master.answered_at);
+    pub(super) fn is_paused_entirely(&mut self, view: &GroupView) -> bool {
+        let answered = view.master().and_then(|master| master.answered_at);
         // It may merely be unreachable. Then only `min-replicas-to-write` stops it when its replicas leave.
         let needs_replicas =
-            self.group.managed.get(&self.group.master).is_some_and(|set| set.value.count > 0);
-        if !needs_replicas || answered.is_some_and(|at| at > attempt.since) {
+            view.group.managed.get(&view.group.master).is_some_and(|set| set.value.count > 0);
+        if !needs_replicas || answered.is_some_and(|at| at > self.since) {
             return false;
         }
-        let replicas = self.group.replicas.iter().filter_map(|a| self.registry.get(a)?.since(attempt.since));
-        let streaming = replicas.filter(|facts| {
-            facts.link_up && facts.follows(&self.group.master) && facts.history == self.group.history
+        let replicas = view.group.replicas.iter().filter_map(|a| view.registry.get(a)?.since(self.since));
+        let streaming = replicas.filter(|info| {
+            info.link_up && info.follows(&view.group.master) && info.history == view.group.history
         });
-        let Some(offset) = streaming.map(|facts| facts.offset).max() else { return false };
-        attempt.switchover.stream.note(self.now, offset);
-        attempt.switchover.stream.is_idle(self.now)
+        let Some(offset) = streaming.map(|info| info.offset).max() else { return false };
+        self.switchover.stream.note(view.now, offset);
+        self.switchover.stream.is_idle(view.now)
+    }
+}
+
+/// No PUBLISH is sent during a failover, so a new connection is not held.
+pub(super) fn unblock_master_link(view: &GroupView, out: &mut Output) {
+    let Some(master) = view.master() else { return };
+    let limit = PUBLISH_LIMIT + Duration::from_micros(master.probe.round_trip_us.unwrap_or(0)) * 2;
+    let limit = limit.min(PUBLISH_LIMIT_MAX);
+    let is_held = master
+        .asked
+        .iter()
+        .any(|asked| matches!(asked.request, Request::Hello { .. }) && view.now.since(asked.at) > limit);
+    if is_held {
+        out.hang_up(&view.group.master);
     }
 }
 

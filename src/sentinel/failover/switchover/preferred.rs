@@ -3,69 +3,79 @@
 //! switchover moves the role to it, which loses nothing and pauses writes for milliseconds. This is tried
 //! once, within failover-timeout.
 
+use super::standby::check_eligibility;
 use crate::model::{Address, Offset};
-use crate::sentinel::failover::FailoverAttempt;
-use crate::sentinel::failover::limits::active_hold;
+use crate::sentinel::failover::attempt::FailoverAttempt;
 use crate::sentinel::failover::successor;
-use crate::sentinel::group::Work;
 use crate::sentinel::ledger::Failover;
 use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::ledger::policy::PolicyDecision;
 use crate::sentinel::monitor::odown::Verdict;
-use crate::stdx::time::Duration;
+use crate::sentinel::rule::hold::active_hold;
+use crate::sentinel::rule::{GroupView, Output};
+use crate::stdx::time::{Duration, Instant};
 
 /// Maximum age of replica INFO that counts as current.
 const INFO_AGE_MAX: Duration = Duration::from_secs(3);
 
-impl Work<'_> {
+#[derive(Debug, Default)]
+pub(crate) struct PreferredHandover {
+    /// Since when the preferred replica has been awaited.
+    waiting_since: Option<Instant>,
+}
+
+impl FailoverAttempt {
     /// Records, with a promotion, the replica that would have been chosen had it not been behind.
     pub(crate) fn remember_preferred(
-        &mut self,
+        &self,
+        view: &GroupView,
+        out: &mut Output,
         failover: &Failover,
-        attempt: &FailoverAttempt,
         chosen: &Address,
         best: Offset,
     ) {
-        if !self.group.settings.policy.prefer_handover || failover.target.is_some() {
+        if !view.group.settings.policy.prefer_handover || failover.target.is_some() {
             return;
         }
-        let Some(target) = successor::preferred_over(self.group, &attempt.frozen, chosen) else { return };
-        let had = attempt.frozen.get(&target).and_then(|frozen| frozen.holds(self.group)).unwrap_or(0);
-        self.decisions.push(Decision::Policy(PolicyDecision::HandoverLater {
-            group: self.group.name.clone(),
+        let Some(target) = successor::preferred_over(view.group, &self.frozen, chosen) else { return };
+        let had = self.frozen.get(&target).and_then(|frozen| frozen.holds(view.group)).unwrap_or(0);
+        out.propose(Decision::Policy(PolicyDecision::HandoverLater {
+            group: view.group.name.clone(),
             epoch: failover.epoch,
             target,
             had,
             best,
         }));
     }
+}
 
-    pub(crate) fn hand_over_to_preferred(&mut self, verdict: Verdict) {
-        let Some(handover) = self.group.policy.handover.as_ref().filter(|_| self.group.failover.is_none())
+impl PreferredHandover {
+    pub(crate) fn tick(&mut self, view: &GroupView, out: &mut Output, verdict: Verdict) {
+        let Some(handover) = view.group.policy.handover.as_ref().filter(|_| view.group.failover.is_none())
         else {
-            self.runtime.handover_since = None;
+            self.waiting_since = None;
             return;
         };
-        let since = *self.runtime.handover_since.get_or_insert(self.now);
-        let limit = self.group.settings.failover_timeout();
-        let (group, target) = (self.group.name.clone(), handover.target.clone());
-        if self.now.since(since) > limit {
+        let since = *self.waiting_since.get_or_insert(view.now);
+        let limit = view.group.settings.failover_timeout();
+        let (group, target) = (view.group.name.clone(), handover.target.clone());
+        if view.now.since(since) > limit {
             let reason = format!("it was not fit within {} s", limit.as_secs());
             let ended = PolicyDecision::HandoverEnded { group, target, reason };
-            return self.decisions.push(Decision::Policy(ended));
+            return out.propose(Decision::Policy(ended));
         }
-        let sound = verdict == Verdict::Well && !self.group.confirm && self.master_matches_ledger();
-        let held = active_hold(self.group, &self.fleet, self.wall_ms).is_some();
-        let earlier = self.now.earlier_by(INFO_AGE_MAX);
-        let in_sync = self.group.sync_set().members.contains_key(&target);
-        if !sound || held || !in_sync || self.check_eligibility(&target, earlier).is_err() {
+        let sound = verdict == Verdict::Well && !view.group.confirm && view.master_matches_ledger();
+        let held = active_hold(view.group, view.fleet, view.wall_ms).is_some();
+        let earlier = view.now.earlier_by(INFO_AGE_MAX);
+        let in_sync = view.group.sync_set().members.contains_key(&target);
+        if !sound || held || !in_sync || check_eligibility(view, &target, earlier).is_err() {
             return;
         }
         let begins = PolicyDecision::HandoverBegins { group: group.clone(), target: target.clone() };
-        self.decisions.push(Decision::Policy(begins));
-        self.decisions.push(Decision::Begin {
+        out.propose(Decision::Policy(begins));
+        out.propose(Decision::Begin {
             group,
-            after: self.group.last_epoch,
+            after: view.group.last_epoch,
             cause: Cause::Manual,
             target: Some(target),
             timeout_ms: 0,

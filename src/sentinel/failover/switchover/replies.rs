@@ -4,9 +4,9 @@
 use crate::model::Epoch;
 use crate::model::event::{Event, EventKind};
 use crate::model::status::FAILOVER_GIVEN_UP;
-use crate::sentinel::Action;
+use crate::sentinel::ledger::Ledger;
 use crate::sentinel::ledger::decision::{Cause, Decision};
-use crate::sentinel::node::{ReplyTo, Sentinel};
+use crate::sentinel::node::ReplyTo;
 use crate::stdx::time::{Duration, Instant};
 
 /// A follower waits 5 s for the leader's reply. A switchover that is still under way after this time is answered with OK.
@@ -28,6 +28,45 @@ pub(crate) struct FailoverReplies {
 }
 
 impl FailoverReplies {
+    /// Takes over the reply to an applied command if it began a plain switchover. Returns whether it did.
+    pub fn defer(
+        &mut self,
+        now: Instant,
+        ledger: &Ledger,
+        decisions: &[Decision],
+        reply_to: ReplyTo,
+        commit_latency: Duration,
+    ) -> bool {
+        let begun = decisions.iter().find_map(|decision| match decision {
+            Decision::Begin { group, cause: Cause::Manual, target: None, timeout_ms: 0, .. } => {
+                Some((group.clone(), ledger.group(group)?.failover.as_ref()?.epoch))
+            }
+            _ => None,
+        });
+        let Some((group, epoch)) = begun else { return false };
+        // The follower's wait also covers this commit and a round trip, which takes no longer.
+        let until = now + WAIT_LIMIT.saturating_sub(commit_latency * 2);
+        self.waiting.push(Waiting { group, epoch, reply_to, until, error: None });
+        true
+    }
+
+    /// Removes and returns the replies that are due, each with its error if the switchover failed.
+    pub fn take_due(&mut self, now: Instant, ledger: &Ledger) -> Vec<(ReplyTo, Option<String>)> {
+        let mut due = Vec::new();
+        for waiting in std::mem::take(&mut self.waiting) {
+            let group = ledger.group(&waiting.group).filter(|group| group.failing_over());
+            let open =
+                group.and_then(|group| group.failover.as_ref()).is_some_and(|f| f.epoch == waiting.epoch);
+            if open && now < waiting.until {
+                self.waiting.push(waiting);
+            } else {
+                due.push((waiting.reply_to, waiting.error));
+            }
+        }
+        due
+    }
+
+    /// Records the reason if this event ends a switchover without a new master.
     pub fn note(&mut self, event: &Event) {
         // After `AbortCaughtUp`, another attempt follows at once.
         if !event.kind.ends_attempt() || event.kind == EventKind::AbortCaughtUp {
@@ -36,42 +75,6 @@ impl FailoverReplies {
         for waiting in self.waiting.iter_mut().filter(|waiting| waiting.group == event.group) {
             let reason = event.detail("reason").unwrap_or(event.kind.row().summary);
             waiting.error.get_or_insert_with(|| format!("ERR {FAILOVER_GIVEN_UP}: {reason}"));
-        }
-    }
-}
-
-impl Sentinel {
-    /// Answers a command whose entry was applied, unless it began a plain switchover.
-    pub(crate) fn answer_applied(
-        &mut self,
-        now: Instant,
-        reply_to: ReplyTo,
-        decisions: &[Decision],
-        actions: &mut Vec<Action>,
-    ) {
-        let begun = decisions.iter().find_map(|decision| match decision {
-            Decision::Begin { group, cause: Cause::Manual, target: None, timeout_ms: 0, .. } => {
-                Some((group.clone(), self.ledger.group(group)?.failover.as_ref()?.epoch))
-            }
-            _ => None,
-        });
-        let Some((group, epoch)) = begun else { return self.answer(reply_to, None, actions) };
-        // The follower's wait also covers this commit and a round trip, which takes no longer.
-        let until = now + WAIT_LIMIT.saturating_sub(self.commits.latest() * 2);
-        let waiting = Waiting { group, epoch, reply_to, until, error: None };
-        self.failover_replies.waiting.push(waiting);
-    }
-
-    pub(crate) fn answer_failovers(&mut self, now: Instant, actions: &mut Vec<Action>) {
-        for waiting in std::mem::take(&mut self.failover_replies.waiting) {
-            let group = self.ledger.group(&waiting.group).filter(|group| group.failing_over());
-            let open =
-                group.and_then(|group| group.failover.as_ref()).is_some_and(|f| f.epoch == waiting.epoch);
-            if open && now < waiting.until {
-                self.failover_replies.waiting.push(waiting);
-            } else {
-                self.answer(waiting.reply_to, waiting.error.as_deref(), actions);
-            }
         }
     }
 }

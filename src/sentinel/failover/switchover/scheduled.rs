@@ -4,89 +4,89 @@
 //! Invariant: starting a switchover and removing it from the schedule are one log entry, so it runs once
 //! across leader changes. Uses the wall clock, because operators give wall-clock times.
 
+use super::standby::check_eligibility;
 use crate::model::Address;
-use crate::sentinel::fleet::command::Command;
-use crate::sentinel::fleet::command::failover_args::FailoverRequest;
-use crate::sentinel::group::Work;
 use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::monitor::odown::Verdict;
-use crate::sentinel::node::Sentinel;
+use crate::sentinel::monitor::situation::Situation;
+use crate::sentinel::rule::{GroupView, Output};
 use crate::stdx::calendar::rfc3339;
-use crate::stdx::time::{Duration, Now, Wall};
+use crate::stdx::time::{Duration, Wall};
 
 /// A switchover that is later than this is skipped, because operators no longer expect it.
 const LATE_MAX_MS: u64 = 60_000;
 /// Maximum age of replica INFO that counts as current.
 const INFO_AGE_MAX: Duration = Duration::from_secs(3);
 
-impl Sentinel {
-    /// Rejects a past time in the reply, because a caller that gets OK does not watch for a refusal event.
-    pub(crate) fn past_schedule_error(&self, now: Now, command: &Command) -> Option<String> {
-        let Command::Failover { name, wish: FailoverRequest::At { at_ms, .. } } = command else {
-            return None;
-        };
-        self.ledger.group(name)?;
-        let now_ms = now.wall.as_millis();
-        (now_ms.saturating_sub(*at_ms) > LATE_MAX_MS).then(|| {
-            let [then, here] = [*at_ms, now_ms].map(|ms| rfc3339(Wall(ms)));
-            format!("ERR {then} is over, it is {here}; without AT the switchover begins at once")
-        })
+/// Rejects a past time in the reply, because a caller that gets OK does not watch for a refusal event.
+pub(crate) fn past_schedule_error(now_ms: u64, at_ms: u64) -> Option<String> {
+    (now_ms.saturating_sub(at_ms) > LATE_MAX_MS).then(|| {
+        let [then, here] = [at_ms, now_ms].map(|ms| rfc3339(Wall(ms)));
+        format!("ERR {then} is over, it is {here}; without AT the switchover begins at once")
+    })
+}
+
+pub(crate) fn run_scheduled_switchover(
+    view: &GroupView,
+    out: &mut Output,
+    situation: &Situation,
+    verdict: Verdict,
+) {
+    let Some(scheduled) = &view.group.scheduled else { return };
+    let now_ms = view.wall_ms;
+    if now_ms < scheduled.at_ms {
+        // The wall clock may jump, so the wait is recomputed at every check.
+        let wait = Duration::from_millis(scheduled.at_ms - now_ms);
+        out.check_again_at(view.now + wait);
+        return;
+    }
+    let late_ms = now_ms - scheduled.at_ms;
+    let obstacle = if late_ms > LATE_MAX_MS {
+        Some(format!("no sentinel led at that time; {} s later it is not done", late_ms / 1000))
+    } else {
+        switchover_obstacle(view, situation, verdict, scheduled.target.as_ref())
+    };
+    let (group, at_ms) = (view.group.name.clone(), scheduled.at_ms);
+    match obstacle {
+        Some(reason) => out.propose(Decision::Unschedule { group, at_ms, refused: Some(reason) }),
+        None => {
+            let begin = Decision::Begin {
+                group: group.clone(),
+                after: view.group.last_epoch,
+                cause: Cause::Manual,
+                target: scheduled.target.clone(),
+                timeout_ms: scheduled.timeout_ms,
+            };
+            out.propose(Decision::Unschedule { group, at_ms, refused: None });
+            out.propose(begin);
+        }
     }
 }
 
-impl Work<'_> {
-    pub(crate) fn run_scheduled_switchover(&mut self, verdict: Verdict) {
-        let Some(scheduled) = &self.group.scheduled else { return };
-        let now_ms = self.wall_ms;
-        if now_ms < scheduled.at_ms {
-            // The wall clock may jump, so the wait is recomputed at every check.
-            let wait = Duration::from_millis(scheduled.at_ms - now_ms);
-            self.next_check = self.next_check.min(self.now + wait);
-            return;
-        }
-        let late_ms = now_ms - scheduled.at_ms;
-        let obstacle = if late_ms > LATE_MAX_MS {
-            Some(format!("no sentinel led at that time; {} s later it is not done", late_ms / 1000))
-        } else {
-            self.switchover_obstacle(verdict, scheduled.target.as_ref())
-        };
-        let (group, at_ms) = (self.group.name.clone(), scheduled.at_ms);
-        match obstacle {
-            Some(reason) => self.decisions.push(Decision::Unschedule { group, at_ms, refused: Some(reason) }),
-            None => {
-                let begin = Decision::Begin {
-                    group: group.clone(),
-                    after: self.group.last_epoch,
-                    cause: Cause::Manual,
-                    target: scheduled.target.clone(),
-                    timeout_ms: scheduled.timeout_ms,
-                };
-                self.decisions.push(Decision::Unschedule { group, at_ms, refused: None });
-                self.decisions.push(begin);
-            }
+/// Why a switchover cannot start now, if so.
+pub(super) fn switchover_obstacle(
+    view: &GroupView,
+    situation: &Situation,
+    verdict: Verdict,
+    target: Option<&Address>,
+) -> Option<String> {
+    if view.group.failover.is_some() || view.group.confirm {
+        return Some("a failover was under way".to_owned());
+    }
+    if verdict != Verdict::Well || !view.master_matches_ledger() {
+        return Some(format!("the master was not well ({})", situation.name()));
+    }
+    let earlier = view.now.earlier_by(INFO_AGE_MAX);
+    let mut obstacles = Vec::new();
+    for address in view.group.replicas.iter().filter(|a| target.is_none_or(|target| target == *a)) {
+        match check_eligibility(view, address, earlier) {
+            Ok(_) => return None,
+            Err(obstacle) => obstacles.push(format!("{address} {obstacle}")),
         }
     }
-
-    /// Why a switchover cannot start now, if so.
-    pub(crate) fn switchover_obstacle(&self, verdict: Verdict, target: Option<&Address>) -> Option<String> {
-        if self.group.failover.is_some() || self.group.confirm {
-            return Some("a failover was under way".to_owned());
-        }
-        if verdict != Verdict::Well || !self.master_matches_ledger() {
-            return Some(format!("the master was not well ({})", self.runtime.situation.name()));
-        }
-        let earlier = self.now.earlier_by(INFO_AGE_MAX);
-        let mut obstacles = Vec::new();
-        for address in self.group.replicas.iter().filter(|a| target.is_none_or(|target| target == *a)) {
-            match self.check_eligibility(address, earlier) {
-                Ok(_) => return None,
-                Err(obstacle) => obstacles.push(format!("{address} {obstacle}")),
-            }
-        }
-        Some(match (obstacles.is_empty(), target) {
-            (false, _) => format!("no replica could take over: {}", obstacles.join("; ")),
-            (true, Some(target)) => format!("{target} is no replica any more"),
-            (true, None) => "there was no replica".to_owned(),
-        })
-    }
+    Some(match (obstacles.is_empty(), target) {
+        (false, _) => format!("no replica could take over: {}", obstacles.join("; ")),
+        (true, Some(target)) => format!("{target} is no replica any more"),
+        (true, None) => "there was no replica".to_owned(),
+    })
 }

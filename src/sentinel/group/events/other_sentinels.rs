@@ -8,8 +8,8 @@
 
 use crate::model::event::EventKind;
 use crate::resp::Reply;
-use crate::sentinel::group::Work;
 use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::rule::{GroupView, Output};
 
 /// Subscribers to the hello channel on an instance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,22 +39,20 @@ pub(crate) fn on_numsub_reply(instance: &mut Instance, reply: &Reply) -> bool {
     before != instance.audience
 }
 
-impl Work<'_> {
-    /// Reports other sentinels once, and again when they are gone.
-    pub(crate) fn report_other_sentinels(&mut self) {
-        let Some(subscribers) = self.master().and_then(|instance| instance.audience.subscribers) else {
-            return;
-        };
-        let master = self.group.master.clone();
-        match subscribers {
-            0 if self.group.other_sentinels => self.propose_event(&master, EventKind::OtherSentinelsEnd, ""),
-            1.. if !self.group.other_sentinels => {
-                let text = format!(
-                    "#listeners {subscribers} on __sentinel__:hello: stop them, or both promote at the next failure"
-                );
-                self.propose_event(&master, EventKind::OtherSentinels, text);
-            }
-            _ => {}
+/// Reports other sentinels once, and again when they are gone.
+pub(crate) fn report_other_sentinels(view: &GroupView, out: &mut Output) {
+    let Some(subscribers) = view.master().and_then(|instance| instance.audience.subscribers) else {
+        return;
+    };
+    let master = &view.group.master;
+    match subscribers {
+        0 if view.group.other_sentinels => out.propose_event(view, master, EventKind::OtherSentinelsEnd, ""),
+        1.. if !view.group.other_sentinels => {
+            let text = format!(
+                "#listeners {subscribers} on __sentinel__:hello: stop them, or both promote at the next failure"
+            );
+            out.propose_event(view, master, EventKind::OtherSentinels, text);
         }
+        _ => {}
     }
 }

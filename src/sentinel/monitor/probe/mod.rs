@@ -15,7 +15,7 @@ use crate::sentinel::ledger::Group;
 use crate::sentinel::node::{Sentinel, Timer};
 use crate::stdx::time::{Duration, Instant};
 pub(crate) use replies::is_committed_master;
-pub(crate) use requests::send;
+pub(crate) use requests::{can_send, send};
 
 /// INFO interval while a master or its replicas have a problem, or a failover is running.
 const INFO_INTERVAL_URGENT: Duration = Duration::from_millis(100);
@@ -80,8 +80,8 @@ impl Sentinel {
         let down_after = group.settings.down_after();
         let fleet = &self.ledger.fleet;
         let runtime = self.groups.get(&instance.group);
-        let urgent = runtime.is_some_and(|runtime| runtime.urgent);
-        let degraded = runtime.is_none_or(|runtime| runtime.degraded);
+        let urgent = runtime.is_some_and(|runtime| runtime.is_urgent());
+        let degraded = runtime.is_none_or(|runtime| runtime.is_degraded());
         // A failover may pause writes on the master or on a replica, and PUBLISH would hold up the link until then.
         let silent = group.failing_over();
         // Probes due soon are sent with those due now: one write here, one wakeup on the server.

@@ -37,7 +37,7 @@ impl Sentinel {
         instance.latency.record(now, now.since(asked.at));
         let group = instance.group.clone();
         if let Some(runtime) = self.groups.get_mut(&group) {
-            runtime.refusals.note(address, &asked.request, reply);
+            runtime.note_outcome(address, &asked.request, reply);
         }
         let mut changed;
         match asked.request {

@@ -13,6 +13,13 @@ const PENDING_MAX: usize = 64;
 /// The same interval as Redis Sentinel's INFO.
 const WHOLE_INFO_EVERY: Duration = Duration::from_secs(10);
 
+/// Whether [`send`] would accept this request after `queued` others.
+pub(crate) fn can_send(instance: &Instance, request: &Request, queued: usize) -> bool {
+    instance.up()
+        && instance.asked.len() + queued < PENDING_MAX
+        && (request.is_probe() || instance.ownership.is_ours())
+}
+
 /// Writes one request to an instance whose link is up. Every request passes here, so this is where foreign
 /// servers are protected from commands.
 pub(crate) fn send(
@@ -24,10 +31,7 @@ pub(crate) fn send(
     next_request: &mut u64,
     actions: &mut Vec<Action>,
 ) -> bool {
-    if !instance.up()
-        || instance.asked.len() >= PENDING_MAX
-        || !(request.is_probe() || instance.ownership.is_ours())
-    {
+    if !can_send(instance, &request, 0) {
         return false;
     }
     let id = *next_request;

@@ -15,7 +15,7 @@ impl Sentinel {
     /// Reports only degraded groups, so that healthy groups cost nothing.
     pub(crate) fn views(&self, now: Instant) -> Vec<View> {
         let mut views = Vec::new();
-        for (name, _) in self.groups.iter().filter(|(_, runtime)| runtime.degraded) {
+        for (name, _) in self.groups.iter().filter(|(_, runtime)| runtime.is_degraded()) {
             let Some(group) = self.ledger.group(name) else { continue };
             for address in group.instances() {
                 let Some(instance) = self.registry.get(address) else { continue };

@@ -4,15 +4,15 @@
 //! use up part of it. Where they would leave too little, the leader grants more than `lease-milliseconds`. It first commits
 //! the longer length, because the next leader waits out what the ledger names.
 
+use super::LeaseTracker;
+use super::length::set_longest_lease;
 use crate::model::Address;
-use crate::sentinel::Action;
-use crate::sentinel::group::LeaderAuthority;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::ledger::settings::fleet::LONGEST_LEASE;
+use crate::sentinel::monitor::instances::Registry;
 use crate::sentinel::monitor::sdown;
-use crate::sentinel::node::Sentinel;
-use crate::stdx::time::{Duration, Instant, Now};
+use crate::sentinel::rule::LeaderAuthority;
+use crate::stdx::time::{Duration, Instant};
 
 /// The delay is the minimum over one to two such windows, so that a stall is not taken for distance.
 const WINDOW: Duration = Duration::from_millis(1500);
@@ -25,7 +25,7 @@ const EXTENSION_MAX: Duration = Duration::from_secs(4);
 const SHRINK_AFTER: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
-pub(crate) struct LeaseExtension {
+pub(super) struct LeaseExtension {
     first_sample_at: Option<Instant>,
     /// The start of the current window, and its smallest delay.
     window: Option<(Instant, Duration)>,
@@ -40,17 +40,16 @@ pub(crate) struct LeaseExtension {
 }
 
 impl LeaseExtension {
-    pub(crate) fn wanted(&self) -> Duration {
+    pub(super) fn wanted(&self) -> Duration {
         self.wanted
     }
 
-    /// How much longer than the current lease an earlier one was that the master may still apply.
-    pub(crate) fn earlier_excess(&self) -> Duration {
+    fn earlier_excess(&self) -> Duration {
         self.peak.saturating_sub(self.granted)
     }
 
     /// What the ledger's longest lease has to cover beyond the configured length.
-    pub(crate) fn reserved(&self) -> Duration {
+    pub(super) fn reserved(&self) -> Duration {
         self.wanted.max(self.peak)
     }
 
@@ -84,51 +83,50 @@ impl LeaseExtension {
     }
 }
 
-impl Sentinel {
-    /// Adds the group's extension to the lease of `authority`, and proposes a longer limit when the ledger's
-    /// is too short.
-    pub(crate) fn extend_lease(
+impl LeaseTracker {
+    /// How much longer than the current lease an earlier one was that the master may still apply.
+    pub(crate) fn earlier_excess(&self) -> Duration {
+        self.extension.earlier_excess()
+    }
+
+    /// Adds the group's extension to the lease of `authority`. Also returns a decision to propose if the ledger's
+    /// limit is too short. `is_settled`: no log entry is in flight that could lower the limit.
+    pub(crate) fn extend(
         &mut self,
-        now: Now,
-        name: &str,
+        now: Instant,
+        group: &Group,
+        registry: &Registry,
         authority: LeaderAuthority,
-        actions: &mut Vec<Action>,
-    ) -> LeaderAuthority {
-        let Some(group) = self.ledger.group(name).filter(|group| group.bundled) else { return authority };
-        let delay =
-            self.lease_round_trip(group, now.mono).map(|trip| trip + now.mono.since(authority.confirmed_at));
-        // An entry in flight may lower the limit.
-        let is_settled = self.consensus.applied() == self.consensus.last_index();
-        let Some(runtime) = self.groups.get_mut(name) else { return authority };
-        if let Some(delay) = delay {
-            runtime.lease_extension.observe(now.mono, delay, authority.lease);
+        is_settled: bool,
+    ) -> (LeaderAuthority, Option<Decision>) {
+        if !group.bundled {
+            return (authority, None);
+        }
+        if let Some(round_trip) = renewal_round_trip(group, registry, now) {
+            let delay = round_trip + now.since(authority.confirmed_at);
+            self.extension.observe(now, delay, authority.lease);
         }
         let allowed =
             if is_settled { authority.longest.saturating_sub(authority.lease) } else { Duration::ZERO };
-        runtime.lease_extension.update(now.mono, allowed, runtime.lease.answered_at());
-        let LeaseExtension { wanted, granted, .. } = runtime.lease_extension;
-        if is_settled && wanted > allowed {
-            let options =
-                vec![(LONGEST_LEASE.to_owned(), (authority.lease + wanted).as_millis().to_string())];
-            // If the proposal is lost, the next check repeats it.
-            let _ = self.propose(now, vec![Decision::Configure { options }], actions);
-        }
-        LeaderAuthority { lease: authority.lease + granted, ..authority }
+        self.extension.update(now, allowed, self.answered_at());
+        let LeaseExtension { wanted, granted, .. } = self.extension;
+        let raise = (is_settled && wanted > allowed).then(|| set_longest_lease(authority.lease + wanted));
+        (LeaderAuthority { lease: authority.lease + granted, ..authority }, raise)
     }
+}
 
-    /// The round trip to the master, or to the sync quorum if that is longer: its acknowledgements renew the lease too, and
-    /// its distance from the master is not known here. `None` while the master does not answer.
-    fn lease_round_trip(&self, group: &Group, now: Instant) -> Option<Duration> {
-        let round_trip = |address: &Address| {
-            let instance = self.registry.get(address).filter(|i| !sdown::suspect(i, group, now))?;
-            instance.probe.round_trip_us.map(Duration::from_micros)
-        };
-        let set = group.sync_set();
-        let mut members: Vec<Duration> = set.members.keys().filter_map(round_trip).collect();
-        members.sort_unstable();
-        let quorum = members.get(group.lease_quorum().saturating_sub(1)).copied();
-        Some(round_trip(&group.master)?.max(quorum.unwrap_or_default()))
-    }
+/// The round trip to the master, or to the sync quorum if that is longer: its acknowledgements renew the lease too, and
+/// its distance from the master is not known here. `None` while the master does not answer.
+fn renewal_round_trip(group: &Group, registry: &Registry, now: Instant) -> Option<Duration> {
+    let round_trip = |address: &Address| {
+        let instance = registry.get(address).filter(|i| !sdown::suspect(i, group, now))?;
+        instance.probe.round_trip_us.map(Duration::from_micros)
+    };
+    let set = group.sync_set();
+    let mut members: Vec<Duration> = set.members.keys().filter_map(round_trip).collect();
+    members.sort_unstable();
+    let quorum = members.get(group.lease_quorum().saturating_sub(1)).copied();
+    Some(round_trip(&group.master)?.max(quorum.unwrap_or_default()))
 }
 
 impl Group {

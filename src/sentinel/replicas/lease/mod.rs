@@ -4,41 +4,40 @@
 //! is shortened by the time since a majority last confirmed this leader, so the next leader only has to wait
 //! one lease length after its election.
 //!
-//! Each sentinel configures its own lease length, and the files may differ during a change. The log therefore
-//! records the longest lease that may still be running, and every new leader waits that long.
-//!
 //! A master whose replicas renew its lease needs no grants. It is polled at the PING interval, and pushes a
 //! lease request when that changes.
 
-pub(crate) mod extension;
+mod extension;
+pub(crate) mod length;
 pub(crate) mod relay;
 
 use crate::model::{Address, Epoch, NodeId, lease};
 use crate::resp::Reply;
-use crate::sentinel::failover::switchover::on_shutdown::SwitchoverRequest;
-use crate::sentinel::group::Work;
-use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::ledger::settings::fleet::LONGEST_LEASE;
-use crate::sentinel::ledger::{Group, Phase};
-use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::ledger::Phase;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::{probe, timers};
-use crate::sentinel::node::Sentinel;
+use crate::sentinel::rule::{GroupView, Output};
 use crate::stdx::time::{Duration, Instant};
-use relay::Path;
+use extension::LeaseExtension;
+use relay::{Path, send_lease};
 
 /// A grant starts at the timestamp of the previous reply, so renewing every quarter lease tolerates two
 /// missed renewals.
 pub(crate) const RENEWALS_PER_LEASE: u32 = 4;
-/// First element of the push message with which a master requests a lease.
-const LEASE_WANTED: &str = "vedette-lease-wanted";
-/// Pushed by a master before a clean shutdown.
-const STOPPING: &str = "vedette-stopping";
-/// Pushed repeatedly by a master whose shutdown waits for a switchover.
-const SWITCHOVER_WANTED: &str = "vedette-switchover-wanted";
 /// How long to wait for the reply to a LEASE before trying another path.
 pub(crate) fn reply_timeout(lease: Duration) -> Duration {
     lease * 3 / 10
+}
+
+/// The state of the group's other components that affects lease grants.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct GroupActivity {
+    /// The running failover attempt has not yet told the master to give up its role.
+    pub master_keeps_role: bool,
+    /// The group is degraded or has an operation in progress.
+    pub unhealthy: bool,
+    /// The master is shutting down and waits for a switchover.
+    pub switchover_requested: bool,
 }
 
 #[derive(Debug)]
@@ -46,16 +45,16 @@ pub(crate) struct LeaseTracker {
     /// The master's latest timestamp and when it was received.
     stamp: Option<(u64, Instant)>,
     /// The server and path that the timestamp came from. A timestamp is meaningless on any other clock.
-    pub holder: Option<(Address, Path)>,
+    holder: Option<(Address, Path)>,
     /// When this path was selected.
-    pub path_since: Instant,
+    path_since: Instant,
     /// Send time of the oldest unanswered LEASE.
     unanswered_since: Option<Instant>,
     next_at: Instant,
     /// When all leases granted so far, by this leader or an earlier one, have expired.
-    pub end: Instant,
+    end: Instant,
     /// The sync set version that the master uses, and when that was learned.
-    pub adopted_set: Option<(u64, Instant)>,
+    adopted_set: Option<(u64, Instant)>,
     /// From the master's last reply: whether it holds a write lease, and whether its replicas renew it.
     has_lease: bool,
     renewed_by_replicas: bool,
@@ -63,11 +62,22 @@ pub(crate) struct LeaseTracker {
     quorum_sent: usize,
     /// The master has confirmed that its replicas do not renew its lease.
     quorum_withdrawn: bool,
+    extension: LeaseExtension,
 }
 
 impl LeaseTracker {
+    /// When all leases granted so far, by this leader or an earlier one, have expired.
+    pub fn end(&self) -> Instant {
+        self.end
+    }
+
+    /// When this leader learned that the master uses this version of the sync set or a later one.
+    pub fn adopted_at(&self, version: u64) -> Option<Instant> {
+        self.adopted_set.filter(|(adopted, _)| *adopted >= version).map(|(_, at)| at)
+    }
+
     /// When the master last answered a LEASE.
-    pub fn answered_at(&self) -> Option<Instant> {
+    fn answered_at(&self) -> Option<Instant> {
         self.stamp.map(|(_, at)| at)
     }
 
@@ -97,6 +107,7 @@ impl LeaseTracker {
             renewed_by_replicas: false,
             quorum_sent: 0,
             quorum_withdrawn: false,
+            extension: LeaseExtension::default(),
         }
     }
 
@@ -111,13 +122,13 @@ impl LeaseTracker {
     }
 
     /// Whether no LEASE has been unanswered for `timeout` or longer.
-    pub fn is_responsive(&self, now: Instant, timeout: Duration) -> bool {
+    fn is_responsive(&self, now: Instant, timeout: Duration) -> bool {
         self.unanswered_since.is_none_or(|at| now.since(at) < timeout)
     }
 
     /// Handles a master's lease request, which carries the same fields as a LEASE reply. The next grant
     /// becomes due at once.
-    fn on_lease_request(
+    pub fn on_lease_request(
         &mut self,
         now: Instant,
         from: &Address,
@@ -134,8 +145,8 @@ impl LeaseTracker {
     }
 
     /// A new leader knows only that its predecessor's grants end within `lease`.
-    pub fn new_term(&mut self, now: Instant, lease: Duration) {
-        *self = LeaseTracker { end: self.end.max(now + with_margin(lease)), ..LeaseTracker::new(now) };
+    pub fn for_new_term(&self, now: Instant, lease: Duration) -> Self {
+        LeaseTracker { end: self.end.max(now + with_margin(lease)), ..LeaseTracker::new(now) }
     }
 
     /// Extends `end` to cover leases of length `longest` that an earlier leader may have granted until
@@ -183,21 +194,21 @@ impl LeaseTracker {
     fn record_reply(
         &mut self,
         now: Instant,
-        LeaseReply { stamp, vouched, renewed_by_replicas: carried, version }: LeaseReply,
+        LeaseReply { stamp, vouched, renewed_by_replicas, version }: LeaseReply,
     ) -> bool {
         let first = self.stamp.is_none();
         if first {
             self.next_at = now;
         }
-        let was_vouched = std::mem::replace(&mut self.has_lease, vouched);
+        let had_lease = std::mem::replace(&mut self.has_lease, vouched);
         self.unanswered_since = None;
-        self.renewed_by_replicas = carried;
+        self.renewed_by_replicas = renewed_by_replicas;
         self.stamp = Some((stamp, now));
-        let newly_taken = self.adopted_set.is_none_or(|(known, _)| known != version);
-        if newly_taken {
+        let newly_adopted = self.adopted_set.is_none_or(|(known, _)| known != version);
+        if newly_adopted {
             self.adopted_set = Some((version, now));
         }
-        first || newly_taken || vouched != was_vouched
+        first || newly_adopted || vouched != had_lease
     }
 
     /// Switches to another server or path, discarding what was learned on the previous one.
@@ -233,7 +244,7 @@ impl LeaseReply {
         LeaseReply::of(reply.as_array()?)
     }
 
-    fn of(fields: &[Reply]) -> Option<Self> {
+    pub fn of(fields: &[Reply]) -> Option<Self> {
         let [stamp, _, vouched, version] = fields else { return None };
         let number = |reply: &Reply| reply.as_integer().and_then(|n| u64::try_from(n).ok());
         Some(LeaseReply {
@@ -251,14 +262,20 @@ pub(crate) fn with_margin(length: Duration) -> Duration {
     length + length / 100 + Duration::from_millis(5)
 }
 
-impl Work<'_> {
+impl LeaseTracker {
     /// Requests a timestamp from a replica that is being promoted, so that its first lease need not wait for
     /// one. The request grants nothing: it has no length, echo or members.
-    pub(crate) fn request_lease_timestamp(&mut self, standby: &Address, epoch: Epoch) {
-        let Some(generation) = self.registry.get(standby).map(|instance| instance.generation) else { return };
-        self.runtime.lease.set_path(self.now, standby.clone(), Path::Direct { generation });
+    pub(crate) fn request_timestamp(
+        &mut self,
+        view: &GroupView,
+        out: &mut Output,
+        standby: &Address,
+        epoch: Epoch,
+    ) {
+        let Some(generation) = view.registry.get(standby).map(|instance| instance.generation) else { return };
+        self.set_path(view.now, standby.clone(), Path::Direct { generation });
         let request = Request::Lease {
-            group: self.group.name.clone(),
+            group: view.group.name.clone(),
             epoch,
             ttl_ms: 0,
             echo: 0,
@@ -267,101 +284,76 @@ impl Work<'_> {
             members: Vec::new(),
             on_call: false,
         };
-        self.send(standby, request);
-    }
-
-    /// How many members renew the master's lease together; 0: only sentinels do. In `available` mode any replica may be
-    /// promoted with no other one frozen, so the lease must depend on every replica.
-    fn replica_quorum(&self) -> usize {
-        let members = &self.group.sync_set().members;
-        let is_covered = |address: &Address| {
-            members.contains_key(address)
-                || self.registry.get(address).is_some_and(|i| i.ownership.is_alias())
-        };
-        let is_sound = self.group.settings.safe()
-            || (self.group.replicas.iter().all(is_covered) && !self.master_lists_non_member());
-        if is_sound { self.group.lease_quorum() } else { 0 }
-    }
-
-    fn master_lists_non_member(&self) -> bool {
-        let members = &self.group.sync_set().members;
-        let is_member = |address: &Address| {
-            members.iter().any(|(at, run_id)| self.group.listed_address(at, run_id) == address)
-        };
-        let master = self.master().and_then(Instance::current);
-        master.is_some_and(|facts| facts.replicas.iter().any(|listed| !is_member(&listed.address)))
+        out.send(view, standby, request);
     }
 
     /// In `available` mode a new replica is registered only after the master has stopped relying on the others. It could
     /// otherwise be promoted while they keep renewing the master's lease.
-    pub(crate) fn must_withdraw_lease_quorum(&self) -> bool {
-        self.group.bundled
-            && !self.group.settings.safe()
-            && !self.group.sync_set().members.is_empty()
-            && !self.runtime.lease.quorum_withdrawn
-            && self.master_matches_ledger()
-            && self.master_lists_non_member()
+    pub(super) fn must_withdraw_quorum(&self, view: &GroupView) -> bool {
+        view.group.bundled
+            && !view.group.settings.safe()
+            && !view.group.sync_set().members.is_empty()
+            && !self.quorum_withdrawn
+            && view.master_matches_ledger()
+            && master_lists_non_member(view)
     }
 
     /// Renews the lease of the committed bundled master, provided that its state matches the ledger.
-    pub(crate) fn grant_lease(&mut self) {
-        if !self.group.bundled || self.group.confirm {
+    pub(crate) fn tick(&mut self, view: &GroupView, out: &mut Output, activity: GroupActivity) {
+        if !view.group.bundled || view.group.confirm {
             return;
         }
         // While a planned switchover has only paused writes, the master must be able to resume.
-        let keeps_role = self.runtime.attempt.as_ref().is_some_and(|c| c.switchover.master_keeps_role());
         let planned =
-            self.group.failover.as_ref().is_some_and(|f| f.cause.planned() && f.phase == Phase::Begun);
-        if self.group.failing_over() && !(planned && keeps_role) {
+            view.group.failover.as_ref().is_some_and(|f| f.cause.planned() && f.phase == Phase::Begun);
+        if view.group.failing_over() && !(planned && activity.master_keeps_role) {
             return;
         }
-        let Some(authority) = self.authority else { return };
-        let Some(path) = self.lease_path(authority.lease) else { return };
-        let quorum = self.replica_quorum();
-        let tracker = &mut self.runtime.lease;
-        tracker.set_path(self.now, self.group.master.clone(), path);
-        let set = self.group.sync_set();
+        let Some(authority) = view.authority else { return };
+        let Some(path) = self.lease_path(view, authority.lease) else { return };
+        let quorum = replica_quorum(view);
+        self.set_path(view.now, view.group.master.clone(), path);
+        let set = view.group.sync_set();
         let direct = matches!(path, Path::Direct { .. });
         let on_call = direct && lease::allows_on_demand_lease(authority.lease);
-        let informed = tracker.adopted_set.is_some_and(|(version, _)| version == set.version);
+        let informed = self.adopted_set.is_some_and(|(version, _)| version == set.version);
         // A master that waits for a switchover takes frequent leases as the sign that a leader is at work.
-        let busy = self.runtime.degraded || self.runtime.urgent || self.runtime.switchover_request.is_some();
-        let idle =
-            on_call && tracker.renewed_by_replicas && informed && quorum == tracker.quorum_sent && !busy;
+        let busy = activity.unhealthy || activity.switchover_requested;
+        let idle = on_call && self.renewed_by_replicas && informed && quorum == self.quorum_sent && !busy;
         let usual = authority.lease / RENEWALS_PER_LEASE;
-        let pace = if idle { probe::healthy_ping_interval(self.group, self.ping_period) } else { usual };
+        let pace = if idle { probe::healthy_ping_interval(view.group, view.ping_period) } else { usual };
         if !idle {
             // The current deadline may have been set while the master was idle.
-            tracker.next_at = tracker.next_at.min(self.now + usual);
+            self.next_at = self.next_at.min(view.now + usual);
         }
-        if tracker.next_at > self.now {
-            self.next_check = self.next_check.min(tracker.next_at);
+        if self.next_at > view.now {
+            out.check_again_at(self.next_at);
             return;
         }
         // Aligned across groups and with their PINGs: requests sent together cost one wakeup, and their
         // replies few.
-        tracker.next_at = timers::aligned_deadline(self.now, pace, &self.group.master, self.registry.len());
-        self.next_check = self.next_check.min(tracker.next_at);
+        self.next_at = timers::aligned_deadline(view.now, pace, &view.group.master, view.registry.len());
+        out.check_again_at(self.next_at);
         // The lease is shortened by the time since a majority confirmed this leader.
-        let unconfirmed = if self.bugs.lease_never_shortened {
+        let unconfirmed = if view.bugs.lease_never_shortened {
             Duration::ZERO
         } else {
-            self.now.since(authority.confirmed_at)
+            view.now.since(authority.confirmed_at)
         };
         let length = authority.lease.saturating_sub(unconfirmed);
         if length < authority.lease / 4 {
             return;
         }
-        let echo = tracker.stamp.map_or(0, |(stamp, _)| stamp);
-        if let Some((_, received)) = tracker.stamp {
-            tracker.end = tracker.end.max(received + with_margin(length));
+        let echo = self.stamp.map_or(0, |(stamp, _)| stamp);
+        if let Some((_, received)) = self.stamp {
+            self.end = self.end.max(received + with_margin(length));
         }
-        tracker.unanswered_since.get_or_insert(self.now);
-        tracker.quorum_sent = quorum;
-        tracker.quorum_withdrawn &= quorum == 0;
+        self.unanswered_since.get_or_insert(view.now);
+        self.quorum_sent = quorum;
+        self.quorum_withdrawn &= quorum == 0;
         let request = Request::Lease {
-            group: self.group.name.clone(),
-            epoch: self.group.epoch,
+            group: view.group.name.clone(),
+            epoch: view.group.epoch,
             ttl_ms: length.as_millis() as u64,
             echo,
             quorum,
@@ -369,69 +361,37 @@ impl Work<'_> {
             members: set
                 .members
                 .iter()
-                .map(|(at, run_id)| self.group.listed_address(at, run_id).clone())
+                .map(|(at, run_id)| view.group.listed_address(at, run_id).clone())
                 .collect(),
             on_call,
         };
-        self.send_lease(path, request);
+        send_lease(view, out, path, request);
         // A PING that is due before the next renewal goes with this one.
-        if let Some(master) = self.registry.get_mut(&self.group.master)
-            && master.next_ping <= self.now + pace
-        {
-            master.next_ping = self.now;
+        if view.master().is_some_and(|master| master.next_ping <= view.now + pace) {
+            out.ping_now(&view.group.master);
         }
     }
 }
 
-impl Sentinel {
-    /// The lease length that this leader grants, and the longest lease that may still be running.
-    pub(crate) fn lease_lengths(&self) -> (Duration, Duration) {
-        let own = self.config.lease_milliseconds;
-        let longest = self.ledger.fleet.lease_ms.unwrap_or(own);
-        (Duration::from_millis(own.min(longest)), Duration::from_millis(longest))
-    }
+/// How many members renew the master's lease together; 0: only sentinels do. In `available` mode any replica may be
+/// promoted with no other one frozen, so the lease must depend on every replica.
+fn replica_quorum(view: &GroupView) -> usize {
+    let members = &view.group.sync_set().members;
+    let is_covered = |address: &Address| {
+        members.contains_key(address) || view.registry.get(address).is_some_and(|i| i.ownership.is_alias())
+    };
+    let is_sound = view.group.settings.safe()
+        || (view.group.replicas.iter().all(is_covered) && !master_lists_non_member(view));
+    if is_sound { view.group.lease_quorum() } else { 0 }
+}
 
-    /// Lowers the committed lease length to the configured one, once all earlier leases have expired and
-    /// every master has acknowledged a lease from this leader.
-    pub(crate) fn shorten_lease_decision(&self, now: Instant) -> Option<Decision> {
-        let (own, longest) = self.lease_lengths();
-        let own = own
-            + self.groups.values().map(|group| group.lease_extension.reserved()).max().unwrap_or_default();
-        let acknowledged = |(name, group): (&String, &Group)| {
-            !group.bundled || self.groups.get(name).is_some_and(|own| own.lease.adopted_set.is_some())
-        };
-        let over = now >= self.leader_since? + with_margin(longest);
-        let shorter = own < longest && over && self.ledger.groups.iter().all(acknowledged);
-        let options = || vec![(LONGEST_LEASE.to_owned(), own.as_millis().to_string())];
-        shorter.then(|| Decision::Configure { options: options() })
-    }
-
-    /// Handles a push message from an instance. A sentinel that does not grant the master's lease ignores
-    /// lease requests.
-    pub(crate) fn on_push_message(&mut self, now: Instant, from: &Address, message: &[Reply]) {
-        let Some((kind, rest)) = message.split_first().and_then(|(kind, rest)| Some((kind.as_str()?, rest)))
-        else {
-            return;
-        };
-        let Some(instance) = self.registry.get(from) else { return };
-        let (group, generation) = (instance.group.clone(), instance.generation);
-        let Some(own) = self.groups.get_mut(&group) else { return };
-        if kind == STOPPING && self.ledger.group(&group).is_some_and(|group| group.master == *from) {
-            own.stopping = instance.current().and_then(|facts| facts.run_id.clone());
-        }
-        if kind == SWITCHOVER_WANTED
-            && self.ledger.group(&group).is_some_and(|group| group.master == *from)
-            && let Some(run_id) = instance.current().and_then(|facts| facts.run_id.clone())
-        {
-            own.switchover_request =
-                Some(SwitchoverRequest::note(own.switchover_request.take(), now, run_id));
-            return self.wake_group(&group, now);
-        }
-        let stamped = LeaseReply::of(rest).filter(|_| kind == LEASE_WANTED);
-        if stamped.is_some_and(|stamped| own.lease.on_lease_request(now, from, generation, stamped)) {
-            self.wake_group(&group, now);
-        }
-    }
+fn master_lists_non_member(view: &GroupView) -> bool {
+    let members = &view.group.sync_set().members;
+    let is_member = |address: &Address| {
+        members.iter().any(|(at, run_id)| view.group.listed_address(at, run_id) == address)
+    };
+    let master = view.master_info();
+    master.is_some_and(|info| info.replicas.iter().any(|listed| !is_member(&listed.address)))
 }
 
 #[cfg(test)]

@@ -5,17 +5,17 @@
 //! leader dates by the time it *received* it, however long the relay took. It is also shortened by the age of
 //! the majority's confirmation. The relay changes nothing and forwards only to the committed master process.
 
+use super::LeaseTracker;
 use super::{LeaseReply, reply_timeout};
 use crate::model::{Address, NodeId};
 use crate::resp::Reply;
 use crate::sentinel::Action;
 use crate::sentinel::fleet::peer::PeerMessage;
-use crate::sentinel::group::Work;
-use crate::sentinel::monitor::instances::Instance;
-use crate::sentinel::monitor::probe;
+use crate::sentinel::ledger::Ledger;
+use crate::sentinel::monitor::instances::Registry;
 use crate::sentinel::monitor::request::Request;
-use crate::sentinel::node::Sentinel;
-use crate::stdx::time::{Duration, Instant};
+use crate::sentinel::rule::{GroupView, Output};
+use crate::stdx::time::Duration;
 
 /// The route of a lease. A timestamp received on one path is never echoed on another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,75 +31,73 @@ pub(crate) enum Path {
     },
 }
 
-impl Work<'_> {
+impl LeaseTracker {
     /// A path to the committed master that works or is worth trying. `None` if there is none, or if the
     /// master's state differs from the ledger.
-    pub(crate) fn lease_path(&self, lease: Duration) -> Option<Path> {
-        let address = &self.group.master;
-        let facts =
-            self.registry.get(address).and_then(|master| Some((master.generation, master.current()?)));
-        if facts.is_some_and(|(_, f)| !f.is_master() || f.awaiting() || f.run_id != self.group.run_id) {
+    pub(super) fn lease_path(&self, view: &GroupView, lease: Duration) -> Option<Path> {
+        let address = &view.group.master;
+        let info = view.registry.get(address).and_then(|master| Some((master.generation, master.current()?)));
+        if info.is_some_and(|(_, f)| !f.is_master() || f.awaiting() || f.run_id != view.group.run_id) {
             return None;
         }
-        let direct = facts.map(|(generation, _)| Path::Direct { generation });
-        let tracker = &self.runtime.lease;
-        let Some((_, path)) = tracker.holder.as_ref().filter(|(holder, _)| holder == address) else {
-            return direct.or_else(|| self.next_relay(None));
+        let direct = info.map(|(generation, _)| Path::Direct { generation });
+
+        let Some((_, path)) = self.holder.as_ref().filter(|(holder, _)| holder == address) else {
+            return direct.or_else(|| next_relay(view, None));
         };
-        let answers =
-            tracker.is_responsive(self.now, reply_timeout(lease) + self.runtime.lease_extension.wanted());
+        let answers = self.is_responsive(view.now, reply_timeout(lease) + self.extension.wanted());
         match path {
             Path::Direct { generation } => match direct {
                 Some(Path::Direct { generation: now }) if now != *generation => direct,
                 Some(_) if answers => direct,
-                _ => self.next_relay(None).or(direct),
+                _ => next_relay(view, None).or(direct),
             },
             Path::Via { peer, .. } => {
-                let back = facts.is_some_and(|(_, facts)| facts.asked_at > tracker.path_since);
+                let back = info.is_some_and(|(_, info)| info.asked_at > self.path_since);
                 if back {
                     direct
                 } else if answers {
                     Some(*path)
                 } else {
-                    self.next_relay(Some(*peer)).or(direct)
+                    next_relay(view, Some(*peer)).or(direct)
                 }
             }
         }
     }
+}
 
-    /// The next peer, round robin, that does not report the master as down or refusing.
-    fn next_relay(&self, after: Option<NodeId>) -> Option<Path> {
-        let fit = |id: &NodeId| {
-            self.peers.get(id).is_some_and(|peer| {
-                let blind = peer.views.iter().any(|view| {
-                    view.group == self.group.name
-                        && view.instance == self.group.master
-                        && (view.sdown || view.refused_ms.is_some())
-                });
-                peer.connected && !peer.rejected && !blind
-            })
-        };
-        let turn = self.peers.keys().filter(|id| after.is_none_or(|after| **id > after));
-        let peer = turn.chain(self.peers.keys()).copied().find(|id| fit(id))?;
-        Some(Path::Via { peer, generation: None })
-    }
+/// The next peer, round robin, that does not report the master as down or refusing.
+fn next_relay(view: &GroupView, after: Option<NodeId>) -> Option<Path> {
+    let fit = |id: &NodeId| {
+        view.peers.get(id).is_some_and(|peer| {
+            let cannot_reach = peer.views.iter().any(|report| {
+                report.group == view.group.name
+                    && report.instance == view.group.master
+                    && (report.sdown || report.refused_ms.is_some())
+            });
+            peer.connected && !peer.rejected && !cannot_reach
+        })
+    };
+    let turn = view.peers.keys().filter(|id| after.is_none_or(|after| **id > after));
+    let peer = turn.chain(view.peers.keys()).copied().find(|id| fit(id))?;
+    Some(Path::Via { peer, generation: None })
+}
 
-    pub(crate) fn send_lease(&mut self, path: Path, request: Request) {
-        let master = self.group.master.clone();
-        match path {
-            Path::Direct { .. } => {
-                self.send(&master, request);
-            }
-            Path::Via { peer, generation } => {
-                let Some(run_id) = &self.group.run_id else { return };
-                let message = PeerMessage::RelayLease {
-                    group: self.group.name.clone(),
-                    run_id: run_id.to_string(),
-                    generation: generation.unwrap_or(0),
-                    argv: request.words(),
-                };
-                self.actions.push(Action::SendPeer { to: peer, message });
-            }
+pub(super) fn send_lease(view: &GroupView, out: &mut Output, path: Path, request: Request) {
+    let master = &view.group.master;
+    match path {
+        Path::Direct { .. } => {
+            out.send(view, master, request);
+        }
+        Path::Via { peer, generation } => {
+            let Some(run_id) = &view.group.run_id else { return };
+            let message = PeerMessage::RelayLease {
+                group: view.group.name.clone(),
+                run_id: run_id.to_string(),
+                generation: generation.unwrap_or(0),
+                argv: request.words(),
+            };
+            out.push_action(Action::SendPeer { to: peer, message });
         }
     }
 }
@@ -113,55 +111,42 @@ pub(crate) struct RelayRequest<'a> {
     pub argv: Vec<Vec<u8>>,
 }
 
-impl Sentinel {
-    /// As relay: forwards the leader's LEASE only if both sentinels have the same committed master.
-    pub(crate) fn relay_lease(
-        &mut self,
-        now: Instant,
-        from: NodeId,
-        relay: RelayRequest<'_>,
-        actions: &mut Vec<Action>,
-    ) {
-        let is_lease = relay.argv.len() == 9
-            && relay.argv[0] == b"VEDETTE"
-            && relay.argv[1] == b"LEASE"
-            && relay.argv[2] == relay.group.as_bytes();
-        if self.consensus.leader() != Some(from) || !is_lease {
-            return;
+impl RelayRequest<'_> {
+    /// As relay: the request to send to the group's master for the leader `from`. `None` unless it is a LEASE and
+    /// both sentinels have the same committed master.
+    pub(crate) fn accept(self, from: NodeId, ledger: &Ledger, registry: &Registry) -> Option<Request> {
+        let is_lease = self.argv.len() == 9
+            && self.argv[0] == b"VEDETTE"
+            && self.argv[1] == b"LEASE"
+            && self.argv[2] == self.group.as_bytes();
+        if !is_lease {
+            return None;
         }
-        let Some(group) = self.ledger.group(relay.group) else { return };
-        let same_master = group.run_id.as_ref().is_some_and(|run_id| run_id.to_string() == relay.run_id);
-        let Some(instance) = self.registry.get_mut(&group.master).filter(|_| same_master) else { return };
+        let group = ledger.group(self.group)?;
+        let same_master = group.run_id.as_ref().is_some_and(|run_id| run_id.to_string() == self.run_id);
+        let instance = registry.get(&group.master).filter(|_| same_master)?;
         let sound = instance
             .current()
-            .is_some_and(|facts| facts.is_master() && !facts.awaiting() && facts.run_id == group.run_id);
-        let same = relay.generation == 0 || relay.generation == instance.generation;
-        if sound && same {
-            let request = Request::RelayedLease { to: from, argv: relay.argv };
-            let master = group.master.clone();
-            probe::send(instance, &master, now, request, group, &mut self.next_request, actions);
-        }
+            .is_some_and(|info| info.is_master() && !info.awaiting() && info.run_id == group.run_id);
+        let same = self.generation == 0 || self.generation == instance.generation;
+        (sound && same).then_some(Request::RelayedLease { to: from, argv: self.argv })
     }
+}
 
-    /// As relay: returns the master's reply to the leader.
-    pub(crate) fn relay_answer(
-        &self,
-        to: NodeId,
-        group: &str,
-        address: &Address,
-        reply: &Reply,
-        actions: &mut Vec<Action>,
-    ) {
-        let Some(stamped) = LeaseReply::read(reply) else { return };
-        let generation = self.registry.get(address).map_or(0, |instance: &Instance| instance.generation);
-        let message = PeerMessage::Relayed {
-            group: group.to_owned(),
-            instance: address.clone(),
-            generation,
-            stamp: stamped.stamp,
-            vouched: stamped.vouched,
-            version: stamped.version,
-        };
-        actions.push(Action::SendPeer { to, message });
-    }
+/// As relay: the message that returns the master's reply to the leader.
+pub(crate) fn relayed_reply(
+    registry: &Registry,
+    group: &str,
+    address: &Address,
+    reply: &Reply,
+) -> Option<PeerMessage> {
+    let stamped = LeaseReply::read(reply)?;
+    Some(PeerMessage::Relayed {
+        group: group.to_owned(),
+        instance: address.clone(),
+        generation: registry.get(address).map_or(0, |instance| instance.generation),
+        stamp: stamped.stamp,
+        vouched: stamped.vouched,
+        version: stamped.version,
+    })
 }

@@ -4,13 +4,14 @@
 
 mod reasons;
 
+use super::persist_role::persist_role;
 use crate::model::Address;
 use crate::model::event::EventKind;
 use crate::resp::Reply;
-use crate::sentinel::group::Work;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::instances::{Instance, PingError};
 use crate::sentinel::monitor::request::Request;
+use crate::sentinel::rule::{GroupView, Output};
 use crate::stdx::time::{Duration, Instant};
 use reasons::{LOGIN, Outcome, subject};
 use std::collections::BTreeMap;
@@ -82,23 +83,23 @@ pub(crate) fn sentences(group: &Group, essential: bool) -> impl Iterator<Item = 
     })
 }
 
-impl Work<'_> {
-    pub(crate) fn report_refusals(&mut self) {
-        self.note_logins();
-        self.check_refused_commands();
-        let group = self.group;
-        self.runtime.refusals.outcomes.retain(|address, _| group.knows(address));
+impl Refusals {
+    pub(crate) fn tick(&mut self, view: &GroupView, out: &mut Output) {
+        self.note_logins(view);
+        self.check_refused_commands(view, out);
+        let group = view.group;
+        self.outcomes.retain(|address, _| group.knows(address));
         let mut events = Vec::new();
         for (address, text) in &group.refusing {
             let Some(right) = reasons::right_of(text) else { continue };
-            let last = self.runtime.refusals.outcomes.get(address).and_then(|outcomes| outcomes.get(right));
-            if !self.needs_right(address, right) || last.is_some_and(|last| last.as_ref() != Some(text)) {
+            let last = self.outcomes.get(address).and_then(|outcomes| outcomes.get(right));
+            if !needs_right(view, address, right) || last.is_some_and(|last| last.as_ref() != Some(text)) {
                 events.push((address.clone(), EventKind::CommandObeyed, text.clone()));
             }
         }
-        for (address, outcomes) in &self.runtime.refusals.outcomes {
+        for (address, outcomes) in &self.outcomes {
             for (right, refusal) in outcomes {
-                let Some(text) = refusal.clone().filter(|_| self.needs_right(address, right)) else {
+                let Some(text) = refusal.clone().filter(|_| needs_right(view, address, right)) else {
                     continue;
                 };
                 if !group.refusing.contains(&(address.clone(), text.clone())) {
@@ -107,27 +108,18 @@ impl Work<'_> {
             }
         }
         for (address, kind, text) in events {
-            self.propose_event(&address, kind, text);
+            out.propose_event(view, &address, kind, text);
         }
     }
 
-    fn needs_right(&self, address: &Address, right: &str) -> bool {
-        let is_master = *address == self.group.master;
-        match right {
-            "config|get" | "config|set" => is_master && self.group.settings.manage_min_replicas,
-            _ => true,
-        }
-    }
-
-    fn note_logins(&mut self) {
-        let grace = self.group.settings.down_after().min(LOGIN_GRACE_MAX);
-        for address in self.group.instances() {
-            let instance = self.registry.get(address);
+    fn note_logins(&mut self, view: &GroupView) {
+        let grace = view.group.settings.down_after().min(LOGIN_GRACE_MAX);
+        for address in view.group.instances() {
+            let instance = view.registry.get(address);
             let reason = match instance.and_then(|instance| instance.complaint) {
                 _ if instance.is_some_and(Instance::refuses_login) => Some(
                     "refused: it wants other credentials than ours; set auth-pass-file (and auth-user) for this group, or \
-                     SENTINEL SET auth-pass"
-                        .to_owned(),
+                     SENTINEL SET auth-pass".to_owned(),
                 ),
                 Some(PingError::Rejected(reason)) => Some(format!("not sent: it rejects connections: {reason}")),
                 Some(PingError::Tls(fault)) => Some(format!("not sent: there is no TLS session with it: {fault}")),
@@ -135,43 +127,53 @@ impl Work<'_> {
             };
             // A leader before this one may have reported it.
             if reason.is_none() && instance.is_some_and(|instance| instance.up() && instance.served) {
-                self.runtime.refusals.record(address, LOGIN, None);
+                self.record(address, LOGIN, None);
             }
-            self.runtime.refusals.note_login(address, reason, self.now, grace);
+            self.note_login(address, reason, view.now, grace);
         }
     }
 
     /// Commands that are sent regularly anyway (INFO, PUBLISH, CONFIG GET, VEDETTE) need no check.
-    fn check_refused_commands(&mut self) {
-        let group = self.group;
-        let checked_at = &mut self.runtime.refusals.checked_at;
+    fn check_refused_commands(&mut self, view: &GroupView, out: &mut Output) {
+        let group = view.group;
+        let checked_at = &mut self.checked_at;
         if group.refusing.is_empty() || group.failover.is_some() {
             *checked_at = None;
             return;
         }
-        if self.now.since(*checked_at.get_or_insert(self.now)) < CHECK_EVERY {
+        if view.now.since(*checked_at.get_or_insert(view.now)) < CHECK_EVERY {
             return;
         }
-        *checked_at = Some(self.now);
+        *checked_at = Some(view.now);
         for (address, text) in &group.refusing {
             let is_well = |instance: &Instance| instance.served && instance.complaint.is_none();
-            if !self.registry.get(address).is_some_and(is_well) {
+            if !view.registry.get(address).is_some_and(is_well) {
                 continue;
             }
             match reasons::right_of(text) {
-                Some("config|rewrite") if self.has_committed_role(address) => _ = self.persist_role(address),
-                Some(right) => _ = reasons::check(right).is_some_and(|check| self.send(address, check)),
+                Some("config|rewrite") if has_committed_role(view, address) => {
+                    _ = persist_role(view, out, address)
+                }
+                Some(right) => _ = reasons::check(right).is_some_and(|check| out.send(view, address, check)),
                 None => {}
             }
         }
     }
+}
 
-    /// Its present role is the one that its configuration file should have.
-    fn has_committed_role(&self, address: &Address) -> bool {
-        let facts = self.registry.get(address).and_then(Instance::current);
-        let master = &self.group.master;
-        facts.is_some_and(|facts| if address == master { facts.is_master() } else { facts.follows(master) })
+fn needs_right(view: &GroupView, address: &Address, right: &str) -> bool {
+    let is_master = *address == view.group.master;
+    match right {
+        "config|get" | "config|set" => is_master && view.group.settings.manage_min_replicas,
+        _ => true,
     }
+}
+
+/// Its present role is the one that its configuration file should have.
+fn has_committed_role(view: &GroupView, address: &Address) -> bool {
+    let info = view.info(address);
+    let master = &view.group.master;
+    info.is_some_and(|info| if address == master { info.is_master() } else { info.follows(master) })
 }
 
 #[cfg(test)]

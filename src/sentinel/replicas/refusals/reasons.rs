@@ -36,8 +36,7 @@ pub(super) fn outcome(right: &'static str, reply: &Reply) -> Outcome {
     let lower = error.to_ascii_lowercase();
     let begins = |prefix: &str| lower.starts_with(prefix);
     let why = if begins("noperm supervisor commands") {
-        "not permitted: this older server takes it only over loopback or with requirepass; upgrade it, or set requirepass"
-            .to_owned()
+        "not permitted: this older server takes it only over loopback or with requirepass; upgrade it, or set requirepass".to_owned()
     } else if begins("noperm") && right == "publish" {
         "not permitted: its user there needs +publish and &__sentinel__:hello".to_owned()
     } else if begins("noperm") {

@@ -1,24 +1,24 @@
 //! Adds the leader's observations to its decisions for the incident records: the evidence at the start of a
 //! failover, the frozen replicas at its end, and the old master's return. No decision depends on them.
 
-use super::successor::FrozenReplica;
+use super::GroupRuntime;
 use crate::model::incident::{Copy, Evidence, Outcome, Witness};
 use crate::model::{Address, Epoch, NodeId, Offset};
-use crate::sentinel::ledger::Group;
+use crate::sentinel::failover::successor::FrozenReplica;
 use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::monitor::instances::Instance;
-use crate::sentinel::monitor::odown;
-use crate::sentinel::monitor::probe;
-use crate::sentinel::monitor::sdown;
-use crate::sentinel::node::Sentinel;
+use crate::sentinel::ledger::{Group, Ledger};
+use crate::sentinel::monitor::instances::{Instance, Registry};
+use crate::sentinel::monitor::{odown, probe, sdown};
+use crate::sentinel::node::Peer;
 use crate::stdx::time::{Duration, Instant, Now};
+use std::collections::BTreeMap;
 
 /// Older INFO of a returned master may be from its previous process.
 const FRESH: Duration = Duration::from_secs(2);
 
 /// The state of a returned old master before it is resynced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ReturnedMaster {
+struct ReturnedMaster {
     epoch: Epoch,
     offset: Offset,
     /// Stream bytes beyond the fork, including pings and other non-write traffic. `None`: an unrelated
@@ -32,7 +32,17 @@ fn wall_ms(now: Now, moment: Instant) -> u64 {
     now.wall.as_millis().saturating_sub(ago)
 }
 
-impl Sentinel {
+/// Read-only access to the leader's observations of all groups.
+pub(crate) struct Observations<'a> {
+    pub id: NodeId,
+    pub started_at: Instant,
+    pub ledger: &'a Ledger,
+    pub registry: &'a Registry,
+    pub peers: &'a BTreeMap<NodeId, Peer>,
+    pub groups: &'a BTreeMap<String, Box<GroupRuntime>>,
+}
+
+impl Observations<'_> {
     /// Adds evidence to decisions that start or end a failover's selection, so that both commit together.
     pub(crate) fn attach_evidence(&self, now: Now, decisions: &mut Vec<Decision>) {
         let mut evidence = Vec::new();
@@ -71,18 +81,18 @@ impl Sentinel {
         let runtime = self.groups.get(name)?;
         let master = self.registry.get(&group.master)?;
         let suspect = sdown::suspect(master, group, now.mono);
-        let mut votes = odown::down_voters(&self.peers, group, &group.master, now.mono);
+        let mut votes = odown::down_voters(self.peers, group, &group.master, now.mono);
         if suspect {
-            votes.push(self.config.id);
+            votes.push(self.id);
             votes.sort_unstable();
         }
-        let facts = master.facts.as_ref();
+        let info = master.facts.as_ref();
         // It answered as master when the switch was committed. If it died right after, it may never have been
         // probed again.
         let switched_ms = group.last_switch_ms.unwrap_or(0);
         let watched_since = switched_ms > wall_ms(now, self.started_at);
         let evidence = Evidence {
-            observer: self.config.id,
+            observer: self.id,
             // The reply may be from an earlier period as master.
             last_answer_ms: match master.reigned_at {
                 Some(at) => Some(wall_ms(now, at).max(switched_ms)),
@@ -92,12 +102,12 @@ impl Sentinel {
                 || !probe::is_committed_master(master, group)
                 || sdown::is_refusing_service(master),
             complaint: sdown::service_refusal_reason(master).map(str::to_owned),
-            suspected_ms: runtime.suspected_since.filter(|_| suspect).map(|at| wall_ms(now, at)),
+            suspected_ms: runtime.health.suspected_since().filter(|_| suspect).map(|at| wall_ms(now, at)),
             votes,
             needed: group.settings.quorum.max(1),
             witnesses: group.replicas.iter().map(|address| self.witness(now.mono, group, address)).collect(),
-            master_offset: facts.map(|facts| facts.offset),
-            master_offset_ms: facts.map(|facts| wall_ms(now, facts.asked_at)),
+            master_offset: info.map(|info| info.offset),
+            master_offset_ms: info.map(|info| wall_ms(now, info.asked_at)),
             asked_at,
         };
         Some(Decision::Evidence { group: name.to_owned(), evidence: Box::new(evidence) })
@@ -105,11 +115,11 @@ impl Sentinel {
 
     fn witness(&self, now: Instant, group: &Group, address: &Address) -> Witness {
         let replica = self.registry.get(address);
-        let facts = replica.and_then(Instance::current);
+        let info = replica.and_then(Instance::current);
         Witness {
             address: address.clone(),
             reachable: replica.is_some_and(|i| i.up() && !sdown::suspect(i, group, now)),
-            link_up: facts.map(|facts| facts.link_up && facts.follows(&group.master)),
+            link_up: info.map(|info| info.link_up && info.follows(&group.master)),
             heard_ms_ago: replica
                 .and_then(|i| i.streamed_at)
                 .and_then(|at| u64::try_from(now.since(at).as_millis()).ok()),
@@ -118,7 +128,8 @@ impl Sentinel {
 
     fn copies(&self, now: Now, name: &str, epoch: Epoch) -> Option<Decision> {
         let group = self.ledger.group(name)?;
-        let attempt = self.groups.get(name)?.attempt.as_ref().filter(|attempt| attempt.epoch == epoch)?;
+        let attempt =
+            self.groups.get(name)?.leader.failover.attempt().filter(|attempt| attempt.epoch() == epoch)?;
         let copy = |address: &Address, frozen: &FrozenReplica| Copy {
             address: address.clone(),
             at_ms: wall_ms(now, frozen.at),
@@ -133,16 +144,29 @@ impl Sentinel {
             replicas: replicas.iter().map(|(address, frozen)| copy(address, frozen)).collect(),
         })
     }
+}
 
+/// Old masters that were seen to return, until that is committed.
+#[derive(Debug, Default)]
+pub(super) struct ReturnedMasters {
+    seen: BTreeMap<Address, ReturnedMaster>,
+}
+
+impl ReturnedMasters {
     /// Records the divergent writes of an old master that answers again. They can be measured only before it
     /// is resynced.
-    pub(crate) fn record_returned_master(&mut self, now: Now, name: &str, decisions: &mut Vec<Decision>) {
-        if !self.is_active_leader() {
+    pub(super) fn record(
+        &mut self,
+        now: Instant,
+        ledger: &Ledger,
+        group: &Group,
+        registry: &Registry,
+        decisions: &mut Vec<Decision>,
+    ) {
+        if group.failing_over() {
             return;
         }
-        let Some(group) = self.ledger.group(name).filter(|group| !group.failing_over()) else { return };
-        let Some(runtime) = self.groups.get_mut(name) else { return };
-        let mut awaited = self.ledger.incidents.of(name).filter(|incident| {
+        let mut awaited = ledger.incidents.of(&group.name).filter(|incident| {
             let published = !matches!(incident.outcome, Outcome::Open | Outcome::Aborted | Outcome::Kept);
             published
                 && incident.receipt.returned_ms.is_none()
@@ -150,38 +174,36 @@ impl Sentinel {
         });
         // Only the latest incident: earlier divergence is in the earlier records.
         let Some(incident) = awaited.next() else {
-            runtime.returned.clear();
+            self.seen.clear();
             return;
         };
         let address = &incident.old_master;
-        let Some(facts) = self.registry.get(address).and_then(Instance::current) else { return };
-        if now.mono.since(facts.asked_at) >= FRESH || facts.loading {
+        let Some(info) = registry.get(address).and_then(Instance::current) else { return };
+        if now.since(info.asked_at) >= FRESH || info.loading {
             return;
         }
-        let shared = facts.history.as_ref().and_then(|history| group.shared_with(history));
-        let past_fork = shared.map(|up_to| facts.offset.saturating_sub(up_to));
-        let seen = ReturnedMaster { epoch: incident.epoch, offset: facts.offset, past_fork };
-        let known = runtime.returned.entry(address.clone()).or_insert(seen);
+        let shared = info.history.as_ref().and_then(|history| group.shared_with(history));
+        let past_fork = shared.map(|up_to| info.offset.saturating_sub(up_to));
+        let seen = ReturnedMaster { epoch: incident.epoch, offset: info.offset, past_fork };
+        let known = self.seen.entry(address.clone()).or_insert(seen);
         // A master that kept taking writes while isolated may show more at a later check.
         if known.epoch != seen.epoch || seen.past_fork > known.past_fork {
             *known = seen;
         }
-        let report = facts.bundled.as_ref().and_then(|bundled| bundled.diverged.as_ref()).filter(|report| {
+        let report = info.bundled.as_ref().and_then(|bundled| bundled.diverged.as_ref()).filter(|report| {
             group.ancestors.iter().any(|old| old.history == report.history && report.from <= old.up_to)
         });
         let (divergent_bytes, saved_as) = match (report, known.past_fork) {
             (Some(report), _) => (Some(report.bytes), Some(report.file.clone())),
             // A bundled server counts and saves its divergent writes when it is repointed, so wait for its
             // report.
-            (None, Some(1..))
-                if facts.bundled.is_some() && !(facts.link_up && facts.follows(&group.master)) =>
-            {
+            (None, Some(1..)) if info.bundled.is_some() && !(info.link_up && info.follows(&group.master)) => {
                 return;
             }
             (None, past_fork) => (past_fork, None),
         };
         decisions.push(Decision::Returned {
-            group: name.to_owned(),
+            group: group.name.clone(),
             epoch: incident.epoch,
             instance: address.clone(),
             offset: known.offset,

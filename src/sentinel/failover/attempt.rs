@@ -1,0 +1,392 @@
+//! Runs an open failover step by step under the promotion rule. The phase is in the Raft log, so a new leader
+//! resumes where the previous one stopped. All state kept here can be rebuilt.
+//!
+//! Replicas are frozen before their offsets are read: an offset read from a replica that is still streaming
+//! may be behind a write that WAIT has acknowledged. The old master's offset never takes part in the
+//! selection.
+
+use super::external::{self, Change};
+use super::loss::OffsetHistory;
+use super::pre_hook::HookCall;
+use super::retry::RetryState;
+use super::selection::master_may_stay;
+use super::successor::FrozenReplica;
+use super::switchover::SwitchoverAttempt;
+use crate::model::{Address, Epoch};
+use crate::resp::Reply;
+use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
+use crate::sentinel::ledger::{Failover, Phase};
+use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
+use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::monitor::request::Request;
+use crate::sentinel::replicas::lease::LeaseTracker;
+use crate::sentinel::replicas::master_sample::MasterSample;
+use crate::sentinel::replicas::reconcile::Reconciler;
+use crate::sentinel::replicas::refusals::Refusals;
+use crate::sentinel::rule::{Corrections, GroupView, Output};
+use crate::stdx::time::{Duration, Instant};
+use std::collections::BTreeMap;
+
+const RESEND_INTERVAL: Duration = Duration::from_millis(100);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The other components of the group that an attempt uses.
+pub(crate) struct Dependencies<'a> {
+    pub retry: &'a mut RetryState,
+    pub lease: &'a mut LeaseTracker,
+    pub corrections: &'a mut Corrections,
+    pub reconciler: &'a mut Reconciler,
+    pub refusals: &'a Refusals,
+    pub offsets: &'a OffsetHistory,
+    pub master_sample: &'a MasterSample,
+}
+
+/// Runs the failover that is open in the ledger.
+#[derive(Debug, Default)]
+pub(crate) struct FailoverRunner {
+    attempt: Option<FailoverAttempt>,
+    /// The epoch of a failover that was open when this node became leader.
+    inherited: Option<Epoch>,
+}
+
+impl FailoverRunner {
+    pub(crate) fn tick(&mut self, view: &GroupView, out: &mut Output, deps: &mut Dependencies) {
+        let Some(failover) = &view.group.failover else {
+            self.attempt = None;
+            return;
+        };
+        self.attempt.take_if(|attempt| attempt.epoch != failover.epoch);
+        let attempt = self
+            .attempt
+            .get_or_insert_with(|| FailoverAttempt::new(failover, view.now, view.group_round_trip()));
+        attempt.inherited = self.inherited == Some(failover.epoch);
+        if attempt.phase != failover.phase {
+            attempt.phase = failover.phase;
+            attempt.since = view.now;
+            attempt.sent.clear();
+        }
+        out.check_again_at(view.now + RECHECK_INTERVAL);
+        match failover.phase {
+            Phase::Begun => attempt.freeze_and_choose(view, out, deps, failover),
+            Phase::Promoted => attempt.promote(view, out, deps.lease, failover),
+            Phase::Switched => attempt.finish_switch(view, out, deps.reconciler, failover),
+        }
+        if std::mem::take(&mut attempt.needs_backoff) {
+            deps.retry.back_off(view.now);
+        }
+    }
+
+    /// Records which failover was open when this node became leader.
+    pub(crate) fn inherit(&mut self, epoch: Option<Epoch>) {
+        self.inherited = epoch;
+    }
+
+    pub(crate) fn attempt(&self) -> Option<&FailoverAttempt> {
+        self.attempt.as_ref()
+    }
+
+    pub(crate) fn attempt_mut(&mut self) -> Option<&mut FailoverAttempt> {
+        self.attempt.as_mut()
+    }
+
+    /// When this leader began the current phase of the open failover.
+    pub(crate) fn phase_since(&self) -> Option<Instant> {
+        self.attempt.as_ref().map(|attempt| attempt.since)
+    }
+
+    /// Whether an attempt is running and has not yet told the master to give up its role.
+    pub(crate) fn master_keeps_role(&self) -> bool {
+        self.attempt.as_ref().is_some_and(|attempt| attempt.switchover.master_keeps_role())
+    }
+}
+
+/// This leader's in-memory state for one failover attempt. Its steps are in `freeze`, `selection`,
+/// `catch_up`, `pre_hook` and `switchover`.
+#[derive(Debug)]
+pub(crate) struct FailoverAttempt {
+    pub(super) epoch: Epoch,
+    phase: Phase,
+    pub(super) since: Instant,
+    pub(super) frozen: BTreeMap<Address, FrozenReplica>,
+    pub(super) sent: BTreeMap<Address, SendTimes>,
+    /// The group's longest round trip when this attempt began. Fixed, so that a deadline cannot outgrow a pause of writes.
+    round_trip: Duration,
+    pub(super) switchover: SwitchoverAttempt,
+    pub(super) hook: HookCall,
+    /// The old master's replication state when it stopped taking writes.
+    pub(super) stopped_master: Option<FrozenReplica>,
+    /// When a stock master was asked to pause writes.
+    pub(super) paused_at: Option<Instant>,
+    pub(super) rule_met_at: Option<Instant>,
+    /// The new master, a stock server, was sent CONFIG REWRITE.
+    pub(super) role_written: bool,
+    /// The failover was open when this node became leader. The previous leader's actions in it are unknown.
+    pub(super) inherited: bool,
+    /// An abort that counts as a failure was proposed in this check.
+    needs_backoff: bool,
+}
+
+/// When a server was sent its command in the current phase.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SendTimes {
+    /// Every INFO requested since then shows the command's effect, even if the command was repeated before
+    /// the reply came.
+    pub(super) first: Instant,
+    last: Instant,
+}
+
+impl FailoverAttempt {
+    fn new(failover: &Failover, now: Instant, round_trip: Duration) -> Self {
+        FailoverAttempt {
+            epoch: failover.epoch,
+            phase: failover.phase,
+            since: now,
+            frozen: BTreeMap::new(),
+            sent: BTreeMap::new(),
+            round_trip,
+            switchover: SwitchoverAttempt::default(),
+            hook: HookCall::default(),
+            stopped_master: None,
+            paused_at: None,
+            rule_met_at: None,
+            role_written: false,
+            inherited: false,
+            needs_backoff: false,
+        }
+    }
+
+    /// `floor`, or this many round trips if they take longer.
+    pub(super) fn timeout(&self, floor: Duration, round_trips: u32) -> Duration {
+        floor.max(self.round_trip * round_trips)
+    }
+
+    pub(crate) fn epoch(&self) -> Epoch {
+        self.epoch
+    }
+
+    /// Records the master's reply to CLIENT PAUSE.
+    pub(crate) fn record_pause_reply(&mut self, now: Instant, reply: &Reply) {
+        self.switchover.paused(now, reply);
+    }
+
+    /// The stopped old master, if any, and the frozen replicas.
+    pub(crate) fn copies(&self) -> (Option<&FrozenReplica>, &BTreeMap<Address, FrozenReplica>) {
+        (self.stopped_master.as_ref(), &self.frozen)
+    }
+
+    /// Records a bundled server's reply to FENCE. A late reply from an earlier failover is ignored, because
+    /// the server may have resumed replication and acknowledged more writes since.
+    pub(crate) fn record_fence_reply(
+        &mut self,
+        now: Instant,
+        epoch: Epoch,
+        address: &Address,
+        master: &Address,
+        info: &InstanceInfo,
+        reply: &Reply,
+    ) {
+        if epoch != self.epoch {
+            return;
+        }
+        let Some(frozen) = FrozenReplica::from_fence(reply, info, now) else { return };
+        if address == master {
+            self.stopped_master = Some(frozen);
+        } else {
+            self.frozen.insert(address.clone(), frozen);
+        }
+    }
+
+    pub(super) fn abort(
+        &mut self,
+        view: &GroupView,
+        out: &mut Output,
+        failover: &Failover,
+        kind: AbortKind,
+        reason: impl Into<String>,
+    ) {
+        if !matches!(kind, AbortKind::RolledBack | AbortKind::CaughtUp) {
+            self.needs_backoff = true;
+        }
+        if failover.cause.planned() && (self.paused_at.is_some() || self.switchover.may_be_paused()) {
+            let master = &view.group.master;
+            out.send(view, master, Request::ResumeWrites);
+        }
+        out.propose(Decision::Abort {
+            group: view.group.name.clone(),
+            epoch: failover.epoch,
+            kind,
+            reason: reason.into(),
+            untouched: self.switchover.untouched(),
+        });
+    }
+
+    /// Whether a command may be sent, or sent again, to this server now. If so, records the send time.
+    pub(super) fn should_send(&mut self, view: &GroupView, address: &Address) -> bool {
+        let interval = RESEND_INTERVAL.max(view.round_trip(address) * 2);
+        let due = self.sent.get(address).is_none_or(|asked| view.now.since(asked.last) >= interval);
+        if due {
+            self.sent.entry(address.clone()).or_insert(SendTimes { first: view.now, last: view.now }).last =
+                view.now;
+        }
+        due
+    }
+
+    fn freeze_and_choose(
+        &mut self,
+        view: &GroupView,
+        out: &mut Output,
+        deps: &mut Dependencies,
+        failover: &Failover,
+    ) {
+        let master = view.master();
+        if !failover.cause.planned() && master.is_some_and(|m| self.master_is_back(view, m, failover)) {
+            return self.abort(
+                view,
+                out,
+                failover,
+                AbortKind::MasterBack,
+                "the master answers again as it was",
+            );
+        }
+        if !failover.cause.planned() && adopt_new_master(view, out, failover) {
+            return;
+        }
+        // Writes are not paused until the hook has answered.
+        if self.blocked_by_hook(view, out, deps.offsets, failover, failover.cause.planned()) {
+            return;
+        }
+        if failover.cause.planned() && self.switch_over(view, out, deps, failover) {
+            return;
+        }
+        if failover.cause.planned() && !self.await_handover(view, out, failover) {
+            return;
+        }
+        if master_may_stay(view, failover.cause) {
+            self.read_restarted_master(view, out);
+        }
+        self.freeze(view, out);
+        self.choose(view, out, deps, failover);
+    }
+
+    /// Whether the same process answers again as master, which removes the reason for the failover.
+    fn master_is_back(&self, view: &GroupView, master: &Instance, failover: &Failover) -> bool {
+        let unchanged = master.since(self.since).is_some_and(|info| {
+            info.is_master() && !info.awaiting() && info.run_id == view.group.run_id && !info.loading
+        });
+        let cause = matches!(failover.cause, Cause::Silent | Cause::Crashed | Cause::WrongRole);
+        cause && unchanged && master.valid_at > self.since && master.complaint.is_none()
+    }
+
+    /// Promotes the committed successor, and commits the switch once INFO confirms it.
+    fn promote(&mut self, view: &GroupView, out: &mut Output, lease: &mut LeaseTracker, failover: &Failover) {
+        let Some(address) = failover.successor.clone() else { return };
+        // An old master that reappears meanwhile is fenced at once.
+        let old = &view.group.master;
+        let old_master_is_back = view.info(old).is_some_and(|info| {
+            info.bundled.as_ref().is_some_and(|b| b.role == BundledRole::Master && b.epoch < failover.epoch)
+        });
+        if old_master_is_back && self.should_send(view, old) {
+            out.send(view, old, Request::Fence { group: view.group.name.clone(), epoch: failover.epoch });
+            out.request_info(view, old);
+        }
+        let limit = self.timeout(view.group.settings.down_after().max(Duration::from_secs(2)), 6);
+        let limit = limit.min(view.group.settings.failover_timeout());
+        if view.now.since(self.since) > limit {
+            let reason = format!("{address} did not become master within {} ms", limit.as_millis());
+            return self.abort(view, out, failover, AbortKind::ReplicaTimeout, reason);
+        }
+        let Some(info) = view.info(&address) else { return };
+        if info.run_id != failover.successor_run {
+            let reason = format!("{address} restarted before it was master");
+            return self.abort(view, out, failover, AbortKind::ReplicaTimeout, reason);
+        }
+        let sent_at = self.sent.get(&address).map(|asked| asked.first);
+        let epoch = view.acting_epoch(failover.epoch);
+        let is_master = match &info.bundled {
+            Some(bundled) => bundled.role == BundledRole::Master && bundled.epoch == epoch,
+            None => info.is_master(),
+        };
+        if is_master && sent_at.is_some_and(|at| info.asked_at >= at) {
+            if let (Some(run_id), Some(history)) = (info.run_id.clone(), info.history.clone()) {
+                out.propose(Decision::Switch {
+                    group: view.group.name.clone(),
+                    epoch: failover.epoch,
+                    run_id,
+                    history,
+                    bundled: info.bundled.is_some(),
+                });
+            }
+            return;
+        }
+        let bundled = info.bundled.is_some();
+        if self.should_send(view, &address) {
+            let request = if bundled {
+                Request::Promote { group: view.group.name.clone(), epoch }
+            } else {
+                Request::ReplicaOfNoOne
+            };
+            out.send(view, &address, request);
+            if bundled {
+                lease.request_timestamp(view, out, &address, epoch);
+            }
+            out.request_info(view, &address);
+        }
+    }
+}
+
+/// Commits an external role change. No server is frozen, because the new master is serving clients.
+fn adopt_new_master(view: &GroupView, out: &mut Output, failover: &Failover) -> bool {
+    let Some(Change::Done(new)) = external::change(view.group, view.registry) else { return false };
+    let (group, epoch) = (view.group.name.clone(), failover.epoch);
+    out.propose(Decision::Promote {
+        group: group.clone(),
+        epoch,
+        successor: new.address.clone(),
+        run_id: new.run_id.clone(),
+        offset: new.fork.unwrap_or(0),
+        equals: BTreeMap::new(),
+        offsets: new.offsets,
+        risk: new.risk,
+        branch: None,
+        apart: new.fork.is_none(),
+    });
+    let (run_id, history) = (new.run_id, new.history);
+    out.propose(Decision::Switch { group, epoch, run_id, history, bundled: new.bundled });
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn late_fence_reply_from_earlier_failover_is_ignored() {
+        let [master, replica] = [1, 2].map(|port| Address::new("h", port));
+        let failover = Failover {
+            epoch: 15,
+            uncounted: false,
+            cause: Cause::Silent,
+            target: None,
+            timeout_ms: 0,
+            standby: None,
+            started_ms: 0,
+            phase: Phase::Begun,
+            old_master: master.clone(),
+            successor: None,
+            successor_run: None,
+            offset: 0,
+            apart: false,
+            equals: BTreeMap::new(),
+            stages: BTreeMap::new(),
+        };
+        let mut attempt = FailoverAttempt::new(&failover, Instant::ZERO, Duration::ZERO);
+        let info = InstanceInfo::read("run_id:aa\r\nrole:slave\r\n", Instant::ZERO, 1).unwrap();
+        let [node, none] = ["node", ""].map(|text| Reply::Bulk(text.into()));
+        let offset = |offset| Reply::Integer(offset);
+        let reply = Reply::Array(vec![node, none.clone(), offset(7), none, offset(0), offset(0), offset(1)]);
+        attempt.record_fence_reply(Instant::ZERO, 10, &replica, &master, &info, &reply);
+        assert!(attempt.frozen.is_empty(), "the replica may have acknowledged more writes since");
+        attempt.record_fence_reply(Instant::ZERO, 15, &replica, &master, &info, &reply);
+        assert_eq!(attempt.frozen[&replica].offset, 7);
+    }
+}

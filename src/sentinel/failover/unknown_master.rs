@@ -1,0 +1,126 @@
+//! Recognizes a group whose master the ledger does not know, and explains why no failover can help it.
+//! `group::adopt` and `group::recover_master` find the master of such a group.
+
+use crate::model::{Address, Epoch};
+use crate::sentinel::group::adopt::is_displaced;
+use crate::sentinel::ledger::Group;
+use crate::sentinel::monitor::info::{InstanceInfo, Role};
+use crate::sentinel::monitor::instances::{Instance, Registry};
+use crate::sentinel::rule::GroupView;
+
+/// The epochs that a group's servers report.
+pub(crate) struct ReportedEpochs<'a> {
+    group: &'a Group,
+    registry: &'a Registry,
+}
+
+impl<'a> ReportedEpochs<'a> {
+    pub(crate) fn new(group: &'a Group, registry: &'a Registry) -> Self {
+        ReportedEpochs { group, registry }
+    }
+
+    /// Whether the log knows no master, the servers have epochs of this group, and none is master in the
+    /// latest epoch.
+    pub(crate) fn has_no_master(&self) -> bool {
+        let unknown = self.group.run_id.is_none() && self.group.failover.is_none();
+        unknown && self.latest() > 0 && !self.group.instances().any(|address| self.is_latest_master(address))
+    }
+
+    /// Whether the server answers as master and no other server has seen a later epoch.
+    pub(crate) fn is_latest_master(&self, address: &Address) -> bool {
+        self.current(address).is_some_and(|info| {
+            let latest = info.bundled.as_ref().is_none_or(|bundled| bundled.epoch >= self.latest());
+            info.is_master() && !info.awaiting() && latest
+        })
+    }
+
+    pub(crate) fn latest(&self) -> Epoch {
+        self.group.instances().filter_map(|address| self.epoch_of(address)).max().unwrap_or(0)
+    }
+
+    /// The servers of the latest epoch and the peers they name: the last master and its sync set members.
+    pub(crate) fn latest_epoch_servers(&self) -> Vec<Address> {
+        let latest = self.latest();
+        let newest = |address: &&Address| self.epoch_of(address) == Some(latest);
+        let mut all: Vec<Address> = self.group.instances().filter(newest).cloned().collect();
+        let mut at = 0;
+        while let Some(address) = all.get(at) {
+            at += 1;
+            let Some(info) = self.current(address) else { continue };
+            let peers = match (&info.bundled, info.role) {
+                (Some(bundled), _) if info.awaiting() => bundled.last_peers.clone(),
+                (_, Role::Replica) => info.master.clone().into_iter().collect(),
+                _ => Vec::new(),
+            };
+            all.extend(peers.into_iter().filter(|peer| !all.contains(peer)).collect::<Vec<_>>());
+        }
+        all
+    }
+
+    /// A hung server passes this test, but is detected when it fails to freeze.
+    pub(crate) fn answers(&self, address: &Address) -> bool {
+        self.current(address).is_some_and(|info| !info.loading)
+    }
+
+    fn epoch_of(&self, address: &Address) -> Option<Epoch> {
+        let bundled = self.current(address)?.bundled.as_ref()?;
+        (bundled.group == self.group.name).then_some(bundled.epoch)
+    }
+
+    fn current(&self, address: &Address) -> Option<&'a InstanceInfo> {
+        self.registry.get(address).and_then(Instance::current)
+    }
+}
+
+/// Explains why no replica can replace a master that was never seen in that role.
+pub(super) fn unknown_master_reason(view: &GroupView) -> Option<String> {
+    let (name, master) = (&view.group.name, &view.group.master);
+    let unknown = view.group.run_id.is_none() && !view.group.replicas.is_empty();
+    displaced_master_reason(view).or_else(|| {
+            unknown.then(|| {
+                format!(
+                    "{master} was never seen as the master of {name}, so what its replicas should hold is not known; \
+                     make one of them master (REPLICAOF NO ONE), then SENTINEL REMOVE {name} and SENTINEL MONITOR \
+                     {name} with its address"
+                )
+            })
+        })
+}
+
+/// Describes the problem and the fix when the configured master reports the replica role.
+pub(crate) fn displaced_master_reason(view: &GroupView) -> Option<String> {
+    if ReportedEpochs::new(view.group, view.registry).has_no_master() {
+        return unknown_last_master_reason(view);
+    }
+    let info = view.master().filter(|i| is_displaced(view.group, i)).and_then(Instance::current)?;
+    let (name, master, quorum) = (&view.group.name, &view.group.master, view.group.settings.quorum);
+    Some(match &info.master {
+        Some(other) => format!(
+            "{master} should be the master of {name} and is a replica of {other}: if that is the master, SENTINEL \
+                 REMOVE {name}, then SENTINEL MONITOR {name} {} {} {quorum}",
+            other.host, other.port
+        ),
+        None => format!(
+            "{master} should be the master of {name} and is a replica of nobody: REPLICAOF NO ONE there makes it the \
+                 master"
+        ),
+    })
+}
+
+/// Explains why no server can be promoted, and how to proceed.
+fn unknown_last_master_reason(view: &GroupView) -> Option<String> {
+    let epochs = ReportedEpochs::new(view.group, view.registry);
+    if !epochs.has_no_master() {
+        return None;
+    }
+    let silent = epochs.latest_epoch_servers().into_iter().filter(|address| !epochs.answers(address));
+    let silent: Vec<String> = silent.map(|address| address.to_string()).collect();
+    let name = &view.group.name;
+    (!silent.is_empty()).then(|| {
+            format!(
+                "no server of {name} is master, and {}, which may hold the most, does not answer; start it, or take the \
+                 loss with `vedette failover {name} --force`",
+                silent.join(" or ")
+            )
+        })
+}

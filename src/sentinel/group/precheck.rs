@@ -1,0 +1,76 @@
+//! Checks an operator's `SENTINEL FAILOVER` against this leader's observations before it is proposed.
+
+use super::GroupRuntime;
+use crate::model::Address;
+use crate::sentinel::failover::preview::preview_failover;
+use crate::sentinel::fleet::command::failover_args::Switchover;
+use crate::sentinel::ledger::{Group, Rule};
+use crate::sentinel::monitor::info::InstanceInfo;
+use crate::sentinel::monitor::instances::{Instance, Registry};
+use crate::sentinel::monitor::sdown;
+use crate::sentinel::monitor::situation::Situation;
+use crate::stdx::time::Instant;
+
+/// The error, in Redis Sentinel's format, if the observations rule out a switchover. An open failover is reported
+/// elsewhere and takes precedence.
+pub(crate) fn switchover_error(
+    now: Instant,
+    group: &Group,
+    registry: &Registry,
+    runtime: Option<&GroupRuntime>,
+    how: &Switchover,
+) -> Option<String> {
+    if group.failover.is_some() {
+        return None;
+    }
+    if group.run_id.is_none()
+        && let Some(Situation::MasterWrongRole(why)) = runtime.map(GroupRuntime::situation)
+    {
+        return Some(format!("NOGOODSLAVE No suitable replica to promote: {why}"));
+    }
+    let live = |address: &Address| {
+        registry.get(address).filter(|i| i.current().is_some() && !sdown::suspect(i, group, now))
+    };
+    let master = live(&group.master).and_then(Instance::current);
+    let well = master.is_some_and(|f| f.is_master() && !f.awaiting() && f.run_id == group.run_id);
+    if how.coordinated && !well {
+        return Some(format!(
+            "NOGOODPRIMARY {} does not answer as the committed master; omit COORDINATED to replace it \
+                 like a failed master",
+            group.master
+        ));
+    }
+    let refuse = |why: &str| Some(format!("NOGOODSLAVE No suitable replica to promote: {why}"));
+    let reachable: Vec<&Address> = group.replicas.iter().filter(|address| live(address).is_some()).collect();
+    // A restarted master may get its role back even if all replicas are unreachable.
+    let current = registry.get(&group.master).and_then(Instance::current);
+    let restarted =
+        |info: &InstanceInfo| info.awaiting() || (info.is_master() && info.run_id != group.run_id);
+    if how.force && reachable.is_empty() && current.is_some_and(restarted) {
+        return None;
+    }
+    if reachable.is_empty() {
+        let all: Vec<String> = group.replicas.iter().map(Address::to_string).collect();
+        let name = &group.name;
+        let gone = match group.run_id {
+            Some(_) => String::new(),
+            None => format!(
+                "; if that is gone for good, SENTINEL REMOVE {name}, then REPLICAOF NO ONE at a server that has its data, \
+                     and SENTINEL MONITOR {name} with its address"
+            ),
+        };
+        return refuse(&format!("none answers; start {}{gone}", all.join(" or ")));
+    }
+    let may = |address: &&&Address| {
+        let info = live(address).and_then(Instance::current);
+        info.is_some_and(|info| info.priority != 0)
+    };
+    if !reachable.iter().any(|address| may(&address)) {
+        return refuse("replica-priority is 0 on each that answers");
+    }
+    // An earlier refusal still applies if nothing has changed.
+    let offsets = runtime?.offset_history();
+    let short = || preview_failover(group, registry, offsets, now).rule != Rule::Met;
+    let refused = group.refused.as_deref().filter(|_| group.settings.safe() && !how.force && !well);
+    refused.filter(|_| short()).and_then(refuse)
+}

@@ -1,0 +1,131 @@
+//! The read-only input of one check of one group.
+
+use super::hold::FleetView;
+use crate::config::hooks::HookConfig;
+use crate::model::{Address, Epoch, NodeId};
+use crate::sentinel::injected_bugs::InjectedBugs;
+use crate::sentinel::ledger::Group;
+use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
+use crate::sentinel::monitor::instances::{Instance, Registry};
+use crate::sentinel::monitor::sdown;
+use crate::sentinel::node::Peer;
+use crate::stdx::time::{Duration, Instant};
+use std::collections::BTreeMap;
+
+/// Poll interval while waiting for all sentinels to learn of the new master.
+pub(crate) const PROPAGATION_POLL: Duration = Duration::from_millis(1);
+
+/// What a leader with quorum contact may rely on.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LeaderAuthority {
+    /// When a majority last confirmed this leader.
+    pub confirmed_at: Instant,
+    /// The lease length that this leader grants.
+    pub lease: Duration,
+    /// The longest lease that an earlier leader may have granted.
+    pub longest: Duration,
+}
+
+/// Everything that a rule may read about one group. It does not change during a check.
+pub(crate) struct GroupView<'a> {
+    pub now: Instant,
+    /// Wall-clock time, as in log entries. Used for times that operators set.
+    pub wall_ms: u64,
+    /// The committed state of the group.
+    pub group: &'a Group,
+    /// This sentinel's observations of the instances of all groups.
+    pub registry: &'a Registry,
+    pub peers: &'a BTreeMap<NodeId, Peer>,
+    /// `None` unless this sentinel is the leader and has quorum contact.
+    pub authority: Option<LeaderAuthority>,
+    /// The ledger's feature level. Decisions that need a higher one are dropped after the check.
+    pub feature_level: u16,
+    pub fleet: &'a FleetView,
+    /// Number of voting sentinels.
+    pub voter_count: usize,
+    /// Between the leader and a majority of the sentinels.
+    pub fleet_round_trip: Duration,
+    /// A connected sentinel may still name the previous master.
+    pub switch_propagating: bool,
+    /// Upper bound on the PING interval of a healthy instance.
+    pub ping_period: Duration,
+    /// Set only during a failover.
+    pub pre_failover_hook: Option<&'a HookConfig>,
+    pub bugs: InjectedBugs,
+}
+
+impl<'a> GroupView<'a> {
+    /// The instance at the committed master's address.
+    pub(crate) fn master(&self) -> Option<&'a Instance> {
+        self.registry.get(&self.group.master)
+    }
+
+    /// The INFO from the current connection to this address. See [`Instance::current`].
+    pub(crate) fn info(&self, address: &Address) -> Option<&'a InstanceInfo> {
+        self.registry.get(address).and_then(Instance::current)
+    }
+
+    pub(crate) fn master_info(&self) -> Option<&'a InstanceInfo> {
+        self.info(&self.group.master)
+    }
+
+    /// Whether the master is responsive and has the committed run id, replication ID and epoch.
+    pub(crate) fn master_matches_ledger(&self) -> bool {
+        let Some(master) = self.master() else { return false };
+        let Some(info) = master.current() else { return false };
+        let epoch = info
+            .bundled
+            .as_ref()
+            .is_none_or(|b| b.role == BundledRole::Master && b.epoch == self.group.epoch);
+        info.is_master()
+            && epoch
+            && !info.loading
+            && self.group.run_id.is_some()
+            && info.run_id == self.group.run_id
+            && info.history == self.group.history
+            && !sdown::suspect(master, self.group, self.now)
+    }
+
+    /// Whether the process at the master's address is not the committed one, or has no role.
+    pub(crate) fn master_restarted(&self) -> bool {
+        if self.master_is_foreign() {
+            return true;
+        }
+        let Some(info) = self.master_info() else { return false };
+        let other = self.group.run_id.is_some() && info.run_id != self.group.run_id;
+        other || (info.awaiting() && !self.group.confirm)
+    }
+
+    /// Whether a server of another installation answers at the master's address.
+    pub(crate) fn master_is_foreign(&self) -> bool {
+        self.master()
+            .is_some_and(|master| master.latest_info().is_some() && master.ownership.foreign().is_some())
+    }
+
+    /// Whether this instance is in maintenance. Its silence is then ignored and it is not promoted
+    /// automatically.
+    pub(crate) fn in_maintenance(&self, instance: &Address) -> bool {
+        self.group.policy.instances.contains_key(instance)
+    }
+
+    /// The epoch to send to servers in the failover of `epoch`. It differs only under an injected bug.
+    pub(crate) fn acting_epoch(&self, epoch: Epoch) -> Epoch {
+        if self.bugs.epoch_reused { self.group.epoch } else { epoch }
+    }
+
+    /// Zero for an instance that has never answered.
+    pub(crate) fn round_trip(&self, address: &Address) -> Duration {
+        self.registry.get(address).map_or(Duration::ZERO, Instance::round_trip)
+    }
+
+    /// The longest round trip to a connected server of the group.
+    pub(crate) fn group_round_trip(&self) -> Duration {
+        let servers = self.group.instances().filter_map(|address| self.registry.get(address));
+        servers.filter(|server| server.up()).map(Instance::round_trip).max().unwrap_or_default()
+    }
+
+    /// The longest that a LEASE and its reply may travel: through another sentinel to the master and back.
+    pub(crate) fn lease_round_trip(&self) -> Duration {
+        self.fleet_round_trip + self.round_trip(&self.group.master)
+    }
+}
