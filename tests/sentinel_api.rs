@@ -10,7 +10,7 @@ use vedette::model::Address;
 use vedette::resp::decode::split_words;
 use vedette::resp::{Protocol, Writer};
 use vedette::sentinel::api::{
-    self, Facts, GroupFacts, InstanceFacts, Outcome, PeerFacts, ProcessFacts, ReplicaFacts, ScriptFacts,
+    self, ApiSnapshot, GroupFacts, InstanceFacts, Outcome, PeerFacts, ProcessFacts, ReplicaFacts, ScriptFacts,
 };
 
 const MY_ID: &str = "0123456789abcdef0123456789abcdef01234567";
@@ -49,7 +49,7 @@ fn replica(port: u16) -> ReplicaFacts {
     }
 }
 
-fn healthy() -> Facts {
+fn healthy() -> ApiSnapshot {
     let peer = |id: u64| PeerFacts {
         learner: false,
         id,
@@ -58,7 +58,7 @@ fn healthy() -> Facts {
         connected: true,
         heard_ms: Some(30),
     };
-    Facts {
+    ApiSnapshot {
         members: Vec::new(),
         left: false,
         my_id: MY_ID.to_owned(),
@@ -117,7 +117,7 @@ fn healthy() -> Facts {
     }
 }
 
-fn facts(name: &str) -> Facts {
+fn facts(name: &str) -> ApiSnapshot {
     let mut facts = healthy();
     match name {
         "healthy" => {}
@@ -179,7 +179,7 @@ fn facts(name: &str) -> Facts {
     facts
 }
 
-fn answer(facts: &Facts, protocol: Protocol, line: &str) -> String {
+fn answer(facts: &ApiSnapshot, protocol: Protocol, line: &str) -> String {
     let words = split_words(line.as_bytes()).expect("balanced quotes");
     let argv: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
     let mut out = Vec::new();

@@ -55,9 +55,9 @@ pub mod members {
     pub use crate::sentinel::fleet::membership::PeerCommand;
 }
 
-#[deprecated = "moved to `sentinel::replicas::min_replicas`"]
+#[deprecated = "moved to `sentinel::ledger`"]
 pub mod min_replicas {
-    pub use crate::sentinel::replicas::min_replicas::MinReplicas;
+    pub use crate::sentinel::ledger::MinReplicas;
 }
 
 #[deprecated = "moved to `sentinel::ledger::settings::node`"]
@@ -119,4 +119,9 @@ pub(super) mod in_ledger {
 pub(super) mod in_ledger_webhooks {
     #[deprecated = "use the name that this alias refers to"]
     pub use crate::sentinel::ledger::webhooks::WebhookState as Care;
+}
+
+pub(super) mod in_api {
+    #[deprecated = "renamed to `ApiSnapshot`"]
+    pub use crate::sentinel::api::facts::ApiSnapshot as Facts;
 }

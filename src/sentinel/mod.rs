@@ -1,64 +1,25 @@
-//! The supervisor as a state machine: what it hears, what it asks for. Read this file first.
+//! The sentinel as a deterministic state machine: [`Sentinel`] takes an [`Input`] and returns [`Action`]s. The
+//! caller owns all sockets, files, clocks and randomness.
 //!
-//! Two halves: one watches and judges, one acts, and only what the Raft log has agreed makes the
-//! second half move. Has never heard of a socket, a file, a clock or a random number it was not
-//! handed.
+//! Every sentinel monitors the data servers. Only the Raft leader acts on them, and it commits a decision to the
+//! log before it acts on it.
 //!
-//! | file | one line |
-//! |---|---|
-//! | `node` | [`Sentinel`]: routes inputs |
-//! | `propose`, `apply`, `office` | asking the fleet to agree, what happens when it has, and what a leader does for it |
-//! | `api` | what clients are answered |
-//! | `request`, `peer`, `peer_codec` | what it says to data servers and to other sentinels |
-//! | `decision`, `ledger` | what is agreed, and the state that agreeing has made |
-//! | `credentials`, `vault` | how it logs in at data servers; passwords sealed before they are agreed on |
-//! | `settings`, `fleet_settings`, `command`, `wish` | what an operator may change, and ask for |
-//! | `own_settings` | what an operator may change of one sentinel |
-//! | `policy`, `guard`, `maintenance` | what holds back: agreed, judged, ended |
-//! | `schedule`, `registry`, `facts`, `probe` | watching: deadlines, what was seen, INFO understood |
-//! | `founding` | how a fleet comes to be from sentinels that see each other |
-//! | `first_master`, `last_reign` | who is the master of a group that is new, or that no log remembers |
-//! | `members` | the fleet itself: sentinels added, replaced, removed |
-//! | `recovery` | a fleet rebuilt from one survivor, after its majority was lost |
-//! | `last_words` | what one that cannot write its log leaves behind |
-//! | `beat` | touch with the majority |
-//! | `latency` | measured round trips, from which timeouts are derived |
-//! | `rejection` | errors with which a running server closes new connections |
-//! | `same_state` | whether those who read the same log came to the same state |
-//! | `silence` | sentinels that the leader does not hear |
-//! | `discovery`, `forgetting`, `resetting` | replicas that the master lists, that are gone for good, that are to be found anew |
-//! | `changes` | restarts and roles of instances, told |
-//! | `simulated`, `bugs` | crashing on demand, and faults that only the simulator plants |
-//! | `scripts`, `errands` | which programs and hooks belong to an event, and the queue of them |
-//! | `veto` | the pre-failover hook |
-//! | `subjective`, `objective`, `situation` | judging: alone, together, by name |
-//! | `lead`, `supervision` | what a leader does about one group: the order of judging and acting, and what it keeps in memory |
-//! | `agenda` | what is to be agreed about many groups, proposed together |
-//! | `health`, `need` | what is well is told, and whether a failover is due |
-//! | `rebooting`, `script_kill` | a master that may take its time to load, and one that a script holds up |
-//! | `diagnosis` | the name of what is the matter |
-//! | `preference` | whom the operator would rather see as master |
-//! | `prospect`, `loss`, `explain` | what a failover would find, lose, and say |
-//! | `fruitless` | attempts that would find nobody again |
-//! | `failover`, `switchover`, `successor`, `lease`, `sync_set`, `reconcile` | acting |
-//! | `rogue` | masters that nobody elected and that have more |
-//! | `standstill` | replicas of a lost stock master, while the limit of failovers holds |
-//! | `tail` | what a replica alone has that may not be master |
-//! | `lease_length`, `shutdown_switchover`, `release` | longer leases on slow networks; a master that shuts down; the servers of a removed group |
-//! | `relay` | a lease by way of another sentinel |
-//! | `servers`, `foreign` | which server answers at an address and whether it belongs to the group; unexplained data |
-//! | `feature_level` | when the fleet may use a newer log version |
-//! | `other_sentinels` | somebody else who watches a group too |
-//! | `identity` | who the servers are, as the log is to know them |
-//! | `min_replicas` | the bound on what a stock master acknowledges when it is cut off |
-//! | `stock_role` | a role that a stock server keeps over a restart, and clients that learn of it |
-//! | `refusals` | commands that a data server does not take from us |
-//! | `scheduled` | switchovers that are to happen at a time |
-//! | `testimony` | what a leader saw, for the incident records |
-//! | `commits` | how long agreement takes |
-//! | `webhooks` | how far deliveries are, and whose business they are |
-//! | `drill` | practising all that on purpose: one lease, safe or not at all |
-//! | `status` | the snapshot for people |
+//! A folder imports only the folders above it in this table, and the interface types in this file.
+//!
+//! | folder | main type | contents |
+//! |---|---|---|
+//! | `injected_bugs` | [`InjectedBugs`] | deliberate faults that test the simulator's checks |
+//! | `ledger` | `Ledger` | the replicated state, the decisions that change it, and the events that result |
+//! | `monitor` | `Monitor` | probes, parsed INFO, server identity, SDOWN and ODOWN, credentials, timers |
+//! | `fleet` | `Leadership`, `Peers`, `Proposals`, `MembershipManager` | the sentinels as a Raft cluster: heartbeats, operator commands, membership, bootstrap |
+//! | `rule` | `GroupView`, `Output` | what a rule reads and writes in the check of one group |
+//! | `replicas` | `SyncSetTracker`, `LeaseTracker`, `Reconciler` | upkeep of a healthy group: sync set, leases, discovery, reconfiguration |
+//! | `failover` | `FailoverAttempt` | one failover or switchover, from trigger to switch |
+//! | `group` | `GroupRuntime` | the check of one group, which runs the rules of `replicas` and `failover` in order |
+//! | `hooks` | `Hooks` | scripts, hooks and webhooks, and their committed progress |
+//! | `drill` | `DrillCoordinator` | failover drills on a live fleet |
+//! | `api` | `ApiSnapshot` | replies to clients, the status and EXPLAIN, built from read-only state |
+//! | `node` | [`Sentinel`] | owns the components and routes inputs and decisions between them |
 
 pub mod api;
 mod compat;
@@ -71,7 +32,7 @@ mod injected_bugs;
 pub mod ledger;
 pub mod monitor;
 mod node;
-pub mod replicas;
+mod replicas;
 mod rule;
 
 use crate::config::Secret;
@@ -84,12 +45,13 @@ use crate::resp::Reply;
 pub use failover::pre_hook::Verdict;
 pub use fleet::command::Command;
 pub use fleet::command::failover_args::{FailoverRequest, Switchover};
+pub use fleet::local::Identity;
 pub use fleet::peer::PeerMessage;
 pub use fleet::proposals::REMOVED;
 pub use injected_bugs::InjectedBugs;
 pub use monitor::rejection::Rejection;
 pub use monitor::request::{Request, RequestId};
-pub use node::{Identity, Sentinel, StartError};
+pub use node::{Sentinel, StartError, recovery};
 use std::collections::BTreeMap;
 
 /// An inbound client connection, numbered by the shell.
@@ -111,7 +73,7 @@ pub enum Input {
         run_id: String,
         /// The address that the peer announces. `None`: use the known address.
         address: Option<Address>,
-        /// See [`decision::LOG_VERSION`].
+        /// See [`ledger::decision::LOG_VERSION`].
         log_version: u16,
     },
     /// A second live process that claims this id was rejected.

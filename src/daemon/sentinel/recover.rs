@@ -16,8 +16,8 @@ use crate::net::peer_link::{
     self, HandshakeError, LinkEvent, LinkSettings, PeerIdentity, PeerTransport, Refusal, Secret,
 };
 use crate::sentinel::Identity;
-use crate::sentinel::fleet::recovery::{Plan, plan};
 use crate::sentinel::ledger::decision::LOG_VERSION;
+use crate::sentinel::recovery::{Plan, plan};
 use slog::Logger;
 use std::collections::BTreeSet;
 use std::path::PathBuf;

@@ -1,7 +1,7 @@
 //! COMMAND: lists the commands of the sentinel port, including those of the session layer, in the reply
 //! format of Redis. The list is derived from the command tables, so new commands appear automatically.
 
-use super::facts::Facts;
+use super::facts::ApiSnapshot;
 use super::{Outcome, family, general, quoted};
 use crate::resp::Writer;
 use crate::resp::spec::{ADMIN, Arity, CommandSpec, FAST, FLAG_NAMES, Flags};
@@ -114,7 +114,7 @@ fn named<'a>(all: &'a [CommandInfo], name: &[u8]) -> Option<&'a CommandInfo> {
     flat.find(|shown| name.eq_ignore_ascii_case(shown.name.as_bytes()))
 }
 
-pub(super) fn command(_: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
+pub(super) fn command(_: &ApiSnapshot, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
     let has_arg = |text: &str| argv.get(1).is_some_and(|word| word.eq_ignore_ascii_case(text.as_bytes()));
     let all = all();
     if argv.len() == 1 || (has_arg("INFO") && argv.len() == 2) {

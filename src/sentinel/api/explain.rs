@@ -2,6 +2,7 @@
 //! as a real failover (preview, successor choice, guards, promotion rule) and has no rules of its own, so the
 //! two cannot disagree.
 
+use super::state_view::StateView;
 use crate::consensus::Role;
 use crate::model::explain::{Blocker, CandidateExplanation, Explanation};
 use crate::model::recovery::REMEDY;
@@ -13,7 +14,6 @@ use crate::sentinel::ledger::policy::Guard;
 use crate::sentinel::ledger::settings::group::mode_name;
 use crate::sentinel::ledger::{Group, Rule};
 use crate::sentinel::monitor::sdown;
-use crate::sentinel::node::Sentinel;
 use crate::sentinel::replicas::lease::{RENEWALS_PER_LEASE, with_margin};
 use crate::sentinel::rule::hold::active_hold;
 use crate::stdx::time::{Duration, Instant, Now};
@@ -22,178 +22,175 @@ use std::collections::BTreeSet;
 /// Time to commit, promote and publish on a healthy network.
 const FAILOVER_OVERHEAD: Duration = Duration::from_millis(30);
 
-impl Sentinel {
-    /// `None`: no such group.
-    pub fn explain(&self, now: Now, name: &str) -> Option<Explanation> {
-        let group = self.ledger.group(name)?;
-        let own = self.groups.get(name)?;
-        let mono = now.mono;
-        let prospect = preview_failover(group, &self.registry, own.offset_history(), mono);
-        let blockers = self.blockers(now, group, &prospect);
-        let successor = match &prospect.choice {
-            Choice::Promote(address, _) => Some(address.clone()),
-            Choice::Nobody(_) => None,
-        };
-        let handover_to = successor.as_ref().and_then(|chosen| {
-            let preferred = successor::preferred_over(group, &prospect.candidates, chosen);
-            preferred.filter(|_| group.settings.policy.prefer_handover)
-        });
-        let set = group.sync_set();
-        let reachable_in_sync =
-            set.members.iter().filter(|(a, run)| prospect.reachable.get(*a) == Some(*run)).count();
-        let (crash, silent) = self.estimate(group);
-        let leads = self.consensus.role() == Role::Leader;
-        Some(Explanation {
-            group: group.name.clone(),
-            node: self.id(),
-            view: if leads { "the leader, who would decide" } else { "a follower's own view" }.to_owned(),
-            leader: self.consensus.leader(),
-            fresh: self.is_fresh(mono),
-            epoch: group.epoch,
-            mode: mode_name(group.settings.mode).to_owned(),
-            situation: own.situation().name().to_owned(),
-            master: group.master.to_string(),
-            candidates: self.candidates(group, &prospect, mono),
-            estimated_ms: successor.as_ref().map(|_| crash),
-            estimated_silent_ms: successor.as_ref().map(|_| silent),
-            loss_bytes: prospect.loss.map(|loss: Loss| loss.bytes),
-            loss_seconds: prospect.loss.map(|loss| loss.ms as f64 / 1000.0),
-            successor,
-            handover_to,
-            rule: prospect.rule.explain(),
-            in_sync: set.members.len(),
-            sync_quorum: set.quorum,
-            reachable_in_sync,
-            needed_in_sync: (set.members.len() + 1).saturating_sub(set.quorum).max(1),
-            blockers,
-        })
-    }
+/// `None`: no such group.
+pub(crate) fn explain(state: &StateView<'_>, now: Now, name: &str) -> Option<Explanation> {
+    let node = &state.node;
+    let group = node.ledger.group(name)?;
+    let runtime = state.groups.get(name)?;
+    let mono = now.mono;
+    let preview = preview_failover(group, state.registry, runtime.offset_history(), mono);
+    let blockers = blockers(state, now, group, &preview);
+    let successor = match &preview.choice {
+        Choice::Promote(address, _) => Some(address.clone()),
+        Choice::Nobody(_) => None,
+    };
+    let handover_to = successor.as_ref().and_then(|chosen| {
+        let preferred = successor::preferred_over(group, &preview.candidates, chosen);
+        preferred.filter(|_| group.settings.policy.prefer_handover)
+    });
+    let set = group.sync_set();
+    let reachable_in_sync =
+        set.members.iter().filter(|(a, run)| preview.reachable.get(*a) == Some(*run)).count();
+    let (crash, silent) = estimate(state, group);
+    let leads = node.consensus.role() == Role::Leader;
+    Some(Explanation {
+        group: group.name.clone(),
+        node: node.config.id,
+        view: if leads { "the leader, who would decide" } else { "a follower's own view" }.to_owned(),
+        leader: node.consensus.leader(),
+        fresh: node.is_fresh(mono),
+        epoch: group.epoch,
+        mode: mode_name(group.settings.mode).to_owned(),
+        situation: runtime.situation().name().to_owned(),
+        master: group.master.to_string(),
+        candidates: candidates(state, group, &preview, mono),
+        estimated_ms: successor.as_ref().map(|_| crash),
+        estimated_silent_ms: successor.as_ref().map(|_| silent),
+        loss_bytes: preview.loss.map(|loss: Loss| loss.bytes),
+        loss_seconds: preview.loss.map(|loss| loss.ms as f64 / 1000.0),
+        successor,
+        handover_to,
+        rule: preview.rule.explain(),
+        in_sync: set.members.len(),
+        sync_quorum: set.quorum,
+        reachable_in_sync,
+        needed_in_sync: (set.members.len() + 1).saturating_sub(set.quorum).max(1),
+        blockers,
+    })
+}
 
-    fn blockers(&self, now: Now, group: &Group, prospect: &FailoverPreview) -> Vec<Blocker> {
-        let mut blockers = Vec::new();
-        let mut block = |what: &str, reason: String| {
-            blockers.push(Blocker { what: what.to_owned(), reason });
+fn blockers(state: &StateView<'_>, now: Now, group: &Group, preview: &FailoverPreview) -> Vec<Blocker> {
+    let node = &state.node;
+    let mut blockers = Vec::new();
+    let mut block = |what: &str, reason: String| {
+        blockers.push(Blocker { what: what.to_owned(), reason });
+    };
+    if group.failing_over() {
+        block("failing-over", "a failover is under way".to_owned());
+    }
+    let members = node.consensus.members();
+    let voters = members.voters.len();
+    let connected = node.peers.iter().filter(|(_, peer)| peer.connected && !peer.rejected);
+    let reachable: BTreeSet<NodeId> = connected
+        .map(|(id, _)| *id)
+        .chain([node.config.id])
+        .filter(|id| members.voters.contains(id))
+        .collect();
+    let usable = reachable.len();
+    if !node.is_fresh(now.mono) || !members.is_majority(&reachable) {
+        let reason =
+            format!("{usable} of {voters} sentinels are reachable, and a majority must agree; {REMEDY}");
+        block("majority", reason);
+    }
+    let quorum = group.settings.quorum.max(1);
+    if usable < quorum {
+        block("quorum", format!("{quorum} sentinels must find the master down and {usable} are reachable"));
+    }
+    let fleet = state.guard.view(now.mono, node.ledger, state.blast_radius_percent);
+    if let Some(hold) = active_hold(group, &fleet, now.wall.as_millis()) {
+        let remedy = match hold.guard {
+            Guard::Pause => format!("; SENTINEL RESUME {} ends it", group.name),
+            Guard::BlastRadius => "; SENTINEL ACKNOWLEDGE * releases the hold".to_owned(),
+            Guard::AntiFlap | Guard::RogueMaster | Guard::RivalFleet => String::new(),
         };
-        if group.failing_over() {
-            block("failing-over", "a failover is under way".to_owned());
-        }
-        let members = self.consensus.members();
-        let voters = members.voters.len();
-        let connected = self.peers.iter().filter(|(_, peer)| peer.connected && !peer.rejected);
-        let reachable: BTreeSet<NodeId> = connected
-            .map(|(id, _)| *id)
-            .chain([self.id()])
-            .filter(|id| members.voters.contains(id))
-            .collect();
-        let usable = reachable.len();
-        if !self.is_fresh(now.mono) || !members.is_majority(&reachable) {
-            let reason =
-                format!("{usable} of {voters} sentinels are reachable, and a majority must agree; {REMEDY}");
-            block("majority", reason);
-        }
-        let quorum = group.settings.quorum.max(1);
-        if usable < quorum {
-            block(
-                "quorum",
-                format!("{quorum} sentinels must find the master down and {usable} are reachable"),
-            );
-        }
-        let fleet = self.guard.view(now.mono, &self.ledger, self.blast_radius_percent());
-        if let Some(hold) = active_hold(group, &fleet, now.wall.as_millis()) {
-            let remedy = match hold.guard {
-                Guard::Pause => format!("; SENTINEL RESUME {} ends it", group.name),
-                Guard::BlastRadius => "; SENTINEL ACKNOWLEDGE * releases the hold".to_owned(),
-                Guard::AntiFlap | Guard::RogueMaster | Guard::RivalFleet => String::new(),
-            };
-            block(hold.guard.name(), hold.reason + &remedy);
-        }
-        if prospect.rule != Rule::Met && group.settings.safe() {
-            block("promotion-rule", prospect.rule.explain());
-        }
-        if let Choice::Nobody(reason) = &prospect.choice {
-            block("successor", reason.clone());
-        }
-        if let Some(reason) = &prospect.loss_refusal {
-            block("max-loss", reason.clone());
-        }
-        blockers
+        block(hold.guard.name(), hold.reason + &remedy);
     }
+    if preview.rule != Rule::Met && group.settings.safe() {
+        block("promotion-rule", preview.rule.explain());
+    }
+    if let Choice::Nobody(reason) = &preview.choice {
+        block("successor", reason.clone());
+    }
+    if let Some(reason) = &preview.loss_refusal {
+        block("max-loss", reason.clone());
+    }
+    blockers
+}
 
-    fn candidates(
-        &self,
-        group: &Group,
-        prospect: &FailoverPreview,
-        now: Instant,
-    ) -> Vec<CandidateExplanation> {
-        let chosen = match &prospect.choice {
-            Choice::Promote(address, _) => Some(address),
-            Choice::Nobody(_) => None,
-        };
-        let holds = |address: &Address| prospect.candidates.get(address).and_then(|f| f.holds(group));
-        let best = prospect.candidates.values().filter_map(|frozen| frozen.holds(group)).max();
-        let explain = |address: &Address| {
-            let frozen = prospect.candidates.get(address);
-            let facts = self.registry.get(address).and_then(|i| i.facts.as_ref());
-            let offset = holds(address);
-            let behind = best.zip(offset).map(|(best, offset)| best - offset);
-            let barred = frozen.and_then(|frozen| successor::ineligible_reason(group, address, frozen));
-            let is_chosen = chosen == Some(address);
-            let mut reasons = Vec::new();
-            match frozen {
-                None => reasons.push(self.unreachable_reason(group, address, now)),
-                Some(frozen) => reasons.extend(successor::holds_nothing(group, frozen)),
-            }
-            reasons.extend(barred.clone());
-            if let Some(bytes) = behind.filter(|bytes| *bytes > 0) {
-                reasons.push(format!("behind by {bytes} bytes"));
-            }
-            if !group.sync_set().members.contains_key(address) {
-                reasons.push("not in the sync set".to_owned());
-            }
-            if is_chosen && behind.is_some_and(|bytes| bytes > 0) {
-                reasons.insert(0, "first copies the writes that only an ineligible replica has".to_owned());
-            } else if is_chosen {
-                reasons.insert(0, "has the highest replication offset".to_owned());
-            } else if let Some(chosen) = chosen.filter(|_| reasons.is_empty()) {
-                reasons.push(format!("has the same offset, and {chosen} is preferred"));
-            }
-            CandidateExplanation {
-                address: address.clone(),
-                chosen: is_chosen,
-                eligible: offset.is_some() && barred.is_none(),
-                offset,
-                behind_bytes: behind,
-                priority: facts.map(|facts| facts.priority),
-                zone: group.settings.policy.zone(address).map(str::to_owned),
-                in_sync_set: group.sync_set().members.contains_key(address),
-                reasons,
-            }
-        };
-        group.replicas.iter().map(explain).collect()
-    }
-
-    fn unreachable_reason(&self, group: &Group, address: &Address, now: Instant) -> String {
-        match self.registry.get(address) {
-            Some(instance) if sdown::down(instance, group, now) => {
-                format!("unreachable: no answer for {} ms", instance.silence(now).as_millis())
-            }
-            Some(instance) if !instance.up() => "unreachable: not connected".to_owned(),
-            _ => "no information about it yet".to_owned(),
+fn candidates(
+    state: &StateView<'_>,
+    group: &Group,
+    preview: &FailoverPreview,
+    now: Instant,
+) -> Vec<CandidateExplanation> {
+    let chosen = match &preview.choice {
+        Choice::Promote(address, _) => Some(address),
+        Choice::Nobody(_) => None,
+    };
+    let holds = |address: &Address| preview.candidates.get(address).and_then(|f| f.holds(group));
+    let best = preview.candidates.values().filter_map(|frozen| frozen.holds(group)).max();
+    let explain = |address: &Address| {
+        let frozen = preview.candidates.get(address);
+        let facts = state.registry.get(address).and_then(|i| i.facts.as_ref());
+        let offset = holds(address);
+        let behind = best.zip(offset).map(|(best, offset)| best - offset);
+        let barred = frozen.and_then(|frozen| successor::ineligible_reason(group, address, frozen));
+        let is_chosen = chosen == Some(address);
+        let mut reasons = Vec::new();
+        match frozen {
+            None => reasons.push(unreachable_reason(state, group, address, now)),
+            Some(frozen) => reasons.extend(successor::holds_nothing(group, frozen)),
         }
-    }
+        reasons.extend(barred.clone());
+        if let Some(bytes) = behind.filter(|bytes| *bytes > 0) {
+            reasons.push(format!("behind by {bytes} bytes"));
+        }
+        if !group.sync_set().members.contains_key(address) {
+            reasons.push("not in the sync set".to_owned());
+        }
+        if is_chosen && behind.is_some_and(|bytes| bytes > 0) {
+            reasons.insert(0, "first copies the writes that only an ineligible replica has".to_owned());
+        } else if is_chosen {
+            reasons.insert(0, "has the highest replication offset".to_owned());
+        } else if let Some(chosen) = chosen.filter(|_| reasons.is_empty()) {
+            reasons.push(format!("has the same offset, and {chosen} is preferred"));
+        }
+        CandidateExplanation {
+            address: address.clone(),
+            chosen: is_chosen,
+            eligible: offset.is_some() && barred.is_none(),
+            offset,
+            behind_bytes: behind,
+            priority: facts.map(|facts| facts.priority),
+            zone: group.settings.policy.zone(address).map(str::to_owned),
+            in_sync_set: group.sync_set().members.contains_key(address),
+            reasons,
+        }
+    };
+    group.replicas.iter().map(explain).collect()
+}
 
-    /// Estimated failover time in milliseconds: after a crash (connections refused), and after the master
-    /// stops responding.
-    fn estimate(&self, group: &Group) -> (u64, u64) {
-        let settings = &group.settings;
-        let lease = Duration::from_millis(self.config.lease_milliseconds);
-        // A lease from the sentinels runs from the preceding timestamp; one from the replicas runs from the
-        // master's failure.
-        let remaining_lease = (lease - lease / RENEWALS_PER_LEASE).max(lease::ack_validity(lease));
-        let lease_wait = if group.bundled { with_margin(remaining_lease) } else { Duration::ZERO };
-        let silent = settings.down_after().max(lease_wait) + FAILOVER_OVERHEAD;
-        let grace = settings.crash_grace();
-        let crash = if grace.is_zero() { silent } else { grace.max(lease_wait) + FAILOVER_OVERHEAD };
-        (crash.as_millis() as u64, silent.as_millis() as u64)
+fn unreachable_reason(state: &StateView<'_>, group: &Group, address: &Address, now: Instant) -> String {
+    match state.registry.get(address) {
+        Some(instance) if sdown::down(instance, group, now) => {
+            format!("unreachable: no answer for {} ms", instance.silence(now).as_millis())
+        }
+        Some(instance) if !instance.up() => "unreachable: not connected".to_owned(),
+        _ => "no information about it yet".to_owned(),
     }
+}
+
+/// Estimated failover time in milliseconds: after a crash (connections refused), and after the master
+/// stops responding.
+fn estimate(state: &StateView<'_>, group: &Group) -> (u64, u64) {
+    let settings = &group.settings;
+    let lease = Duration::from_millis(state.node.config.lease_milliseconds);
+    // A lease from the sentinels runs from the preceding timestamp; one from the replicas runs from the
+    // master's failure.
+    let remaining_lease = (lease - lease / RENEWALS_PER_LEASE).max(lease::ack_validity(lease));
+    let lease_wait = if group.bundled { with_margin(remaining_lease) } else { Duration::ZERO };
+    let silent = settings.down_after().max(lease_wait) + FAILOVER_OVERHEAD;
+    let grace = settings.crash_grace();
+    let crash = if grace.is_zero() { silent } else { grace.max(lease_wait) + FAILOVER_OVERHEAD };
+    (crash.as_millis() as u64, silent.as_millis() as u64)
 }

@@ -5,8 +5,11 @@ use crate::model::{Address, Epoch, NodeId, Offset};
 use crate::sentinel::ledger::Scheduled;
 use std::sync::Arc;
 
+#[doc(hidden)]
+pub use crate::sentinel::compat::in_api::*;
+
 #[derive(Clone, Debug, Default)]
-pub struct Facts {
+pub struct ApiSnapshot {
     /// The run ID that clients see: 40 hex digits.
     pub my_id: String,
     pub node: NodeId,
@@ -46,7 +49,7 @@ pub struct Facts {
     pub webhooks: Vec<String>,
 }
 
-impl Facts {
+impl ApiSnapshot {
     pub fn group(&self, name: &[u8]) -> Option<&GroupFacts> {
         self.groups.iter().find(|group| group.name.as_bytes() == name)
     }

@@ -1,7 +1,7 @@
 //! Dispatch of SENTINEL subcommands. `TABLE` is the only definition of their names, arity (counting SENTINEL
 //! and the subcommand) and help text.
 
-use super::facts::Facts;
+use super::facts::ApiSnapshot;
 use super::{
     Outcome, change, debug, drill, failover, groups, incidents, peers, policy, quoted, scripts, settings,
     vouch, webhooks,
@@ -12,7 +12,7 @@ use crate::session::acl::catalogue;
 
 /// The context of one call: state snapshot, arguments and reply writer.
 pub(super) struct Call<'a, 'w> {
-    pub facts: &'a Facts,
+    pub facts: &'a ApiSnapshot,
     pub argv: &'a [&'a [u8]],
     pub reply: &'a mut Writer<'w>,
 }
@@ -27,7 +27,7 @@ struct Row {
     help: &'static [&'static str],
 }
 
-pub fn execute(facts: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
+pub fn execute(facts: &ApiSnapshot, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
     let Some(&name) = argv.get(1) else {
         reply.error("ERR wrong number of arguments for 'sentinel' command");
         return Outcome::Replied;

@@ -1,6 +1,6 @@
 //! Commands of the sentinel port other than SENTINEL, and their table.
 
-use super::facts::Facts;
+use super::facts::ApiSnapshot;
 use super::{Outcome, commands, info, quoted};
 use crate::resp::Writer;
 use crate::resp::spec::{ADMIN, Arity, CommandSpec, FAST, Flags, LOADING, NO_AUTH, NO_KEYS, PUBSUB, STALE};
@@ -8,9 +8,9 @@ use crate::session::acl::catalogue;
 
 pub const HELLO_CHANNEL: &[u8] = b"__sentinel__:hello";
 
-type Run = fn(&Facts, &[&[u8]], &mut Writer<'_>) -> Outcome;
+type Run = fn(&ApiSnapshot, &[&[u8]], &mut Writer<'_>) -> Outcome;
 
-pub fn execute(facts: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
+pub fn execute(facts: &ApiSnapshot, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
     let name = argv[0];
     let Some((spec, run)) = TABLE.iter().find(|(spec, _)| name.eq_ignore_ascii_case(spec.name.as_bytes()))
     else {
@@ -31,7 +31,7 @@ pub fn knows(name: &str) -> bool {
     TABLE.iter().any(|(spec, _)| spec.name.eq_ignore_ascii_case(name))
 }
 
-fn ping(_: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
+fn ping(_: &ApiSnapshot, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
     match argv {
         [_] => reply.simple("PONG"),
         [_, text] => reply.bulk(text),
@@ -40,13 +40,13 @@ fn ping(_: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
     Outcome::Replied
 }
 
-fn info_text(facts: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
+fn info_text(facts: &ApiSnapshot, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
     // A plain bulk string in RESP3 too, as in Redis Sentinel.
     reply.bulk(info::text(facts, &argv[1..]).as_bytes());
     Outcome::Replied
 }
 
-fn role(facts: &Facts, _: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
+fn role(facts: &ApiSnapshot, _: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
     reply.array(2);
     reply.bulk(b"sentinel");
     reply.array(facts.groups.len());
@@ -56,7 +56,7 @@ fn role(facts: &Facts, _: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
     Outcome::Replied
 }
 
-fn publish(_: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
+fn publish(_: &ApiSnapshot, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
     if argv[1] != HELLO_CHANNEL {
         reply.error("ERR Only HELLO messages are accepted by Sentinel instances.");
         return Outcome::Replied;
@@ -65,7 +65,7 @@ fn publish(_: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
     Outcome::Publish
 }
 
-fn shutdown(_: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
+fn shutdown(_: &ApiSnapshot, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
     let known = [&b"NOSAVE"[..], b"SAVE", b"NOW", b"FORCE"];
     if argv[1..].iter().any(|word| !known.iter().any(|known| word.eq_ignore_ascii_case(known))) {
         reply.error("ERR syntax error");
@@ -74,13 +74,13 @@ fn shutdown(_: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
     Outcome::Shutdown
 }
 
-fn echo(_: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
+fn echo(_: &ApiSnapshot, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
     reply.bulk(argv[1]);
     Outcome::Replied
 }
 
 /// A sentinel holds no data, but clients configured with a database number still send SELECT.
-fn select(_: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
+fn select(_: &ApiSnapshot, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
     match argv[1] {
         b"0" => reply.ok(),
         _ => reply.error("ERR DB index is out of range"),
@@ -88,7 +88,7 @@ fn select(_: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
     Outcome::Replied
 }
 
-fn quit(_: &Facts, _: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
+fn quit(_: &ApiSnapshot, _: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
     reply.ok();
     Outcome::Close
 }
@@ -110,7 +110,7 @@ const fn spec(
 }
 
 /// SENTINEL has a row here so that COMMAND lists it. Its subcommands have their own table.
-fn sentinel(facts: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
+fn sentinel(facts: &ApiSnapshot, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
     super::family::execute(facts, argv, reply)
 }
 

@@ -4,7 +4,7 @@
 //! return the last known state with every server flagged as down. Queries for one master return nil or an
 //! error.
 
-use super::facts::{Facts, GroupFacts, InstanceFacts};
+use super::facts::{ApiSnapshot, GroupFacts, InstanceFacts};
 use super::family::Call;
 use super::{Outcome, instance};
 use crate::config::sentinel::Mode;
@@ -38,12 +38,12 @@ impl Call<'_, '_> {
 }
 
 /// Whether the addresses of this group must not be presented as current (P7).
-fn withheld(facts: &Facts, group: &GroupFacts) -> bool {
+fn withheld(facts: &ApiSnapshot, group: &GroupFacts) -> bool {
     facts.left || (!facts.fresh && group.mode == Mode::Safe)
 }
 
 /// The group as it may appear in a list. Client libraries skip servers flagged `s_down` or `disconnected`.
-fn listed<'a>(facts: &Facts, group: &'a GroupFacts) -> Cow<'a, GroupFacts> {
+fn listed<'a>(facts: &ApiSnapshot, group: &'a GroupFacts) -> Cow<'a, GroupFacts> {
     if !withheld(facts, group) {
         return Cow::Borrowed(group);
     }

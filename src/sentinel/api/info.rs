@@ -1,6 +1,6 @@
 //! INFO of a sentinel: the sections of Redis Sentinel, then `# Raft`.
 
-use super::facts::{Facts, GroupFacts};
+use super::facts::{ApiSnapshot, GroupFacts};
 use super::process;
 use crate::model::info::InfoWriter;
 use crate::sentinel::ledger::settings::group::mode_name;
@@ -8,7 +8,7 @@ use crate::sentinel::ledger::settings::group::mode_name;
 /// Clients check this for feature support. It is the compatible Redis version, not the Vedette release.
 pub const REDIS_VERSION: &str = "7.2.0";
 
-type Section = (&'static str, fn(&Facts, &mut InfoWriter));
+type Section = (&'static str, fn(&ApiSnapshot, &mut InfoWriter));
 
 const SECTIONS: &[Section] = &[
     ("server", process::server),
@@ -21,7 +21,7 @@ const SECTIONS: &[Section] = &[
 
 /// Renders the requested sections in standard order. No argument, `all`, `default` and `everything` select
 /// all sections.
-pub fn text(facts: &Facts, wanted: &[&[u8]]) -> String {
+pub fn text(facts: &ApiSnapshot, wanted: &[&[u8]]) -> String {
     let requested = |name: &str| wanted.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
     let all = wanted.is_empty() || ["all", "default", "everything"].into_iter().any(requested);
     let mut info = InfoWriter::default();
@@ -33,7 +33,7 @@ pub fn text(facts: &Facts, wanted: &[&[u8]]) -> String {
     info.finish()
 }
 
-fn sentinel(facts: &Facts, info: &mut InfoWriter) {
+fn sentinel(facts: &ApiSnapshot, info: &mut InfoWriter) {
     info.section("Sentinel")
         .field("sentinel_masters", facts.groups.len())
         // The clock is monotonic, so there is no TILT mode.
@@ -68,7 +68,7 @@ fn status(group: &GroupFacts) -> &'static str {
     }
 }
 
-fn raft(facts: &Facts, info: &mut InfoWriter) {
+fn raft(facts: &ApiSnapshot, info: &mut InfoWriter) {
     let leader = facts.raft_leader.map_or_else(|| "none".to_owned(), |id| id.to_string());
     info.section("Raft")
         .field("raft_node", facts.node)

@@ -1,6 +1,6 @@
 //! Instance maps: the fields and their order as Redis Sentinel writes them, then our own.
 
-use super::facts::{Facts, GroupFacts, InstanceFacts, PeerFacts, ReplicaFacts};
+use super::facts::{ApiSnapshot, GroupFacts, InstanceFacts, PeerFacts, ReplicaFacts};
 use crate::resp::Writer;
 use crate::sentinel::ledger::settings::group::mode_name;
 use std::fmt::Display;
@@ -24,7 +24,7 @@ impl Fields {
     }
 }
 
-pub fn master(facts: &Facts, group: &GroupFacts, reply: &mut Writer<'_>) {
+pub fn master(facts: &ApiSnapshot, group: &GroupFacts, reply: &mut Writer<'_>) {
     let failing_over = group.failover_state.is_some();
     let mut more = Vec::new();
     if failing_over {
@@ -93,7 +93,7 @@ pub fn replica(group: &GroupFacts, replica: &ReplicaFacts, reply: &mut Writer<'_
     fields.write(reply);
 }
 
-pub fn sentinel(group: &GroupFacts, facts: &Facts, peer: &PeerFacts, reply: &mut Writer<'_>) {
+pub fn sentinel(group: &GroupFacts, facts: &ApiSnapshot, peer: &PeerFacts, reply: &mut Writer<'_>) {
     let silent_ms = peer.heard_ms.unwrap_or(0);
     let down = (!peer.connected && silent_ms >= group.down_after_ms)
         .then_some(silent_ms - group.down_after_ms.min(silent_ms));

@@ -5,7 +5,7 @@
 //! healthy replica's exactly `slave`, so Vedette-specific state goes in separate fields. Stale state is never
 //! presented as current.
 //!
-//! Replies are built from [`Facts`] alone, without sockets, sessions or Raft. Commands that change state are
+//! Replies are built from [`ApiSnapshot`] alone, without sockets, sessions or Raft. Commands that change state are
 //! only validated here; the leader executes them.
 
 pub mod change;
@@ -27,11 +27,16 @@ mod process;
 mod scripts;
 pub mod settings;
 pub(crate) mod snapshot;
+pub(crate) mod state_view;
+pub(crate) mod status;
 mod vouch;
 pub mod webhooks;
 
-pub use facts::{Facts, GroupFacts, InstanceFacts, PeerFacts, ProcessFacts, ReplicaFacts, ScriptFacts};
+pub use facts::{ApiSnapshot, GroupFacts, InstanceFacts, PeerFacts, ProcessFacts, ReplicaFacts, ScriptFacts};
 pub use groups::write_address;
+
+#[doc(hidden)]
+pub use crate::sentinel::compat::in_api::*;
 
 use super::fleet::command::Command;
 use crate::resp::Writer;
@@ -58,11 +63,11 @@ pub enum Outcome {
     /// The command passed local validation and must be sent to the leader, whose answer is the reply. A
     /// `count` replaces the leader's OK.
     Submit { command: Command, count: Option<i64> },
-    /// The whole snapshot is to be written, as one bulk string of JSON.
+    /// The status, as one bulk string of JSON.
     Status,
     /// The incident records, of one group or of all, newest first, as one bulk string of JSON.
     Incidents { group: Option<String> },
-    /// One incident record as JSON, or an error when there is none of this id.
+    /// One incident record as JSON, or an error if the id is unknown.
     Incident { id: String },
     /// What would happen if this group's master were lost now, as one bulk string of JSON.
     Explain { group: String },
@@ -70,19 +75,19 @@ pub enum Outcome {
     Drill(DrillQuery),
     /// A hello line was published: the reply is written, the line is for the subscribers.
     Publish,
-    /// The process is to end; there is no reply.
+    /// The process must exit without a reply.
     Shutdown,
     /// The reply is written. The process must crash at these points (see `debug`).
     Simulate { flags: u8 },
     /// The reply is written. The log level must be set to this value.
     LogLevel(String),
-    /// The reply is written, then the connection is to be closed.
+    /// The reply is written, and the connection must be closed.
     Close,
 }
 
 /// Executes one command of the sentinel port. The session layer has already handled its own commands (HELLO,
 /// AUTH, CLIENT, SUBSCRIBE and so on).
-pub fn execute(facts: &Facts, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
+pub fn execute(facts: &ApiSnapshot, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
     let Some(name) = argv.first() else { return Outcome::Replied };
     if name.eq_ignore_ascii_case(b"SENTINEL") {
         family::execute(facts, argv, reply)

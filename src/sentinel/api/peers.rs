@@ -5,6 +5,9 @@ use super::{Outcome, quoted};
 use crate::model::{Address, NodeId};
 use crate::sentinel::fleet::command::Command;
 use crate::sentinel::fleet::membership::PeerCommand;
+use crate::sentinel::fleet::view::NodeView;
+use crate::sentinel::ledger::Job;
+use crate::sentinel::ledger::decision::LOG_VERSION;
 
 /// One member of the fleet, possibly this sentinel.
 #[derive(Clone, Debug, Default)]
@@ -20,6 +23,52 @@ pub struct MemberFacts {
     pub run_id: String,
     /// The newest log format version that this member can read, or 0 if unknown.
     pub log_version: u16,
+}
+
+/// The committed members, and a sentinel that the current job is about to add.
+pub(super) fn member_facts(node: &NodeView<'_>) -> Vec<MemberFacts> {
+    let membership = &node.ledger.membership;
+    let leader = node.consensus.leader().filter(|_| !node.local.is_removed());
+    let fact = |id: NodeId, address: Option<Address>, state| {
+        let (own, peer) = (id == node.config.id, node.peers.get(&id));
+        let bound = node.ledger.voters.get(&id);
+        let (uuid, run_id) = match (own, bound) {
+            (true, _) => (node.local.identity().uuid.clone(), node.local.identity().run_id.clone()),
+            (_, Some(voter)) => (voter.uuid.clone(), voter.run_id.clone()),
+            _ => Default::default(),
+        };
+        let connected = own || peer.is_some_and(|peer| peer.connected && !peer.rejected);
+        let log_version = match own {
+            true => LOG_VERSION,
+            false => peer.filter(|_| connected).map_or(0, |peer| peer.log_version),
+        };
+        let leader = leader == Some(id);
+        MemberFacts { id, address, state, leader, own, connected, uuid, run_id, log_version }
+    };
+    let leaving = match &membership.job {
+        Some(Job::Remove { id }) => Some(*id),
+        Some(Job::Add { replaces, .. }) => *replaces,
+        None => None,
+    };
+    let mut all: Vec<MemberFacts> = membership
+        .members
+        .iter()
+        .map(|(id, member)| {
+            let state = match member.learner {
+                _ if leaving == Some(*id) => "leaving",
+                true if node.ledger.admissions.non_voters.contains(id) => "non-voter",
+                true => "learner",
+                false => "voter",
+            };
+            fact(*id, Some(member.address.clone()), state)
+        })
+        .collect();
+    if let Some(Job::Add { id, address, .. }) = &membership.job
+        && !membership.members.contains_key(id)
+    {
+        all.push(fact(*id, Some(address.clone()), "joining"));
+    }
+    all
 }
 
 /// Writes one map per member, sorted by ID. Every value is a bulk string.

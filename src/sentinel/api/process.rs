@@ -1,11 +1,11 @@
 //! The process sections of INFO, with all fields of Redis in the same order. Counters for features that a
 //! sentinel lacks (keys, replicas, forks) are 0.
 
-use super::facts::Facts;
+use super::facts::ApiSnapshot;
 use super::info::REDIS_VERSION;
 use crate::model::info::InfoWriter;
 
-pub(super) fn server(facts: &Facts, info: &mut InfoWriter) {
+pub(super) fn server(facts: &ApiSnapshot, info: &mut InfoWriter) {
     let process = &facts.process;
     info.section("Server")
         .field("redis_version", REDIS_VERSION)
@@ -37,7 +37,7 @@ pub(super) fn server(facts: &Facts, info: &mut InfoWriter) {
         .field("vedette_version", env!("CARGO_PKG_VERSION"));
 }
 
-pub(super) fn clients(facts: &Facts, info: &mut InfoWriter) {
+pub(super) fn clients(facts: &ApiSnapshot, info: &mut InfoWriter) {
     info.section("Clients")
         .field("connected_clients", facts.process.clients)
         .field("cluster_connections", 0)
@@ -49,7 +49,7 @@ pub(super) fn clients(facts: &Facts, info: &mut InfoWriter) {
         .field("clients_in_timeout_table", 0);
 }
 
-pub(super) fn cpu(facts: &Facts, info: &mut InfoWriter) {
+pub(super) fn cpu(facts: &ApiSnapshot, info: &mut InfoWriter) {
     let seconds = |ms: u64| format!("{}.{:06}", ms / 1000, ms % 1000 * 1000);
     let process = &facts.process;
     info.section("CPU")
@@ -62,7 +62,7 @@ pub(super) fn cpu(facts: &Facts, info: &mut InfoWriter) {
         .field("used_cpu_user_main_thread", seconds(process.cpu_user_ms));
 }
 
-pub(super) fn stats(facts: &Facts, info: &mut InfoWriter) {
+pub(super) fn stats(facts: &ApiSnapshot, info: &mut InfoWriter) {
     let process = &facts.process;
     info.section("Stats")
         .field("total_connections_received", process.connections_total)

@@ -1,7 +1,7 @@
 //! SENTINEL CONFIG GET and SET, with the parameter names of Redis. Fleet-wide and per-sentinel settings are
 //! committed to the Raft log. The log level applies only to this process.
 
-use super::facts::Facts;
+use super::facts::ApiSnapshot;
 use super::family::Call;
 use super::{Outcome, quoted};
 use crate::sentinel::fleet::command::Command;
@@ -11,7 +11,7 @@ use crate::stdx::glob;
 
 struct Setting {
     name: &'static str,
-    value: fn(&Facts) -> String,
+    value: fn(&ApiSnapshot) -> String,
     change: Change,
 }
 
@@ -119,7 +119,7 @@ impl Changes {
 
 /// The changes of a valid SENTINEL CONFIG SET that takes several steps, which no single [`Outcome`] can describe.
 /// The sentinel port asks this before it executes a command.
-pub(crate) fn set_in_steps(facts: &Facts, argv: &[&[u8]]) -> Option<Changes> {
+pub(crate) fn set_in_steps(facts: &ApiSnapshot, argv: &[&[u8]]) -> Option<Changes> {
     let (name, pairs) = argv.split_at_checked(3)?;
     let is_set =
         name.iter().zip(["SENTINEL", "CONFIG", "SET"]).all(|(a, b)| a.eq_ignore_ascii_case(b.as_bytes()));
@@ -142,7 +142,7 @@ fn set(call: &mut Call<'_, '_>) -> Outcome {
 }
 
 /// Checks every name and value, so that a mistake changes nothing.
-fn changes(facts: &Facts, pairs: &[&[u8]]) -> Result<Changes, String> {
+fn changes(facts: &ApiSnapshot, pairs: &[&[u8]]) -> Result<Changes, String> {
     let (mut options, mut own, mut log_level) = (Vec::new(), Vec::new(), None);
     let mut seen = Vec::new();
     for pair in pairs.chunks(2) {

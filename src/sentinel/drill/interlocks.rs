@@ -1,11 +1,12 @@
 //! Safety checks for starting a drill on a live fleet. All must pass, and each failure is reported with its
 //! remedy.
 
+use super::{DrillCoordinator, DrillView};
 use crate::config::drills::DrillConfig;
 use crate::model::drill::Scenario;
 use crate::sentinel::ledger::Rule;
+use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::situation::Situation;
-use crate::sentinel::node::Sentinel;
 use crate::stdx::time::{Duration, Now};
 
 /// A request to start a drill.
@@ -16,19 +17,20 @@ pub(super) struct DrillRequest<'a> {
     pub cool_down: Duration,
 }
 
-impl Sentinel {
+impl DrillCoordinator {
     /// Returns every reason why the drill must not start, or an empty list. Called on the leader.
-    pub(super) fn drill_blockers(&self, now: Now, request: DrillRequest<'_>) -> Vec<String> {
+    pub(super) fn blockers(&self, now: Now, view: &DrillView<'_>, request: DrillRequest<'_>) -> Vec<String> {
+        let node = &view.node;
         let mut blockers = Vec::new();
         let mut refuse = |text: String| blockers.push(text);
         let wall = now.wall.as_millis();
-        let Some(group) = self.ledger.group(request.group) else {
+        let Some(group) = node.ledger.group(request.group) else {
             return vec![format!("no group is named '{}'", request.group)];
         };
-        if !self.is_fresh(now.mono) || !self.is_active_leader() {
+        if !node.is_fresh(now.mono) || !node.is_active_leader() {
             refuse("the leader is not in touch with the majority; wait until it is".to_owned());
         }
-        if let Some(running) = &self.ledger.drills.running {
+        if let Some(running) = &node.ledger.drills.running {
             refuse(format!(
                 "drill {} ({} on {}) runs already; wait for its end or say SENTINEL DRILL ABORT",
                 running.id,
@@ -36,16 +38,17 @@ impl Sentinel {
                 running.plan.group
             ));
         }
-        let away: Vec<String> = self
+        let disconnected: Vec<String> = node
             .peers
             .iter()
             .filter(|(_, peer)| !peer.learner && (!peer.connected || peer.rejected))
             .map(|(id, _)| id.to_string())
             .collect();
-        if !away.is_empty() {
-            refuse(format!("sentinel {} is away, and a drill wants all of them", away.join(", ")));
+        if !disconnected.is_empty() {
+            refuse(format!("sentinel {} is away, and a drill wants all of them", disconnected.join(", ")));
         }
-        let situation = self.groups.get(request.group).map(|own| own.situation().clone()).unwrap_or_default();
+        let situation =
+            view.groups.get(request.group).map(|runtime| runtime.situation().clone()).unwrap_or_default();
         if situation != Situation::Ok {
             refuse(format!("the group is not well: {}", situation.sentence()));
         }
@@ -55,23 +58,20 @@ impl Sentinel {
                     .to_owned(),
             );
         }
-        if group.policy.held.is_some() || self.ledger.held.is_some() {
+        if group.policy.held.is_some() || node.ledger.held.is_some() {
             refuse("automatic failovers are held; acknowledge that first (SENTINEL ACKNOWLEDGE)".to_owned());
         }
         if group.policy.flapping {
             refuse("the group failed over too often of late".to_owned());
         }
-        if let Some(other) = self.ledger.groups.values().find(|group| group.failover.is_some()) {
+        if let Some(other) = node.ledger.groups.values().find(|group| group.failover.is_some()) {
             refuse(format!("a failover of {} is under way", other.name));
         }
         for address in group.instances() {
-            let instance = self.registry.get(address);
-            let lives = instance.is_some_and(|i| {
-                i.up()
-                    && i.current().is_some()
-                    && !crate::sentinel::monitor::sdown::suspect(i, group, now.mono)
-            });
-            if !lives {
+            let instance = view.registry.get(address);
+            let is_healthy = instance
+                .is_some_and(|i| i.up() && i.current().is_some() && !sdown::suspect(i, group, now.mono));
+            if !is_healthy {
                 refuse(format!("{address} does not answer"));
             } else if *address != group.master && !group.sync_set().members.contains_key(address) {
                 refuse(format!("{address} is not in sync yet"));
@@ -88,23 +88,23 @@ impl Sentinel {
                 request.scenario.name()
             ));
         }
-        let rested = |since: Option<u64>| {
+        let cooled_down = |since: Option<u64>| {
             since.is_none_or(|at| wall.saturating_sub(at) >= request.cool_down.as_millis() as u64)
         };
-        if !rested(group.last_switch_ms) {
+        if !cooled_down(group.last_switch_ms) {
             refuse(format!(
                 "the group failed over less than {} s ago (the cool-down)",
                 request.cool_down.as_secs()
             ));
         }
-        let last_drill = Some(self.ledger.drills.last_ended_ms).filter(|at| *at > 0);
-        if !rested(last_drill) {
+        let last_drill = Some(node.ledger.drills.last_ended_ms).filter(|at| *at > 0);
+        if !cooled_down(last_drill) {
             refuse(format!(
                 "the last drill ended less than {} s ago (the cool-down)",
                 request.cool_down.as_secs()
             ));
         }
-        let windows: Vec<&DrillConfig> = self
+        let windows: Vec<&DrillConfig> = node
             .config
             .drills
             .iter()
@@ -115,7 +115,7 @@ impl Sentinel {
             refuse(format!("it is outside the windows for drills of this group ({} UTC)", texts.join(", ")));
         }
         if let Some(error) =
-            self.preflight_result(now.mono, request.group).and_then(|known| known.error.as_ref())
+            self.preflight.result(now.mono, request.group).and_then(|known| known.error.as_ref())
         {
             refuse(error.clone());
         }

@@ -2,11 +2,10 @@
 //! this, and a rejected canary would raise a false alarm. The sentinel that would run the drill checks first,
 //! and requests wait for the result.
 
-use super::DrillCommand;
 use super::interlocks::DrillRequest;
+use super::{DrillCommand, DrillCoordinator, DrillView};
 use crate::sentinel::Action;
-use crate::sentinel::fleet::command::Command;
-use crate::sentinel::node::{ReplyTo, Sentinel};
+use crate::sentinel::fleet::proposals::ReplyTo;
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeMap;
 
@@ -14,7 +13,7 @@ use std::collections::BTreeMap;
 pub(super) const PREFLIGHT_TTL: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
-pub(crate) struct Preflight {
+pub(super) struct Preflight {
     /// Requests that wait for the result, by group.
     waiting: BTreeMap<String, Vec<(ReplyTo, DrillCommand)>>,
     /// The latest result.
@@ -28,20 +27,20 @@ pub(super) struct Outcome {
     pub(super) error: Option<String>,
 }
 
-impl Sentinel {
+impl Preflight {
     /// The group's preflight result, if it is still valid.
-    pub(super) fn preflight_result(&self, now: Instant, group: &str) -> Option<&Outcome> {
-        self.drill_preflight
-            .outcome
-            .as_ref()
-            .filter(|known| known.group == group && now.since(known.at) < PREFLIGHT_TTL)
+    pub(super) fn result(&self, now: Instant, group: &str) -> Option<&Outcome> {
+        self.outcome.as_ref().filter(|known| known.group == group && now.since(known.at) < PREFLIGHT_TTL)
     }
+}
 
+impl DrillCoordinator {
     /// Queues the request and starts a preflight check if the drill could otherwise start and no valid result
     /// exists. Returns whether the request was queued.
     pub(crate) fn defer_for_preflight(
         &mut self,
         now: Now,
+        view: &DrillView<'_>,
         reply_to: ReplyTo,
         command: &DrillCommand,
         actions: &mut Vec<Action>,
@@ -49,10 +48,10 @@ impl Sentinel {
         let DrillCommand::Start { group, scenario, cool_down_s, .. } = command else { return false };
         let request =
             DrillRequest { group, scenario: *scenario, cool_down: Duration::from_secs(*cool_down_s) };
-        if self.preflight_result(now.mono, group).is_some() || !self.drill_blockers(now, request).is_empty() {
+        if self.preflight.result(now.mono, group).is_some() || !self.blockers(now, view, request).is_empty() {
             return false;
         }
-        let waiting = self.drill_preflight.waiting.entry(group.clone()).or_default();
+        let waiting = self.preflight.waiting.entry(group.clone()).or_default();
         if waiting.is_empty() {
             actions.push(Action::Rehearse { group: group.clone() });
         }
@@ -60,19 +59,16 @@ impl Sentinel {
         true
     }
 
-    /// Records a preflight result, then processes waiting requests and triggers a check of the schedules.
+    /// Records a preflight result and triggers a check of the schedules. Returns the requests that waited for it.
     pub(crate) fn on_preflight_result(
         &mut self,
-        now: Now,
+        now: Instant,
         group: String,
         error: Option<String>,
-        actions: &mut Vec<Action>,
-    ) {
-        let waiting = self.drill_preflight.waiting.remove(&group).unwrap_or_default();
-        self.drill_preflight.outcome = Some(Outcome { group, at: now.mono, error });
-        self.next_drill_check = now.mono;
-        for (reply_to, command) in waiting {
-            self.submit_command(now, reply_to, Command::Drill(command), actions);
-        }
+    ) -> Vec<(ReplyTo, DrillCommand)> {
+        let waiting = self.preflight.waiting.remove(&group).unwrap_or_default();
+        self.preflight.outcome = Some(Outcome { group, at: now, error });
+        self.next_check = now;
+        waiting
     }
 }

@@ -7,10 +7,11 @@
 //! master for that time, with writes paused. Clients are never sent to it.
 
 use super::attempt::FailoverAttempt;
-use super::successor::{self, FrozenReplica};
+use super::successor;
 use crate::model::Address;
 use crate::sentinel::ledger::decision::{AbortKind, Decision};
 use crate::sentinel::ledger::{Ancestor, Failover, IDENTITY_LEVEL};
+use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::rule::{Corrections, GroupView, Output};

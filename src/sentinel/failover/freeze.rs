@@ -2,11 +2,11 @@
 //! frozen. Records their state for the selection.
 
 use super::attempt::FailoverAttempt;
-use super::successor::FrozenReplica;
 use super::switchover::can_hand_over;
 use crate::model::Address;
 use crate::sentinel::ledger::Failover;
 use crate::sentinel::ledger::decision::{AbortKind, Cause};
+use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::replicas::foreign_data::is_foreign_replica;
 use crate::sentinel::rule::{GroupView, Output};

@@ -8,11 +8,12 @@
 
 use super::loss::OffsetHistory;
 use super::preview::preview_failover;
-use super::successor::{self, FrozenReplica};
+use super::successor;
 use crate::model::Address;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::policy::{Guard, PolicyDecision};
 use crate::sentinel::ledger::{Group, Ledger};
+use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::odown::Verdict;
 use crate::sentinel::rule::GroupView;
 use crate::sentinel::rule::hold::{FleetView, active_hold, limited_until};

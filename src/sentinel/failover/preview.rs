@@ -2,9 +2,10 @@
 //! be chosen. The leader uses it before freezing replicas, and EXPLAIN shows the same result to operators.
 
 use super::loss::{self, Loss, OffsetHistory};
-use super::successor::{self, Choice, FrozenReplica};
+use super::successor::{self, Choice};
 use crate::model::{Address, RunId};
 use crate::sentinel::ledger::{Group, Rule};
+use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::instances::Registry;
 use crate::sentinel::monitor::sdown;
 use crate::stdx::time::Instant;

@@ -3,11 +3,11 @@
 //! the outcome, so a retry would only freeze the replicas again.
 
 use super::preview::FailoverPreview;
-use super::successor::FrozenReplica;
 use crate::model::{Address, Offset, ReplId, RunId};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::decision::Cause;
 use crate::sentinel::ledger::settings::group::Settings;
+use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;

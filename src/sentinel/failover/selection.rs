@@ -7,12 +7,13 @@
 use super::attempt::{Dependencies, FailoverAttempt};
 use super::limits::can_only_keep_master;
 use super::loss::{self, OffsetHistory};
-use super::successor::{self, Choice, FrozenReplica};
+use super::successor::{self, Choice};
 use super::trigger::refusal_reason;
 use crate::model::incident::format_byte_count;
 use crate::model::{Address, Offset, RunId, lease};
 use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
 use crate::sentinel::ledger::{Failover, Rule};
+use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::request::Request;

@@ -1,6 +1,7 @@
 //! Table tests of the choice and of the promotion rule.
 
 use super::*;
+use crate::model::{ReplId, RunId};
 use crate::sentinel::ledger::decision::{Decision, Entry};
 use crate::sentinel::ledger::settings::group::Settings;
 use crate::sentinel::ledger::{Ancestor, Ledger, Rule, SyncSet};

@@ -2,10 +2,10 @@
 //! `group::adopt` and `group::recover_master` find the master of such a group.
 
 use crate::model::{Address, Epoch};
-use crate::sentinel::group::adopt::is_displaced;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::info::{InstanceInfo, Role};
 use crate::sentinel::monitor::instances::{Instance, Registry};
+use crate::sentinel::monitor::probe::is_displaced;
 use crate::sentinel::rule::GroupView;
 
 /// The epochs that a group's servers report.

@@ -4,7 +4,7 @@
 use crate::model::NodeId;
 use crate::sentinel::ledger::Ledger;
 use crate::sentinel::ledger::decision::{Decision, LOG_VERSION};
-use crate::sentinel::node::Peer;
+use crate::sentinel::monitor::peer_reports::Peer;
 use std::collections::BTreeMap;
 
 /// The decision that raises the level, if it can rise. `others`: all members but the leader.

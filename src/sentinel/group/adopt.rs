@@ -9,20 +9,13 @@
 
 use crate::model::{Address, Epoch, ReplId};
 use crate::sentinel::failover::unknown_master::ReportedEpochs;
-use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::monitor::info::{BundledRole, InstanceInfo, Role};
+use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::replicas::discovery::discover_waiting;
 use crate::sentinel::replicas::lease::LeaseTracker;
 use crate::sentinel::rule::{Corrections, GroupView, Output};
-
-/// Whether the configured master of a new group reports the replica role.
-pub(crate) fn is_displaced(group: &Group, master: &Instance) -> bool {
-    let follows = |info: &InstanceInfo| info.role == Role::Replica && !info.awaiting();
-    group.run_id.is_none() && master.current().is_some_and(follows)
-}
 
 /// Finds the master of a group for which the ledger has no master process.
 #[derive(Debug, Default)]

@@ -4,12 +4,12 @@
 use super::GroupRuntime;
 use crate::model::incident::{Copy, Evidence, Outcome, Witness};
 use crate::model::{Address, Epoch, NodeId, Offset};
-use crate::sentinel::failover::successor::FrozenReplica;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::{Group, Ledger};
+use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::instances::{Instance, Registry};
+use crate::sentinel::monitor::peer_reports::Peer;
 use crate::sentinel::monitor::{odown, probe, sdown};
-use crate::sentinel::node::Peer;
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeMap;
 

@@ -27,10 +27,10 @@
 //! | `evidence` | adds observations to the incident records |
 //! | `precheck` | rejects a `SENTINEL FAILOVER` that cannot succeed |
 
-pub(crate) mod adopt;
+mod adopt;
 mod after_recovery;
 mod diagnosis;
-pub(crate) mod events;
+mod events;
 pub(crate) mod evidence;
 mod health;
 mod identity;

@@ -2,11 +2,10 @@
 //! them.
 
 use crate::config::hooks::{HookConfig, HookKind};
-use crate::config::sentinel::MasterConfig;
+use crate::config::sentinel::{MasterConfig, SentinelConfig};
 use crate::model::event::{Event, EventKind, Severity};
-use crate::sentinel::ledger::Group;
-use crate::sentinel::node::Sentinel;
-use serde::{Deserialize, Serialize};
+pub use crate::sentinel::ledger::Purpose;
+use crate::sentinel::ledger::{Group, Ledger};
 use std::path::PathBuf;
 
 /// The 2 script types of Redis Sentinel.
@@ -14,16 +13,6 @@ use std::path::PathBuf;
 pub enum Script {
     Notification,
     ClientReconfig,
-}
-
-/// The purpose of a job. An event has at most one job per purpose, so this identifies the job even if
-/// configurations differ between sentinels.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Purpose {
-    Notification,
-    ClientReconfig,
-    Hook,
 }
 
 /// A script or hook to run once for an event.
@@ -61,67 +50,65 @@ impl HookJob {
     }
 }
 
-impl Sentinel {
-    fn configured(&self, group: &str) -> Option<&MasterConfig> {
-        self.config.masters.iter().find(|master| master.name == group)
-    }
+fn configured<'a>(config: &'a SentinelConfig, group: &str) -> Option<&'a MasterConfig> {
+    config.masters.iter().find(|master| master.name == group)
+}
 
-    /// A group's script path: the run-time setting if this sentinel's file allows it, or else the path in the
-    /// file. A sentinel therefore never runs a program that its own file does not name or allow.
-    pub fn script_of(&self, group: &Group, script: Script) -> Option<String> {
-        let (set, file): (_, fn(&MasterConfig) -> Option<&PathBuf>) = match script {
-            Script::Notification => {
-                (&group.settings.notification_script, |config| config.notification_script.as_ref())
-            }
-            Script::ClientReconfig => {
-                (&group.settings.client_reconfig_script, |config| config.client_reconfig_script.as_ref())
-            }
-        };
-        let path = match set {
-            Some(set) if !self.config.deny_scripts_reconfig => set.clone(),
-            _ => self.configured(&group.name).and_then(file)?.display().to_string(),
-        };
-        (!path.is_empty()).then_some(path)
-    }
+/// A group's script path: the run-time setting if this sentinel's file allows it, or else the path in the
+/// file. A sentinel therefore never runs a program that its own file does not name or allow.
+pub(crate) fn script_of(config: &SentinelConfig, group: &Group, script: Script) -> Option<String> {
+    let (set, file): (_, fn(&MasterConfig) -> Option<&PathBuf>) = match script {
+        Script::Notification => {
+            (&group.settings.notification_script, |master| master.notification_script.as_ref())
+        }
+        Script::ClientReconfig => {
+            (&group.settings.client_reconfig_script, |master| master.client_reconfig_script.as_ref())
+        }
+    };
+    let path = match set {
+        Some(set) if !config.deny_scripts_reconfig => set.clone(),
+        _ => configured(config, &group.name).and_then(file)?.display().to_string(),
+    };
+    (!path.is_empty()).then_some(path)
+}
 
-    pub fn hook_of(&self, group: &str, kind: HookKind) -> Option<&HookConfig> {
-        let own = self.configured(group).and_then(|config| config.hooks.get(kind));
-        own.or_else(|| self.config.hooks.get(kind))
-    }
+pub(crate) fn hook_of<'a>(config: &'a SentinelConfig, group: &str, kind: HookKind) -> Option<&'a HookConfig> {
+    let own = configured(config, group).and_then(|master| master.hooks.get(kind));
+    own.or_else(|| config.hooks.get(kind))
+}
 
-    /// The scripts and hooks that this event triggers.
-    pub fn errands(&self, event: &Event) -> Vec<HookJob> {
-        let mut jobs = Vec::new();
-        if event.group.is_empty() {
-            return jobs;
-        }
-        if let Some(group) = self.ledger.group(&event.group) {
-            if event.kind.row().severity == Severity::Warning
-                && let Some(path) = self.script_of(group, Script::Notification)
-            {
-                let argv = vec![path, event.kind.name().to_owned(), event.payload.clone()];
-                jobs.push(HookJob::Script { script: Script::Notification, argv });
-            }
-            if event.kind == EventKind::SwitchMaster
-                && let Some(path) = self.script_of(group, Script::ClientReconfig)
-            {
-                let argv = client_reconfig_args(path, event);
-                jobs.push(HookJob::Script { script: Script::ClientReconfig, argv });
-            }
-        }
-        let kind = match event.kind {
-            EventKind::SwitchMaster => HookKind::PostFailoverMaster,
-            EventKind::FailoverEnd => HookKind::PostFailover,
-            // The next attempt begins at once.
-            EventKind::AbortCaughtUp => return jobs,
-            kind if kind.ends_attempt() => HookKind::OnFailure,
-            _ => return jobs,
-        };
-        if let Some(hook) = self.hook_of(&event.group, kind) {
-            jobs.push(HookJob::Hook { kind, hook: hook.clone() });
-        }
-        jobs
+/// The scripts and hooks that this event triggers.
+pub(crate) fn triggered_by(config: &SentinelConfig, ledger: &Ledger, event: &Event) -> Vec<HookJob> {
+    let mut jobs = Vec::new();
+    if event.group.is_empty() {
+        return jobs;
     }
+    if let Some(group) = ledger.group(&event.group) {
+        if event.kind.row().severity == Severity::Warning
+            && let Some(path) = script_of(config, group, Script::Notification)
+        {
+            let argv = vec![path, event.kind.name().to_owned(), event.payload.clone()];
+            jobs.push(HookJob::Script { script: Script::Notification, argv });
+        }
+        if event.kind == EventKind::SwitchMaster
+            && let Some(path) = script_of(config, group, Script::ClientReconfig)
+        {
+            let argv = client_reconfig_args(path, event);
+            jobs.push(HookJob::Script { script: Script::ClientReconfig, argv });
+        }
+    }
+    let kind = match event.kind {
+        EventKind::SwitchMaster => HookKind::PostFailoverMaster,
+        EventKind::FailoverEnd => HookKind::PostFailover,
+        // The next attempt begins at once.
+        EventKind::AbortCaughtUp => return jobs,
+        kind if kind.ends_attempt() => HookKind::OnFailure,
+        _ => return jobs,
+    };
+    if let Some(hook) = hook_of(config, &event.group, kind) {
+        jobs.push(HookJob::Hook { kind, hook: hook.clone() });
+    }
+    jobs
 }
 
 /// `<master-name> <role> <state> <from-ip> <from-port> <to-ip> <to-port>`. The role is always `leader` and

@@ -1,5 +1,79 @@
-//! Scripts, hooks and webhooks: which of them an event triggers, and how far they have run.
+//! Scripts, hooks and webhooks: which of them an event triggers, and how far they have run. The leader's daemon
+//! runs them, and [`Hooks`] commits their progress so that the next leader does not repeat them.
 
 pub mod job;
 pub mod queue;
 pub(crate) mod webhooks;
+
+use super::Action;
+use super::fleet::view::NodeView;
+use super::ledger::decision::Decision;
+use super::ledger::{Done, Ledger};
+use crate::model::event::EventKind;
+use crate::stdx::time::{Duration, Instant};
+use webhooks::WebhookCursors;
+
+/// Delay before reported progress is proposed, so that one entry covers many jobs.
+const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
+/// Limit on pending events about failed scripts. More would add no information.
+const PENDING_EVENTS_MAX: usize = 64;
+
+/// The progress of scripts, hooks and webhooks that is not committed yet.
+#[derive(Debug, Default)]
+pub(crate) struct Hooks {
+    progress: Done,
+    /// Events about failed scripts and hooks.
+    pending_events: Vec<(EventKind, String)>,
+    next_commit: Option<Instant>,
+    webhooks: WebhookCursors,
+}
+
+impl Hooks {
+    /// Tells the daemon whether this node delivers webhooks and runs scripts and hooks.
+    pub(crate) fn assign(&mut self, node: &NodeView<'_>, ours: bool, actions: &mut Vec<Action>) {
+        webhooks::assign(node.config, node.ledger, ours, actions);
+        // Progress reported in an earlier term is out of date.
+        self.progress = node.ledger.errands_done();
+        actions.push(Action::Errands { done: ours.then(|| self.progress.clone()) });
+    }
+
+    pub(crate) fn on_job_progress(&mut self, now: Instant, done: Done) {
+        self.progress = done;
+        self.next_commit.get_or_insert(now + COMMIT_INTERVAL);
+    }
+
+    pub(crate) fn queue_event(&mut self, now: Instant, kind: EventKind, payload: String) {
+        if self.pending_events.len() < PENDING_EVENTS_MAX {
+            self.pending_events.push((kind, payload));
+        }
+        self.next_commit.get_or_insert(now + COMMIT_INTERVAL);
+    }
+
+    /// As leader, takes the decision that records the jobs' progress, if one is due.
+    pub(crate) fn take_job_progress(&mut self, now: Instant, ledger: &Ledger) -> Option<Decision> {
+        if self.next_commit.is_none_or(|at| at > now) {
+            return None;
+        }
+        self.next_commit = None;
+        let events = std::mem::take(&mut self.pending_events);
+        let done = self.progress.clone();
+        let advanced = done.up_to >= ledger.errands && done != ledger.errands_done();
+        if events.is_empty() && !advanced {
+            return None;
+        }
+        Some(Decision::Errands { up_to: done.up_to, left: done.left, told: events })
+    }
+
+    /// Keeps the events of a decision that could not be proposed, and schedules a retry.
+    pub(crate) fn restore_job_progress(&mut self, now: Instant, decision: Decision) {
+        if let Decision::Errands { told: events, .. } = decision {
+            self.pending_events = events;
+            self.next_commit = Some(now + COMMIT_INTERVAL);
+        }
+    }
+
+    /// When the leader has progress to propose next.
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        self.next_commit.into_iter().chain(self.webhooks.due).min()
+    }
+}

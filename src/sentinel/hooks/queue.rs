@@ -5,10 +5,11 @@
 //! reruns only the jobs that were running, awaiting a retry, or had ended in the last second when the old
 //! leader died. A script that keeps failing does not block the progress record of other jobs.
 
-use super::job::{HookJob, Purpose};
+use super::job::HookJob;
 use crate::model::event::{Event, EventKind};
+pub use crate::sentinel::ledger::Done;
 use crate::stdx::time::{Duration, Instant};
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 /// Maximum number of queued and running jobs. Beyond it, the oldest queued job is dropped.
 const QUEUE_MAX: usize = 256;
@@ -39,14 +40,6 @@ pub enum State {
         since: Instant,
         pid: u32,
     },
-}
-
-/// Fleet-wide progress: the jobs of all events up to `up_to` have run, except those in `left`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Done {
-    pub up_to: u64,
-    /// Event ID and purpose of each unfinished job. Bounded by the queue size.
-    pub left: BTreeSet<(u64, Purpose)>,
 }
 
 impl Done {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::model::event::EventKind;
-use crate::sentinel::hooks::job::Script;
+use crate::sentinel::hooks::job::{Purpose, Script};
 
 const PACE: ScriptTimers =
     ScriptTimers { script_max_runtime: Duration::from_secs(60), script_retry_delay: Duration::from_secs(30) };

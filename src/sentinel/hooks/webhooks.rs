@@ -1,12 +1,14 @@
 //! Assigns webhook delivery to the leader, and batches its delivery progress into the log a few times per
 //! second. The deliveries themselves happen elsewhere.
 
+use super::Hooks;
+use crate::config::sentinel::SentinelConfig;
 use crate::model::status::{DeadLetterStatus, WebhookStatus};
 use crate::model::webhook::{DeadLetter, Progress, WebhookAssignment};
 use crate::sentinel::Action;
+use crate::sentinel::ledger::Ledger;
 use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::node::Sentinel;
-use crate::stdx::time::{Duration, Instant, Now};
+use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(200);
@@ -15,17 +17,17 @@ const DEAD_LETTERS_PER_ENTRY: usize = 32;
 
 /// Delivery progress that has not been proposed yet.
 #[derive(Debug, Default)]
-pub(crate) struct Reports {
+pub(super) struct WebhookCursors {
     cursors: BTreeMap<String, u64>,
     dropped: BTreeMap<String, u64>,
     dead: BTreeMap<String, Vec<DeadLetter>>,
     replayed: BTreeMap<String, Vec<u64>>,
     disabled: BTreeMap<String, String>,
-    pub due: Option<Instant>,
+    pub(super) due: Option<Instant>,
 }
 
-impl Reports {
-    pub fn take(&mut self, now: Instant, progress: Progress) {
+impl WebhookCursors {
+    fn record(&mut self, now: Instant, progress: Progress) {
         let Progress { webhook, up_to, dead, lost, replayed, disabled } = progress;
         let known = self.cursors.entry(webhook.clone()).or_default();
         *known = (*known).max(up_to);
@@ -43,11 +45,6 @@ impl Reports {
             self.disabled.insert(webhook, reason);
         }
         self.due.get_or_insert(now + REPORT_INTERVAL);
-    }
-
-    /// Drops a pending "disabled" report, because the operator's ENABLE is newer.
-    pub fn enabled(&mut self, name: &str) {
-        self.disabled.remove(name);
     }
 
     /// Takes the content of one log entry. Each dropped count is committed together with its dead letters.
@@ -110,62 +107,78 @@ impl Reports {
     }
 }
 
-impl Sentinel {
-    pub(crate) fn assign_webhooks(&self, ours: bool, actions: &mut Vec<Action>) {
-        for webhook in &self.config.webhooks {
-            let office = ours.then(|| self.ledger.webhook_office(&webhook.name));
-            actions.push(Action::Webhook { name: webhook.name.clone(), office });
-        }
+impl Hooks {
+    pub(crate) fn on_webhook_progress(&mut self, now: Instant, progress: Progress) {
+        self.webhooks.record(now, progress);
     }
 
-    /// Updates the local webhook senders after a log entry changed their state.
-    pub(crate) fn update_webhooks(&self, decisions: &[Decision], actions: &mut Vec<Action>) {
-        if !decisions.iter().any(Decision::changes_webhooks) {
-            return;
-        }
-        for webhook in &self.config.webhooks {
-            let asked = |d: &Decision| matches!(d, Decision::Webhook { name, .. } if *name == webhook.name);
-            let wake = decisions.iter().any(asked);
-            let office = Some(WebhookAssignment { wake, ..self.ledger.webhook_office(&webhook.name) });
-            actions.push(Action::Webhook { name: webhook.name.clone(), office });
-        }
+    /// Drops a pending "disabled" report, because the operator's ENABLE is newer.
+    pub(crate) fn webhook_enabled(&mut self, name: &str) {
+        self.webhooks.disabled.remove(name);
     }
 
-    pub(crate) fn report_webhooks(&mut self, now: Now, actions: &mut Vec<Action>) {
-        if !self.is_active_leader() || self.webhooks.due.is_none_or(|at| at > now.mono) {
-            return;
-        }
-        let decision = self.webhooks.next();
-        if self.propose(now, vec![decision.clone()], actions).is_err() {
+    /// As leader, takes the decision that records delivery progress, if one is due. The caller proposes it and
+    /// then calls [`Self::webhook_report_done`].
+    pub(crate) fn take_webhook_report(&mut self, now: Instant) -> Option<Decision> {
+        self.webhooks.due.is_some_and(|at| at <= now).then(|| self.webhooks.next())
+    }
+
+    /// Schedules the next report. `refused` is the last one, if it could not be proposed.
+    pub(crate) fn webhook_report_done(&mut self, now: Instant, refused: Option<Decision>) {
+        if let Some(decision) = refused {
             self.webhooks.put_back(decision);
         }
         let left = !self.webhooks.cursors.is_empty() || !self.webhooks.dead.is_empty();
-        self.webhooks.due = left.then(|| now.mono + REPORT_INTERVAL);
+        self.webhooks.due = left.then(|| now + REPORT_INTERVAL);
     }
+}
 
-    /// The committed delivery status. The daemon adds what only the sender knows.
-    pub(crate) fn webhook_statuses(&self) -> Vec<WebhookStatus> {
-        let status = |webhook: &crate::config::webhook::WebhookConfig| {
-            let delivered_up_to = self.ledger.webhooks.get(&webhook.name).copied().unwrap_or(0);
-            let state = self.ledger.webhook_cares.get(&webhook.name);
-            let filter = webhook.filter();
-            let waiting = self.ledger.events_after(delivered_up_to).filter(|event| filter.wants(event));
-            let replay =
-                state.map_or(0, |state| state.replay.iter().filter(|event| filter.wants(event)).count());
-            let dead = state.map(|state| state.dead.iter().map(dead_letter).collect());
-            WebhookStatus {
-                name: webhook.name.clone(),
-                format: webhook.format.clone(),
-                delivered_up_to,
-                pending: (waiting.count() + replay) as u64,
-                disabled: state.and_then(|state| state.disabled.clone()),
-                dead: dead.unwrap_or_default(),
-                given_up: state.map_or(0, |state| state.given_up),
-                ..WebhookStatus::default()
-            }
-        };
-        self.config.webhooks.iter().map(status).collect()
+pub(super) fn assign(config: &SentinelConfig, ledger: &Ledger, ours: bool, actions: &mut Vec<Action>) {
+    for webhook in &config.webhooks {
+        let office = ours.then(|| ledger.webhook_office(&webhook.name));
+        actions.push(Action::Webhook { name: webhook.name.clone(), office });
     }
+}
+
+/// Updates the local webhook senders after a log entry changed their state.
+pub(crate) fn update(
+    config: &SentinelConfig,
+    ledger: &Ledger,
+    decisions: &[Decision],
+    actions: &mut Vec<Action>,
+) {
+    if !decisions.iter().any(Decision::changes_webhooks) {
+        return;
+    }
+    for webhook in &config.webhooks {
+        let asked = |d: &Decision| matches!(d, Decision::Webhook { name, .. } if *name == webhook.name);
+        let wake = decisions.iter().any(asked);
+        let office = Some(WebhookAssignment { wake, ..ledger.webhook_office(&webhook.name) });
+        actions.push(Action::Webhook { name: webhook.name.clone(), office });
+    }
+}
+
+/// The committed delivery status. The daemon adds what only the sender knows.
+pub(crate) fn statuses(config: &SentinelConfig, ledger: &Ledger) -> Vec<WebhookStatus> {
+    let status = |webhook: &crate::config::webhook::WebhookConfig| {
+        let delivered_up_to = ledger.webhooks.get(&webhook.name).copied().unwrap_or(0);
+        let state = ledger.webhook_cares.get(&webhook.name);
+        let filter = webhook.filter();
+        let waiting = ledger.events_after(delivered_up_to).filter(|event| filter.wants(event));
+        let replay = state.map_or(0, |state| state.replay.iter().filter(|event| filter.wants(event)).count());
+        let dead = state.map(|state| state.dead.iter().map(dead_letter).collect());
+        WebhookStatus {
+            name: webhook.name.clone(),
+            format: webhook.format.clone(),
+            delivered_up_to,
+            pending: (waiting.count() + replay) as u64,
+            disabled: state.and_then(|state| state.disabled.clone()),
+            dead: dead.unwrap_or_default(),
+            given_up: state.map_or(0, |state| state.given_up),
+            ..WebhookStatus::default()
+        }
+    };
+    config.webhooks.iter().map(status).collect()
 }
 
 fn dead_letter(letter: &DeadLetter) -> DeadLetterStatus {

@@ -5,7 +5,7 @@ use super::settings::group::Settings;
 use super::{IDENTITY_LEVEL, Policy, ServerRecord};
 use crate::model::status::PUBLISHED;
 use crate::model::{Address, Epoch, GroupId, NodeId, Offset, ReplId, RunId};
-use crate::sentinel::replicas::min_replicas::MinReplicas;
+use crate::sentinel::ledger::MinReplicas;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

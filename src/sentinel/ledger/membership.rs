@@ -9,7 +9,7 @@ use super::settings::group::Settings;
 use super::{Group, Ledger};
 use crate::model::event::{EventKind, Subject};
 use crate::model::{Address, NodeId};
-use crate::sentinel::monitor::seal::required_level;
+use crate::sentinel::ledger::seal::required_level;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -12,6 +12,7 @@ mod events;
 mod expiry;
 mod features;
 mod group;
+mod hook_progress;
 mod incidents;
 mod limits;
 mod membership;
@@ -20,17 +21,15 @@ pub mod policy;
 mod problems;
 mod recovered;
 mod relocation;
+pub(crate) mod seal;
 mod sentinel_down;
 mod servers;
 pub mod settings;
 mod switch;
 pub mod webhooks;
 
-use super::hooks::job::Purpose;
-use super::hooks::queue::Done;
 use crate::model::event::{Event, EventKind};
 use crate::model::{Address, Epoch, NodeId};
-use crate::sentinel::drill::Drills;
 use serde::{Deserialize, Serialize};
 use settings::fleet::FleetSettings;
 use settings::node::OwnSettings;
@@ -40,14 +39,17 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 #[doc(hidden)]
 pub use crate::sentinel::compat::in_ledger::*;
 pub use apply::policy::{FleetHeld, Handover, Held, Pause, Policy, Recovery};
+pub use drills::{CARDS_MAX, Considered, Drill, DrillDecision, Drills, Plan};
 pub use features::{BASE_LEVEL, IDENTITY_LEVEL};
 pub(crate) use group::quorum_for;
 pub use group::{
     Ancestor, Failover, Group, Managed, Phase, Rule, Scheduled, StandBy, SyncSet, refusal_summary,
 };
+pub use hook_progress::{Done, Purpose};
 pub use incidents::{INCIDENTS_MAX, Incidents};
 pub(crate) use limits::groups_max;
 pub use membership::{Job, Member, MemberDecision, Membership};
+pub use plans::MinReplicas;
 pub(crate) use recovered::Survivor;
 pub use servers::{Absence, ServerRecord};
 

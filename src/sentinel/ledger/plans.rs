@@ -4,9 +4,21 @@ use super::decision::Decision;
 use super::events::{EventWriter, detail};
 use super::{Group, Scheduled};
 use crate::model::event::EventKind;
-use crate::sentinel::replicas::min_replicas::describe;
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
+use serde::{Deserialize, Serialize};
+
+/// `min-replicas-to-write` and `min-replicas-max-lag`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MinReplicas {
+    pub count: usize,
+    pub lag_s: u64,
+}
+
+/// Formats the value for event payloads.
+fn describe(value: MinReplicas) -> String {
+    format!("#to-write {} max-lag {}", value.count, value.lag_s)
+}
 
 impl Group {
     pub(super) fn apply_plan(&mut self, decision: &Decision, writer: &mut EventWriter<'_>) {

@@ -1,4 +1,4 @@
-//! The problems that are open in the ledger. The event history is too short to tell, so webhooks that keep
+//! The problems that are open in the ledger. The event history is too short to show them, so webhooks that keep
 //! alerts open need this list after a restart or a snapshot.
 
 use super::events::{EventWriter, detail};

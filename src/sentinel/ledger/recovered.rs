@@ -13,7 +13,7 @@ use crate::model::{Address, Epoch, NodeId, ReplId, recovery};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// More log entries or events than a fleet produces while one of its sentinels is away.
+/// More log entries or events than a fleet produces while one of its sentinels is down.
 const JUMP: u64 = 10_000_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,15 +1,15 @@
 //! This sentinel's own observations of each instance. Not replicated or persisted. Filled by `probe` and
-//! evaluated by `subjective`.
+//! evaluated by `sdown`.
 
+use super::hello::HelloSubscribers;
 use super::info::InstanceInfo;
+use super::known_data::KnownData;
 use super::latency::Latency;
 use super::request::{Request, RequestId};
 use super::servers::Ownership;
 use crate::model::status::ProbeStatus;
 use crate::model::{Address, TlsFault};
 use crate::sentinel::Rejection;
-use crate::sentinel::group::events::other_sentinels::HelloSubscribers;
-use crate::sentinel::replicas::foreign_data::KnownData;
 use crate::stdx::time::{Duration, Instant};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -3,11 +3,10 @@
 //! lost the master too. While a replica still receives data from it, the master is unreachable, not down.
 
 use super::instances::{Instance, Registry};
+use super::peer_reports::{Peer, View};
 use super::sdown;
 use crate::model::{Address, NodeId};
-use crate::sentinel::fleet::peer::View;
 use crate::sentinel::ledger::Group;
-use crate::sentinel::node::Peer;
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// The server is alive and serves the clients it has, so this is no reason for a failover.
+/// The server is alive and serves the clients it has, so this does not justify a failover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rejection {
     MaxClients,

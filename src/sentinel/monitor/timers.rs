@@ -25,6 +25,13 @@ pub(crate) fn aligned_deadline(now: Instant, pace: Duration, key: &Address, inst
     if at < Instant::ZERO + phase { at } else { at.earlier_by(phase).down_to(pace) + phase }
 }
 
+/// What a deadline is for: a group check or an instance probe.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Timer {
+    Group(String),
+    Instance(Address),
+}
+
 #[derive(Clone, Debug)]
 pub struct Schedule<K> {
     at: BTreeMap<K, Instant>,

@@ -1,27 +1,48 @@
 //! Executes the actions of the Raft core and applies committed entries: emits events, starts or stops
 //! monitoring instances, and replies to the requesting client.
 
-use super::{Sentinel, Timer};
+use super::Sentinel;
 use crate::consensus;
-use crate::model::Address;
 use crate::sentinel::fleet::proposals::OUTCOME_UNKNOWN;
 use crate::sentinel::group::GroupRuntime;
+use crate::sentinel::hooks::webhooks;
 use crate::sentinel::ledger::decision::{Decision, Entry};
 use crate::sentinel::ledger::{Ledger, MemberDecision};
-use crate::sentinel::monitor::instances::Instance;
-use crate::sentinel::{Action, PeerMessage};
+use crate::sentinel::{Action, PeerMessage, drill};
 use crate::stdx::time::Now;
 use std::collections::BTreeSet;
 
+/// The local results of applying the log.
+#[derive(Debug, Default)]
+pub(super) struct ApplyState {
+    /// Id of the latest event emitted since startup.
+    last_emitted_event: u64,
+    snapshot_too_large: Option<consensus::StateTooLarge>,
+    /// A fatal error was reported, so no more input is handled.
+    failed: bool,
+}
+
+impl ApplyState {
+    pub(super) fn has_failed(&self) -> bool {
+        self.failed
+    }
+}
+
 impl Sentinel {
-    pub(crate) fn step_consensus(&mut self, now: Now, input: consensus::Input, actions: &mut Vec<Action>) {
+    /// Set when the committed state no longer fits into a snapshot. Nothing is lost, but the log grows
+    /// without bound.
+    pub fn outgrown(&self) -> Option<consensus::StateTooLarge> {
+        self.applying.snapshot_too_large
+    }
+
+    pub(super) fn step_consensus(&mut self, now: Now, input: consensus::Input, actions: &mut Vec<Action>) {
         let mut out = Vec::new();
         self.consensus.handle(now, input, &mut out);
         self.handle_consensus_actions(now, out, false, actions);
     }
 
     /// Forwards Raft's persist and send actions, and applies committed entries.
-    pub(crate) fn handle_consensus_actions(
+    pub(super) fn handle_consensus_actions(
         &mut self,
         now: Now,
         out: Vec<consensus::Action>,
@@ -46,7 +67,7 @@ impl Sentinel {
         if self.consensus.snapshot_due() {
             let mut out = Vec::new();
             let result = self.consensus.compact(self.consensus.applied(), self.ledger.encode(), &mut out);
-            self.snapshot_too_large = result.err();
+            self.applying.snapshot_too_large = result.err();
             for action in out {
                 if let consensus::Action::Persist(persist) = action {
                     actions.push(Action::Persist(persist));
@@ -56,7 +77,7 @@ impl Sentinel {
     }
 
     fn stop_fatally(&mut self, message: String, rejoin: bool, actions: &mut Vec<Action>) {
-        self.ended = true;
+        self.applying.failed = true;
         actions.push(Action::Fatal { message, rejoin });
     }
 
@@ -86,12 +107,13 @@ impl Sentinel {
         {
             self.ledger.last_event_id = self.ledger.last_event_id.saturating_sub(1);
         }
-        self.commits.applied(index, now.mono);
+        self.proposals.applied(index, now.mono);
         self.release_servers(now.mono, index, &entry.decisions, actions);
         for event in self.ledger.apply(index, &entry) {
-            self.last_emitted_event = event.id;
+            self.applying.last_emitted_event = event.id;
             let exit = if replayed { None } else { self.crash_after(event.kind) };
-            self.note_emitted_event(&event);
+            self.membership.on_event(&event);
+            self.monitor.on_event(&event);
             self.failover_replies.note(&event);
             actions.push(Action::Emit { event, replayed });
             actions.extend(exit);
@@ -102,11 +124,11 @@ impl Sentinel {
         let touched: BTreeSet<&str> = entry.decisions.iter().filter_map(Decision::group).collect();
         for group in touched {
             self.sync_group(now, group, actions);
-            if let Some(own) = self.groups.get_mut(group) {
-                own.applied(index);
+            if let Some(runtime) = self.groups.get_mut(group) {
+                runtime.applied(index);
                 let switches = |d: &Decision| matches!(d, Decision::Switch { group: of, .. } if of == group);
                 if !replayed && entry.decisions.iter().any(switches) {
-                    own.note_switch(index, now.mono);
+                    runtime.note_switch(index, now.mono);
                 }
             }
         }
@@ -117,26 +139,25 @@ impl Sentinel {
             self.sync_peers();
         }
         for decision in &entry.decisions {
-            self.drill_applied(decision, replayed, actions);
+            drill::on_applied(&view!(self), decision, replayed, actions);
             if matches!(decision, Decision::Member(MemberDecision::Admit { .. })) {
                 self.check_binding(actions);
             }
             if let Decision::Lead { node, .. } = decision {
                 self.check_binding(actions);
                 if !replayed {
-                    self.assign_webhooks(*node == self.config.id, actions);
-                    self.assign_hook_jobs(*node == self.config.id, actions);
+                    self.hooks.assign(&view!(self), *node == self.config.id, actions);
                 }
             }
         }
         if !replayed && self.is_active_leader() {
-            self.update_webhooks(&entry.decisions, actions);
+            webhooks::update(&self.config, &self.ledger, &entry.decisions, actions);
         }
-        if let Some((asked_in, asker)) = self.pending.remove(&index) {
-            if asked_in != term {
-                self.answer(asker, Some(OUTCOME_UNKNOWN), actions);
-            } else if !self.releases.defer_answer(index, asker) {
-                self.answer_applied(now.mono, asker, &entry.decisions, actions);
+        if let Some((proposed_in, reply_to)) = self.proposals.take_pending(index) {
+            if proposed_in != term {
+                reply_to.answer(Some(OUTCOME_UNKNOWN), actions);
+            } else if !self.releases.defer_answer(index, reply_to) {
+                self.answer_applied(now.mono, reply_to, &entry.decisions, actions);
             }
         }
     }
@@ -149,11 +170,11 @@ impl Sentinel {
             Err(error) => return self.stop_fatally(error.to_string(), false, actions),
             Ok(ledger) => self.ledger = ledger,
         }
-        let last_emitted = self.last_emitted_event;
+        let last_emitted = self.applying.last_emitted_event;
         for event in self.ledger.events_after(last_emitted) {
             actions.push(Action::Emit { event: event.clone(), replayed });
         }
-        self.last_emitted_event = self.ledger.last_event_id;
+        self.applying.last_emitted_event = self.ledger.last_event_id;
         let known: BTreeSet<String> = self.ledger.groups.keys().chain(self.groups.keys()).cloned().collect();
         for group in known {
             self.sync_group(now, &group, actions);
@@ -167,12 +188,12 @@ impl Sentinel {
     fn check_binding(&mut self, actions: &mut Vec<Action>) {
         let id = self.config.id;
         let Some(bound) = self.ledger.voters.get(&id).map(|voter| voter.uuid.clone()) else { return };
-        if bound != self.identity.uuid {
+        if bound != self.local.identity().uuid {
             self.stop_fatally(
                 format!(
                     "sentinel id {id} belongs to another data directory ({bound}, ours is {}): a lost or copied \
                      directory must not vote again under the old id",
-                    self.identity.uuid
+                    self.local.identity().uuid
                 ),
                 true,
                 actions,
@@ -180,52 +201,30 @@ impl Sentinel {
         }
     }
 
-    /// Makes the set of monitored instances match the ledger.
+    /// Makes the monitored instances and the group's runtime state match the ledger.
     fn sync_group(&mut self, now: Now, name: &str, actions: &mut Vec<Action>) {
-        let group = self.ledger.group(name);
-        let gone: Vec<Address> = self
-            .registry
-            .iter()
-            .filter(|(address, instance)| instance.group == name && !group.is_some_and(|g| g.knows(address)))
-            .map(|(address, _)| address.clone())
-            .collect();
-        for instance in gone {
-            self.registry.remove(&instance);
-            self.schedule.remove(&Timer::Instance(instance.clone()));
+        for instance in self.monitor.remove_departed(&self.ledger, name) {
             if !self.releases.awaits(&instance) {
                 actions.push(Action::Unwatch { instance });
             }
         }
-        let timer = Timer::Group(name.to_owned());
-        if group.is_none() {
+        let Some(group) = self.ledger.group(name) else {
             self.groups.remove(name);
             self.guard.forget(name);
-            self.forget_credentials(name);
-            self.schedule.remove(&timer);
+            self.monitor.forget_group(name);
             return;
         };
         // A server that is monitored again needs a new link.
-        let releasing =
-            group.iter().flat_map(|group| group.instances()).filter(|at| self.releases.awaits(at));
+        let releasing = group.instances().filter(|at| self.releases.awaits(at));
         for address in releasing.cloned().collect::<Vec<_>>() {
             self.end_release(&address, actions);
         }
-        self.sync_credentials(name, actions);
-        let auth = self.auth_of(name);
-        let Some(group) = self.ledger.group(name) else { return };
         self.groups.entry(name.to_owned()).or_insert_with(|| {
             let in_file = self.config.masters.iter().filter(|master| master.name == name);
             let configured =
                 in_file.flat_map(|master| std::iter::once(&master.address).chain(&master.replicas));
             Box::new(GroupRuntime::new(now.mono, configured.cloned().collect()))
         });
-        for address in group.instances() {
-            if self.registry.get(address).is_none() {
-                actions.push(Action::Watch { instance: address.clone(), auth: auth.clone() });
-                self.registry.insert(address.clone(), Instance::new(name, now.mono));
-                self.schedule.set(&Timer::Instance(address.clone()), now.mono);
-            }
-        }
-        self.schedule.sooner(&timer, now.mono);
+        self.monitor.watch_group(now.mono, &self.ledger, name, actions);
     }
 }

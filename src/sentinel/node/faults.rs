@@ -21,7 +21,7 @@ impl Sentinel {
         self.simulated_failures
     }
 
-    pub(crate) fn crash_after(&self, kind: EventKind) -> Option<Action> {
+    pub(super) fn crash_after(&self, kind: EventKind) -> Option<Action> {
         let (flag, why) = match kind {
             EventKind::ElectedLeader => (CRASH_AFTER_ELECTION, "crash-after-election"),
             EventKind::PromotedReplica => (CRASH_AFTER_PROMOTION, "crash-after-promotion"),

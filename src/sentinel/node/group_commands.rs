@@ -1,13 +1,13 @@
 //! Calls the group rules that an operator's command involves: before it is proposed, when it is applied, and
 //! when its reply is due.
 
-use super::{ReplyTo, Sentinel};
+use super::Sentinel;
 use crate::model::{Address, NodeId};
 use crate::sentinel::failover::switchover::scheduled;
+use crate::sentinel::fleet::proposals::ReplyTo;
 use crate::sentinel::group::evidence::Observations;
 use crate::sentinel::group::precheck;
 use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::monitor::probe;
 use crate::sentinel::monitor::request::RequestId;
 use crate::sentinel::replicas::{min_replicas, release, reset};
 use crate::sentinel::{Action, Command, FailoverRequest};
@@ -15,14 +15,14 @@ use crate::stdx::time::{Instant, Now};
 
 impl Sentinel {
     /// The error if this leader's observations rule out the requested switchover.
-    pub(crate) fn switchover_error(&self, now: Instant, command: &Command) -> Option<String> {
+    pub(super) fn switchover_error(&self, now: Instant, command: &Command) -> Option<String> {
         let Command::Failover { name, wish: FailoverRequest::Now(how) } = command else { return None };
         let runtime = self.groups.get(name).map(Box::as_ref);
-        precheck::switchover_error(now, self.ledger.group(name)?, &self.registry, runtime, how)
+        precheck::switchover_error(now, self.ledger.group(name)?, self.monitor.registry(), runtime, how)
     }
 
     /// The error if a switchover is scheduled for a time in the past.
-    pub(crate) fn past_schedule_error(&self, now: Now, command: &Command) -> Option<String> {
+    pub(super) fn past_schedule_error(&self, now: Now, command: &Command) -> Option<String> {
         let Command::Failover { name, wish: FailoverRequest::At { at_ms, .. } } = command else {
             return None;
         };
@@ -31,28 +31,28 @@ impl Sentinel {
     }
 
     /// Handles FAILOVER with FORCE in a group without a known master. Returns whether it applied.
-    pub(crate) fn accept_data_loss(&mut self, command: &Command) -> bool {
+    pub(super) fn accept_data_loss(&mut self, command: &Command) -> bool {
         let Command::Failover { name, wish: FailoverRequest::Now(how) } = command else { return false };
         let (Some(group), Some(runtime)) = (self.ledger.group(name), self.groups.get_mut(name)) else {
             return false;
         };
-        how.force && runtime.accept_data_loss(group, &self.registry)
+        how.force && runtime.accept_data_loss(group, self.monitor.registry())
     }
 
-    pub(crate) fn attach_evidence(&self, now: Now, decisions: &mut Vec<Decision>) {
+    pub(super) fn attach_evidence(&self, now: Now, decisions: &mut Vec<Decision>) {
         self.observations().attach_evidence(now, decisions);
     }
 
-    pub(crate) fn attach_request_evidence(&self, now: Now, through: NodeId, decisions: &mut Vec<Decision>) {
+    pub(super) fn attach_request_evidence(&self, now: Now, through: NodeId, decisions: &mut Vec<Decision>) {
         self.observations().attach_request_evidence(now, through, decisions);
     }
 
     fn observations(&self) -> Observations<'_> {
         Observations {
             id: self.config.id,
-            started_at: self.started_at,
+            started_at: self.local.started_at(),
             ledger: &self.ledger,
-            registry: &self.registry,
+            registry: self.monitor.registry(),
             peers: &self.peers,
             groups: &self.groups,
         }
@@ -66,19 +66,25 @@ impl Sentinel {
         decisions: &[Decision],
         actions: &mut Vec<Action>,
     ) {
-        if !self.failover_replies.defer(now, &self.ledger, decisions, reply_to, self.commits.latest()) {
-            self.answer(reply_to, None, actions);
+        if !self.failover_replies.defer(
+            now,
+            &self.ledger,
+            decisions,
+            reply_to,
+            self.proposals.latency().latest(),
+        ) {
+            reply_to.answer(None, actions);
         }
     }
 
-    pub(crate) fn answer_failovers(&mut self, now: Instant, actions: &mut Vec<Action>) {
+    pub(super) fn answer_failovers(&mut self, now: Instant, actions: &mut Vec<Action>) {
         for (reply_to, error) in self.failover_replies.take_due(now, &self.ledger) {
-            self.answer(reply_to, error.as_deref(), actions);
+            reply_to.answer(error.as_deref(), actions);
         }
     }
 
-    pub(crate) fn protect_replicas_from_reset(&self, now: Instant, decisions: &mut Vec<Decision>) {
-        reset::protect_replicas(&self.ledger, &self.registry, now, decisions);
+    pub(super) fn protect_replicas_from_reset(&self, now: Instant, decisions: &mut Vec<Decision>) {
+        reset::protect_replicas(&self.ledger, self.monitor.registry(), now, decisions);
     }
 
     /// Notes replicas that returned while an applied SENTINEL RESET was being committed.
@@ -87,13 +93,13 @@ impl Sentinel {
             if let Decision::Reset { group, forget } = decision
                 && let Some(runtime) = self.groups.get_mut(group)
             {
-                let returned = reset::returned_replicas(&self.ledger, &self.registry, group, forget);
+                let returned = reset::returned_replicas(&self.ledger, self.monitor.registry(), group, forget);
                 runtime.note_returned_replicas(now, returned);
             }
         }
     }
 
-    pub(crate) fn restore_min_replicas_on_remove(
+    pub(super) fn restore_min_replicas_on_remove(
         &mut self,
         now: Instant,
         decisions: &[Decision],
@@ -101,8 +107,7 @@ impl Sentinel {
     ) {
         for group in decisions.iter().filter_map(removed_group).filter_map(|name| self.ledger.group(name)) {
             for (address, request) in min_replicas::restore_requests(group) {
-                let Some(instance) = self.registry.get_mut(address) else { continue };
-                probe::send(instance, address, now, request, group, &mut self.next_request, actions);
+                self.monitor.send(now, group, address, request, actions);
             }
         }
     }
@@ -116,10 +121,8 @@ impl Sentinel {
         actions: &mut Vec<Action>,
     ) {
         for group in decisions.iter().filter_map(removed_group).filter_map(|name| self.ledger.group(name)) {
-            for (address, request) in release::release_requests(group, &self.registry) {
-                let Some(instance) = self.registry.get_mut(address) else { continue };
-                let id = self.next_request;
-                if probe::send(instance, address, now, request, group, &mut self.next_request, actions) {
+            for (address, request) in release::release_requests(group, self.monitor.registry()) {
+                if let Some(id) = self.monitor.send(now, group, address, request, actions) {
                     self.releases.note_sent(now, address.clone(), id, index);
                 }
             }
@@ -145,7 +148,7 @@ impl Sentinel {
 
     pub(super) fn end_release(&mut self, address: &Address, actions: &mut Vec<Action>) {
         if let Some(reply_to) = self.releases.end(address, actions) {
-            self.answer(reply_to, None, actions);
+            reply_to.answer(None, actions);
         }
     }
 }

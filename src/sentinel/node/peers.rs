@@ -1,44 +1,38 @@
-//! Peer state and the handling of peer messages.
-//!
-//! Invariants: reports from a peer whose id is bound to another data directory are ignored, and a view is
-//! never dated later than the heartbeat it answers.
+//! Routes peer links and peer messages.
 
-use super::{Sentinel, Timer};
+use super::Sentinel;
 use crate::consensus::{self, Role};
-use crate::model::{Address, NodeId};
+use crate::model::NodeId;
+use crate::sentinel::fleet::leadership::state_check;
+use crate::sentinel::fleet::membership::peer_record;
 use crate::sentinel::fleet::peer::View;
-use crate::sentinel::fleet::proposals;
+use crate::sentinel::fleet::peers::Handshake;
 use crate::sentinel::replicas::lease::LeaseReply;
 use crate::sentinel::replicas::lease::relay::RelayRequest;
 use crate::sentinel::{Action, PeerMessage};
-use crate::stdx::time::{Duration, Instant, Now};
-use std::collections::BTreeSet;
-
-/// Another voter, as this one knows it.
-#[derive(Clone, Debug, Default)]
-pub struct Peer {
-    pub address: Option<Address>,
-    /// The address in its last handshake, which may be newer than the committed one.
-    pub announced: Option<Address>,
-    pub uuid: String,
-    pub run_id: String,
-    pub connected: bool,
-    /// Its id is bound to another data directory, so its reports and acknowledgements are ignored.
-    pub rejected: bool,
-    /// Receives the log but has no vote. Its views are not counted.
-    pub learner: bool,
-    pub log_version: u16,
-    pub heard_at: Option<Instant>,
-    /// Its latest reported views, dated by `views_at`.
-    pub views: Vec<View>,
-    pub views_at: Option<Instant>,
-}
+use crate::stdx::time::{Instant, Now};
 
 impl Sentinel {
     /// Records that a peer is alive. Needed because followers send messages only to the leader.
     pub fn peer_lives(&mut self, id: NodeId, heard_at: Instant) {
-        if let Some(peer) = self.peers.get_mut(&id) {
-            peer.heard_at = peer.heard_at.max(Some(heard_at));
+        self.peers.note_alive(id, heard_at);
+    }
+
+    pub(super) fn peer_up(&mut self, now: Now, id: NodeId, handshake: Handshake, actions: &mut Vec<Action>) {
+        if self.has_removed(id) {
+            return;
+        }
+        let accepted = self.peers.connect(now.mono, id, handshake, &self.ledger);
+        self.membership.bump_version();
+        if !accepted {
+            return;
+        }
+        self.membership.note_linked(id);
+        if self.is_active_leader()
+            && let Some(decision) = peer_record(&view!(self), id)
+        {
+            // If the proposal is lost, the next leader or the next connection repeats it.
+            let _ = self.propose(now, vec![decision], actions);
         }
     }
 
@@ -50,23 +44,22 @@ impl Sentinel {
         actions: &mut Vec<Action>,
     ) {
         let is_raft = match &message {
-            PeerMessage::Raft(bytes) if !self.accepts_raft(from, bytes) => return,
+            PeerMessage::Raft(bytes) if !self.membership.accepts_raft(&view!(self), from, bytes) => return,
             other => matches!(other, PeerMessage::Raft(_)),
         };
-        let Some(peer) = self.peers.get_mut(&from).filter(|peer| is_raft || !peer.rejected) else { return };
-        peer.heard_at = Some(now.mono);
+        if !self.peers.on_message(now.mono, from, is_raft) {
+            return;
+        }
         match message {
             PeerMessage::Raft(bytes) => {
                 self.step_consensus(now, consensus::Input::Message { from, bytes }, actions)
             }
             PeerMessage::Beat { term, sequence, confirmed_ms_ago, commit, echo_us } => {
                 if term == self.consensus.term() && self.consensus.leader() == Some(from) {
-                    // A stamp from before a reboot can lie in the future, and would keep this sentinel fresh until then.
-                    self.heartbeats.heard(echo_us.min(now.mono.as_micros()), confirmed_ms_ago, commit);
-                    self.heartbeats.measure_lag(now.mono);
-                    // Each of the two round trips in the lag also waits for the next heartbeat.
-                    let heartbeat = Duration::from_millis(self.config.raft.heartbeat_milliseconds);
-                    self.consensus.set_round_trip((self.heartbeats.lag() / 2).saturating_sub(heartbeat));
+                    let raft = &self.config.raft;
+                    let round_trip =
+                        self.leadership.on_heartbeat(now.mono, echo_us, confirmed_ms_ago, commit, raft);
+                    self.consensus.set_round_trip(round_trip);
                     let stamp_us = now.mono.as_micros();
                     let views = self.views(now.mono);
                     let message = PeerMessage::BeatAck { term, sequence, stamp_us, views };
@@ -77,31 +70,19 @@ impl Sentinel {
                 if term != self.consensus.term() || self.consensus.role() != Role::Leader {
                     return;
                 }
-                let (members, own) = (self.consensus.members(), self.config.id);
-                let is_majority = |from: &BTreeSet<NodeId>| {
-                    let with_us = from.iter().copied().chain([own]).collect();
-                    members.is_majority(&with_us)
-                };
-                // Dated by the heartbeat's send time, because the acknowledgement may have been queued in a
-                // socket.
-                let confirmed_before = self.heartbeats.confirmed_at();
-                let made_at = self.heartbeats.acknowledged(from, sequence, stamp_us, is_majority);
-                if self.heartbeats.confirmed_at() > confirmed_before {
-                    self.heartbeats.measure_round_trip(now.mono);
-                    self.consensus.set_round_trip(self.heartbeats.round_trip());
-                }
-                let Some(made_at) = made_at else { return };
-                if peer.views_at.is_some_and(|known| known > made_at) {
-                    return;
-                }
+                let (own, consensus) = (self.config.id, &mut self.consensus);
+                let sent_at =
+                    self.leadership.on_heartbeat_ack(now.mono, from, sequence, stamp_us, own, consensus);
+                let Some(sent_at) = sent_at else { return };
+                let views = self.peers.record_views(from, views, sent_at);
                 for view in views.iter().filter(|view| view.sdown || view.refused_ms.is_some()) {
-                    self.schedule.sooner(&Timer::Group(view.group.clone()), now.mono);
+                    self.monitor.wake_group(&view.group, now.mono);
                 }
-                peer.views = views;
-                peer.views_at = Some(made_at);
             }
             PeerMessage::State { applied, digest } => {
-                self.compare_state(now, from, applied, digest, actions);
+                if state_check::has_diverged(&view!(self), from, applied, digest) {
+                    self.adopt_leader_state(now, actions);
+                }
             }
             PeerMessage::Forward { id, argv } => {
                 self.on_forwarded_command(now, from, id, &argv, actions);
@@ -111,18 +92,28 @@ impl Sentinel {
                 self.relay_lease(now.mono, from, asked, actions);
             }
             PeerMessage::Relayed { group, instance, generation, stamp, vouched, version } => {
-                if let Some(own) = self.groups.get_mut(&group) {
+                if let Some(runtime) = self.groups.get_mut(&group) {
                     let stamped = LeaseReply { stamp, vouched, renewed_by_replicas: false, version };
-                    own.lease_mut().relayed(now.mono, &instance, from, generation, stamped);
-                    self.schedule.sooner(&Timer::Group(group), now.mono);
+                    runtime.lease_mut().relayed(now.mono, &instance, from, generation, stamped);
+                    self.monitor.wake_group(&group, now.mono);
                 }
             }
             PeerMessage::Join(request) => self.admit(now, &request, actions),
             PeerMessage::Forwarded { id, error } => {
-                if let Some((session, _)) = self.forwarded.remove(&id) {
-                    actions.push(proposals::respond(session, error.as_deref()));
-                }
+                self.proposals.on_leader_reply(id, error.as_deref(), actions);
             }
         }
+    }
+
+    /// This sentinel's reports on the degraded groups, for the leader.
+    fn views(&self, now: Instant) -> Vec<View> {
+        let degraded = self.groups.iter().filter(|(_, runtime)| runtime.is_degraded());
+        self.monitor.views(now, &self.ledger, degraded.map(|(name, _)| name))
+    }
+
+    fn adopt_leader_state(&mut self, now: Now, actions: &mut Vec<Action>) {
+        let mut out = Vec::new();
+        self.consensus.adopt_state("its state differs from the leader's at the same log index", &mut out);
+        self.handle_consensus_actions(now, out, false, actions);
     }
 }

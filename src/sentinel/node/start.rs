@@ -2,25 +2,27 @@
 //!
 //! Invariant: a sentinel whose past votes are uncertain does not start. It must rejoin under a new id.
 
-use super::{Identity, Peer, Sentinel};
+use super::Sentinel;
+use super::apply::ApplyState;
 use crate::config::sentinel::SentinelConfig;
 use crate::consensus::{self, Consensus};
 use crate::model::{Address, NodeId};
-use crate::sentinel::drill::Preflight;
+use crate::sentinel::drill::DrillCoordinator;
 use crate::sentinel::failover::limits::FleetGuard;
-use crate::sentinel::fleet::heartbeat::HeartbeatTracker;
-use crate::sentinel::fleet::membership::MembershipJobState;
-use crate::sentinel::fleet::proposals::latency::CommitLatency;
-use crate::sentinel::hooks::queue::Done;
-use crate::sentinel::hooks::webhooks::Reports;
+use crate::sentinel::failover::switchover::replies::FailoverReplies;
+use crate::sentinel::fleet::leadership::Leadership;
+use crate::sentinel::fleet::local::{Identity, LocalNode};
+use crate::sentinel::fleet::membership::MembershipManager;
+use crate::sentinel::fleet::peers::Peers;
+use crate::sentinel::fleet::proposals::Proposals;
+use crate::sentinel::hooks::Hooks;
 use crate::sentinel::injected_bugs::InjectedBugs;
 use crate::sentinel::ledger::{BadSnapshot, Ledger};
-use crate::sentinel::monitor::credentials::Credentials;
-use crate::sentinel::monitor::instances::Registry;
-use crate::sentinel::monitor::timers::Schedule;
+use crate::sentinel::monitor::Monitor;
+use crate::sentinel::replicas::release::Releases;
 use crate::sentinel::{Action, Auth};
 use crate::stdx::time::Now;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
@@ -74,53 +76,25 @@ impl Sentinel {
             compact_after_entries: 4096,
         };
         let (consensus, first) = Consensus::new(settings, stored, seed, now)?;
-        let peers = config.peers.iter().filter(|peer| peer.id != config.id);
         let mut this = Sentinel {
             config: config.clone(),
-            identity,
-            address,
-            credentials: Credentials::new(auth),
-            bugs: InjectedBugs::default(),
-            releases: Default::default(),
-            started_at: now.mono,
+            local: LocalNode::new(identity, address, now.mono),
             consensus,
             ledger: Ledger::default(),
-            last_emitted_event: 0,
-            heartbeats: HeartbeatTracker::default(),
-            next_heartbeat: now.mono,
-            next_digest: now.mono,
-            leader_since: None,
-            announced_term: 0,
-            leadership_offered_at: None,
-            peers: peers
-                .map(|peer| (peer.id, Peer { address: Some(peer.address.clone()), ..Peer::default() }))
-                .collect(),
-            registry: Registry::default(),
+            applying: ApplyState::default(),
+            leadership: Leadership::new(now.mono),
+            peers: Peers::new(config),
+            membership: MembershipManager::default(),
+            proposals: Proposals::default(),
+            monitor: Monitor::new(auth),
             groups: BTreeMap::new(),
-            proposal_batch: Vec::new(),
-            schedule: Schedule::default(),
-            next_request: 1,
-            pending: BTreeMap::new(),
-            forwarded: BTreeMap::new(),
-            next_forward: 1,
-            failover_replies: Default::default(),
-            queued_commands: VecDeque::new(),
-            unreadable: None,
-            webhooks: Reports::default(),
-            hook_progress: Done::default(),
-            pending_hook_events: Vec::new(),
-            next_hook_commit: None,
-            simulated_failures: 0,
             guard: FleetGuard::default(),
-            commits: CommitLatency::default(),
-            membership_jobs: MembershipJobState::default(),
-            removed: false,
-            ended: false,
-            snapshot_too_large: None,
-            next_peer_check: now.mono,
-            next_drill_check: now.mono,
-            drill_card: None,
-            drill_preflight: Preflight::default(),
+            releases: Releases::default(),
+            failover_replies: FailoverReplies::default(),
+            hooks: Hooks::default(),
+            drills: DrillCoordinator::new(now.mono),
+            simulated_failures: 0,
+            bugs: InjectedBugs::default(),
         };
         let mut actions = Vec::new();
         this.handle_consensus_actions(now, first, true, &mut actions);

@@ -12,30 +12,17 @@
 //! Invariants: this module proposes only events, and a server that cannot be classified counts as foreign if
 //! it has keys.
 
+use crate::model::Address;
 use crate::model::event::EventKind;
-use crate::model::{Address, ReplId, RunId};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::info::InstanceInfo;
-use crate::sentinel::monitor::instances::{Instance, Registry};
+use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::monitor::known_data::has_group_repl_id;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::{Duration, Instant};
-
-/// The state of an address when it last held this group's data, or started empty.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KnownData {
-    run_id: Option<RunId>,
-    history: Option<ReplId>,
-    keys: u64,
-    /// When this state was last observed.
-    at: Instant,
-}
+use crate::stdx::time::Duration;
 
 /// Tolerated change in the key count between the last probe and the restart, however small the data set.
 const KEYS_SLACK: u64 = 10;
-
-/// Longer than a restart, the resulting failover and the REPLICAOF take. If a server that started empty has
-/// taken writes for longer, they are not discarded without an operator.
-const NEW_FOR: Duration = Duration::from_secs(10);
 
 /// After a longer absence, the last key count says nothing about how far the data set may have grown.
 const RECENT: Duration = Duration::from_secs(600);
@@ -54,32 +41,6 @@ pub(crate) fn holds_foreign_data(group: &Group, instance: &Instance) -> bool {
 
 fn similar_key_count(keys: u64, before: u64) -> bool {
     keys <= before * 2 + KEYS_SLACK && before <= keys * 2 + KEYS_SLACK
-}
-
-/// Whether the server just started empty. Writes since then were meant for its predecessor at the address.
-fn is_new(info: &InstanceInfo) -> bool {
-    info.began_empty.is_some_and(|age| age < NEW_FOR)
-}
-
-/// Whether its current or previous replication ID is one that the group has or had.
-fn has_group_repl_id(group: &Group, info: &InstanceInfo) -> bool {
-    [&info.history, &info.history2].into_iter().flatten().any(|id| group.has_had(id))
-}
-
-/// Records, at every check, the state of each address that holds the group's data. A new, empty process
-/// at a replica's address is about to sync, so it counts as the group's.
-pub(crate) fn record_known_data(group: &Group, registry: &mut Registry, now: Instant) {
-    for address in group.instances() {
-        let Some(instance) = registry.get_mut(address) else { continue };
-        let Some(info) = instance.current() else { continue };
-        let due = *address != group.master && is_new(info);
-        if info.bundled.is_some() || info.loading || !(due || has_group_repl_id(group, info)) {
-            continue;
-        }
-        let keys = info.keys;
-        let (run_id, history) = (info.run_id.clone(), info.history.clone());
-        instance.own = Some(KnownData { run_id, history, keys, at: now });
-    }
 }
 
 pub(crate) fn is_foreign_replica(view: &GroupView, address: &Address) -> bool {

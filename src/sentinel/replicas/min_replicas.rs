@@ -9,14 +9,13 @@
 use crate::model::Address;
 use crate::resp::Reply;
 use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::ledger::{Group, Managed};
+use crate::sentinel::ledger::{Group, Managed, MinReplicas};
 use crate::sentinel::monitor::info::Role;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::rule::{GroupView, Output};
 use crate::stdx::time::{Duration, Instant};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// How often to verify that the server still has the managed values.
@@ -26,13 +25,6 @@ const READ_AGAIN: Duration = Duration::from_millis(500);
 /// Added to down-after to cover the server's whole-second clock, its 1 s cron, and the time a leader needs to
 /// notice a lost replica. A healthy master is thus never blocked before its sync set has shrunk.
 const LAG_SPARE_S: u64 = 3;
-
-/// `min-replicas-to-write` and `min-replicas-max-lag`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MinReplicas {
-    pub count: usize,
-    pub lag_s: u64,
-}
 
 /// What this leader knows of the master's two settings.
 #[derive(Debug, Default)]
@@ -233,11 +225,6 @@ pub(super) fn set_min_replicas(
 fn unmanage(view: &GroupView, out: &mut Output, address: &Address) {
     let (group, instance) = (view.group.name.clone(), address.clone());
     out.propose(Decision::Unmanage { group, instance });
-}
-
-/// Formats the value for event payloads.
-pub(crate) fn describe(value: MinReplicas) -> String {
-    format!("#to-write {} max-lag {}", value.count, value.lag_s)
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@
 
 use super::min_replicas::set_min_replicas;
 use crate::model::Address;
-use crate::sentinel::failover::successor::FrozenReplica;
+use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::rule::{GroupView, Output};

@@ -5,10 +5,10 @@
 
 use crate::model::Address;
 use crate::sentinel::Action;
+use crate::sentinel::fleet::proposals::ReplyTo;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::instances::Registry;
 use crate::sentinel::monitor::request::{Request, RequestId};
-use crate::sentinel::node::ReplyTo;
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 

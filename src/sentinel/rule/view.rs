@@ -7,8 +7,8 @@ use crate::sentinel::injected_bugs::InjectedBugs;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
 use crate::sentinel::monitor::instances::{Instance, Registry};
+use crate::sentinel::monitor::peer_reports::Peer;
 use crate::sentinel::monitor::sdown;
-use crate::sentinel::node::Peer;
 use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 

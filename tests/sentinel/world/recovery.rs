@@ -2,8 +2,8 @@
 
 use super::{World, keep};
 use vedette::sentinel::Identity;
-use vedette::sentinel::fleet::recovery;
 use vedette::sentinel::ledger::Ledger;
+use vedette::sentinel::recovery;
 
 impl World {
     /// Every sentinel is lost but sentinel 1, which is recovered and started. With `stale`, its log ends at the last

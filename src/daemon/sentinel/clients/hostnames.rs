@@ -2,7 +2,7 @@
 
 use crate::model::Address;
 use crate::net::names::Names;
-use crate::sentinel::api::Facts;
+use crate::sentinel::api::ApiSnapshot;
 
 /// The last resolved address of a host name, or the name itself if there is none.
 pub(crate) fn address(named: &Address, names: &Names) -> Address {
@@ -11,7 +11,7 @@ pub(crate) fn address(named: &Address, names: &Names) -> Address {
 }
 
 /// Replaces every host name with its last resolved address.
-pub(crate) fn replace_hostnames(facts: &mut Facts, names: &Names) {
+pub(crate) fn replace_hostnames(facts: &mut ApiSnapshot, names: &Names) {
     let resolve = |named: &mut Address| *named = address(named, names);
     for group in &mut facts.groups {
         resolve(&mut group.master.address);

@@ -74,7 +74,7 @@ impl Shell {
         let now = clock::now();
         let argv: Vec<&[u8]> = request.words.iter().map(|word| word.as_bytes()).collect();
         let mut out = Vec::new();
-        // Every action names one group or `*`. Facts about all groups would cost too much per request.
+        // Every action names one group or `*`. A snapshot of all groups would cost too much per request.
         let group = request.words.get(2).and_then(|name| self.core.ledger().group(name));
         let facts = self.core.facts_about(now.mono, api::ProcessFacts::default(), group);
         let outcome = api::execute(&facts, &argv, &mut Writer::new(&mut out, Protocol::Resp2));

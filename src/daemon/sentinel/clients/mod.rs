@@ -16,7 +16,7 @@ use crate::config::acl_users::UserLine;
 use crate::model::Address;
 use crate::model::event::EventKind;
 use crate::resp::{Limits, Parser, Protocol, Writer};
-use crate::sentinel::api::{self, DrillQuery, Facts, ProcessFacts};
+use crate::sentinel::api::{self, ApiSnapshot, DrillQuery, ProcessFacts};
 use crate::sentinel::fleet::command::Command;
 use crate::sentinel::ledger::Ledger;
 use crate::session::acl::Order;
@@ -41,7 +41,7 @@ pub(super) enum ClientRequest {
 
 /// The data that replies are built from. It is computed lazily, at most once per batch of requests.
 pub(super) trait Source {
-    fn facts(&mut self) -> &Facts;
+    fn facts(&mut self) -> &ApiSnapshot;
     /// The complete reply to SENTINEL MASTERS.
     fn masters(&mut self, protocol: Protocol) -> &[u8];
     /// The address of a group's master, if this sentinel may report it.

@@ -14,7 +14,7 @@ use crate::model::status::{Status, WebhookStatus};
 use crate::net::names::Names;
 use crate::resp::{Protocol, Writer};
 use crate::sentinel::Sentinel;
-use crate::sentinel::api::{self, DrillQuery, Facts};
+use crate::sentinel::api::{self, ApiSnapshot, DrillQuery};
 use crate::sentinel::ledger::Ledger;
 use crate::stdx::time::{Duration, Instant, Now};
 use std::borrow::Cow;
@@ -40,7 +40,7 @@ pub(crate) struct Cache {
 
 struct CachedSnapshot {
     until: Instant,
-    facts: Facts,
+    facts: ApiSnapshot,
     /// The encoded SENTINEL MASTERS reply for each protocol, built on first use.
     masters: [Option<Vec<u8>>; 2],
 }
@@ -84,7 +84,7 @@ pub(crate) fn answers<'a>(
 }
 
 impl Source for ReplySource<'_> {
-    fn facts(&mut self) -> &Facts {
+    fn facts(&mut self) -> &ApiSnapshot {
         &self.snapshot().facts
     }
 

@@ -7,7 +7,7 @@ use super::{ClientRequest, PUBSUB_BYTES_MAX, Source};
 use crate::resp::Writer;
 use crate::resp::spec::NO_AUTH;
 use crate::sentinel::REMOVED;
-use crate::sentinel::api::{self, Facts, Outcome};
+use crate::sentinel::api::{self, ApiSnapshot, Outcome};
 use crate::sentinel::fleet::command::Command;
 use crate::session::{self, Hub, Session, subscribe};
 use crate::stdx::time::Now;
@@ -177,7 +177,7 @@ fn awaits_majority(argv: &[&[u8]], source: &dyn Source) -> bool {
 fn answer_frequent(argv: &[&[u8]], source: &mut dyn Source, reply: &mut Writer<'_>) -> bool {
     match *argv {
         [name, ..] if is(name, &["PING"]) => {
-            api::execute(&Facts::default(), argv, reply);
+            api::execute(&ApiSnapshot::default(), argv, reply);
         }
         [name, arg] if is(name, &["SENTINEL"]) && is(arg, MASTERS) => {
             let protocol = reply.protocol();

@@ -4,9 +4,9 @@
 use crate::model::Epoch;
 use crate::model::event::{Event, EventKind};
 use crate::model::status::FAILOVER_GIVEN_UP;
+use crate::sentinel::fleet::proposals::ReplyTo;
 use crate::sentinel::ledger::Ledger;
 use crate::sentinel::ledger::decision::{Cause, Decision};
-use crate::sentinel::node::ReplyTo;
 use crate::stdx::time::{Duration, Instant};
 
 /// A follower waits 5 s for the leader's reply. A switchover that is still under way after this time is answered with OK.

@@ -5,9 +5,9 @@
 //! can be executed is checked elsewhere.
 
 use super::Command;
+use super::DrillCommand;
 use super::failover_args::FailoverRequest;
 use crate::model::Address;
-use crate::sentinel::drill::DrillCommand;
 use crate::sentinel::fleet::membership::PeerCommand;
 use crate::sentinel::ledger::decision::WebhookRequest;
 use crate::sentinel::ledger::policy::PolicyCommand;

@@ -3,14 +3,15 @@
 
 mod args;
 mod decisions;
+mod drill;
 pub mod failover_args;
 
 use super::membership::PeerCommand;
 use crate::model::{Address, NodeId};
-use crate::sentinel::drill::DrillCommand;
 use crate::sentinel::ledger::decision::WebhookRequest;
 use crate::sentinel::ledger::policy::PolicyCommand;
 pub(crate) use args::webhook;
+pub use drill::DrillCommand;
 use failover_args::FailoverRequest;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,14 +5,15 @@
 //! with a log that holds the removal, and no election can count both incarnations. An unknown id becomes a learner in
 //! one change and stays one.
 
-use super::join::{JoinReply, JoinRequest, JoinVerdict};
+use super::MembershipManager;
+use super::join::{JoinRequest, JoinVerdict};
 use crate::consensus::{Change, MEMBERS_MAX};
 use crate::model::{Address, NodeId};
+use crate::sentinel::fleet::peers::Peers;
+use crate::sentinel::fleet::view::NodeView;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::{IDENTITY_LEVEL, Job, MemberDecision};
-use crate::sentinel::node::Sentinel;
-use crate::sentinel::{Action, PeerMessage};
-use crate::stdx::time::{Duration, Instant, Now};
+use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
 const NON_VOTERS_MAX: usize = 16;
@@ -39,37 +40,40 @@ enum Assessment {
     Admit,
 }
 
-impl Sentinel {
-    /// Answers a join request from what this sentinel knows, and passes it on to the leader. The sender repeats the
-    /// request until it is a member, so nothing is queued.
-    pub fn answer_join(&mut self, now: Now, request: &JoinRequest, actions: &mut Vec<Action>) -> JoinReply {
-        let verdict = match self.assess(now.mono, request) {
-            Assessment::Answer(verdict) => verdict,
-            _ if request.id == 0 => self.assign_id(now.mono, request),
-            _ => {
-                match self.consensus.leader().filter(|leader| *leader != self.config.id) {
-                    Some(to) => {
-                        actions.push(Action::SendPeer { to, message: PeerMessage::Join(request.clone()) })
-                    }
-                    None => self.admit(now, request, actions),
-                }
-                JoinVerdict::Accepted
-            }
-        };
-        JoinReply { from: self.config.id, verdict }
+/// The leader's response to a join request.
+pub(crate) enum Admission {
+    Ignore,
+    AlreadyAdmitted,
+    /// The applicant is admitted if this change and these decisions can be proposed.
+    Propose(Change, Vec<Decision>),
+}
+
+impl MembershipManager {
+    /// The verdict on a join request, from what this sentinel knows. `None`: the request goes to the leader.
+    pub(crate) fn join_verdict(
+        &mut self,
+        now: Instant,
+        node: &NodeView<'_>,
+        request: &JoinRequest,
+    ) -> Option<JoinVerdict> {
+        match self.assess(now, node, request) {
+            Assessment::Answer(verdict) => Some(verdict),
+            _ if request.id == 0 => Some(self.assign_id(now, node, request)),
+            _ => None,
+        }
     }
 
-    fn assess(&self, now: Instant, request: &JoinRequest) -> Assessment {
-        let (id, ledger) = (request.id, &self.ledger);
+    fn assess(&self, now: Instant, node: &NodeView<'_>, request: &JoinRequest) -> Assessment {
+        let (id, ledger) = (request.id, node.ledger);
         let membership = &ledger.membership;
         let bound = ledger.voters.get(&id).map(|voter| &voter.uuid);
         let is_known = bound.is_none_or(|uuid| *uuid == request.uuid);
         let is_member = membership.members.contains_key(&id);
         let is_full =
             ledger.admissions.non_voters.len() >= NON_VOTERS_MAX || membership.members.len() >= MEMBERS_MAX;
-        Assessment::Answer(if ledger.cluster_id.is_empty() || self.removed {
+        Assessment::Answer(if ledger.cluster_id.is_empty() || node.local.is_removed() {
             JoinVerdict::NoFleet
-        } else if is_known && self.consensus.members().voters.contains(&id) {
+        } else if is_known && node.consensus.members().voters.contains(&id) {
             JoinVerdict::Founder
         } else if ledger.feature_level() < IDENTITY_LEVEL {
             JoinVerdict::Unsupported
@@ -79,9 +83,9 @@ impl Sentinel {
             || ledger.admissions.is_replaced(&request.uuid)
         {
             JoinVerdict::Removed
-        } else if !is_known && (!request.empty_log || self.is_running(id, now)) {
+        } else if !is_known && (!request.empty_log || self.is_running(node, id, now)) {
             JoinVerdict::Duplicate
-        } else if !self.is_fresh(now) {
+        } else if !node.is_fresh(now) {
             JoinVerdict::NoMajority
         } else if bound == Some(&request.uuid) {
             return Assessment::AlreadyAdmitted;
@@ -96,109 +100,101 @@ impl Sentinel {
     }
 
     /// Whether the incarnation that `id` is bound to may still answer.
-    fn is_running(&self, id: NodeId, now: Instant) -> bool {
+    fn is_running(&self, node: &NodeView<'_>, id: NodeId, now: Instant) -> bool {
         let recent = |at: Instant| now.since(at) < LIVENESS;
-        let linked = self.peers.get(&id).is_some_and(|peer| match peer.heard_at {
+        let linked = node.peers.get(&id).is_some_and(|peer| match peer.heard_at {
             Some(at) => peer.connected && !peer.rejected && recent(at),
             // This process may not have had the time to connect.
-            None => recent(self.started_at),
+            None => recent(node.local.started_at()),
         });
-        id == self.config.id
-            || linked
-            || self.membership_jobs.requests.admitted.get(&id).is_some_and(|at| recent(*at))
+        id == node.config.id || linked || self.requests.admitted.get(&id).is_some_and(|at| recent(*at))
     }
 
     /// The first membership change for a request. Only the leader's own assessment counts.
-    pub(crate) fn admit(&mut self, now: Now, request: &JoinRequest, actions: &mut Vec<Action>) {
+    pub(crate) fn admission(&self, now: Instant, node: &NodeView<'_>, request: &JoinRequest) -> Admission {
         let id = request.id;
-        if id == 0 || !self.is_active_leader() {
-            return;
+        if id == 0 || !node.is_active_leader() {
+            return Admission::Ignore;
         }
-        match self.assess(now.mono, request) {
-            Assessment::Answer(_) => return,
-            Assessment::AlreadyAdmitted => {}
+        match self.assess(now, node, request) {
+            Assessment::Answer(_) => Admission::Ignore,
+            Assessment::AlreadyAdmitted => Admission::AlreadyAdmitted,
             Assessment::Admit => {
                 // A host name outlives the pod behind it, so a derived IP address does not replace it.
-                let named = self.ledger.membership.address(id).filter(|at| !request.announced && !at.is_ip());
+                let named = node.ledger.membership.address(id).filter(|at| !request.announced && !at.is_ip());
                 let address = named.unwrap_or(&request.address).clone();
                 let (uuid, run_id) = (request.uuid.clone(), request.run_id.clone());
                 let decisions = vec![
                     Decision::Member(MemberDecision::Admit { id, address: address.clone() }),
                     Decision::Sentinel { node: id, uuid, run_id, address },
                 ];
-                let in_raft = self.consensus.members().contains(id);
+                let in_raft = node.consensus.members().contains(id);
                 let change = if in_raft { Change::Remove(id) } else { Change::AddLearner(id) };
-                if !self.propose_change(now, change, decisions, actions) {
-                    return;
-                }
+                Admission::Propose(change, decisions)
             }
         }
-        let admitted = &mut self.membership_jobs.requests.admitted;
-        admitted.retain(|_, at| now.mono.since(*at) < LIVENESS);
-        let peer = self.peers.get_mut(&id);
-        if peer.as_ref().is_none_or(|peer| !peer.connected || peer.uuid != request.uuid) {
-            admitted.insert(id, now.mono);
-        }
-        // The old incarnation's silence must not count against the new one.
-        if let Some(peer) = peer.filter(|peer| !peer.connected) {
-            peer.heard_at = Some(now.mono);
+    }
+
+    /// Records the request of an admitted incarnation as a sign of life, unless it already has a link.
+    pub(crate) fn note_admitted(&mut self, now: Instant, request: &JoinRequest, peers: &Peers) {
+        let admitted = &mut self.requests.admitted;
+        admitted.retain(|_, at| now.since(*at) < LIVENESS);
+        if peers.get(&request.id).is_none_or(|peer| !peer.connected || peer.uuid != request.uuid) {
+            admitted.insert(request.id, now);
         }
     }
 
     /// From now on the link shows whether this incarnation runs.
     pub(crate) fn note_linked(&mut self, id: NodeId) {
-        self.membership_jobs.requests.admitted.remove(&id);
+        self.requests.admitted.remove(&id);
     }
 
     /// A sentinel started with `bootstrap-expect` has no id. It gets that of a member that is down, preferably one with
     /// its address, or else a new one.
-    fn assign_id(&mut self, now: Instant, request: &JoinRequest) -> JoinVerdict {
-        if !self.is_active_leader() {
-            let leader = self.consensus.leader().and_then(|id| self.ledger.membership.address(id));
+    fn assign_id(&mut self, now: Instant, node: &NodeView<'_>, request: &JoinRequest) -> JoinVerdict {
+        if !node.is_active_leader() {
+            let leader = node.consensus.leader().and_then(|id| node.ledger.membership.address(id));
             return leader.map_or(JoinVerdict::NoMajority, |at| JoinVerdict::AskLeader(at.clone()));
         }
-        self.membership_jobs.requests.reserved.retain(|_, (_, at)| now.since(*at) < RESERVATION);
-        let (membership, reserved) = (&self.ledger.membership, &self.membership_jobs.requests.reserved);
+        self.requests.reserved.retain(|_, (_, at)| now.since(*at) < RESERVATION);
+        let (membership, reserved) = (&node.ledger.membership, &self.requests.reserved);
         let earlier = reserved.iter().find(|(_, (uuid, _))| *uuid == request.uuid).map(|(id, _)| *id);
         let has_address = |id: &NodeId| membership.address(*id) == Some(&request.address);
         let same_address = membership.members.keys().copied().find(has_address);
-        let rejoining = self.ledger.admissions.rejoining.iter().copied();
-        let is_vacant = |id: &NodeId| !reserved.contains_key(id) && !self.is_running(*id, now);
-        let vacant = membership.voters().chain(rejoining).chain(self.ledger.lost_voters()).find(is_vacant);
+        let rejoining = node.ledger.admissions.rejoining.iter().copied();
+        let is_vacant = |id: &NodeId| !reserved.contains_key(id) && !self.is_running(node, *id, now);
+        let vacant = membership.voters().chain(rejoining).chain(node.ledger.lost_voters()).find(is_vacant);
         let unused = membership.next_id().max(reserved.keys().last().map_or(0, |id| id + 1));
         if earlier.is_none() && reserved.len() >= MEMBERS_MAX {
             return JoinVerdict::Full;
         }
         let id = earlier.or(same_address).or(vacant).unwrap_or(unused);
-        self.membership_jobs.requests.reserved.insert(id, (request.uuid.clone(), now));
+        self.requests.reserved.insert(id, (request.uuid.clone(), now));
         JoinVerdict::UseId(id)
     }
+}
 
-    /// The leader's next change for admitted members. An open failover does not delay it: the next pod of a rolling
-    /// restart does not wait either.
-    pub(crate) fn advance_admissions(&mut self, now: Now, actions: &mut Vec<Action>) {
-        let admissions = &self.ledger.admissions;
-        let mut admitted = admissions.rejoining.iter().chain(&admissions.non_voters);
-        if let Some((change, decision)) = admitted.find_map(|id| self.next_change(*id, now.mono)) {
-            self.propose_change(now, change, vec![Decision::Member(decision)], actions);
-        }
-    }
+/// The leader's next change for admitted members. An open failover does not delay it, because the next pod of a
+/// rolling restart does not wait either.
+pub(crate) fn next_admission_step(node: &NodeView<'_>, now: Instant) -> Option<(Change, MemberDecision)> {
+    let admissions = &node.ledger.admissions;
+    admissions.rejoining.iter().chain(&admissions.non_voters).find_map(|id| next_change(node, *id, now))
+}
 
-    fn next_change(&self, id: NodeId, now: Instant) -> Option<(Change, MemberDecision)> {
-        let membership = &self.ledger.membership;
-        let address: &Address = membership.address(id)?;
-        if !self.ledger.voters.contains_key(&id) || membership.job == Some(Job::Remove { id }) {
-            return None;
-        }
-        if !self.consensus.members().contains(id) {
-            return Some((Change::AddLearner(id), MemberDecision::Learner { id, address: address.clone() }));
-        }
-        let peer = self.peers.get(&id)?;
-        if self.ledger.admissions.rejoining.contains(&id) {
-            let ready = peer.connected && !peer.rejected && self.consensus.has_caught_up(id);
-            return ready.then_some((Change::Promote(id), MemberDecision::Voter { id, replaced: None }));
-        }
-        let heard = peer.heard_at.max(self.leader_since)?;
-        (now.since(heard) >= NON_VOTER_EXPIRY).then_some((Change::Remove(id), MemberDecision::Expire { id }))
+fn next_change(node: &NodeView<'_>, id: NodeId, now: Instant) -> Option<(Change, MemberDecision)> {
+    let membership = &node.ledger.membership;
+    let address: &Address = membership.address(id)?;
+    if !node.ledger.voters.contains_key(&id) || membership.job == Some(Job::Remove { id }) {
+        return None;
     }
+    if !node.consensus.members().contains(id) {
+        return Some((Change::AddLearner(id), MemberDecision::Learner { id, address: address.clone() }));
+    }
+    let peer = node.peers.get(&id)?;
+    if node.ledger.admissions.rejoining.contains(&id) {
+        let ready = peer.connected && !peer.rejected && node.consensus.has_caught_up(id);
+        return ready.then_some((Change::Promote(id), MemberDecision::Voter { id, replaced: None }));
+    }
+    let heard = peer.heard_at.max(node.leadership.since())?;
+    (now.since(heard) >= NON_VOTER_EXPIRY).then_some((Change::Remove(id), MemberDecision::Expire { id }))
 }

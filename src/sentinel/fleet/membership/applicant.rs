@@ -4,10 +4,11 @@
 //! an empty log asks them before it votes. Once any of them has reported a fleet, it does not help to
 //! bootstrap another one.
 
+use super::MembershipManager;
 use super::join::{JoinReply, JoinRequest, JoinVerdict};
 use crate::consensus::MessageClass;
 use crate::model::{Address, NodeId};
-use crate::sentinel::node::Sentinel;
+use crate::sentinel::fleet::view::NodeView;
 use crate::stdx::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -118,73 +119,77 @@ impl Applicant {
     }
 }
 
-impl Sentinel {
-    /// Called once after startup by a caller that delivers [`Self::join_requests`]. Without it, a sentinel
-    /// with an empty log votes at once.
-    pub fn enable_joining(&mut self, now: Instant) {
-        let (own, joins) = (self.config.id, self.config.joins());
-        let bootstrap_peers = self.config.peers.iter().filter(|peer| peer.id != own && !joins);
+impl MembershipManager {
+    /// Starts sending join requests. Until then, a sentinel with an empty log votes at once.
+    pub(crate) fn enable_joining(&mut self, now: Instant, node: &NodeView<'_>) {
+        let (own, joins) = (node.config.id, node.config.joins());
+        let bootstrap_peers = node.config.peers.iter().filter(|peer| peer.id != own && !joins);
         let bootstrap_peers = bootstrap_peers.map(|peer| (peer.id, peer.address.clone())).collect();
-        self.membership_jobs.applicant = Applicant::new(now, bootstrap_peers, joins);
-    }
-
-    pub(super) fn has_empty_log(&self) -> bool {
-        self.consensus.last_index() == 0
+        self.applicant = Applicant::new(now, bootstrap_peers, joins);
     }
 
     /// It knows that a fleet exists and has not received its state, so it cannot know that fleet's members.
-    pub fn awaits_admission(&self) -> bool {
-        self.has_empty_log() && self.membership_jobs.applicant.mode == Mode::Joining
+    pub(crate) fn awaits_admission(&self, node: &NodeView<'_>) -> bool {
+        node.has_empty_log() && self.applicant.mode == Mode::Joining
     }
 
-    /// Returns the requests that are due. Pass each result to [`Self::join_replied`]. The Raft timer wakes
-    /// the event loop often enough to call this.
-    pub fn join_requests(&mut self, now: Instant) -> Vec<(Address, JoinRequest)> {
-        let (id, empty_log) = (self.config.id, self.has_empty_log());
+    /// Returns the requests that are due.
+    pub(crate) fn join_requests(&mut self, now: Instant, node: &NodeView<'_>) -> Vec<(Address, JoinRequest)> {
+        let (id, empty_log) = (node.config.id, node.has_empty_log());
         // The leader cannot tell a non-voter that it has expired, because that happens while it is unreachable.
-        let may_have_expired = !self.consensus.members().voters.contains(&id) && !self.is_fresh(now);
-        if self.removed || !(empty_log || may_have_expired) || !self.membership_jobs.applicant.take_turn(now)
-        {
+        let may_have_expired = !node.consensus.members().voters.contains(&id) && !node.is_fresh(now);
+        if node.local.is_removed() || !(empty_log || may_have_expired) || !self.applicant.take_turn(now) {
             return Vec::new();
         }
-        let configured = self.config.announce_ip.as_deref();
-        let address = self.config.announced().unwrap_or_else(|| {
+        let configured = node.config.announce_ip.as_deref();
+        let address = node.config.announced().unwrap_or_else(|| {
             // The receiver puts the connection's source address in the place of an unspecified one.
-            let host = configured.or(self.config.bind.only()).unwrap_or("0.0.0.0");
-            let tls = self.config.tls_peers || self.config.port == 0;
-            let port = if tls { self.config.tls_port } else { self.config.port };
-            Address::new(host, self.config.announce_port.unwrap_or(port))
+            let host = configured.or(node.config.bind.only()).unwrap_or("0.0.0.0");
+            let tls = node.config.tls_peers || node.config.port == 0;
+            let port = if tls { node.config.tls_port } else { node.config.port };
+            Address::new(host, node.config.announce_port.unwrap_or(port))
         });
         let request = JoinRequest {
             id,
-            uuid: self.identity.uuid.clone(),
-            run_id: self.identity.run_id.clone(),
-            announced: configured.is_some() || self.config.announced().is_some(),
+            uuid: node.local.identity().uuid.clone(),
+            run_id: node.local.identity().run_id.clone(),
+            announced: configured.is_some() || node.config.announced().is_some(),
             address,
             empty_log,
         };
-        let targets: BTreeSet<Address> =
-            self.reach().into_values().flatten().chain(self.config.join.clone()).collect();
-        self.membership_jobs.applicant.replies.retain(|address, _| targets.contains(address));
+        let targets: BTreeSet<Address> = node
+            .peers
+            .dial_addresses(node.config)
+            .into_values()
+            .flatten()
+            .chain(node.config.join.clone())
+            .collect();
+        self.applicant.replies.retain(|address, _| targets.contains(address));
         targets.into_iter().map(|target| (target, request.clone())).collect()
     }
 
     /// `None`: no sentinel answered at this address.
-    pub fn join_replied(&mut self, now: Instant, address: Address, reply: Option<JoinReply>) {
-        let waited = self.awaits_admission();
-        self.membership_jobs.applicant.note_reply(now, address, reply);
-        if waited != self.awaits_admission() {
-            self.membership_jobs.version += 1;
+    pub(crate) fn join_replied(
+        &mut self,
+        now: Instant,
+        node: &NodeView<'_>,
+        address: Address,
+        reply: Option<JoinReply>,
+    ) {
+        let waited = self.awaits_admission(node);
+        self.applicant.note_reply(now, address, reply);
+        if waited != self.awaits_admission(node) {
+            self.version += 1;
         }
     }
 
     /// Why this sentinel has not been admitted, with the remedy.
-    pub fn join_obstacle(&self, now: Instant) -> Option<String> {
-        let (verdict, since) = self.membership_jobs.applicant.obstacle.as_ref()?;
-        if !self.has_empty_log() || self.removed || now.since(*since) < REPORT_AFTER {
+    pub(crate) fn join_obstacle(&self, now: Instant, node: &NodeView<'_>) -> Option<String> {
+        let (verdict, since) = self.applicant.obstacle.as_ref()?;
+        if !node.has_empty_log() || node.local.is_removed() || now.since(*since) < REPORT_AFTER {
             return None;
         }
-        let (id, address) = (self.config.id, &self.address);
+        let (id, address) = (node.config.id, node.local.address());
         let reason = match verdict {
             JoinVerdict::NoMajority => "its fleet has no majority. Start the missing sentinels with their directories. \
                  If those are lost, stop a sentinel that still has its directory and run `vedette recover` there"

@@ -1,11 +1,12 @@
 //! Binds each node ID to a data directory, and handles peers that present a different one.
 
+use super::MembershipManager;
 use crate::consensus::MessageClass;
-use crate::model::{NodeId, RunId};
-use crate::sentinel::Action;
-use crate::sentinel::ledger::IDENTITY_LEVEL;
-use crate::sentinel::node::Sentinel;
-use crate::stdx::time::{Duration, Now};
+use crate::model::{Address, NodeId};
+use crate::sentinel::fleet::view::NodeView;
+use crate::sentinel::ledger::decision::Decision;
+use crate::sentinel::ledger::{IDENTITY_LEVEL, Ledger};
+use crate::stdx::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 
 const RECORD_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -30,6 +31,16 @@ pub enum LinkRefusal {
 }
 
 impl Bindings {
+    pub(crate) fn of(node: &NodeView<'_>) -> Self {
+        let ledger = node.ledger;
+        Bindings {
+            uuids: ledger.voters.iter().map(|(id, voter)| (*id, voter.uuid.clone())).collect(),
+            removed: ledger.membership.used.iter().copied().filter(|id| node.has_removed(*id)).collect(),
+            replaced: ledger.admissions.replaced_uuids().map(str::to_owned).collect(),
+            admits: ledger.feature_level() >= IDENTITY_LEVEL,
+        }
+    }
+
     /// `has_fleet`: the peer names a cluster, which the handshake has compared with ours.
     pub fn check(
         &self,
@@ -57,60 +68,65 @@ impl Bindings {
     }
 }
 
-impl Sentinel {
-    /// Changes only together with [`Self::members_version`].
-    pub fn bindings(&self) -> Bindings {
-        let ledger = &self.ledger;
-        Bindings {
-            uuids: ledger.voters.iter().map(|(id, voter)| (*id, voter.uuid.clone())).collect(),
-            removed: ledger.membership.used.iter().copied().filter(|id| self.has_removed(*id)).collect(),
-            replaced: ledger.admissions.replaced_uuids().map(str::to_owned).collect(),
-            admits: ledger.feature_level() >= IDENTITY_LEVEL,
-        }
-    }
-
-    /// Compares each peer's directory with the ledger again, which may have bound its id anew.
-    pub(super) fn recheck_peers(&mut self) {
-        for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| !peer.uuid.is_empty()) {
-            let other = self.ledger.voters.get(id).filter(|voter| voter.uuid != peer.uuid);
-            peer.rejected = peer.connected && (other.is_some() || RunId::parse(&peer.run_id).is_none());
-            if let Some(voter) = other.filter(|_| !peer.connected) {
-                (peer.uuid, peer.run_id) = (voter.uuid.clone(), voter.run_id.clone());
-            }
-        }
-    }
-
+impl MembershipManager {
     /// Whether Raft may see this message. An incarnation that this log does not know yet may lead or campaign, but its
     /// votes and acknowledgements must not count for the one that this log knows.
-    pub(crate) fn accepts_raft(&self, from: NodeId, bytes: &[u8]) -> bool {
-        let Some(peer) = self.peers.get(&from) else { return false };
-        if !peer.rejected && !self.has_empty_log() {
+    pub(crate) fn accepts_raft(&self, node: &NodeView<'_>, from: NodeId, bytes: &[u8]) -> bool {
+        let Some(peer) = node.peers.get(&from) else { return false };
+        if !peer.rejected && !node.has_empty_log() {
             return true;
         }
         let class = MessageClass::of(bytes);
-        if self.has_empty_log() {
-            return !peer.rejected && self.membership_jobs.applicant.accepts(from, class);
+        if node.has_empty_log() {
+            return !peer.rejected && self.applicant.accepts(from, class);
         }
-        class != MessageClass::Response && !self.ledger.admissions.is_replaced(&peer.uuid)
+        class != MessageClass::Response && !node.ledger.admissions.is_replaced(&peer.uuid)
     }
 
-    /// Commits run ids and addresses that differ from what the members reported in their handshakes. The proposal made
+    /// Updates for run ids and addresses that differ from what the members reported in their handshakes. The proposal made
     /// when a link comes up can be lost, or the link can be older than the membership.
-    pub(crate) fn update_member_records(&mut self, now: Now, actions: &mut Vec<Action>) {
-        let in_flight = self.consensus.applied() != self.consensus.last_index();
-        if in_flight || self.membership_jobs.next_record_check.is_some_and(|at| now.mono < at) {
-            return;
+    pub(crate) fn record_updates(&mut self, now: Instant, node: &NodeView<'_>) -> Vec<Decision> {
+        let in_flight = node.consensus.applied() != node.consensus.last_index();
+        if in_flight || self.next_record_check.is_some_and(|at| now < at) {
+            return Vec::new();
         }
-        self.membership_jobs.next_record_check = Some(now.mono + RECORD_CHECK_INTERVAL);
-        let outdated = self.ledger.membership.members.iter().filter_map(|(id, member)| {
-            let peer = self.peers.get(id).filter(|peer| peer.connected && !peer.rejected)?;
-            let reported = self.moved_to(*id).or_else(|| peer.announced.clone());
-            self.voter_decision(*id, &peer.uuid, &peer.run_id, reported.as_ref().unwrap_or(&member.address))
+        self.next_record_check = Some(now + RECORD_CHECK_INTERVAL);
+        let outdated = node.ledger.membership.members.iter().filter_map(|(id, member)| {
+            let peer = node.peers.get(id).filter(|peer| peer.connected && !peer.rejected)?;
+            let reported = node.ledger.address_override(*id).or_else(|| peer.announced.clone());
+            voter_decision(
+                node.ledger,
+                *id,
+                &peer.uuid,
+                &peer.run_id,
+                reported.as_ref().unwrap_or(&member.address),
+            )
         });
-        let decisions: Vec<_> = outdated.collect();
-        if !decisions.is_empty() {
-            // On failure the next check finds the same difference.
-            let _ = self.propose(now, decisions, actions);
-        }
+        outdated.collect()
     }
+}
+
+/// The decision that records a sentinel's directory, process and address, unless the ledger already has them.
+pub(crate) fn voter_decision(
+    ledger: &Ledger,
+    node: NodeId,
+    uuid: &str,
+    run_id: &str,
+    address: &Address,
+) -> Option<Decision> {
+    let known = ledger.voters.get(&node);
+    let same = known.is_some_and(|v| v.run_id == run_id && v.address.as_ref() == Some(address));
+    let same = same && ledger.membership.address(node).is_none_or(|listed| listed == address);
+    (!same && !uuid.is_empty()).then(|| Decision::Sentinel {
+        node,
+        uuid: uuid.to_owned(),
+        run_id: run_id.to_owned(),
+        address: address.clone(),
+    })
+}
+
+/// [`voter_decision`] for a peer, from its last handshake.
+pub(crate) fn peer_record(node: &NodeView<'_>, id: NodeId) -> Option<Decision> {
+    let peer = node.peers.get(&id)?;
+    voter_decision(node.ledger, id, &peer.uuid, &peer.run_id, peer.address.as_ref()?)
 }

@@ -3,9 +3,9 @@
 
 use crate::consensus::MEMBERS_MAX;
 use crate::model::{Address, NodeId};
+use crate::sentinel::fleet::view::NodeView;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::{Job, Ledger, MemberDecision};
-use crate::sentinel::node::Sentinel;
 use crate::stdx::tally;
 use std::collections::BTreeSet;
 
@@ -177,36 +177,34 @@ fn job_error(ledger: &Ledger, job: &Job) -> Option<String> {
     })
 }
 
-impl Sentinel {
-    /// Returns an error if the command would leave too few connected voters for a majority.
-    pub(crate) fn too_few_left(&self, command: &PeerCommand) -> Option<String> {
-        let leaving = match command {
-            PeerCommand::Remove { id } => *id,
-            PeerCommand::Replace { old, .. } => *old,
-            PeerCommand::Add { .. } | PeerCommand::Duplicate { .. } | PeerCommand::Failing { .. } => {
-                return None;
-            }
-        };
-        let voters: BTreeSet<NodeId> = self.ledger.membership.voters().collect();
-        if !voters.contains(&leaving) {
+/// Returns an error if the command would leave too few connected voters for a majority.
+pub(crate) fn too_few_left(node: &NodeView<'_>, command: &PeerCommand) -> Option<String> {
+    let leaving = match command {
+        PeerCommand::Remove { id } => *id,
+        PeerCommand::Replace { old, .. } => *old,
+        PeerCommand::Add { .. } | PeerCommand::Duplicate { .. } | PeerCommand::Failing { .. } => {
             return None;
         }
-        let up = |id: &NodeId| {
-            *id == self.config.id || self.peers.get(id).is_some_and(|peer| peer.connected && !peer.rejected)
-        };
-        let live = voters.iter().filter(|id| **id != leaving && up(id)).count();
-        let votes = match command {
-            PeerCommand::Remove { .. } => voters.len() - 1,
-            _ => voters.len(),
-        };
-        let needed = tally::majority(votes);
-        (live < needed).then(|| {
+    };
+    let voters: BTreeSet<NodeId> = node.ledger.membership.voters().collect();
+    if !voters.contains(&leaving) {
+        return None;
+    }
+    let up = |id: &NodeId| {
+        *id == node.config.id || node.peers.get(id).is_some_and(|peer| peer.connected && !peer.rejected)
+    };
+    let live = voters.iter().filter(|id| **id != leaving && up(id)).count();
+    let votes = match command {
+        PeerCommand::Remove { .. } => voters.len() - 1,
+        _ => voters.len(),
+    };
+    let needed = tally::majority(votes);
+    (live < needed).then(|| {
             format!(
                 "ERR without sentinel {leaving} only {live} of the {votes} voters are up and {needed} are needed: \
                  the fleet would lose its quorum; bring the others up first"
             )
         })
-    }
 }
 
 #[cfg(test)]

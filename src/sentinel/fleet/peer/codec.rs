@@ -5,13 +5,12 @@
 use super::{PeerMessage, View};
 use crate::model::Address;
 use crate::sentinel::fleet::membership::JoinRequest;
+use crate::sentinel::monitor::peer_reports::MAX_VIEWS;
 use crate::stdx::cursor::{Malformed, Put, Reader};
 
 /// The largest frame between peers, in bytes.
 pub const MAX_FRAME: usize = 9 * 1024 * 1024;
 
-/// Far above the instances of a thousand groups.
-pub(crate) const MAX_VIEWS: usize = 65_536;
 const MAX_NAME: usize = 512;
 const MAX_HOST: usize = 253;
 const MAX_ARGS: usize = 256;

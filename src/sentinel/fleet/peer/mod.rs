@@ -5,6 +5,7 @@ pub mod codec;
 
 use super::membership::JoinRequest;
 use crate::model::Address;
+pub use crate::sentinel::monitor::peer_reports::View;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum PeerMessage {
@@ -37,23 +38,4 @@ pub enum PeerMessage {
     Forwarded { id: u64, error: Option<String> },
     /// Follower to leader, from feature level 6 on: a join request that the follower received.
     Join(JoinRequest),
-}
-
-/// What one sentinel sees of one instance. Ages in milliseconds, so no two clocks are compared.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct View {
-    pub group: String,
-    pub instance: Address,
-    /// Since the last valid answer to PING.
-    pub silent_ms: u64,
-    /// This sentinel considers the instance subjectively down.
-    pub sdown: bool,
-    /// How long the connection has been down since it was refused or reset.
-    pub refused_ms: Option<u64>,
-    /// Seen to have another run id than the ledger knows.
-    pub restarted: bool,
-    /// For a replica: time since it was last known to have received bytes from its master.
-    pub streamed_ms: Option<u64>,
-    /// For a replica: its link to the master is reported up.
-    pub link_up: Option<bool>,
 }

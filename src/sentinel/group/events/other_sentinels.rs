@@ -7,37 +7,7 @@
 //! sentinel that is joining this fleet has unsubscribed.
 
 use crate::model::event::EventKind;
-use crate::resp::Reply;
-use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::rule::{GroupView, Output};
-
-/// Subscribers to the hello channel on an instance.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct HelloSubscribers {
-    /// The last hello had at least one receiver.
-    pub heard: bool,
-    /// Subscribers of the channel; `None`: not known yet.
-    subscribers: Option<u64>,
-}
-
-/// Records the reply to a hello PUBLISH. Returns whether anything changed.
-pub(crate) fn on_hello_reply(instance: &mut Instance, reply: &Reply) -> bool {
-    let Reply::Integer(listeners) = reply else { return false };
-    let before = instance.audience;
-    instance.audience.heard = *listeners > 0;
-    if !instance.audience.heard {
-        instance.audience.subscribers = Some(0);
-    }
-    before != instance.audience
-}
-
-/// The answer to PUBSUB NUMSUB: the channel and its subscribers.
-pub(crate) fn on_numsub_reply(instance: &mut Instance, reply: &Reply) -> bool {
-    let count = reply.as_array().and_then(|items| items.get(1)?.as_integer());
-    let before = instance.audience;
-    instance.audience.subscribers = count.and_then(|count| u64::try_from(count).ok());
-    before != instance.audience
-}
 
 /// Reports other sentinels once, and again when they are gone.
 pub(crate) fn report_other_sentinels(view: &GroupView, out: &mut Output) {

@@ -5,8 +5,8 @@ use crate::model::{Address, Epoch};
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::events::{EventWriter, detail};
 use crate::sentinel::ledger::group::ANCESTORS_MAX;
+use crate::sentinel::ledger::seal::required_level;
 use crate::sentinel::ledger::{Ancestor, Failover, Group, IDENTITY_LEVEL, Phase, StandBy, SyncSet};
-use crate::sentinel::monitor::seal::required_level;
 use std::collections::BTreeMap;
 
 impl Group {

@@ -16,11 +16,10 @@ use crate::model::event::EventKind;
 use crate::model::incident::{Copy, Evidence};
 use crate::model::webhook::DeadLetter;
 use crate::model::{Address, Epoch, GroupId, NodeId, Offset, ReplId, RunId};
-use crate::sentinel::drill::DrillDecision;
-use crate::sentinel::hooks::job::Purpose;
 use crate::sentinel::ledger::Ancestor;
 use crate::sentinel::ledger::Managed;
 use crate::sentinel::ledger::MemberDecision;
+use crate::sentinel::ledger::{DrillDecision, Purpose};
 use crate::sentinel::ledger::{IDENTITY_LEVEL, ServerRecord};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -327,7 +326,7 @@ pub enum Decision {
         address: Address,
         record: ServerRecord,
     },
-    /// A stock replica began this history to serve its tail. A server shows only its last two replication IDs, so
+    /// A stock replica started this replication ID to pass on writes that only it had. A server shows only its last two replication IDs, so
     /// without this entry a second attempt would leave it with none of the group's.
     Branch {
         group: String,

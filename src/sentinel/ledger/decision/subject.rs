@@ -1,8 +1,8 @@
 //! Properties of a decision: its group, whether it affects webhook delivery, and its required feature level.
 
 use super::Decision;
+use crate::sentinel::ledger::seal::required_level;
 use crate::sentinel::ledger::{BASE_LEVEL, IDENTITY_LEVEL, MemberDecision};
-use crate::sentinel::monitor::seal::required_level;
 
 impl Decision {
     /// The minimum feature level at which this decision may be proposed.

@@ -1,5 +1,5 @@
 //! Per-group settings that operators can change at run time, with one table row each. They are replicated, so
-//! all sentinels use the same values. Passwords are stored only in encrypted form (`vault`).
+//! all sentinels use the same values. Passwords are stored only in encrypted form (see `ledger::seal`).
 
 use crate::config::policy::{self, Policy};
 use crate::config::renames::Renames;
@@ -304,7 +304,7 @@ pub const ROWS: &[Row] = &[
         name: "auth-pass",
         expected: "a password (encrypted before it is stored), or an empty string to use auth-pass-file",
         set: |s, v| {
-            if !v.is_empty() && !crate::sentinel::monitor::seal::is_sealed(v) {
+            if !v.is_empty() && !crate::sentinel::ledger::seal::is_sealed(v) {
                 return None;
             }
             s.sealed_pass = (!v.is_empty()).then(|| v.to_owned());

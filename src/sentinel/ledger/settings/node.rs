@@ -1,14 +1,10 @@
 //! Per-sentinel settings that SENTINEL CONFIG SET changes at run time: the announced address,
 //! `announce-hostnames`, and the credentials for other sentinels. They are committed to the log, so they
-//! survive restarts and peers learn the new address. Passwords are stored only in encrypted form (`vault`).
+//! survive restarts and peers learn the new address. Passwords are stored only in encrypted form (see `ledger::seal`).
 
 use super::fleet::yes_no;
-use crate::model::Address;
-use crate::sentinel::Auth;
-use crate::sentinel::fleet::command::Command;
-use crate::sentinel::monitor::credentials::NO_KEY;
-use crate::sentinel::monitor::seal;
-use crate::sentinel::node::Sentinel;
+use crate::model::{Address, NodeId};
+use crate::sentinel::ledger::{Ledger, seal};
 use serde::{Deserialize, Serialize};
 
 /// An unset field falls back to this sentinel's configuration file.
@@ -25,9 +21,6 @@ pub struct OwnSettings {
     /// Encrypted by the vault, never plaintext.
     pub sealed_pass: Option<String>,
 }
-
-/// The vault context for this password. The leading space keeps it distinct from group names.
-const SEALED_FOR: &str = " sentinel-pass";
 
 impl OwnSettings {
     /// Sets a value by name. Returns `None` if the name or the value is invalid.
@@ -61,7 +54,7 @@ impl OwnSettings {
     }
 
     /// Applies the address overrides to `base`.
-    fn over(&self, base: Address) -> Address {
+    pub(crate) fn over(&self, base: Address) -> Address {
         let host = self.announce_ip.clone().unwrap_or(base.host);
         Address::new(host, self.announce_port.unwrap_or(base.port))
     }
@@ -84,70 +77,11 @@ fn is_host(value: &str) -> bool {
     value.len() <= 255 && whole.parse::<Address>().is_ok()
 }
 
-impl Sentinel {
-    fn own(&self) -> Option<&OwnSettings> {
-        self.ledger.own.get(&self.config.id)
-    }
-
-    /// Whether clients receive IP addresses instead of hostnames.
-    pub fn hides_hostnames(&self) -> bool {
-        let shows = self.own().and_then(|own| own.announce_hostnames);
-        !shows.unwrap_or(self.config.announce_hostnames)
-    }
-
-    /// The user name for authenticating to other sentinels, and whether a password is set.
-    pub(crate) fn sentinel_login(&self) -> (String, bool) {
-        let own = self.own();
-        let user =
-            own.and_then(|own| own.sentinel_user.clone()).or_else(|| self.config.sentinel_user.clone());
-        let password = own.is_some_and(|own| own.sealed_pass.is_some())
-            || self.config.sentinel_pass_file.is_some()
-            || self.config.inline.sentinel_pass.is_some();
-        (user.unwrap_or_default(), password)
-    }
-
-    /// The credentials for connecting to other sentinels as a client. `by_file` is the password from the
-    /// configuration.
-    pub fn sentinel_auth(&self, by_file: Option<&str>) -> Option<Auth> {
-        let sealed = self.own().and_then(|own| own.sealed_pass.as_deref());
-        let password = sealed.and_then(|sealed| self.open(SEALED_FOR, sealed));
-        let password = password.or_else(|| by_file.map(str::to_owned))?;
-        let (user, _) = self.sentinel_login();
-        Some(Auth { user: text(&user), password, command: None })
-    }
-
-    /// Builds the command to forward, with the password encrypted and the resulting address filled in.
-    pub(crate) fn own_command(&self, options: &[(String, String)]) -> Result<Command, &'static str> {
-        let mut options = options.to_vec();
-        let mut trial = self.own().cloned().unwrap_or_default();
-        for (name, value) in &mut options {
-            if name == "sentinel-pass" && !value.is_empty() && !seal::is_sealed_v1(value) {
-                *value = self.seal(SEALED_FOR, value).ok_or(NO_KEY)?;
-            }
-            trial.set(name, value).ok_or("ERR Invalid value to SENTINEL CONFIG SET")?;
-        }
-        let moves = options.iter().any(|(name, _)| name == "announce-ip" || name == "announce-port");
-        let address = moves.then(|| trial.over(self.unannounced()));
-        Ok(Command::Own { node: self.config.id, options, address })
-    }
-
-    /// The address without overrides: the configured one, or else the one with which this sentinel was added.
-    fn unannounced(&self) -> Address {
-        let discovered = || self.own().and_then(|own| own.found_at.clone());
-        self.config.announced().or_else(discovered).unwrap_or_else(|| self.address.clone())
-    }
-
+impl Ledger {
     /// The committed address of a sentinel, if it has an address override.
-    pub(crate) fn moved_to(&self, id: crate::model::NodeId) -> Option<Address> {
-        self.ledger.own.get(&id).filter(|own| own.announces())?;
-        self.ledger.voters.get(&id)?.address.clone()
-    }
-
-    /// Recomputes this sentinel's address. Call after every change of the membership or of its settings.
-    pub(crate) fn settle_own_address(&mut self) {
-        if let Some(own) = self.own() {
-            self.address = own.over(self.unannounced());
-        }
+    pub(crate) fn address_override(&self, id: NodeId) -> Option<Address> {
+        self.own.get(&id).filter(|own| own.announces())?;
+        self.voters.get(&id)?.address.clone()
     }
 }
 

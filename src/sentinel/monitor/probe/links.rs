@@ -5,14 +5,15 @@
 use super::{DIAL_PACE_MAX, DIAL_PACE_MIN, healthy_ping_interval};
 use crate::model::Address;
 use crate::sentinel::LinkError;
+use crate::sentinel::ledger::Ledger;
+use crate::sentinel::monitor::Monitor;
 use crate::sentinel::monitor::instances::{Link, PingError};
-use crate::sentinel::node::Sentinel;
 use crate::stdx::time::{Duration, Instant};
 
 /// A link that ends sooner, or before any reply, counts as a failed connection attempt.
 const ESTABLISHED_AFTER: Duration = Duration::from_millis(200);
 
-impl Sentinel {
+impl Monitor {
     pub(crate) fn link_up(&mut self, now: Instant, address: &Address) {
         let Some(instance) = self.registry.get_mut(address) else { return };
         instance.link = Link::Up;
@@ -28,7 +29,7 @@ impl Sentinel {
         instance.served = false;
         instance.login_refused = false;
         let group = instance.group.clone();
-        self.wake(address, now);
+        self.wake_instance(address, now);
         self.wake_group(&group, now);
     }
 
@@ -39,7 +40,7 @@ impl Sentinel {
         self.wake_group(&group, now);
     }
 
-    pub(crate) fn link_down(&mut self, now: Instant, address: &Address, why: LinkError) {
+    pub(crate) fn link_down(&mut self, now: Instant, address: &Address, why: LinkError, ledger: &Ledger) {
         let Some(instance) = self.registry.get_mut(address) else { return };
         let answered = instance.answered_at.is_some_and(|at| at >= instance.link_since);
         let established = instance.up() && answered && now.since(instance.link_since) >= ESTABLISHED_AFTER;
@@ -73,9 +74,9 @@ impl Sentinel {
         let pause = if established {
             instance.dial_failures = 0;
             Duration::ZERO
-        } else if let (LinkError::Rejected(_), Some(group)) = (why, self.ledger.group(&instance.group)) {
+        } else if let (LinkError::Rejected(_), Some(group)) = (why, ledger.group(&instance.group)) {
             // Each rejection is a sign of life, so it takes the place of a PING.
-            healthy_ping_interval(group, self.ledger.fleet.ping_period())
+            healthy_ping_interval(group, ledger.fleet.ping_period())
         } else {
             let growth = DIAL_PACE_MIN * 2u32.saturating_pow(instance.dial_failures.min(8) / 4);
             instance.dial_failures = instance.dial_failures.saturating_add(1);
@@ -83,7 +84,7 @@ impl Sentinel {
         };
         instance.next_dial = now + pause;
         let (at, group) = (instance.next_dial, instance.group.clone());
-        self.wake(address, at);
+        self.wake_instance(address, at);
         self.wake_group(&group, now);
     }
 }

@@ -6,16 +6,17 @@ mod replies;
 mod requests;
 mod views;
 
+use super::Monitor;
 use super::instances::{Instance, Link};
 use super::request::Request;
-use super::timers;
+use super::timers::{self, Timer};
 use crate::model::Address;
 use crate::sentinel::Action;
-use crate::sentinel::ledger::Group;
-use crate::sentinel::node::{Sentinel, Timer};
+use crate::sentinel::ledger::{Group, Ledger};
 use crate::stdx::time::{Duration, Instant};
-pub(crate) use replies::is_committed_master;
-pub(crate) use requests::{can_send, send};
+pub(crate) use replies::{is_committed_master, is_displaced};
+pub(crate) use requests::can_send;
+pub(super) use requests::send;
 
 /// INFO interval while a master or its replicas have a problem, or a failover is running.
 const INFO_INTERVAL_URGENT: Duration = Duration::from_millis(100);
@@ -64,42 +65,59 @@ fn dial_limit(down_after: Duration, instance: &Instance) -> Duration {
     if instance.latency.is_measured() && !retries_long { usual } else { usual.max(DIAL_LIMIT_LONG) }
 }
 
-impl Sentinel {
-    fn wake(&mut self, address: &Address, at: Instant) {
-        self.schedule.sooner(&Timer::Instance(address.clone()), at);
-    }
+/// The result of a group's last check, which sets the probe intervals of its instances.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Urgency {
+    pub urgent: bool,
+    pub degraded: bool,
+}
 
-    pub(crate) fn wake_group(&mut self, group: &str, at: Instant) {
-        self.schedule.sooner(&Timer::Group(group.to_owned()), at);
-    }
+impl Urgency {
+    /// For a group without runtime state.
+    pub(crate) const UNKNOWN: Urgency = Urgency { urgent: false, degraded: true };
+}
 
-    /// Sends the probes that are due for one instance, and schedules the next.
-    pub(crate) fn probe_instance(&mut self, now: Instant, address: &Address, actions: &mut Vec<Action>) {
+/// This sentinel, as a hello message names it.
+pub(crate) struct HelloSender<'a> {
+    pub address: &'a Address,
+    pub run_id: &'a str,
+}
+
+impl Monitor {
+    /// Sends the probes that are due for one instance, and schedules the next. `urgency_of` takes a group name.
+    /// `hello_sender` returns `None` while this sentinel's state may be stale.
+    pub(crate) fn probe_instance<'a>(
+        &mut self,
+        now: Instant,
+        address: &Address,
+        ledger: &Ledger,
+        urgency_of: impl FnOnce(&str) -> Urgency,
+        hello_sender: impl FnOnce() -> Option<HelloSender<'a>>,
+        actions: &mut Vec<Action>,
+    ) {
         let Some(instance) = self.registry.get(address) else { return };
-        let Some(group) = self.ledger.group(&instance.group) else { return };
+        let Some(group) = ledger.group(&instance.group) else { return };
         let down_after = group.settings.down_after();
-        let fleet = &self.ledger.fleet;
-        let runtime = self.groups.get(&instance.group);
-        let urgent = runtime.is_some_and(|runtime| runtime.is_urgent());
-        let degraded = runtime.is_none_or(|runtime| runtime.is_degraded());
+        let fleet = &ledger.fleet;
+        let Urgency { urgent, degraded } = urgency_of(&instance.group);
         // A failover may pause writes on the master or on a replica, and PUBLISH would hold up the link until then.
-        let silent = group.failing_over();
+        let failing_over = group.failing_over();
         // Probes due soon are sent with those due now: one write here, one wakeup on the server.
         let ping_pace = ping_pace(down_after, fleet.ping_period(), !urgent && !degraded);
         let instances = self.registry.len();
         let soon = |pace| timers::aligned_deadline(now, pace, address, instances);
         let slack = if instance.next_ping <= now { ping_pace / 2 } else { Duration::ZERO };
         // Nothing is published on a server before INFO has shown whose it is.
-        let hello_due = instance.latest_info().is_some() && instance.next_hello <= now + slack && !silent;
+        let hello_due =
+            instance.latest_info().is_some() && instance.next_hello <= now + slack && !failing_over;
         // Redis Sentinel trusts the highest epoch it hears, so a hello from a stale sentinel could point it
         // at an old master.
-        let hello = (hello_due && self.is_fresh(now)).then(|| {
-            let me = &self.address;
+        let hello = hello_due.then(hello_sender).flatten().map(|sender| {
             format!(
                 "{},{},{},{},{},{},{},{}",
-                me.host,
-                me.port,
-                self.identity.run_id,
+                sender.address.host,
+                sender.address.port,
+                sender.run_id,
                 group.last_epoch,
                 group.name,
                 group.master.host,

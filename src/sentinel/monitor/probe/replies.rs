@@ -5,69 +5,64 @@
 
 use crate::model::Address;
 use crate::resp::Reply;
-use crate::sentinel::Action;
-use crate::sentinel::group::adopt::is_displaced;
-use crate::sentinel::group::events::other_sentinels::{on_hello_reply, on_numsub_reply};
-use crate::sentinel::ledger::Group;
+use crate::sentinel::ledger::{Group, Ledger};
+use crate::sentinel::monitor::hello::{on_hello_reply, on_numsub_reply};
 use crate::sentinel::monitor::info::{InstanceInfo, Role};
 use crate::sentinel::monitor::instances::{Instance, PendingRequest, PingError};
-use crate::sentinel::monitor::reboot_grace;
-use crate::sentinel::monitor::request::Request;
-use crate::sentinel::node::Sentinel;
+use crate::sentinel::monitor::request::{Request, RequestId};
+use crate::sentinel::monitor::{Monitor, reboot_grace};
 use crate::stdx::time::Instant;
 use std::sync::Arc;
 
 /// Far above the INFO size of a server with fewer than 1000 replicas.
 const INFO_BYTES_KEPT: usize = 32 * 1024;
 
-impl Sentinel {
-    pub(crate) fn on_reply(
+impl Monitor {
+    /// Matches a reply to its request. Returns the instance's group and the request.
+    pub(crate) fn complete_request(
         &mut self,
         now: Instant,
         address: &Address,
-        id: u64,
-        reply: &Reply,
-        actions: &mut Vec<Action>,
-    ) {
-        let Some(instance) = self.registry.get_mut(address) else { return };
-        let Some(at) = instance.asked.iter().position(|asked| asked.id == id) else { return };
-        // Answers come in order: what was skipped will never be answered.
-        let Some(asked) = instance.asked.drain(..=at).next_back() else { return };
+        id: RequestId,
+    ) -> Option<(String, PendingRequest)> {
+        let instance = self.registry.get_mut(address)?;
+        let at = instance.asked.iter().position(|asked| asked.id == id)?;
+        // Replies arrive in order, so a skipped request will never be answered.
+        let asked = instance.asked.drain(..=at).next_back()?;
         instance.answered_at = Some(now);
         instance.latency.record(now, now.since(asked.at));
-        let group = instance.group.clone();
-        if let Some(runtime) = self.groups.get_mut(&group) {
-            runtime.note_outcome(address, &asked.request, reply);
-        }
-        let mut changed;
+        Some((instance.group.clone(), asked))
+    }
+
+    /// Records the reply to PING, INFO, a hello or PUBSUB NUMSUB. Returns whether the group must be checked at
+    /// once.
+    pub(crate) fn on_probe_reply(
+        &mut self,
+        now: Instant,
+        ledger: &Ledger,
+        address: &Address,
+        asked: &PendingRequest,
+        reply: &Reply,
+    ) -> bool {
+        let Some(instance) = self.registry.get_mut(address) else { return false };
         match asked.request {
             Request::Ping => {
                 instance.probe.round_trip_us = Some(now.since(asked.at).as_micros() as u64);
-                let as_master = self.ledger.group(&group).filter(|group| group.master == *address);
-                changed = on_ping_reply(instance, now, reply, as_master);
+                let as_master = ledger.group(&instance.group).filter(|group| group.master == *address);
+                on_ping_reply(instance, now, reply, as_master)
             }
-            Request::Info => {
-                changed = on_info_reply(instance, &asked, reply, now);
-                changed |= self.identify_servers(now, &group, actions);
-            }
-            Request::ListClients => {
-                self.note_clients(now, address, reply);
-                changed = self.identify_servers(now, &group, actions);
-            }
-            Request::Hello { .. } => changed = on_hello_reply(instance, reply),
-            Request::CountListeners => changed = on_numsub_reply(instance, reply),
-            Request::RelayedLease { to, .. } => {
-                changed = false;
-                self.relay_answer(to, &group, address, reply, actions);
-            }
-            request => changed = self.command_answered(now, &group, address, &request, reply),
-        }
-        // During a failover, the next step may be waiting for this reply.
-        changed |= self.ledger.group(&group).is_some_and(|group| group.failing_over());
-        if changed {
-            self.wake_group(&group, now);
+            Request::Info => on_info_reply(instance, asked, reply, now),
+            Request::Hello { .. } => on_hello_reply(instance, reply),
+            Request::CountListeners => on_numsub_reply(instance, reply),
+            _ => false,
         }
     }
+}
+
+/// Whether the configured master of a new group reports the replica role.
+pub(crate) fn is_displaced(group: &Group, master: &Instance) -> bool {
+    let follows = |facts: &InstanceInfo| facts.role == Role::Replica && !facts.awaiting();
+    group.run_id.is_none() && master.current().is_some_and(follows)
 }
 
 /// Records a reply to PING and returns whether anything changed. `as_master`: the group, if the instance is

@@ -1,22 +1,25 @@
-//! Builds this sentinel's instance reports for the leader. Healthy groups are omitted. [`subjective`] decides
+//! Builds this sentinel's instance reports for the leader. Healthy groups are omitted. [`sdown`] decides
 //! whether an instance is down.
 
 use crate::model::Address;
-use crate::sentinel::fleet::peer::View;
-use crate::sentinel::fleet::peer::codec::MAX_VIEWS;
-use crate::sentinel::ledger::Group;
+use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
-use crate::sentinel::monitor::sdown;
-use crate::sentinel::node::Sentinel;
+use crate::sentinel::monitor::peer_reports::{MAX_VIEWS, View};
+use crate::sentinel::monitor::{Monitor, sdown};
 use crate::stdx::time::Instant;
 
-impl Sentinel {
-    /// Reports only degraded groups, so that healthy groups cost nothing.
-    pub(crate) fn views(&self, now: Instant) -> Vec<View> {
+impl Monitor {
+    /// Reports on the instances of the groups named in `degraded`, so that healthy groups cost nothing.
+    pub(crate) fn views<'a>(
+        &self,
+        now: Instant,
+        ledger: &Ledger,
+        degraded: impl Iterator<Item = &'a String>,
+    ) -> Vec<View> {
         let mut views = Vec::new();
-        for (name, _) in self.groups.iter().filter(|(_, runtime)| runtime.is_degraded()) {
-            let Some(group) = self.ledger.group(name) else { continue };
+        for name in degraded {
+            let Some(group) = ledger.group(name) else { continue };
             for address in group.instances() {
                 let Some(instance) = self.registry.get(address) else { continue };
                 views.push(view(name, address, instance, group, now));

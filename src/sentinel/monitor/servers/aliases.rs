@@ -1,5 +1,5 @@
-//! One server under a host name and an IP address: a file says `redis-a`, and the master lists its replicas by IP address.
-//! Nothing is resolved here; the run id says which addresses lead to one process. Two IP addresses are two servers.
+//! Detects one server under both a host name and an IP address, as when a file names `redis-a` and the master lists an IP.
+//! No name is resolved: equal run ids identify the process. Two IP addresses always count as two servers.
 //!
 //! One process counts once for WAIT and for a promotion, and a replica is not re-pointed from one name of its master to
 //! another.

@@ -3,8 +3,8 @@
 //! whichever address its node answers.
 
 use crate::model::{Address, Offset};
-use crate::sentinel::failover::successor::FrozenReplica;
 use crate::sentinel::ledger::Group;
+use crate::sentinel::monitor::frozen::FrozenReplica;
 use std::collections::BTreeMap;
 
 /// The replicas that were not read.

@@ -1,4 +1,5 @@
-//! Which server answers at an address. An address is an attribute of a server: it changes, and it is given to others.
+//! Determines which server answers at an address. A server can change its address, and an address can be
+//! reassigned to another server.
 //!
 //! | file | job |
 //! |---|---|
@@ -22,22 +23,31 @@ pub(crate) mod records;
 
 pub(crate) use ownership::Ownership;
 
-use super::probe;
+use super::peer_reports::Peer;
 use super::request::Request;
-use crate::model::Address;
+use super::timers::Timer;
+use super::{Monitor, probe};
+use crate::model::{Address, NodeId};
 use crate::resp::Reply;
 use crate::sentinel::Action;
-use crate::sentinel::node::{Peer, Sentinel, Timer};
+use crate::sentinel::ledger::Ledger;
 use crate::stdx::time::Instant;
 use ownership::Verdict;
+use std::collections::BTreeMap;
 
-impl Sentinel {
+impl Monitor {
     /// Classifies every address of a group from the latest INFO. Must run before anything reads that INFO.
     /// Returns whether a verdict changed.
-    pub(crate) fn identify_servers(&mut self, now: Instant, name: &str, actions: &mut Vec<Action>) -> bool {
-        let Some(group) = self.ledger.group(name) else { return false };
+    pub(crate) fn identify_servers(
+        &mut self,
+        now: Instant,
+        ledger: &Ledger,
+        name: &str,
+        actions: &mut Vec<Action>,
+    ) -> bool {
+        let Some(group) = ledger.group(name) else { return false };
         aliases::complete_lineage(group, &mut self.registry);
-        let verdicts = classify::classify(group, &self.registry, self.ledger.feature_level(), now);
+        let verdicts = classify::classify(group, &self.registry, ledger.feature_level(), now);
         let mut changed = false;
         for (address, classification) in verdicts {
             let Some(instance) = self.registry.get_mut(address) else { continue };
@@ -68,11 +78,19 @@ impl Sentinel {
     }
 
     /// Records the reply to CLIENT LIST.
-    pub(crate) fn note_clients(&mut self, now: Instant, address: &Address, reply: &Reply) {
-        let committed = self.ledger.voters.values().map(|voter| voter.run_id.as_str());
-        let committed = committed.chain(self.ledger.admissions.former_run_ids());
-        let connected = self.peers.values().map(|peer| peer.run_id.as_str());
-        let ours: Vec<&str> = committed.chain(connected).chain([self.identity.run_id.as_str()]).collect();
+    pub(crate) fn note_clients(
+        &mut self,
+        now: Instant,
+        address: &Address,
+        reply: &Reply,
+        ledger: &Ledger,
+        peers: &BTreeMap<NodeId, Peer>,
+        own_run_id: &str,
+    ) {
+        let committed = ledger.voters.values().map(|voter| voter.run_id.as_str());
+        let committed = committed.chain(ledger.admissions.former_run_ids());
+        let connected = peers.values().map(|peer| peer.run_id.as_str());
+        let ours: Vec<&str> = committed.chain(connected).chain([own_run_id]).collect();
         let clients = reply.as_str().unwrap_or_default();
         // A disconnected member may have restarted under a run id that is not known here. By the time CLIENT
         // LIST is repeated, every live member has a link to this server, so the same holds for a member that
@@ -80,7 +98,7 @@ impl Sentinel {
         let repeated = self.registry.get(address).is_some_and(|known| known.ownership.foreign().is_some());
         let unaccounted =
             |peer: &&Peer| !peer.connected || (repeated && !other_fleet::lists(clients, &peer.run_id));
-        let unknown_members = self.peers.values().filter(unaccounted).count();
+        let unknown_members = peers.values().filter(unaccounted).count();
         let others = other_fleet::count(clients, &ours);
         if let Some(instance) = self.registry.get_mut(address) {
             instance.ownership.note_other_fleet(now, others > unknown_members);

@@ -1,9 +1,9 @@
-//! A master that clients must not be sent to, although the ledger still names it: the failover that replaces it takes a
-//! moment, or is held back.
+//! Decides when clients must not be sent to the committed master. The failover that replaces it takes a moment, or
+//! may be held back.
 
 use crate::model::Address;
-use crate::sentinel::failover::successor::FrozenReplica;
 use crate::sentinel::ledger::Group;
+use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Registry;
 

@@ -3,11 +3,12 @@
 //! Every stored entry is applied, also beyond the stored commit index. That index is written lazily, so such entries
 //! were most likely committed, and a Raft leader with this log would commit them too.
 
+use super::{Sentinel, StartError};
 use crate::config::sentinel::SentinelConfig;
 use crate::consensus::{HardState, MAX_STATE, Persist, SnapshotRecord, Stored};
 use crate::model::{Address, NodeId};
+use crate::sentinel::Identity;
 use crate::sentinel::ledger::{Ledger, Survivor, Voter};
-use crate::sentinel::node::{Identity, Sentinel, StartError};
 use crate::stdx::tally;
 use crate::stdx::time::Now;
 use std::collections::{BTreeMap, BTreeSet};
@@ -82,7 +83,7 @@ pub fn plan(
     let voters = voter_sets.iter().flatten().chain(&before.admissions.rejoining).copied();
     let others = voters.filter(|voter| *voter != id).map(addresses).collect();
 
-    let address = sentinel.address.clone();
+    let address = sentinel.address().clone();
     let voter = Voter { uuid: identity.uuid, run_id: identity.run_id, address: Some(address.clone()) };
     let (index, term) = (sentinel.consensus.last_index() + 1, sentinel.consensus.term() + 1);
     let mut ledger = before.clone();

@@ -1,0 +1,242 @@
+//! Builds the status for SENTINEL STATUS, the status page and metrics. Committed state comes from the ledger and
+//! observations from the registry. This module makes no decisions.
+
+use super::state_view::{StateView, distinct_replicas, ms};
+use crate::model::policy::{HeldStatus, PauseStatus, PolicyStatus};
+use crate::model::status::{FailoverStatus, GroupStatus, InstanceStatus, PeerStatus, ProbeStatus, Status};
+use crate::model::{Address, RunId};
+use crate::sentinel::drill;
+use crate::sentinel::hooks::webhooks;
+use crate::sentinel::ledger::policy::Guard;
+use crate::sentinel::ledger::settings::group::mode_name;
+use crate::sentinel::ledger::{Group, Pause};
+use crate::sentinel::monitor::info::InstanceInfo;
+use crate::sentinel::monitor::instances::{Instance, Registry};
+use crate::sentinel::monitor::sdown;
+use crate::sentinel::monitor::servers::naming;
+use crate::sentinel::monitor::situation::Situation;
+use crate::sentinel::replicas::refusals;
+use crate::stdx::time::{Instant, Now};
+use std::ops::Bound;
+
+/// Number of recent events in the status.
+const EVENTS_SHOWN: usize = 50;
+
+/// The status of the fleet, with groups that were read before.
+pub(crate) fn status_with(state: &StateView<'_>, now: Now, groups: Vec<GroupStatus>) -> Status {
+    let node = &state.node;
+    let mono = now.mono;
+    let newest = node.ledger.events.len().saturating_sub(EVENTS_SHOWN);
+    Status {
+        drills: drill::status(node, now),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        cluster_id: node.ledger.cluster_id.clone(),
+        node: node.config.id,
+        run_id: node.local.identity().run_id.clone(),
+        uptime_ms: ms(mono.since(node.local.started_at())),
+        raft_role: node.consensus.role().name().to_owned(),
+        raft_term: node.consensus.term(),
+        raft_leader: node.consensus.leader(),
+        raft_applied: node.consensus.applied(),
+        feature_level: node.ledger.feature_level(),
+        commits: state.commits.status(),
+        situations: Situation::NAMES,
+        fresh: node.is_fresh(mono),
+        removed: node.local.is_removed(),
+        peers: node
+            .peers
+            .iter()
+            .filter_map(|(id, peer)| {
+                Some(PeerStatus {
+                    id: *id,
+                    address: peer.address.clone()?,
+                    run_id: peer.run_id.clone(),
+                    connected: peer.connected,
+                    last_heard_ms: peer.heard_at.map(|at| ms(mono.since(at))),
+                    down: node.ledger.groups.values().any(|group| group.silent.contains(id)),
+                    learner: peer.learner,
+                })
+            })
+            // Readers count a sentinel that does not list itself as a voter.
+            .chain(node.is_learner().then(|| PeerStatus {
+                id: node.config.id,
+                address: node.local.address().clone(),
+                run_id: node.local.identity().run_id.clone(),
+                connected: true,
+                last_heard_ms: Some(0),
+                down: false,
+                learner: true,
+            }))
+            .collect(),
+        groups,
+        events: node.ledger.events.iter().skip(newest).cloned().collect(),
+        incidents: node.ledger.incidents.iter().cloned().collect(),
+        held: node.ledger.held.as_ref().filter(|held| !held.acknowledged).map(|held| HeldStatus {
+            guard: Guard::BlastRadius.name().to_owned(),
+            reason: held.reason.clone(),
+            since_ms: held.since_ms,
+            until_ms: None,
+        }),
+        webhooks: webhooks::statuses(node.config, node.ledger),
+    }
+}
+
+/// Up to `count` groups whose names sort after `after`, so that a large fleet can be read in parts.
+pub(crate) fn group_statuses(
+    state: &StateView<'_>,
+    now: Instant,
+    after: Option<&str>,
+    count: usize,
+) -> Vec<GroupStatus> {
+    let range = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+    let groups = state.node.ledger.groups.range::<str, _>(range).take(count);
+    groups.map(|(_, group)| group_status(state, group, now)).collect()
+}
+
+fn group_status(state: &StateView<'_>, group: &Group, now: Instant) -> GroupStatus {
+    let set = group.sync_set();
+    let runtime = state.groups.get(&group.name);
+    let situation = runtime.map(|runtime| runtime.situation().clone()).unwrap_or_default();
+    let master = instance_status(state, group, &group.master, None, now);
+    let master_offset = master.offset;
+    GroupStatus {
+        name: group.name.clone(),
+        epoch: group.epoch,
+        mode: mode_name(group.settings.mode).to_owned(),
+        quorum: group.settings.quorum,
+        down_after_ms: group.settings.down_after_ms,
+        replicas: distinct_replicas(group, state.registry)
+            .map(|a| instance_status(state, group, a, master_offset, now))
+            .collect(),
+        master,
+        situation: situation.name().to_owned(),
+        summary: group_summary(group, state.registry, &situation),
+        policy: policy_status(group),
+        sync_set: set.members.keys().cloned().collect(),
+        sync_quorum: set.quorum,
+        failover: group.failover.as_ref().map(|failover| FailoverStatus {
+            epoch: failover.epoch,
+            phase: failover.phase_name().to_owned(),
+            cause: failover.cause.name().to_owned(),
+            successor: failover.successor.clone(),
+            started_ms: failover.started_ms,
+        }),
+        failovers: group.failovers,
+        last_switch_ms: group.last_switch_ms,
+        scheduled_ms: group.scheduled.as_ref().map(|scheduled| scheduled.at_ms),
+        lease_lost: group.lease_lost,
+        master_withheld: naming::withheld(group, state.registry).is_some(),
+    }
+}
+
+fn instance_status(
+    state: &StateView<'_>,
+    group: &Group,
+    address: &Address,
+    master_offset: Option<u64>,
+    now: Instant,
+) -> InstanceStatus {
+    let instance = state.registry.get(address);
+    let ours = instance.filter(|instance| instance.ownership.foreign().is_none());
+    let facts = ours.and_then(|instance| instance.facts.as_ref());
+    let is_master = *address == group.master;
+    let runtime = state.groups.get(&group.name);
+    InstanceStatus {
+        address: address.clone(),
+        run_id: facts.and_then(|facts| facts.run_id.as_ref()).map(RunId::to_string),
+        role: match facts.map(InstanceInfo::is_master) {
+            Some(true) => "master",
+            Some(false) => "slave",
+            None => "unknown",
+        }
+        .to_owned(),
+        bundled: facts.is_some_and(|facts| facts.bundled.is_some()),
+        reachable: instance.is_some_and(|i| i.up() && !sdown::suspect(i, group, now)),
+        sdown: instance.is_some_and(|i| sdown::down(i, group, now)),
+        odown: is_master && group.odown,
+        last_reply_ms: instance.and_then(|i| i.answered_at).map(|at| ms(now.since(at))),
+        offset: facts.map(|facts| facts.offset),
+        lag_bytes: master_offset
+            .zip(facts)
+            .map(|(master_offset, facts)| master_offset.saturating_sub(facts.offset)),
+        link_up: facts.filter(|facts| !facts.is_master()).map(|facts| facts.link_up),
+        follows: facts.and_then(|facts| facts.master.clone()),
+        // A restarted replica counts again once it has caught up.
+        in_sync_set: group.sync_set().members.get(address).is_some_and(|member| {
+            facts.and_then(|facts| facts.run_id.as_ref()).is_none_or(|run_id| run_id == member)
+        }),
+        priority: facts.map(|facts| facts.priority),
+        lease_ms: runtime
+            .filter(|_| is_master && group.bundled && state.node.is_active_leader())
+            .map(|runtime| ms(runtime.lease().end().since(now))),
+        by_replicas: runtime.is_some_and(|runtime| is_master && runtime.lease().is_renewed_by_replicas(now)),
+        paused: group.policy.instances.get(address).map(pause_status),
+        zone: group.settings.policy.zone(address).map(str::to_owned),
+        probe: instance.map(|i| ProbeStatus { linked: i.up(), ..i.probe }).unwrap_or_default(),
+    }
+}
+
+fn pause_status(pause: &Pause) -> PauseStatus {
+    PauseStatus {
+        owner: pause.owner.clone(),
+        reason: pause.reason.clone(),
+        since_ms: pause.since_ms,
+        until_ms: pause.until_ms,
+    }
+}
+
+fn policy_status(group: &Group) -> PolicyStatus {
+    let policy = &group.policy;
+    PolicyStatus {
+        paused: policy.pause.as_ref().map(pause_status),
+        held: policy.held.as_ref().map(|held| HeldStatus {
+            guard: held.guard.name().to_owned(),
+            reason: held.reason.clone(),
+            since_ms: held.since_ms,
+            until_ms: held.until_ms,
+        }),
+        failovers_counted: policy.automatic_ms.len() as u64,
+        failovers_max: group.settings.policy.failovers_max,
+        failovers_window_ms: group.settings.policy.failovers_window_ms,
+        flapping: policy.flapping,
+        handover_to: policy.handover.as_ref().map(|handover| handover.target.clone()),
+    }
+}
+
+/// A group's summary: the situation, plus apply errors, refused commands, a sync quorum above 1 and
+/// maintenance.
+fn group_summary(group: &Group, registry: &Registry, situation: &Situation) -> String {
+    let mut text = situation.sentence();
+    if let Some(why) =
+        naming::withheld(group, registry).filter(|_| !matches!(situation, Situation::MasterForeign(_)))
+    {
+        text.push_str(&format!(" Clients are not sent to {}: {why}.", group.master));
+    }
+    if registry.get(&group.master).is_some_and(|master| master.ownership.foreign().is_some()) {
+        let name = &group.name;
+        text.push_str(&format!(
+            " If it is the right server, run SENTINEL REMOVE {name} and SENTINEL MONITOR {name} again."
+        ));
+    }
+    for address in &group.replicas {
+        if let Some(error) = registry.get(address).and_then(Instance::current).and_then(|f| f.apply_error()) {
+            text.push_str(&format!(" {address} acknowledges nothing: {error}."));
+        }
+    }
+    let essential =
+        refusals::sentences(group, true).filter(|_| !matches!(situation, Situation::CommandRefused(_)));
+    for refusal in essential.chain(refusals::sentences(group, false)) {
+        text.push_str(&format!(" {refusal}"));
+    }
+    let quorum = group.sync_set().quorum;
+    if quorum > 1 && group.settings.policy.sync_quorum.is_none() {
+        text.push_str(&format!(
+            " The sync quorum is {quorum}: a write needs WAIT {quorum} to be sure to survive a failover."
+        ));
+    }
+    let pause_reported = group.policy.held.as_ref().is_some_and(|held| held.guard == Guard::Pause);
+    if let Some(pause) = group.policy.pause.as_ref().filter(|_| !pause_reported) {
+        text.push_str(&format!(" In maintenance{}: no automatic failover.", pause.describe()));
+    }
+    text
+}

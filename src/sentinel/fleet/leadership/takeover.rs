@@ -1,0 +1,141 @@
+//! The decisions that a new leader proposes first: its `Lead` entry, the initial membership, the feature
+//! level, the groups and settings of its configuration file, and the records of the connected sentinels.
+
+use crate::sentinel::fleet::feature_level;
+use crate::sentinel::fleet::membership::voter_decision;
+use crate::sentinel::fleet::view::NodeView;
+use crate::sentinel::ledger::decision::{Decision, ENTRY_BYTES_MAX, LOG_VERSION};
+use crate::sentinel::ledger::settings::fleet::{BLAST_RADIUS, LONGEST_LEASE, RESOLVE_HOSTNAMES};
+use crate::sentinel::ledger::settings::group::Settings;
+use crate::sentinel::ledger::{MemberDecision, groups_max};
+
+/// Approximate limit on decisions per entry when importing groups from the configuration file.
+const CONFIGURED_AT_ONCE: usize = 100;
+
+/// The decisions that begin a term, in the order in which they are applied.
+pub(crate) fn first_decisions(node: &NodeView<'_>) -> Vec<Decision> {
+    let mut decisions = vec![Decision::Lead {
+        node: node.config.id,
+        uuid: node.local.identity().uuid.clone(),
+        run_id: node.local.identity().run_id.clone(),
+        // Used only by the first leader ever.
+        cluster_id: node.local.identity().run_id.clone(),
+    }];
+    if node.ledger.membership.members.is_empty() {
+        let voters = &node.consensus.members().voters;
+        let initial_voters = node.config.peers.iter().filter(|peer| voters.contains(&peer.id));
+        let members = initial_voters.map(|peer| (peer.id, peer.address.clone())).collect();
+        decisions.push(Decision::Member(MemberDecision::Founded { members }));
+    }
+    let raise = higher_feature_level(node);
+    let level = match &raise {
+        Some(Decision::FeatureLevel { level }) => *level,
+        _ => node.ledger.feature_level(),
+    };
+    decisions.extend(raise);
+    decisions.extend(configured_groups(node, level));
+    decisions.extend(voter_decision(
+        node.ledger,
+        node.config.id,
+        &node.local.identity().uuid,
+        &node.local.identity().run_id,
+        node.local.address(),
+    ));
+    for (id, peer) in node.peers.iter().filter(|(_, peer)| peer.connected && !peer.rejected) {
+        if let Some(address) = &peer.address {
+            decisions.extend(voter_decision(node.ledger, *id, &peer.uuid, &peer.run_id, address));
+        }
+    }
+    let mut options = Vec::new();
+    if node.ledger.fleet.blast_radius_percent.is_none() {
+        options.push((BLAST_RADIUS.to_owned(), node.config.blast_radius_percent.to_string()));
+    }
+    if node.ledger.fleet.resolve_hostnames.is_none() {
+        let value = if node.config.resolve_hostnames { "yes" } else { "no" };
+        options.push((RESOLVE_HOSTNAMES.to_owned(), value.to_owned()));
+    }
+    // A lease longer than the committed length is granted only after the new length is committed.
+    if node.ledger.fleet.lease_ms.is_none_or(|committed| committed < node.config.lease_milliseconds) {
+        options.push((LONGEST_LEASE.to_owned(), node.config.lease_milliseconds.to_string()));
+    }
+    if !options.is_empty() {
+        decisions.push(Decision::Configure { options });
+    }
+    decisions
+}
+
+/// The decisions that raise the feature level, if it can rise now. Configured groups that exceeded the old
+/// level's group limit are imported with the raise.
+pub(crate) fn raise_feature_level(node: &NodeView<'_>) -> Option<Vec<Decision>> {
+    let raise = higher_feature_level(node)?;
+    // With nothing in flight, an earlier proposal of this is either applied or lost.
+    (node.consensus.applied() == node.consensus.last_index())
+        .then(|| std::iter::once(raise).chain(configured_groups(node, LOG_VERSION)).collect())
+}
+
+fn higher_feature_level(node: &NodeView<'_>) -> Option<Decision> {
+    if node.ledger.feature_level() >= LOG_VERSION {
+        return None;
+    }
+    let members = node.consensus.members().ids().into_iter();
+    let others = members.chain(node.ledger.membership.members.keys().copied());
+    feature_level::raise(node.ledger, others.filter(|id| *id != node.config.id), node.peers)
+}
+
+/// Imports the configured groups that fit into the ledger at this level. Each name is imported only once,
+/// so a file never overrides runtime changes.
+fn configured_groups(node: &NodeView<'_>, level: u16) -> Vec<Decision> {
+    let new = node.config.masters.iter().filter(|master| {
+        !node.ledger.configured.contains(&master.name) && node.ledger.group(&master.name).is_none()
+    });
+    // A group whose address another group uses is not marked as imported, so that a corrected file still
+    // adds it.
+    let new = new.filter(|master| node.ledger.group_of(&master.address).is_none());
+    let room = groups_max(level).saturating_sub(node.ledger.groups.len());
+    let decisions = new.take(room).flat_map(|master| {
+        let monitor = Decision::Monitor {
+            group: master.name.clone(),
+            address: master.address.clone(),
+            settings: Settings::from_config(master),
+            configured: true,
+        };
+        let named = master.replicas.iter().map(move |address| Decision::AddReplica {
+            group: master.name.clone(),
+            address: address.clone(),
+        });
+        std::iter::once(monitor).chain(named)
+    });
+    decisions.collect()
+}
+
+/// Groups whose committed settings differ from this sentinel's file, each with the differences.
+pub(crate) fn differences_from_file(node: &NodeView<'_>) -> Vec<(String, String)> {
+    let masters = node.config.masters.iter();
+    let unlike = masters.filter_map(|master| {
+        let settings = &node.ledger.group(&master.name)?.settings;
+        Some((master.name.clone(), settings.unlike(&Settings::from_config(master)).join(", ")))
+    });
+    unlike.filter(|(_, differences)| !differences.is_empty()).collect()
+}
+
+/// Splits decisions into log entries of limited size.
+pub(crate) fn split_into_entries(decisions: Vec<Decision>) -> Vec<Vec<Decision>> {
+    let mut entries: Vec<Vec<Decision>> = Vec::new();
+    let mut bytes = 0;
+    for decision in decisions {
+        // A group is imported only once, so all its configured servers must be in the same entry.
+        let belongs = matches!(decision, Decision::AddReplica { .. });
+        let size = serde_json::to_vec(&decision).map_or(0, |json| json.len());
+        let has_room =
+            |entry: &Vec<Decision>| entry.len() < CONFIGURED_AT_ONCE && bytes + size <= ENTRY_BYTES_MAX / 2;
+        match entries.last_mut().filter(|entry| belongs || has_room(entry)) {
+            Some(entry) => entry.push(decision),
+            None => {
+                entries.push(vec![decision]);
+                bytes = 0;
+            }
+        }
+        bytes += size;
+    }
+    entries
+}

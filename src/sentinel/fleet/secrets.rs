@@ -1,0 +1,80 @@
+//! Passwords that operators set at run time: encrypts them in commands before they leave this process, and
+//! resolves the credentials for connecting to other sentinels.
+
+use super::command::Command;
+use super::view::NodeView;
+use crate::sentinel::Auth;
+use crate::sentinel::ledger::seal;
+use crate::sentinel::monitor::credentials::Credentials;
+
+const NO_KEY: &str = "ERR storing a password requires a cluster secret: set cluster-secret-file on every sentinel, or put \
+     the password in a file (auth-pass-file of the group, sentinel-pass-file)";
+const TOO_LONG: &str = "ERR auth-pass is too long";
+/// The vault context for this password. The leading space keeps it distinct from group names.
+const SEALED_FOR: &str = " sentinel-pass";
+
+/// Returns the command with its passwords encrypted, so that it may leave this process.
+pub(crate) fn seal_command(
+    node: &NodeView<'_>,
+    credentials: &Credentials,
+    command: &Command,
+) -> Result<Command, &'static str> {
+    if let Command::Own { options, .. } = command {
+        return node_settings_command(node, credentials, options);
+    }
+    let Command::Set { name, options } = command else { return Ok(command.clone()) };
+    let mut options = options.clone();
+    for (option, value) in &mut options {
+        if option != "auth-pass" || value.is_empty() {
+            continue;
+        }
+        if value.len() > seal::BYTES_MAX {
+            return Err(TOO_LONG);
+        }
+        *value = credentials.seal(node.ledger, name, value).ok_or(NO_KEY)?;
+    }
+    Ok(Command::Set { name: name.clone(), options })
+}
+
+/// Builds the command to forward, with the password encrypted and the resulting address filled in.
+fn node_settings_command(
+    node: &NodeView<'_>,
+    credentials: &Credentials,
+    options: &[(String, String)],
+) -> Result<Command, &'static str> {
+    let mut options = options.to_vec();
+    let mut trial = node.ledger.own.get(&node.config.id).cloned().unwrap_or_default();
+    for (name, value) in &mut options {
+        if name == "sentinel-pass" && !value.is_empty() && !seal::is_sealed_v1(value) {
+            *value = credentials.seal(node.ledger, SEALED_FOR, value).ok_or(NO_KEY)?;
+        }
+        trial.set(name, value).ok_or("ERR Invalid value to SENTINEL CONFIG SET")?;
+    }
+    let moves = options.iter().any(|(name, _)| name == "announce-ip" || name == "announce-port");
+    let address = moves.then(|| trial.over(node.local.base_address(node.config, node.ledger)));
+    Ok(Command::Own { node: node.config.id, options, address })
+}
+
+/// The user name for authenticating to other sentinels, and whether a password is set.
+pub(crate) fn sentinel_login(node: &NodeView<'_>) -> (String, bool) {
+    let own = node.ledger.own.get(&node.config.id);
+    let user = own.and_then(|own| own.sentinel_user.clone()).or_else(|| node.config.sentinel_user.clone());
+    let password = own.is_some_and(|own| own.sealed_pass.is_some())
+        || node.config.sentinel_pass_file.is_some()
+        || node.config.inline.sentinel_pass.is_some();
+    (user.unwrap_or_default(), password)
+}
+
+/// The credentials for connecting to other sentinels as a client. `by_file` is the password from the
+/// configuration.
+pub(crate) fn sentinel_auth(
+    node: &NodeView<'_>,
+    credentials: &Credentials,
+    by_file: Option<&str>,
+) -> Option<Auth> {
+    let sealed = node.ledger.own.get(&node.config.id).and_then(|own| own.sealed_pass.as_deref());
+    let password = sealed.and_then(|sealed| credentials.open(SEALED_FOR, sealed));
+    let password = password.or_else(|| by_file.map(str::to_owned))?;
+    let (user, _) = sentinel_login(node);
+    Some(Auth { user: (!user.is_empty()).then_some(user), password, command: None })
+}

@@ -1,0 +1,123 @@
+//! A server's replication state at one point in time, and how much of the group's data it holds.
+
+use super::info::InstanceInfo;
+use crate::model::{Offset, ReplId, RunId};
+use crate::resp::Reply;
+use crate::sentinel::ledger::Group;
+use crate::stdx::time::{Duration, Instant};
+
+/// A replica's replication state after it was frozen.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FrozenReplica {
+    pub run_id: RunId,
+    pub history: Option<ReplId>,
+    pub offset: Offset,
+    pub history2: Option<ReplId>,
+    pub offset2: Offset,
+    /// It completed a sync of the data it holds.
+    pub synced: bool,
+    pub priority: i64,
+    pub keys: u64,
+    /// Its last RDB or AOF write failed, so as master it would refuse writes.
+    pub cannot_persist: bool,
+    /// When it was observed to be frozen.
+    pub at: Instant,
+    /// The latest time at which it may have heard from its master.
+    pub heard_at: Option<Instant>,
+    /// The node uuid of a bundled server.
+    pub node: Option<String>,
+    /// It may have taken writes as a master that no fleet promoted, or from one.
+    pub may_branch: bool,
+    /// It stopped at a command that it could not apply, perhaps in the middle of it.
+    pub apply_failed: bool,
+    /// It loaded nothing at startup and never synced, so its keys were all written since.
+    pub began_empty: bool,
+}
+
+impl FrozenReplica {
+    /// From the answer to FENCE: node, replid, offset, replid2, second-offset, silence-ms, synced.
+    pub fn from_fence(reply: &Reply, facts: &InstanceInfo, answered_at: Instant) -> Option<Self> {
+        let [_, history, offset, history2, second, silence, synced] = reply.as_array()? else { return None };
+        let number = |reply: &Reply| reply.as_integer().and_then(|n| u64::try_from(n).ok());
+        let silence = number(silence).map(Duration::from_millis);
+        let (history, shown) = (replid(history), replid(history2));
+        // INFO may have a more accurate fork point (`complete_lineage`).
+        let (history2, offset2) = match history == facts.history && facts.history2.is_some() {
+            true => (facts.history2.clone(), facts.offset2),
+            false => (shown, number(second).unwrap_or(0).saturating_sub(1)),
+        };
+        Some(FrozenReplica {
+            run_id: facts.run_id.clone()?,
+            history,
+            offset: number(offset)?,
+            history2,
+            offset2,
+            node: facts.node().map(str::to_owned),
+            may_branch: !facts.untouched,
+            apply_failed: facts.apply_error().is_some(),
+            began_empty: facts.began_empty.is_some(),
+            synced: synced.as_integer() == Some(1),
+            priority: facts.priority,
+            keys: facts.keys,
+            cannot_persist: facts.cannot_persist,
+            at: answered_at,
+            heard_at: silence.map(|silence| answered_at.earlier_by(silence)),
+        })
+    }
+
+    /// From the INFO of a frozen stock replica, or of any replica as a preview of its frozen state.
+    pub fn from_facts(facts: &InstanceInfo) -> Option<Self> {
+        Some(FrozenReplica {
+            run_id: facts.run_id.clone()?,
+            history: facts.history.clone(),
+            offset: facts.offset,
+            history2: facts.history2.clone(),
+            offset2: facts.offset2,
+            synced: facts.completed_sync() && !facts.syncing && !facts.loading,
+            priority: facts.priority,
+            keys: facts.keys,
+            cannot_persist: facts.cannot_persist,
+            at: facts.asked_at,
+            heard_at: None,
+            node: facts.node().map(str::to_owned),
+            may_branch: !facts.untouched,
+            apply_failed: facts.apply_error().is_some(),
+            began_empty: facts.began_empty.is_some(),
+        })
+    }
+
+    /// The offset up to which it holds the group's committed replication history. `None` if it has an
+    /// unrelated replication ID or never completed a sync.
+    pub fn holds(&self, group: &Group) -> Option<Offset> {
+        if !self.synced {
+            return None;
+        }
+        let own = group.share(self.history.as_ref()?, self.offset);
+        own.or_else(|| group.share(self.history2.as_ref()?, self.offset.min(self.offset2)))
+    }
+
+    /// Bytes that it holds under a replication ID that continues the committed one and was started
+    /// externally, with FAILOVER or REPLICAOF NO ONE. A supervised bundled server accepts neither command.
+    pub fn beyond(&self, group: &Group) -> Offset {
+        let unknown = self.history.as_ref().is_some_and(|history| !group.has_had(history));
+        let continues = unknown && self.history2.is_some() && self.history2 == group.history;
+        match continues && self.may_branch && self.synced && !group.bundled {
+            true => self.offset.saturating_sub(self.offset2),
+            false => 0,
+        }
+    }
+
+    /// It has keys that came from the group's master, whatever replication ID it shows now.
+    pub(crate) fn has_our_keys(&self, group: &Group) -> bool {
+        self.keys > 0 && (self.apply_failed || group.counts_process(&self.run_id))
+    }
+
+    /// Orders copies from the oldest to the newest.
+    pub fn recency(&self, group: &Group) -> Option<(Offset, Offset)> {
+        Some((self.holds(group)?, self.beyond(group)))
+    }
+}
+
+fn replid(reply: &Reply) -> Option<ReplId> {
+    reply.as_str().filter(|id| id.bytes().any(|b| b != b'0')).and_then(ReplId::parse)
+}

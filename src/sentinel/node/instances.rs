@@ -1,0 +1,73 @@
+//! Routes probes, replies and credentials of the monitored instances.
+
+use super::Sentinel;
+use crate::config::Secret;
+use crate::model::Address;
+use crate::resp::Reply;
+use crate::sentinel::monitor::probe::{HelloSender, Urgency};
+use crate::sentinel::{Action, Auth, Request, RequestId};
+use crate::stdx::time::Instant;
+use std::collections::BTreeMap;
+
+impl Sentinel {
+    /// Loads the current secrets from the files. They apply to new logins; established links stay open.
+    pub fn take_credentials(
+        &mut self,
+        by_group: BTreeMap<String, Auth>,
+        cluster: Option<&Secret>,
+        actions: &mut Vec<Action>,
+    ) {
+        self.monitor.set_credentials(&self.ledger, by_group, cluster, actions);
+    }
+
+    pub(super) fn probe_instance(&mut self, now: Instant, address: &Address, actions: &mut Vec<Action>) {
+        let node = view!(self);
+        let urgency_of = |group: &str| match self.groups.get(group) {
+            Some(runtime) => Urgency { urgent: runtime.is_urgent(), degraded: runtime.is_degraded() },
+            None => Urgency::UNKNOWN,
+        };
+        let hello_sender = || {
+            let sender = HelloSender { address: node.local.address(), run_id: &node.local.identity().run_id };
+            node.is_fresh(now).then_some(sender)
+        };
+        self.monitor.probe_instance(now, address, &self.ledger, urgency_of, hello_sender, actions);
+    }
+
+    pub(super) fn on_reply(
+        &mut self,
+        now: Instant,
+        address: &Address,
+        id: RequestId,
+        reply: &Reply,
+        actions: &mut Vec<Action>,
+    ) {
+        let Some((group, asked)) = self.monitor.complete_request(now, address, id) else { return };
+        if let Some(runtime) = self.groups.get_mut(&group) {
+            runtime.note_outcome(address, &asked.request, reply);
+        }
+        let changed = match &asked.request {
+            Request::Ping | Request::Hello { .. } | Request::CountListeners => {
+                self.monitor.on_probe_reply(now, &self.ledger, address, &asked, reply)
+            }
+            Request::Info => {
+                let info_changed = self.monitor.on_probe_reply(now, &self.ledger, address, &asked, reply);
+                let verdict_changed = self.monitor.identify_servers(now, &self.ledger, &group, actions);
+                info_changed || verdict_changed
+            }
+            Request::ListClients => {
+                let run_id = &self.local.identity().run_id;
+                self.monitor.note_clients(now, address, reply, &self.ledger, &self.peers, run_id);
+                self.monitor.identify_servers(now, &self.ledger, &group, actions)
+            }
+            Request::RelayedLease { to, .. } => {
+                self.relay_answer(*to, &group, address, reply, actions);
+                false
+            }
+            request => self.command_answered(now, &group, address, request, reply),
+        };
+        // During a failover, the next step may be waiting for this reply.
+        if changed || self.ledger.group(&group).is_some_and(|group| group.failing_over()) {
+            self.monitor.wake_group(&group, now);
+        }
+    }
+}

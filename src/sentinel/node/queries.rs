@@ -1,0 +1,193 @@
+//! The read-only interface of [`Sentinel`]: accessors, status reports and snapshots.
+
+use super::Sentinel;
+use crate::config::hooks::{HookConfig, HookKind};
+use crate::config::sentinel::SentinelConfig;
+use crate::consensus::Role;
+use crate::model::drill::{DrillsStatus, Scorecard};
+use crate::model::event::Event;
+use crate::model::explain::Explanation;
+use crate::model::status::{GroupStatus, Status};
+use crate::model::{Address, NodeId};
+use crate::sentinel::api::state_view::StateView;
+use crate::sentinel::api::{ApiSnapshot, ProcessFacts, explain, snapshot, status};
+use crate::sentinel::fleet::leadership::takeover;
+use crate::sentinel::fleet::secrets;
+use crate::sentinel::hooks::job::{self, HookJob, Script};
+use crate::sentinel::ledger::{Group, Ledger};
+use crate::sentinel::monitor::instances::Registry;
+use crate::sentinel::monitor::peer_reports::Peer;
+use crate::sentinel::{Auth, Identity, drill};
+use crate::stdx::time::{Instant, Now};
+use std::collections::BTreeMap;
+
+impl Sentinel {
+    pub fn id(&self) -> NodeId {
+        self.config.id
+    }
+
+    pub fn identity(&self) -> &Identity {
+        self.local.identity()
+    }
+
+    /// Where this sentinel is reached.
+    pub fn address(&self) -> &Address {
+        self.local.address()
+    }
+
+    /// The configured announce address, or `None` if the committed one applies.
+    pub fn announced(&self) -> Option<Address> {
+        self.config.announced()
+    }
+
+    pub fn config(&self) -> &SentinelConfig {
+        &self.config
+    }
+
+    pub fn ledger(&self) -> &Ledger {
+        &self.ledger
+    }
+
+    pub fn registry(&self) -> &Registry {
+        self.monitor.registry()
+    }
+
+    pub fn peers(&self) -> &BTreeMap<NodeId, Peer> {
+        &self.peers
+    }
+
+    pub fn role(&self) -> Role {
+        self.consensus.role()
+    }
+
+    pub fn leader(&self) -> Option<NodeId> {
+        self.consensus.leader()
+    }
+
+    pub fn term(&self) -> u64 {
+        self.consensus.term()
+    }
+
+    /// Whether this sentinel had quorum contact within an election timeout, so that replies from the ledger
+    /// reflect the committed state.
+    pub fn is_fresh(&self, now: Instant) -> bool {
+        view!(self).is_fresh(now)
+    }
+
+    pub(crate) fn is_disk_stalled(&self, now: Instant) -> bool {
+        // A removed sentinel takes no more input, so it never learns that its last write has ended.
+        !self.local.is_removed() && self.consensus.is_disk_stalled(now)
+    }
+
+    /// The error of the last entry that was not proposed because no sentinel could have decoded it.
+    pub fn unreadable(&self) -> Option<&str> {
+        self.proposals.unreadable()
+    }
+
+    /// Groups whose committed settings differ from this sentinel's file, each with the differences.
+    pub fn unlike_file(&self) -> Vec<(String, String)> {
+        takeover::differences_from_file(&view!(self))
+    }
+
+    /// The credentials that this sentinel uses for the servers of a group.
+    pub fn auth_of(&self, group: &str) -> Option<Auth> {
+        self.monitor.credentials().auth_of(&self.ledger, group)
+    }
+
+    /// The credentials for connecting to other sentinels as a client. `by_file` is the password from the
+    /// configuration.
+    pub fn sentinel_auth(&self, by_file: Option<&str>) -> Option<Auth> {
+        secrets::sentinel_auth(&view!(self), self.monitor.credentials(), by_file)
+    }
+
+    /// Groups whose stored password cannot be decrypted because it was encrypted with another cluster secret.
+    pub fn unreadable_passwords(&self) -> Vec<&str> {
+        self.monitor.credentials().unreadable_passwords(&self.ledger)
+    }
+
+    /// One log message, with its remedy, for each stored password that this sentinel cannot use.
+    pub(crate) fn password_problems(&self) -> Vec<String> {
+        self.monitor.credentials().problems(&self.ledger, self.config.id)
+    }
+
+    /// Whether clients receive IP addresses instead of hostnames.
+    pub fn hides_hostnames(&self) -> bool {
+        snapshot::hides_hostnames(&view!(self))
+    }
+
+    /// A group's script path: the run-time setting if this sentinel's file allows it, or else the path in the
+    /// file. A sentinel therefore never runs a program that its own file does not name or allow.
+    pub fn script_of(&self, group: &Group, script: Script) -> Option<String> {
+        job::script_of(&self.config, group, script)
+    }
+
+    pub fn hook_of(&self, group: &str, kind: HookKind) -> Option<&HookConfig> {
+        job::hook_of(&self.config, group, kind)
+    }
+
+    /// The scripts and hooks that this event triggers.
+    pub fn errands(&self, event: &Event) -> Vec<HookJob> {
+        job::triggered_by(&self.config, &self.ledger, event)
+    }
+
+    pub fn drills_status(&self, now: Now) -> DrillsStatus {
+        drill::status(&view!(self), now)
+    }
+
+    /// The full scorecard of a finished drill.
+    pub fn drill_card(&self, id: u64) -> Option<&Scorecard> {
+        self.ledger.drills.cards.iter().find(|card| card.id == id)
+    }
+
+    /// The address to give to a client that asks for this group's master. `None`: there is no such group, this sentinel
+    /// may be out of date (P7), or the server at that address has lost the group's data or is not the group's.
+    pub fn master_for_clients(&self, now: Instant, name: &str) -> Option<&Address> {
+        snapshot::master_for_clients(&view!(self), self.monitor.registry(), now, name)
+    }
+
+    pub fn status(&self, now: Now) -> Status {
+        self.status_with(now, self.group_statuses(now.mono, None, usize::MAX))
+    }
+
+    /// Up to `count` groups whose names sort after `after`, so that a large fleet can be read in parts.
+    pub(crate) fn group_statuses(&self, now: Instant, after: Option<&str>, count: usize) -> Vec<GroupStatus> {
+        status::group_statuses(&self.state_view(), now, after, count)
+    }
+
+    /// The status of the fleet, with groups that were read before.
+    pub(crate) fn status_with(&self, now: Now, groups: Vec<GroupStatus>) -> Status {
+        status::status_with(&self.state_view(), now, groups)
+    }
+
+    /// The snapshot for SENTINEL commands. The caller supplies the process statistics.
+    pub fn facts(&self, now: Instant, process: ProcessFacts) -> ApiSnapshot {
+        self.facts_about(now, process, self.ledger.groups.values())
+    }
+
+    /// The same with only these groups, for a command that concerns no others.
+    pub(crate) fn facts_about<'a>(
+        &self,
+        now: Instant,
+        process: ProcessFacts,
+        groups: impl IntoIterator<Item = &'a Group>,
+    ) -> ApiSnapshot {
+        snapshot::build(&self.state_view(), now, process, groups)
+    }
+
+    /// What would happen if this group's master failed now. `None`: no such group.
+    pub fn explain(&self, now: Now, name: &str) -> Option<Explanation> {
+        explain::explain(&self.state_view(), now, name)
+    }
+
+    fn state_view(&self) -> StateView<'_> {
+        StateView {
+            node: view!(self),
+            registry: self.monitor.registry(),
+            groups: &self.groups,
+            guard: &self.guard,
+            blast_radius_percent: self.blast_radius_percent(),
+            commits: self.proposals.latency(),
+            simulated_failures: self.simulated_failures,
+        }
+    }
+}
