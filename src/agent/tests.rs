@@ -181,7 +181,7 @@ fn inherited_fence_is_lifted_on_first_lease() {
 }
 
 const NO_GROUP: Option<(&str, i64)> = Some(("ERR No such master with that name", -1));
-const NO_QUORUM: Option<(&str, i64)> = Some(("NOQUORUM This sentinel is out of touch", -1));
+const NO_QUORUM: Option<(&str, i64)> = Some(("NOQUORUM This sentinel has lost contact", -1));
 
 #[test]
 fn misconfigured_agent_warns_and_does_not_fence() {

@@ -139,7 +139,7 @@ fn a_replica_that_cannot_apply_leaves_the_sync_set_and_says_why() {
     fleet.await_sync_set(&[sound]);
     fleet.wait("the reason is reported", PATIENCE, || {
         fleet.has_logged("+replica-apply-error")
-            && fleet.group_status().summary.contains("acknowledges nothing")
+            && fleet.group_status().summary.contains("does not acknowledge writes")
     });
     assert_eq!(wire.call(&["WAIT", "2", "200"]).unwrap().as_integer().map(|count| count < 2), Some(true));
 

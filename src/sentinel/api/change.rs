@@ -91,7 +91,7 @@ pub(super) fn set(call: &mut Call<'_, '_>) -> Outcome {
     submit(Command::Set { name, options })
 }
 
-const RENAME: &str = "a command's name and what it is called on these servers";
+const RENAME: &str = "a command name and its new name on these servers";
 
 /// Maps an alias of a setting to the name under which the setting is stored.
 fn canonical(option: &str) -> String {

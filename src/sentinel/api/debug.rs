@@ -34,7 +34,7 @@ pub(super) fn debug(call: &mut Call<'_, '_>) -> Outcome {
         };
         if fleet::timer(&name).is_none() {
             return call.error(&format!(
-                "ERR '{name}' is not changed at run time: 'raft' and 'lease-milliseconds' in sentinel.yaml \
+                "ERR '{name}' cannot be changed at run time: 'raft' and 'lease-milliseconds' in sentinel.yaml \
                  set the fleet's timing, and there is no TILT mode"
             ));
         }

@@ -7,7 +7,7 @@ use crate::sentinel::fleet::command::Command;
 
 pub(super) const HELP: &[&str] = &[
     "DRILL START <master-name> <scenario> [SLO-GAP-MS <ms>] [COOL-DOWN-SECONDS <s>] [STAY] [DRYRUN]",
-    "    Run a failover drill (planned, hang or kill) on this fleet, if every interlock holds.",
+    "    Run a failover drill (planned, hang or kill) on this fleet, if all safety checks pass.",
     "DRILL ABORT | STATUS | LIST | REPORT <id>",
     "    Abort the running drill, show its status, list all drills, or show a scorecard (JSON).",
 ];

@@ -46,7 +46,7 @@ pub(crate) fn explain(state: &StateView<'_>, now: Now, name: &str) -> Option<Exp
     Some(Explanation {
         group: group.name.clone(),
         node: node.config.id,
-        view: if leads { "the leader, who would decide" } else { "a follower's own view" }.to_owned(),
+        view: if leads { "the leader's view" } else { "a follower's view" }.to_owned(),
         leader: node.consensus.leader(),
         fresh: node.is_fresh(mono),
         epoch: group.epoch,
@@ -76,7 +76,7 @@ fn blockers(state: &StateView<'_>, now: Now, group: &Group, preview: &FailoverPr
         blockers.push(Blocker { what: what.to_owned(), reason });
     };
     if group.failing_over() {
-        block("failing-over", "a failover is under way".to_owned());
+        block("failing-over", "a failover is in progress".to_owned());
     }
     let members = node.consensus.members();
     let voters = members.voters.len();
@@ -88,13 +88,17 @@ fn blockers(state: &StateView<'_>, now: Now, group: &Group, preview: &FailoverPr
         .collect();
     let usable = reachable.len();
     if !node.is_fresh(now.mono) || !members.is_majority(&reachable) {
-        let reason =
-            format!("{usable} of {voters} sentinels are reachable, and a majority must agree; {REMEDY}");
+        let reason = format!(
+            "{usable} of {voters} sentinels are reachable, and a failover needs a majority; {REMEDY}"
+        );
         block("majority", reason);
     }
     let quorum = group.settings.quorum.max(1);
     if usable < quorum {
-        block("quorum", format!("{quorum} sentinels must find the master down and {usable} are reachable"));
+        block(
+            "quorum",
+            format!("{quorum} sentinels must report the master as down, but only {usable} are reachable"),
+        );
     }
     let fleet = state.guard.view(now.mono, node.ledger, state.blast_radius_percent);
     if let Some(hold) = active_hold(group, &fleet, now.wall.as_millis()) {

@@ -41,7 +41,7 @@ pub use crate::sentinel::compat::in_api::*;
 use super::fleet::command::Command;
 use crate::resp::Writer;
 
-const NO_MAJORITY: &str = "NOQUORUM This sentinel is out of touch with the majority, ask another one; \
+const NO_MAJORITY: &str = "NOQUORUM This sentinel has lost contact with the majority, ask another one; \
     if that majority is lost for good, use `vedette recover`";
 
 /// A query about drills.

@@ -220,7 +220,7 @@ fn group_summary(group: &Group, registry: &Registry, situation: &Situation) -> S
     }
     for address in &group.replicas {
         if let Some(error) = registry.get(address).and_then(Instance::current).and_then(|f| f.apply_error()) {
-            text.push_str(&format!(" {address} acknowledges nothing: {error}."));
+            text.push_str(&format!(" {address} does not acknowledge writes: {error}."));
         }
     }
     let essential =

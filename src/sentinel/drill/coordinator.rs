@@ -53,7 +53,7 @@ impl DrillCoordinator {
                 None => Err("ERR no drill is running".to_owned()),
                 Some(running) => Ok(vec![Decision::Drill(DrillDecision::Abort {
                     id: running.id,
-                    reason: "an operator ended it".to_owned(),
+                    reason: "aborted by an operator".to_owned(),
                 })]),
             },
             DrillCommand::End { card } => match &view.node.ledger.drills.running {
@@ -181,7 +181,7 @@ pub(crate) fn on_applied(
 fn orphan_reason(ledger: &Ledger, running: &Drill, now_ms: u64) -> Option<&'static str> {
     let current_run_id = ledger.voters.get(&running.plan.by).map(|voter| voter.run_id.as_str());
     if current_run_id != Some(running.plan.run_id.as_str()) {
-        return Some("the sentinel that conducted it has restarted");
+        return Some("the sentinel that ran the drill has restarted");
     }
     (now_ms.saturating_sub(running.started_ms) > LIMIT_MS).then_some("it took longer than 15 minutes")
 }

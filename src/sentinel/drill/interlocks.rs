@@ -25,14 +25,16 @@ impl DrillCoordinator {
         let mut refuse = |text: String| blockers.push(text);
         let wall = now.wall.as_millis();
         let Some(group) = node.ledger.group(request.group) else {
-            return vec![format!("no group is named '{}'", request.group)];
+            return vec![format!("there is no group named '{}'", request.group)];
         };
         if !node.is_fresh(now.mono) || !node.is_active_leader() {
-            refuse("the leader is not in touch with the majority; wait until it is".to_owned());
+            refuse(
+                "the leader has lost contact with the majority of the sentinels; try again later".to_owned(),
+            );
         }
         if let Some(running) = &node.ledger.drills.running {
             refuse(format!(
-                "drill {} ({} on {}) runs already; wait for its end or say SENTINEL DRILL ABORT",
+                "drill {} ({} on {}) is already running; wait for it to end or run SENTINEL DRILL ABORT",
                 running.id,
                 running.plan.scenario.name(),
                 running.plan.group
@@ -45,27 +47,30 @@ impl DrillCoordinator {
             .map(|(id, _)| id.to_string())
             .collect();
         if !disconnected.is_empty() {
-            refuse(format!("sentinel {} is away, and a drill wants all of them", disconnected.join(", ")));
+            refuse(format!(
+                "sentinel {} is not connected, and a drill needs all sentinels",
+                disconnected.join(", ")
+            ));
         }
         let situation =
             view.groups.get(request.group).map(|runtime| runtime.situation().clone()).unwrap_or_default();
         if situation != Situation::Ok {
-            refuse(format!("the group is not well: {}", situation.sentence()));
+            refuse(format!("the group is not healthy: {}", situation.sentence()));
         }
         if group.policy.pause.is_some() || !group.policy.instances.is_empty() {
             refuse(
-                "the group, or a replica of it, is in maintenance; end that first (SENTINEL RESUME)"
+                "the group or one of its replicas is in maintenance; end the maintenance first (SENTINEL RESUME)"
                     .to_owned(),
             );
         }
         if group.policy.held.is_some() || node.ledger.held.is_some() {
-            refuse("automatic failovers are held; acknowledge that first (SENTINEL ACKNOWLEDGE)".to_owned());
+            refuse("automatic failovers are held; release the hold first (SENTINEL ACKNOWLEDGE)".to_owned());
         }
         if group.policy.flapping {
-            refuse("the group failed over too often of late".to_owned());
+            refuse("the group has failed over too often recently".to_owned());
         }
         if let Some(other) = node.ledger.groups.values().find(|group| group.failover.is_some()) {
-            refuse(format!("a failover of {} is under way", other.name));
+            refuse(format!("a failover of {} is in progress", other.name));
         }
         for address in group.instances() {
             let instance = view.registry.get(address);
@@ -84,7 +89,7 @@ impl DrillCoordinator {
         }
         if request.scenario != Scenario::Planned && !group.bundled {
             refuse(format!(
-                "'{}' can only be done to bundled servers without access to their hosts; for stock servers: planned",
+                "'{}' needs bundled servers on a live fleet; for stock servers, use 'planned'",
                 request.scenario.name()
             ));
         }
@@ -112,7 +117,10 @@ impl DrillCoordinator {
             .collect();
         if !windows.is_empty() && !windows.iter().any(|drill| drill.window_allows(wall)) {
             let texts: Vec<&str> = windows.iter().filter_map(|drill| drill.window.as_deref()).collect();
-            refuse(format!("it is outside the windows for drills of this group ({} UTC)", texts.join(", ")));
+            refuse(format!(
+                "the current time is outside this group's drill windows ({} UTC)",
+                texts.join(", ")
+            ));
         }
         if let Some(error) =
             self.preflight.result(now.mono, request.group).and_then(|known| known.error.as_ref())

@@ -25,15 +25,15 @@ impl ReplicaProblem {
     fn description(self) -> &'static str {
         match self {
             ReplicaProblem::Answer => "does not answer",
-            ReplicaProblem::Stream => "does not stream from it",
+            ReplicaProblem::Stream => "is not replicating from it",
             ReplicaProblem::Sync => "is not in sync yet",
             ReplicaProblem::Disk => "cannot save to its disk",
             ReplicaProblem::Loads => "is loading its data set",
             ReplicaProblem::Busy => {
-                "is busy with a script (SCRIPT KILL, or SHUTDOWN NOSAVE if that has written)"
+                "is busy with a script (SCRIPT KILL, or SHUTDOWN NOSAVE if the script has written data)"
             }
-            ReplicaProblem::RefusesUs => "wants other credentials than ours",
-            ReplicaProblem::Apply => "cannot apply what it sends",
+            ReplicaProblem::RefusesUs => "rejects the sentinel's credentials",
+            ReplicaProblem::Apply => "cannot apply the replication stream",
             ReplicaProblem::Rejects(Rejection::MaxClients) => {
                 "rejects connections (max number of clients reached)"
             }
@@ -97,7 +97,7 @@ pub enum Situation {
     MasterOfOtherGroup(String),
     /// A server of another installation answers at the master's address, for this reason.
     MasterForeign(String),
-    /// There is no TLS session with the master.
+    /// The TLS connection to the master failed.
     MasterTls(TlsFault),
     /// A promotion is needed but was refused, for this reason.
     Refused(String),
@@ -180,76 +180,76 @@ impl Situation {
     pub fn sentence(&self) -> String {
         match self {
             Situation::Unknown => "The master has not been seen yet.".into(),
-            Situation::Ok => "The master serves and its replicas are in sync.".into(),
-            Situation::NoReplicas => "The master serves, and has no replica that could succeed it.".into(),
-            Situation::NoneInSync => "The master serves, but no replica is in sync: a failover would be refused.".into(),
+            Situation::Ok => "The master is up and its replicas are in sync.".into(),
+            Situation::NoReplicas => "The master is up, but it has no replica to fail over to.".into(),
+            Situation::NoneInSync => "The master is up, but no replica is in sync: a failover would be refused.".into(),
             Situation::SyncQuorumShort { wanted, in_sync } => format!(
-                "The master serves, but sync-quorum is {wanted} and the replicas in sync are {in_sync}: WAIT {wanted} cannot be satisfied."
+                "The master is up, but sync-quorum is {wanted} and the number of replicas in sync is {in_sync}: WAIT {wanted} cannot be satisfied."
             ),
             Situation::ReplicaAway(away) => {
                 let each: Vec<String> =
                     away.iter().map(|(address, lack)| format!("{address} {}", lack.description())).collect();
-                format!("The master serves, but {}.", each.join(", "))
+                format!("The master is up, but {}.", each.join(", "))
             }
             Situation::QuorumTooLarge { quorum, sentinels } => format!(
-                "The master serves, but {quorum} sentinels would have to find it down and there are {sentinels}: no failover will \
-                 come; SENTINEL SET lowers quorum."
+                "The master is up, but its quorum is {quorum} and the number of sentinels is {sentinels}: no automatic failover is \
+                 possible. Lower the quorum with SENTINEL SET."
             ),
             Situation::ForeignData(addresses) => {
                 let who: Vec<String> = addresses.iter().map(Address::to_string).collect();
                 format!(
-                    "{} answers with data that is not this group's, and is left alone; if that is not wanted, REPLICAOF there \
-                     makes it a replica.",
+                    "{} holds data that does not belong to this group and is not reconfigured. To discard that data and make \
+                     the server a replica, run REPLICAOF on it.",
                     who.join(", ")
                 )
             }
             Situation::OtherSentinels(master) => format!(
-                "The master serves, but sentinels that are not of this fleet watch it too (CLIENT LIST TYPE pubsub at {master} \
-                 shows them): stop them, or both will promote."
+                "The master is up, but sentinels outside this fleet also monitor it (CLIENT LIST TYPE pubsub at {master} \
+                 shows them). Stop them, or each fleet will promote a replica at the next failure."
             ),
-            Situation::MasterSuspect => "The master does not answer as it should; the others are being asked.".into(),
+            Situation::MasterSuspect => "The master is not responding normally; waiting for the other sentinels' reports.".into(),
             Situation::MasterUnreachable => {
-                "The master is out of the sentinels' reach, but replicas still stream from it: no failover.".into()
+                "The sentinels cannot reach the master, but replicas still receive data from it: no failover.".into()
             }
-            Situation::MasterDown => "A quorum has had no answer from the master for down-after.".into(),
-            Situation::MasterCrashed => "The master's port refuses connections and its replicas lost it too.".into(),
+            Situation::MasterDown => "A quorum of sentinels has had no reply from the master for down-after-milliseconds.".into(),
+            Situation::MasterCrashed => "The master's port refuses connections, and its replicas have lost their links to it.".into(),
             Situation::MasterRestarted => {
-                "Another process answers at the master's address, or one that has no role.".into()
+                "The process at the master's address is new or has no role assigned.".into()
             }
             Situation::MasterRestartedEmpty => {
-                "The master restarted without its data; nobody will be made to follow it.".into()
+                "The master restarted without its data; no replica will be pointed at it.".into()
             }
             Situation::MasterUnconfirmed(reason) => {
-                format!("The master restarted and serves, but is not confirmed: {reason}.")
+                format!("The master restarted and accepts clients, but is not confirmed: {reason}.")
             }
             Situation::MasterWrongRole(said) => format!("{said}."),
             Situation::MasterLoading => "The master is loading its dataset.".into(),
-            Situation::MasterBusy => "The master is busy with a script and serves nobody else.".into(),
+            Situation::MasterBusy => "The master is busy with a script and cannot serve other clients.".into(),
             Situation::MasterCannotPersist => {
                 "The master refuses writes because it cannot save to its disk.".into()
             }
             Situation::MasterRefusesUs => {
-                "The master wants other credentials than ours; set auth-pass-file (and auth-user) for this group, or SENTINEL SET \
-                 auth-pass."
+                "The master rejects the sentinel's credentials; set auth-pass-file (and auth-user) for this group, or use \
+                 SENTINEL SET auth-pass."
                     .into()
             }
             Situation::MasterOfOtherGroup(other) => format!(
-                "The master takes orders for the group '{other}' only: monitor it under that name. To rename a group, send \
+                "The master belongs to the group '{other}': monitor it under that name. To rename a group, send \
                  VEDETTE RELEASE {other} to each of its servers, or stop each and remove its vedette-PORT.state."
             ),
             Situation::MasterForeign(reason) => format!(
-                "The server at the master's address is not this group's, and clients are not sent there: {reason}."
+                "The server at the master's address does not belong to this group, so clients are not sent there: {reason}."
             ),
             Situation::MasterRejects(why) => format!("The master is alive and rejects new connections: {why}."),
-            Situation::MasterTls(fault) => format!("There is no TLS session with the master: {fault}."),
-            Situation::Refused(reason) => format!("A failover is needed and refused: {reason}."),
-            Situation::FailingOver(cause) => format!("A failover is under way (cause: {}).", cause.name()),
+            Situation::MasterTls(fault) => format!("The TLS connection to the master failed: {fault}."),
+            Situation::Refused(reason) => format!("A failover is needed but was refused: {reason}."),
+            Situation::FailingOver(cause) => format!("A failover is in progress (cause: {}).", cause.name()),
             Situation::Held(reason) => format!("Held back: {reason}."),
             Situation::CommandRefused(sentences) => {
                 format!("A server refuses a command that a failover needs. {sentences}")
             }
-            Situation::Confirming => "The master keeps its role and is being told its new epoch.".into(),
-            Situation::LeaseLost => "The master has no write lease: it holds writes, and refuses them after down-after.".into(),
+            Situation::Confirming => "The master keeps its role and is being assigned a new epoch.".into(),
+            Situation::LeaseLost => "The master has no write lease: it blocks writes, and refuses them after down-after-milliseconds.".into(),
         }
     }
 }
@@ -268,7 +268,7 @@ mod tests {
         ];
         assert_eq!(
             Situation::ReplicaAway(away).sentence(),
-            "The master serves, but 10.0.0.1:1 does not answer, 10.0.0.1:2 does not stream from it, \
+            "The master is up, but 10.0.0.1:1 does not answer, 10.0.0.1:2 is not replicating from it, \
              10.0.0.1:3 is not in sync yet."
         );
     }

@@ -94,7 +94,7 @@ impl Sentinel {
             Ok(entry) => entry,
             Err(error) => {
                 return self.stop_fatally(
-                    format!("cannot go on at log index {index}: {error}"),
+                    format!("cannot apply the entry at log index {index}: {error}"),
                     false,
                     actions,
                 );

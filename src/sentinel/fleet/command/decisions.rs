@@ -79,7 +79,7 @@ impl Command {
                 }
                 let group = ledger.group(name).ok_or_else(unknown)?;
                 if group.failing_over() {
-                    return Err("INPROG Failover in progress; remove the group when it is over".to_owned());
+                    return Err("INPROG Failover in progress; remove the group when it has ended".to_owned());
                 }
                 // After the removal, no sentinel would assign a master to the frozen replicas.
                 if !group.bundled && group.policy.held.as_ref().is_some_and(|h| h.guard == Guard::AntiFlap) {
@@ -177,7 +177,7 @@ fn failover(group: &Group, wish: &FailoverRequest) -> Result<Vec<Decision>, Stri
     }
     if let Some(to) = &how.to {
         if *to == group.master {
-            return Err(format!("ERR {to} is the master already"));
+            return Err(format!("ERR {to} is already the master"));
         }
         if !group.replicas.contains(to) {
             return Err(format!("ERR {to} is not a known replica of '{name}'"));

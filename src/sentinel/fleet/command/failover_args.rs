@@ -63,7 +63,7 @@ impl FailoverRequest {
                 let ms = value("TIMEOUT needs milliseconds")?.parse().ok();
                 how.timeout_ms = ms.filter(|ms| TIMEOUT_MS.contains(ms)).ok_or_else(|| {
                     format!(
-                        "ERR TIMEOUT is how long writes may wait: milliseconds from {} to {}",
+                        "ERR TIMEOUT (the longest write pause) must be milliseconds from {} to {}",
                         TIMEOUT_MS.start(),
                         TIMEOUT_MS.end()
                     )
@@ -133,7 +133,8 @@ fn parse_time_ms(text: &str) -> Result<u64, String> {
         .filter(|ms| *ms < 253_402_300_800_000)
         .or_else(|| u64::try_from(DateTime::parse_from_rfc3339(text).ok()?.timestamp_millis()).ok());
     read.ok_or_else(|| {
-        "ERR AT is a time in Unix seconds, or as 2026-11-22T03:00:00Z (with Z or an offset)".to_owned()
+        "ERR AT must be a Unix time in seconds, or a time such as 2026-11-22T03:00:00Z (with Z or an offset)"
+            .to_owned()
     })
 }
 

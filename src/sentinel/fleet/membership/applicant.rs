@@ -198,14 +198,14 @@ impl MembershipManager {
                 "another running sentinel has the id {id}. Stop that one, or give this one an id of its own"
             ),
             JoinVerdict::Unsupported => format!(
-                "its fleet admits sentinels by itself only after all members have run this version at the same time. \
+                "its fleet admits sentinels automatically only after all members have run this version at the same time. \
                  Until then use `vedette peer add {id} {address}`"
             ),
             JoinVerdict::Removed => {
                 format!("the id {id} was removed from its fleet. Start it with an empty directory and a new id")
             }
             JoinVerdict::Full => format!(
-                "its fleet takes no more non-voters. Stop another one, or use `vedette peer add {id} {address}`"
+                "its fleet has reached the limit of non-voters. Stop another one, or use `vedette peer add {id} {address}`"
             ),
             _ => return None,
         };

@@ -120,7 +120,7 @@ fn job_error(ledger: &Ledger, job: &Job) -> Option<String> {
     }
     if let Some((name, failover)) = ledger.groups.iter().find_map(|(n, g)| Some((n, g.failover.as_ref()?))) {
         return Some(format!(
-            "the failover of '{name}' (epoch {}) is open, and the membership cannot change during a \
+            "the failover of '{name}' (epoch {}) is in progress, and the membership cannot change during a \
              failover; try again when it is over",
             failover.epoch
         ));
@@ -134,7 +134,7 @@ fn job_error(ledger: &Ledger, job: &Job) -> Option<String> {
             let is_non_voter = ledger.admissions.non_voters.contains(id);
             if membership.used.contains(id) && !is_non_voter {
                 return Some(format!(
-                    "the id {id} was used before, and ids are never used again; the next free one is {next}"
+                    "the id {id} was used before, and ids are never reused; the next free one is {next}"
                 ));
             }
             let mut others =

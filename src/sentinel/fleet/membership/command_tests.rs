@@ -51,7 +51,7 @@ fn refusals_give_reason_and_remedy() {
     assert_eq!(refusal(&ledger, "ADD 4 10.0.0.1:4"), "agreed");
     assert_eq!(refusal(&ledger, "ADD 3 10.0.0.1:3"), "nothing to do");
     for (args, why) in [
-        ("ADD 3 10.0.0.1:9", "used before, and ids are never used again; the next free one is 4"),
+        ("ADD 3 10.0.0.1:9", "used before, and ids are never reused; the next free one is 4"),
         ("ADD 0 10.0.0.1:9", "0 is not a valid id"),
         ("ADD 4 10.0.0.1:3", "10.0.0.1:3 is the address of sentinel 3"),
         ("REMOVE 9", "there is no sentinel 9; the fleet is 1, 2, 3"),

@@ -329,7 +329,7 @@ pub const ROWS: &[Row] = &[
     },
     Row {
         name: "rename-command",
-        expected: "a command's name and what it is called on these servers",
+        expected: "a command name and its new name on these servers",
         set: |s, v| s.renames.take_text(v),
         get: |s| s.renames.text(),
         // Commands are renamed to hide them, so the new name is a secret.
